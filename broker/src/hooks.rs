@@ -54,6 +54,12 @@ pub trait Hooks: Send + Sync + 'static {
         ManagedTopics::default()
     }
 
+    /// Returns true if the end of the topic must never be out of date. Its leader then asks the controller whether it
+    /// still leads, before it answers ListOffsets.
+    fn needs_current_end(&self, _topic: &str) -> bool {
+        false
+    }
+
     /// Returns the content of an `https:` or `http:` address that the configuration names.
     fn fetch_url(&self, _url: String) -> BoxFuture<'_, Result<Vec<u8>, String>> {
         Box::pin(async { Err("this broker fetches no URLs".to_owned()) })

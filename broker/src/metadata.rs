@@ -17,6 +17,7 @@ mod apply;
 mod cluster;
 mod command;
 mod controller;
+mod current_image;
 mod delta;
 mod documents;
 mod failover;

@@ -42,6 +42,11 @@ impl Hooks for NodeHooks {
         ManagedTopics(is_node_topic)
     }
 
+    /// A stage that reads its changelog up to an old end continues with old state.
+    fn needs_current_end(&self, topic: &str) -> bool {
+        topic.starts_with(CHANGELOG_PREFIX)
+    }
+
     fn fetch_url(&self, url: String) -> BoxFuture<'_, Result<Vec<u8>, String>> {
         Box::pin(async move {
             let fetched = tokio::task::spawn_blocking(move || fetch_url(&url)).await;

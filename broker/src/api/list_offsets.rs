@@ -10,11 +10,13 @@ use millstream_wire::list_offsets_request::{ListOffsetsPartition, ListOffsetsReq
 use millstream_wire::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
 };
+use tokio::sync::OnceCell;
 
 use super::repeated::repeated;
 use super::{Needs, RequestContext};
 use crate::broker::Broker;
-use crate::ids::{LeaderEpoch, Offset};
+use crate::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex};
+use crate::metadata::MetadataImage;
 use crate::partition::LocalTopic;
 use crate::security::acl::{Operation, ResourceType};
 
@@ -29,9 +31,6 @@ const EARLIEST_LOCAL: i64 = -4;
 /// The end of tiered storage (KIP-1005), and the first offset that it lacks (KIP-1023). There is no tiered storage.
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
-
-/// Begins the names of the changelogs, which contain the state of stages.
-const CHANGELOG_PREFIX: &str = "__state.";
 
 const READ_COMMITTED: i8 = 1;
 const UNKNOWN: i64 = -1;
@@ -55,6 +54,7 @@ pub(super) async fn handle(
         topic.partitions.iter().map(|partition| (&*topic.name, partition.partition_index))
     }));
     let mut refused = HashSet::new();
+    let current = OnceCell::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let denied = context.check_topic(broker, Operation::Describe, &topic.name).err();
@@ -74,12 +74,16 @@ pub(super) async fn handle(
                 None if !is_served(wanted.timestamp, context.version) => Err(ErrorCode::UNSUPPORTED_VERSION),
                 None => find(broker, local.as_deref(), wanted, read_committed).await,
             };
-            // A stage that reads its changelog up to an old end continues with old state. The check comes after the look-up,
-            // because this broker may have been suspended between the two.
-            let is_end_of_state = wanted.timestamp == LATEST && topic.name.starts_with(CHANGELOG_PREFIX);
             let found = match found {
-                Ok(_) if is_end_of_state && broker.metadata.is_in_doubt() => {
-                    Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)
+                Ok(found) if wanted.timestamp == LATEST && broker.hooks.needs_current_end(&topic.name) => {
+                    let current = current.get_or_init(|| broker.metadata.current_image()).await;
+                    confirm(
+                        found,
+                        current.as_deref(),
+                        &topic.name,
+                        partition_index,
+                        broker.metadata.node_id(),
+                    )
                 }
                 found => found,
             };
@@ -103,6 +107,24 @@ pub(super) async fn handle(
         topics.push(ListOffsetsTopicResponse { name: topic.name.clone().into_owned().into(), partitions });
     }
     ListOffsetsResponse { topics, ..Default::default() }
+}
+
+/// Returns the end of a partition if this broker has led it until the request arrived. `current` is from after that.
+fn confirm(
+    end: Found,
+    current: Option<&MetadataImage>,
+    topic: &str,
+    partition: i32,
+    this: BrokerId,
+) -> Result<Found, ErrorCode> {
+    let leadership = current.and_then(|image| {
+        let partition = image.topic(topic)?.partition(PartitionIndex(partition))?;
+        Some((image.leader_of(partition)?, partition.leader_epoch))
+    });
+    match leadership == Some((this, LeaderEpoch(end.leader_epoch))) {
+        true => Ok(end),
+        false => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
+    }
 }
 
 /// Returns true if a request of this version may have the timestamp. A negative one has a meaning since some version.

@@ -39,6 +39,8 @@ pub(crate) enum PeerApiKey {
     EndTransaction = 10_016,
     /// Adds partitions to a transaction that the receiver coordinates, or asks whether they belong to it.
     JoinTransaction = 10_017,
+    /// Asks the controller for the last committed entry of the metadata's Raft log.
+    AskCommitted = 10_018,
 }
 
 /// The kinds of encoded values: on disk, in requests between brokers, and in their responses. A kind without a comment
@@ -111,4 +113,7 @@ pub(crate) enum Kind {
     JoinTransaction = 40,
     /// The response to `JoinTransaction`.
     TransactionJoined = 41,
+    AskCommitted = 42,
+    /// The response to `AskCommitted`.
+    CommittedAnswer = 43,
 }

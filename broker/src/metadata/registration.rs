@@ -156,21 +156,11 @@ impl Metadata {
     /// Returns true if no controller has confirmed this broker for so long that the current one, if there is any, has
     /// fenced it and other replicas lead its partitions. A single broker is never cut off.
     pub fn is_cut_off(&self) -> bool {
-        self.is_silent_for(2 * self.limits().broker_session_timeout)
-    }
-
-    /// Returns true if the controller may have fenced this broker, so that others may lead its partitions already. A broker
-    /// that was suspended is in doubt when it continues.
-    pub(crate) fn is_in_doubt(&self) -> bool {
-        self.is_silent_for(self.limits().broker_session_timeout)
-    }
-
-    /// Returns true if no heartbeat that was sent in this time is confirmed, and there are other brokers.
-    fn is_silent_for(&self, silence_max: Duration) -> bool {
         if self.image().brokers().count() < 2 {
             return false;
         }
         let last_alive_at = self.registration().state().last_alive_at;
+        let silence_max = 2 * self.limits().broker_session_timeout;
         last_alive_at.is_some_and(|at| self.clock().monotonic().saturating_sub(at) > silence_max)
     }
 

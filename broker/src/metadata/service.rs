@@ -3,6 +3,7 @@
 use super::cluster::{ByController, Commands, Forwarded, Join, Joined};
 use super::command::Rejection;
 use super::controller::{AskQuorum, Heartbeat, HeartbeatAnswer, QuorumAnswer};
+use super::current_image::{AskCommitted, CommittedAnswer};
 use super::handle::{Metadata, ProposeError};
 use super::peer_network::{answer_raft, is_raft_request};
 use crate::codec::{self, Encoded};
@@ -60,6 +61,7 @@ impl Metadata {
             Commands::API_KEY => self.answer_commands(body).await,
             Heartbeat::API_KEY => self.answer_heartbeat(peer, body),
             AskQuorum::API_KEY => written(&QuorumAnswer(self.quorum_here())),
+            AskCommitted::API_KEY => written(&CommittedAnswer(self.committed_here().await)),
             _ => return None,
         })
     }
