@@ -70,7 +70,7 @@ pub(super) fn reset_failed(error: &ResetError) -> StatusCode {
         | ResetError::Source(_)
         | ResetError::NoPartition(_)
         | ResetError::PartOfState(_) => StatusCode::UNPROCESSABLE_ENTITY,
-        ResetError::StateRemains { .. } | ResetError::RecordsRemain { .. } => {
+        ResetError::OffsetsRemain { .. } | ResetError::RecordsRemain { .. } => {
             StatusCode::INTERNAL_SERVER_ERROR
         }
         ResetError::Unavailable { .. } | ResetError::NotPausedEverywhere { .. } => {

@@ -1,6 +1,7 @@
 //! Moves the committed offsets of paused stages and sinks, and deletes the positions of paused sources.
 //!
-//! If a stage goes back, its state is deleted: it would count the same records twice.
+//! If a stage goes back, its state is deleted: it would count the same records twice. That happens before its offsets
+//! move, so that a reset that was interrupted can be repeated: the stage still has to go back then.
 //!
 //! A stage with `by` is two stages, with a topic between them. If the writer is reset, that topic is emptied, and the
 //! reader begins anew with what the writer sends.
@@ -14,7 +15,6 @@ use millstream_runtime::pipeline::StageDefinition;
 use millstream_runtime::runner::{POSITIONS_TOPIC, position_tombstone};
 use millstream_runtime::runtime::Pauses;
 use millstream_runtime::stage::{Commit, CommittedOffset, PortError, StagePort as _, TopicPartition};
-use millstream_runtime::state::changelog_topic;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -116,10 +116,10 @@ pub(crate) enum ResetError {
     )]
     PartOfState(String),
     #[error(
-        "the offsets of stage {stage:?} were moved back, but its state was not deleted: {error}; before you resume it, \
-         run `millstream topic delete {changelog}`, and apply the pipeline again"
+        "the state of stage {stage:?} may be deleted, but its offsets were not moved: {error}; before you resume it, \
+         reset it again, and apply the pipeline again"
     )]
-    StateRemains { stage: String, changelog: String, error: String },
+    OffsetsRemain { stage: String, error: String },
     #[error(
         "the offsets of stage {stage:?} were moved, but the records that it has sent on were not deleted: {error}; \
          before you resume it, reset it again"
@@ -230,15 +230,17 @@ impl Pipelines {
     ) -> Result<Vec<ResetStage>, ResetError> {
         let mut done = Vec::new();
         for Planned { stage, group, offsets: partitions, reader } in planned {
-            let made = match is_source(&stage) {
-                true => self.delete_position(pipeline, &stage).await,
-                false => commit(&group, &partitions).await.map_err(|error| error.to_port_error()),
-            };
-            made.map_err(|error| ResetError::of(&stage, error).after(&done))?;
-            let deleted = self.delete_lost_state(pipeline, &stage, &partitions).await;
-            let state_deleted = deleted.map_err(|error| error.after(&done))?;
-            let begun = match reader {
-                Some(reader) => Some(self.begin_anew(pipeline, &stage, reader, &partitions).await),
+            let with_state = [Some(&stage), reader.as_ref()].into_iter().flatten();
+            let losing: Vec<_> =
+                with_state.filter(|of| self.loses_state(pipeline, of, &partitions)).collect();
+            let moved = self.move_stage(pipeline, &stage, &group, &partitions, &losing).await;
+            moved.map_err(|error| error.after(&done))?;
+            let is_losing = |of: &StageDefinition| losing.iter().any(|losing| losing.name == of.name);
+            let state_deleted = is_losing(&stage);
+            let begun = match &reader {
+                Some(reader) => {
+                    Some(self.begin_anew(pipeline, &stage, reader, &partitions, is_losing(reader)).await)
+                }
                 None => None,
             };
             let group = (!is_source(&stage)).then_some(stage.group);
@@ -251,17 +253,41 @@ impl Pipelines {
         Ok(done)
     }
 
+    /// Deletes the state of the stages in `losing`, and then moves the offsets or deletes the position of `stage`.
+    async fn move_stage(
+        &self,
+        pipeline: &str,
+        stage: &StageDefinition,
+        group: &GroupClient<NodeConnector>,
+        offsets: &[ResetOffset],
+        losing: &[&StageDefinition],
+    ) -> Result<(), ResetError> {
+        if is_source(stage) {
+            return self.delete_position(pipeline, stage).await.map_err(|error| ResetError::of(stage, error));
+        }
+        let refused = |error: ClientError| ResetError::of(stage, error.to_port_error());
+        let Some(first) = losing.first() else { return commit(group, offsets).await.map_err(refused) };
+        // A group with members refuses this, and then the state stays.
+        let unmoved =
+            offsets.iter().filter_map(|offset| Some(ResetOffset { to: offset.from?, ..offset.clone() }));
+        commit(group, &unmoved.collect::<Vec<_>>()).await.map_err(refused)?;
+        let failed = |error: String| ResetError::OffsetsRemain { stage: first.name.clone(), error };
+        for stage in losing {
+            self.delete_state(pipeline, stage).await.map_err(|error| failed(error.to_string()))?;
+        }
+        commit(group, offsets).await.map_err(|error| failed(error.to_port_error().to_string()))
+    }
+
     /// Lets the reader of a repartition topic begin with what its writer sends from now on. `offsets` are those of the
     /// writer.
     async fn begin_anew(
         &self,
         pipeline: &str,
         writer: &StageDefinition,
-        reader: StageDefinition,
+        reader: &StageDefinition,
         offsets: &[ResetOffset],
+        state_deleted: bool,
     ) -> Result<ResetStage, ResetError> {
-        // The state comes first: if the topic can't be emptied, the next reset does only that.
-        let state_deleted = self.delete_lost_state(pipeline, &reader, offsets).await?;
         let failed = |error: String| ResetError::RecordsRemain { stage: writer.name.clone(), error };
         self.empty_repartition_topic(writer).await.map_err(|error| failed(error.to_string()))?;
         let keeps_state = !state_deleted
@@ -271,26 +297,8 @@ impl Pipelines {
             let begun = self.begin_with_state(&reader.group, topic).await;
             begun.map_err(|error| failed(error.to_port_error().to_string()))?;
         }
-        let StageDefinition { name, group, .. } = reader;
+        let StageDefinition { name, group, .. } = reader.clone();
         Ok(ResetStage { stage: name, group: Some(group), partitions: Vec::new(), state_deleted })
-    }
-
-    /// Deletes the state of a stage that will process records again. Returns true if it had any.
-    async fn delete_lost_state(
-        &self,
-        pipeline: &str,
-        stage: &StageDefinition,
-        offsets: &[ResetOffset],
-    ) -> Result<bool, ResetError> {
-        if !self.loses_state(pipeline, stage, offsets) {
-            return Ok(false);
-        }
-        self.delete_state(pipeline, stage).await.map_err(|error| ResetError::StateRemains {
-            stage: stage.name.clone(),
-            changelog: changelog_topic(pipeline, &stage.name),
-            error: error.to_string(),
-        })?;
-        Ok(true)
     }
 
     /// True if the stage has state, and would process records again.
