@@ -10,7 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_broker::admin::TopicError;
-use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Place, Repartition, StageDefinition, TopicSpec};
+use millstream_runtime::pipeline::{
+    Pipeline, PipelineSpec, Place, Repartition, Severity, StageDefinition, TopicSpec,
+};
 use millstream_runtime::stage::{REPARTITION_PREFIX, StageSpec, TopicPartition, consumer_lag};
 use tokio::time::Instant;
 
@@ -20,7 +22,7 @@ use super::reset::{RETRY_TIME_MAX, ResetOffset, commit, partitions_of};
 use crate::client::{
     ClientError, Cluster, GroupClient, PortConfig, TIMESTAMP_EARLIEST, high_watermarks, offsets_at, retry,
 };
-use crate::node::document::PIPELINE;
+use crate::node::document::{PIPELINE, problem_of};
 use crate::node::ports::{NodeConnector, client_id_of};
 
 const CLIENT_ID: &str = "millstream-repartition";
@@ -272,23 +274,69 @@ impl Pipelines {
         }
         let readers = group_client(cluster, &reader.group);
         let is_running = readers.has_member(&client_id_of(pipeline, &reader.name)).await?;
-        let image = self.broker.metadata().image();
-        let partitions = partitions_of(&image, std::iter::once(topic.as_str()));
-        if partitions.is_empty() {
+        if self.broker.metadata().image().topic(topic).is_none() {
             return Ok(());
         }
-        let committed = readers.committed(&partitions).await?;
-        let starts = offsets_at(cluster, &partitions, TIMESTAMP_EARLIEST).await?;
-        // Includes the records of open transactions, which may still be committed.
-        let ends = high_watermarks(cluster, &partitions).await?;
-        let position = |of: &TopicPartition| committed.get(of).copied().unwrap_or_default();
-        let lag: i64 = partitions.iter().map(|of| consumer_lag(position(of), starts[of], ends[of])).sum();
+        let lag = self.unprocessed(&readers, topic).await?;
         match (is_running, lag) {
             (true, _) => Err(InUse::Running(reader.name.clone())),
             (false, 1..) => Err(InUse::Unprocessed(lag)),
             (false, _) if self.is_wanted(topic) => Err(InUse::Wanted),
             (false, _) => Ok(self.broker.delete_own_topic(topic).await?),
         }
+    }
+
+    /// Returns the lag of a group in a repartition topic.
+    async fn unprocessed(
+        &self,
+        readers: &GroupClient<NodeConnector>,
+        topic: &str,
+    ) -> Result<i64, ClientError> {
+        let partitions = partitions_of(&self.broker.metadata().image(), std::iter::once(topic));
+        let committed = readers.committed(&partitions).await?;
+        let starts = offsets_at(&readers.cluster, &partitions, TIMESTAMP_EARLIEST).await?;
+        // Includes the records of open transactions, which may still be committed.
+        let ends = high_watermarks(&readers.cluster, &partitions).await?;
+        let position = |of: &TopicPartition| committed.get(of).copied().unwrap_or_default();
+        Ok(partitions.iter().map(|of| consumer_lag(position(of), starts[of], ends[of])).sum())
+    }
+
+    /// Returns an error if a stage loses its `by` while records wait in its topic. It would continue behind them, at the
+    /// offsets of its writer.
+    pub(super) async fn check_removed_by(&self, pipeline: &Pipeline) -> Result<(), PipelineError> {
+        let Some(PipelineSpec { name: applied, stages, .. }) = self.spec(&pipeline.name) else {
+            return Ok(());
+        };
+        for reader in stages.iter().filter(|stage| stage.repartition == Some(Repartition::Reader)) {
+            let (Some(topic), name) = (reader.repartition_topic(), &reader.name) else { continue };
+            let reads_input =
+                |stage: &StageSpec| stage.name == *name && stage.from.iter().all(|from| **from != *topic);
+            if !pipeline.stages.iter().any(reads_input) {
+                continue;
+            }
+            let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), CLIENT_ID, PRINCIPAL));
+            let readers = group_client(&cluster, &reader.group);
+            let waiting = retry(RETRY_TIME_MAX, || self.unprocessed(&readers, topic)).await;
+            let unknown = |error: ClientError| PipelineError::State {
+                stage: name.clone(),
+                error: error.to_port_error(),
+            };
+            if waiting.map_err(unknown)? > 0 {
+                let message = format!(
+                    "without \"by\", stage {name:?} would skip the records that wait in topic {topic}"
+                );
+                let remedy = format!(
+                    "run `millstream pipeline pause {applied}/{name}.by`, let {name:?} process them, and apply the file again"
+                );
+                return Err(PipelineError::Problems(vec![problem_of(
+                    &applied,
+                    Severity::Error,
+                    message,
+                    Some(remedy),
+                )]));
+            }
+        }
+        Ok(())
     }
 }
 
