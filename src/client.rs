@@ -5,9 +5,10 @@
 //! stage_port     the methods that a stage calls: poll, commit, topics, close
 //!   member         the task behind it: joins the group, keeps the membership alive, fetches ahead
 //!     membership     one membership in the group: join, sync, heartbeat, leave
-//!       range_assignor, consumer_protocol   the assignment of partitions and its encoding; pure
+//!       range_assignor, replica_assignor, consumer_protocol   the assignment of partitions and its encoding; pure
 //!     seeks          the positions to which the port seeks
 //!     fetcher        positions, requests to the partitions' leaders, and their answers
+//!   eviction       removes the member of a dead broker from the group, and aborts its transaction
 //!   producer       idempotent Produce: sequence numbers and retries; transactions
 //!   offsets, transaction_offsets   a group's offsets, committed at once or in a transaction
 //!   topics, last_value   a topic's partitions and rules, the last value of a key
@@ -38,6 +39,7 @@ mod config;
 mod connection;
 mod consumer_protocol;
 mod error;
+mod eviction;
 mod fetcher;
 mod last_value;
 mod member;
@@ -46,6 +48,7 @@ mod offsets;
 mod ownership;
 mod producer;
 mod range_assignor;
+mod replica_assignor;
 mod seeks;
 mod stage_port;
 mod stream_transport;
@@ -61,8 +64,10 @@ pub(crate) use self::cluster::Cluster;
 pub(crate) use self::config::PortConfig;
 pub(crate) use self::consumer_protocol::decode_assignment;
 pub(crate) use self::error::ClientError;
+pub(crate) use self::eviction::Eviction;
 pub(crate) use self::membership::GroupClient;
 pub(crate) use self::offsets::{Offsets, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, high_watermarks, offsets_at};
+pub(crate) use self::replica_assignor::NODE_MARK;
 pub(crate) use self::stage_port::ClientPort;
 pub(crate) use self::stream_transport::StreamTransport;
 pub(crate) use self::transport::{Connector, Target, Transport, TransportError};

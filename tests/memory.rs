@@ -79,6 +79,7 @@ async fn records_with_many_headers_take_a_bounded_amount_of_memory() {
             plugins: vec![plugin],
             canary: None,
             tables: Vec::new(),
+            standby: 0,
             to: vec!["out".into()],
             group: "g".to_owned(),
             parallelism: 1,

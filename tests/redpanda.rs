@@ -83,6 +83,7 @@ impl Fixture {
             plugins: plugins.iter().map(plugin).collect(),
             canary: None,
             tables: Vec::new(),
+            standby: 0,
             to: vec!["out".into(), "other".into()],
             group: "test.stage".to_owned(),
             parallelism: 1,

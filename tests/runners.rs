@@ -82,6 +82,7 @@ impl Fixture {
             plugins: vec![plugin],
             canary: None,
             tables: Vec::new(),
+            standby: 0,
             to: vec!["out".into()],
             group: "g".to_owned(),
             parallelism: 1,

@@ -327,7 +327,7 @@ impl Runtime {
     fn start(&self, spec: StageSpec) -> Running {
         let parallelism = spec.parallelism;
         let shared = self.share(spec);
-        let (stop, tasks) = (self.stop.child_token(), TaskTracker::new());
+        let (stop, mut tasks) = (self.stop.child_token(), TaskTracker::new());
         for task in 0..parallelism {
             let (shared, factory) = (Arc::clone(&shared), self.factory.clone());
             if shared.spec.runner.is_some() {
@@ -336,10 +336,13 @@ impl Runtime {
                 tasks.spawn_on(run_stage(shared, factory, task, stop.clone()), &self.handle);
             }
         }
-        if let Some(states) = &shared.states {
-            tasks.spawn_on(Arc::clone(states).keep(stop.clone()), &self.handle);
-        }
         tasks.close();
+        if let Some(states) = &shared.states {
+            // It ends after the stage's tasks.
+            let keep = Arc::clone(states).keep(shared.spec.standby, std::mem::take(&mut tasks), stop.clone());
+            tasks.spawn_on(keep, &self.handle);
+            tasks.close();
+        }
         Running { shared, stop, tasks }
     }
 

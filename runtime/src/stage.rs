@@ -54,8 +54,8 @@ pub use port::{
 };
 pub use repartition::{REPARTITION_PREFIX, repartition_topic};
 pub use spec::{
-    Delivery, OnError, PLUGINS_MAX, Previous, RetryPolicy, RunnerSpec, StagePlugin, StageSpec, StageTable,
-    TOPICS_MAX, plugin_principal,
+    Delivery, OnError, PLUGINS_MAX, Previous, RetryPolicy, RunnerSpec, StagePlugin, StageSpec, TOPICS_MAX,
+    plugin_principal,
 };
 pub use status::{CanaryStatus, PluginStatus, StageEvent, StageFailure, StageState, StageStatus};
 pub use tap::{Tap, TapError, TapFate, TapFilter, TapNews, TapRecord, TapSide};

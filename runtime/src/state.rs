@@ -6,36 +6,40 @@
 //! ```
 //!
 //! The changelog is the truth: its records are written in the transaction of the outputs and offsets that they belong to.
-//! The local store contains the changelog up to an offset that it knows, so that a restart reads only the rest.
+//! The local store contains the changelog up to an offset that it knows, so that a restart reads only the rest. Standbys on
+//! other nodes follow the changelog into local stores of their own.
 
+mod blocking;
 mod call;
 mod changelog;
 mod changes;
+mod copies;
+mod copy;
 mod entry;
 mod key;
+mod lookup;
 mod memory;
 mod partition;
 mod port;
-mod restore;
 mod stage_states;
+mod standby;
 mod table;
 mod timer;
 
 pub use call::UsedFormats;
 pub use memory::MemoryStores;
 pub use port::{
-    Changelog, ChangelogBounds, ChangelogPart, Changelogs, EachEntry, LocalStore, LocalStores, Saved,
-    StateBackend, StateError, StoreChange, StoreSize,
+    Changelog, ChangelogBounds, ChangelogPart, Changelogs, EachEntry, EachValue, LocalStore, LocalStores,
+    Placement, Saved, StateBackend, StateError, StoreChange, StoreSize,
 };
-pub use stage_states::{StateEntry, StatePartition};
-pub use table::TABLE_SEPARATOR;
+pub use stage_states::{StateEntry, StatePartition, StateStandby};
+pub use table::{StageTable, TABLE_SEPARATOR};
 
 pub(crate) use call::{CallError, StateCall, StateChanges, StoreFormats, check_formats};
 pub(crate) use entry::Entry;
 pub(crate) use key::check_store;
 pub(crate) use partition::{PartitionState, SentChanges};
 pub(crate) use stage_states::StageStates;
-pub(crate) use table::TableSource;
 pub(crate) use timer::{TIMER_CALLS_MAX, TIMERS_MAX, Timer, TimerClock, timer_batch, timers_of};
 
 /// Begins the names of all changelogs.

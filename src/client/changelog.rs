@@ -129,9 +129,8 @@ impl<C: Connector> Reader<C> {
     async fn answer_all(mut self, mut questions: mpsc::Receiver<Question>) {
         loop {
             match timeout(IDLE_MAX, self.next_question(&mut questions)).await {
-                // Whoever has the answer's other end may have given up.
-                Ok(Some(Question::Bounds(answer))) => drop(answer.send(self.bounds().await)),
-                Ok(Some(Question::Read(from, answer))) => drop(answer.send(self.read(from).await)),
+                Ok(Some(Question::Bounds(answer))) => unless_given_up(answer, self.bounds()).await,
+                Ok(Some(Question::Read(from, answer))) => unless_given_up(answer, self.read(from)).await,
                 Ok(None) => return,
                 // A question may have come at this moment. It is still answered.
                 Err(_) => questions.close(),
@@ -255,6 +254,15 @@ impl<C: Connector> Reader<C> {
             part.batches = batches;
         }
         Ok(part)
+    }
+}
+
+/// Sends the result of `work`. Stops if the caller gives up, so that the next question need not wait.
+async fn unless_given_up<T>(mut answer: Answer<T>, work: impl Future<Output = Result<T, StateError>>) {
+    tokio::select! {
+        biased;
+        () = answer.closed() => {}
+        result = work => drop(answer.send(result)),
     }
 }
 

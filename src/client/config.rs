@@ -42,8 +42,8 @@ pub(crate) const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// topics have been replaced.
 pub(crate) const METADATA_MAX_AGE: Duration = Duration::from_secs(10);
 
-/// The interval of a member's heartbeats.
-pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
+/// The interval of a member's heartbeats. A member learns of a rebalance this late, and the others wait for it.
+pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
 const ANONYMOUS: &str = "User:ANONYMOUS";
 
@@ -62,6 +62,8 @@ pub(crate) struct PortConfig {
     /// end.
     pub(crate) group_instance_id: Option<String>,
     pub(crate) topics: Vec<Arc<str>>,
+    /// The changelog of a stage with state. Its replicas decide which broker gets a partition.
+    pub(crate) changelog: Option<Arc<str>>,
     /// After this time without a heartbeat, the group removes the member.
     pub(crate) session_timeout: Duration,
     /// How long a stage may take to finish its batches in flight before a rebalance.
@@ -77,6 +79,7 @@ impl PortConfig {
             group_id: group_id.to_owned(),
             group_instance_id: None,
             topics,
+            changelog: None,
             session_timeout: Duration::from_secs(10),
             rebalance_timeout: Duration::from_secs(30),
         }

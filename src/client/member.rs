@@ -32,6 +32,10 @@ const HEARTBEAT_RETRY: Duration = Duration::from_millis(250);
 /// How long a member that is stopped waits for the answer to its JoinGroup.
 const JOIN_ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
 
+/// A member joins this long before the rebalance timeout ends: the group began to wait before the heartbeat that reported
+/// the rebalance.
+const REBALANCE_MARGIN: Duration = Duration::from_secs(4);
+
 /// How long a member waits before it rejoins, if another member has the same instance id.
 const DISPLACED_WAIT: Duration = Duration::from_secs(1);
 
@@ -308,8 +312,7 @@ impl<C: Connector> Member<C> {
     /// Waits until the stage has committed its batches in flight, as long as the group waits for the member.
     async fn wait_for_release(&mut self, owned: &Owned) -> Result<Ended, ClientError> {
         let mut released = self.released.clone();
-        // The group began to wait up to one interval before the heartbeat that reported the rebalance.
-        let patience = self.config.rebalance_timeout.saturating_sub(2 * HEARTBEAT_INTERVAL);
+        let patience = self.config.rebalance_timeout.saturating_sub(REBALANCE_MARGIN);
         tokio::select! {
             biased;
             // This fails if the port is closed. Then the task is about to be stopped.

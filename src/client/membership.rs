@@ -25,8 +25,9 @@ use super::consumer_protocol::{
 };
 use super::error::{ClientError, check};
 use super::range_assignor::{self, Subscriber};
+use super::replica_assignor;
 use super::topic_ids::TopicIds;
-use super::topics::partition_counts;
+use super::topics::{partition_counts, replicas};
 use super::transport::Connector;
 
 pub(crate) use self::after_error::AfterError;
@@ -48,6 +49,8 @@ pub(crate) struct Membership {
 pub(crate) struct AssignedTopics {
     topics: BTreeSet<String>,
     counts: BTreeMap<String, i32>,
+    /// The replicas of each partition of the changelog, if the stage has state.
+    replicas: Vec<Vec<i32>>,
 }
 
 /// The answer to a JoinGroup request.
@@ -187,14 +190,25 @@ impl<C: Connector> GroupClient<C> {
         }
         let topics: BTreeSet<String> =
             subscribers.iter().flat_map(|subscriber| subscriber.topics.iter().cloned()).collect();
-        let counts = partition_counts(&self.cluster, topics.iter().map(String::as_str)).await?;
+        let described = self.describe(topics).await?;
+        let count = |topic: &str| described.counts.get(topic).copied();
+        let by_replicas = self.config.changelog.as_ref();
+        let shares =
+            by_replicas.and_then(|_| replica_assignor::assign(&subscribers, count, &described.replicas));
         let mut assignments = Vec::new();
-        for (member_id, partitions) in
-            range_assignor::assign(&subscribers, |topic| counts.get(topic).copied())
-        {
+        for (member_id, partitions) in shares.unwrap_or_else(|| range_assignor::assign(&subscribers, count)) {
             assignments.push((member_id, encode_assignment(&partitions)?));
         }
-        Ok((assignments, Some(AssignedTopics { topics, counts })))
+        Ok((assignments, Some(described)))
+    }
+
+    async fn describe(&self, topics: BTreeSet<String>) -> Result<AssignedTopics, ClientError> {
+        let counts = partition_counts(&self.cluster, topics.iter().map(String::as_str)).await?;
+        let replicas = match &self.config.changelog {
+            Some(changelog) => replicas(&self.cluster, changelog).await?,
+            None => Vec::new(),
+        };
+        Ok(AssignedTopics { topics, counts, replicas })
     }
 
     async fn sync_group(
@@ -239,12 +253,12 @@ impl<C: Connector> GroupClient<C> {
         answer.await
     }
 
-    /// True if the topics or their partitions have changed since the leader assigned them.
+    /// True if the topics, their partitions or the replicas of the changelog have changed since the leader assigned them.
     pub(crate) async fn has_changed(&self, shared: &AssignedTopics) -> Result<bool, ClientError> {
-        let counts = partition_counts(&self.cluster, shared.topics.iter().map(String::as_str)).await?;
-        Ok(counts != shared.counts)
+        Ok(self.describe(shared.topics.clone()).await? != *shared)
     }
 
+    /// Removes a member from the group. A static member needs no `member_id`.
     pub(crate) async fn leave(&self, member_id: &str) -> Result<(), ClientError> {
         let identity = MemberIdentity {
             member_id: Cow::Borrowed(member_id),

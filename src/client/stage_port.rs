@@ -20,6 +20,7 @@ use super::backoff::{Backoff, retry};
 use super::cluster::Cluster;
 use super::config::{PortConfig, RETRY_TIMEOUT};
 use super::error::ClientError;
+use super::eviction::Eviction;
 use super::last_value::last_value;
 use super::member::{Fetched, Member};
 use super::membership::GroupClient;
@@ -111,6 +112,24 @@ impl<C: Connector> ClientPort<C> {
             seeks: channels.seeks,
             member,
             stop: stop.drop_guard(),
+        }
+    }
+
+    /// Lets `decide` evict other members of the group, in a task on `tasks` that ends with the port. A port without
+    /// transactions evicts nobody: a member that still lives would repeat its outputs.
+    pub(crate) fn spawn_evictions<F: Future<Output = ()> + Send + 'static>(
+        &mut self,
+        connector: &Arc<C>,
+        tasks: &TaskTracker,
+        decide: impl FnOnce(Eviction<C>) -> F,
+    ) {
+        if self.member.is_some() && matches!(self.producer.get_mut(), PortProducer::Transactional(_)) {
+            let eviction = Eviction {
+                connector: Arc::clone(connector),
+                config: Arc::clone(&self.group.config),
+                heartbeat_now: Arc::clone(&self.heartbeat_now),
+            };
+            tasks.spawn(self.stop.token().clone().run_until_cancelled_owned(decide(eviction)));
         }
     }
 

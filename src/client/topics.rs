@@ -37,6 +37,19 @@ pub(crate) async fn partition_counts<C: Connector>(
     describe(cluster, topics, count).await
 }
 
+/// Returns the brokers that have each partition of a topic, the preferred leader first. Returns nothing if the topic does not
+/// exist.
+pub(super) async fn replicas<C: Connector>(
+    cluster: &Cluster<C>,
+    topic: &str,
+) -> Result<Vec<Vec<i32>>, ClientError> {
+    let by_partition = |topic: &MetadataResponseTopic<'_>| {
+        let partitions = topic.partitions.iter().map(|of| (of.partition_index, of.replica_nodes.clone()));
+        partitions.collect::<BTreeMap<_, _>>().into_values().collect()
+    };
+    Ok(describe(cluster, [topic], by_partition).await?.remove(topic).unwrap_or_default())
+}
+
 /// Returns the id of each topic that exists.
 pub(crate) async fn topic_ids<C: Connector>(
     cluster: &Cluster<C>,

@@ -1,5 +1,8 @@
 //! Connects stages to the brokers, with a Kafka client that needs no socket for the broker of this node.
 
+mod failover;
+mod placement;
+
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
@@ -12,10 +15,13 @@ use millstream_runtime::state::StateBackend;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use self::failover::evict_fenced;
+use self::placement::ReplicaPlacement;
 use super::plugin_store;
 use super::state_stores::StateStores;
 use crate::client::{
-    ClientPort, ClusterChangelogs, Connector, PortConfig, StreamTransport, Target, Transport, TransportError,
+    ClientPort, ClusterChangelogs, Connector, NODE_MARK, PortConfig, StreamTransport, Target, Transport,
+    TransportError,
 };
 
 /// The size of the length field in front of each response.
@@ -33,16 +39,24 @@ impl PortFactory for LocalPorts {
     type Port = ClientPort<NodeConnector>;
 
     async fn open(&self, request: PortRequest) -> Result<Self::Port, PortError> {
-        let transactional_id = transactional_id(&request, self.0.node_id);
-        let PortRequest { pipeline, stage, group, from, task, delivery, reads_as, writes_as } = request;
-        let client_id = client_id_of(&pipeline, &stage);
-        let mut config = PortConfig::new(&client_id, &group, from);
-        (config.reads_as, config.writes_as) = (reads_as, writes_as);
-        config.group_instance_id = Some(instance_id(&client_id, task, self.0.node_id));
+        let client_id = client_id_of(&request.pipeline, &request.stage);
+        let config = PortConfig {
+            reads_as: request.reads_as.clone(),
+            writes_as: request.writes_as.clone(),
+            group_instance_id: Some(instance_id(&client_id, request.task, self.0.node_id)),
+            changelog: request.changelog.clone(),
+            ..PortConfig::new(&client_id, &request.group, request.from.clone())
+        };
         let (connector, tasks) = (&self.0, &self.0.tasks);
-        match delivery {
+        match request.delivery {
             Delivery::ExactlyOnce => {
-                ClientPort::open_transactional(connector, config, &transactional_id, tasks).await
+                let transactional_id = transactional_id(&request, self.0.node_id);
+                let mut port =
+                    ClientPort::open_transactional(connector, config, &transactional_id, tasks).await?;
+                port.spawn_evictions(connector, tasks, |eviction| {
+                    evict_fenced(Arc::clone(connector), request, eviction)
+                });
+                Ok(port)
             }
             Delivery::AtLeastOnce => Ok(ClientPort::open(connector, config, tasks)),
         }
@@ -62,7 +76,7 @@ pub(super) fn client_id_of(pipeline: &str, stage: &str) -> String {
 /// always assigned to the same node.
 fn instance_id(client_id: &str, task: u32, node_id: BrokerId) -> String {
     let order = plugin_store::hash(format!("{client_id} {node_id}").as_bytes());
-    format!("{client_id}-task-{task}-{}-node-{node_id}", &order[..4])
+    format!("{client_id}-task-{task}-{}{NODE_MARK}{node_id}", &order[..4])
 }
 
 /// Returns the transactional id of a task. Names of pipelines and stages contain no slash, so each task has an id of
@@ -81,7 +95,8 @@ pub(super) fn state_backend(
     stop: CancellationToken,
 ) -> StateBackend {
     let changelogs = ClusterChangelogs::new(Arc::clone(connector), connector.tasks.clone(), stop);
-    StateBackend { changelogs: Arc::new(changelogs), stores }
+    let placement = Arc::new(ReplicaPlacement(connector.broker.metadata().clone()));
+    StateBackend { changelogs: Arc::new(changelogs), stores, placement }
 }
 
 /// Connects to the broker of this node directly, and to other brokers at the addresses that it knows.

@@ -14,6 +14,8 @@ mod clients;
 mod counts;
 #[path = "exactly_once/stage.rs"]
 mod stage;
+#[path = "exactly_once/standbys.rs"]
+mod standbys;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -30,7 +32,7 @@ use super::node::{PATIENCE, until};
 const INPUT: &str = "in";
 const OUTPUT: &str = "out";
 const PARTITIONS: i32 = 6;
-/// Interval in which one record is sent to each partition.
+/// Interval in which one record is sent to each partition, or as many as `MILLSTREAM_CLUSTER_LOAD` says.
 const BEAT: Duration = Duration::from_millis(20);
 /// Most numbers that are printed for each violation. The others are only counted.
 const SHOWN_MAX: usize = 10;
@@ -107,6 +109,8 @@ fn load(config: &ClientConfig, progress: &Progress) {
     let mut config = config.clone();
     config.set("enable.idempotence", "true").set("message.timeout.ms", "0");
     let producer: ThreadedProducer<DefaultProducerContext> = config.create().expect("valid settings");
+    let each_beat =
+        std::env::var("MILLSTREAM_CLUSTER_LOAD").map_or(1, |load| load.parse().expect("a number"));
     while !progress.is_loaded.load(Ordering::Relaxed) {
         let number = progress.sent.load(Ordering::Relaxed);
         let (key, number) = (key_of(number), number.to_string());
@@ -114,8 +118,9 @@ fn load(config: &ClientConfig, progress: &Progress) {
             let record = BaseRecord::to(INPUT).partition(partition).key(&key).payload(&number);
             producer.send(record).map_err(|(error, _)| error).expect("the queue has room");
         }
-        progress.sent.fetch_add(1, Ordering::Relaxed);
-        thread::sleep(BEAT);
+        if progress.sent.fetch_add(1, Ordering::Relaxed).is_multiple_of(each_beat) {
+            thread::sleep(BEAT);
+        }
     }
     producer.flush(PATIENCE).expect("everything is acknowledged");
 }

@@ -10,8 +10,8 @@ fn counting(on_error: OnError) -> (Fixture, StageSpec) {
     let mut fixture = Fixture::with(test_plugins::TALLY, Environment::default());
     let changelog = changelog_topic("test", "sink");
     fixture.cluster.create_topic(&changelog, 2);
-    let changelogs = Arc::new(fixture.cluster.clone());
-    let backend = StateBackend { changelogs, stores: Arc::new(MemoryStores::default()) };
+    let (cluster, stores) = (Arc::new(fixture.cluster.clone()), Arc::new(MemoryStores::default()));
+    let backend = StateBackend { changelogs: cluster.clone(), stores, placement: cluster };
     fixture.runtime = fixture.runtime.with_state(backend);
     let mut stage = StageSpec { runner: None, from: vec!["in".into()], ..fixture.sink("", on_error) };
     stage.plugins[0].config = "null".to_owned();

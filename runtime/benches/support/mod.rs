@@ -92,6 +92,7 @@ pub(crate) fn stage(position: Position, job: &Job) -> StageSpec {
         plugins: job.plugin.iter().map(plugin).collect(),
         canary: None,
         tables: Vec::new(),
+        standby: 0,
         to: vec![to.into()],
         group: "bench.copy".to_owned(),
         parallelism: 1,

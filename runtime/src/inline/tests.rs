@@ -60,6 +60,7 @@ impl Fixture {
             plugins: vec![plugin],
             canary: None,
             tables: Vec::new(),
+            standby: 0,
             to: vec!["orders".into()],
             group: String::new(),
             parallelism: 2,

@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 
 use super::spec::{
-    BUDGET_MS_MAX, GROUP_BYTES_MAX, INGEST_BUDGET_MS, RETRIES_MAX, RETRY_BACKOFF_MS_MAX, VIEW_BUDGET_MS,
+    BUDGET_MS_MAX, GROUP_BYTES_MAX, INGEST_BUDGET_MS, RETRIES_MAX, RETRY_BACKOFF_MS_MAX, STANDBY_MAX,
+    VIEW_BUDGET_MS,
 };
 use crate::limits::{HTTP_REQUESTS_CEILING, PARALLELISM_MAX, PluginLimits};
 use crate::stage::{Delivery, PLUGINS_MAX, RetryPolicy, TOPICS_MAX};
@@ -277,6 +278,8 @@ fn stage() -> Value {
                 "propertyNames": { "pattern": "^[a-zA-Z0-9._-]{1,100}$" },
                 "additionalProperties": { "oneOf": [{ "$ref": "#/$defs/topicName" }, table()] },
             },
+            "standby": { "type": "integer", "minimum": 0, "maximum": STANDBY_MAX, "default": 0,
+                "description": "Number of other brokers that keep a copy of each partition's state, to take over at once" },
             "group": { "type": ["string", "integer"], "minLength": 1, "maxLength": GROUP_BYTES_MAX, "description": "Consumer group; default: PIPELINE.NAME, with the name of this stage or sink" },
             "parallelism": { "type": "integer", "minimum": 1, "maximum": PARALLELISM_MAX, "default": 1 },
             "compression": { "enum": names, "default": "none" },

@@ -29,6 +29,7 @@ use crate::state::check_store;
 /// Maximum number of retries. A stage that needs more should use the policy `stop`.
 pub(super) const RETRIES_MAX: i64 = 1_000_000;
 pub(super) const RETRY_BACKOFF_MS_MAX: i64 = 600_000;
+pub(super) const STANDBY_MAX: i64 = 8;
 const PARTITIONS_MAX: i64 = 100_000;
 const NAME_BYTES_MAX: usize = 100;
 const TOPIC_NAME_BYTES_MAX: usize = 249;
@@ -108,6 +109,8 @@ pub struct StageDefinition {
     pub plugins: Vec<PluginUse>,
     /// Only stages have tables.
     pub tables: Vec<TableDefinition>,
+    /// The number of other nodes that keep a copy of each partition's state.
+    pub standby: u32,
     pub to: Vec<(String, Place)>,
     pub group: String,
     pub parallelism: u32,
@@ -334,6 +337,7 @@ fn stage(
     let plugins = plugin_uses(&mut fields, &what, problems);
     let to = topics_of(&mut fields, "to", &what, problems);
     let tables = entries(fields.take("tables"), "tables", problems, table);
+    let standby = fields.number("standby", 0, STANDBY_MAX, problems).unwrap_or(0);
     let group = fields.string("group", problems);
     if let Some((group, place)) = &group {
         check_group(group, &what, *place, problems);
@@ -355,6 +359,7 @@ fn stage(
         from,
         plugins,
         tables,
+        standby: u32::try_from(standby).unwrap_or(0),
         to,
         group: group.map_or_else(|| format!("{pipeline}.{name}"), |(group, _)| group),
         parallelism: u32::try_from(parallelism).unwrap_or(1),

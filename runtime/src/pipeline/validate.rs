@@ -25,7 +25,8 @@ use crate::inline::InlineSpec;
 use crate::loader::PluginEngine;
 use crate::plugin::{Capabilities, Instance, PluginError, StartError};
 use crate::runner;
-use crate::stage::{Canary, Delivery, OnError, Previous, RunnerSpec, StagePlugin, StageSpec, StageTable};
+use crate::stage::{Canary, Delivery, OnError, Previous, RunnerSpec, StagePlugin, StageSpec};
+use crate::state::StageTable;
 use crate::state::UsedFormats;
 
 /// The result of a validation.
@@ -193,6 +194,7 @@ fn resolve(
         plugins,
         canary,
         tables: stage.tables.iter().map(table).collect(),
+        standby: stage.standby,
         to: names(&stage.to),
         group: stage.group.clone(),
         parallelism: stage.parallelism,
@@ -212,7 +214,7 @@ fn table(definition: &TableDefinition) -> StageTable {
     StageTable { name: name.clone(), topic: topic.as_str().into(), is_partitioned: *is_partitioned }
 }
 
-/// Checks that one plugin of a stage at most keeps state, and that the tables have a reader.
+/// Checks that one plugin of a stage at most keeps state, and that tables and standbys are of use.
 fn check_state(stage: &StageDefinition, plugins: &[StagePlugin], problems: &mut Problems) {
     if let Some(TableDefinition { name, place, .. }) = stage.tables.first()
         && !plugins.iter().any(|link| link.plugin.has_state())
@@ -226,6 +228,10 @@ fn check_state(stage: &StageDefinition, plugins: &[StagePlugin], problems: &mut 
     }
     let with_state: Vec<&str> =
         plugins.iter().filter(|link| link.plugin.has_state()).map(|link| link.name.as_str()).collect();
+    if with_state.is_empty() && stage.standby > 0 {
+        let message = format!("no plugin of stage {:?} keeps state, so it has no standbys", stage.name);
+        problems.warning(stage.place, message, Some("delete \"standby\"".to_owned()));
+    }
     if let [first, second, ..] = with_state[..] {
         let message = format!("plugins {first:?} and {second:?} of stage {:?} both keep state", stage.name);
         let remedy = "put them into two stages, with a topic between them".to_owned();

@@ -127,6 +127,7 @@ mod tests {
             plugins: Vec::new(),
             canary: None,
             tables: Vec::new(),
+            standby: 0,
             to: vec!["orders".into()],
             group: String::new(),
             parallelism: 1,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{Runtime, key};
-use crate::state::{StageStates, StateEntry, StateError, StatePartition, UsedFormats};
+use crate::state::{StageStates, StateEntry, StateError, StatePartition, StateStandby, UsedFormats};
 
 /// The reason why state can't be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -42,6 +42,11 @@ impl Runtime {
     /// Returns the partitions whose state this node has.
     pub fn state_partitions(&self, pipeline: &str, stage: &str) -> Vec<StatePartition> {
         self.states(pipeline, stage).map(|states| states.partitions()).unwrap_or_default()
+    }
+
+    /// Returns this node's copies of partitions that other nodes work on.
+    pub fn state_standbys(&self, pipeline: &str, stage: &str) -> Vec<StateStandby> {
+        self.states(pipeline, stage).map(|states| states.standbys()).unwrap_or_default()
     }
 
     /// Returns the formats of the values that a stage's stores have had, as far as this node knows.

@@ -181,10 +181,9 @@ impl BatchWorker {
                 position = position.max(batch.next_offset());
                 self.move_to(&partition, position);
                 if let Some(state) = self.state_of(partition.partition) {
-                    if state.is_unsaved() {
-                        let reason = "the changes of its state can't be written to the disk of this node";
-                        return Err(Halt::NoRoom(reason.to_owned()));
-                    }
+                    state.make_room().map_err(|error| {
+                        Halt::NoRoom(format!("can't write the state to the disk of this node: {error}"))
+                    })?;
                     state.move_to(&partition.topic, position);
                     self.fire_timers(&job.topology, &state, TimerClock::Event).await?;
                 }

@@ -15,7 +15,7 @@ use super::port::{
 };
 use super::topic::{TopicInfo, TopicRules};
 use crate::clock::SystemClock;
-use crate::state::{Changelog, ChangelogBounds, ChangelogPart, Changelogs, StateError};
+use crate::state::{Changelog, ChangelogBounds, ChangelogPart, Changelogs, Placement, StateError};
 
 /// Bytes of one partition after which a poll adds no more batches.
 const FETCH_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -368,10 +368,23 @@ impl Changelogs for MemoryCluster {
 
     fn read<'a>(&'a self, of: &'a Changelog, from: i64) -> BoxFuture<'a, Result<ChangelogPart, StateError>> {
         Box::pin(async move {
+            let arrived = self.until(|cluster| cluster.log_of(of, |log| log.end > from).unwrap_or(true));
+            let _ = tokio::time::timeout(Duration::from_secs(1), arrived).await;
             let fetched = self.log_of(of, |log| log.fetch(from))?;
             let (batches, next_offset) = fetched.unwrap_or((Bytes::new(), from));
             Ok(ChangelogPart { batches, next_offset })
         })
+    }
+}
+
+/// Another node comes first for each partition.
+impl Placement for MemoryCluster {
+    fn partitions(&self, topic: &str) -> Option<i32> {
+        i32::try_from(self.lock().topics.get(topic)?.logs.len()).ok()
+    }
+
+    fn rank(&self, _: &Changelog) -> Option<usize> {
+        Some(1)
     }
 }
 

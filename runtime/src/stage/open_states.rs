@@ -7,11 +7,9 @@ use futures_util::stream::{self, BoxStream, StreamExt as _};
 
 use super::any_port::AnyPort;
 use super::port::{PortError, TopicPartition};
-use super::spec::StageTable;
 use super::task::Ended;
-use super::topic::TopicInfo;
 use super::worker::Topology;
-use crate::state::{StageStates, StateError, TableSource};
+use crate::state::{StageStates, StateError};
 
 /// Partitions whose state is restored at the same time.
 const RESTORED_MAX: usize = 4;
@@ -24,48 +22,32 @@ pub(super) fn partition_numbers(partitions: &[TopicPartition]) -> BTreeSet<i32> 
     partitions.iter().map(|partition| partition.partition).collect()
 }
 
-/// Arguments of the functions that open the state of partitions.
-#[derive(Clone, Copy)]
-pub(super) struct Needs<'a> {
-    pub(super) states: &'a StageStates,
-    pub(super) port: &'a AnyPort,
-    pub(super) tables: &'a [StageTable],
-    /// The number of partitions of the input.
-    pub(super) partitions: i32,
-}
-
-/// Opens the state of these partitions. Returns those with one number as soon as their state is open. If their last
-/// owner has died in a transaction, that takes until its timeout, and the other partitions need not wait for it.
+/// Opens the state of these partitions. Returns those with one number as soon as their state is open. Some
+/// must read a long changelog, and the others need not wait for that.
 pub(super) fn open_states<'a>(
-    needs: Needs<'a>,
+    states: &'a StageStates,
+    port: &'a AnyPort,
     assigned: Vec<TopicPartition>,
 ) -> BoxStream<'a, Result<Opened, PortError>> {
     let mut by_number: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
     for partition in assigned {
         by_number.entry(partition.partition).or_default().push(partition);
     }
-    let opening = by_number.into_iter().map(move |(number, of)| open_state(needs, number, of));
+    let opening = by_number.into_iter().map(move |(number, of)| open_state(states, port, number, of));
     Box::pin(stream::iter(opening).buffer_unordered(RESTORED_MAX))
 }
 
 /// Opens the state of the partitions with this number, after the commits of their last owner are decided.
 async fn open_state(
-    Needs { states, port, tables, partitions: count }: Needs<'_>,
+    states: &StageStates,
+    port: &AnyPort,
     number: i32,
     partitions: Vec<TopicPartition>,
 ) -> Result<Opened, PortError> {
-    let topics: Vec<Arc<str>> = tables.iter().map(|table| Arc::clone(&table.topic)).collect();
-    let described = if topics.is_empty() { Vec::new() } else { port.describe_topics(&topics).await? };
-    let mut sources = Vec::new();
-    for (StageTable { name, topic, is_partitioned }, info) in tables.iter().zip(described) {
-        let info = TopicInfo::require(topic, info).map_err(PortError::Unavailable)?;
-        let (store, topic, partitions) = (name.clone(), Arc::clone(topic), info.partitions);
-        sources.push(TableSource { store, topic, partitions, is_partitioned: *is_partitioned });
-    }
     let committed = port.committed(&partitions).await?;
     let positions = partitions.iter().zip(&committed);
     let positions = positions.filter_map(|(of, offset)| Some((Arc::clone(&of.topic), (*offset)?)));
-    states.open(number, count, positions.collect(), &sources).await.map_err(|error| match error {
+    states.open(number, positions.collect()).await.map_err(|error| match error {
         StateError::Fatal(reason) => PortError::Fatal(reason),
         error @ (StateError::Unavailable(_) | StateError::Damaged(_)) => {
             PortError::Unavailable(error.to_string())

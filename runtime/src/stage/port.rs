@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::spec::{Delivery, StageSpec};
 use super::topic::TopicInfo;
+use crate::state::changelog_topic;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {
@@ -156,6 +157,8 @@ pub struct PortRequest {
     /// The number of the task within the stage, on this node.
     pub task: u32,
     pub delivery: Delivery,
+    /// The changelog of a stage with state. Each partition belongs on the nodes with the replicas of its changelog.
+    pub changelog: Option<Arc<str>>,
     /// The principal that reads and commits, and the one that writes.
     pub reads_as: String,
     pub writes_as: String,
@@ -170,6 +173,7 @@ impl PortRequest {
             from: spec.from.clone(),
             task,
             delivery: spec.delivery,
+            changelog: spec.has_state().then(|| changelog_topic(&spec.pipeline, &spec.name).into()),
             reads_as: spec.reads_as(),
             writes_as: spec.writes_as(),
         }

@@ -74,6 +74,7 @@ fn member(stage: &str, from: &[&str], delivery: Delivery) -> PortRequest {
         from: from.iter().map(|topic| Arc::from(*topic)).collect(),
         task: 0,
         delivery,
+        changelog: None,
         reads_as: PRINCIPAL.to_owned(),
         writes_as: PRINCIPAL.to_owned(),
     }

@@ -12,6 +12,7 @@ use crate::clock::SharedClock;
 use crate::grants::{Grants, RunnerKind};
 use crate::limits::PluginLimits;
 use crate::plugin::{Capabilities, InstanceConfig, Plugin, StageNames, TracingLog};
+use crate::state::StageTable;
 
 /// The most topics that a stage may read, and the most that it may write.
 pub const TOPICS_MAX: usize = 64;
@@ -166,17 +167,6 @@ impl StagePlugin {
     }
 }
 
-/// A topic in which the plugins of a stage look values up.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StageTable {
-    /// The name of the store that plugins read.
-    pub name: String,
-    pub topic: Arc<str>,
-    /// True if the topic has the partitions of the stage's input, by the same keys. Then each partition of the input needs
-    /// only the one with its number.
-    pub is_partitioned: bool,
-}
-
 /// The additional specification of a source or a sink.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunnerSpec {
@@ -197,6 +187,8 @@ pub struct StageSpec {
     pub plugins: Vec<StagePlugin>,
     pub canary: Option<Canary>,
     pub tables: Vec<StageTable>,
+    /// The number of other nodes that keep a copy of each partition's state.
+    pub standby: u32,
     /// The output topics. The first one is the default.
     pub to: Vec<Arc<str>>,
     pub group: String,
@@ -247,6 +239,7 @@ impl StageSpec {
             && self.from == other.from
             && self.to == other.to
             && self.tables == other.tables
+            && self.standby == other.standby
             && self.group == other.group
             && self.parallelism == other.parallelism
             && self.on_error == other.on_error

@@ -257,7 +257,14 @@ impl StageShared {
         let StageSpec { pipeline, name, .. } = &self.spec;
         if self.spec.has_state() {
             let (backend, clock) = (backend.clone(), Arc::clone(&self.clock));
-            let states = StageStates::new(backend, clock, pipeline, name, self.spec.reads_as());
+            let states = StageStates::new(
+                backend,
+                clock,
+                pipeline,
+                name,
+                self.spec.reads_as(),
+                self.spec.tables.clone(),
+            );
             self.states = Some(Arc::new(states));
         }
         self

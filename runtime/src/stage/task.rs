@@ -14,7 +14,7 @@ use futures_util::stream::{BoxStream, StreamExt as _};
 use tokio_util::sync::CancellationToken;
 
 use super::any_port::{AnyFactory, AnyPort};
-use super::open_states::{Needs, Opened, check_partitions, open_states, partition_numbers};
+use super::open_states::{Opened, check_partitions, open_states, partition_numbers};
 use super::port::{Commit, Polled, PortError, PortRequest, SeekTo, TopicPartition};
 use super::spec::OnError;
 use super::status::{StageFailure, StageShared, StageState};
@@ -379,9 +379,7 @@ impl<'a> Session<'a> {
             assigned.iter().for_each(|partition| self.port.seek(partition, SeekTo::Paused));
             // They are read again from their committed offsets.
             fetched.clear();
-            let partitions = self.topology.sources.values().next().copied().unwrap_or(0);
-            let needs = Needs { states, port: self.port, tables: &self.shared.spec.tables, partitions };
-            self.opening = Some(open_states(needs, assigned));
+            self.opening = Some(open_states(states, self.port, assigned));
         }
         if fetched.is_empty() {
             return Ok(());

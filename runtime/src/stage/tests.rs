@@ -80,6 +80,7 @@ impl Fixture {
             plugins: guests.iter().enumerate().map(plugin).collect(),
             canary: None,
             tables: Vec::new(),
+            standby: 0,
             to: vec!["out".into()],
             group: "test.stage".to_owned(),
             parallelism: 1,

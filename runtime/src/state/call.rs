@@ -8,6 +8,7 @@ use super::changelog::ENTRY_BYTES_MAX;
 use super::changes::{Changes, SCAN_BYTES_MAX};
 use super::entry::Entry;
 use super::key::{check_store, key_of, range_of, within};
+use super::lookup::Lookup;
 use super::partition::{PartitionState, format_key};
 use super::port::StateError;
 use super::timer::{Timer, TimerClock, timers_of};
@@ -133,23 +134,26 @@ impl StateCall {
     /// Returns the values of these keys, in their order.
     pub(crate) fn get(&self, store: &str, keys: &[Vec<u8>]) -> Result<Vec<Option<Entry>>, CallError> {
         check_store(store).map_err(CallError::Invalid)?;
-        let (mut bytes, table) = (0, self.state.table(store));
-        let value = |key: &Vec<u8>| {
-            let found = match table {
-                Some(table) => table.get(key)?,
-                None => self.find(&key_of(store, key))?.filter(|entry| entry.is_alive(self.now_ms)),
-            };
-            bytes += found.as_ref().map_or(0, |entry| entry.bytes.len());
-            if bytes > self.answer_bytes_max {
-                let message = format!(
-                    "the values of {} keys of store {store:?} don't fit the plugin's memory: ask for fewer",
-                    keys.len()
-                );
-                return Err(CallError::Invalid(message));
+        let found = match self.state.table(store) {
+            Some(table) => {
+                let mut lookup = Lookup::new(keys.iter().map(Vec::as_slice).collect(), self.answer_bytes_max);
+                table.look_up(&mut lookup)?;
+                lookup.into_values()
             }
-            Ok(found)
+            None => {
+                let keys: Vec<Vec<u8>> = keys.iter().map(|key| key_of(store, key)).collect();
+                let mut lookup = Lookup::new(keys.iter().map(Vec::as_slice).collect(), self.answer_bytes_max);
+                self.state.look_up(&self.changes, &mut lookup)?;
+                lookup.into_values()
+            }
         };
-        keys.iter().map(value).collect()
+        let Some(found) = found else {
+            return Err(CallError::Invalid(format!(
+                "the values of {} keys of store {store:?} don't fit the plugin's memory: ask for fewer",
+                keys.len()
+            )));
+        };
+        Ok(found.into_iter().map(|entry| entry.filter(|entry| entry.is_alive(self.now_ms))).collect())
     }
 
     /// Returns the entries from `start` on and before `end`, in the order of their keys.
@@ -262,7 +266,7 @@ impl StateCall {
 
     fn find(&self, key: &[u8]) -> Result<Option<Entry>, StateError> {
         match self.changes.get(key) {
-            Some(entry) => Ok(entry.clone()),
+            Some(entry) => Ok(entry.cloned()),
             None => self.state.get(key),
         }
     }
@@ -283,7 +287,7 @@ impl StateCall {
             return Ok(());
         }
         let layers = [changes, &self.changes];
-        let most = self.state.size_at_most(&layers);
+        let most = self.state.size_at_most(&layers)?;
         if most.keys <= self.keys_max && most.bytes <= self.bytes_max {
             return Ok(());
         }

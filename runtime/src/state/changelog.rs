@@ -32,7 +32,7 @@ pub(super) fn encode(changes: &Changes, compression: Compression, now_ms: i64) -
     let mut batch = empty();
     for (key, entry) in changes.iter() {
         loop {
-            match append(&mut batch, now_ms, key, entry.as_ref()) {
+            match append(&mut batch, now_ms, key, entry) {
                 Ok(()) => break,
                 Err(_) if !batch.is_empty() => finished.push(finish(std::mem::replace(&mut batch, empty()))),
                 Err(error) => unreachable!("the sizes of entries are limited: {error}"),

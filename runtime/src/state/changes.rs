@@ -44,18 +44,19 @@ impl Changes {
         }
     }
 
-    pub(super) fn get(&self, key: &[u8]) -> Option<&Option<Entry>> {
-        self.by_key.get(key)
+    /// Returns the change of a key, if there is one.
+    pub(super) fn get(&self, key: &[u8]) -> Option<Option<&Entry>> {
+        self.by_key.get(key).map(Option::as_ref)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Vec<u8>, &Option<Entry>)> {
-        self.by_key.iter()
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&[u8], Option<&Entry>)> {
+        self.by_key.iter().map(|(key, entry)| (key.as_slice(), entry.as_ref()))
     }
 
-    pub(super) fn range(&self, range: Range<Vec<u8>>) -> impl Iterator<Item = (&Vec<u8>, &Option<Entry>)> {
+    pub(super) fn range(&self, range: Range<Vec<u8>>) -> impl Iterator<Item = (&[u8], Option<&Entry>)> {
         // A range that ends before it starts is empty here, and a panic for the map.
         let range = if range.start < range.end { range } else { Vec::new()..Vec::new() };
-        self.by_key.range(range)
+        self.by_key.range(range).map(|(key, entry)| (key.as_slice(), entry.as_ref()))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -96,10 +97,7 @@ pub(super) fn scan(
             Some((last, _)) if stored.len() == CHUNK_ENTRIES => [last.as_slice(), &[0]].concat(),
             _ => end.clone(),
         };
-        let changed = layers.iter().map(|layer| {
-            let entries = layer.range(start.clone()..chunk_end.clone());
-            source(entries.map(|(key, entry)| (key.as_slice(), entry.as_ref())))
-        });
+        let changed = layers.iter().map(|layer| source(layer.range(start.clone()..chunk_end.clone())));
         let stored = source(stored.iter().map(|(key, entry)| (key.as_slice(), Some(entry))));
         let mut sources: Vec<Source<'_>> = changed.chain([stored]).collect();
         while let Some(key) = sources.iter_mut().filter_map(|source| Some(source.peek()?.0)).min() {

@@ -24,10 +24,14 @@ impl Entry {
     /// Returns the form in which local stores have it.
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut encoded = Vec::with_capacity(self.bytes.len() + 2);
-        put_varlong(&mut encoded, self.format.into());
-        put_varlong(&mut encoded, self.expires_ms.unwrap_or(NEVER));
-        encoded.extend_from_slice(&self.bytes);
+        self.encode_into(&mut encoded);
         encoded
+    }
+
+    pub(super) fn encode_into(&self, encoded: &mut Vec<u8>) {
+        put_varlong(encoded, self.format.into());
+        put_varlong(encoded, self.expires_ms.unwrap_or(NEVER));
+        encoded.extend_from_slice(&self.bytes);
     }
 
     pub(super) fn decode(mut encoded: &[u8]) -> Result<Self, StateError> {

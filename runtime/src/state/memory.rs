@@ -4,11 +4,17 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use super::changelog::Form;
 use super::changes::Changes;
+use super::copy::LocalCopy;
 use super::entry::Entry;
 use super::key::{range_of, within};
 use super::partition::PartitionState;
-use super::port::{Changelog, EachEntry, LocalStore, LocalStores, Saved, StateError, StoreChange, StoreSize};
+use super::port::{
+    Changelog, ChangelogBounds, EachEntry, EachValue, LocalStore, LocalStores, Saved, StateError,
+    StoreChange, StoreSize,
+};
+use crate::clock::SystemClock;
 
 /// Local stores in memory. Clones have the same stores, which outlive their use as files do.
 #[derive(Clone, Default)]
@@ -57,8 +63,12 @@ impl LocalStore for MemoryStore {
         Ok(self.lock().saved)
     }
 
-    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StateError> {
-        Ok(self.lock().entries.get(key).cloned())
+    fn get_each(&self, keys: &[&[u8]], each: &mut EachValue<'_>) -> Result<(), StateError> {
+        let content = self.lock();
+        let mut found =
+            keys.iter().enumerate().filter_map(|(at, key)| Some((at, content.entries.get(*key)?)));
+        found.all(|(at, value)| each(at, value).is_continue());
+        Ok(())
     }
 
     fn scan(&self, start: &[u8], end: &[u8], each: &mut EachEntry<'_>) -> Result<(), StateError> {
@@ -102,8 +112,11 @@ impl PartitionState {
             partition,
             reads_as: String::new(),
         };
-        let (store, saved) = (MemoryStore(Arc::default()), Saved { next_offset: 0, saved_ms: 0 });
-        Self::new(changelog, Arc::new(store), saved, BTreeMap::new(), BTreeMap::new())
+        let bounds =
+            ChangelogBounds { topic_id: String::new(), start_offset: 0, stable_offset: 0, end_offset: 0 };
+        let store = Box::new(MemoryStore(Arc::default()));
+        LocalCopy::new(changelog, Form::Changelog, &bounds, store, &SystemClock::shared())
+            .and_then(|copy| Self::new(Arc::new(copy), BTreeMap::new(), BTreeMap::new()))
             .expect("an empty store has no errors")
     }
 

@@ -4,44 +4,42 @@
 //! | --- | --- | --- |
 //! | gathered | changes of batches that have succeeded | their unit is sent for its commit |
 //! | sent | changes of units whose commit is not confirmed | in their order, when it is |
-//! | committed, saving | committed changes | the local store has them |
-//! | local store | everything before | |
+//! | the [copy](super::copy) | everything that is committed | |
 //!
 //! The plugin sees all layers. Others see only what is committed.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{ControlFlow, Range};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use millstream_record::Compression;
 
 use super::changelog;
-use super::changes::{Changes, scan};
+use super::changes::Changes;
+use super::copy::LocalCopy;
 use super::entry::Entry;
 use super::key::{EVENT_TIME, FORMATS, range_of, within};
-use super::port::{Changelog, LocalStore, Saved, StateError, StoreSize};
+use super::lookup::Lookup;
+use super::port::{Changelog, StateError, StoreSize};
 use super::table::Table;
 use super::timer::{Timer, TimerClock};
 
-/// Memory of committed changes that may wait for the local store.
-const UNSAVED_BYTES_MAX: usize = 512 * 1024 * 1024;
+/// Memory of committed changes from which the stage waits for the local store.
+const UNSAVED_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// See the module's documentation.
 pub(crate) struct PartitionState {
-    changelog: Changelog,
-    store: Arc<dyn LocalStore>,
-    /// Also locked while the plugin reads the disk, so only threads that may block lock it.
+    copy: Arc<LocalCopy>,
+    /// Also locked while the plugin reads the disk, so only threads that may block lock it. It is locked before the copy.
     memory: Mutex<Memory>,
-    /// The size of the local store.
-    size: Mutex<StoreSize>,
     /// By the names of their stores.
     tables: BTreeMap<String, Table>,
     /// The number of the last unit whose commit is confirmed.
     confirmed: AtomicU64,
-    /// Held while the local store is written.
-    writing: Mutex<()>,
+    /// Memory of the changes that were sent since the end of the changelog was last noted.
+    sent_bytes: AtomicUsize,
 }
 
 struct Memory {
@@ -49,9 +47,6 @@ struct Memory {
     /// With the numbers of their units.
     sent: VecDeque<(u64, Changes)>,
     sent_count: u64,
-    committed: Changes,
-    saving: Arc<Changes>,
-    saved: Saved,
     end: Option<ChangelogEnd>,
     event_time: Option<i64>,
     /// The formats of the values that stores have had.
@@ -87,45 +82,33 @@ impl SentChanges {
 }
 
 impl PartitionState {
-    /// Creates the state from a local store that contains the whole changelog.
+    /// Creates the state from a copy that contains the whole changelog.
     pub(super) fn new(
-        changelog: Changelog,
-        store: Arc<dyn LocalStore>,
-        saved: Saved,
+        copy: Arc<LocalCopy>,
         positions: BTreeMap<Arc<str>, i64>,
         tables: BTreeMap<String, Table>,
     ) -> Result<Self, StateError> {
-        let event_time = store.get(EVENT_TIME)?.map(|value| Entry::decode(&value)).transpose()?;
-        let event_time = event_time.and_then(|entry| str::from_utf8(&entry.bytes).ok()?.parse().ok());
         let mut formats = BTreeSet::new();
-        let Range { start, end } = range_of(FORMATS, b"", None);
-        store.scan(&start, &end, &mut |key, _| {
+        copy.scan(&[], range_of(FORMATS, b"", None), &mut |key, _| {
             formats.extend(format_of(key));
             ControlFlow::Continue(())
         })?;
-        let memory = Memory {
+        let memory = Mutex::new(Memory {
             gathered: Changes::default(),
             sent: VecDeque::new(),
             sent_count: 0,
-            committed: Changes::default(),
-            saving: Arc::default(),
-            saved,
             end: None,
-            event_time,
+            event_time: None,
             formats,
             quiet_until: [i64::MIN; TimerClock::ALL.len()],
             positions,
-        };
-        let size = Mutex::new(store.size()?);
-        Ok(Self {
-            changelog,
-            store,
-            memory: Mutex::new(memory),
-            size,
-            tables,
-            confirmed: AtomicU64::new(0),
-            writing: Mutex::default(),
-        })
+        });
+        let state =
+            Self { copy, memory, tables, confirmed: AtomicU64::new(0), sent_bytes: AtomicUsize::new(0) };
+        let event_time = state.get(EVENT_TIME)?;
+        state.lock().event_time =
+            event_time.and_then(|entry| str::from_utf8(&entry.bytes).ok()?.parse().ok());
+        Ok(state)
     }
 
     /// Deletes everything with the next unit. The stage reads its input from the beginning, so what the state knows of it would
@@ -134,7 +117,7 @@ impl PartitionState {
         let mut memory = self.lock();
         let mut forgotten = Changes::default();
         let every = Vec::new()..vec![0xff];
-        scan(&[], &*self.store, every, &mut |key, _| {
+        self.copy.scan(&[], every, &mut |key, _| {
             forgotten.insert(key.to_vec(), None);
             ControlFlow::Continue(())
         })?;
@@ -143,12 +126,16 @@ impl PartitionState {
         Ok(())
     }
 
+    pub(super) fn changelog(&self) -> &Changelog {
+        self.copy.of()
+    }
+
     pub(crate) fn partition(&self) -> i32 {
-        self.changelog.partition
+        self.changelog().partition
     }
 
     pub(crate) fn topic(&self) -> &Arc<str> {
-        &self.changelog.topic
+        &self.changelog().topic
     }
 
     pub(super) fn table(&self, store: &str) -> Option<&Table> {
@@ -157,19 +144,19 @@ impl PartitionState {
 
     /// Returns the value that the plugin sees.
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Entry>, StateError> {
-        let found = {
-            let memory = self.lock();
-            memory.layers().into_iter().find_map(|layer| layer.get(key)).cloned()
-        };
-        // Whatever leaves the layers is in the store before.
-        match found {
-            Some(entry) => Ok(entry),
-            None => self.stored(key),
-        }
+        let mut lookup = Lookup::new(vec![key], usize::MAX);
+        self.look_up(&Changes::default(), &mut lookup)?;
+        Ok(lookup.into_values().and_then(|mut values| values.pop()).flatten())
     }
 
-    fn stored(&self, key: &[u8]) -> Result<Option<Entry>, StateError> {
-        self.store.get(key)?.map(|value| Entry::decode(&value)).transpose()
+    /// Finds the values that the plugin sees. `changes` are those of its call.
+    pub(super) fn look_up(&self, changes: &Changes, lookup: &mut Lookup<'_>) -> Result<(), StateError> {
+        let mut wanted = lookup.all();
+        for layer in self.lock().layers(&[changes]) {
+            lookup.in_layer(layer, &mut wanted);
+        }
+        // A change leaves the layers only after the copy has it.
+        self.copy.look_up(lookup, wanted)
     }
 
     /// Passes the entries that the plugin sees to `each`, in the order of their keys. `changes` are those of its call.
@@ -179,9 +166,7 @@ impl PartitionState {
         range: Range<Vec<u8>>,
         each: &mut dyn FnMut(&[u8], &Entry) -> ControlFlow<()>,
     ) -> Result<(), StateError> {
-        let memory = self.lock();
-        let layers: Vec<&Changes> = [changes].into_iter().chain(memory.layers()).collect();
-        scan(&layers, &*self.store, range, each)
+        self.copy.scan(&self.lock().layers(&[changes]), range, each)
     }
 
     /// Passes the entries that others see to `each`.
@@ -190,15 +175,13 @@ impl PartitionState {
         range: Range<Vec<u8>>,
         each: &mut dyn FnMut(&[u8], &Entry) -> ControlFlow<()>,
     ) -> Result<(), StateError> {
-        let mut memory = self.lock();
-        memory.settle(self.confirmed());
-        scan(&[&memory.committed, &memory.saving], &*self.store, range, each)
+        self.committed().scan(&[], range, each)
     }
 
     /// Adds the changes of a batch to those of the next unit. `event_time` is the latest timestamp of its records.
     pub(super) fn apply(&self, changes: Changes, event_time: Option<i64>) {
+        self.settle();
         let mut memory = self.lock();
-        memory.settle(self.confirmed());
         for (at, clock) in TimerClock::ALL.into_iter().enumerate() {
             let mut set = changes.range(clock.keys(0, None)).filter(|(_, entry)| entry.is_some());
             if let Some(first) = set.next().and_then(|(key, _)| Timer::of_key(clock, key)) {
@@ -228,6 +211,7 @@ impl PartitionState {
         }
         let gathered = std::mem::take(&mut memory.gathered);
         let batches = changelog::encode(&gathered, compression, now_ms);
+        self.sent_bytes.fetch_add(gathered.bytes(), Ordering::Relaxed);
         memory.sent_count += 1;
         let number = memory.sent_count;
         memory.sent.push_back((number, gathered));
@@ -243,7 +227,7 @@ impl PartitionState {
         }
         let mut due = Vec::new();
         let mut next = i64::MAX;
-        scan(&memory.layers(), &*self.store, clock.keys(0, None), &mut |key, _| {
+        self.copy.scan(&memory.layers(&[]), clock.keys(0, None), &mut |key, _| {
             let Some(timer) = Timer::of_key(clock, key) else { return ControlFlow::Continue(()) };
             if timer.at > now || due.len() == at_most {
                 next = timer.at;
@@ -284,9 +268,10 @@ impl PartitionState {
         self.lock().formats.clone()
     }
 
-    /// True if many committed changes wait for the local store, because it can't be written.
-    pub(crate) fn is_unsaved(&self) -> bool {
-        self.unsaved().0 > UNSAVED_BYTES_MAX
+    /// Writes the local store now if it has fallen far behind, so that a slow disk slows the stage down. Blocks.
+    pub(crate) fn make_room(&self) -> Result<(), StateError> {
+        let copy = self.committed();
+        if copy.unsaved_bytes() > UNSAVED_BYTES_MAX { copy.save_if_due() } else { Ok(()) }
     }
 
     /// Returns the next offset of each topic of the stage's input.
@@ -299,93 +284,77 @@ impl PartitionState {
     }
 
     /// Returns the size that the state has at most, with these changes: a key that several layers have counts several times.
-    pub(super) fn size_at_most(&self, changes: &[&Changes]) -> StoreSize {
-        let memory = self.lock();
-        let layers = memory.layers();
-        let mut size = self.saved_size();
-        for layer in changes.iter().copied().chain(layers) {
-            size.keys += layer.len() as u64;
-            size.bytes += layer.bytes() as u64;
-        }
-        size
+    pub(super) fn size_at_most(&self, changes: &[&Changes]) -> Result<StoreSize, StateError> {
+        self.copy.with_layers(&self.lock().layers(changes), |layers, _| {
+            let mut size = self.saved_size();
+            for layer in layers {
+                size.keys += layer.len() as u64;
+                size.bytes += layer.bytes() as u64;
+            }
+            Ok(size)
+        })
     }
 
     /// Returns the size of the state with these changes, the latest first. Looks up each changed key.
     pub(super) fn size_with(&self, changes: &[&Changes]) -> Result<StoreSize, StateError> {
-        let memory = self.lock();
-        let mut newest: BTreeMap<&[u8], Option<&Entry>> = BTreeMap::new();
-        for layer in changes.iter().copied().chain(memory.layers()) {
-            for (key, entry) in layer.iter() {
-                newest.entry(key).or_insert(entry.as_ref());
+        self.copy.with_layers(&self.lock().layers(changes), |layers, store| {
+            let mut newest: BTreeMap<&[u8], Option<&Entry>> = BTreeMap::new();
+            for (key, entry) in layers.iter().flat_map(|layer| layer.iter()) {
+                newest.entry(key).or_insert(entry);
             }
-        }
-        let mut size = self.store.size()?;
-        for (key, entry) in newest {
-            if let Some(stored) = self.store.get(key)? {
+            let (mut size, keys) = (store.size()?, newest.keys().copied().collect::<Vec<_>>());
+            store.get_each(&keys, &mut |at, stored| {
                 size.keys = size.keys.saturating_sub(1);
-                size.bytes = size.bytes.saturating_sub((key.len() + stored.len()) as u64);
+                size.bytes = size.bytes.saturating_sub((keys[at].len() + stored.len()) as u64);
+                ControlFlow::Continue(())
+            })?;
+            for (key, entry) in newest {
+                if let Some(entry) = entry {
+                    size.keys += 1;
+                    size.bytes += (key.len() + entry.encode().len()) as u64;
+                }
             }
-            if let Some(entry) = entry {
-                size.keys += 1;
-                size.bytes += (key.len() + entry.encode().len()) as u64;
-            }
-        }
-        Ok(size)
+            Ok(size)
+        })
     }
 
     /// Returns the size of what is committed, without the changes that the local store does not have yet.
     pub(super) fn saved_size(&self) -> StoreSize {
-        *self.size.lock().expect("no code panics while it holds this lock")
+        self.copy.saved_size()
     }
 
-    /// Returns the memory of the committed changes that the local store does not have, and the time of its last write.
-    pub(super) fn unsaved(&self) -> (usize, i64) {
-        let mut memory = self.lock();
-        memory.settle(self.confirmed());
-        (memory.committed.bytes(), memory.saved.saved_ms)
+    /// Returns the memory of the changes that were sent since the end of the changelog was last noted.
+    pub(super) fn sent_bytes(&self) -> usize {
+        self.sent_bytes.load(Ordering::Relaxed)
     }
 
-    fn confirmed(&self) -> u64 {
-        self.confirmed.load(Ordering::Acquire)
-    }
-
-    /// Notes the present end of the changelog. The local store contains it when a later unit is committed and saved.
+    /// Notes the present end of the changelog. The copy contains it when a later unit is committed. Blocks.
     pub(super) fn set_end(&self, offset: i64) {
+        self.settle();
         let mut memory = self.lock();
-        memory.end = Some(ChangelogEnd { offset, sent: memory.sent_count });
+        let sent = memory.sent_count;
+        // If commits are slow, newer and newer ends would never be followed by one.
+        if memory.end.is_none_or(|end| end.sent == sent) {
+            memory.end = Some(ChangelogEnd { offset, sent });
+            self.sent_bytes.store(0, Ordering::Relaxed);
+        }
     }
 
-    /// Writes the committed changes to the local store. Blocks.
-    pub(super) fn save(&self, now_ms: i64) -> Result<(), StateError> {
-        // Not a lock of the caller's future: that may be dropped, and this goes on.
-        let _writing = self.writing.lock().expect("no code panics while it holds this lock");
-        let (saving, saved) = {
-            let mut memory = self.lock();
-            let confirmed = self.confirmed();
-            memory.settle(confirmed);
-            memory.saving = Arc::new(std::mem::take(&mut memory.committed));
-            let contained = memory.end.filter(|end| end.sent < confirmed).map(|end| end.offset);
-            let next_offset = memory.saved.next_offset.max(contained.unwrap_or(0));
-            (Arc::clone(&memory.saving), Saved { next_offset, saved_ms: now_ms })
-        };
-        let written = write(&*self.store, &saving, saved);
-        let size = self.store.size();
-        let mut memory = self.lock();
-        drop(saving);
-        let saving = std::mem::take(&mut memory.saving);
-        match written.and(size) {
-            Ok(size) => {
-                memory.saved = saved;
-                *self.size.lock().expect("no code panics while it holds this lock") = size;
-                Ok(())
-            }
-            Err(error) => {
-                let later = std::mem::take(&mut memory.committed);
-                memory.committed = Arc::into_inner(saving).expect("only this function has it");
-                memory.committed.extend(later);
-                Err(error)
-            }
+    /// Moves the changes of confirmed units to the copy. Blocks.
+    pub(super) fn settle(&self) {
+        let (mut memory, confirmed) = (self.lock(), self.confirmed.load(Ordering::Acquire));
+        while let Some((_, changes)) = memory.sent.pop_front_if(|(number, _)| *number <= confirmed) {
+            self.copy.extend(changes);
         }
+        if let Some(end) = memory.end.take_if(|end| end.sent < confirmed) {
+            self.copy.advance(end.offset);
+        }
+    }
+
+    /// Returns the copy with everything that is committed. Blocks.
+    pub(super) fn committed(&self) -> &Arc<LocalCopy> {
+        self.settle();
+        &self.copy
     }
 
     fn lock(&self) -> MutexGuard<'_, Memory> {
@@ -393,29 +362,11 @@ impl PartitionState {
     }
 }
 
-/// Writes changes to a local store.
-pub(super) fn write(store: &dyn LocalStore, changes: &Changes, saved: Saved) -> Result<(), StateError> {
-    let encoded: Vec<Option<Vec<u8>>> =
-        changes.iter().map(|(_, entry)| entry.as_ref().map(Entry::encode)).collect();
-    let keys = changes.iter().map(|(key, _)| key.as_slice());
-    store.write(&mut keys.zip(encoded.iter().map(Option::as_deref)), saved)
-}
-
 impl Memory {
-    /// Returns the layers above the local store, the latest first.
-    fn layers(&self) -> Vec<&Changes> {
+    /// Returns `above`, and then the layers above the copy, the latest first.
+    fn layers<'a>(&'a self, above: &[&'a Changes]) -> Vec<&'a Changes> {
         let sent = self.sent.iter().rev().map(|(_, changes)| changes);
-        [&self.gathered].into_iter().chain(sent).chain([&self.committed, &*self.saving]).collect()
-    }
-
-    /// Moves the changes of confirmed units to the committed ones.
-    fn settle(&mut self, confirmed: u64) {
-        while let Some((number, _)) = self.sent.front()
-            && *number <= confirmed
-            && let Some((_, changes)) = self.sent.pop_front()
-        {
-            self.committed.extend(changes);
-        }
+        above.iter().copied().chain([&self.gathered]).chain(sent).collect()
     }
 }
 

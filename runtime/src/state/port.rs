@@ -64,6 +64,16 @@ pub trait Changelogs: Send + Sync + 'static {
     fn read<'a>(&'a self, of: &'a Changelog, from: i64) -> BoxFuture<'a, Result<ChangelogPart, StateError>>;
 }
 
+/// Tells where the partitions of topics are. Its functions return at once.
+pub trait Placement: Send + Sync + 'static {
+    /// Returns the number of partitions of a topic; none if it does not exist.
+    fn partitions(&self, topic: &str) -> Option<i32>;
+
+    /// Returns the number of running nodes that would get this partition of a stage before this node does. None if this node
+    /// is not among those that are meant to get it.
+    fn rank(&self, of: &Changelog) -> Option<usize>;
+}
+
 /// Opens local stores. All functions of local stores block.
 pub trait LocalStores: Send + Sync + 'static {
     /// Opens the store of a changelog partition. A store that belongs to a topic with another id, is damaged or is too old, is
@@ -71,7 +81,7 @@ pub trait LocalStores: Send + Sync + 'static {
     /// the store open: the caller ensures that.
     fn open(&self, of: &Changelog, topic_id: &str) -> Result<Box<dyn LocalStore>, StateError>;
 
-    /// Deletes the store of a changelog partition, if there is one. Nobody has it open.
+    /// Deletes the store of a changelog partition, if there is one. If it is still open, it is not written any more.
     fn remove(&self, of: &Changelog) -> Result<(), StateError>;
 }
 
@@ -98,13 +108,26 @@ pub type StoreChange<'a> = (&'a [u8], Option<&'a [u8]>);
 /// Receives an entry of a scan, and returns whether to continue.
 pub type EachEntry<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
+/// Receives the index of a key and its value, and returns whether to continue.
+pub type EachValue<'a> = dyn FnMut(usize, &[u8]) -> ControlFlow<()> + 'a;
+
 /// A copy of a changelog partition on the disk of this node. It may be larger than memory. If it is lost, the changelog
 /// contains all of it.
 pub trait LocalStore: Send + Sync {
     /// Returns how much it contains; none if it is empty.
     fn saved(&self) -> Result<Option<Saved>, StateError>;
 
-    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StateError>;
+    /// Passes the value of each key that has one to `each`. Sorted keys are found fastest.
+    fn get_each(&self, keys: &[&[u8]], each: &mut EachValue<'_>) -> Result<(), StateError>;
+
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StateError> {
+        let mut found = None;
+        self.get_each(&[key], &mut |_, value| {
+            found = Some(value.to_vec());
+            ControlFlow::Break(())
+        })?;
+        Ok(found)
+    }
 
     /// Passes the entries from `start` on and before `end` to `each`, in the order of their keys.
     fn scan(&self, start: &[u8], end: &[u8], each: &mut EachEntry<'_>) -> Result<(), StateError>;
@@ -119,9 +142,10 @@ pub trait LocalStore: Send + Sync {
     fn size(&self) -> Result<StoreSize, StateError>;
 }
 
-/// Both of them.
+/// Everything that stages with state need from their node.
 #[derive(Clone)]
 pub struct StateBackend {
     pub changelogs: Arc<dyn Changelogs>,
     pub stores: Arc<dyn LocalStores>,
+    pub placement: Arc<dyn Placement>,
 }

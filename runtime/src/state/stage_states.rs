@@ -1,4 +1,10 @@
-//! The state of all partitions that the tasks of a stage have on this node.
+//! The state of all partitions of a stage on this node: those of its tasks, and its standbys.
+//!
+//! | task | owner | ends when |
+//! | --- | --- | --- |
+//! | `keep` | the runtime, as the stage's tasks | the stage's tasks have ended, and all copies are closed |
+//! | a standby | `StageStates` | a task opens its partition, other nodes come first, or the stage stops |
+//! | the follower of a table's partition | `StageStates` | no state and no standby needs it |
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -8,24 +14,27 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
+use super::blocking::blocking;
+use super::changelog::Form;
 use super::changelog_topic;
+use super::copies::{Copies, log_unsaved, until_released};
+use super::copy::Progress;
 use super::entry::Entry;
 use super::key::{check_store, range_of, within};
 use super::partition::PartitionState;
-use super::port::{Changelog, StateBackend, StateError, StoreSize};
-use super::restore::{Progress, blocking, restore};
-use super::table::{TableSource, Tables};
+use super::port::{Changelog, Placement, StateBackend, StateError, StoreSize};
+use super::standby::Standby;
+use super::table::{StageTable, Tables};
 use crate::clock::SharedClock;
 
-/// Memory of committed changes after which they are written to the local store, and their largest age.
-const UNSAVED_BYTES_MAX: usize = 32 * 1024 * 1024;
-const UNSAVED_MS_MAX: i64 = 10_000;
-/// A local store is written at this interval even without changes, because an old one is not continued.
-const IDLE_SAVE_MS: i64 = 60 * 60 * 1000;
-const SAVE_INTERVAL: Duration = Duration::from_secs(1);
-/// The wait before it is checked again whether nobody uses a state any more.
-const RELEASE_INTERVAL: Duration = Duration::from_millis(2);
+/// The interval of all periodic work.
+const TICK: Duration = Duration::from_secs(1);
+/// The end of a changelog is looked up after this many bytes of changes, or after this many ticks if there were fewer. A task
+/// that opens the partition again reads the changelog from there.
+const END_BYTES: usize = 256 * 1024;
+const END_TICKS: u64 = 10;
 
 /// An entry of a store, as it is committed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,7 +59,16 @@ pub struct StatePartition {
     pub restoring: Option<f64>,
 }
 
+/// A copy of a partition that another node works on.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct StateStandby {
+    pub partition: i32,
+    /// The share of the changelog that is read, from 0 to 1; none if the copy has caught up.
+    pub restoring: Option<f64>,
+}
+
 enum Slot {
+    Standby(Standby),
     Restoring(Arc<Progress>),
     Open(Arc<PartitionState>),
     Closing,
@@ -58,12 +76,15 @@ enum Slot {
 
 /// See the module's documentation. Each partition belongs to one task at a time.
 pub(crate) struct StageStates {
-    backend: StateBackend,
+    copies: Arc<Copies>,
+    placement: Arc<dyn Placement>,
     clock: SharedClock,
     /// That of partition 0.
     changelog: Changelog,
     slots: Mutex<BTreeMap<i32, Slot>>,
-    tables: Tables,
+    tables: Arc<Tables>,
+    /// The tasks that follow changelogs and tables.
+    followers: TaskTracker,
     /// Notified when a slot is free again.
     freed: Notify,
 }
@@ -75,6 +96,7 @@ impl StageStates {
         pipeline: &str,
         stage: &str,
         reads_as: String,
+        tables: Vec<StageTable>,
     ) -> Self {
         let changelog = Changelog {
             pipeline: pipeline.to_owned(),
@@ -83,12 +105,18 @@ impl StageStates {
             partition: 0,
             reads_as,
         };
+        let (placement, followers) = (Arc::clone(&backend.placement), TaskTracker::new());
+        let copies = Arc::new(Copies::new(backend, Arc::clone(&clock)));
+        let tables =
+            Arc::new(Tables::new(tables, Arc::clone(&copies), Arc::clone(&placement), followers.clone()));
         Self {
-            backend,
+            copies,
+            placement,
             clock,
             changelog,
             slots: Mutex::default(),
-            tables: Tables::default(),
+            tables,
+            followers,
             freed: Notify::new(),
         }
     }
@@ -98,14 +126,16 @@ impl StageStates {
         &self.changelog.topic
     }
 
+    fn changelog(&self, partition: i32) -> Changelog {
+        Changelog { partition, ..self.changelog.clone() }
+    }
+
     /// Opens the state of a partition and the tables of the stage. `positions` are the committed offsets of the stage's input
-    /// topics, which have `partitions` partitions. Waits while another task has the partition.
+    /// topics: all commits of the last owner are decided. Waits while another task has the partition.
     pub(crate) async fn open(
         &self,
         partition: i32,
-        partitions: i32,
         positions: BTreeMap<Arc<str>, i64>,
-        sources: &[TableSource],
     ) -> Result<(), StateError> {
         let progress = Arc::new(Progress::default());
         loop {
@@ -116,23 +146,28 @@ impl StageStates {
             freed.await;
         }
         let mut slot = TakenSlot { states: self, partition, is_open: false };
-        let changelog = Changelog { partition, ..self.changelog.clone() };
-        let mut tables = BTreeMap::new();
-        for source in sources {
-            let (backend, clock) = (&self.backend, &self.clock);
-            let table = self.tables.open(source, partition, partitions, backend, &changelog, clock).await?;
-            tables.insert(source.store.clone(), table);
-        }
-        let state = restore(&self.backend, changelog, &self.clock, positions, tables, &progress).await?;
-        self.lock().insert(partition, Slot::Open(Arc::new(state)));
+        let changelog = self.changelog(partition);
+        let tables = self.tables.open(&changelog).await?;
+        let copy = self.copies.open(&changelog, Form::Changelog, &progress).await?;
+        let state = blocking(move || {
+            // The group is new, or its offsets have expired.
+            let begins_anew = positions.is_empty();
+            let state = PartitionState::new(copy, positions, tables)?;
+            if begins_anew {
+                state.forget()?;
+            }
+            Ok(state)
+        });
+        let state = Arc::new(state.await?);
+        self.lock().insert(partition, Slot::Open(state));
         slot.is_open = true;
         Ok(())
     }
 
-    /// Takes the slot of a partition, if it is free.
+    /// Takes the slot of a partition, unless another task has it. That ends a standby, and its copy is continued.
     fn take(&self, partition: i32, progress: &Arc<Progress>) -> bool {
         let mut slots = self.lock();
-        let is_free = !slots.contains_key(&partition);
+        let is_free = matches!(slots.get(&partition), None | Some(Slot::Standby(_)));
         if is_free {
             slots.insert(partition, Slot::Restoring(Arc::clone(progress)));
         }
@@ -151,63 +186,100 @@ impl StageStates {
     pub(crate) fn all(&self) -> Vec<Arc<PartitionState>> {
         let open = |slot: &Slot| match slot {
             Slot::Open(state) => Some(Arc::clone(state)),
-            Slot::Restoring(_) | Slot::Closing => None,
+            Slot::Standby(_) | Slot::Restoring(_) | Slot::Closing => None,
         };
         self.lock().values().filter_map(open).collect()
     }
 
-    /// Writes committed changes to the local stores from time to time, until it is told to stop.
-    pub(crate) async fn keep(self: Arc<Self>, stop: CancellationToken) {
-        while stop.run_until_cancelled(tokio::time::sleep(SAVE_INTERVAL)).await.is_some() {
-            let partitions: Vec<i32> = self.lock().keys().copied().collect();
-            for partition in partitions {
-                if !self.save_due(partition).await {
-                    continue;
-                }
-                // The next save can count on this end.
-                let read = stop.run_until_cancelled(self.read_end(partition)).await;
-                if let Some(Err(error)) = read {
-                    self.log_unsaved(partition, &error);
+    /// Writes the local stores from time to time, and keeps the standbys that belong on this node: the partition's owner and
+    /// the next `standby` nodes have a copy. When it is told to stop, waits for the stage's `tasks` and closes all copies.
+    pub(crate) async fn keep(self: Arc<Self>, standby: u32, tasks: TaskTracker, stop: CancellationToken) {
+        let saving = async {
+            loop {
+                tokio::time::sleep(TICK).await;
+                self.save_due().await;
+                self.copies.close_unused().await;
+            }
+        };
+        let placing = async {
+            loop {
+                tokio::time::sleep(TICK).await;
+                self.place_standbys(standby);
+            }
+        };
+        stop.run_until_cancelled(async { tokio::join!(saving, placing, self.read_ends()) }).await;
+        tasks.wait().await;
+        self.close_all().await;
+    }
+
+    /// Ends the standbys, and closes all copies. No task has a partition any more.
+    pub(super) async fn close_all(&self) {
+        self.lock().clear();
+        self.followers.close();
+        self.followers.wait().await;
+        self.copies.close_all().await;
+    }
+
+    /// Starts and ends standbys.
+    pub(super) fn place_standbys(&self, standby: u32) {
+        if standby == 0 {
+            return;
+        }
+        let partitions = self.placement.partitions(self.topic()).unwrap_or(0);
+        let is_wanted = |partition: i32| {
+            self.placement.rank(&self.changelog(partition)).is_some_and(|rank| rank <= standby as usize)
+        };
+        let mut slots = self.lock();
+        slots.retain(|partition, slot| !matches!(slot, Slot::Standby(_)) || is_wanted(*partition));
+        for partition in (0..partitions).filter(|partition| is_wanted(*partition)) {
+            slots.entry(partition).or_insert_with(|| Slot::Standby(self.start_standby(partition)));
+        }
+    }
+
+    fn start_standby(&self, partition: i32) -> Standby {
+        let (tables, of) = (Arc::clone(&self.tables), self.changelog(partition));
+        let open_tables = move || {
+            let (tables, of) = (Arc::clone(&tables), of.clone());
+            async move { tables.open(&of).await }
+        };
+        Standby::start(Arc::clone(&self.copies), self.changelog(partition), open_tables, &self.followers)
+    }
+
+    /// Saves the states that have many unsaved changes, or old ones.
+    async fn save_due(&self) {
+        for partition in self.numbers() {
+            let Some(state) = self.of(partition) else { continue };
+            // A task that closes the state must not wait for the disk.
+            let saved = blocking(move || {
+                let copy = Arc::clone(state.committed());
+                drop(state);
+                copy.save_if_due()
+            });
+            if let Err(error) = saved.await {
+                log_unsaved(&self.changelog(partition), &error);
+            }
+        }
+    }
+
+    async fn read_ends(&self) {
+        for tick in 1.. {
+            tokio::time::sleep(TICK).await;
+            let bytes_min = if tick % END_TICKS == 0 { 1 } else { END_BYTES };
+            for partition in self.numbers() {
+                if self.of(partition).is_some_and(|state| state.sent_bytes() >= bytes_min)
+                    && let Err(error) = self.read_end(partition).await
+                {
+                    tracing::debug!(topic = %self.topic(), partition, %error, "can't look up the end of a changelog");
                 }
             }
         }
-        // The tables are dropped with the states.
-        self.tables.tasks.close();
-        self.tables.tasks.wait().await;
-    }
-
-    /// Saves a state that has many unsaved changes, or old ones. Returns false if it has not.
-    async fn save_due(&self, partition: i32) -> bool {
-        let Some(state) = self.of(partition) else { return false };
-        let now_ms = self.clock.wall_ms();
-        let saved = blocking(move || {
-            let (bytes, saved_ms) = state.unsaved();
-            let age_ms = now_ms.saturating_sub(saved_ms);
-            let is_due = bytes >= UNSAVED_BYTES_MAX
-                || (bytes > 0 && age_ms >= UNSAVED_MS_MAX)
-                || age_ms >= IDLE_SAVE_MS;
-            if is_due {
-                state.save(now_ms)?;
-            }
-            Ok(is_due)
-        });
-        saved.await.unwrap_or_else(|error| {
-            self.log_unsaved(partition, &error);
-            false
-        })
-    }
-
-    /// Writes the committed changes of a state to its local store.
-    async fn save(&self, state: &Arc<PartitionState>) -> Result<(), StateError> {
-        let (state, now_ms) = (Arc::clone(state), self.clock.wall_ms());
-        blocking(move || state.save(now_ms)).await
     }
 
     /// Looks up the end of a partition's changelog. That may take long, so the state may be closed meanwhile.
     pub(super) async fn read_end(&self, partition: i32) -> Result<(), StateError> {
-        let changelog = Changelog { partition, ..self.changelog.clone() };
-        let end = self.backend.changelogs.bounds(&changelog).await?.stable_offset;
-        let Some(state) = self.of(partition) else { return Ok(()) };
+        let Some(before) = self.of(partition).map(|state| Arc::downgrade(&state)) else { return Ok(()) };
+        let end = self.copies.changelogs().bounds(&self.changelog(partition)).await?.stable_offset;
+        let Some(state) = before.upgrade() else { return Ok(()) };
         blocking(move || {
             state.set_end(end);
             Ok(())
@@ -221,28 +293,22 @@ impl StageStates {
             let Some(state) = self.of(partition) else { continue };
             // A plugin may be handling timers. Its results need the state until they are committed.
             until_released(&state, 2).await;
-            if let Err(error) = self.save(&state).await {
-                self.log_unsaved(partition, &error);
-            }
             self.lock().insert(partition, Slot::Closing);
-            let _slot = TakenSlot { states: self, partition, is_open: false };
+            let slot = TakenSlot { states: self, partition, is_open: false };
             // Readers from outside have it for moments only.
             until_released(&state, 1).await;
             let closed = blocking(move || {
-                drop(state);
+                state.settle();
                 Ok(())
             });
             // This fails only if the node is stopping.
             let _ = closed.await;
+            drop(slot);
         }
     }
 
-    fn log_unsaved(&self, partition: i32, error: &StateError) {
-        let Changelog { pipeline, stage, .. } = &self.changelog;
-        tracing::warn!(
-            pipeline, stage, partition, %error,
-            "can't write the local copy of the state: a restart will read more of its changelog"
-        );
+    fn numbers(&self) -> Vec<i32> {
+        self.lock().keys().copied().collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<i32, Slot>> {
@@ -255,9 +321,20 @@ impl StageStates {
             let (size, restoring) = match slot {
                 Slot::Open(state) => (state.saved_size(), None),
                 Slot::Restoring(progress) => (StoreSize::default(), Some(progress.share())),
-                Slot::Closing => return None,
+                Slot::Standby(_) | Slot::Closing => return None,
             };
             Some(StatePartition { partition: *partition, keys: size.keys, bytes: size.bytes, restoring })
+        };
+        self.lock().iter().filter_map(describe).collect()
+    }
+
+    /// Returns the copies of partitions that other nodes work on.
+    pub(crate) fn standbys(&self) -> Vec<StateStandby> {
+        let describe = |(partition, slot): (&i32, &Slot)| match slot {
+            Slot::Standby(standby) => {
+                Some(StateStandby { partition: *partition, restoring: standby.restoring() })
+            }
+            Slot::Restoring(_) | Slot::Open(_) | Slot::Closing => None,
         };
         self.lock().iter().filter_map(describe).collect()
     }
@@ -284,13 +361,6 @@ impl StageStates {
             ControlFlow::Continue(())
         })?;
         Ok(Some(found))
-    }
-}
-
-/// Waits until a state has no more than this number of users.
-async fn until_released(state: &Arc<PartitionState>, users: usize) {
-    while Arc::strong_count(state) > users {
-        tokio::time::sleep(RELEASE_INTERVAL).await;
     }
 }
 

@@ -1,5 +1,7 @@
 //! The state of partitions over a changelog and local stores in memory.
 
+mod standbys;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -28,20 +30,27 @@ impl Fixture {
         let (stores, clock) = (MemoryStores::default(), Arc::new(ManualClock::default()));
         let states = Self::states(&cluster, &stores, &clock);
         let fixture = Self { cluster, stores, clock, limits: PluginLimits::default(), states };
-        fixture.states.open(0, 1, positions(), &[]).await.unwrap();
+        fixture.states.open(0, positions()).await.unwrap();
         fixture
     }
 
     fn states(cluster: &MemoryCluster, stores: &MemoryStores, clock: &Arc<ManualClock>) -> StageStates {
-        let backend =
-            StateBackend { changelogs: Arc::new(cluster.clone()), stores: Arc::new(stores.clone()) };
-        StageStates::new(backend, Arc::clone(clock) as SharedClock, "p", "s", "User:test".to_owned())
+        let (cluster, stores) = (Arc::new(cluster.clone()), Arc::new(stores.clone()));
+        let backend = StateBackend { changelogs: cluster.clone(), stores, placement: cluster };
+        StageStates::new(
+            backend,
+            Arc::clone(clock) as SharedClock,
+            "p",
+            "s",
+            "User:test".to_owned(),
+            Vec::new(),
+        )
     }
 
     /// Replaces the states by those of a new process, in which the local stores are as they were saved.
     async fn restart(&mut self) {
         self.states = Self::states(&self.cluster, &self.stores, &self.clock);
-        self.states.open(0, 1, positions(), &[]).await.unwrap();
+        self.states.open(0, positions()).await.unwrap();
     }
 
     fn state(&self) -> Arc<PartitionState> {
@@ -90,6 +99,12 @@ impl Fixture {
     }
 }
 
+/// Stops a stage cleanly.
+async fn stop(states: &StageStates) {
+    states.close([0]).await;
+    states.close_all().await;
+}
+
 /// Returns the offsets of a group that has committed some.
 fn positions() -> BTreeMap<Arc<str>, i64> {
     [("in".into(), 1)].into()
@@ -136,7 +151,7 @@ async fn only_the_rest_of_the_changelog_is_read() {
     fixture.states.read_end(0).await.unwrap();
     fixture.put("s", &[("b", Some("2"))]);
     fixture.commit();
-    fixture.states.close([0]).await;
+    stop(&fixture.states).await;
     // Nobody reads the first batch again.
     let broken = MemoryCluster::default();
     broken.create_topic("__state.p.s", 1);
@@ -147,7 +162,7 @@ async fn only_the_rest_of_the_changelog_is_read() {
     fixture.restart().await;
     assert_eq!(fixture.get("s", &["a", "b"]), ["1", "2"].map(|value| Some(value.to_owned())));
     // A store from another log is not continued.
-    fixture.states.close([0]).await;
+    stop(&fixture.states).await;
     fixture.cluster.delete_topic("__state.p.s");
     fixture.cluster.create_topic("__state.p.s", 1);
     fixture.restart().await;
@@ -167,12 +182,12 @@ async fn a_store_does_not_claim_the_changes_of_another_owner() {
         &mut fixture.states,
         Fixture::states(&fixture.cluster, &fixture.stores, &fixture.clock),
     );
-    fixture.states.open(0, 1, positions(), &[]).await.unwrap();
+    fixture.states.open(0, positions()).await.unwrap();
     fixture.put("s", &[("a", Some("2"))]);
     fixture.commit();
 
     hung.read_end(0).await.unwrap();
-    hung.close([0]).await;
+    stop(&hung).await;
     fixture.stores = stores;
     fixture.restart().await;
     assert_eq!(fixture.get("s", &["a"]), [Some("2".to_owned())]);
@@ -187,7 +202,7 @@ async fn a_new_group_begins_with_an_empty_state() {
     fixture.commit();
     for commits in [false, true] {
         fixture.states = Fixture::states(&fixture.cluster, &fixture.stores, &fixture.clock);
-        fixture.states.open(0, 1, BTreeMap::new(), &[]).await.unwrap();
+        fixture.states.open(0, BTreeMap::new()).await.unwrap();
         assert_eq!((fixture.scan("", None, 9).as_str(), fixture.state().event_time()), ("", None));
         assert_eq!(fixture.seen(), "a1 b1", "the deletion is not committed yet");
         fixture.put("s", &[("a", Some("2"))]);
@@ -215,7 +230,7 @@ async fn others_see_only_what_is_committed() {
     fixture.put("s", &[("a", Some("2"))]);
     assert_eq!((fixture.seen().as_str(), fixture.scan("", None, 9).as_str()), ("a1", "a2"));
     let state = fixture.state();
-    state.save(0).unwrap();
+    state.committed().save().unwrap();
     assert_eq!((fixture.seen().as_str(), fixture.scan("", None, 9).as_str()), ("a1", "a2"));
 }
 
@@ -225,7 +240,7 @@ async fn a_scan_merges_all_layers() {
     let many: Vec<String> = (0..1000).map(|at| format!("k{at:03}")).collect();
     fixture.put("s", &many.iter().map(|key| (key.as_str(), Some("!"))).collect::<Vec<_>>());
     fixture.commit();
-    fixture.state().save(0).unwrap();
+    fixture.state().committed().save().unwrap();
     fixture.put("s", &[("k000", None), ("k255", None), ("k256", Some("?"))]);
     fixture.commit();
     fixture.put("s", &[("k257", None), ("k300a", Some("+"))]);
@@ -257,7 +272,7 @@ async fn the_limits_name_the_store() {
     for _ in 0..3 {
         fixture.put("s", &[("a", Some("2")), ("b", Some("2"))]);
         fixture.commit();
-        fixture.state().save(0).unwrap();
+        fixture.state().committed().save().unwrap();
     }
     let full = |limits: &PluginLimits| {
         let mut call = StateCall::begin(fixture.state(), &records(&[5]), limits, 0);
@@ -360,7 +375,7 @@ async fn a_partition_is_opened_after_its_last_owner_has_closed_it() {
     let fixture = Fixture::new().await;
     fixture.put("s", &[("a", Some("1"))]);
     fixture.commit();
-    let mut opening = Box::pin(fixture.states.open(0, 1, positions(), &[]));
+    let mut opening = Box::pin(fixture.states.open(0, positions()));
     assert!(futures_util::poll!(&mut opening).is_pending());
     fixture.states.close([0]).await;
     opening.await.unwrap();

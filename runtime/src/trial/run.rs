@@ -181,6 +181,7 @@ impl RunTrial {
             plugins: vec![plugin],
             canary: None,
             tables: Vec::new(),
+            standby: 0,
             to: self.to.iter().map(|topic| topic.as_str().into()).collect(),
             group: GROUP.to_owned(),
             parallelism: 1,

@@ -38,6 +38,14 @@ struct Row {
     bytes: Option<u64>,
     /// The share that is restored; none if the partition is complete.
     restoring: Option<f64>,
+    standbys: Vec<Standby>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+struct Standby {
+    broker: i32,
+    /// None if the copy has caught up.
+    restoring: Option<f64>,
 }
 
 pub(super) fn run(args: &ListArgs, output: &mut Output) -> Result<(), Failure> {
@@ -60,7 +68,8 @@ fn path(of: Option<&StageName>) -> String {
 }
 
 fn table(rows: Vec<Row>) -> Table {
-    let mut table = Table::new(["PIPELINE", "STAGE", "PARTITION", "BROKER", "KEYS", "SIZE", "STATE"]);
+    let mut table =
+        Table::new(["PIPELINE", "STAGE", "PARTITION", "BROKER", "KEYS", "SIZE", "STANDBYS", "STATE"]);
     let some = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     for row in rows {
         let state = match (row.broker, row.restoring) {
@@ -68,6 +77,11 @@ fn table(rows: Vec<Row>) -> Table {
             (Some(_), Some(share)) => restoring(share),
             (Some(_), None) => "complete".to_owned(),
         };
+        let standby = |standby: &Standby| match standby.restoring {
+            Some(share) => format!("{} ({})", standby.broker, restoring(share)),
+            None => standby.broker.to_string(),
+        };
+        let standbys: Vec<String> = row.standbys.iter().map(standby).collect();
         table.row([
             row.pipeline,
             row.stage,
@@ -75,6 +89,7 @@ fn table(rows: Vec<Row>) -> Table {
             some(row.broker.map(|broker| broker.to_string())),
             some(row.keys.map(|keys| keys.to_string())),
             some(row.bytes.map(human_bytes)),
+            some((!standbys.is_empty()).then(|| standbys.join(", "))),
             state,
         ]);
     }
@@ -93,14 +108,15 @@ mod tests {
             json!({
                 "pipeline": "p", "stage": "s", "partition": 0, "broker": broker, "keys": broker.map(|_| 3),
                 "bytes": broker.map(|_| 20), "restoring": restoring,
+                "standbys": Vec::from_iter(broker.map(|_| json!({"broker": 3, "restoring": restoring}))),
             })
         };
         let rows = json!([row(Some(2), None), row(Some(1), Some(0.35)), row(None, None)]);
         let expected = [
-            "PIPELINE  STAGE  PARTITION  BROKER  KEYS  SIZE  STATE",
-            "p         s      0          2       3     20 B  complete",
-            "p         s      0          1       3     20 B  restoring 35 %",
-            "p         s      0          -       -     -     not open",
+            "PIPELINE  STAGE  PARTITION  BROKER  KEYS  SIZE  STANDBYS            STATE",
+            "p         s      0          2       3     20 B  3                   complete",
+            "p         s      0          1       3     20 B  3 (restoring 35 %)  restoring 35 %",
+            "p         s      0          -       -     -     -                   not open",
         ];
         assert_eq!(table(serde_json::from_value(rows).unwrap()).lines(), expected);
     }

@@ -12,10 +12,9 @@ use millstream_broker::ids::BrokerId;
 use millstream_runtime::state::changelog_topic;
 use serde::{Deserialize, Serialize};
 
-use self::own::PartitionEntries;
+use self::own::{OwnState, PartitionEntries};
 use super::ClusterQueries;
 use super::broker_query::BrokerQuery;
-use crate::stage_state::PartitionState;
 
 /// An answer ends after the entry that exceeds this number of bytes. The client continues with another query.
 const ANSWER_BYTES_MAX: usize = 1024 * 1024;
@@ -127,6 +126,15 @@ struct StatePlace {
     keys: Option<u64>,
     bytes: Option<u64>,
     restoring: Option<f64>,
+    standbys: Vec<StandbyPlace>,
+}
+
+/// A broker that keeps a copy of a partition, to take it over.
+#[derive(Debug, PartialEq, Serialize)]
+struct StandbyPlace {
+    broker: BrokerId,
+    /// None if the copy has caught up.
+    restoring: Option<f64>,
 }
 
 impl ClusterQueries {
@@ -140,7 +148,7 @@ impl ClusterQueries {
     pub(crate) async fn state_places(self: &Arc<Self>, stages: Vec<StageId>) -> StatePlaces {
         let counts: Vec<i32> = stages.iter().map(|of| self.state_partition_count(of)).collect();
         let query = BrokerQuery::StatePartitions(stages.clone());
-        let (answers, unheard) = self.query_all_blocking::<Vec<Vec<PartitionState>>>(&query).await;
+        let (answers, unheard) = self.query_all_blocking::<Vec<OwnState>>(&query).await;
         StatePlaces::new(stages.into_iter().zip(counts), &answers, unheard)
     }
 
@@ -244,20 +252,26 @@ impl StatePlaces {
     /// `stages` has the number of partitions of each stage. An answer has the partitions of each stage, in this order.
     fn new(
         stages: impl Iterator<Item = (StageId, i32)>,
-        answers: &[(BrokerId, Vec<Vec<PartitionState>>)],
+        answers: &[(BrokerId, Vec<OwnState>)],
         unheard: Vec<BrokerId>,
     ) -> Self {
         let mut partitions = Vec::new();
         for (index, (of, count)) in stages.enumerate() {
             for partition in 0..count {
-                let copy = |(broker, stages): &(BrokerId, Vec<Vec<PartitionState>>)| {
-                    let copy = stages.get(index)?.iter().find(|copy| copy.partition == partition)?;
+                let copy = |(broker, stages): &(BrokerId, Vec<OwnState>)| {
+                    let copy =
+                        stages.get(index)?.partitions.iter().find(|copy| copy.partition == partition)?;
                     Some((*broker, copy.clone()))
                 };
                 // While a partition moves, two brokers may have it.
                 let copies = answers.iter().filter_map(copy);
                 let (broker, copy) =
                     copies.min_by_key(|(broker, copy)| (copy.restoring.is_some(), *broker)).unzip();
+                let standby = |(broker, stages): &(BrokerId, Vec<OwnState>)| {
+                    let standby =
+                        stages.get(index)?.standbys.iter().find(|copy| copy.partition == partition)?;
+                    Some(StandbyPlace { broker: *broker, restoring: standby.restoring })
+                };
                 partitions.push(StatePlace {
                     of: of.clone(),
                     partition,
@@ -265,6 +279,7 @@ impl StatePlaces {
                     keys: copy.as_ref().map(|copy| copy.keys),
                     bytes: copy.as_ref().map(|copy| copy.bytes),
                     restoring: copy.and_then(|copy| copy.restoring),
+                    standbys: answers.iter().filter_map(standby).collect(),
                 });
             }
         }

@@ -15,7 +15,7 @@ use millstream_broker::metadata::{MetadataImage, ProposeError, is_internal_topic
 use millstream_broker::run::RunningBroker;
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{
-    Pipeline, PipelineSpec, Problem, TopicCatalogue, TopicSpec, Validated, World, parse, validate,
+    Pipeline, PipelineSpec, Problem, Severity, TopicCatalogue, TopicSpec, Validated, World, parse, validate,
 };
 use millstream_runtime::runner::POSITIONS_TOPIC;
 use millstream_runtime::runtime::Applied;
@@ -303,15 +303,16 @@ impl Pipelines {
         // A pipeline that was applied before had its changelogs then.
         if let (Some(pipeline), MissingTopics::Refused) = (&validated.pipeline, missing) {
             let problems = self.check_changelogs(pipeline);
-            if !problems.is_empty() {
-                validated.problems.extend(problems);
+            if problems.iter().any(|problem| problem.severity == Severity::Error) {
                 validated.pipeline = None;
             }
+            validated.problems.extend(problems);
         }
         Checked { validated, document: Some(document), basis, uploaded }
     }
 
     async fn create_topics(&self, pipeline: &Pipeline) -> Result<Vec<String>, PipelineError> {
+        self.check_removed_by(pipeline).await?;
         let mut created = Vec::new();
         if pipeline.stages.iter().any(is_source) {
             self.ensure_positions().await?;

@@ -18,13 +18,41 @@ use crate::node::state_stores::TOMBSTONES_KEPT_MS;
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const COMPACT: &str = "compact";
+/// The controller gives a changelog this many replicas, if there are as many brokers.
+const REPLICAS: usize = 3;
 
 impl Pipelines {
     /// Returns the problems that the changelogs of a pipeline would have. Its topics need not exist yet.
     pub(super) fn check_changelogs(&self, pipeline: &Pipeline) -> Vec<Problem> {
         let defined = [pipeline.topics.clone(), self.repartition_topics(pipeline)].concat();
         let with_state = pipeline.stages.iter().filter(|stage| stage.has_state());
-        with_state.filter_map(|stage| self.check_changelog(stage, &defined).err()).collect()
+        let problem =
+            |stage| self.check_changelog(stage, &defined).err().or_else(|| self.check_standby(stage));
+        with_state.filter_map(problem).collect()
+    }
+
+    /// Returns a warning if a stage has fewer standbys than it asks for. They are on the brokers with the replicas of its
+    /// changelog.
+    pub(super) fn check_standby(&self, stage: &StageSpec) -> Option<Problem> {
+        let (image, changelog) =
+            (self.broker.metadata().image(), changelog_topic(&stage.pipeline, &stage.name));
+        let brokers = image.brokers().count();
+        let replicas = image.topic(&changelog).map_or(brokers.min(REPLICAS), |topic| image.factor_of(topic));
+        let (StageSpec { name, standby, .. }, wanted) = (stage, stage.standby as usize + 1);
+        if wanted <= replicas {
+            return None;
+        }
+        let message = format!(
+            "stage {name:?} gets {} of {standby} standby(s), because topic {changelog} has {replicas} replica(s)",
+            replicas.saturating_sub(1)
+        );
+        let remedy = match brokers < wanted {
+            true => format!("run {wanted} brokers"),
+            false => {
+                format!("give it more: `millstream cluster move {changelog} --replicas {wanted}`")
+            }
+        };
+        Some(problem_of(&stage.pipeline, Severity::Warning, message, Some(remedy)))
     }
 
     /// Creates the missing changelogs of a pipeline whose topics exist.

@@ -325,6 +325,7 @@ mod tests {
             plugins: Vec::new(),
             canary: None,
             tables: Vec::new(),
+            standby: 0,
             to: vec!["t".into()],
             group: String::new(),
             parallelism: 1,

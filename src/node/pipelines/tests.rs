@@ -548,6 +548,7 @@ fn stage_with_state(pipeline: &str, name: &str, from: &[&str]) -> StageSpec {
         plugins: Vec::new(),
         canary: None,
         tables: Vec::new(),
+        standby: 0,
         to: Vec::new(),
         group: String::new(),
         parallelism: 1,
@@ -577,6 +578,10 @@ async fn a_changelog_has_the_partitions_of_its_input() {
     node.apply(request).await.unwrap();
     node.ensure_changelog(&stage).await.unwrap();
     assert_eq!(changelog().id, first.id);
+
+    assert_eq!(node.check_standby(&stage), None);
+    let alone = node.check_standby(&StageSpec { standby: 1, ..stage }).unwrap().to_string();
+    assert!(alone.contains("gets 0 of 1 standby(s)") && alone.contains("run 2 brokers"), "{alone}");
 
     let refused = |pipeline, name, from: &[&str]| {
         node.check_changelog(&stage_with_state(pipeline, name, from), &[]).unwrap_err().to_string()

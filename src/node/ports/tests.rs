@@ -103,6 +103,7 @@ fn each_task_has_a_transactional_id_of_its_own() {
                 from: from.split_whitespace().map(Arc::from).collect(),
                 task,
                 delivery: Delivery::ExactlyOnce,
+                changelog: None,
                 reads_as: String::new(),
                 writes_as: String::new(),
             };

@@ -1,11 +1,12 @@
 //! The redb file of a local store. docs/FORMAT.md describes it.
 
+use std::ops::Bound;
 use std::path::Path;
 
 use millstream_broker::caught_panic;
-use millstream_runtime::state::{Saved, StoreChange, StoreSize};
+use millstream_runtime::state::{EachValue, Saved, StoreChange, StoreSize};
 use redb::{
-    Builder, Database, Durability, Error, OwnedRange, ReadOnlyTable, ReadableDatabase, ReadableTable,
+    Builder, Cursor, Database, Durability, Error, OwnedRange, ReadOnlyTable, ReadableDatabase, ReadableTable,
     ReadableTableMetadata, TableDefinition, TableError, WriteTransaction,
 };
 use serde::{Deserialize, Serialize};
@@ -120,12 +121,21 @@ impl StoreFile {
         Ok(transaction.commit()?)
     }
 
-    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+    /// Passes the value of each key that has one to `each`.
+    pub(super) fn get_each(&self, keys: &[&[u8]], each: &mut EachValue<'_>) -> Result<(), Error> {
         let entries = self.entries()?;
-        match entries.get_owned(key)? {
-            Some(sealed) => verified(key, sealed.value()).map(|value| Some(value.to_vec())),
-            None => check_gap(&entries, key).map(|()| None),
+        for (at, key) in keys.iter().enumerate() {
+            let mut gap = entries.lower_bound(Bound::Included(*key))?;
+            match gap.peek_next()? {
+                Some((found, sealed)) if found.value() == *key => {
+                    if each(at, verified(key, sealed.value())?).is_break() {
+                        break;
+                    }
+                }
+                _ => check_gap(&mut gap, key)?,
+            }
         }
+        Ok(())
     }
 
     /// Returns the entries from `start` on. They are not verified.
@@ -134,7 +144,7 @@ impl StoreFile {
         start: &[u8],
     ) -> Result<OwnedRange<&'static [u8], &'static [u8]>, Error> {
         let entries = self.entries()?;
-        check_gap(&entries, start)?;
+        check_gap(&mut entries.lower_bound(Bound::Included(start))?, start)?;
         Ok(entries.range_owned(start..)?)
     }
 
@@ -185,9 +195,8 @@ impl Drop for StoreFile {
 
 /// Returns an error if damage may have misled a search for this key. A search ends between two entries. If it went the
 /// wrong way, the entry that has misled it is one of them, or they are not on both sides of the key.
-fn check_gap(entries: &Entries, key: &[u8]) -> Result<(), Error> {
-    let before = entries.range_owned(..key)?.next_back().transpose()?;
-    let after = entries.range_owned(key..)?.next().transpose()?;
+fn check_gap(gap: &mut Cursor<'_, &'static [u8], &'static [u8]>, key: &[u8]) -> Result<(), Error> {
+    let (before, after) = (gap.peek_prev()?, gap.peek_next()?);
     for (found, sealed) in before.iter().chain(&after) {
         verified(found.value(), sealed.value())?;
     }

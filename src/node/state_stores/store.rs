@@ -11,7 +11,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use millstream_broker::caught_panic;
-use millstream_runtime::state::{EachEntry, LocalStore, Saved, StateError, StoreChange, StoreSize};
+use millstream_runtime::state::{
+    EachEntry, EachValue, LocalStore, Saved, StateError, StoreChange, StoreSize,
+};
 use rustix::io::Errno;
 
 use super::file::{CopyOf, StoreFile, verified};
@@ -115,8 +117,8 @@ impl LocalStore for Store {
         self.run(|file| Ok(file.header()?.and_then(|header| header.saved())))
     }
 
-    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StateError> {
-        self.run(|file| file.get(key))
+    fn get_each(&self, keys: &[&[u8]], each: &mut EachValue<'_>) -> Result<(), StateError> {
+        self.run(|file| file.get_each(keys, each))
     }
 
     fn scan(&self, start: &[u8], end: &[u8], each: &mut EachEntry<'_>) -> Result<(), StateError> {

@@ -1,4 +1,4 @@
-//! A stage counts the records of each key. Meanwhile, brokers are killed or hang, the plugin is replaced, and some
+//! A stage counts the records of each key. Meanwhile, brokers are killed, hang or restart, the plugin is replaced, and some
 //! records crash it. Each key's counts must be 1, 2, 3 and so on, in the output and in the state.
 
 use std::collections::BTreeMap;
@@ -24,30 +24,31 @@ pipeline: p
 topics: {in: {partitions: 6}, out: {partitions: 6}, dead: {partitions: 1}}
 plugins: {tally: TALLY}
 stages:
-  count: {from: in, plugin: tally, to: out, on_error: {dead_letter: dead}}
+  count: {from: in, plugin: tally, to: out, on_error: {dead_letter: dead}, standby: STANDBY}
 ";
 /// The value at which the plugin crashes.
 const TRAP: &str = "trap";
 /// Time between two records that crash the plugin.
 const TRAP_INTERVAL: Duration = Duration::from_millis(500);
-/// A broker that hangs for this long loses its partitions: its member's session lasts 10 s.
-const HANG: Duration = Duration::from_secs(12);
 
 #[derive(Debug, Clone, Copy)]
 enum Fault {
-    /// The broker is back before its session ends.
+    /// The broker is back at once.
     Kill,
-    /// The others take over its partitions.
+    /// The broker stays away until the others have taken over its partitions.
     KillForLong,
+    /// The broker hangs for as long.
     Hang,
     ReplacePlugin,
+    RollingRestart,
 }
 
 /// One round for each, unless `MILLSTREAM_CLUSTER_ROUNDS` sets their number.
-const FAULTS: [Fault; 4] = [Fault::Hang, Fault::ReplacePlugin, Fault::Kill, Fault::KillForLong];
+const FAULTS: [Fault; 5] =
+    [Fault::Hang, Fault::ReplacePlugin, Fault::Kill, Fault::KillForLong, Fault::RollingRestart];
 
 /// Returns the number of the record that has this count, see [`key_of`](super::key_of).
-fn counted(record: &Record) -> u64 {
+pub(super) fn counted(record: &Record) -> u64 {
     let (key, count): (u32, u64) =
         (record.key.parse().expect("a number"), record.value.parse().expect("a count"));
     ((2 * count - 1) << key) - 1
@@ -103,8 +104,15 @@ fn run_fault(cluster: &mut Cluster<'_>, progress: &Progress, fault: Fault, victi
         }
         Fault::Hang => {
             cluster.broker(victim).pause();
-            thread::sleep(HANG);
+            progress.wait_for_copies();
             cluster.broker(victim).resume();
+        }
+        Fault::RollingRestart => {
+            for broker in 1..=BROKERS {
+                cluster.broker(broker).stop();
+                cluster.broker(broker).restart();
+                cluster.wait_until_healthy();
+            }
         }
         Fault::ReplacePlugin => {
             let deployed = ["plugin", "deploy", "p/tally", test_plugins::TALLY];
@@ -115,15 +123,21 @@ fn run_fault(cluster: &mut Cluster<'_>, progress: &Progress, fault: Fault, victi
     cluster.wait_until_healthy();
 }
 
+/// Applies the pipeline, with this number of standbys.
+pub(super) fn apply(cluster: &Cluster<'_>, standby: u64) {
+    let file = cluster.home().join("counts.yaml");
+    let text = PIPELINE.replace("STANDBY", &standby.to_string()).replace("TALLY", test_plugins::TALLY);
+    fs::write(&file, text).expect("the directory is writable");
+    let file = file.to_str().expect("a path of ours");
+    assert_eq!(answer(&mut cluster.command(1, &["apply", file]))["warnings"], json!([]));
+    cluster.wait_until_healthy();
+}
+
 #[test]
 fn a_stage_counts_exactly_whatever_dies() {
     on_a_network(|network| {
         let mut cluster = Cluster::start(network, BROKERS);
-        let file = cluster.home().join("counts.yaml");
-        fs::write(&file, PIPELINE.replace("TALLY", test_plugins::TALLY)).expect("the directory is writable");
-        let file = file.to_str().expect("a path of ours");
-        assert_eq!(answer(&mut cluster.command(1, &["apply", file]))["warnings"], json!([]));
-        cluster.wait_until_healthy();
+        apply(&cluster, 0);
         let (config, is_over, mut dice) = (&client(&cluster.bootstrap()), &AtomicBool::new(false), dice());
         let (copies, traps) = thread::scope(|scope| {
             let end = SetOnDrop(is_over);
@@ -132,6 +146,9 @@ fn a_stage_counts_exactly_whatever_dies() {
                 for (round, fault) in (0..rounds(FAULTS.len() as u64)).zip(FAULTS.into_iter().cycle()) {
                     let victim =
                         1 + i32::try_from(dice.below(BROKERS.unsigned_abs().into())).expect("there are few");
+                    // Each fault meets a stage with standbys and one without, in turn.
+                    apply(cluster, round % 2);
+                    progress.wait_for_copies();
                     println!("round {round}: {fault:?}, broker {victim}");
                     run_fault(cluster, progress, fault, victim);
                 }

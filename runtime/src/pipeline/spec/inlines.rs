@@ -110,6 +110,7 @@ fn finish(
         from: vec![topic.clone()],
         plugins,
         tables: Vec::new(),
+        standby: 0,
         to: vec![topic],
         group: String::new(),
         parallelism: u32::try_from(parallelism).unwrap_or(1),

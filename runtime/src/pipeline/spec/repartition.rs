@@ -74,6 +74,7 @@ pub(super) fn split(
         name: format!("{}{SUFFIX}", stage.name),
         plugins: vec![rekey],
         tables: Vec::new(),
+        standby: 0,
         to: vec![topic.clone()],
         repartition: Some(Repartition::Writer),
         ..stage.clone()

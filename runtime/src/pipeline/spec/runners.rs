@@ -75,6 +75,7 @@ pub(super) fn runner(
         from,
         plugins,
         tables: Vec::new(),
+        standby: 0,
         to,
         group,
         parallelism: parallelism.and_then(|parallelism| u32::try_from(parallelism).ok()).unwrap_or(1),

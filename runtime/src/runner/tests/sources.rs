@@ -86,6 +86,7 @@ async fn start(run: &str, ports: impl PortFactory) -> Runtime {
         plugins: vec![plugin],
         canary: None,
         tables: Vec::new(),
+        standby: 0,
         to: vec!["out".into()],
         group: String::new(),
         parallelism: 1,

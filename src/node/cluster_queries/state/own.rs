@@ -1,5 +1,6 @@
 //! The part of this node: it reads the partitions that it has. All functions block on the disk.
 
+use millstream_runtime::state::StateStandby;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -19,10 +20,21 @@ pub(in crate::node::cluster_queries) struct PartitionEntries {
     pub(super) is_end: bool,
 }
 
+/// The state of a stage on one node.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(in crate::node::cluster_queries) struct OwnState {
+    pub(super) partitions: Vec<PartitionState>,
+    pub(super) standbys: Vec<StateStandby>,
+}
+
 impl ClusterQueries {
     /// Returns the partitions of each stage that this node has.
-    pub(in crate::node::cluster_queries) fn own_state(&self, stages: &[StageId]) -> Vec<Vec<PartitionState>> {
-        stages.iter().map(|of| self.own_partitions(of)).collect()
+    pub(in crate::node::cluster_queries) fn own_state(&self, stages: &[StageId]) -> Vec<OwnState> {
+        let own = |of: &StageId| OwnState {
+            partitions: self.own_partitions(of),
+            standbys: self.runtime.state_standbys(&of.pipeline, &of.stage),
+        };
+        stages.iter().map(own).collect()
     }
 
     fn own_partitions(&self, of: &StageId) -> Vec<PartitionState> {

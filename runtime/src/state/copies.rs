@@ -1,0 +1,136 @@
+//! The copies that a stage has open on this node.
+//!
+//! In a rebalance each task gives up all of its partitions, and gets most of them back a moment later. So a copy stays open
+//! for a while after its last user has dropped it.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use super::blocking::blocking;
+use super::changelog::Form;
+use super::copy::{LocalCopy, Progress};
+use super::port::{Changelog, Changelogs, StateBackend, StateError};
+use crate::clock::SharedClock;
+
+/// The time for which a copy without users stays open.
+const UNUSED_TIME_MAX: Duration = Duration::from_secs(10);
+/// The wait before it is checked again whether the other users have dropped something.
+const RELEASE_INTERVAL: Duration = Duration::from_millis(2);
+
+/// See the module's documentation.
+pub(super) struct Copies {
+    backend: StateBackend,
+    clock: SharedClock,
+    places: Mutex<HashMap<Changelog, Place>>,
+}
+
+/// The place of a copy. The thread that opens or closes the copy holds the lock, also if its caller has given up.
+type Place = Arc<tokio::sync::Mutex<Option<OpenCopy>>>;
+
+struct OpenCopy {
+    copy: Arc<LocalCopy>,
+    /// The last time at which it had a user, on the monotonic clock.
+    used_at: Duration,
+}
+
+impl Copies {
+    pub(super) fn new(backend: StateBackend, clock: SharedClock) -> Self {
+        Self { backend, clock, places: Mutex::default() }
+    }
+
+    pub(super) fn changelogs(&self) -> &Arc<dyn Changelogs> {
+        &self.backend.changelogs
+    }
+
+    /// Returns a copy with all records that were committed when this was called. Waits for open transactions to end.
+    pub(super) async fn open(
+        &self,
+        of: &Changelog,
+        form: Form,
+        progress: &Progress,
+    ) -> Result<Arc<LocalCopy>, StateError> {
+        let bounds = self.changelogs().bounds(of).await?;
+        let (end, place) = (bounds.end_offset, Arc::clone(self.lock().entry(of.clone()).or_default()));
+        let mut place = place.lock_owned().await;
+        let (stores, of, clock) = (Arc::clone(&self.backend.stores), of.clone(), Arc::clone(&self.clock));
+        let copy = blocking(move || {
+            let copy = match place.take() {
+                Some(OpenCopy { copy, .. }) if copy.can_continue(&bounds) => copy,
+                outdated => {
+                    if let Some(OpenCopy { copy, .. }) = outdated {
+                        // Other partitions of the stage may still use a table's copy. They open it again.
+                        copy.fail(StateError::Damaged(format!("the copy of {} is out of date", of.topic)));
+                        stores.remove(&of)?;
+                    }
+                    Arc::new(LocalCopy::open(&*stores, &of, form, &bounds, &clock)?)
+                }
+            };
+            *place = Some(OpenCopy { copy: Arc::clone(&copy), used_at: clock.monotonic() });
+            Ok(copy)
+        });
+        let copy = copy.await?;
+        copy.read_until(&**self.changelogs(), end, progress).await?;
+        Ok(copy)
+    }
+
+    /// Closes the copies that have had no user for a while.
+    pub(super) async fn close_unused(&self) {
+        for place in self.places() {
+            let Ok(mut place) = place.try_lock_owned() else { continue };
+            let (Some(open), now) = (&mut *place, self.clock.monotonic()) else { continue };
+            if Arc::strong_count(&open.copy) > 1 {
+                open.used_at = now;
+            } else if now.saturating_sub(open.used_at) >= UNUSED_TIME_MAX {
+                close(place).await;
+            }
+        }
+    }
+
+    /// Closes all copies, when their users have dropped them.
+    pub(super) async fn close_all(&self) {
+        for place in self.places() {
+            let place = place.lock_owned().await;
+            if let Some(OpenCopy { copy, .. }) = &*place {
+                until_released(copy, 1).await;
+                close(place).await;
+            }
+        }
+    }
+
+    fn places(&self) -> Vec<Place> {
+        self.lock().values().cloned().collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<Changelog, Place>> {
+        self.places.lock().expect("no code panics while it holds this lock")
+    }
+}
+
+async fn close(mut place: tokio::sync::OwnedMutexGuard<Option<OpenCopy>>) {
+    let closed = blocking(move || {
+        if let Some(OpenCopy { copy, .. }) = place.take()
+            && let Err(error) = copy.save()
+        {
+            log_unsaved(copy.of(), &error);
+        }
+        Ok(())
+    });
+    // This fails only if the node is stopping.
+    let _ = closed.await;
+}
+
+/// Waits until `shared` has no more than this number of users.
+pub(super) async fn until_released<T>(shared: &Arc<T>, users: usize) {
+    while Arc::strong_count(shared) > users {
+        tokio::time::sleep(RELEASE_INTERVAL).await;
+    }
+}
+
+pub(super) fn log_unsaved(of: &Changelog, error: &StateError) {
+    let Changelog { pipeline, stage, partition, .. } = of;
+    tracing::warn!(
+        pipeline, stage, partition, %error,
+        "can't write the local copy of the state: a restart will read more of its changelog"
+    );
+}

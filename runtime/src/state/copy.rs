@@ -1,0 +1,338 @@
+//! This node's copy of a partition of a changelog or of a table: a local store, and the changes that it does not have yet.
+//! A copy contains only what is committed.
+//!
+//! All functions but the async ones may block.
+
+use std::ops::{ControlFlow, Range};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use millstream_record::RecordBatch;
+
+use super::blocking::blocking;
+use super::changelog::{Form, decode};
+use super::changes::{Changes, scan};
+use super::entry::Entry;
+use super::lookup::Lookup;
+use super::port::{
+    Changelog, ChangelogBounds, ChangelogPart, Changelogs, LocalStore, LocalStores, Saved, StateError,
+    StoreSize,
+};
+use crate::clock::SharedClock;
+
+/// Memory of changes after which they are written to the local store, and their largest age.
+const UNSAVED_BYTES_MAX: usize = 32 * 1024 * 1024;
+const UNSAVED_MS_MAX: i64 = 10_000;
+/// A local store is written at this interval even without changes, because an old one is not continued.
+const IDLE_SAVE_MS: i64 = 60 * 60 * 1000;
+/// The age from which the copy of a table is built again. Compaction keeps tombstones for a day by default
+/// (`delete.retention.ms`), and a copy that misses one has the deleted key for ever. The local stores know how long
+/// changelogs keep them.
+const TABLE_AGE_MAX_MS: i64 = 12 * 60 * 60 * 1000;
+
+/// See the module's documentation.
+pub(super) struct LocalCopy {
+    of: Changelog,
+    topic_id: String,
+    form: Form,
+    store: Box<dyn LocalStore>,
+    clock: SharedClock,
+    /// Also locked while a scan reads the disk.
+    memory: Mutex<Memory>,
+    /// The size of the local store.
+    size: Mutex<StoreSize>,
+    /// Held while the local store is written.
+    writing: Mutex<()>,
+}
+
+struct Memory {
+    /// Changes that the local store does not have.
+    recent: Changes,
+    /// Older changes, which are being written to it.
+    saving: Arc<Changes>,
+    /// None if the local store was never written.
+    saved: Option<Saved>,
+    /// The copy contains all records before this offset. It may contain later ones: reading them again does no harm.
+    next_offset: i64,
+    /// Set if the copy must be built again.
+    failure: Option<StateError>,
+}
+
+/// The part of a topic that is read, in thousandths.
+#[derive(Debug, Default)]
+pub(super) struct Progress(AtomicU32);
+
+impl Progress {
+    pub(super) fn share(&self) -> f64 {
+        f64::from(self.0.load(Ordering::Relaxed)) / 1000.0
+    }
+
+    fn set(&self, read: i64, whole: i64) {
+        let thousandths = read.saturating_mul(1000).checked_div(whole).unwrap_or(1000).clamp(0, 1000);
+        self.0.store(u32::try_from(thousandths).unwrap_or(1000), Ordering::Relaxed);
+    }
+}
+
+impl LocalCopy {
+    /// Opens the local store. One that can't be continued is replaced by an empty one.
+    pub(super) fn open(
+        stores: &dyn LocalStores,
+        of: &Changelog,
+        form: Form,
+        bounds: &ChangelogBounds,
+        clock: &SharedClock,
+    ) -> Result<Self, StateError> {
+        let open = || Self::new(of.clone(), form, bounds, stores.open(of, &bounds.topic_id)?, clock);
+        match open() {
+            Ok(copy) if copy.can_continue(bounds) => return Ok(copy),
+            Ok(_) | Err(StateError::Damaged(_)) => {}
+            Err(error) => return Err(error),
+        }
+        stores.remove(of)?;
+        open()
+    }
+
+    pub(super) fn new(
+        of: Changelog,
+        form: Form,
+        bounds: &ChangelogBounds,
+        store: Box<dyn LocalStore>,
+        clock: &SharedClock,
+    ) -> Result<Self, StateError> {
+        let (saved, size) = (store.saved()?, Mutex::new(store.size()?));
+        let next_offset = saved.map_or(bounds.start_offset, |saved| saved.next_offset);
+        let (recent, saving) = (Changes::default(), Arc::default());
+        let memory = Mutex::new(Memory { recent, saving, saved, next_offset, failure: None });
+        let (topic_id, clock) = (bounds.topic_id.clone(), Arc::clone(clock));
+        Ok(Self { of, topic_id, form, store, clock, memory, size, writing: Mutex::default() })
+    }
+
+    pub(super) fn of(&self) -> &Changelog {
+        &self.of
+    }
+
+    /// True if the rest of a partition with these bounds completes this copy.
+    pub(super) fn can_continue(&self, bounds: &ChangelogBounds) -> bool {
+        let (is_intact, memory) = (self.check().is_ok(), self.lock());
+        let is_old = |saved: Saved| self.clock.wall_ms().saturating_sub(saved.saved_ms) > TABLE_AGE_MAX_MS;
+        self.topic_id == bounds.topic_id
+            && is_intact
+            && (bounds.start_offset..=bounds.end_offset).contains(&memory.next_offset)
+            && !(self.form == Form::Table && memory.saved.is_some_and(is_old))
+    }
+
+    /// Makes all later reads fail with this error, and keeps the copy from being written.
+    pub(super) fn fail(&self, error: StateError) {
+        self.lock().failure.get_or_insert(error);
+    }
+
+    /// Returns the reason why the copy must be built again.
+    pub(super) fn check(&self) -> Result<(), StateError> {
+        self.usable().map(drop)?;
+        match self.store.saved() {
+            Err(damaged @ StateError::Damaged(_)) => Err(damaged),
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Reads the topic up to `end`.
+    pub(super) async fn read_until(
+        self: &Arc<Self>,
+        changelogs: &dyn Changelogs,
+        end: i64,
+        progress: &Progress,
+    ) -> Result<(), StateError> {
+        let first = self.next_offset().await?;
+        let mut at = first;
+        while at < end {
+            at = self.read_from(changelogs, at).await?;
+            progress.set(at - first, end - first);
+        }
+        Ok(())
+    }
+
+    pub(super) async fn next_offset(self: &Arc<Self>) -> Result<i64, StateError> {
+        let copy = Arc::clone(self);
+        blocking(move || Ok(copy.usable()?.next_offset)).await
+    }
+
+    /// Adds the next records of the topic, and writes the local store if that is due. Waits a while if there are none.
+    /// Returns the offset from which to read on.
+    pub(super) async fn follow_from(
+        self: &Arc<Self>,
+        changelogs: &dyn Changelogs,
+        from: i64,
+    ) -> Result<i64, StateError> {
+        let (next_offset, copy) = (self.read_from(changelogs, from).await?, Arc::clone(self));
+        blocking(move || match copy.save_if_due() {
+            // The changes wait in memory, up to their limit.
+            Err(StateError::Unavailable(reason)) => {
+                tracing::debug!(topic = %copy.of.topic, reason, "can't write a local store");
+                Ok(next_offset)
+            }
+            saved => saved.map(|()| next_offset),
+        })
+        .await
+    }
+
+    async fn read_from(self: &Arc<Self>, changelogs: &dyn Changelogs, from: i64) -> Result<i64, StateError> {
+        let (part, copy) = (changelogs.read(&self.of, from).await, Arc::clone(self));
+        blocking(move || {
+            if let Err(damaged @ StateError::Damaged(_)) = &part {
+                copy.fail(damaged.clone());
+            }
+            if copy.unsaved_bytes() >= UNSAVED_BYTES_MAX {
+                copy.save_if_due()?;
+            }
+            copy.add(&part?, from)
+        })
+        .await
+    }
+
+    fn add(&self, part: &ChangelogPart, from: i64) -> Result<i64, StateError> {
+        let mut changes = Changes::default();
+        for batch in RecordBatch::batches(&part.batches) {
+            let unreadable = |error| StateError::Fatal(format!("the changelog can't be read: {error}"));
+            decode(&batch.map_err(unreadable)?, from, self.form, &mut changes)?;
+        }
+        let mut memory = self.usable()?;
+        // A reader that was cancelled may add its last part after the next reader has begun.
+        if memory.next_offset == from {
+            memory.recent.extend(changes);
+            memory.next_offset = part.next_offset.max(from);
+        }
+        Ok(memory.next_offset)
+    }
+
+    /// Adds changes that this node has committed.
+    pub(super) fn extend(&self, changes: Changes) {
+        self.lock().recent.extend(changes);
+    }
+
+    /// Notes that this node has written all records from the copy's offset up to this one, and added their changes.
+    pub(super) fn advance(&self, next_offset: i64) {
+        let mut memory = self.lock();
+        memory.next_offset = memory.next_offset.max(next_offset);
+    }
+
+    /// Looks up the keys with these indexes.
+    pub(super) fn look_up(&self, lookup: &mut Lookup<'_>, mut wanted: Vec<usize>) -> Result<(), StateError> {
+        for layer in self.usable()?.layers() {
+            lookup.in_layer(layer, &mut wanted);
+        }
+        // A change leaves the layers only after the store has it.
+        lookup.in_store(&*self.store, &wanted)
+    }
+
+    /// Passes the entries of a range to `each`, in the order of their keys. `above` are later changes, the latest first.
+    pub(super) fn scan(
+        &self,
+        above: &[&Changes],
+        range: Range<Vec<u8>>,
+        each: &mut dyn FnMut(&[u8], &Entry) -> ControlFlow<()>,
+    ) -> Result<(), StateError> {
+        self.with_layers(above, |layers, store| scan(layers, store, range, each))
+    }
+
+    /// Calls `read` with `above` and the changes that the local store lacks, the latest first, and with the local store.
+    pub(super) fn with_layers<T>(
+        &self,
+        above: &[&Changes],
+        read: impl FnOnce(&[&Changes], &dyn LocalStore) -> Result<T, StateError>,
+    ) -> Result<T, StateError> {
+        let memory = self.usable()?;
+        read(&[above, &memory.layers()].concat(), &*self.store)
+    }
+
+    /// Returns the size of the local store. Never blocks.
+    pub(super) fn saved_size(&self) -> StoreSize {
+        *self.size.lock().expect("no code panics while it holds this lock")
+    }
+
+    /// Returns the memory of the changes that wait for the next write of the local store.
+    pub(super) fn unsaved_bytes(&self) -> usize {
+        self.lock().recent.bytes()
+    }
+
+    /// Writes the local store if there are many changes, or old ones.
+    pub(super) fn save_if_due(&self) -> Result<(), StateError> {
+        let is_due = |memory: &Memory| {
+            let age = |saved: Saved| self.clock.wall_ms().saturating_sub(saved.saved_ms);
+            let age_ms = memory.saved.map_or(UNSAVED_MS_MAX, age);
+            memory.recent.bytes() >= UNSAVED_BYTES_MAX
+                || (memory.has_news() && age_ms >= UNSAVED_MS_MAX)
+                || age_ms >= IDLE_SAVE_MS
+        };
+        // Checked before the wait for another thread that writes.
+        let is_wanted = is_due(&*self.usable()?);
+        if is_wanted { self.save_if(is_due) } else { Ok(()) }
+    }
+
+    /// Writes the local store, unless it has everything.
+    pub(super) fn save(&self) -> Result<(), StateError> {
+        self.save_if(Memory::has_news)
+    }
+
+    fn save_if(&self, is_due: impl Fn(&Memory) -> bool) -> Result<(), StateError> {
+        let _writing = self.writing.lock().expect("no code panics while it holds this lock");
+        let (saving, saved) = {
+            let mut memory = self.usable()?;
+            if !is_due(&memory) {
+                return Ok(());
+            }
+            memory.saving = Arc::new(std::mem::take(&mut memory.recent));
+            let saved = Saved { next_offset: memory.next_offset, saved_ms: self.clock.wall_ms() };
+            (Arc::clone(&memory.saving), saved)
+        };
+        let written = self.write(&saving, saved);
+        let mut memory = self.lock();
+        memory.saving = Arc::default();
+        match written {
+            Ok(size) => {
+                memory.saved = Some(saved);
+                *self.size.lock().expect("no code panics while it holds this lock") = size;
+                Ok(())
+            }
+            Err(error) => {
+                let earlier = Arc::into_inner(saving).expect("only this function has it");
+                let later = std::mem::replace(&mut memory.recent, earlier);
+                memory.recent.extend(later);
+                Err(error)
+            }
+        }
+    }
+
+    fn write(&self, changes: &Changes, saved: Saved) -> Result<StoreSize, StateError> {
+        let mut encoded = Vec::new();
+        let mut encode = |entry: &Entry| {
+            let start = encoded.len();
+            entry.encode_into(&mut encoded);
+            start..encoded.len()
+        };
+        let places: Vec<_> = changes.iter().map(|(key, entry)| (key, entry.map(&mut encode))).collect();
+        let mut changes = places.into_iter().map(|(key, place)| (key, place.map(|place| &encoded[place])));
+        self.store.write(&mut changes, saved)?;
+        self.store.size()
+    }
+
+    fn usable(&self) -> Result<MutexGuard<'_, Memory>, StateError> {
+        let memory = self.lock();
+        memory.failure.clone().map_or(Ok(memory), Err)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Memory> {
+        self.memory.lock().expect("no code panics while it holds this lock")
+    }
+}
+
+impl Memory {
+    /// Returns the layers above the local store, the latest first.
+    fn layers(&self) -> [&Changes; 2] {
+        [&self.recent, &self.saving]
+    }
+
+    /// True if a write would change the local store.
+    fn has_news(&self) -> bool {
+        !self.recent.is_empty() || self.saved.is_none_or(|saved| saved.next_offset != self.next_offset)
+    }
+}

@@ -1,0 +1,83 @@
+//! A look-up of several keys, one layer after the other. The keys are sorted first: neighbours share the nodes of a tree.
+
+use std::ops::ControlFlow;
+
+use super::changes::Changes;
+use super::entry::Entry;
+use super::port::{LocalStore, StateError};
+
+/// The keys of a look-up, and the values that were found so far.
+pub(super) struct Lookup<'a> {
+    keys: Vec<&'a [u8]>,
+    values: Vec<Option<Entry>>,
+    /// The bytes that further values may have. None if the values are too large.
+    room: Option<usize>,
+}
+
+impl<'a> Lookup<'a> {
+    pub(super) fn new(keys: Vec<&'a [u8]>, bytes_max: usize) -> Self {
+        Self { values: vec![None; keys.len()], keys, room: Some(bytes_max) }
+    }
+
+    /// Returns the indexes of all keys, in the order of the keys.
+    pub(super) fn all(&self) -> Vec<usize> {
+        let mut all: Vec<usize> = (0..self.keys.len()).collect();
+        all.sort_unstable_by_key(|at| self.keys[*at]);
+        all
+    }
+
+    pub(super) fn key(&self, at: usize) -> &[u8] {
+        self.keys[at]
+    }
+
+    pub(super) fn has_value(&self, at: usize) -> bool {
+        self.values[at].is_some()
+    }
+
+    /// Looks up the keys with these indexes, and removes those that the layer has changed or deleted.
+    pub(super) fn in_layer(&mut self, layer: &Changes, wanted: &mut Vec<usize>) {
+        if layer.is_empty() {
+            return;
+        }
+        wanted.retain(|at| {
+            let Some(change) = layer.get(self.keys[*at]) else { return true };
+            if let Some(entry) = change
+                && self.reserve(entry)
+            {
+                self.values[*at] = Some(entry.clone());
+            }
+            false
+        });
+    }
+
+    /// Looks up the keys with these indexes.
+    pub(super) fn in_store(&mut self, store: &dyn LocalStore, wanted: &[usize]) -> Result<(), StateError> {
+        if wanted.is_empty() {
+            return Ok(());
+        }
+        let keys: Vec<&[u8]> = wanted.iter().map(|at| self.keys[*at]).collect();
+        let mut outcome = Ok(());
+        store.get_each(&keys, &mut |at, value| {
+            match Entry::decode(value) {
+                Ok(entry) if self.reserve(&entry) => {
+                    self.values[wanted[at]] = Some(entry);
+                    return ControlFlow::Continue(());
+                }
+                Ok(_) => {}
+                Err(error) => outcome = Err(error),
+            }
+            ControlFlow::Break(())
+        })?;
+        outcome
+    }
+
+    fn reserve(&mut self, entry: &Entry) -> bool {
+        self.room = self.room.and_then(|room| room.checked_sub(entry.bytes.len()));
+        self.room.is_some()
+    }
+
+    /// Returns the values in the order in which the keys were given. None if they are too large.
+    pub(super) fn into_values(self) -> Option<Vec<Option<Entry>>> {
+        self.room.map(|_| self.values)
+    }
+}

@@ -1,0 +1,20 @@
+//! Tells stages with state which partitions belong on this node. The group's leader assigns them by the same rule
+//! (`client/replica_assignor.rs`).
+
+use millstream_broker::ids::PartitionIndex;
+use millstream_broker::metadata::Metadata;
+use millstream_runtime::state::{Changelog, Placement};
+
+pub(super) struct ReplicaPlacement(pub(super) Metadata);
+
+impl Placement for ReplicaPlacement {
+    fn partitions(&self, topic: &str) -> Option<i32> {
+        self.0.image().listed(topic).map(|listed| listed.partition_count())
+    }
+
+    fn rank(&self, of: &Changelog) -> Option<usize> {
+        let (image, this) = (self.0.image(), self.0.node_id());
+        let replicas = &image.topic(&of.topic)?.partition(PartitionIndex(of.partition))?.replicas;
+        replicas.iter().filter(|id| **id == this || image.is_alive(**id)).position(|id| *id == this)
+    }
+}
