@@ -11,7 +11,7 @@ import urllib.error
 import urllib.request
 
 ROOT = os.path.abspath(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../.."))
-BINARY = os.path.join(ROOT, "target/release/millstream")
+BINARY = os.environ.get("MILLSTREAM") or os.path.join(ROOT, "target/release/millstream")
 
 
 class Node:

@@ -24,7 +24,7 @@ from typing import Any
 
 from processor import Servers
 
-BINARY = os.path.join(os.path.dirname(__file__), "../../target/release/millstream")
+from node import BINARY
 
 # What `millstream bench` prints, and `processor_s_per_gb`.
 Report = dict[str, Any]

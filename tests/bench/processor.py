@@ -1,4 +1,4 @@
-"""The processor time of the servers at an address of this machine."""
+"""The processor time and the memory of the servers at an address of this machine."""
 
 import contextlib
 import os
@@ -22,11 +22,16 @@ class Servers:
 
 def listener(port: int) -> int:
     """The process that listens at `port`."""
-    sockets = {f"socket:[{inode}]" for inode in listening_inodes(port)}
-    processes = [int(name) for name in os.listdir("/proc") if name.isdigit() and not sockets.isdisjoint(files(name))]
+    processes = listeners(port)
     if len(processes) != 1:
         sys.exit(f"{len(processes)} processes that this user may look at listen at port {port}: there must be one")
     return processes[0]
+
+
+def listeners(port: int) -> list[int]:
+    """The processes that listen at `port`, of those that this user may look at."""
+    sockets = {f"socket:[{inode}]" for inode in listening_inodes(port)}
+    return [int(name) for name in os.listdir("/proc") if name.isdigit() and not sockets.isdisjoint(files(name))]
 
 
 def listening_inodes(port: int) -> Iterator[str]:
@@ -57,3 +62,9 @@ def processor_seconds(process: int) -> float:
         # The name, in parentheses, may contain anything. The state is the first field after it.
         fields = file.read().rpartition(")")[2].split()
     return sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK")
+
+
+def resident_kib(process: int) -> int:
+    """The resident memory (RSS); 0 if the process has ended, and its parent has not waited for it yet."""
+    with open(f"/proc/{process}/status", encoding="utf-8", errors="replace") as file:
+        return next((int(line.split()[1]) for line in file if line.startswith("VmRSS")), 0)

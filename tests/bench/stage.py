@@ -1,173 +1,174 @@
 #!/usr/bin/env python3
-"""Measures a stage that delivers exactly once beside the same stage at least once, and beside Kafka Streams.
+"""Measures a stage beside the same job in Kafka Streams: records per second, and peak memory.
 
-    tests/bench/stage.py --ours 127.0.0.1:9092 --admin 127.0.0.1:9644 --peer 127.0.0.1:19092 [--job filter]
+    tests/bench/stage.py --ours 127.0.0.1:9092 --admin 127.0.0.1:9644 --peer 127.0.0.1:19092 [--job count --keys 1000]
 
-Each broker gets a topic of six partitions with the same records, and each side copies it to another with two
-threads: as it is, through a filter that reads a field of each JSON value and keeps them all, or through a count of
-the records of each key, which becomes the value (`--keys` says how many keys there are). What is counted is what a
-consumer of committed records could read of the copy, from the first fifth to the last, so that no side's start
-counts: records per second. The sides take turns, and each commits as often as it does by default. At the end come
-the medians, and the ratio of each two sides.
+Each broker gets a topic of six partitions with the same records. Each side reads it with two threads, and writes one
+output for each record:
 
-`--peer` is the broker that Kafka Streams uses, which needs Maven and a JDK; without it, the stages run alone. With
-`--delivery at-least-once`, only the stage that delivers so is measured, and Kafka Streams delivers so, too.
+    identity  the record as it is
+    filter    the record, after reading a field of its JSON value
+    count     the number of records with its key so far
+    window    the same for each minute of the records' time, as JSON. A minute has 60,000 records
+    lookup    the record, with the value that a table has for its key as a further field. The table has all keys
+
+The script counts the outputs that a consumer of committed records could read. It leaves out the first fifth, so that
+no side's start counts. The sides take turns, and each commits as often as it does by default. At the end come the
+medians, and the ratio of each two sides. Memory is the highest RSS of about ten samples a second. A node includes its
+broker; for Kafka Streams, add Kafka. Servers keep memory of earlier runs: start a new node for a figure of its own.
+
+`identity` and `filter` end at four fifths, and also run as a stage that delivers at least once. With `--delivery
+at-least-once`, only that stage is measured, and Kafka Streams delivers so, too.
+
+The other jobs have state. They run to the end, so that the state has all keys, and also print the rate of each fifth.
+Their keys have 16 bytes, and come in random order. The first outputs of both sides must be the same, byte for byte.
+Kafka Streams uses RocksDB behind its record cache of 10 MB. The sides differ in this:
+
+- Kafka Streams counts in a processor. The `count` of its DSL writes one output for each record only without the cache,
+  and then writes each change to RocksDB and to the changelog. To measure that, add `--streams-setting
+  statestore.cache.max.bytes=0`.
+- A stage deletes each closed window with a timer. Kafka Streams drops whole segments of windows.
+- A stage loads its whole table before the first record. Kafka Streams does so for each partition, since the table's
+  records are older. Neither writes a changelog of the table.
+- A node syncs what it acknowledges. Kafka by default does not.
+
+`--peer` and the jobs with state need Maven and a JDK. The state of Kafka Streams lies in TMPDIR, which should be on the
+disk of the node's data. The environment variable MILLSTREAM names the binary, if it is not the release build.
 """
 
 import argparse
+import contextlib
 import itertools
-import json
 import os
-import shutil
 import statistics
-import subprocess
 import sys
-import tempfile
 import time
-from collections.abc import Callable
-from functools import partial
 
-from node import guest
+from sides import DELIVERIES, JOBS, PARTITIONS, TABLE_SUFFIX, Broker, Records, Side, Stage, Streams, add_arguments
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-BINARY = os.path.join(HERE, "../../target/release/millstream")
-PARTITIONS = 6
-JOBS = {
-    "identity": (("tests/guests", "identity"), "null", "Identity"),
-    "filter": (("plugins", "filter"), "{field: status, gte: 400}", "Filter"),
-    "count": (("tests/guests", "tally"), "null", "Count"),
-}
-THREADS = 2
-# The names that Kafka Streams has for the same.
-DELIVERIES = {"exactly-once": "exactly_once_v2", "at-least-once": "at_least_once"}
-STALLED_SECONDS = 60
+KEY_BYTES = 16
+# The number of outputs that are compared between the sides.
+COMPARED_MAX = 20_000
+
+# A time, and the number of outputs by then.
+Sample = tuple[float, int]
 
 
-def millstream(*arguments: str) -> str:
-    return subprocess.run([BINARY, *arguments], check=True, capture_output=True, text=True).stdout
+def fill(broker: Broker, source: str, options: argparse.Namespace, now_ms: int, topics: contextlib.ExitStack) -> None:
+    """Creates and fills the job's input. `topics` deletes it."""
+    job = JOBS[options.job]
+    topics.enter_context(broker.topic(source))
+    if not job.has_state:
+        load = ["--topic", source, "--records", str(options.records), "--size", str(options.size)]
+        load += ["--json-values"] if options.job == "filter" else []
+        load += ["--keys", str(options.keys)] if options.keys else []
+        broker.call("bench", "produce", *load)
+        return
+    # `bench produce` is of no use here: its keys are nearly sorted, and its times depend on the broker's speed.
+    keys, first_ms = options.keys or options.records, now_ms - options.records
+    broker.fill(source, Records(options.records, keys, KEY_BYTES, options.size, first_ms))
+    if job.has_table:
+        topics.enter_context(broker.topic(source + TABLE_SUFFIX, "--config", "cleanup.policy=compact"))
+        broker.fill(source + TABLE_SUFFIX, Records(keys, keys, KEY_BYTES, options.size, first_ms - keys))
 
 
-def end_offsets(bootstrap: str, topic: str) -> int:
-    """The sum of the offsets up to which a consumer of committed records can read."""
-    described = json.loads(millstream("topic", "describe", topic, "--bootstrap", bootstrap, "--json"))
-    described = described[0] if isinstance(described, list) else described
-    return sum(partition["log_end_offset"] for partition in described["partitions"])
+def run(side: Side, last: float, seconds_max: float) -> list[Sample]:
+    """Runs the job until it has written `last` outputs, or for `seconds_max`. Times count from its start."""
+    started = side.start()
+    samples: list[Sample] = []
+    for ends in side.watch():
+        samples.append((time.monotonic() - started, sum(ends)))
+        if samples[-1][1] >= last or samples[-1][0] >= seconds_max:
+            break
+    return samples
 
 
-def fill(bootstrap: str, topic: str, options: argparse.Namespace) -> None:
-    millstream("topic", "create", topic, "--partitions", str(PARTITIONS), "--bootstrap", bootstrap)
-    size, records = str(options.size), str(options.records)
-    load = ["--topic", topic, "--records", records, "--size", size]
-    if options.job == "filter":
-        load.append("--json-values")
-    if options.keys:
-        load += ["--keys", str(options.keys)]
-    millstream("bench", "produce", "--bootstrap", bootstrap, *load)
+def time_of(samples: list[Sample], outputs: float) -> float:
+    """The time at which there were so many outputs, interpolated between two samples."""
+    for (earlier, fewer), (later, more) in itertools.pairwise([(0.0, 0), *samples]):
+        if more >= outputs:
+            return earlier + (later - earlier) * (outputs - fewer) / (more - fewer)
+    raise ValueError(f"there never were {outputs} outputs")
 
 
-def rate(bootstrap: str, topic: str, records: int) -> float:
-    """Records per second, from a fifth to four fifths of the records."""
-    samples: list[tuple[float, int]] = []
-    advanced = time.monotonic()
-    while not samples or samples[-1][1] < records * 0.8:
-        now, end = time.monotonic(), end_offsets(bootstrap, topic)
-        if not samples or end > samples[-1][1]:
-            advanced = now
-        elif now - advanced > STALLED_SECONDS:
-            sys.exit(f"{topic} has {end} of {records} records, and got none for {STALLED_SECONDS} s")
-        samples.append((now, end))
-        time.sleep(0.1)
-    inside = [sample for sample in samples if sample[1] >= records * 0.2]
-    if len(inside) < 3:
-        sys.exit(f"{topic} was complete before it was looked at three times: take more --records")
-    (started, first), (ended, last) = inside[0], inside[-1]
-    return (last - first) / (ended - started)
+def rate(samples: list[Sample], first: float, last: float) -> float:
+    return (last - first) / (time_of(samples, last) - time_of(samples, first))
 
 
-def classpath() -> str:
-    """Fetches Kafka Streams, and compiles the jobs for it."""
-    for program in ("mvn", "java", "javac"):
-        if not shutil.which(program):
-            sys.exit(f"there is no {program}, which Kafka Streams needs: leave out --peer to measure the stages alone")
-    libraries = os.path.join(os.environ.get("XDG_CACHE_HOME", os.path.expanduser("~/.cache")), "millstream-streams")
-    if not os.path.isdir(libraries):
-        pom = os.path.join(HERE, "streams/pom.xml")
-        command = ["mvn", "-q", "-B", "-f", pom, "dependency:copy-dependencies", f"-DoutputDirectory={libraries}"]
-        subprocess.run(command, check=True)
-    sources = [os.path.join(HERE, "streams", name) for name in os.listdir(os.path.join(HERE, "streams"))]
-    sources = [source for source in sources if source.endswith(".java")]
-    subprocess.run(["javac", "-cp", f"{libraries}/*", "-d", libraries, *sources], check=True)
-    return f"{libraries}:{libraries}/*"
-
-
-def stage(options: argparse.Namespace, plugin: bytes, source: str, delivery: str, copy: str) -> float:
-    millstream("topic", "create", copy, "--partitions", str(PARTITIONS), "--bootstrap", options.ours)
-    with tempfile.TemporaryDirectory() as folder:
-        with open(os.path.join(folder, "plugin.wasm"), "wb") as file:
-            file.write(plugin)
-        path = os.path.join(folder, "pipeline.yaml")
-        with open(path, "w", encoding="utf-8") as file:
-            file.write(
-                f"pipeline: {copy}\nplugins:\n  plugin: {{file: plugin.wasm, config: {JOBS[options.job][1]}}}\n"
-                f"stages:\n  copy: {{from: {source}, plugin: plugin, to: {copy}, parallelism: {THREADS}, "
-                f"delivery: {delivery}}}\n"
-            )
-        millstream("apply", path, "--admin", options.admin)
-    measured = rate(options.ours, copy, options.records)
-    millstream("pipeline", "delete", copy, "--admin", options.admin)
+def measure(side: Side, options: argparse.Namespace, turn: int) -> float:
+    """Runs the job once, prints what it has measured, and returns the records per second."""
+    fifth = options.records // 5
+    wanted = options.records if side.job.has_state else 4 * fifth
+    samples = run(side, wanted, options.seconds_max)
+    seconds, last = samples[-1][0], min(wanted, samples[-1][1])
+    if sum(outputs >= fifth for _, outputs in samples) < 3:
+        advice = "take more --records" if last == wanted else "allow more --seconds-max"
+        sys.exit(f"{side.name} has fewer than three samples after the first fifth: {advice}")
+    measured = rate(samples, fifth, last)
+    print(f"round {turn}: {side.name} {measured:.0f} records/s; {side.memory()}")
+    if last < wanted:
+        print(f"  INCOMPLETE: stopped by --seconds-max after {last} of {wanted} records")
+    if side.job.has_state:
+        fifths = [rate(samples, first, first + fifth) for first in range(fifth, last - fifth + 1, fifth)]
+        print(f"  {seconds:.1f} s with the start; each fifth after the first: {[round(each) for each in fifths]}")
+    sys.stdout.flush()
     return measured
 
 
-def streams(options: argparse.Namespace, classes: str, source: str, guarantee: str, copy: str) -> float:
-    millstream("topic", "create", copy, "--partitions", str(PARTITIONS), "--bootstrap", options.peer)
-    arguments = [options.peer, source, copy, str(THREADS), guarantee]
-    running = subprocess.Popen(["java", "-Xmx1g", "-cp", classes, JOBS[options.job][2], *arguments])
-    try:
-        return rate(options.peer, copy, options.records)
-    finally:
-        running.terminate()
-        running.wait()
+def first_outputs(side: Side, records: int) -> str:
+    """The first outputs of a partition: at most half of its share of the first fifth, which every run has written."""
+    count = max(1, min(COMPARED_MAX, records // PARTITIONS // 10))
+    which = ["--topic", side.output, "--partition", "0", "--from", "beginning", "--max", str(count)]
+    return side.broker.call("consume", *which, "--timeout", "10", "--format", r"%T %k %v\n")
 
 
-def sides(options: argparse.Namespace, source: str) -> dict[str, Callable[[str], float]]:
-    """What is measured, by name. Each copies `source` to the topic that it gets, and returns its records per second."""
-    found: dict[str, Callable[[str], float]] = {}
-    # First, because it may fail.
-    classes = classpath() if options.peer else ""
-    plugin = guest(*JOBS[options.job][0])
-    fill(options.ours, source, options)
+def sides(options: argparse.Namespace, source: str, turn: int) -> list[Side]:
+    job = JOBS[options.job]
     # Exactly once is also measured beside what it costs. State has no other delivery.
-    other = options.delivery if options.job == "count" else "at-least-once"
-    for delivery in dict.fromkeys((options.delivery, other)):
-        found[f"stage {delivery}"] = partial(stage, options, plugin, source, delivery)
+    deliveries = [options.delivery] if job.has_state else dict.fromkeys((options.delivery, "at-least-once"))
+    found: list[Side] = [Stage(options, job, each, source, f"{source}-{turn}-{each}") for each in deliveries]
     if options.peer:
-        fill(options.peer, source, options)
-        guarantee = DELIVERIES[options.delivery]
-        found[f"streams {guarantee}"] = partial(streams, options, classes, source, guarantee)
-    else:
-        print("without --peer, Kafka Streams is not measured")
+        found.append(Streams(options, job, options.delivery, source, f"{source}-{turn}-streams"))
     return found
+
+
+def compare(options: argparse.Namespace) -> dict[str, list[float]]:
+    """Returns the records per second of each side in each round."""
+    source, now_ms = f"{options.job}-{os.getpid()}", int(time.time() * 1000)
+    # First, because it builds the programs, which may fail.
+    rounds = {turn: sides(options, source, turn) for turn in range(1, options.rounds + 1)}
+    rates: dict[str, list[float]] = {}
+    outputs: set[str] = set()
+    with contextlib.ExitStack() as topics:
+        for address in filter(None, (options.ours, options.peer)):
+            fill(Broker(address), source, options, now_ms, topics)
+        for turn, of_turn in rounds.items():
+            for side in of_turn:
+                with side:
+                    rates.setdefault(side.name, []).append(measure(side, options, turn))
+                    if side.job.has_state:
+                        outputs.add(first_outputs(side, options.records))
+                if len(outputs) > 1:
+                    sys.exit(f"{side.name} has written other outputs than the run before")
+    return rates
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--ours", required=True, metavar="HOST:PORT")
-    parser.add_argument("--admin", required=True, metavar="HOST:PORT")
+    add_arguments(parser)
     parser.add_argument("--job", choices=JOBS, default="identity")
     parser.add_argument("--delivery", choices=DELIVERIES, default="exactly-once")
-    parser.add_argument("--peer", metavar="HOST:PORT")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--records", type=int, default=3_000_000)
-    parser.add_argument("--size", type=int, default=100)
+    parser.add_argument("--size", type=int, default=100, help="the bytes of a value")
     parser.add_argument("--keys", type=int, help="the number of different keys; by default, each record has its own")
+    parser.add_argument("--seconds-max", type=float, default=float("inf"), help="end each run after this time")
     options = parser.parse_args()
-    mark = os.getpid()
-    measured = sides(options, f"{options.job}-in-{mark}")
-    rates: dict[str, list[float]] = {name: [] for name in measured}
-    for turn in range(1, options.rounds + 1):
-        for number, (name, measure) in enumerate(measured.items()):
-            rates[name].append(measure(f"{options.job}-out-{mark}-{turn}-{number}"))
-            print(f"round {turn}: {name} {rates[name][-1]:.0f} records/s", flush=True)
+    if options.keys and options.keys > options.records:
+        parser.error("--keys is more than --records, so some keys would not occur")
+    if not options.peer:
+        print("without --peer, Kafka Streams is not measured")
+    rates = compare(options)
     for name, of_name in rates.items():
         print(f"median {name}: {statistics.median(of_name):.0f} records/s")
     for one, other in itertools.combinations(rates, 2):

@@ -16,13 +16,14 @@ public class Count {
     public static void main(String[] arguments) {
         var bytes = Serdes.ByteArray();
         var builder = new StreamsBuilder();
-        // RocksDB, with a changelog, as Kafka Streams stores state by default.
-        builder.addStateStore(
-            Stores.keyValueStoreBuilder(Stores.persistentKeyValueStore(COUNTS), Serdes.ByteArray(), Serdes.Long()));
+        // RocksDB behind the record cache, with a changelog, as the DSL's `count` has it. That `count` is not used,
+        // because with the cache it leaves out outputs.
+        var store = Stores.persistentKeyValueStore(COUNTS);
+        builder.addStateStore(Stores.keyValueStoreBuilder(store, bytes, Serdes.Long()).withCachingEnabled());
         builder.stream(arguments[1], Consumed.with(bytes, bytes))
             .processValues(Counter::new, COUNTS)
             .to(arguments[2], Produced.with(bytes, bytes));
-        Streams.run(builder, arguments, "count");
+        Streams.run(builder, arguments);
     }
 
     private static final class Counter extends ContextualFixedKeyProcessor<byte[], byte[], byte[]> {

@@ -16,7 +16,7 @@ public class Filter {
         builder.stream(arguments[1], Consumed.with(bytes, bytes))
             .filter((key, value) -> isKept(value))
             .to(arguments[2], Produced.with(bytes, bytes));
-        Streams.run(builder, arguments, "filter");
+        Streams.run(builder, arguments);
     }
 
     private static boolean isKept(byte[] value) {

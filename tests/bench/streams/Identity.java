@@ -11,6 +11,6 @@ public class Identity {
         builder.stream(arguments[1], Consumed.with(bytes, bytes))
             .mapValues(value -> value)
             .to(arguments[2], Produced.with(bytes, bytes));
-        Streams.run(builder, arguments, "identity");
+        Streams.run(builder, arguments);
     }
 }
