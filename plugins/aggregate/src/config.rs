@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
+use millstream_sdk::window::configured_time as time;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -225,24 +226,4 @@ fn function(value: &Value) -> Result<Function, String> {
         (Some(function), None) => Ok(function),
         _ => Err(format!("it is {value}: {ADVICE}")),
     }
-}
-
-/// Reads a time like 500ms, 30s, 5m, 12h or 7d.
-fn time(name: &str, value: &Value) -> Result<Duration, String> {
-    let parse = |text: &str| {
-        let number = text.trim_end_matches(|character: char| character.is_ascii_alphabetic());
-        let unit = match &text[number.len()..] {
-            "ms" => 1,
-            "s" => 1000,
-            "m" => 60_000,
-            "h" => 3_600_000,
-            "d" => 86_400_000,
-            _ => return None,
-        };
-        // The product is a timestamp's distance, so it fits one.
-        let ms = number.trim_end().parse::<u32>().ok()?;
-        Some(Duration::from_millis(u64::from(ms) * unit))
-    };
-    let time = value.as_str().and_then(parse);
-    time.ok_or_else(|| format!("`{name}` is {value}: write a time like 500ms, 30s, 5m, 12h or 7d"))
 }

@@ -4,12 +4,11 @@ use std::borrow::Cow;
 use std::fmt::Write as _;
 use std::num::NonZeroUsize;
 
-use millstream_sdk::Decimal;
 use millstream_sdk::prelude::*;
+use millstream_sdk::{Decimal, JsonFields};
 use serde_json::value::RawValue;
 
 use crate::config::GroupBy;
-use crate::fields::{Fields, Found};
 
 /// The value by which records are grouped.
 #[derive(Debug)]
@@ -33,7 +32,7 @@ pub(crate) struct GroupField {
 }
 
 impl Groups {
-    pub(crate) fn new(by: Option<Vec<GroupBy>>, fields: &mut Fields) -> Result<Self, String> {
+    pub(crate) fn new(by: Option<Vec<GroupBy>>, fields: &mut JsonFields) -> Result<Self, String> {
         let Some(by) = by else { return Ok(Self::Key) };
         let mut all: Vec<GroupField> = Vec::new();
         for GroupBy { path, first } in by {
@@ -45,7 +44,7 @@ impl Groups {
     }
 
     /// Returns the key of the group's state.
-    pub(crate) fn key_of<'r>(&self, record: &Record<'r>, found: &Found<'_>) -> Result<Cow<'r, [u8]>> {
+    pub(crate) fn key_of<'r>(&self, record: &Record<'r>, found: &[Option<&str>]) -> Result<Cow<'r, [u8]>> {
         let fields = match self {
             Self::Key => {
                 let reason = "its key is null: write records with a key, or name fields in `by`";
@@ -57,7 +56,7 @@ impl Groups {
         for GroupField { path, field, first, start } in fields {
             key.push_str(start);
             match (first, found[*field]) {
-                (Some(first), Some(json)) if json.get().starts_with('"') => {
+                (Some(first), Some(json)) if json.starts_with('"') => {
                     put_first(&mut key, json, first.get(), path)?;
                 }
                 (_, json) => put_canonical(&mut key, json, path)?,
@@ -94,8 +93,8 @@ impl Groups {
 }
 
 /// Writes a value so that equal ones have the same text.
-fn put_canonical(key: &mut String, value: Option<&RawValue>, path: &str) -> Result<()> {
-    let json = value.map_or("null", RawValue::get);
+fn put_canonical(key: &mut String, value: Option<&str>, path: &str) -> Result<()> {
+    let json = value.unwrap_or("null");
     match json.as_bytes() {
         [b'{' | b'[', ..] => {
             return Err(format!("{path} is an array or an object, which is no group").into());
@@ -112,8 +111,8 @@ fn put_canonical(key: &mut String, value: Option<&RawValue>, path: &str) -> Resu
 }
 
 /// Writes the first characters of a text.
-fn put_first(key: &mut String, json: &RawValue, first: usize, path: &str) -> Result<()> {
-    let text: String = serde_json::from_str(json.get()).map_err(|error| format!("{path}: {error}"))?;
+fn put_first(key: &mut String, json: &str, first: usize, path: &str) -> Result<()> {
+    let text: String = serde_json::from_str(json).map_err(|error| format!("{path}: {error}"))?;
     let start: String = text.chars().take(first).collect();
     write!(key, "{}", serde_json::Value::from(start))?;
     Ok(())

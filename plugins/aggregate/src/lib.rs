@@ -17,10 +17,9 @@
 //! `{"status":404,"start":60000,"end":120000,"bytes":5120,"p99":231.8,"requests":12}`.
 //!
 //! Each value is made of [`Totals`], which several values can share: an average and a sum need the same ones. A
-//! record's JSON is read once, by [`Fields`].
+//! record's JSON is read once, by [`JsonFields`].
 
 mod config;
-mod fields;
 mod groups;
 mod histogram;
 mod number;
@@ -30,8 +29,8 @@ mod totals;
 use std::fmt::Write as _;
 
 use config::{Config, Emit, Late, Plan, Span, WindowPlan};
-use fields::Fields;
 use groups::Groups;
+use millstream_sdk::JsonFields;
 use millstream_sdk::prelude::*;
 use millstream_sdk::window::{Window, Windows};
 use summary::Summary;
@@ -44,7 +43,7 @@ const STORED_BYTES_MAX: usize = 1_000_000;
 const WINDOW_BYTES: usize = 80;
 
 struct Aggregate {
-    fields: Fields,
+    fields: JsonFields,
     groups: Groups,
     summary: Summary,
     memory: Memory,
@@ -64,7 +63,7 @@ impl Transform for Aggregate {
 
     fn new(config: Config) -> Result<Self> {
         let Plan { by, window, emit, values } = config.check().map_err(Error::stop)?;
-        let mut fields = Fields::default();
+        let mut fields = JsonFields::default();
         let groups = Groups::new(by, &mut fields).map_err(Error::stop)?;
         let summary = Summary::new(&values, &mut fields).map_err(Error::stop)?;
         let memory = match window {
@@ -78,8 +77,7 @@ impl Transform for Aggregate {
         if record.timer().is_some() {
             return self.close(&record, out);
         }
-        let found =
-            self.fields.find(record.value()).map_err(|error| format!("the value is not JSON: {error}"))?;
+        let found = self.fields.find(record.value())?;
         let key = self.groups.key_of(&record, &found)?;
         let numbers = summary::numbers(&found);
         let add = |totals| self.summary.add(totals, &found, &numbers);

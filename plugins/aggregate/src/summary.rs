@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::rc::Rc;
 
-use serde_json::value::RawValue;
+use millstream_sdk::JsonFields;
 
 use crate::config::Function;
-use crate::fields::{Fields, Found};
 use crate::histogram::{self, Histogram};
 use crate::number::Number;
 use crate::totals::{Amount, Total, Totals};
@@ -67,7 +66,7 @@ enum Source {
 }
 
 impl Summary {
-    pub(crate) fn new(values: &BTreeMap<String, Function>, fields: &mut Fields) -> Result<Self, String> {
+    pub(crate) fn new(values: &BTreeMap<String, Function>, fields: &mut JsonFields) -> Result<Self, String> {
         let mut summary = Self::default();
         for (name, function) in values {
             let mut measure = |kind, path: &str| summary.measure(kind, path, fields);
@@ -104,7 +103,7 @@ impl Summary {
     pub(crate) fn add(
         &self,
         totals: Option<Totals>,
-        found: &Found<'_>,
+        found: &[Option<&str>],
         numbers: &[Option<Number>],
     ) -> Totals {
         let mut totals = self.conform(totals.unwrap_or_default());
@@ -112,7 +111,7 @@ impl Summary {
             let number = measure.field.and_then(|field| numbers[field]);
             match (&mut total.amount, number) {
                 (Amount::Count(count), _) => {
-                    let is_there = |field: usize| found[field].is_some_and(|json| json.get() != "null");
+                    let is_there = |field: usize| found[field].is_some_and(|json| json != "null");
                     *count += u64::from(measure.field.is_none_or(is_there));
                 }
                 (Amount::Sum { sum, count }, Some(number)) => {
@@ -176,7 +175,7 @@ impl Summary {
     }
 
     /// Returns the place of what is kept of a field.
-    fn measure(&mut self, kind: Kind, path: &str, fields: &mut Fields) -> Result<usize, String> {
+    fn measure(&mut self, kind: Kind, path: &str, fields: &mut JsonFields) -> Result<usize, String> {
         Ok(self.place(Measure { kind, field: Some(fields.add(path)?), id: id(kind, Some(path)) }))
     }
 
@@ -202,8 +201,8 @@ impl Measure {
 }
 
 /// Parses the numbers among the fields.
-pub(crate) fn numbers(found: &Found<'_>) -> Vec<Option<Number>> {
-    found.iter().map(|json| json.map(RawValue::get).and_then(Number::parse)).collect()
+pub(crate) fn numbers(found: &[Option<&str>]) -> Vec<Option<Number>> {
+    found.iter().map(|json| json.and_then(Number::parse)).collect()
 }
 
 /// Returns the 32-bit FNV-1a hash of a kind and a field's path.

@@ -1,5 +1,6 @@
 //! The pipeline's `config:`.
 
+use millstream_sdk::window::configured_time;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -82,20 +83,7 @@ fn names(value: &Value) -> Result<Vec<String>, String> {
     names.ok_or_else(|| format!("`unmatched` is {value}: use names of `topics`, like [orders]"))
 }
 
-/// Reads a time like 500ms, 30s, 5m, 12h or 7d, in milliseconds.
+/// Reads a time in milliseconds.
 fn time(name: &str, value: &Value) -> Result<i64, String> {
-    let parse = |text: &str| {
-        let number = text.trim_end_matches(|character: char| character.is_ascii_alphabetic());
-        let unit = match &text[number.len()..] {
-            "ms" => 1,
-            "s" => 1000,
-            "m" => 60_000,
-            "h" => 3_600_000,
-            "d" => 86_400_000,
-            _ => return None,
-        };
-        Some(i64::from(number.trim_end().parse::<u32>().ok()?) * unit)
-    };
-    let time = value.as_str().and_then(parse);
-    time.ok_or_else(|| format!("`{name}` is {value}: write a time like 500ms, 30s, 5m, 12h or 7d"))
+    Ok(i64::try_from(configured_time(name, value)?.as_millis()).unwrap_or(i64::MAX))
 }

@@ -187,5 +187,31 @@ impl<T: Serialize + DeserializeOwned + Clone + 'static> Builder<T> {
     }
 }
 
+/// Reads a time like 500ms, 30s, 5m, 12h or 7d from a plugin's configuration. The error names the key.
+///
+/// ```
+/// # use millstream_sdk::window::configured_time;
+/// assert_eq!(configured_time("grace", &"5m".into()).unwrap().as_secs(), 300);
+/// assert!(configured_time("grace", &5.into()).unwrap_err().starts_with("`grace` is 5: write a time like"));
+/// ```
+pub fn configured_time(key: &str, value: &serde_json::Value) -> Result<Duration, String> {
+    let parse = |text: &str| {
+        let number = text.trim_end_matches(|character: char| character.is_ascii_alphabetic());
+        let unit_ms = match &text[number.len()..] {
+            "ms" => 1,
+            "s" => 1000,
+            "m" => 60_000,
+            "h" => 3_600_000,
+            "d" => 86_400_000,
+            _ => return None,
+        };
+        // With 32 bits, the product fits a timestamp.
+        let count = number.trim_end().parse::<u32>().ok()?;
+        Some(Duration::from_millis(u64::from(count) * unit_ms))
+    };
+    let time = value.as_str().and_then(parse);
+    time.ok_or_else(|| format!("`{key}` is {value}: write a time like 500ms, 30s, 5m, 12h or 7d"))
+}
+
 #[cfg(test)]
 mod tests;
