@@ -113,6 +113,14 @@ impl<'a> JsonObject<'a> {
         is_there
     }
 
+    /// Returns the same as `to_string`. The text usually needs one allocation.
+    pub(crate) fn to_text(&self) -> String {
+        let added = self.added.iter().map(|(name, json)| name.len() + json.len() + r#","":"#.len());
+        let mut text = String::with_capacity(self.text.len() + added.sum::<usize>());
+        fmt::Write::write_fmt(&mut text, format_args!("{self}")).expect("a string takes any text");
+        text
+    }
+
     /// Sets all fields with this name. Otherwise a value that must be hidden could remain in a duplicate.
     fn put(&mut self, name: &str, json: String) {
         let is_there = self.fields.iter().any(|field| field.name == name && field.is_kept());
@@ -159,9 +167,14 @@ impl fmt::Display for JsonObject<'_> {
             }
         }
         for (name, json) in added {
-            let separator = if is_first { "" } else { "," };
-            is_first = false;
-            write!(f, "{separator}{}:{json}", serde_json::Value::from(name.as_str()))?;
+            if !std::mem::take(&mut is_first) {
+                f.write_str(",")?;
+            }
+            match name.bytes().any(|byte| matches!(byte, ..b' ' | b'"' | b'\\')) {
+                true => write!(f, "{}:", serde_json::Value::from(name.as_str()))?,
+                false => ["\"", name, "\":"].into_iter().try_for_each(|part| f.write_str(part))?,
+            }
+            f.write_str(json)?;
         }
         f.write_str(&text[end..])
     }

@@ -73,6 +73,6 @@ impl<'a> From<Cow<'a, str>> for Payload<'a> {
 
 impl From<&JsonObject<'_>> for Payload<'_> {
     fn from(object: &JsonObject<'_>) -> Self {
-        object.to_string().into()
+        object.to_text().into()
     }
 }
