@@ -130,7 +130,7 @@ fn a_stage_counts_by_a_field_of_the_value() {
     let (_dir, without_by) = pipeline_file(&counting());
     let refused = apply(&node, &without_by);
     let said = format!("{}{}", refused.stdout, refused.stderr);
-    assert!(!refused.status.success() && said.contains("would skip the records that wait"), "{said}");
+    assert!(!refused.status.success() && said.contains("could skip records that wait"), "{said}");
     assert!(admin(&node, &["pipeline", "delete", "p"]).status.success());
     assert!(until(|| node.stderr().contains("keeping the topic")), "{}", node.stderr());
     succeed(&apply(&node, &file));

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use super::Pipelines;
 use super::apply::{PipelineError, applied_specs};
+use super::pauses::pauses_of;
 use super::reset::{RETRY_TIME_MAX, ResetOffset, commit, partitions_of};
 use crate::client::{
     ClientError, Cluster, GroupClient, PortConfig, TIMESTAMP_EARLIEST, high_watermarks, offsets_at, retry,
@@ -301,7 +302,7 @@ impl Pipelines {
         Ok(partitions.iter().map(|of| consumer_lag(position(of), starts[of], ends[of])).sum())
     }
 
-    /// Returns an error if a stage loses its `by` while records wait in its topic. It would continue behind them, at the
+    /// Returns an error if a stage loses its `by` while records wait in its topic, or more can come. It would continue behind them, at the
     /// offsets of its writer.
     pub(super) async fn check_removed_by(&self, pipeline: &Pipeline) -> Result<(), PipelineError> {
         let Some(PipelineSpec { name: applied, stages, .. }) = self.spec(&pipeline.name) else {
@@ -321,10 +322,13 @@ impl Pipelines {
                 stage: name.clone(),
                 error: error.to_port_error(),
             };
-            if waiting.map_err(unknown)? > 0 {
-                let message = format!(
-                    "without \"by\", stage {name:?} would skip the records that wait in topic {topic}"
-                );
+            let writer = stages.iter().find(|writer| writer.repartitions_for(reader));
+            let (pauses, _) = pauses_of(&self.broker.metadata().image(), &applied);
+            let is_writing =
+                writer.is_some_and(|writer| !pauses.is_ok_and(|pauses| pauses.is_paused(&writer.name)));
+            if waiting.map_err(unknown)? > 0 || is_writing {
+                let message =
+                    format!("without \"by\", stage {name:?} could skip records that wait in topic {topic}");
                 let remedy = format!(
                     "run `millstream pipeline pause {applied}/{name}.by`, let {name:?} process them, and apply the file again"
                 );

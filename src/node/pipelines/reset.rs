@@ -116,7 +116,7 @@ pub(crate) enum ResetError {
     )]
     PartOfState(String),
     #[error(
-        "the state of stage {stage:?} may be deleted, but its offsets were not moved: {error}; before you resume it, \
+        "the offsets of stage {stage:?} were not moved, but state may be deleted already: {error}; before you resume it, \
          reset it again, and apply the pipeline again"
     )]
     OffsetsRemain { stage: String, error: String },
@@ -266,12 +266,14 @@ impl Pipelines {
             return self.delete_position(pipeline, stage).await.map_err(|error| ResetError::of(stage, error));
         }
         let refused = |error: ClientError| ResetError::of(stage, error.to_port_error());
-        let Some(first) = losing.first() else { return commit(group, offsets).await.map_err(refused) };
+        if losing.is_empty() {
+            return commit(group, offsets).await.map_err(refused);
+        }
         // A group with members refuses this, and then the state stays.
         let unmoved =
             offsets.iter().filter_map(|offset| Some(ResetOffset { to: offset.from?, ..offset.clone() }));
         commit(group, &unmoved.collect::<Vec<_>>()).await.map_err(refused)?;
-        let failed = |error: String| ResetError::OffsetsRemain { stage: first.name.clone(), error };
+        let failed = |error: String| ResetError::OffsetsRemain { stage: stage.name.clone(), error };
         for stage in losing {
             self.delete_state(pipeline, stage).await.map_err(|error| failed(error.to_string()))?;
         }
