@@ -21,6 +21,7 @@ mod lookup;
 mod memory;
 mod partition;
 mod port;
+mod scan;
 mod stage_states;
 mod standby;
 mod table;

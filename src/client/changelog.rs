@@ -127,10 +127,25 @@ impl<C: Connector> Reader<C> {
     }
 
     async fn answer_all(mut self, mut questions: mpsc::Receiver<Question>) {
+        let mut waiting = None;
         loop {
-            match timeout(IDLE_MAX, self.next_question(&mut questions)).await {
+            let next = match waiting.take() {
+                Some(question) => Ok(Some(question)),
+                None => timeout(IDLE_MAX, self.next_question(&mut questions)).await,
+            };
+            match next {
                 Ok(Some(Question::Bounds(answer))) => unless_given_up(answer, self.bounds()).await,
-                Ok(Some(Question::Read(from, answer))) => unless_given_up(answer, self.read(from)).await,
+                Ok(Some(Question::Read(from, answer))) => {
+                    let read = async {
+                        tokio::select! {
+                            biased;
+                            part = self.read(from) => part,
+                            // A stage waits for the bounds, and this read may wait for records that don't come.
+                            () = until_bounds(&mut questions, &mut waiting) => Ok(ChangelogPart::empty(from)),
+                        }
+                    };
+                    unless_given_up(answer, read).await;
+                }
                 Ok(None) => return,
                 // A question may have come at this moment. It is still answered.
                 Err(_) => questions.close(),
@@ -208,7 +223,7 @@ impl<C: Connector> Reader<C> {
             Ok(fetched) => self.part(fetched.map_err(|error| state_error(&error))?, from)?,
             Err(_) => {
                 self.check_topic().await?;
-                ChangelogPart { next_offset: from, ..ChangelogPart::default() }
+                ChangelogPart::empty(from)
             }
         };
         self.fetching = Some((fetcher, part.next_offset));
@@ -239,7 +254,7 @@ impl<C: Connector> Reader<C> {
     }
 
     fn part(&self, fetched: Vec<FetchedPartition>, from: i64) -> Result<ChangelogPart, StateError> {
-        let mut part = ChangelogPart { next_offset: from, ..ChangelogPart::default() };
+        let mut part = ChangelogPart::empty(from);
         // Only one partition is fetched.
         for FetchedPartition { position, batches, .. } in fetched {
             // The fetcher begins anew if the offset is out of range. It may be before the start, which is right.
@@ -254,6 +269,14 @@ impl<C: Connector> Reader<C> {
             part.batches = batches;
         }
         Ok(part)
+    }
+}
+
+/// Moves the next question to `waiting`. Returns only if it asks for the bounds.
+async fn until_bounds(questions: &mut mpsc::Receiver<Question>, waiting: &mut Option<Question>) {
+    *waiting = questions.recv().await;
+    if !matches!(waiting, Some(Question::Bounds(_))) {
+        std::future::pending().await
     }
 }
 

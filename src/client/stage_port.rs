@@ -37,6 +37,8 @@ pub(crate) struct ClientPort<C: Connector> {
     /// Sends requests as the principal that writes.
     cluster: Arc<Cluster<C>>,
     producer: tokio::sync::Mutex<PortProducer<C>>,
+    /// In a cluster that is being upgraded, this becomes true only later.
+    is_transactional: watch::Sender<bool>,
     inbox: tokio::sync::Mutex<Inbox>,
     /// The membership whose partitions were reported to the stage. The stage commits under it.
     reported: Mutex<Option<Arc<Owned>>>,
@@ -102,6 +104,7 @@ impl<C: Connector> ClientPort<C> {
             Inbox { ownership: channels.ownership.clone(), fetched: channels.fetched, revoked_serial: None };
         Self {
             group,
+            is_transactional: watch::Sender::new(matches!(producer, PortProducer::Transactional(_))),
             producer: tokio::sync::Mutex::new(producer),
             cluster,
             inbox: tokio::sync::Mutex::new(inbox),
@@ -115,22 +118,25 @@ impl<C: Connector> ClientPort<C> {
         }
     }
 
-    /// Lets `decide` evict other members of the group, in a task on `tasks` that ends with the port. A port without
-    /// transactions evicts nobody: a member that still lives would repeat its outputs.
+    /// Lets `decide` evict other members of the group, in a task on `tasks` that ends with the port. Without
+    /// transactions, the port evicts nobody: a member that still lives would repeat its outputs.
     pub(crate) fn spawn_evictions<F: Future<Output = ()> + Send + 'static>(
-        &mut self,
+        &self,
         connector: &Arc<C>,
         tasks: &TaskTracker,
         decide: impl FnOnce(Eviction<C>) -> F,
     ) {
-        if self.member.is_some() && matches!(self.producer.get_mut(), PortProducer::Transactional(_)) {
-            let eviction = Eviction {
-                connector: Arc::clone(connector),
-                config: Arc::clone(&self.group.config),
-                heartbeat_now: Arc::clone(&self.heartbeat_now),
-            };
-            tasks.spawn(self.stop.token().clone().run_until_cancelled_owned(decide(eviction)));
+        if self.member.is_none() {
+            return;
         }
+        let (config, heartbeat_now) = (Arc::clone(&self.group.config), Arc::clone(&self.heartbeat_now));
+        let evictions = decide(Eviction { connector: Arc::clone(connector), config, heartbeat_now });
+        let mut is_transactional = self.is_transactional.subscribe();
+        tasks.spawn(self.stop.token().clone().run_until_cancelled_owned(async move {
+            if is_transactional.wait_for(|is| *is).await.is_ok() {
+                evictions.await;
+            }
+        }));
     }
 
     /// Ends the last transaction, if its outcome is not known. Until then, its position may still count.
@@ -232,7 +238,10 @@ impl<C: Connector> ClientPort<C> {
         producer.upgrade().await;
         match &mut *producer {
             PortProducer::Idempotent { producer, .. } => self.write_at_least_once(producer, commit).await,
-            PortProducer::Transactional(producer) => self.write_exactly_once(producer, commit).await,
+            PortProducer::Transactional(producer) => {
+                self.is_transactional.send_replace(true);
+                self.write_exactly_once(producer, commit).await
+            }
         }
     }
 

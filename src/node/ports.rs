@@ -51,7 +51,7 @@ impl PortFactory for LocalPorts {
         match request.delivery {
             Delivery::ExactlyOnce => {
                 let transactional_id = transactional_id(&request, self.0.node_id);
-                let mut port =
+                let port =
                     ClientPort::open_transactional(connector, config, &transactional_id, tasks).await?;
                 port.spawn_evictions(connector, tasks, |eviction| {
                     evict_fenced(Arc::clone(connector), request, eviction)

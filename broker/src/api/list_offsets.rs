@@ -109,7 +109,7 @@ pub(super) async fn handle(
     ListOffsetsResponse { topics, ..Default::default() }
 }
 
-/// Returns the end of a partition if this broker has led it until the request arrived. `current` is from after that.
+/// Returns the end of a partition if this broker still led it after the request arrived, as `current` shows.
 fn confirm(
     end: Found,
     current: Option<&MetadataImage>,

@@ -5,12 +5,13 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use super::changelog::ENTRY_BYTES_MAX;
-use super::changes::{Changes, SCAN_BYTES_MAX};
+use super::changes::Changes;
 use super::entry::Entry;
-use super::key::{check_store, key_of, range_of, within};
+use super::key::{append_key, check_store, range_of, within};
 use super::lookup::Lookup;
 use super::partition::{PartitionState, format_key};
 use super::port::StateError;
+use super::scan::SCAN_BYTES_MAX;
 use super::timer::{Timer, TimerClock, timers_of};
 use crate::batch::InputBatch;
 use crate::limits::PluginLimits;
@@ -68,7 +69,7 @@ impl StateChanges {
     pub(crate) fn without_timers(state: Arc<PartitionState>, part: &InputBatch) -> Self {
         let mut changes = Changes::default();
         for timer in timers_of(part).unwrap_or_default() {
-            changes.insert(timer.to_key(), None);
+            changes.delete(&timer.to_key());
         }
         Self { state, changes }
     }
@@ -82,14 +83,14 @@ impl StateChanges {
     ) -> Result<Self, StateError> {
         let mut changes = Changes::default();
         for timer in due {
-            changes.insert(timer.to_key(), None);
+            changes.delete(&timer.to_key());
             let Some(entry) = state.get(&timer.key)? else { continue };
             match entry.expires_ms {
                 Some(at) if entry.is_alive(now_ms) => {
                     let later = Timer { at, ..timer.clone() };
-                    changes.insert(later.to_key(), Some(Entry::default()));
+                    changes.put(&later.to_key(), &Entry::default());
                 }
-                Some(_) => changes.insert(timer.key.clone(), None),
+                Some(_) => changes.delete(&timer.key),
                 None => {}
             }
         }
@@ -115,7 +116,7 @@ impl StateCall {
     ) -> Self {
         let mut changes = Changes::default();
         for timer in timers_of(input).unwrap_or_default() {
-            changes.insert(timer.to_key(), None);
+            changes.delete(&timer.to_key());
         }
         Self {
             state,
@@ -141,8 +142,14 @@ impl StateCall {
                 lookup.into_values()
             }
             None => {
-                let keys: Vec<Vec<u8>> = keys.iter().map(|key| key_of(store, key)).collect();
-                let mut lookup = Lookup::new(keys.iter().map(Vec::as_slice).collect(), self.answer_bytes_max);
+                let (mut buffer, mut places) = (Vec::new(), Vec::with_capacity(keys.len()));
+                for key in keys {
+                    let start = buffer.len();
+                    append_key(&mut buffer, store, key);
+                    places.push(start..buffer.len());
+                }
+                let whole = places.into_iter().map(|place| &buffer[place]);
+                let mut lookup = Lookup::new(whole.collect(), self.answer_bytes_max);
                 self.state.look_up(&self.changes, &mut lookup)?;
                 lookup.into_values()
             }
@@ -205,7 +212,7 @@ impl StateCall {
             )));
         }
         let has_values = wanted.iter().any(|(_, value, _)| value.is_some());
-        let mut changes = Changes::default();
+        let (mut changes, mut whole) = (Changes::default(), Vec::new());
         for (key, value, lifetime_ms) in wanted {
             let bytes = store.len() + key.len() + value.as_ref().map_or(0, Vec::len);
             if bytes > ENTRY_BYTES_MAX - ENTRY_OVERHEAD_BYTES {
@@ -215,20 +222,24 @@ impl StateCall {
                 );
                 return Err(CallError::Invalid(message));
             }
-            let key = key_of(store, &key);
+            whole.clear();
+            append_key(&mut whole, store, &key);
             let expires_ms = lifetime_ms
                 .map(|lifetime| self.now_ms.saturating_add(i64::try_from(lifetime).unwrap_or(i64::MAX)));
             if let (Some(_), Some(at)) = (&value, expires_ms)
                 // A value that expires has a timer, which is set again when it is due too early.
-                && self.find(&key)?.is_none_or(|before| before.expires_ms.is_none())
+                && self.find(&whole)?.is_none_or(|before| before.expires_ms.is_none())
             {
-                let timer = Timer { clock: TimerClock::Expiry, at, key: key.clone() };
-                changes.insert(timer.to_key(), Some(Entry::default()));
+                let timer = Timer { clock: TimerClock::Expiry, at, key: whole.clone() };
+                changes.put(&timer.to_key(), &Entry::default());
             }
-            changes.insert(key, value.map(|bytes| Entry { bytes, format, expires_ms }));
+            match value {
+                Some(bytes) => changes.put(&whole, &Entry { bytes, format, expires_ms }),
+                None => changes.delete(&whole),
+            }
         }
         if has_values && !self.state.has_format(store, format) {
-            changes.insert(format_key(store, format), Some(Entry::default()));
+            changes.put(&format_key(store, format), &Entry::default());
         }
         self.check_size(store, &changes)?;
         self.changes.extend(changes);
@@ -243,7 +254,7 @@ impl StateCall {
                 let message = format!("no timer can have the time {at} and a key of {bytes} bytes");
                 return Err(CallError::Invalid(message));
             }
-            changes.insert(timer.to_key(), Some(Entry::default()));
+            changes.put(&timer.to_key(), &Entry::default());
         }
         self.check_size("timers", &changes)?;
         self.changes.extend(changes);
@@ -253,7 +264,7 @@ impl StateCall {
     pub(crate) fn cancel_timers(&mut self, timers: &[Timer]) -> Result<(), CallError> {
         let mut changes = Changes::default();
         for timer in timers {
-            changes.insert(timer.to_key(), None);
+            changes.delete(&timer.to_key());
         }
         self.check_memory(&changes)?;
         self.changes.extend(changes);
@@ -266,7 +277,7 @@ impl StateCall {
 
     fn find(&self, key: &[u8]) -> Result<Option<Entry>, StateError> {
         match self.changes.get(key) {
-            Some(entry) => Ok(entry.cloned()),
+            Some(value) => value.map(Entry::decode).transpose(),
             None => self.state.get(key),
         }
     }

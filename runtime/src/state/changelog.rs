@@ -30,9 +30,10 @@ pub(super) fn encode(changes: &Changes, compression: Compression, now_ms: i64) -
     let mut finished = Vec::new();
     let empty = || BatchBuilder::new(BATCH_BYTES_MAX).compression(compression);
     let mut batch = empty();
-    for (key, entry) in changes.iter() {
+    for (key, value) in changes.iter() {
+        let entry = value.map(|value| Entry::view(value).expect("the changes have encoded it"));
         loop {
-            match append(&mut batch, now_ms, key, entry) {
+            match append(&mut batch, now_ms, key, entry.as_ref()) {
                 Ok(()) => break,
                 Err(_) if !batch.is_empty() => finished.push(finish(std::mem::replace(&mut batch, empty()))),
                 Err(error) => unreachable!("the sizes of entries are limited: {error}"),
@@ -49,7 +50,7 @@ fn append(
     batch: &mut BatchBuilder,
     now_ms: i64,
     key: &[u8],
-    entry: Option<&Entry>,
+    entry: Option<&Entry<&[u8]>>,
 ) -> Result<(), AppendError> {
     let Some(Entry { bytes, format, expires_ms }) = entry else {
         return batch.append(now_ms, Some(key), None, []);
@@ -93,18 +94,16 @@ pub(super) fn decode(
         if batch.offset_of(&record) < from {
             continue;
         }
-        let entry = record.value.map(|value| {
-            if form == Form::Table {
-                return Entry { bytes: value.to_vec(), ..Entry::default() };
-            }
-            let number = |name: &[u8]| {
-                let header = record.headers.clone().last_of(name)?;
-                str::from_utf8(header.value?).ok()?.parse::<i64>().ok()
-            };
-            let format = number(FORMAT).and_then(|format| u32::try_from(format).ok()).unwrap_or(0);
-            Entry { bytes: value.to_vec(), format, expires_ms: number(EXPIRES) }
-        });
-        changes.insert(key.to_vec(), entry);
+        let Some(bytes) = record.value else {
+            changes.delete(key);
+            continue;
+        };
+        let number = |name: &[u8]| {
+            let header = record.headers.clone().last_of(name).filter(|_| form == Form::Changelog)?;
+            str::from_utf8(header.value?).ok()?.parse::<i64>().ok()
+        };
+        let format = number(FORMAT).and_then(|format| u32::try_from(format).ok()).unwrap_or(0);
+        changes.put(key, &Entry { bytes, format, expires_ms: number(EXPIRES) });
     }
     Ok(())
 }
@@ -116,13 +115,12 @@ mod tests {
     #[test]
     fn changes_are_read_as_they_were_written() {
         let mut changes = Changes::default();
-        let entry =
-            |bytes: &[u8], format, expires_ms| Some(Entry { bytes: bytes.to_vec(), format, expires_ms });
-        changes.insert(b"s/a".to_vec(), entry(b"5", 0, None));
-        changes.insert(b"s/b".to_vec(), None);
-        changes.insert(b"s/c".to_vec(), entry(b"", 3, None));
-        changes.insert(b"s/d".to_vec(), entry(&vec![7; ENTRY_BYTES_MAX - 3], 0, Some(9)));
-        changes.insert(b"s/e".to_vec(), entry(&vec![8; ENTRY_BYTES_MAX - 3], 0, None));
+        let entry = |bytes: &[u8], format, expires_ms| Entry { bytes: bytes.to_vec(), format, expires_ms };
+        changes.put(b"s/a", &entry(b"5", 0, None));
+        changes.delete(b"s/b");
+        changes.put(b"s/c", &entry(b"", 3, None));
+        changes.put(b"s/d", &entry(&vec![7; ENTRY_BYTES_MAX - 3], 0, Some(9)));
+        changes.put(b"s/e", &entry(&vec![8; ENTRY_BYTES_MAX - 3], 0, None));
         let mut read = Changes::default();
         let batches = encode(&changes, Compression::None, 77);
         assert_eq!(batches.iter().map(|(records, _)| *records).collect::<Vec<_>>(), [4, 1]);

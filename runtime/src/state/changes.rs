@@ -1,125 +1,249 @@
-//! Changes of keys that are not in the local store yet, and reads through several layers of them.
+//! Changes of keys that are not in the local store yet.
+//!
+//! A stage looks each key of each batch up in several layers of changes, and finds most keys in none. So keys are found by
+//! their hash, and are sorted only when somebody needs their order. All bytes lie in one buffer.
 
-use std::collections::BTreeMap;
-use std::iter::Peekable;
-use std::ops::{ControlFlow, Range};
+use std::hash::BuildHasher as _;
+use std::ops::Range;
+use std::sync::{Arc, Mutex};
+
+use foldhash::fast::RandomState;
+use hashbrown::HashTable;
 
 use super::entry::Entry;
-use super::port::{LocalStore, StateError};
+use super::key::sorted;
+use super::port::StoreChange;
 
-/// Bytes of the entries that one scan returns to a plugin.
-pub(super) const SCAN_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Memory of a change besides its key and its value.
-const OVERHEAD_BYTES: usize = 96;
-/// Entries that are read from the local store at a time.
-const CHUNK_ENTRIES: usize = 256;
+const OVERHEAD_BYTES: usize = 32;
+/// Bytes of replaced values that the buffer may have in any case.
+const UNUSED_BYTES_FREE: usize = 64 * 1024;
 
-/// The last change of each key; none deletes it.
+/// The last change of each key. Values have the form in which local stores have them; none deletes the key.
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
-    by_key: BTreeMap<Vec<u8>, Option<Entry>>,
-    /// About the memory that they take.
-    bytes: usize,
+    /// Each key is followed by its value.
+    buffer: Vec<u8>,
+    /// The bytes of the buffer that belong to a place.
+    used: usize,
+    places: Vec<Place>,
+    /// The hashes of the keys, with the indexes of their places.
+    by_key: HashTable<(u32, u32)>,
+    /// Has a random seed, because users choose the keys.
+    hasher: RandomState,
+    /// The indexes of the first places, in the order of their keys. Later places are added when the order is needed.
+    order: Mutex<Arc<Vec<u32>>>,
+}
+
+/// The place of a change in the buffer.
+#[derive(Debug, Clone, Copy)]
+struct Place {
+    start: usize,
+    key_bytes: u32,
+    /// 0 deletes the key: an encoded value is never empty.
+    value_bytes: u32,
+}
+
+impl Place {
+    fn key(self) -> Range<usize> {
+        self.start..self.start + self.key_bytes as usize
+    }
+
+    fn value(self) -> Range<usize> {
+        self.key().end..self.key().end + self.value_bytes as usize
+    }
+
+    fn whole(self) -> Range<usize> {
+        self.start..self.value().end
+    }
 }
 
 impl Changes {
-    pub(super) fn insert(&mut self, key: Vec<u8>, entry: Option<Entry>) {
-        let size = |entry: &Option<Entry>| entry.as_ref().map_or(0, |entry| entry.bytes.len());
-        self.bytes += size(&entry);
-        let added = key.len() + OVERHEAD_BYTES;
-        match self.by_key.insert(key, entry) {
-            Some(before) => self.bytes -= size(&before),
-            None => self.bytes += added,
-        }
+    pub(super) fn put(&mut self, key: &[u8], entry: &Entry<impl AsRef<[u8]>>) {
+        self.set(key, |buffer| entry.encode_into(buffer));
+    }
+
+    pub(super) fn delete(&mut self, key: &[u8]) {
+        self.set(key, |_| {});
     }
 
     /// Adds later changes.
     pub(super) fn extend(&mut self, later: Self) {
-        if self.by_key.is_empty() {
+        if self.is_empty() {
             *self = later;
             return;
         }
-        for (key, entry) in later.by_key {
-            self.insert(key, entry);
+        for (key, value) in later.iter() {
+            self.set(key, |buffer| buffer.extend_from_slice(value.unwrap_or_default()));
         }
+    }
+
+    /// Changes a key to the value that `write` appends to the buffer.
+    fn set(&mut self, key: &[u8], write: impl FnOnce(&mut Vec<u8>)) {
+        let (start, hash) = (self.buffer.len(), self.hash(key));
+        let known = self.find(key, hash);
+        self.buffer.extend_from_slice(key);
+        write(&mut self.buffer);
+        let narrow = |count: usize| u32::try_from(count).expect("batches and calls have far smaller limits");
+        let (key_bytes, value_bytes) = (narrow(key.len()), narrow(self.buffer.len() - start - key.len()));
+        let place = Place { start, key_bytes, value_bytes };
+        self.used += place.whole().len();
+        let Some(index) = known else {
+            self.by_key
+                .insert_unique(widen(hash), (hash, narrow(self.places.len())), |(hash, _)| widen(*hash));
+            return self.places.push(place);
+        };
+        let before = std::mem::replace(&mut self.places[index], place);
+        self.used -= before.whole().len();
+        if value_bytes <= before.value_bytes {
+            self.buffer.copy_within(place.value(), before.value().start);
+            self.buffer.truncate(start);
+            self.places[index].start = before.start;
+        }
+        if self.buffer.len() > 2 * self.used + UNUSED_BYTES_FREE {
+            self.compact();
+        }
+    }
+
+    /// Removes replaced values from the buffer.
+    fn compact(&mut self) {
+        let mut buffer = Vec::with_capacity(self.used);
+        for place in &mut self.places {
+            let whole = place.whole();
+            place.start = buffer.len();
+            buffer.extend_from_slice(&self.buffer[whole]);
+        }
+        self.buffer = buffer;
+    }
+
+    fn hash(&self, key: &[u8]) -> u32 {
+        (self.hasher.hash_one(key) >> 32) as u32
+    }
+
+    fn find(&self, key: &[u8], hash: u32) -> Option<usize> {
+        let is_same = |(other, index): &(u32, u32)| *other == hash && self.change(*index as usize).0 == key;
+        self.by_key.find(widen(hash), is_same).map(|(_, index)| *index as usize)
+    }
+
+    fn change(&self, index: usize) -> StoreChange<'_> {
+        let place = self.places[index];
+        (&self.buffer[place.key()], (place.value_bytes > 0).then(|| &self.buffer[place.value()]))
     }
 
     /// Returns the change of a key, if there is one.
-    pub(super) fn get(&self, key: &[u8]) -> Option<Option<&Entry>> {
-        self.by_key.get(key).map(Option::as_ref)
+    pub(super) fn get(&self, key: &[u8]) -> Option<Option<&[u8]>> {
+        self.find(key, self.hash(key)).map(|index| self.change(index).1)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&[u8], Option<&Entry>)> {
-        self.by_key.iter().map(|(key, entry)| (key.as_slice(), entry.as_ref()))
+    /// Returns all changes, in the order in which their keys were first changed.
+    pub(super) fn iter(&self) -> impl Iterator<Item = StoreChange<'_>> {
+        (0..self.len()).map(|index| self.change(index))
     }
 
-    pub(super) fn range(&self, range: Range<Vec<u8>>) -> impl Iterator<Item = (&[u8], Option<&Entry>)> {
-        // A range that ends before it starts is empty here, and a panic for the map.
-        let range = if range.start < range.end { range } else { Vec::new()..Vec::new() };
-        self.by_key.range(range).map(|(key, entry)| (key.as_slice(), entry.as_ref()))
+    /// Returns all changes in the order of their keys.
+    pub(super) fn sorted(&self) -> impl Iterator<Item = StoreChange<'_>> {
+        self.in_order(self.order(), 0..self.len())
+    }
+
+    /// Returns the changes of a range in the order of their keys.
+    pub(super) fn range(&self, range: Range<&[u8]>) -> impl Iterator<Item = StoreChange<'_>> + use<'_> {
+        let order = self.order();
+        let positions = self.count_before(&order, range.start)..self.count_before(&order, range.end);
+        self.in_order(order, positions)
+    }
+
+    fn in_order(
+        &self,
+        order: Arc<Vec<u32>>,
+        positions: Range<usize>,
+    ) -> impl Iterator<Item = StoreChange<'_>> {
+        positions.map(move |position| self.change(order[position] as usize))
+    }
+
+    fn count_before(&self, order: &[u32], key: &[u8]) -> usize {
+        order.partition_point(|index| self.change(*index as usize).0 < key)
+    }
+
+    /// Returns the indexes of all places in the order of their keys.
+    fn order(&self) -> Arc<Vec<u32>> {
+        let mut order = self.order.lock().expect("no code panics while it holds this lock");
+        if order.len() < self.len() {
+            let (mut merged, mut earlier) = (Vec::with_capacity(self.len()), order.as_slice());
+            for index in sorted(order.len()..self.len(), |index| self.change(index).0) {
+                let before;
+                (before, earlier) = earlier.split_at(self.count_before(earlier, self.change(index).0));
+                merged.extend_from_slice(before);
+                merged.push(u32::try_from(index).expect("it was stored as such"));
+            }
+            merged.extend_from_slice(earlier);
+            *order = Arc::new(merged);
+        }
+        Arc::clone(&order)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.by_key.is_empty()
+        self.places.is_empty()
     }
 
     pub(super) fn len(&self) -> usize {
-        self.by_key.len()
+        self.places.len()
     }
 
+    /// Returns about the memory that the changes take.
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes
+        self.used + self.len() * OVERHEAD_BYTES
     }
 }
 
-/// Entries in the order of their keys; none for a deleted one.
-type Source<'a> = Peekable<Box<dyn Iterator<Item = (&'a [u8], Option<&'a Entry>)> + 'a>>;
+/// The table uses both the lowest and the highest bits of a hash.
+fn widen(hash: u32) -> u64 {
+    u64::from(hash) << 32 | u64::from(hash)
+}
 
-/// Passes the entries of a range to `each`, in the order of their keys. Of several layers that have a key, the first one
-/// counts, and the store is the last layer.
-pub(super) fn scan(
-    layers: &[&Changes],
-    store: &dyn LocalStore,
-    range: Range<Vec<u8>>,
-    each: &mut dyn FnMut(&[u8], &Entry) -> ControlFlow<()>,
-) -> Result<(), StateError> {
-    let Range { mut start, end } = range;
-    while start < end {
-        let mut stored = Vec::new();
-        store.scan(&start, &end, &mut |key, value| {
-            stored.push((key.to_vec(), Entry::decode(value)));
-            if stored.len() < CHUNK_ENTRIES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
-        let stored = stored.into_iter().map(|(key, entry)| Ok((key, entry?)));
-        let stored: Vec<(Vec<u8>, Entry)> = stored.collect::<Result<_, StateError>>()?;
-        // Behind a full chunk the store has more entries, so only keys up to its last one are merged now.
-        let chunk_end = match stored.last() {
-            Some((last, _)) if stored.len() == CHUNK_ENTRIES => [last.as_slice(), &[0]].concat(),
-            _ => end.clone(),
-        };
-        let changed = layers.iter().map(|layer| source(layer.range(start.clone()..chunk_end.clone())));
-        let stored = source(stored.iter().map(|(key, entry)| (key.as_slice(), Some(entry))));
-        let mut sources: Vec<Source<'_>> = changed.chain([stored]).collect();
-        while let Some(key) = sources.iter_mut().filter_map(|source| Some(source.peek()?.0)).min() {
-            let mut newest = None;
-            for source in &mut sources {
-                if let Some((_, entry)) = source.next_if(|(found, _)| *found == key) {
-                    newest.get_or_insert(entry);
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
+    use super::*;
+
+    /// Returns few keys, so that they repeat. Some differ only in their length, or only behind a long common start.
+    fn key() -> impl Strategy<Value = Vec<u8>> {
+        let key = |(start, rest): (usize, Vec<u8>)| [vec![0; start], rest].concat();
+        (prop_oneof![Just(0), Just(15), Just(40)], vec(0..3_u8, 0..3)).prop_map(key)
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(21), cases: 64, ..ProptestConfig::default() })]
+
+        #[test]
+        fn changes_behave_like_a_sorted_map(
+            calls in vec((vec((key(), proptest::option::of(0..20_000_usize)), 0..30), key(), key()), 1..20),
+        ) {
+            let (mut changes, mut model) = (Changes::default(), BTreeMap::new());
+            for (fill, (writes, start, end)) in (0_u8..).zip(calls) {
+                let mut call = Changes::default();
+                for (key, bytes) in writes {
+                    let entry = bytes.map(|bytes| Entry { bytes: vec![fill; bytes], ..Entry::default() });
+                    match &entry {
+                        Some(entry) => call.put(&key, entry),
+                        None => call.delete(&key),
+                    }
+                    model.insert(key, entry.map(|entry| entry.encode()));
                 }
-            }
-            if let Some(entry) = newest.flatten()
-                && each(key, entry).is_break()
-            {
-                return Ok(());
+                changes.extend(call);
+                let all = || model.iter().map(|(key, value)| (key.as_slice(), value.as_deref()));
+                let range = start.as_slice()..end.as_slice();
+                prop_assert!(changes.range(range.clone()).eq(all().filter(|(key, _)| range.contains(key))));
+                prop_assert!(changes.sorted().eq(all()));
+                prop_assert_eq!(changes.get(&start), model.get(&start).map(Option::as_deref));
+                let used: usize = all().map(|(key, value)| key.len() + value.map_or(0, <[u8]>::len)).sum();
+                prop_assert_eq!(changes.bytes(), used + model.len() * OVERHEAD_BYTES);
+                prop_assert!(changes.buffer.len() <= 2 * used + UNUSED_BYTES_FREE);
             }
         }
-        drop(sources);
-        start = chunk_end;
     }
-    Ok(())
-}
-
-fn source<'a>(entries: impl Iterator<Item = (&'a [u8], Option<&'a Entry>)> + 'a) -> Source<'a> {
-    let entries: Box<dyn Iterator<Item = _> + 'a> = Box::new(entries);
-    entries.peekable()
 }

@@ -11,13 +11,14 @@ use millstream_record::RecordBatch;
 
 use super::blocking::blocking;
 use super::changelog::{Form, decode};
-use super::changes::{Changes, scan};
+use super::changes::Changes;
 use super::entry::Entry;
 use super::lookup::Lookup;
 use super::port::{
     Changelog, ChangelogBounds, ChangelogPart, Changelogs, LocalStore, LocalStores, Saved, StateError,
     StoreSize,
 };
+use super::scan::scan;
 use crate::clock::SharedClock;
 
 /// Memory of changes after which they are written to the local store, and their largest age.
@@ -111,11 +112,16 @@ impl LocalCopy {
         &self.of
     }
 
+    /// True unless the topic was created again. Never blocks.
+    pub(super) fn is_of(&self, bounds: &ChangelogBounds) -> bool {
+        self.topic_id == bounds.topic_id
+    }
+
     /// True if the rest of a partition with these bounds completes this copy.
     pub(super) fn can_continue(&self, bounds: &ChangelogBounds) -> bool {
         let (is_intact, memory) = (self.check().is_ok(), self.lock());
         let is_old = |saved: Saved| self.clock.wall_ms().saturating_sub(saved.saved_ms) > TABLE_AGE_MAX_MS;
-        self.topic_id == bounds.topic_id
+        self.is_of(bounds)
             && is_intact
             && (bounds.start_offset..=bounds.end_offset).contains(&memory.next_offset)
             && !(self.form == Form::Table && memory.saved.is_some_and(is_old))
@@ -182,7 +188,12 @@ impl LocalCopy {
                 copy.fail(damaged.clone());
             }
             if copy.unsaved_bytes() >= UNSAVED_BYTES_MAX {
-                copy.save_if_due()?;
+                // Plugins must not go on with a table that has stopped.
+                copy.save_if_due().inspect_err(|error| {
+                    if copy.form == Form::Table {
+                        copy.fail(error.clone());
+                    }
+                })?;
             }
             copy.add(&part?, from)
         })
@@ -303,15 +314,7 @@ impl LocalCopy {
     }
 
     fn write(&self, changes: &Changes, saved: Saved) -> Result<StoreSize, StateError> {
-        let mut encoded = Vec::new();
-        let mut encode = |entry: &Entry| {
-            let start = encoded.len();
-            entry.encode_into(&mut encoded);
-            start..encoded.len()
-        };
-        let places: Vec<_> = changes.iter().map(|(key, entry)| (key, entry.map(&mut encode))).collect();
-        let mut changes = places.into_iter().map(|(key, place)| (key, place.map(|place| &encoded[place])));
-        self.store.write(&mut changes, saved)?;
+        self.store.write(&mut changes.sorted(), saved)?;
         self.store.size()
     }
 

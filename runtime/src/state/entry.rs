@@ -5,9 +5,9 @@ use millstream_record::varint::{put_varlong, take_varlong};
 use super::port::StateError;
 
 /// A value of a store.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Entry {
-    pub(crate) bytes: Vec<u8>,
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Entry<B = Vec<u8>> {
+    pub(crate) bytes: B,
     pub(crate) format: u32,
     /// The time from which the value counts as deleted, in milliseconds since the Unix epoch.
     pub(crate) expires_ms: Option<i64>,
@@ -16,31 +16,48 @@ pub(crate) struct Entry {
 /// Stands for a value that lives forever. No plugin can ask for this time.
 const NEVER: i64 = -1;
 
-impl Entry {
+impl Default for Entry {
+    fn default() -> Self {
+        Self { bytes: Vec::new(), format: 0, expires_ms: None }
+    }
+}
+
+impl<B: AsRef<[u8]>> Entry<B> {
     pub(super) fn is_alive(&self, now_ms: i64) -> bool {
         self.expires_ms.is_none_or(|expires| expires > now_ms)
     }
 
-    /// Returns the form in which local stores have it.
-    pub(super) fn encode(&self) -> Vec<u8> {
-        let mut encoded = Vec::with_capacity(self.bytes.len() + 2);
-        self.encode_into(&mut encoded);
-        encoded
-    }
-
+    /// Appends the form in which local stores have it.
     pub(super) fn encode_into(&self, encoded: &mut Vec<u8>) {
         put_varlong(encoded, self.format.into());
         put_varlong(encoded, self.expires_ms.unwrap_or(NEVER));
-        encoded.extend_from_slice(&self.bytes);
+        encoded.extend_from_slice(self.bytes.as_ref());
     }
 
-    pub(super) fn decode(mut encoded: &[u8]) -> Result<Self, StateError> {
+    #[cfg(test)]
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut encoded = Vec::new();
+        self.encode_into(&mut encoded);
+        encoded
+    }
+}
+
+impl<'a> Entry<&'a [u8]> {
+    /// Decodes an entry without copying its bytes.
+    pub(super) fn view(mut encoded: &'a [u8]) -> Result<Self, StateError> {
         let damaged = |_| StateError::Damaged("it has a value that can't be read".to_owned());
         let format = take_varlong(&mut encoded).map_err(damaged)?;
         let format = u32::try_from(format)
             .map_err(|_| StateError::Damaged("it has a value without a format".to_owned()))?;
         let expires = take_varlong(&mut encoded).map_err(damaged)?;
-        Ok(Self { bytes: encoded.to_vec(), format, expires_ms: (expires != NEVER).then_some(expires) })
+        Ok(Self { bytes: encoded, format, expires_ms: (expires != NEVER).then_some(expires) })
+    }
+}
+
+impl Entry {
+    pub(super) fn decode(encoded: &[u8]) -> Result<Self, StateError> {
+        let Entry { bytes, format, expires_ms } = Entry::view(encoded)?;
+        Ok(Self { bytes: bytes.to_vec(), format, expires_ms })
     }
 }
 

@@ -26,10 +26,36 @@ pub(crate) fn check_store(store: &str) -> Result<(), String> {
 
 pub(super) fn key_of(store: &str, key: &[u8]) -> Vec<u8> {
     let mut whole = Vec::with_capacity(store.len() + 1 + key.len());
-    whole.extend_from_slice(store.as_bytes());
-    whole.push(SEPARATOR);
-    whole.extend_from_slice(key);
+    append_key(&mut whole, store, key);
     whole
+}
+
+pub(super) fn append_key(buffer: &mut Vec<u8>, store: &str, key: &[u8]) {
+    buffer.extend_from_slice(store.as_bytes());
+    buffer.push(SEPARATOR);
+    buffer.extend_from_slice(key);
+}
+
+/// True for the keys of the host's own stores.
+pub(super) fn is_of_host(key: &[u8]) -> bool {
+    key.starts_with(b"@")
+}
+
+/// Returns indexes in the order of their keys.
+pub(super) fn sorted<'a>(indexes: Range<usize>, key_of: impl Fn(usize) -> &'a [u8]) -> Vec<usize> {
+    // The first bytes of a key decide most comparisons. They are compared as a number, without reading the key again.
+    let with_head = |index: usize| {
+        let (key, mut head) = (key_of(index), [0; size_of::<u128>()]);
+        let bytes = key.len().min(head.len());
+        head[..bytes].copy_from_slice(&key[..bytes]);
+        (u128::from_be_bytes(head), index)
+    };
+    let mut heads: Vec<(u128, usize)> = indexes.map(with_head).collect();
+    heads.sort_unstable_by_key(|(head, _)| *head);
+    for same in heads.chunk_by_mut(|a, b| a.0 == b.0) {
+        same.sort_unstable_by_key(|(_, index)| key_of(*index));
+    }
+    heads.into_iter().map(|(_, index)| index).collect()
 }
 
 /// Returns the range of a store's keys from `start` on and before `end`; without an end, to the last one.

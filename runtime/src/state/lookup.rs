@@ -1,9 +1,10 @@
-//! A look-up of several keys, one layer after the other. The keys are sorted first: neighbours share the nodes of a tree.
+//! A look-up of several keys, one layer after the other. The keys are sorted first: neighbours share the pages of a store.
 
 use std::ops::ControlFlow;
 
 use super::changes::Changes;
 use super::entry::Entry;
+use super::key::sorted;
 use super::port::{LocalStore, StateError};
 
 /// The keys of a look-up, and the values that were found so far.
@@ -21,9 +22,7 @@ impl<'a> Lookup<'a> {
 
     /// Returns the indexes of all keys, in the order of the keys.
     pub(super) fn all(&self) -> Vec<usize> {
-        let mut all: Vec<usize> = (0..self.keys.len()).collect();
-        all.sort_unstable_by_key(|at| self.keys[*at]);
-        all
+        sorted(0..self.keys.len(), |at| self.keys[at])
     }
 
     pub(super) fn key(&self, at: usize) -> &[u8] {
@@ -41,10 +40,8 @@ impl<'a> Lookup<'a> {
         }
         wanted.retain(|at| {
             let Some(change) = layer.get(self.keys[*at]) else { return true };
-            if let Some(entry) = change
-                && self.reserve(entry)
-            {
-                self.values[*at] = Some(entry.clone());
+            if let Some(value) = change.filter(|_| self.room.is_some()) {
+                let _ = self.set(*at, Entry::decode(value).expect("the layer has encoded it"));
             }
             false
         });
@@ -57,23 +54,24 @@ impl<'a> Lookup<'a> {
         }
         let keys: Vec<&[u8]> = wanted.iter().map(|at| self.keys[*at]).collect();
         let mut outcome = Ok(());
-        store.get_each(&keys, &mut |at, value| {
-            match Entry::decode(value) {
-                Ok(entry) if self.reserve(&entry) => {
-                    self.values[wanted[at]] = Some(entry);
-                    return ControlFlow::Continue(());
-                }
-                Ok(_) => {}
-                Err(error) => outcome = Err(error),
+        store.get_each(&keys, &mut |at, value| match Entry::decode(value) {
+            Ok(entry) => self.set(wanted[at], entry),
+            Err(error) => {
+                outcome = Err(error);
+                ControlFlow::Break(())
             }
-            ControlFlow::Break(())
         })?;
         outcome
     }
 
-    fn reserve(&mut self, entry: &Entry) -> bool {
+    /// Sets the value of a key. Breaks if there is no room for it.
+    fn set(&mut self, at: usize, entry: Entry) -> ControlFlow<()> {
         self.room = self.room.and_then(|room| room.checked_sub(entry.bytes.len()));
-        self.room.is_some()
+        if self.room.is_none() {
+            return ControlFlow::Break(());
+        }
+        self.values[at] = Some(entry);
+        ControlFlow::Continue(())
     }
 
     /// Returns the values in the order in which the keys were given. None if they are too large.

@@ -20,7 +20,7 @@ use super::changelog;
 use super::changes::Changes;
 use super::copy::LocalCopy;
 use super::entry::Entry;
-use super::key::{EVENT_TIME, FORMATS, range_of, within};
+use super::key::{EVENT_TIME, FORMATS, is_of_host, range_of};
 use super::lookup::Lookup;
 use super::port::{Changelog, StateError, StoreSize};
 use super::table::Table;
@@ -118,7 +118,7 @@ impl PartitionState {
         let mut forgotten = Changes::default();
         let every = Vec::new()..vec![0xff];
         self.copy.scan(&[], every, &mut |key, _| {
-            forgotten.insert(key.to_vec(), None);
+            forgotten.delete(key);
             ControlFlow::Continue(())
         })?;
         memory.gathered.extend(forgotten);
@@ -182,19 +182,18 @@ impl PartitionState {
     pub(super) fn apply(&self, changes: Changes, event_time: Option<i64>) {
         self.settle();
         let mut memory = self.lock();
-        for (at, clock) in TimerClock::ALL.into_iter().enumerate() {
-            let mut set = changes.range(clock.keys(0, None)).filter(|(_, entry)| entry.is_some());
-            if let Some(first) = set.next().and_then(|(key, _)| Timer::of_key(clock, key)) {
-                memory.quiet_until[at] = memory.quiet_until[at].min(first.at);
+        for (key, _) in changes.iter().filter(|(key, value)| is_of_host(key) && value.is_some()) {
+            for (quiet_until, clock) in memory.quiet_until.iter_mut().zip(TimerClock::ALL) {
+                *quiet_until =
+                    Timer::of_key(clock, key).map_or(*quiet_until, |timer| timer.at.min(*quiet_until));
             }
+            memory.formats.extend(format_of(key));
         }
-        let formats = changes.range(range_of(FORMATS, b"", None)).filter_map(|(key, _)| format_of(key));
-        memory.formats.extend(formats.collect::<Vec<_>>());
         memory.gathered.extend(changes);
         if event_time > memory.event_time {
             memory.event_time = event_time;
             let bytes = event_time.unwrap_or_default().to_string().into_bytes();
-            memory.gathered.insert(EVENT_TIME.to_vec(), Some(Entry { bytes, ..Entry::default() }));
+            memory.gathered.put(EVENT_TIME, &Entry { bytes, ..Entry::default() });
         }
     }
 
@@ -298,7 +297,7 @@ impl PartitionState {
     /// Returns the size of the state with these changes, the latest first. Looks up each changed key.
     pub(super) fn size_with(&self, changes: &[&Changes]) -> Result<StoreSize, StateError> {
         self.copy.with_layers(&self.lock().layers(changes), |layers, store| {
-            let mut newest: BTreeMap<&[u8], Option<&Entry>> = BTreeMap::new();
+            let mut newest: BTreeMap<&[u8], Option<&[u8]>> = BTreeMap::new();
             for (key, entry) in layers.iter().flat_map(|layer| layer.iter()) {
                 newest.entry(key).or_insert(entry);
             }
@@ -311,7 +310,7 @@ impl PartitionState {
             for (key, entry) in newest {
                 if let Some(entry) = entry {
                     size.keys += 1;
-                    size.bytes += (key.len() + entry.encode().len()) as u64;
+                    size.bytes += (key.len() + entry.len()) as u64;
                 }
             }
             Ok(size)
@@ -370,9 +369,9 @@ impl Memory {
     }
 }
 
-/// Returns the store and the format that a key of [`FORMATS`] names.
+/// Returns the store and the format that a key names; none if it is no key of [`FORMATS`].
 fn format_of(key: &[u8]) -> Option<(String, u32)> {
-    let key = String::from_utf8(within(FORMATS, key)).ok()?;
+    let key = str::from_utf8(key.strip_prefix(FORMATS.as_bytes())?.strip_prefix(b"/")?).ok()?;
     let (store, format) = key.rsplit_once('/')?;
     Some((store.to_owned(), format.parse().ok()?))
 }

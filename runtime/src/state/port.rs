@@ -40,6 +40,13 @@ pub struct ChangelogPart {
     pub next_offset: i64,
 }
 
+impl ChangelogPart {
+    /// Returns a part without records.
+    pub fn empty(next_offset: i64) -> Self {
+        Self { batches: Bytes::new(), next_offset }
+    }
+}
+
 /// An error of a changelog or of a local store.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StateError {

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -31,6 +31,8 @@ use crate::clock::SharedClock;
 
 /// The interval of all periodic work.
 const TICK: Duration = Duration::from_secs(1);
+/// Standbys that are restored at the same time. Each takes memory, and disk time that owners need, too.
+const STANDBY_RESTORES_MAX: usize = 2;
 /// The end of a changelog is looked up after this many bytes of changes, or after this many ticks if there were fewer. A task
 /// that opens the partition again reads the changelog from there.
 const END_BYTES: usize = 256 * 1024;
@@ -85,6 +87,8 @@ pub(crate) struct StageStates {
     tables: Arc<Tables>,
     /// The tasks that follow changelogs and tables.
     followers: TaskTracker,
+    /// Limits the standbys that read a whole changelog.
+    restores: Arc<Semaphore>,
     /// Notified when a slot is free again.
     freed: Notify,
 }
@@ -107,8 +111,13 @@ impl StageStates {
         };
         let (placement, followers) = (Arc::clone(&backend.placement), TaskTracker::new());
         let copies = Arc::new(Copies::new(backend, Arc::clone(&clock)));
-        let tables =
-            Arc::new(Tables::new(tables, Arc::clone(&copies), Arc::clone(&placement), followers.clone()));
+        let tables = Arc::new(Tables::new(
+            tables,
+            Arc::clone(&copies),
+            Arc::clone(&placement),
+            Arc::clone(&clock),
+            followers.clone(),
+        ));
         Self {
             copies,
             placement,
@@ -117,6 +126,7 @@ impl StageStates {
             slots: Mutex::default(),
             tables,
             followers,
+            restores: Arc::new(Semaphore::new(STANDBY_RESTORES_MAX)),
             freed: Notify::new(),
         }
     }
@@ -242,7 +252,8 @@ impl StageStates {
             let (tables, of) = (Arc::clone(&tables), of.clone());
             async move { tables.open(&of).await }
         };
-        Standby::start(Arc::clone(&self.copies), self.changelog(partition), open_tables, &self.followers)
+        let (copies, restores) = (Arc::clone(&self.copies), Arc::clone(&self.restores));
+        Standby::start(copies, restores, self.changelog(partition), open_tables, &self.followers)
     }
 
     /// Saves the states that have many unsaved changes, or old ones.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use tokio::sync::Semaphore;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
@@ -34,9 +35,10 @@ struct Status {
 }
 
 impl Standby {
-    /// Starts to follow a partition. `open_tables` returns the tables that the partition needs.
+    /// Starts to follow a partition, when it has a permit of `restores` to catch up. `open_tables` returns the tables that the partition needs.
     pub(super) fn start<F: Future<Output = Result<BTreeMap<String, Table>, StateError>> + Send>(
         copies: Arc<Copies>,
+        restores: Arc<Semaphore>,
         of: Changelog,
         open_tables: impl Fn() -> F + Send + Sync + 'static,
         tasks: &TaskTracker,
@@ -46,7 +48,7 @@ impl Standby {
         tasks.spawn(stop.clone().run_until_cancelled_owned(async move {
             let mut logged = None;
             loop {
-                let Err(error) = follow(&copies, &of, open_tables(), &reported).await;
+                let Err(error) = follow(&copies, &restores, &of, open_tables(), &reported).await;
                 let has_followed = reported.is_following.swap(false, Ordering::Relaxed);
                 if has_followed || logged.as_ref() != Some(&error) {
                     let Changelog { pipeline, stage, partition, .. } = &of;
@@ -67,12 +69,15 @@ impl Standby {
 
 async fn follow(
     copies: &Copies,
+    restores: &Semaphore,
     of: &Changelog,
     tables: impl Future<Output = Result<BTreeMap<String, Table>, StateError>>,
     status: &Status,
 ) -> Result<Infallible, StateError> {
+    let turn = restores.acquire().await;
     let tables = Arc::new(tables.await?);
     let copy = copies.open(of, Form::Changelog, &status.progress).await?;
+    drop(turn);
     status.is_following.store(true, Ordering::Relaxed);
     let mut from = copy.next_offset().await?;
     loop {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::ops::ControlFlow;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -12,16 +12,22 @@ use tokio_util::task::TaskTracker;
 
 use super::blocking::blocking;
 use super::changelog::Form;
-use super::changes::SCAN_BYTES_MAX;
 use super::copies::Copies;
 use super::copy::{LocalCopy, Progress};
 use super::entry::Entry;
 use super::lookup::Lookup;
 use super::port::{Changelog, Changelogs, Placement, StateError};
+use super::scan::SCAN_BYTES_MAX;
+use crate::clock::SharedClock;
 use crate::partitioner::partition_of_key;
 
 /// The length of a key behind all others.
 const LAST_KEY_BYTES: usize = 1024;
+/// A copy that was complete this recently is not compared with its topic again. A rebalance opens it for each partition of the
+/// stage.
+const COMPLETE_FOR: Duration = Duration::from_millis(500);
+/// The wait before it is checked again whether a copy has caught up.
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(2);
 /// The wait after the topic could not be read.
 const RETRY_WAIT: Duration = Duration::from_secs(1);
 
@@ -54,21 +60,31 @@ pub(super) struct Tables {
     copies: Arc<Copies>,
     placement: Arc<dyn Placement>,
     /// By topic and partition.
-    parts: tokio::sync::Mutex<BTreeMap<PartKey, Weak<TablePart>>>,
+    parts: Mutex<BTreeMap<PartKey, Arc<tokio::sync::Mutex<OpenPart>>>>,
+    clock: SharedClock,
     /// They follow the topics.
     tasks: TaskTracker,
 }
 
 type PartKey = (Arc<str>, i32);
 
+/// Locked while the partition is opened, so that it is not followed twice.
+#[derive(Default)]
+struct OpenPart {
+    part: Weak<TablePart>,
+    /// A time at which the copy was complete, on the monotonic clock.
+    complete_at: Duration,
+}
+
 impl Tables {
     pub(super) fn new(
         declared: Vec<StageTable>,
         copies: Arc<Copies>,
         placement: Arc<dyn Placement>,
+        clock: SharedClock,
         tasks: TaskTracker,
     ) -> Self {
-        Self { declared, copies, placement, parts: tokio::sync::Mutex::default(), tasks }
+        Self { declared, copies, placement, parts: Mutex::default(), clock, tasks }
     }
 
     /// Opens all tables for a partition of the stage, by their names. Returns when the copies have everything that their topics
@@ -116,12 +132,19 @@ impl Tables {
         partition: i32,
         stage: &Changelog,
     ) -> Result<Arc<TablePart>, StateError> {
-        // One at a time, so that no partition is followed twice.
-        let mut open = self.parts.lock().await;
         let key = (Arc::clone(&table.topic), partition);
-        if let Some(part) = open.get(&key).and_then(Weak::upgrade) {
+        let open = Arc::clone(
+            self.parts.lock().expect("no code panics while it holds this lock").entry(key).or_default(),
+        );
+        let (mut open, now) = (open.lock().await, self.clock.monotonic());
+        if let Some(part) = open.part.upgrade() {
             let copy = Arc::clone(&part.copy);
             if blocking(move || copy.check()).await.is_ok() {
+                // Its follower is far behind if this node was suspended.
+                if now.saturating_sub(open.complete_at) > COMPLETE_FOR {
+                    self.until_complete(&part.copy).await?;
+                    open.complete_at = now;
+                }
                 return Ok(part);
             }
         }
@@ -136,8 +159,22 @@ impl Tables {
             (CancellationToken::new(), follow(Arc::clone(self.copies.changelogs()), Arc::clone(&copy)));
         self.tasks.spawn(stop.clone().run_until_cancelled_owned(following));
         let part = Arc::new(TablePart { copy, _following: stop.drop_guard() });
-        open.insert(key, Arc::downgrade(&part));
+        *open = OpenPart { part: Arc::downgrade(&part), complete_at: now };
         Ok(part)
+    }
+
+    /// Waits until the follower of a copy has read everything that its topic has now.
+    async fn until_complete(&self, copy: &Arc<LocalCopy>) -> Result<(), StateError> {
+        let bounds = self.copies.changelogs().bounds(copy.of()).await?;
+        if !copy.is_of(&bounds) {
+            let error =
+                StateError::Damaged(format!("topic {} was deleted and created again", copy.of().topic));
+            return Err(fail(Arc::clone(copy), error).await);
+        }
+        while copy.next_offset().await? < bounds.end_offset {
+            tokio::time::sleep(CATCH_UP_INTERVAL).await;
+        }
+        Ok(())
     }
 }
 
@@ -213,6 +250,7 @@ impl Table {
 async fn follow(changelogs: Arc<dyn Changelogs>, copy: Arc<LocalCopy>) {
     let error = loop {
         match read_on(&*changelogs, &copy).await {
+            // If the copy has failed with such an error, this goes on until its users have dropped it.
             Err(StateError::Unavailable(reason)) => {
                 tracing::debug!(topic = %copy.of().topic, reason, "a table can't be followed now");
                 tokio::time::sleep(RETRY_WAIT).await;
@@ -220,13 +258,17 @@ async fn follow(changelogs: Arc<dyn Changelogs>, copy: Arc<LocalCopy>) {
             Err(error) => break error,
         }
     };
-    // The next call of the plugin ends with this error, and the stage opens the table again.
-    let failed = blocking(move || {
-        copy.fail(error);
-        Ok(())
-    });
-    // This fails only if the node is stopping.
-    let _ = failed.await;
+    fail(copy, error).await;
+}
+
+/// Lets the next call of the plugin end with this error. Then the stage opens the table again.
+async fn fail(copy: Arc<LocalCopy>, error: StateError) -> StateError {
+    let Err(error) = blocking(move || {
+        copy.fail(error.clone());
+        Err::<Infallible, _>(error)
+    })
+    .await;
+    error
 }
 
 async fn read_on(changelogs: &dyn Changelogs, copy: &Arc<LocalCopy>) -> Result<Infallible, StateError> {

@@ -87,6 +87,25 @@ async fn a_standby_takes_over_without_reading_anything_twice() {
     stop(&fixture.states).await;
 }
 
+/// Symptom: a node that had been suspended enriched records with old values. Cause: its standbys had kept the table open.
+#[tokio::test]
+async fn a_table_that_is_open_catches_up_before_a_partition_uses_it() {
+    let mut fixture = Fixture::new().await;
+    fixture.cluster.create_topic("names", 1);
+    fixture.cluster.delete_topic("__state.p.s");
+    fixture.cluster.create_topic("__state.p.s", 2);
+    fixture.states = other_node(&fixture, names()).0;
+    fixture.states.open(1, positions()).await.unwrap();
+    // That takes the follower several reads.
+    for _ in 0..30 {
+        append_row(&fixture.cluster, 0, "a", Some(&"x".repeat(900_000)));
+    }
+    append_row(&fixture.cluster, 0, "a", Some("last"));
+    fixture.clock.advance(Duration::from_secs(60));
+    fixture.states.open(0, positions()).await.unwrap();
+    assert!(fixture.get("names", &["a"]) == [Some("last".to_owned())]);
+}
+
 #[tokio::test]
 async fn a_partition_that_comes_back_has_the_changes_of_its_other_owner() {
     let mut fixture = Fixture::new().await;
