@@ -17,6 +17,7 @@ mod copies;
 mod copy;
 mod entry;
 mod key;
+mod key_filter;
 mod lookup;
 mod memory;
 mod partition;

@@ -13,6 +13,7 @@ use super::blocking::blocking;
 use super::changelog::{Form, decode};
 use super::changes::Changes;
 use super::entry::Entry;
+use super::key_filter::KeyFilter;
 use super::lookup::Lookup;
 use super::port::{
     Changelog, ChangelogBounds, ChangelogPart, Changelogs, LocalStore, LocalStores, Saved, StateError,
@@ -42,7 +43,8 @@ pub(super) struct LocalCopy {
     memory: Mutex<Memory>,
     /// The size of the local store.
     size: Mutex<StoreSize>,
-    /// Held while the local store is written.
+    filter: KeyFilter,
+    /// Held while the local store is written, or its filter is built.
     writing: Mutex<()>,
 }
 
@@ -105,7 +107,17 @@ impl LocalCopy {
         let (recent, saving) = (Changes::default(), Arc::default());
         let memory = Mutex::new(Memory { recent, saving, saved, next_offset, failure: None });
         let (topic_id, clock) = (bounds.topic_id.clone(), Arc::clone(clock));
-        Ok(Self { of, topic_id, form, store, clock, memory, size, writing: Mutex::default() })
+        Ok(Self {
+            of,
+            topic_id,
+            form,
+            store,
+            clock,
+            memory,
+            size,
+            filter: KeyFilter::default(),
+            writing: Mutex::default(),
+        })
     }
 
     pub(super) fn of(&self) -> &Changelog {
@@ -231,8 +243,12 @@ impl LocalCopy {
         for layer in self.usable()?.layers() {
             lookup.in_layer(layer, &mut wanted);
         }
-        // A change leaves the layers only after the store has it.
-        lookup.in_store(&*self.store, &wanted)
+        // A change leaves the layers only after the filter and the store have it.
+        let may_have = self.filter.may_have();
+        wanted.retain(|at| may_have(lookup.key(*at)));
+        lookup.in_store(&*self.store, &wanted)?;
+        self.filter.count_misses(wanted.iter().filter(|at| !lookup.has_value(**at)).count());
+        Ok(())
     }
 
     /// Passes the entries of a range to `each`, in the order of their keys. `above` are later changes, the latest first.
@@ -265,7 +281,7 @@ impl LocalCopy {
         self.lock().recent.bytes()
     }
 
-    /// Writes the local store if there are many changes, or old ones.
+    /// Writes the local store if there are many changes, or old ones. Builds its filter if that is due.
     pub(super) fn save_if_due(&self) -> Result<(), StateError> {
         let is_due = |memory: &Memory| {
             let age = |saved: Saved| self.clock.wall_ms().saturating_sub(saved.saved_ms);
@@ -276,6 +292,11 @@ impl LocalCopy {
         };
         // Checked before the wait for another thread that writes.
         let is_wanted = is_due(&*self.usable()?);
+        if self.filter.is_due(self.saved_size())
+            && let Ok(_writing) = self.writing.try_lock()
+        {
+            self.filter.build(&*self.store)?;
+        }
         if is_wanted { self.save_if(is_due) } else { Ok(()) }
     }
 
@@ -314,6 +335,7 @@ impl LocalCopy {
     }
 
     fn write(&self, changes: &Changes, saved: Saved) -> Result<StoreSize, StateError> {
+        self.filter.add(changes);
         self.store.write(&mut changes.sorted(), saved)?;
         self.store.size()
     }

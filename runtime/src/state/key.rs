@@ -36,6 +36,11 @@ pub(super) fn append_key(buffer: &mut Vec<u8>, store: &str, key: &[u8]) {
     buffer.extend_from_slice(key);
 }
 
+/// Returns a key that ends a range of all keys. No text begins with its byte, but a table may have any key.
+pub(super) fn behind_all() -> Vec<u8> {
+    vec![0xff; 1024]
+}
+
 /// True for the keys of the host's own stores.
 pub(super) fn is_of_host(key: &[u8]) -> bool {
     key.starts_with(b"@")

@@ -20,14 +20,14 @@ use super::changelog;
 use super::changes::Changes;
 use super::copy::LocalCopy;
 use super::entry::Entry;
-use super::key::{EVENT_TIME, FORMATS, is_of_host, range_of};
+use super::key::{EVENT_TIME, FORMATS, behind_all, is_of_host, range_of};
 use super::lookup::Lookup;
 use super::port::{Changelog, StateError, StoreSize};
 use super::table::Table;
 use super::timer::{Timer, TimerClock};
 
 /// Memory of committed changes from which the stage waits for the local store.
-const UNSAVED_BYTES_MAX: usize = 128 * 1024 * 1024;
+const UNSAVED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// See the module's documentation.
 pub(crate) struct PartitionState {
@@ -116,7 +116,7 @@ impl PartitionState {
     pub(super) fn forget(&self) -> Result<(), StateError> {
         let mut memory = self.lock();
         let mut forgotten = Changes::default();
-        let every = Vec::new()..vec![0xff];
+        let every = Vec::new()..behind_all();
         self.copy.scan(&[], every, &mut |key, _| {
             forgotten.delete(key);
             ControlFlow::Continue(())

@@ -15,14 +15,13 @@ use super::changelog::Form;
 use super::copies::Copies;
 use super::copy::{LocalCopy, Progress};
 use super::entry::Entry;
+use super::key::behind_all;
 use super::lookup::Lookup;
 use super::port::{Changelog, Changelogs, Placement, StateError};
 use super::scan::SCAN_BYTES_MAX;
 use crate::clock::SharedClock;
 use crate::partitioner::partition_of_key;
 
-/// The length of a key behind all others.
-const LAST_KEY_BYTES: usize = 1024;
 /// A copy that was complete this recently is not compared with its topic again. A rebalance opens it for each partition of the
 /// stage.
 const COMPLETE_FOR: Duration = Duration::from_millis(500);
@@ -220,8 +219,7 @@ impl Table {
         let (mut found, mut bytes) = (BTreeMap::<Vec<u8>, Entry>::new(), 0);
         // Set when there is no room for more: only keys before this one count.
         let mut before: Option<Vec<u8>> = None;
-        // No text begins with this byte.
-        let range = start.to_vec()..end.map_or_else(|| vec![0xff; LAST_KEY_BYTES], <[u8]>::to_vec);
+        let range = start.to_vec()..end.map_or_else(behind_all, <[u8]>::to_vec);
         for part in &self.parts {
             part.copy.scan(&[], range.clone(), &mut |key, entry| {
                 if before.as_deref().is_some_and(|before| key >= before) {

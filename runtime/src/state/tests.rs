@@ -252,6 +252,22 @@ async fn a_scan_merges_all_layers() {
     assert_eq!(fixture.begin().scan("s", b"", None, 5000).unwrap().len(), 1000 - 3 + 1);
 }
 
+/// Each round looks new keys up in vain, so that the store gets a filter, outgrows it, and gets another one.
+#[tokio::test]
+async fn a_filter_of_keys_hides_no_value() {
+    let fixture = Fixture::new().await;
+    let names: Vec<String> = (0..12_000).map(|at| format!("k{at}")).collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    for known in (0..names.len()).step_by(2000) {
+        let found = fixture.get("s", &names).into_iter().map(|value| value.is_some());
+        assert!(found.eq((0..names.len()).map(|at| at < known)), "{known} keys are known");
+        fixture.state().committed().save_if_due().unwrap();
+        fixture.put("s", &names[known..][..2000].iter().map(|key| (*key, Some("1"))).collect::<Vec<_>>());
+        fixture.commit();
+        fixture.state().committed().save().unwrap();
+    }
+}
+
 #[tokio::test]
 async fn a_call_that_fails_leaves_no_trace() {
     let fixture = Fixture::new().await;

@@ -1,0 +1,118 @@
+//! Spares a large local store the look-ups of keys that it does not have.
+//!
+//! Each new key is looked up before it is written, and that costs as much as finding one. A Bloom filter of the store's keys
+//! answers most of these look-ups from memory. It is built by reading the whole store, so only after look-ups in vain have cost
+//! about as much. The same rule replaces a filter that has become too full.
+
+use std::ops::ControlFlow;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use fastbloom::AtomicBloomFilter;
+use foldhash::fast::RandomState;
+
+use super::changes::Changes;
+use super::key::behind_all;
+use super::port::{LocalStore, StateError, StoreSize};
+
+/// Bits for each key that the store has. When it has three times as many keys, the filter still rules out 95 % of the others.
+const BITS_PER_KEY: u64 = 20;
+const HASHES: u32 = 3;
+/// A store with more keys gets no filter, which would take more than 40 MB.
+const KEYS_MAX: u64 = 16_000_000;
+/// A scan reads about this many keys, or this many bytes, in the time of one look-up.
+const SCANNED_KEYS: u64 = 8;
+const SCANNED_BYTES: u64 = 4096;
+/// Fewer look-ups in vain are not worth a filter.
+const MISSES_MIN: u64 = 1000;
+
+type Filter = AtomicBloomFilter<RandomState>;
+
+/// See the module's documentation.
+#[derive(Default)]
+pub(super) struct KeyFilter {
+    /// Contains at least all keys of the store.
+    filter: Mutex<Option<Arc<Filter>>>,
+    /// Look-ups in the store that have found nothing since the last build.
+    misses: AtomicU64,
+}
+
+impl KeyFilter {
+    /// Returns a function that returns false only for keys that the store does not have.
+    pub(super) fn may_have(&self) -> impl Fn(&[u8]) -> bool + use<> {
+        let filter = self.lock().clone();
+        move |key| filter.as_ref().is_none_or(|filter| filter.contains(key))
+    }
+
+    pub(super) fn count_misses(&self, misses: usize) {
+        self.misses.fetch_add(misses as u64, Ordering::Relaxed);
+    }
+
+    /// Adds the keys of changes before they are written to the store.
+    pub(super) fn add(&self, changes: &Changes) {
+        let Some(filter) = self.lock().clone() else { return };
+        for (key, _) in changes.iter().filter(|(_, value)| value.is_some()) {
+            filter.insert(key);
+        }
+    }
+
+    /// True if a new filter is worth reading a store of this size.
+    pub(super) fn is_due(&self, size: StoreSize) -> bool {
+        let cost = (size.keys / SCANNED_KEYS + size.bytes / SCANNED_BYTES).max(MISSES_MIN);
+        size.keys <= KEYS_MAX && self.misses.load(Ordering::Relaxed) >= cost
+    }
+
+    /// Builds a new filter. Nobody may write the store meanwhile. Blocks.
+    pub(super) fn build(&self, store: &dyn LocalStore) -> Result<(), StateError> {
+        let (keys, mut found) = (store.size()?.keys, 0);
+        let bits = usize::try_from(keys.clamp(MISSES_MIN, KEYS_MAX) * BITS_PER_KEY).expect("it is limited");
+        let filter = AtomicBloomFilter::with_num_bits(bits).hasher(RandomState::default()).hashes(HASHES);
+        let scanned = store.scan(&[], &behind_all(), &mut |key, _| {
+            filter.insert(key);
+            found += 1;
+            ControlFlow::Continue(())
+        });
+        // A filter that lacks a key would hide its value.
+        *self.lock() = (scanned.is_ok() && found == keys).then(|| Arc::new(filter));
+        self.misses.store(0, Ordering::Relaxed);
+        scanned
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Arc<Filter>>> {
+        self.filter.lock().expect("no code panics while it holds this lock")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::MemoryStores;
+    use super::super::entry::Entry;
+    use super::super::port::{Changelog, LocalStores as _, Saved};
+    use super::*;
+
+    #[test]
+    fn most_keys_are_ruled_out_after_enough_misses() {
+        let (name, key) = (String::new, |at: u32| at.to_be_bytes());
+        let of =
+            Changelog { pipeline: name(), stage: name(), topic: "t".into(), partition: 0, reads_as: name() };
+        let (store, filter) = (MemoryStores::default().open(&of, "").unwrap(), KeyFilter::default());
+        let write = |key: &[u8]| {
+            let mut changes = Changes::default();
+            changes.put(key, &Entry::default());
+            filter.add(&changes);
+            store.write(&mut changes.sorted(), Saved { next_offset: 0, saved_ms: 0 }).unwrap();
+        };
+        let passed = |keys: std::ops::Range<u32>| keys.filter(|at| filter.may_have()(&key(*at))).count();
+        (0..1000).for_each(|at| write(&key(at)));
+        assert!(!filter.is_due(store.size().unwrap()) && passed(2000..3000) == 1000);
+        filter.count_misses(1000);
+        assert!(filter.is_due(store.size().unwrap()));
+        filter.build(&*store).unwrap();
+        write(&key(1000));
+        assert!(!filter.is_due(store.size().unwrap()) && passed(0..1001) == 1001 && passed(2000..3000) < 100);
+        // No scan reaches this key.
+        write(&behind_all());
+        filter.build(&*store).unwrap();
+        assert!(filter.may_have()(&behind_all()));
+    }
+}
