@@ -8,9 +8,9 @@ use super::error::ClientError;
 
 const FIRST: Duration = Duration::from_millis(20);
 const LONGEST: Duration = Duration::from_secs(1);
-/// The longest wait while the cluster elects a leader or a coordinator. That takes only a moment, and requests cost
-/// little in that time.
-const LONGEST_MISDIRECTED: Duration = Duration::from_millis(100);
+/// The longest wait while the cluster elects a leader or a coordinator, or ends a transaction. That takes only a
+/// moment, and requests cost little in that time.
+const LONGEST_BRIEF: Duration = Duration::from_millis(100);
 
 /// Waits that double, up to a limit for all waits together.
 #[derive(Debug)]
@@ -26,7 +26,8 @@ impl Backoff {
 
     /// Waits before the next attempt. Returns false if the time for all attempts is over.
     pub(crate) async fn wait_after(&mut self, error: &ClientError) -> bool {
-        let longest = if error.is_misdirected() { LONGEST_MISDIRECTED } else { LONGEST };
+        let longest =
+            if error.is_misdirected() || error.awaits_transaction() { LONGEST_BRIEF } else { LONGEST };
         self.wait(longest).await
     }
 
@@ -89,8 +90,9 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn waits_for_a_new_leader_are_short() {
+    async fn waits_for_a_new_leader_or_a_transaction_are_short() {
         assert_eq!(waits(ErrorCode::NOT_LEADER_OR_FOLLOWER).await[..5], [20, 40, 80, 100, 100]);
+        assert_eq!(waits(ErrorCode::UNSTABLE_OFFSET_COMMIT).await[..5], [20, 40, 80, 100, 100]);
     }
 
     #[tokio::test(start_paused = true)]

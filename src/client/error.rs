@@ -91,6 +91,11 @@ impl ClientError {
         self.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
     }
 
+    /// True if the request can succeed as soon as a transaction has ended.
+    pub(crate) fn awaits_transaction(&self) -> bool {
+        matches!(self.code(), Some(ErrorCode::UNSTABLE_OFFSET_COMMIT | ErrorCode::CONCURRENT_TRANSACTIONS))
+    }
+
     /// True if the transaction must be aborted, and the same records may then be committed in another one.
     pub(crate) fn is_abortable(&self) -> bool {
         matches!(

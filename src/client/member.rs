@@ -26,8 +26,8 @@ use super::ownership::{Owned, Ownership};
 use super::seeks::Seeks;
 use super::transport::Connector;
 
-/// The wait before a failed heartbeat is sent again.
-const HEARTBEAT_RETRY: Duration = Duration::from_millis(250);
+/// The wait before a failed heartbeat is sent again. If the coordinator has died, the group waits for this member.
+const HEARTBEAT_RETRY: Duration = Duration::from_millis(100);
 
 /// How long a member that is stopped waits for the answer to its JoinGroup.
 const JOIN_ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
