@@ -1,7 +1,6 @@
 //! A broker dies for good, and the standbys of its partitions take over.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
 
 use serde_json::Value;
 
@@ -52,14 +51,10 @@ fn standbys_take_over_without_waiting_for_a_timeout() {
             for _ in 0..rounds(1) {
                 let before = places(cluster, &all);
                 let victim = all[usize::try_from(dice.below(all.len() as u64)).expect("there are few")];
-                let role =
-                    if cluster.image().controller == victim { "the controller" } else { "another broker" };
                 let others: Vec<i32> = all.iter().copied().filter(|broker| *broker != victim).collect();
                 progress.wait_for_copies();
-                let killed = Instant::now();
                 cluster.broker(victim).kill();
                 progress.wait_for_copies();
-                println!("{role} was killed: all partitions have new output after {:.2?}", killed.elapsed());
                 for ((owner, standby), (now, _)) in before.values().zip(places(cluster, &others).values()) {
                     let expected = if *owner == i64::from(victim) { standby } else { owner };
                     assert_eq!(now, expected, "broker {victim} was killed, and the places were {before:?}");
