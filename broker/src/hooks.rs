@@ -31,7 +31,7 @@ pub(crate) use self::ingest::{Appending, IngestError, Lanes, Sender};
 pub use self::rewrite::{Rewrite, RewriteError};
 pub(crate) use self::view_reader::{ReadView, ViewReader};
 use crate::ids::{PartitionIndex, Principal, TopicId, TopicName};
-use crate::metadata::{ManagedTopics, TopicImage, ViewImage};
+use crate::metadata::{ManagedTopics, MetadataImage, TopicImage, ViewImage};
 pub use crate::partition::RecordRefusal;
 
 /// Longest time from a batch's arrival to its hook's result, including the wait for a place. Clients wait 15 to 30 s
@@ -52,6 +52,11 @@ pub trait Hooks: Send + Sync + 'static {
     /// Returns the topics in which the node stores its state. The controller adds replicas to them when brokers join.
     fn managed_topics(&self) -> ManagedTopics {
         ManagedTopics::default()
+    }
+
+    /// Returns why no client may delete the topic now, and what to do instead.
+    fn use_of(&self, _topic: &TopicImage, _image: &MetadataImage) -> Option<String> {
+        None
     }
 
     /// Returns true if the end of the topic must never be out of date. Its leader then asks the controller whether it

@@ -4,14 +4,16 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use futures_util::future::BoxFuture;
 use millstream_broker::hooks::{Hooks, IngestBinding, View};
-use millstream_broker::metadata::{ManagedTopics, TopicImage, ViewImage};
+use millstream_broker::metadata::{ManagedTopics, MetadataImage, TopicImage, ViewImage};
+use millstream_runtime::pipeline::{PipelineSpec, StageDefinition};
 use millstream_runtime::runner::POSITIONS_TOPIC;
 use millstream_runtime::stage::REPARTITION_PREFIX;
-use millstream_runtime::state::CHANGELOG_PREFIX;
+use millstream_runtime::state::{CHANGELOG_PREFIX, changelog_topic};
 
 use super::bindings::Bindings;
 use super::cluster_queries::{BrokerQuery, ClusterQueries};
 use super::fetch_url::fetch_url;
+use super::pipelines::applied_specs;
 use super::plugins::Plugins;
 
 /// True for the names of the topics in which the node stores the positions of sources, the state of stages, and the
@@ -40,6 +42,21 @@ impl Hooks for NodeHooks {
 
     fn managed_topics(&self) -> ManagedTopics {
         ManagedTopics(is_node_topic)
+    }
+
+    /// Without its changelog or the topic of its `by`, a stage would go on without its state.
+    fn use_of(&self, topic: &TopicImage, image: &MetadataImage) -> Option<String> {
+        let topic = Some(topic.name.as_str()).filter(|topic| is_node_topic(topic))?;
+        applied_specs(image).into_iter().find_map(|PipelineSpec { name, stages, .. }| {
+            let needs = |stage: &&StageDefinition| {
+                changelog_topic(&name, &stage.name) == topic || stage.repartition_topic() == Some(topic)
+            };
+            let stage = &stages.iter().find(needs)?.name;
+            Some(format!(
+                "stage {name}/{stage} needs it; to begin anew, pause the stage and run `millstream pipeline reset \
+                 {name}/{stage} --to beginning`, or else delete the pipeline first"
+            ))
+        })
     }
 
     /// A stage that reads its changelog up to an old end continues with old state.

@@ -127,6 +127,10 @@ fn a_stage_counts_by_a_field_of_the_value() {
     succeed(&admin(&node, &["pipeline", "pause", "p/count", "--json"]));
     produce(0);
     assert!(until(|| stored(&node, "__by.p.count") == 5), "{:#}\n{}", status(&node), node.stderr());
+    for topic in ["__state.p.count", "__by.p.count"] {
+        let refused = millstream(&["topic", "delete", topic, "--bootstrap", &node.bootstrap()]);
+        assert!(!refused.status.success() && refused.stderr.contains("needs it"), "{}", refused.stderr);
+    }
     let (_dir, without_by) = pipeline_file(&counting());
     let refused = apply(&node, &without_by);
     let said = format!("{}{}", refused.stdout, refused.stderr);

@@ -67,6 +67,8 @@ pub enum TopicError {
     IsView(TopicName),
     #[error("topic {topic} is the source of view {view}: delete the pipeline that defines the view first")]
     SourceOfView { topic: TopicName, view: TopicName },
+    #[error("topic {topic} is in use: {reason}")]
+    InUse { topic: TopicName, reason: String },
     #[error("no view is called {0}")]
     UnknownView(String),
     #[error("topic has {has} partitions already: {wanted} would not be an increase")]
@@ -235,6 +237,9 @@ impl Broker {
     pub(crate) async fn delete_topic(&self, topic: &TopicImage) -> Result<(), TopicError> {
         if !self.config.delete_topic_enable {
             return Err(TopicError::DeletionDisabled);
+        }
+        if let Some(reason) = self.hooks.use_of(topic, &self.metadata.image()) {
+            return Err(TopicError::InUse { topic: topic.name.clone(), reason });
         }
         self.delete_own_topic(topic).await
     }

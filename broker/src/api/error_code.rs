@@ -111,7 +111,7 @@ pub(super) fn of_topic(error: &TopicError) -> ErrorCode {
         TopicError::Name(_) | TopicError::Collides(..) => ErrorCode::INVALID_TOPIC_EXCEPTION,
         // As for an internal topic: the topic exists, but does not allow this.
         TopicError::IsView(_) => ErrorCode::INVALID_TOPIC_EXCEPTION,
-        TopicError::SourceOfView { .. } => ErrorCode::POLICY_VIOLATION,
+        TopicError::SourceOfView { .. } | TopicError::InUse { .. } => ErrorCode::POLICY_VIOLATION,
         TopicError::Exists(_) => ErrorCode::TOPIC_ALREADY_EXISTS,
         TopicError::Unknown(_) | TopicError::UnknownView(_) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
         TopicError::UnknownId(_) => ErrorCode::UNKNOWN_TOPIC_ID,

@@ -56,7 +56,7 @@ pub(super) fn run(args: &DeleteArgs, output: &mut Output) -> Result<(), Failure>
     Ok(())
 }
 
-/// Returns true if the broker's message says more than the code: that the topic is a view, or which view needs it.
+/// Returns true if the broker's message says more than the code: that the topic is a view, or which view or stage needs it.
 fn is_explained(code: RDKafkaErrorCode) -> bool {
     matches!(code, RDKafkaErrorCode::PolicyViolation | RDKafkaErrorCode::InvalidTopic)
 }

@@ -108,8 +108,8 @@ impl Pipelines {
         }
         let Some(existing) = image.topic(&changelog) else { return Ok(Some(partitions)) };
         let remedy = format!(
-            "delete the topic, and the stage's state with it: `millstream topic delete {changelog}`; then apply the \
-             pipeline again"
+            "to compute the state again, pause the stage and reset it to the beginning; to continue without it, delete the \
+             pipeline, run `millstream topic delete {changelog}`, and apply the pipeline again"
         );
         let has = existing.partition_count();
         if has != partitions {
