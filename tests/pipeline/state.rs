@@ -153,5 +153,9 @@ fn a_stage_counts_by_a_field_of_the_value() {
     succeed(&apply(&node, &file));
     produce(1);
     assert!(until(|| has("6\n")), "{:#}\n{}", status(&node), node.stderr());
+    assert_eq!(succeed(&apply(&node, &file))["warnings"], json!([]));
+    let (_dir, other_by) = pipeline_file(&text.replace("by: customer", "by: shop"));
+    let warnings = succeed(&apply(&node, &other_by))["warnings"].to_string();
+    assert!(warnings.contains("reset p/count.by --to beginning"), "{warnings}");
     assert!(node.stop().status.success());
 }

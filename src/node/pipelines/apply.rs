@@ -306,7 +306,7 @@ impl Pipelines {
             if problems.iter().any(|problem| problem.severity == Severity::Error) {
                 validated.pipeline = None;
             }
-            validated.problems.extend(problems);
+            validated.problems.extend(problems.into_iter().chain(self.check_changed_by(&spec)));
         }
         Checked { validated, document: Some(document), basis, uploaded }
     }

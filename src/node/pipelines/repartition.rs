@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use millstream_broker::admin::TopicError;
 use millstream_runtime::pipeline::{
-    Pipeline, PipelineSpec, Place, Repartition, Severity, StageDefinition, TopicSpec,
+    Pipeline, PipelineSpec, Place, Problem, Repartition, Severity, StageDefinition, TopicSpec,
 };
 use millstream_runtime::stage::{REPARTITION_PREFIX, StageSpec, TopicPartition, consumer_lag};
 use tokio::time::Instant;
@@ -300,6 +300,32 @@ impl Pipelines {
         let ends = high_watermarks(&readers.cluster, &partitions).await?;
         let position = |of: &TopicPartition| committed.get(of).copied().unwrap_or_default();
         Ok(partitions.iter().map(|of| consumer_lag(position(of), starts[of], ends[of])).sum())
+    }
+
+    /// Returns a warning for each stage with state whose `by` is not that of the applied pipeline.
+    pub(super) fn check_changed_by(&self, spec: &PipelineSpec) -> Vec<Problem> {
+        let Some(applied) = self.spec(&spec.name) else { return Vec::new() };
+        // None if the pipeline has no such stage.
+        let by = |spec: &PipelineSpec, name: &str| {
+            let stage = spec.stages.iter().find(|stage| stage.name == name)?;
+            let writer = spec.stages.iter().find(|writer| writer.repartitions_for(stage));
+            Some(writer.and_then(|writer| writer.plugins.first()?.config.clone()))
+        };
+        let warning = |stage: &StageDefinition| {
+            let (pipeline, name, now) = (&spec.name, &stage.name, by(spec, &stage.name)?);
+            if !self.has_changelog(pipeline, name) || by(&applied, name)? == now {
+                return None;
+            }
+            let message = format!(
+                "\"by\" of stage {name:?} has changed, but its state stays in the partitions of the old keys"
+            );
+            let first = if now.is_some() { format!("{name}.by") } else { name.clone() };
+            let remedy = format!(
+                "to compute it again, pause the pipeline and run `millstream pipeline reset {pipeline}/{first} --to beginning`"
+            );
+            Some(problem_of(pipeline, Severity::Warning, message, Some(remedy)))
+        };
+        spec.stages.iter().filter_map(warning).collect()
     }
 
     /// Returns an error if a stage loses its `by` while records wait in its topic, or more can come. It would continue behind them, at the
