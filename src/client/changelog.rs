@@ -242,15 +242,14 @@ impl<C: Connector> Reader<C> {
 
     /// Returns an error if the topic was deleted. Then no records will ever come.
     async fn check_topic(&mut self) -> Result<(), StateError> {
-        let before = self.topics.clone();
-        let now = self.find_topic().await?;
-        match before.is_some_and(|before| Arc::ptr_eq(&before, &now)) {
-            true => Ok(()),
-            false => {
-                let topic = &self.partition.topic;
-                Err(StateError::Damaged(format!("its changelog {topic} was deleted and created again")))
-            }
+        let found = TopicIds::find(&self.cluster, std::slice::from_ref(&self.partition)).await;
+        let (found, topic) = (found.map_err(|error| state_error(&error))?, &self.partition.topic);
+        if found.exists(topic) && self.topics.as_ref().is_some_and(|known| known.id(topic) == found.id(topic))
+        {
+            return Ok(());
         }
+        self.topics = None;
+        Err(StateError::Damaged(format!("topic {topic} was deleted")))
     }
 
     fn part(&self, fetched: Vec<FetchedPartition>, from: i64) -> Result<ChangelogPart, StateError> {
@@ -260,8 +259,7 @@ impl<C: Connector> Reader<C> {
             // The fetcher begins anew if the offset is out of range. It may be before the start, which is right.
             if position < from {
                 let topic = &self.partition.topic;
-                let reason =
-                    format!("its changelog {topic} ends before offset {from}: a broker has lost records");
+                let reason = format!("topic {topic} ends before offset {from}: a broker has lost records");
                 return Err(StateError::Damaged(reason));
             }
             let last = RecordBatch::batches(&batches).filter_map(Result::ok).last();

@@ -54,7 +54,7 @@ pub enum StateError {
     #[error("{0}")]
     Unavailable(String),
     /// The local store can't be used. It is deleted, and built from the changelog again.
-    #[error("the local store is damaged: {0}")]
+    #[error("the local copy must be built again: {0}")]
     Damaged(String),
     /// A person has to look.
     #[error("{0}")]
