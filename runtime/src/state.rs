@@ -34,7 +34,8 @@ pub use port::{
     Changelog, ChangelogBounds, ChangelogPart, Changelogs, EachEntry, EachValue, LocalStore, LocalStores,
     Placement, Saved, StateBackend, StateError, StoreChange, StoreSize,
 };
-pub use stage_states::{StateEntry, StatePartition, StateStandby};
+pub use stage_states::{StateEntry, StatePartition};
+pub use standby::StateStandby;
 pub use table::{StageTable, TABLE_SEPARATOR};
 
 pub(crate) use call::{CallError, StateCall, StateChanges, StoreFormats, check_formats};

@@ -25,7 +25,7 @@ use super::entry::Entry;
 use super::key::{check_store, range_of, within};
 use super::partition::PartitionState;
 use super::port::{Changelog, Placement, StateBackend, StateError, StoreSize};
-use super::standby::Standby;
+use super::standby::{Standby, StateStandby};
 use super::table::{StageTable, Tables};
 use crate::clock::SharedClock;
 
@@ -58,14 +58,6 @@ pub struct StatePartition {
     pub bytes: u64,
     /// The share of the changelog that is read, from 0 to 1; none if the state is complete.
     #[serde(skip_serializing_if = "Option::is_none", default)]
-    pub restoring: Option<f64>,
-}
-
-/// A copy of a partition that another node works on.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct StateStandby {
-    pub partition: i32,
-    /// The share of the changelog that is read, from 0 to 1; none if the copy has caught up.
     pub restoring: Option<f64>,
 }
 
@@ -342,9 +334,7 @@ impl StageStates {
     /// Returns the copies of partitions that other nodes work on.
     pub(crate) fn standbys(&self) -> Vec<StateStandby> {
         let describe = |(partition, slot): (&i32, &Slot)| match slot {
-            Slot::Standby(standby) => {
-                Some(StateStandby { partition: *partition, restoring: standby.restoring() })
-            }
+            Slot::Standby(standby) => Some(standby.describe(*partition)),
             Slot::Restoring(_) | Slot::Open(_) | Slot::Closing => None,
         };
         self.lock().iter().filter_map(describe).collect()

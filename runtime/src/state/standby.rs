@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
@@ -30,8 +30,32 @@ pub(super) struct Standby {
 #[derive(Default)]
 struct Status {
     progress: Progress,
-    /// True while the copy has caught up, and follows without errors.
-    is_following: AtomicBool,
+    phase: Mutex<Phase>,
+}
+
+#[derive(Default, PartialEq)]
+enum Phase {
+    #[default]
+    Restoring,
+    Following,
+    /// Until it has caught up again.
+    Failed(StateError),
+}
+
+impl Status {
+    fn phase(&self) -> MutexGuard<'_, Phase> {
+        self.phase.lock().expect("no code panics while it holds this lock")
+    }
+}
+
+/// A copy of a partition that another node works on.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct StateStandby {
+    pub partition: i32,
+    /// The share of the changelog that is read, from 0 to 1; none if the copy has caught up.
+    pub restoring: Option<f64>,
+    /// The last error, if the copy has not caught up since.
+    pub error: Option<String>,
 }
 
 impl Standby {
@@ -46,14 +70,12 @@ impl Standby {
         let (status, stop) = (Arc::<Status>::default(), CancellationToken::new());
         let reported = Arc::clone(&status);
         tasks.spawn(stop.clone().run_until_cancelled_owned(async move {
-            let mut logged = None;
             loop {
                 let Err(error) = follow(&copies, &restores, &of, open_tables(), &reported).await;
-                let has_followed = reported.is_following.swap(false, Ordering::Relaxed);
-                if has_followed || logged.as_ref() != Some(&error) {
+                let before = std::mem::replace(&mut *reported.phase(), Phase::Failed(error.clone()));
+                if before != Phase::Failed(error.clone()) {
                     let Changelog { pipeline, stage, partition, .. } = &of;
                     tracing::warn!(pipeline, stage, partition, %error, "can't update a standby: retrying");
-                    logged = Some(error);
                 }
                 tokio::time::sleep(RETRY_WAIT).await;
             }
@@ -61,9 +83,14 @@ impl Standby {
         Self { status, _following: stop.drop_guard() }
     }
 
-    /// Returns the share of the changelog that is read. None if the copy has caught up.
-    pub(super) fn restoring(&self) -> Option<f64> {
-        (!self.status.is_following.load(Ordering::Relaxed)).then(|| self.status.progress.share())
+    pub(super) fn describe(&self, partition: i32) -> StateStandby {
+        let share = Some(self.status.progress.share());
+        let (restoring, error) = match &*self.status.phase() {
+            Phase::Restoring => (share, None),
+            Phase::Following => (None, None),
+            Phase::Failed(error) => (share, Some(error.to_string())),
+        };
+        StateStandby { partition, restoring, error }
     }
 }
 
@@ -78,7 +105,7 @@ async fn follow(
     let tables = Arc::new(tables.await?);
     let copy = copies.open(of, Form::Changelog, &status.progress).await?;
     drop(turn);
-    status.is_following.store(true, Ordering::Relaxed);
+    *status.phase() = Phase::Following;
     let mut from = copy.next_offset().await?;
     loop {
         from = copy.follow_from(&**copies.changelogs(), from).await?;

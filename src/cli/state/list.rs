@@ -46,6 +46,7 @@ struct Standby {
     broker: i32,
     /// None if the copy has caught up.
     restoring: Option<f64>,
+    error: Option<String>,
 }
 
 pub(super) fn run(args: &ListArgs, output: &mut Output) -> Result<(), Failure> {
@@ -57,6 +58,15 @@ pub(super) fn run(args: &ListArgs, output: &mut Output) -> Result<(), Failure> {
     if answer.partitions.is_empty() {
         remark("there is no state: the plugins of these stages keep none");
         return Ok(());
+    }
+    for Row { pipeline, stage, partition, standbys, .. } in &answer.partitions {
+        for Standby { broker, error, .. } in standbys {
+            if let Some(error) = error {
+                remark(format!(
+                    "broker {broker} can't update its standby of {pipeline}/{stage}, partition {partition}: {error}"
+                ));
+            }
+        }
     }
     output.table(&table(answer.partitions))
 }

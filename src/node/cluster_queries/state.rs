@@ -135,6 +135,7 @@ struct StandbyPlace {
     broker: BrokerId,
     /// None if the copy has caught up.
     restoring: Option<f64>,
+    error: Option<String>,
 }
 
 impl ClusterQueries {
@@ -270,7 +271,11 @@ impl StatePlaces {
                 let standby = |(broker, stages): &(BrokerId, Vec<OwnState>)| {
                     let standby =
                         stages.get(index)?.standbys.iter().find(|copy| copy.partition == partition)?;
-                    Some(StandbyPlace { broker: *broker, restoring: standby.restoring })
+                    Some(StandbyPlace {
+                        broker: *broker,
+                        restoring: standby.restoring,
+                        error: standby.error.clone(),
+                    })
                 };
                 partitions.push(StatePlace {
                     of: of.clone(),

@@ -58,7 +58,7 @@ fn names() -> Vec<StageTable> {
     vec![StageTable { name: "names".to_owned(), topic: "names".into(), is_partitioned: false }]
 }
 
-const FOLLOWING: [StateStandby; 1] = [StateStandby { partition: 0, restoring: None }];
+const FOLLOWING: [StateStandby; 1] = [StateStandby { partition: 0, restoring: None, error: None }];
 
 #[tokio::test]
 async fn a_standby_takes_over_without_reading_anything_twice() {
@@ -121,6 +121,17 @@ async fn a_partition_that_comes_back_has_the_changes_of_its_other_owner() {
         fixture.states.open(0, positions()).await.unwrap();
         assert_eq!(fixture.scan("", None, 9), format!("a{round}"));
     }
+}
+
+#[tokio::test]
+async fn a_standby_says_why_it_does_not_catch_up() {
+    let fixture = Fixture::new().await;
+    let (other, _) = other_node(&fixture, names());
+    other.place_standbys(1);
+    until(|| other.standbys()[0].error.is_some()).await;
+    assert_eq!(other.standbys()[0].error.as_deref(), Some("topic \"names\" does not exist"));
+    fixture.cluster.create_topic("names", 1);
+    until(|| other.standbys() == FOLLOWING).await;
 }
 
 #[tokio::test]

@@ -51,7 +51,7 @@ fn a_key_is_missing_only_if_all_partitions_were_read() {
 fn a_partition_is_listed_at_the_broker_that_has_all_of_it() {
     let copy = |partition, restoring| PartitionState { partition, keys: 3, bytes: 10, restoring };
     let one = OwnState { partitions: vec![copy(0, Some(0.5)), copy(1, Some(0.5))], standbys: Vec::new() };
-    let standbys = vec![StateStandby { partition: 1, restoring: None }];
+    let standbys = vec![StateStandby { partition: 1, restoring: None, error: None }];
     let answers = [(ONE, vec![one]), (TWO, vec![OwnState { partitions: vec![copy(0, None)], standbys }])];
     let places = StatePlaces::new([(store().of, 3)].into_iter(), &answers, Vec::new());
     let place = |partition, broker: Option<BrokerId>, restoring| StatePlace {
@@ -61,14 +61,18 @@ fn a_partition_is_listed_at_the_broker_that_has_all_of_it() {
         keys: broker.map(|_| 3),
         bytes: broker.map(|_| 10),
         restoring,
-        standbys: Vec::from_iter((partition == 1).then_some(StandbyPlace { broker: TWO, restoring: None })),
+        standbys: Vec::from_iter((partition == 1).then_some(StandbyPlace {
+            broker: TWO,
+            restoring: None,
+            error: None,
+        })),
     };
     let expected = [place(0, Some(TWO), None), place(1, Some(ONE), Some(0.5)), place(2, None, None)];
     assert_eq!(places.partitions, expected);
     let json = serde_json::to_value(&places.partitions[1]).unwrap();
     let expected = serde_json::json!({
         "pipeline": "p", "stage": "s", "partition": 1, "broker": 1, "keys": 3, "bytes": 10, "restoring": 0.5,
-        "standbys": [{"broker": 2, "restoring": null}],
+        "standbys": [{"broker": 2, "restoring": null, "error": null}],
     });
     assert_eq!(json, expected);
 }
