@@ -51,8 +51,7 @@ impl Copies {
         progress: &Progress,
     ) -> Result<Arc<LocalCopy>, StateError> {
         let bounds = self.changelogs().bounds(of).await?;
-        let (end, place) = (bounds.end_offset, Arc::clone(self.lock().entry(of.clone()).or_default()));
-        let mut place = place.lock_owned().await;
+        let (end, mut place) = (bounds.end_offset, self.place(of).lock_owned().await);
         let (stores, of, clock) = (Arc::clone(&self.backend.stores), of.clone(), Arc::clone(&self.clock));
         let copy = blocking(move || {
             let copy = match place.take() {
@@ -85,6 +84,16 @@ impl Copies {
                 close(place).await;
             }
         }
+    }
+
+    /// Deletes the local store of a partition, unless it is open.
+    pub(super) async fn remove(&self, of: Changelog) -> Result<(), StateError> {
+        let (place, stores) = (self.place(&of).lock_owned().await, Arc::clone(&self.backend.stores));
+        blocking(move || if place.is_none() { stores.remove(&of) } else { Ok(()) }).await
+    }
+
+    fn place(&self, of: &Changelog) -> Place {
+        Arc::clone(self.lock().entry(of.clone()).or_default())
     }
 
     /// Closes all copies, when their users have dropped them.

@@ -29,7 +29,9 @@ use super::standby::{Standby, StateStandby};
 use super::table::{StageTable, Tables};
 use crate::clock::SharedClock;
 
-/// The interval of all periodic work.
+/// The interval at which the local stores of partitions that have moved away are deleted.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// The interval of all other periodic work.
 const TICK: Duration = Duration::from_secs(1);
 /// Standbys that are restored at the same time. Each takes memory, and disk time that owners need, too.
 const STANDBY_RESTORES_MAX: usize = 2;
@@ -209,7 +211,13 @@ impl StageStates {
                 self.place_standbys(standby);
             }
         };
-        stop.run_until_cancelled(async { tokio::join!(saving, placing, self.read_ends()) }).await;
+        let sweeping = async {
+            loop {
+                tokio::time::sleep(SWEEP_INTERVAL).await;
+                self.remove_moved().await;
+            }
+        };
+        stop.run_until_cancelled(async { tokio::join!(saving, placing, sweeping, self.read_ends()) }).await;
         tasks.wait().await;
         self.close_all().await;
     }
@@ -220,6 +228,18 @@ impl StageStates {
         self.followers.close();
         self.followers.wait().await;
         self.copies.close_all().await;
+    }
+
+    /// Deletes the local stores of partitions whose changelog has no replica here. This node is unlikely to get them.
+    pub(super) async fn remove_moved(&self) {
+        let partitions = 0..self.placement.partitions(self.topic()).unwrap_or(0);
+        for of in partitions.map(|partition| self.changelog(partition)) {
+            if self.placement.rank(&of).is_none()
+                && let Err(error) = self.copies.remove(of).await
+            {
+                tracing::warn!(%error, "can't delete the local store of a partition that has moved");
+            }
+        }
     }
 
     /// Starts and ends standbys.

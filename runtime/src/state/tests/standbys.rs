@@ -134,6 +134,40 @@ async fn a_standby_says_why_it_does_not_catch_up() {
     until(|| other.standbys() == FOLLOWING).await;
 }
 
+/// A node without replicas.
+struct Elsewhere;
+
+impl Placement for Elsewhere {
+    fn partitions(&self, _: &str) -> Option<i32> {
+        Some(1)
+    }
+
+    fn rank(&self, _: &Changelog) -> Option<usize> {
+        None
+    }
+}
+
+#[tokio::test]
+async fn a_store_is_deleted_when_it_is_closed_and_its_replica_has_moved() {
+    let mut fixture = Fixture::new().await;
+    let (changelogs, stores) = (Arc::new(fixture.cluster.clone()), Arc::new(fixture.stores.clone()));
+    let backend = StateBackend { changelogs, stores, placement: Arc::new(Elsewhere) };
+    let moved = StageStates::new(backend, fixture.clock.clone(), "p", "s", String::new(), Vec::new());
+    let of = fixture.state().changelog().clone();
+    let is_stored =
+        |stores: &MemoryStores| stores.open(&of, "__state.p.s").unwrap().saved().unwrap().is_some();
+    stop(&fixture.states).await;
+    fixture.states.remove_moved().await;
+    assert!(is_stored(&fixture.stores), "this node has a replica");
+    fixture.states = moved;
+    fixture.states.open(0, positions()).await.unwrap();
+    fixture.states.remove_moved().await;
+    assert!(is_stored(&fixture.stores), "it is open");
+    stop(&fixture.states).await;
+    fixture.states.remove_moved().await;
+    assert!(!is_stored(&fixture.stores));
+}
+
 #[tokio::test]
 async fn an_open_copy_is_dropped_with_its_changelog() {
     let fixture = Fixture::new().await;
