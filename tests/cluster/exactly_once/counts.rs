@@ -30,6 +30,9 @@ stages:
 const TRAP: &str = "trap";
 /// Time between two records that crash the plugin.
 const TRAP_INTERVAL: Duration = Duration::from_millis(500);
+/// A broker that hangs for this long is fenced, and loses its partitions. The test can't wait for new outputs instead: its own
+/// clients wait for the broker's answers for a minute.
+const HANG: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, Copy)]
 enum Fault {
@@ -37,7 +40,6 @@ enum Fault {
     Kill,
     /// The broker stays away until the others have taken over its partitions.
     KillForLong,
-    /// The broker hangs for as long.
     Hang,
     ReplacePlugin,
     RollingRestart,
@@ -104,7 +106,7 @@ fn run_fault(cluster: &mut Cluster<'_>, progress: &Progress, fault: Fault, victi
         }
         Fault::Hang => {
             cluster.broker(victim).pause();
-            progress.wait_for_copies();
+            thread::sleep(HANG);
             cluster.broker(victim).resume();
         }
         Fault::RollingRestart => {
