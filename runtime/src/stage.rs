@@ -18,12 +18,14 @@ mod assemble;
 mod batch_worker;
 mod chain;
 mod chains;
+mod checked_poll;
 mod consumer_lag;
 mod crash_lines;
 mod dead_letter;
 pub mod dead_letter_headers;
 mod dead_letters;
 mod deployment;
+mod grown_input;
 mod halving;
 mod isolate;
 mod metrics;
@@ -47,6 +49,7 @@ pub mod port_contract;
 
 pub use consumer_lag::consumer_lag;
 pub use deployment::{Canary, RolledBack};
+pub use grown_input::GrownInput;
 pub use metrics::RuntimeMetrics;
 pub use port::{
     Commit, CommittedOffset, FetchedPartition, OutputBatch, Polled, PortError, PortFactory, PortRequest,

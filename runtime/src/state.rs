@@ -26,13 +26,15 @@ mod scan;
 mod stage_states;
 mod standby;
 mod table;
+mod table_part;
+mod table_rows;
 mod timer;
 
 pub use call::UsedFormats;
 pub use memory::MemoryStores;
 pub use port::{
     Changelog, ChangelogBounds, ChangelogPart, Changelogs, EachEntry, EachValue, LocalStore, LocalStores,
-    Placement, Saved, StateBackend, StateError, StoreChange, StoreSize,
+    Placement, Saved, StateBackend, StateError, StoreChange, StoreSize, TopicEnds,
 };
 pub use stage_states::{StateEntry, StatePartition};
 pub use standby::StateStandby;

@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 use millstream_record::RecordBatch;
 use millstream_runtime::stage::{FetchedPartition, PortError, SeekTo, TopicPartition};
 use millstream_runtime::state::{
-    Changelog, ChangelogBounds, ChangelogPart, Changelogs, StateError, TABLE_SEPARATOR,
+    Changelog, ChangelogBounds, ChangelogPart, Changelogs, StateError, TABLE_SEPARATOR, TopicEnds,
 };
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::error::SendError;
@@ -39,10 +39,15 @@ const READ_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The time without a question after which a reader ends.
 const IDLE_MAX: Duration = Duration::from_secs(10);
 
+/// Stands for the partition of the reader that looks up the ends of a topic. It does not interrupt those that wait for
+/// records.
+const ALL_PARTITIONS: i32 = -1;
+
 type Answer<T> = oneshot::Sender<Result<T, StateError>>;
 
 enum Question {
     Bounds(Answer<ChangelogBounds>),
+    Ends(Vec<i32>, Answer<TopicEnds>),
     Read(i64, Answer<ChangelogPart>),
 }
 
@@ -103,6 +108,15 @@ impl<C: Connector> Changelogs for ClusterChangelogs<C> {
         self.ask(of, Question::Bounds).boxed()
     }
 
+    fn ends<'a>(
+        &'a self,
+        of: &'a Changelog,
+        partitions: &'a [i32],
+    ) -> BoxFuture<'a, Result<TopicEnds, StateError>> {
+        let of = Changelog { partition: ALL_PARTITIONS, ..of.clone() };
+        async move { self.ask(&of, |answer| Question::Ends(partitions.to_vec(), answer)).await }.boxed()
+    }
+
     fn read<'a>(&'a self, of: &'a Changelog, from: i64) -> BoxFuture<'a, Result<ChangelogPart, StateError>> {
         self.ask(of, move |answer| Question::Read(from, answer)).boxed()
     }
@@ -135,6 +149,9 @@ impl<C: Connector> Reader<C> {
             };
             match next {
                 Ok(Some(Question::Bounds(answer))) => unless_given_up(answer, self.bounds()).await,
+                Ok(Some(Question::Ends(partitions, answer))) => {
+                    unless_given_up(answer, self.ends(&partitions)).await;
+                }
                 Ok(Some(Question::Read(from, answer))) => {
                     let read = async {
                         tokio::select! {
@@ -177,6 +194,27 @@ impl<C: Connector> Reader<C> {
             // The partition may be getting a new leader. If the stage gave up, its whole group would rebalance.
             if !error.is_retriable() || !backoff.wait_after(&error).await {
                 return Err(state_error(&error));
+            }
+        }
+    }
+
+    async fn ends(&mut self, partitions: &[i32]) -> Result<TopicEnds, StateError> {
+        let of = |&partition: &i32| TopicPartition { partition, ..self.partition.clone() };
+        let partitions: Vec<TopicPartition> = partitions.iter().map(of).collect();
+        let mut backoff = Backoff::new(RETRY_TIMEOUT);
+        loop {
+            let found = high_watermarks(&self.cluster, &partitions).await;
+            // This comes last, so that the ends of a topic that was created again never get the old id.
+            let topic_id = self.find_topic().await?.id(&self.partition.topic).to_string();
+            match found {
+                Ok(ends) => {
+                    return Ok(TopicEnds {
+                        topic_id,
+                        offsets: partitions.iter().map(|of| ends[of]).collect(),
+                    });
+                }
+                Err(error) if error.is_retriable() && backoff.wait_after(&error).await => {}
+                Err(error) => return Err(state_error(&error)),
             }
         }
     }

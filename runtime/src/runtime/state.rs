@@ -55,6 +55,11 @@ impl Runtime {
         states.iter().flat_map(|state| state.formats()).collect()
     }
 
+    /// True if this node has the stage, and its plugins keep no state.
+    pub fn is_stateless(&self, pipeline: &str, stage: &str) -> bool {
+        matches!(self.states(pipeline, stage), Err(StateQueryError::NoState { .. }))
+    }
+
     fn states(&self, pipeline: &str, stage: &str) -> Result<Arc<StageStates>, StateQueryError> {
         let names = || (pipeline.to_owned(), stage.to_owned());
         let Some(running) = self.lock().get(&key(pipeline, stage)).cloned() else {

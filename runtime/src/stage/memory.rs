@@ -82,6 +82,14 @@ impl MemoryCluster {
         self.notify();
     }
 
+    /// Increases the number of a topic's partitions.
+    pub fn grow_topic(&self, topic: &str, partitions: usize) {
+        if let Some(topic) = self.lock().topics.get_mut(topic) {
+            topic.logs.resize_with(partitions, Log::default);
+        }
+        self.notify();
+    }
+
     pub fn delete_topic(&self, topic: &str) {
         self.lock().topics.remove(topic);
         self.notify();

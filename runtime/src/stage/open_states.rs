@@ -6,10 +6,12 @@ use std::sync::Arc;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 
 use super::any_port::AnyPort;
+use super::checked_poll::with_table_waits;
 use super::port::{PortError, TopicPartition};
+use super::status::StageShared;
 use super::task::Ended;
 use super::worker::Topology;
-use crate::state::{StageStates, StateError};
+use crate::state::StageStates;
 
 /// Partitions whose state is restored at the same time.
 const RESTORED_MAX: usize = 4;
@@ -25,6 +27,7 @@ pub(super) fn partition_numbers(partitions: &[TopicPartition]) -> BTreeSet<i32> 
 /// Opens the state of these partitions. Returns those with one number as soon as their state is open. Some
 /// must read a long changelog, and the others need not wait for that.
 pub(super) fn open_states<'a>(
+    shared: &'a StageShared,
     states: &'a StageStates,
     port: &'a AnyPort,
     assigned: Vec<TopicPartition>,
@@ -33,7 +36,9 @@ pub(super) fn open_states<'a>(
     for partition in assigned {
         by_number.entry(partition.partition).or_default().push(partition);
     }
-    let opening = by_number.into_iter().map(move |(number, of)| open_state(states, port, number, of));
+    let opening = by_number
+        .into_iter()
+        .map(move |(number, of)| with_table_waits(shared, states, open_state(states, port, number, of)));
     Box::pin(stream::iter(opening).buffer_unordered(RESTORED_MAX))
 }
 
@@ -47,12 +52,7 @@ async fn open_state(
     let committed = port.committed(&partitions).await?;
     let positions = partitions.iter().zip(&committed);
     let positions = positions.filter_map(|(of, offset)| Some((Arc::clone(&of.topic), (*offset)?)));
-    states.open(number, positions.collect()).await.map_err(|error| match error {
-        StateError::Fatal(reason) => PortError::Fatal(reason),
-        error @ (StateError::Unavailable(_) | StateError::Damaged(_)) => {
-            PortError::Unavailable(error.to_string())
-        }
-    })?;
+    states.open(number, positions.collect()).await?;
     Ok(partitions.into_iter().zip(committed).collect())
 }
 

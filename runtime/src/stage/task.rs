@@ -14,6 +14,7 @@ use futures_util::stream::{BoxStream, StreamExt as _};
 use tokio_util::sync::CancellationToken;
 
 use super::any_port::{AnyFactory, AnyPort};
+use super::checked_poll::checked_poll;
 use super::open_states::{Opened, check_partitions, open_states, partition_numbers};
 use super::port::{Commit, Polled, PortError, PortRequest, SeekTo, TopicPartition};
 use super::spec::OnError;
@@ -253,7 +254,7 @@ impl<'a> Session<'a> {
             }
         }
         if self.poll.is_none() && self.job.is_none() && self.revoked.is_empty() {
-            self.poll = Some(self.port.poll(POLL_WAIT));
+            self.poll = Some(Box::pin(checked_poll(self.shared, self.port, POLL_WAIT)));
         }
     }
 
@@ -379,7 +380,7 @@ impl<'a> Session<'a> {
             assigned.iter().for_each(|partition| self.port.seek(partition, SeekTo::Paused));
             // They are read again from their committed offsets.
             fetched.clear();
-            self.opening = Some(open_states(states, self.port, assigned));
+            self.opening = Some(open_states(self.shared, states, self.port, assigned));
         }
         if fetched.is_empty() {
             return Ok(());

@@ -136,11 +136,7 @@ impl StateCall {
     pub(crate) fn get(&self, store: &str, keys: &[Vec<u8>]) -> Result<Vec<Option<Entry>>, CallError> {
         check_store(store).map_err(CallError::Invalid)?;
         let found = match self.state.table(store) {
-            Some(table) => {
-                let mut lookup = Lookup::new(keys.iter().map(Vec::as_slice).collect(), self.answer_bytes_max);
-                table.look_up(&mut lookup)?;
-                lookup.into_values()
-            }
+            Some(table) => table.look_up(keys, self.answer_bytes_max)?,
             None => {
                 let (mut buffer, mut places) = (Vec::new(), Vec::with_capacity(keys.len()));
                 for key in keys {

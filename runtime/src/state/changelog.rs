@@ -6,6 +6,7 @@ use millstream_record::{AppendError, BatchBuilder, Compression, Header, RecordBa
 use super::changes::Changes;
 use super::entry::Entry;
 use super::port::StateError;
+use super::table_rows::encode_row;
 use crate::batch::UNCOMPRESSED_BYTES_MAX;
 
 /// The largest key and value together. A batch with one such record fits the default of `max.message.bytes`.
@@ -21,7 +22,7 @@ const EXPIRES: &[u8] = b"expires";
 pub(super) enum Form {
     /// They were written by [`encode`].
     Changelog,
-    /// They are somebody's values, with headers of any meaning.
+    /// They are somebody's values, with headers of any meaning. A copy has them as [rows](super::table_rows).
     Table,
 }
 
@@ -87,6 +88,7 @@ pub(super) fn decode(
     batch.verify_crc().map_err(|error| unreadable(error.to_string()))?;
     let section = batch.uncompressed_records(UNCOMPRESSED_BYTES_MAX);
     let section = section.map_err(|error| unreadable(error.to_string()))?;
+    let mut row = Vec::new();
     for record in RecordIter::new(&section) {
         let record = record.map_err(|error| unreadable(error.to_string()))?;
         // A record without a key isn't ours.
@@ -94,12 +96,17 @@ pub(super) fn decode(
         if batch.offset_of(&record) < from {
             continue;
         }
+        if form == Form::Table {
+            encode_row(record.value, batch.timestamp_of(&record), &mut row);
+            changes.put(key, &Entry { bytes: &row, format: 0, expires_ms: None });
+            continue;
+        }
         let Some(bytes) = record.value else {
             changes.delete(key);
             continue;
         };
         let number = |name: &[u8]| {
-            let header = record.headers.clone().last_of(name).filter(|_| form == Form::Changelog)?;
+            let header = record.headers.clone().last_of(name)?;
             str::from_utf8(header.value?).ok()?.parse::<i64>().ok()
         };
         let format = number(FORMAT).and_then(|format| u32::try_from(format).ok()).unwrap_or(0);

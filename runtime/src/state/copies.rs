@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::blocking::blocking;
 use super::changelog::Form;
 use super::copy::{LocalCopy, Progress};
-use super::port::{Changelog, Changelogs, StateBackend, StateError};
+use super::port::{Changelog, ChangelogBounds, Changelogs, StateBackend, StateError};
 use crate::clock::SharedClock;
 
 /// The time for which a copy without users stays open.
@@ -50,10 +50,21 @@ impl Copies {
         form: Form,
         progress: &Progress,
     ) -> Result<Arc<LocalCopy>, StateError> {
+        let (copy, bounds) = self.open_as_it_is(of, form).await?;
+        copy.read_until(&**self.changelogs(), bounds.end_offset, progress).await?;
+        Ok(copy)
+    }
+
+    /// Returns a copy that the rest of its topic completes, and the present bounds of the topic.
+    pub(super) async fn open_as_it_is(
+        &self,
+        of: &Changelog,
+        form: Form,
+    ) -> Result<(Arc<LocalCopy>, ChangelogBounds), StateError> {
         let bounds = self.changelogs().bounds(of).await?;
-        let (end, mut place) = (bounds.end_offset, self.place(of).lock_owned().await);
+        let mut place = self.place(of).lock_owned().await;
         let (stores, of, clock) = (Arc::clone(&self.backend.stores), of.clone(), Arc::clone(&self.clock));
-        let copy = blocking(move || {
+        blocking(move || {
             let copy = match place.take() {
                 Some(OpenCopy { copy, .. }) if copy.can_continue(&bounds) => copy,
                 outdated => {
@@ -66,11 +77,9 @@ impl Copies {
                 }
             };
             *place = Some(OpenCopy { copy: Arc::clone(&copy), used_at: clock.monotonic() });
-            Ok(copy)
-        });
-        let copy = copy.await?;
-        copy.read_until(&**self.changelogs(), end, progress).await?;
-        Ok(copy)
+            Ok((copy, bounds))
+        })
+        .await
     }
 
     /// Closes the copies that have had no user for a while.

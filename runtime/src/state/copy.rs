@@ -85,7 +85,9 @@ impl LocalCopy {
         bounds: &ChangelogBounds,
         clock: &SharedClock,
     ) -> Result<Self, StateError> {
-        let open = || Self::new(of.clone(), form, bounds, stores.open(of, &bounds.topic_id)?, clock);
+        // Earlier releases have stored tables without timestamps. Neither they nor this one continue the other's stores.
+        let id = format!("{}{}", bounds.topic_id, if form == Form::Table { "/rows" } else { "" });
+        let open = || Self::new(of.clone(), form, bounds, stores.open(of, &id)?, clock);
         match open() {
             Ok(copy) if copy.can_continue(bounds) => return Ok(copy),
             Ok(_) | Err(StateError::Damaged(_)) => {}
@@ -125,23 +127,24 @@ impl LocalCopy {
     }
 
     /// True unless the topic was created again. Never blocks.
-    pub(super) fn is_of(&self, bounds: &ChangelogBounds) -> bool {
-        self.topic_id == bounds.topic_id
+    pub(super) fn is_of(&self, topic_id: &str) -> bool {
+        self.topic_id == topic_id
     }
 
     /// True if the rest of a partition with these bounds completes this copy.
     pub(super) fn can_continue(&self, bounds: &ChangelogBounds) -> bool {
         let (is_intact, memory) = (self.check().is_ok(), self.lock());
         let is_old = |saved: Saved| self.clock.wall_ms().saturating_sub(saved.saved_ms) > TABLE_AGE_MAX_MS;
-        self.is_of(bounds)
+        self.is_of(&bounds.topic_id)
             && is_intact
             && (bounds.start_offset..=bounds.end_offset).contains(&memory.next_offset)
             && !(self.form == Form::Table && memory.saved.is_some_and(is_old))
     }
 
-    /// Makes all later reads fail with this error, and keeps the copy from being written.
-    pub(super) fn fail(&self, error: StateError) {
-        self.lock().failure.get_or_insert(error);
+    /// Makes all later reads fail with this error, and keeps the copy from being written. An earlier failure stays.
+    /// Returns the failure that reads get.
+    pub(super) fn fail(&self, error: StateError) -> StateError {
+        self.lock().failure.get_or_insert(error).clone()
     }
 
     /// Returns the reason why the copy must be built again.
@@ -181,19 +184,30 @@ impl LocalCopy {
         changelogs: &dyn Changelogs,
         from: i64,
     ) -> Result<i64, StateError> {
-        let (next_offset, copy) = (self.read_from(changelogs, from).await?, Arc::clone(self));
+        let next_offset = self.read_from(changelogs, from).await?;
+        self.save_in_time().await.map(|()| next_offset)
+    }
+
+    /// Writes the local store if that is due, and if it is possible now.
+    pub(super) async fn save_in_time(self: &Arc<Self>) -> Result<(), StateError> {
+        let copy = Arc::clone(self);
         blocking(move || match copy.save_if_due() {
             // The changes wait in memory, up to their limit.
             Err(StateError::Unavailable(reason)) => {
                 tracing::debug!(topic = %copy.of.topic, reason, "can't write a local store");
-                Ok(next_offset)
+                Ok(())
             }
-            saved => saved.map(|()| next_offset),
+            saved => saved,
         })
         .await
     }
 
-    async fn read_from(self: &Arc<Self>, changelogs: &dyn Changelogs, from: i64) -> Result<i64, StateError> {
+    /// Adds the next records of the topic. Waits a while if there are none. Returns the offset from which to read on.
+    pub(super) async fn read_from(
+        self: &Arc<Self>,
+        changelogs: &dyn Changelogs,
+        from: i64,
+    ) -> Result<i64, StateError> {
         let (part, copy) = (changelogs.read(&self.of, from).await, Arc::clone(self));
         blocking(move || {
             if let Err(damaged @ StateError::Damaged(_)) = &part {

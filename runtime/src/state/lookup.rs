@@ -74,6 +74,11 @@ impl<'a> Lookup<'a> {
         ControlFlow::Continue(())
     }
 
+    /// Removes the values that were found, and returns them with the indexes of their keys. They still take room.
+    pub(super) fn take_values(&mut self) -> impl Iterator<Item = (usize, Entry)> {
+        self.values.iter_mut().enumerate().filter_map(|(at, value)| Some((at, value.take()?)))
+    }
+
     /// Returns the values in the order in which the keys were given. None if they are too large.
     pub(super) fn into_values(self) -> Option<Vec<Option<Entry>>> {
         self.room.map(|_| self.values)

@@ -30,6 +30,13 @@ pub struct ChangelogBounds {
     pub end_offset: i64,
 }
 
+/// The high watermarks of several partitions of a topic.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TopicEnds {
+    pub topic_id: String,
+    pub offsets: Vec<i64>,
+}
+
 /// A part of a changelog.
 #[derive(Debug, Clone, Default)]
 pub struct ChangelogPart {
@@ -66,6 +73,24 @@ pub trait Changelogs: Send + Sync + 'static {
     /// Returns the present bounds.
     fn bounds<'a>(&'a self, of: &'a Changelog) -> BoxFuture<'a, Result<ChangelogBounds, StateError>>;
 
+    /// Returns the present ends of these partitions of the topic of `of`, in their order. A stage asks for those of its tables
+    /// after each fetch.
+    fn ends<'a>(
+        &'a self,
+        of: &'a Changelog,
+        partitions: &'a [i32],
+    ) -> BoxFuture<'a, Result<TopicEnds, StateError>> {
+        Box::pin(async move {
+            let mut ends = TopicEnds::default();
+            for &partition in partitions {
+                let bounds = self.bounds(&Changelog { partition, ..of.clone() }).await?;
+                ends.topic_id = bounds.topic_id;
+                ends.offsets.push(bounds.end_offset);
+            }
+            Ok(ends)
+        })
+    }
+
     /// Reads committed records from an offset on, some megabytes at most. Waits up to about a second while there are none, and
     /// then returns no batches.
     fn read<'a>(&'a self, of: &'a Changelog, from: i64) -> BoxFuture<'a, Result<ChangelogPart, StateError>>;
@@ -79,6 +104,12 @@ pub trait Placement: Send + Sync + 'static {
     /// Returns the number of running nodes that would get this partition of a stage before this node does. None if this node
     /// is not among those that are meant to get it.
     fn rank(&self, of: &Changelog) -> Option<usize>;
+
+    /// True if this changelog gets the partitions that are added to the input of its stage. That is so if the stage's plugin is
+    /// known to only read tables.
+    fn grows_with_input(&self, _of: &Changelog) -> bool {
+        false
+    }
 }
 
 /// Opens local stores. All functions of local stores block.

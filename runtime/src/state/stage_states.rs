@@ -6,7 +6,7 @@
 //! | a standby | `StageStates` | a task opens its partition, other nodes come first, or the stage stops |
 //! | the follower of a table's partition | `StageStates` | no state and no standby needs it |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -168,6 +168,22 @@ impl StageStates {
         Ok(())
     }
 
+    /// Returns the partitions of an input topic and those of the state, if the topic has more, and the state can't follow.
+    pub(crate) fn outgrown_by(&self, input: &str) -> Option<(i32, i32)> {
+        let (input, state) = (self.placement.partitions(input)?, self.placement.partitions(self.topic())?);
+        (input > state && !self.placement.grows_with_input(&self.changelog)).then_some((input, state))
+    }
+
+    /// Waits until the tables of these open partitions have everything that is committed to their topics now.
+    pub(crate) async fn update_tables(&self, partitions: &BTreeSet<i32>) -> Result<(), StateError> {
+        self.tables.update(&self.changelog, partitions).await
+    }
+
+    /// Returns the reason why a table that somebody waits for makes no progress.
+    pub(crate) fn table_wait(&self) -> Option<String> {
+        self.tables.stall()
+    }
+
     /// Takes the slot of a partition, unless another task has it. That ends a standby, and its copy is continued.
     fn take(&self, partition: i32, progress: &Arc<Progress>) -> bool {
         let mut slots = self.lock();
@@ -217,7 +233,15 @@ impl StageStates {
                 self.remove_moved().await;
             }
         };
-        stop.run_until_cancelled(async { tokio::join!(saving, placing, sweeping, self.read_ends()) }).await;
+        // For timers and standbys. A task with records does this itself, and reports the errors.
+        let growing = async {
+            loop {
+                tokio::time::sleep(TICK).await;
+                let _ = self.tables.add_partitions(&self.changelog).await;
+            }
+        };
+        let keeping = async { tokio::join!(saving, placing, sweeping, growing, self.read_ends()) };
+        stop.run_until_cancelled(keeping).await;
         tasks.wait().await;
         self.close_all().await;
     }

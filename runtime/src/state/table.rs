@@ -1,34 +1,27 @@
 //! Tables: compacted topics in which plugins look values up by key. This node has a copy of each partition that its stages
 //! need, and follows the topic.
 
-use std::collections::BTreeMap;
-use std::convert::Infallible;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
-use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 use super::blocking::blocking;
 use super::changelog::Form;
 use super::copies::Copies;
-use super::copy::{LocalCopy, Progress};
+use super::copy::LocalCopy;
 use super::entry::Entry;
 use super::key::behind_all;
-use super::lookup::Lookup;
-use super::port::{Changelog, Changelogs, Placement, StateError};
-use super::scan::SCAN_BYTES_MAX;
+use super::port::{Changelog, Placement, StateError};
+use super::table_part::TablePart;
+use super::table_rows;
 use crate::clock::SharedClock;
-use crate::partitioner::partition_of_key;
 
 /// A copy that was complete this recently is not compared with its topic again. A rebalance opens it for each partition of the
 /// stage.
 const COMPLETE_FOR: Duration = Duration::from_millis(500);
-/// The wait before it is checked again whether a copy has caught up.
-const CATCH_UP_INTERVAL: Duration = Duration::from_millis(2);
-/// The wait after the topic could not be read.
-const RETRY_WAIT: Duration = Duration::from_secs(1);
 
 /// A topic in which the plugins of a stage look values up.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,15 +36,11 @@ pub struct StageTable {
 
 /// A table as the plugin sees it from one partition of the stage's input.
 pub(super) struct Table {
-    /// One partition, if the table is partitioned like the input. Otherwise all of them, in their order.
-    parts: Vec<Arc<TablePart>>,
+    parts: Arc<Parts>,
 }
 
-/// The copy of a partition. It is followed until this is dropped.
-struct TablePart {
-    copy: Arc<LocalCopy>,
-    _following: DropGuard,
-}
+/// One partition, if the table is partitioned like the input. Otherwise all of them, in their order.
+type Parts = Mutex<Vec<Arc<TablePart>>>;
 
 /// The tables of a stage. Its partitions share the copies.
 pub(super) struct Tables {
@@ -60,6 +49,10 @@ pub(super) struct Tables {
     placement: Arc<dyn Placement>,
     /// By topic and partition.
     parts: Mutex<BTreeMap<PartKey, Arc<tokio::sync::Mutex<OpenPart>>>>,
+    /// The tables in use that have all partitions of a topic. They get the partitions that are added to it.
+    whole: Mutex<Vec<(Arc<str>, Weak<Parts>)>>,
+    /// The reasons why copies that somebody waits for make no progress.
+    stalls: Mutex<BTreeMap<PartKey, String>>,
     clock: SharedClock,
     /// They follow the topics.
     tasks: TaskTracker,
@@ -83,7 +76,16 @@ impl Tables {
         clock: SharedClock,
         tasks: TaskTracker,
     ) -> Self {
-        Self { declared, copies, placement, parts: Mutex::default(), clock, tasks }
+        Self {
+            declared,
+            copies,
+            placement,
+            parts: Mutex::default(),
+            whole: Mutex::default(),
+            stalls: Mutex::default(),
+            clock,
+            tasks,
+        }
     }
 
     /// Opens all tables for a partition of the stage, by their names. Returns when the copies have everything that their topics
@@ -91,13 +93,68 @@ impl Tables {
     pub(super) async fn open(&self, stage: &Changelog) -> Result<BTreeMap<String, Table>, StateError> {
         let mut tables = BTreeMap::new();
         for table in &self.declared {
-            let mut parts = Vec::new();
-            for partition in self.partitions_of(table, stage)? {
-                parts.push(self.open_part(table, partition, stage).await?);
+            let parts = self.open_parts(table, self.partitions_of(table, stage)?, stage).await?;
+            let parts = Arc::new(Mutex::new(parts));
+            if !table.is_partitioned {
+                let mut whole = lock(&self.whole);
+                whole.retain(|(_, parts)| parts.strong_count() > 0);
+                whole.push((Arc::clone(&table.topic), Arc::downgrade(&parts)));
             }
             tables.insert(table.name.clone(), Table { parts });
         }
         Ok(tables)
+    }
+
+    /// Waits until the copies that these partitions of the stage use have everything that their topics have now.
+    pub(super) async fn update(&self, stage: &Changelog, of_stage: &BTreeSet<i32>) -> Result<(), StateError> {
+        for table in &self.declared {
+            let mut partitions = BTreeSet::new();
+            for &partition in of_stage.iter().take(if table.is_partitioned { usize::MAX } else { 1 }) {
+                partitions.extend(self.partitions_of(table, &Changelog { partition, ..stage.clone() })?);
+            }
+            let partitions = Vec::from_iter(partitions);
+            self.add_partitions_of(table, stage).await?;
+            let ends = self.copies.changelogs().ends(&copy_of(table, 0, stage), &partitions).await?;
+            for (partition, end) in partitions.into_iter().zip(ends.offsets) {
+                let part = self.place_of(table, partition).lock().await.part.upgrade();
+                let closed = || StateError::Unavailable(format!("table {:?} is not open", table.name));
+                self.reach(&*part.ok_or_else(closed)?, &ends.topic_id, end).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Opens the partitions that were added to the topics of whole tables.
+    pub(super) async fn add_partitions(&self, stage: &Changelog) -> Result<(), StateError> {
+        for table in &self.declared {
+            self.add_partitions_of(table, stage).await?;
+        }
+        Ok(())
+    }
+
+    async fn add_partitions_of(&self, table: &StageTable, stage: &Changelog) -> Result<(), StateError> {
+        let count = self.placement.partitions(&table.topic).unwrap_or(0);
+        let is_short = |parts: &Parts| lock(parts).len() < count.unsigned_abs() as usize;
+        let short: Vec<Arc<Parts>> = lock(&self.whole)
+            .iter()
+            .filter(|(topic, _)| *topic == table.topic)
+            .filter_map(|(_, parts)| parts.upgrade().filter(|parts| is_short(parts)))
+            .collect();
+        if short.is_empty() {
+            return Ok(());
+        }
+        let all = self.open_parts(table, 0..count, stage).await?;
+        for parts in short {
+            let mut parts = lock(&parts);
+            let known = parts.len();
+            parts.extend(all.iter().skip(known).cloned());
+        }
+        Ok(())
+    }
+
+    /// Returns the reason why a copy that somebody waits for makes no progress.
+    pub(super) fn stall(&self) -> Option<String> {
+        lock(&self.stalls).values().next().cloned()
     }
 
     /// Returns the partitions of a table that a partition of the stage needs.
@@ -125,153 +182,118 @@ impl Tables {
         }
     }
 
+    async fn open_parts(
+        &self,
+        table: &StageTable,
+        partitions: std::ops::Range<i32>,
+        stage: &Changelog,
+    ) -> Result<Vec<Arc<TablePart>>, StateError> {
+        let mut parts = Vec::new();
+        for partition in partitions {
+            parts.push(self.open_part(table, partition, stage).await?);
+        }
+        Ok(parts)
+    }
+
     async fn open_part(
         &self,
         table: &StageTable,
         partition: i32,
         stage: &Changelog,
     ) -> Result<Arc<TablePart>, StateError> {
-        let key = (Arc::clone(&table.topic), partition);
-        let open = Arc::clone(
-            self.parts.lock().expect("no code panics while it holds this lock").entry(key).or_default(),
-        );
-        let (mut open, now) = (open.lock().await, self.clock.monotonic());
+        let place = self.place_of(table, partition);
+        let (mut open, now) = (place.lock().await, self.clock.monotonic());
         if let Some(part) = open.part.upgrade() {
             let copy = Arc::clone(&part.copy);
             if blocking(move || copy.check()).await.is_ok() {
                 // Its follower is far behind if this node was suspended.
                 if now.saturating_sub(open.complete_at) > COMPLETE_FOR {
-                    self.until_complete(&part.copy).await?;
+                    let bounds = self.copies.changelogs().bounds(part.copy.of()).await?;
+                    self.reach(&part, &bounds.topic_id, bounds.end_offset).await?;
                     open.complete_at = now;
                 }
                 return Ok(part);
             }
         }
-        let of = Changelog {
-            stage: format!("{}{TABLE_SEPARATOR}{}", stage.stage, table.name),
-            topic: Arc::clone(&table.topic),
-            partition,
-            ..stage.clone()
-        };
-        let copy = self.copies.open(&of, Form::Table, &Progress::default()).await?;
-        let (stop, following) =
-            (CancellationToken::new(), follow(Arc::clone(self.copies.changelogs()), Arc::clone(&copy)));
-        self.tasks.spawn(stop.clone().run_until_cancelled_owned(following));
-        let part = Arc::new(TablePart { copy, _following: stop.drop_guard() });
+        let (copy, bounds) =
+            self.copies.open_as_it_is(&copy_of(table, partition, stage), Form::Table).await?;
+        let part = Arc::new(TablePart::start(copy, self.copies.changelogs(), &self.tasks).await?);
+        self.reach(&part, &bounds.topic_id, bounds.end_offset).await?;
         *open = OpenPart { part: Arc::downgrade(&part), complete_at: now };
         Ok(part)
     }
 
-    /// Waits until the follower of a copy has read everything that its topic has now.
-    async fn until_complete(&self, copy: &Arc<LocalCopy>) -> Result<(), StateError> {
-        let bounds = self.copies.changelogs().bounds(copy.of()).await?;
-        if !copy.is_of(&bounds) {
-            let error =
-                StateError::Damaged(format!("topic {} was deleted and created again", copy.of().topic));
-            return Err(fail(Arc::clone(copy), error).await);
-        }
-        while copy.next_offset().await? < bounds.end_offset {
-            tokio::time::sleep(CATCH_UP_INTERVAL).await;
-        }
-        Ok(())
+    fn place_of(&self, table: &StageTable, partition: i32) -> Arc<tokio::sync::Mutex<OpenPart>> {
+        Arc::clone(lock(&self.parts).entry((Arc::clone(&table.topic), partition)).or_default())
+    }
+
+    async fn reach(&self, part: &TablePart, topic_id: &str, end: i64) -> Result<(), StateError> {
+        let Changelog { topic, partition, .. } = part.copy.of();
+        let wait = Wait { stalls: &self.stalls, key: (Arc::clone(topic), *partition) };
+        part.reach(topic_id, end, |reason| drop(lock(wait.stalls).insert(wait.key.clone(), reason))).await
+    }
+}
+
+/// Removes the reason of a stall when the wait for a copy ends.
+struct Wait<'a> {
+    stalls: &'a Mutex<BTreeMap<PartKey, String>>,
+    key: PartKey,
+}
+
+impl Drop for Wait<'_> {
+    fn drop(&mut self) {
+        lock(self.stalls).remove(&self.key);
     }
 }
 
 /// Separates the names of a stage and of its table where local stores are named. No stage has it in its name.
 pub const TABLE_SEPARATOR: char = '@';
 
+/// Names the copy of a table's partition.
+fn copy_of(table: &StageTable, partition: i32, stage: &Changelog) -> Changelog {
+    Changelog {
+        stage: format!("{}{TABLE_SEPARATOR}{}", stage.stage, table.name),
+        topic: Arc::clone(&table.topic),
+        partition,
+        ..stage.clone()
+    }
+}
+
+/// All functions block.
 impl Table {
-    pub(super) fn look_up(&self, lookup: &mut Lookup<'_>) -> Result<(), StateError> {
-        let count = i32::try_from(self.parts.len()).expect("partitions are counted by an i32");
-        let mut by_partition: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
-        for at in lookup.all() {
-            let likely = partition_of_key(lookup.key(at), count).unsigned_abs() as usize;
-            by_partition.entry(likely).or_default().push(at);
-        }
-        for (likely, mut wanted) in by_partition {
-            // Only a producer with a partitioner of its own puts a key elsewhere.
-            let (before, from_likely) = self.parts.split_at(likely);
-            for part in from_likely.iter().chain(before) {
-                part.copy.look_up(lookup, wanted.clone())?;
-                wanted.retain(|at| !lookup.has_value(*at));
-                if wanted.is_empty() {
-                    break;
-                }
-            }
-        }
-        Ok(())
+    /// Returns the values of these keys, in their order. None if they have more than `bytes_max`.
+    pub(super) fn look_up(
+        &self,
+        keys: &[Vec<u8>],
+        bytes_max: usize,
+    ) -> Result<Option<Vec<Option<Entry>>>, StateError> {
+        self.with_copies(|copies| table_rows::look_up(copies, keys, bytes_max))
     }
 
-    /// Returns an error if the table must be opened again. Blocks.
+    /// Returns an error if the table must be opened again.
     pub(super) fn check(&self) -> Result<(), StateError> {
-        self.parts.iter().try_for_each(|part| part.copy.check())
+        self.with_copies(|copies| copies.iter().try_for_each(|copy| copy.check()))
     }
 
-    /// Passes the entries from `start` on and before `end` to `each`, in the order of their keys, not more than `at_most`. Of
-    /// large ones, it passes fewer, but at least one.
+    /// Passes the entries from `start` on and before `end` to `each`, in the order of their keys. `expected` is the number that
+    /// it will take.
     pub(super) fn scan(
         &self,
         start: &[u8],
         end: Option<&[u8]>,
-        at_most: usize,
+        expected: usize,
         each: &mut dyn FnMut(&[u8], &Entry) -> ControlFlow<()>,
     ) -> Result<(), StateError> {
-        let (mut found, mut bytes) = (BTreeMap::<Vec<u8>, Entry>::new(), 0);
-        // Set when there is no room for more: only keys before this one count.
-        let mut before: Option<Vec<u8>> = None;
         let range = start.to_vec()..end.map_or_else(behind_all, <[u8]>::to_vec);
-        for part in &self.parts {
-            part.copy.scan(&[], range.clone(), &mut |key, entry| {
-                if before.as_deref().is_some_and(|before| key >= before) {
-                    return ControlFlow::Break(());
-                }
-                bytes += key.len() + entry.bytes.len();
-                if let Some(other) = found.insert(key.to_vec(), entry.clone()) {
-                    bytes -= key.len() + other.bytes.len();
-                }
-                while found.len() > 1
-                    && (found.len() > at_most || bytes > SCAN_BYTES_MAX)
-                    && let Some((last, entry)) = found.pop_last()
-                {
-                    bytes -= last.len() + entry.bytes.len();
-                    before = Some(last);
-                }
-                ControlFlow::Continue(())
-            })?;
-        }
-        let _ = found.iter().try_for_each(|(key, entry)| each(key, entry));
-        Ok(())
+        self.with_copies(|copies| table_rows::scan(copies, range, expected, each))
+    }
+
+    fn with_copies<T>(&self, read: impl FnOnce(&[&LocalCopy]) -> T) -> T {
+        let parts = lock(&self.parts).clone();
+        read(&parts.iter().map(|part| &*part.copy).collect::<Vec<_>>())
     }
 }
 
-/// Adds new records to the copy, until they can't be read any more.
-async fn follow(changelogs: Arc<dyn Changelogs>, copy: Arc<LocalCopy>) {
-    let error = loop {
-        match read_on(&*changelogs, &copy).await {
-            // If the copy has failed with such an error, this goes on until its users have dropped it.
-            Err(StateError::Unavailable(reason)) => {
-                tracing::debug!(topic = %copy.of().topic, reason, "a table can't be followed now");
-                tokio::time::sleep(RETRY_WAIT).await;
-            }
-            Err(error) => break error,
-        }
-    };
-    fail(copy, error).await;
-}
-
-/// Lets the next call of the plugin end with this error. Then the stage opens the table again.
-async fn fail(copy: Arc<LocalCopy>, error: StateError) -> StateError {
-    let Err(error) = blocking(move || {
-        copy.fail(error.clone());
-        Err::<Infallible, _>(error)
-    })
-    .await;
-    error
-}
-
-async fn read_on(changelogs: &dyn Changelogs, copy: &Arc<LocalCopy>) -> Result<Infallible, StateError> {
-    let mut from = copy.next_offset().await?;
-    loop {
-        from = copy.follow_from(changelogs, from).await?;
-    }
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("no code panics while it holds this lock")
 }

@@ -1,6 +1,7 @@
 //! The state of partitions over a changelog and local stores in memory.
 
 mod standbys;
+mod tables;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,0 +1,86 @@
+//! What a stage with state checks between a fetch and the mapping of its records. The checks come after the fetch, so they
+//! see each change that was made before one of the records was written.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use super::any_port::AnyPort;
+use super::grown_input::GrownInput;
+use super::port::{Polled, PortError};
+use super::spec::StageSpec;
+use super::status::{StageShared, StageState};
+use crate::state::{StageStates, StateError};
+
+/// The interval at which a stage that waits for its tables updates its status.
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Polls the port. Returns records only if the state has the partitions of the input, and when the tables have everything
+/// that was committed before them.
+pub(super) async fn checked_poll(
+    shared: &StageShared,
+    port: &AnyPort,
+    max_wait: Duration,
+) -> Result<Polled, PortError> {
+    let polled = port.poll(max_wait).await?;
+    let Some(states) = &shared.states else { return Ok(polled) };
+    check_input(&shared.spec, states)?;
+    if !polled.fetched.is_empty() && !shared.spec.tables.is_empty() {
+        let partitions = polled.fetched.iter().map(|fetched| fetched.partition).collect();
+        with_table_waits(shared, states, states.update_tables(&partitions)).await?;
+    }
+    Ok(polled)
+}
+
+/// Returns an error if an input has more partitions than the state.
+fn check_input(spec: &StageSpec, states: &StageStates) -> Result<(), PortError> {
+    for topic in &spec.from {
+        if let Some((partitions, state_partitions)) = states.outgrown_by(topic) {
+            let (pipeline, stage) = (spec.pipeline.clone(), spec.name.clone());
+            let grown =
+                GrownInput { pipeline, stage, topic: topic.to_string(), partitions, state_partitions };
+            return Err(PortError::Fatal(format!("{grown}; {}", grown.remedy())));
+        }
+    }
+    Ok(())
+}
+
+/// Runs `work`. While a table holds it up, the status of the stage shows why.
+pub(super) async fn with_table_waits<T>(
+    shared: &StageShared,
+    states: &StageStates,
+    work: impl Future<Output = T>,
+) -> T {
+    let is_waiting = AtomicBool::new(false);
+    let report = async {
+        loop {
+            tokio::time::sleep(REPORT_INTERVAL).await;
+            let Some(reason) = states.table_wait() else { continue };
+            if !is_waiting.swap(true, Ordering::Relaxed) {
+                tracing::info!(
+                    pipeline = shared.spec.pipeline,
+                    stage = shared.spec.name,
+                    "stage waits: {reason}"
+                );
+            }
+            shared.set_state(StageState::Waiting { reason });
+        }
+    };
+    let done = tokio::select! {
+        biased;
+        done = work => done,
+        never = report => never,
+    };
+    if is_waiting.load(Ordering::Relaxed) {
+        shared.set_state(StageState::Running);
+    }
+    done
+}
+
+impl From<StateError> for PortError {
+    fn from(error: StateError) -> Self {
+        match error {
+            StateError::Fatal(reason) => Self::Fatal(reason),
+            StateError::Unavailable(_) | StateError::Damaged(_) => Self::Unavailable(error.to_string()),
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! An input that has more partitions than the state of its stage. Producers put most keys into other partitions then, where
+//! the state does not know them.
+
+use std::fmt;
+
+use super::repartition::REPARTITION_PREFIX;
+
+/// See the module's documentation. It is shown as the problem, without the remedy.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GrownInput {
+    pub pipeline: String,
+    pub stage: String,
+    pub topic: String,
+    pub partitions: i32,
+    pub state_partitions: i32,
+}
+
+impl GrownInput {
+    /// True if the stage has `by`. The topic of `by` has all records of a key in one partition.
+    pub fn is_repartitioned(&self) -> bool {
+        self.topic.starts_with(REPARTITION_PREFIX)
+    }
+
+    /// Returns the steps after which the stage has the right state. A reset alone is not enough: the old records of a key
+    /// stay in its old partition.
+    pub fn remedy(&self) -> String {
+        Self::remedy_for(&self.pipeline, &self.stage, self.is_repartitioned())
+    }
+
+    /// Returns the remedy for a stage whose input has not grown yet.
+    pub fn remedy_for(pipeline: &str, stage: &str, has_by: bool) -> String {
+        let by = if has_by { "" } else { "add \"by: $key\" to the stage, apply the file, and " };
+        format!(
+            "to compute its state and its outputs again, {by}run `millstream pipeline pause {pipeline}`, `millstream \
+             pipeline reset {pipeline}/{stage}.by --to beginning` and `millstream pipeline resume {pipeline}`"
+        )
+    }
+}
+
+impl fmt::Display for GrownInput {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { stage, topic, partitions, state_partitions, .. } = self;
+        write!(
+            f,
+            "the state of stage {stage:?} has {state_partitions} partition(s), but its input {topic} has {partitions} now, \
+             so keys have moved to other partitions"
+        )
+    }
+}

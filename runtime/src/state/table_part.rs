@@ -1,0 +1,119 @@
+//! The copy of one partition of a table, and the task that follows the topic.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::TaskTracker;
+
+use super::blocking::blocking;
+use super::copy::LocalCopy;
+use super::port::{Changelog, ChangelogBounds, Changelogs, StateError};
+
+/// The time without progress after which a wait for a copy looks for the cause.
+const STALL_TIME: Duration = Duration::from_secs(1);
+/// The wait after the topic could not be read.
+const RETRY_WAIT: Duration = Duration::from_secs(1);
+
+/// The copy of a partition. It is followed until this is dropped.
+pub(super) struct TablePart {
+    pub(super) copy: Arc<LocalCopy>,
+    changelogs: Arc<dyn Changelogs>,
+    /// The copy has all records before this offset. The channel closes if the copy fails.
+    next_offset: watch::Receiver<i64>,
+    _following: DropGuard,
+}
+
+impl TablePart {
+    /// Starts to follow the topic in a task on `tasks`.
+    pub(super) async fn start(
+        copy: Arc<LocalCopy>,
+        changelogs: &Arc<dyn Changelogs>,
+        tasks: &TaskTracker,
+    ) -> Result<Self, StateError> {
+        let (reached, next_offset) = watch::channel(copy.next_offset().await?);
+        let stop = CancellationToken::new();
+        let following = follow(Arc::clone(changelogs), Arc::clone(&copy), reached);
+        tasks.spawn(stop.clone().run_until_cancelled_owned(following));
+        Ok(Self { copy, changelogs: Arc::clone(changelogs), next_offset, _following: stop.drop_guard() })
+    }
+
+    /// Waits until the copy has all committed records before `end` of the topic with this id. While it makes no progress,
+    /// `stalled` gets the reason each second.
+    pub(super) async fn reach(
+        &self,
+        topic_id: &str,
+        end: i64,
+        stalled: impl Fn(String),
+    ) -> Result<(), StateError> {
+        let Changelog { topic, partition, .. } = self.copy.of();
+        if !self.copy.is_of(topic_id) {
+            return Err(self.damage(format!("topic {topic} was deleted and created again")).await);
+        }
+        let mut next_offset = self.next_offset.clone();
+        loop {
+            let at = *next_offset.borrow_and_update();
+            if at >= end {
+                return Ok(());
+            }
+            match tokio::time::timeout(STALL_TIME, next_offset.changed()).await {
+                Ok(Ok(())) => continue,
+                Ok(Err(_)) => return Err(self.damage(format!("topic {topic} is not followed")).await),
+                Err(_) => {}
+            }
+            let ChangelogBounds { start_offset, stable_offset, end_offset, .. } =
+                self.changelogs.bounds(self.copy.of()).await?;
+            if at < start_offset || end_offset < end {
+                return Err(self.damage(format!("topic {topic} has lost records that it lacks")).await);
+            }
+            stalled(match stable_offset <= at {
+                true => format!(
+                    "an open transaction at offset {stable_offset} of table {topic}-{partition} hides the records behind \
+                     it: the stage continues when the transaction ends; `millstream txn list` shows its producer"
+                ),
+                false => format!("the copy of table {topic}-{partition} is {} offsets behind", end - at),
+            });
+        }
+    }
+
+    /// Has the copy built again. Returns its first failure.
+    async fn damage(&self, reason: String) -> StateError {
+        fail(Arc::clone(&self.copy), StateError::Damaged(reason)).await
+    }
+}
+
+/// Adds new records to the copy, until they can't be read any more.
+async fn follow(changelogs: Arc<dyn Changelogs>, copy: Arc<LocalCopy>, reached: watch::Sender<i64>) {
+    let error = loop {
+        match read_on(&*changelogs, &copy, &reached).await {
+            Err(StateError::Unavailable(reason)) if copy.next_offset().await.is_ok() => {
+                tracing::debug!(topic = %copy.of().topic, reason, "a table can't be followed now");
+                tokio::time::sleep(RETRY_WAIT).await;
+            }
+            Err(error) => break error,
+        }
+    };
+    fail(copy, error).await;
+}
+
+/// Lets the next call of the plugin end with an error. Then the stage opens the table again. Returns the first failure.
+async fn fail(copy: Arc<LocalCopy>, error: StateError) -> StateError {
+    let Err(error) = blocking(move || Err::<Infallible, _>(copy.fail(error))).await;
+    error
+}
+
+async fn read_on(
+    changelogs: &dyn Changelogs,
+    copy: &Arc<LocalCopy>,
+    reached: &watch::Sender<i64>,
+) -> Result<Infallible, StateError> {
+    let mut from = copy.next_offset().await?;
+    loop {
+        from = copy.read_from(changelogs, from).await?;
+        // The stage need not wait for the disk.
+        reached.send_if_modified(|reached| std::mem::replace(reached, from) != from);
+        copy.save_in_time().await?;
+    }
+}
