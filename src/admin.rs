@@ -43,7 +43,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use millstream_runtime::pipeline::{Problem, parse};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use self::gate::{Caller, Gate, Login};
 use self::guard::Guard;
@@ -92,6 +92,7 @@ fn routes() -> Routes {
         .serve(route::METRICS, metrics::metrics)
         .serve(route::STATUS, status)
         .serve(route::TOPICS, topics)
+        .serve(route::GROWTH, growth)
         .serve(route::PLUGINS, plugins)
         .serve(route::UPLOAD, upload)
         .serve(route::PIPELINES, pipelines)
@@ -163,6 +164,13 @@ async fn status(State(node): Node) -> Json<Status> {
 async fn topics(State(node): Node) -> Json<BTreeMap<String, i32>> {
     let image = node.broker.metadata().image();
     Json(image.topics().map(|topic| (topic.name.as_str().to_owned(), topic.partition_count())).collect())
+}
+
+async fn growth(State(node): Node, name: Result<Path<String>, PathRejection>) -> Response {
+    match name {
+        Ok(Path(name)) => Json(json!({ "warnings": node.pipelines.growth_warnings(&name) })).into_response(),
+        Err(error) => failed(error.status(), error.body_text()),
+    }
 }
 
 async fn plugins(State(node): Node) -> Response {

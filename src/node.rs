@@ -272,6 +272,7 @@ impl Parts {
         let events = shared.runtime.events().expect("the events are taken only here");
         tasks.spawn(Arc::clone(deployments).follow_stages(events));
         tasks.spawn(Arc::clone(pipelines).watch_stalled());
+        tasks.spawn(Arc::clone(pipelines).grow_changelogs());
         tasks.spawn(Arc::clone(queries).close_unread_taps());
         if let Some(dir) = watch_dir {
             tasks.spawn(Arc::clone(deployments).watch_plugins(dir));

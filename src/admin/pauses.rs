@@ -69,6 +69,7 @@ pub(super) fn reset_failed(error: &ResetError) -> StatusCode {
         ResetError::NeedsStage(_)
         | ResetError::Source(_)
         | ResetError::NoPartition(_)
+        | ResetError::Grown(_)
         | ResetError::PartOfState(_) => StatusCode::UNPROCESSABLE_ENTITY,
         ResetError::OffsetsRemain { .. } | ResetError::RecordsRemain { .. } => {
             StatusCode::INTERNAL_SERVER_ERROR

@@ -24,6 +24,7 @@ pub(super) const STATE: Route = Route::get("/v1/state", DESCRIBE);
 /// The handler also requires READ on the topics that the stage reads.
 pub(super) const STORE: Route = Route::get("/v1/pipelines/{pipeline}/stages/{stage}/state/{store}", DESCRIBE);
 pub(super) const TOPICS: Route = Route::get("/v1/topics", DESCRIBE);
+pub(super) const GROWTH: Route = Route::get("/v1/topics/{name}/growth", DESCRIBE);
 
 pub(super) const PLUGINS: Route = Route::get("/v1/plugins", DESCRIBE);
 pub(super) const UPLOAD: Route = Route { body: Body::Component, ..Route::put("/v1/plugins/{sha256}", ALTER) };

@@ -14,6 +14,7 @@ mod apply;
 mod attempts;
 mod changelogs;
 mod documents;
+mod growth;
 mod pauses;
 mod repartition;
 mod reset;
@@ -43,6 +44,7 @@ use super::uploads::Uploads;
 pub(crate) use self::apply::PipelineError;
 pub(super) use self::apply::{ApplyOutcome, Checked, applied_specs};
 pub(super) use self::attempts::{retry_overtaken, retry_until_possible};
+pub(super) use self::growth::only_reads_tables;
 pub(crate) use self::pauses::{PauseError, PauseOutcome};
 pub(crate) use self::reset::{ResetError, ResetOutcome, ResetRequest};
 

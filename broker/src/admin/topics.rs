@@ -265,6 +265,10 @@ impl Broker {
         if topic.is_internal() {
             return Err(TopicError::Internal(topic.name.clone()));
         }
+        if self.metadata.managed_topics().contains(topic) {
+            let reason = "the node chooses its partitions; add partitions to the input of its stage instead";
+            return Err(TopicError::InUse { topic: topic.name.clone(), reason: reason.to_owned() });
+        }
         let has = topic.partition_count();
         if count <= has {
             return Err(TopicError::NotMorePartitions { has, wanted: count });

@@ -302,7 +302,7 @@ impl Pipelines {
         let mut validated = validate(&spec, &self.engine, &plugins, &world, &self.clock, stop);
         // A pipeline that was applied before had its changelogs then.
         if let (Some(pipeline), MissingTopics::Refused) = (&validated.pipeline, missing) {
-            let problems = self.check_changelogs(pipeline);
+            let problems = [self.check_changelogs(pipeline), self.check_growth(&spec, pipeline)].concat();
             if problems.iter().any(|problem| problem.severity == Severity::Error) {
                 validated.pipeline = None;
             }

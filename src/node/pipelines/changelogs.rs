@@ -112,7 +112,8 @@ impl Pipelines {
              pipeline, run `millstream topic delete {changelog}`, and apply the pipeline again"
         );
         let has = existing.partition_count();
-        if has != partitions {
+        // An input with more partitions has another remedy: see `check_growth`.
+        if has > partitions {
             let message = format!(
                 "the state of stage {name:?} is in topic {changelog} with {has} partition(s), but its input has \
                  {partitions}, so its keys are in other partitions now"

@@ -115,6 +115,8 @@ pub(crate) enum ResetError {
         "stage {0:?} has state, which can only be deleted as a whole: to go back, reset all of its topics and partitions"
     )]
     PartOfState(String),
+    #[error("this reset would give wrong results: {0}")]
+    Grown(String),
     #[error(
         "the offsets of stage {stage:?} were not moved, but state may be deleted already: {error}; before you resume it, \
          reset it again, and apply the pipeline again"
@@ -184,6 +186,9 @@ impl Pipelines {
         for &stage in &stages {
             if stages.iter().any(|writer| writer.repartitions_for(stage)) {
                 continue;
+            }
+            if let Some(grown) = self.grown_input(pipeline, stage) {
+                return Err(ResetError::Grown(format!("{grown}; {}", grown.remedy())).into());
             }
             let reader = stages.iter().find(|reader| stage.repartitions_for(reader)).copied();
             let config = Arc::new(PortConfig::new(CLIENT_ID, &stage.group, Vec::new()));
@@ -303,10 +308,11 @@ impl Pipelines {
         Ok(ResetStage { stage: name, group: Some(group), partitions: Vec::new(), state_deleted })
     }
 
-    /// True if the stage has state, and would process records again.
+    /// True if the stage has state, and would process records again or needs state with more partitions.
     fn loses_state(&self, pipeline: &str, stage: &StageDefinition, offsets: &[ResetOffset]) -> bool {
         let goes_back = |offset: &ResetOffset| offset.from.is_some_and(|from| offset.to < from);
-        offsets.iter().any(goes_back) && self.has_changelog(pipeline, &stage.name)
+        let is_outgrown = self.grown_input(pipeline, stage).is_some();
+        is_outgrown || (offsets.iter().any(goes_back) && self.has_changelog(pipeline, &stage.name))
     }
 
     /// Returns the committed and the new offsets of a stage. Empty for a source, and for a stage whose topics do not

@@ -5,6 +5,9 @@ use millstream_broker::ids::PartitionIndex;
 use millstream_broker::metadata::Metadata;
 use millstream_runtime::state::{Changelog, Placement};
 
+use crate::node::document::{PIPELINE, PipelineDocument};
+use crate::node::pipelines::only_reads_tables;
+
 pub(super) struct ReplicaPlacement(pub(super) Metadata);
 
 impl Placement for ReplicaPlacement {
@@ -16,5 +19,13 @@ impl Placement for ReplicaPlacement {
         let (image, this) = (self.0.image(), self.0.node_id());
         let replicas = &image.topic(&of.topic)?.partition(PartitionIndex(of.partition))?.replicas;
         replicas.iter().filter(|id| **id == this || image.is_alive(**id)).position(|id| *id == this)
+    }
+
+    fn grows_with_input(&self, of: &Changelog) -> bool {
+        let image = self.0.image();
+        let document = image.document(PIPELINE, &of.pipeline);
+        document.and_then(|document| PipelineDocument::spec_in(&document.bytes)).is_some_and(|spec| {
+            spec.stages.iter().any(|stage| stage.name == of.stage && only_reads_tables(&spec, stage))
+        })
     }
 }
