@@ -37,6 +37,8 @@ mod runners;
 mod signatures;
 #[path = "pipeline/state.rs"]
 mod state;
+#[path = "pipeline/tables.rs"]
+mod tables;
 #[path = "pipeline/tools.rs"]
 mod tools;
 #[path = "pipeline/versions.rs"]

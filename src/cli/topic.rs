@@ -1,5 +1,6 @@
-//! `millstream topic`: creates, lists, describes and deletes topics of any Kafka-compatible cluster.
+//! `millstream topic`: creates, lists, describes, enlarges and deletes topics of any Kafka-compatible cluster.
 
+mod alter;
 mod create;
 mod delete;
 mod describe;
@@ -24,6 +25,8 @@ pub(crate) enum TopicCommand {
     List(list::ListArgs),
     /// Show partitions, leaders, offsets and the settings that differ from the defaults
     Describe(describe::DescribeArgs),
+    /// Add partitions to topics, and warn about the stages that this stops
+    Alter(alter::AlterArgs),
     /// Delete topics and their records
     Delete(delete::DeleteArgs),
 }
@@ -33,6 +36,7 @@ pub(crate) fn run(command: TopicCommand, output: &mut Output) -> Result<(), Fail
         TopicCommand::Create(args) => create::run(&args, output),
         TopicCommand::List(args) => list::run(&args, output),
         TopicCommand::Describe(args) => describe::run(&args, output),
+        TopicCommand::Alter(args) => alter::run(&args, output),
         TopicCommand::Delete(args) => delete::run(&args, output),
     }
 }

@@ -1,7 +1,8 @@
-//! Finds out why a broker refuses to create or delete a topic. librdkafka's binding for Rust keeps only the error code
+//! Finds out why a broker refuses to create, change or delete a topic. librdkafka's binding for Rust keeps only the error code
 //! and not the broker's message, so the request is sent again without it.
 
 use millstream_wire::ErrorCode;
+use millstream_wire::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
 use millstream_wire::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use millstream_wire::delete_topics_request::DeleteTopicsRequest;
 
@@ -9,9 +10,11 @@ use super::NewTopic;
 use crate::cli::connection::Connection;
 use crate::cli::kafka_request::call;
 
-/// Version of both requests. It is the first one in which DeleteTopics returns messages, and CreateTopics accepts -1
+/// Version of CreateTopics and DeleteTopics. It is the first one in which DeleteTopics returns messages, and CreateTopics accepts -1
 /// for a default.
 const VERSION: i16 = 5;
+/// Version of CreatePartitions.
+const PARTITIONS_VERSION: i16 = 1;
 /// How long the broker may take to delete the topic, if this request succeeds.
 const TIMEOUT_MS: i32 = 3000;
 
@@ -44,5 +47,14 @@ pub(super) fn of_creation(connection: &Connection, name: &str, shape: &NewTopic)
     let request = CreateTopicsRequest { topics: vec![topic], validate_only: true, ..Default::default() };
     call(connection.open().ok().flatten()?, &request, VERSION, |response| {
         response.topics.into_iter().next()?.error_message.map(|message| message.into_owned())
+    })
+}
+
+/// Returns the reason why the topic can't get this number of partitions. The request only validates.
+pub(super) fn of_growth(connection: &Connection, name: &str, count: i32) -> Option<String> {
+    let topics = vec![CreatePartitionsTopic { name: name.into(), count, assignments: None }];
+    let request = CreatePartitionsRequest { topics, validate_only: true, timeout_ms: TIMEOUT_MS };
+    call(connection.open().ok().flatten()?, &request, PARTITIONS_VERSION, |response| {
+        response.results.into_iter().next()?.error_message.map(|message| message.into_owned())
     })
 }
