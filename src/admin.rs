@@ -264,6 +264,7 @@ fn pipeline_failed(error: PipelineError) -> Response {
         PipelineError::Unknown(_) | PipelineError::UnknownPlugin { .. } => StatusCode::NOT_FOUND,
         PipelineError::Version(_)
         | PipelineError::Document(_)
+        | PipelineError::Flush(_)
         | PipelineError::Overtaken(_)
         | PipelineError::Changed(_)
         | PipelineError::Crashed { .. } => StatusCode::CONFLICT,

@@ -106,7 +106,7 @@ enum Command {
     /// Read the state of stages: what their plugins remember
     #[command(subcommand)]
     State(state::StateCommand),
-    /// List, pause, resume, reset and delete pipelines
+    /// List, pause, resume, reset, flush and delete pipelines
     #[command(subcommand)]
     Pipeline(node_args::PipelineCommand),
     /// Create, build, test and deploy plugins

@@ -66,7 +66,9 @@ pub(crate) use self::consumer_protocol::decode_assignment;
 pub(crate) use self::error::ClientError;
 pub(crate) use self::eviction::Eviction;
 pub(crate) use self::membership::GroupClient;
-pub(crate) use self::offsets::{Offsets, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, high_watermarks, offsets_at};
+pub(crate) use self::offsets::{
+    NotedOffsets, Offsets, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, high_watermarks, offsets_at,
+};
 pub(crate) use self::replica_assignor::NODE_MARK;
 pub(crate) use self::stage_port::ClientPort;
 pub(crate) use self::stream_transport::StreamTransport;

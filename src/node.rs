@@ -18,6 +18,7 @@ mod deployments;
 mod document;
 mod exposure;
 mod fetch_url;
+mod flows;
 mod hooks;
 mod memory;
 mod metrics;
@@ -70,11 +71,12 @@ pub(crate) use self::deployments::{
 };
 pub(crate) use self::document::ApplyRequest;
 pub(crate) use self::exposure::{OpenListener, SECURITY_DIR};
+use self::flows::NodeFlows;
 use self::hooks::NodeHooks;
 use self::metrics::{NodeMetrics, ProcessMetrics};
 use self::pipelines::applied_specs;
 pub(crate) use self::pipelines::{
-    PauseError, PauseOutcome, PipelineError, Pipelines, ResetError, ResetOutcome, ResetRequest,
+    FlushOutcome, PauseError, PauseOutcome, PipelineError, Pipelines, ResetError, ResetOutcome, ResetRequest,
 };
 use self::plugin_store::Unused;
 pub(crate) use self::plugin_store::{PluginStoreError, StoredPlugin, hash as plugin_hash};
@@ -134,6 +136,7 @@ struct Shared {
     broker: Arc<RunningBroker>,
     runtime: Arc<Runtime>,
     connector: Arc<NodeConnector>,
+    flows: Arc<NodeFlows>,
     engine: Arc<PluginEngine>,
     clock: SharedClock,
     environment: Environment,
@@ -179,6 +182,7 @@ impl Node {
         let state_stores = Arc::new(StateStores::new(&path, Arc::clone(&runtime_clock)));
         let (stop, stop_reading) = (CancellationToken::new(), CancellationToken::new());
         let state = state_backend(&connector, Arc::clone(&state_stores), stop_reading.clone());
+        let flows = Arc::new(NodeFlows::new(Arc::clone(&broker), &connector, Arc::clone(&runtime_clock)));
         let runtime = Arc::new(
             Runtime::new(
                 LocalPorts::new(Arc::clone(&connector)),
@@ -187,7 +191,8 @@ impl Node {
                 environment.clone(),
                 tokio::runtime::Handle::current(),
             )
-            .with_state(state),
+            .with_state(state)
+            .with_flows(Arc::clone(&flows) as _),
         );
         register_metrics(&engine, &mut registry);
         let clock = runtime_clock;
@@ -195,6 +200,7 @@ impl Node {
             broker,
             runtime,
             connector,
+            flows,
             engine,
             clock,
             environment,

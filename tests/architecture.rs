@@ -67,16 +67,16 @@ const BROKER_LAYERS: [(&str, &str); 30] = [
 
 /// The layers of the runtime. A plugin is compiled, linked and started. Stages, sources and sinks run plugins, and
 /// pipelines consist of those.
-const RUNTIME_LAYERS: [(&str, &str); 20] = [
+const RUNTIME_LAYERS: [(&str, &str); 21] = [
     // Runs pipelines.
-    ("runtime", "clock environment inline limits pipeline plugin runner stage state"),
+    ("runtime", "clock environment inline limits pipeline plugin runner stage state time"),
     // Makes stages, sources, sinks, ingests and views of a file. It loads and tries their plugins.
     (
         "pipeline",
-        "batch clock engine environment grants inline limits loader plugin printable runner stage state",
+        "batch clock engine environment grants inline limits loader plugin printable runner stage state time",
     ),
     // Runs a plugin without a cluster, for its developer.
-    ("trial", "batch clock environment grants inline limits outputs plugin runner stage state"),
+    ("trial", "batch clock environment grants inline limits outputs plugin runner stage state time"),
     // Links the interfaces that the modules below offer to plugins.
     ("loader", "engine plugin runner"),
     // Plugins in the path of produce and fetch. Their dead letters are written in the same way as a runner's records.
@@ -84,7 +84,7 @@ const RUNTIME_LAYERS: [(&str, &str); 20] = [
     // A source or a sink is a stage whose plugin runs by itself and calls the host, also for HTTP requests.
     ("runner", "batch clock engine environment grants http limits outputs partitioner plugin stage"),
     // Passes batches from a port through plugins to a port.
-    ("stage", "batch clock engine environment grants limits outputs partitioner plugin state"),
+    ("stage", "batch clock engine environment grants limits outputs partitioner plugin state time"),
     // Runs on the engine, with its limits and grants. Its outputs are checked.
     ("plugin", "batch clock engine environment grants limits outputs printable state"),
     // Values and timers of transforms. The root crate implements what it needs from disk and cluster.
@@ -95,6 +95,7 @@ const RUNTIME_LAYERS: [(&str, &str); 20] = [
     ("http", "grants limits"),
     ("engine", "clock grants limits"),
     // Modules that all others may use, and that import none.
+    ("time", ""),
     ("batch", ""),
     ("clock", ""),
     ("grants", ""),

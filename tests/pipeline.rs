@@ -17,6 +17,8 @@ mod demo;
 mod dice;
 #[path = "pipeline/earthquakes.rs"]
 mod earthquakes;
+#[path = "pipeline/event_time.rs"]
+mod event_time;
 #[path = "pipeline/http.rs"]
 mod http;
 #[path = "pipeline/inlines.rs"]

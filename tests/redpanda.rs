@@ -84,6 +84,7 @@ impl Fixture {
             canary: None,
             tables: Vec::new(),
             standby: 0,
+            time: millstream_runtime::time::StageTime::default(),
             to: vec!["out".into(), "other".into()],
             group: "test.stage".to_owned(),
             parallelism: 1,

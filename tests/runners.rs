@@ -83,6 +83,7 @@ impl Fixture {
             canary: None,
             tables: Vec::new(),
             standby: 0,
+            time: millstream_runtime::time::StageTime::default(),
             to: vec!["out".into()],
             group: "g".to_owned(),
             parallelism: 1,

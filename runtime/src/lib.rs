@@ -6,6 +6,7 @@
 //! runner     sources and sinks: plugins that run continuously, and produce or consume
 //! inline     plugins in the path of the records: before they are stored, or when they are read
 //! plugin     a plugin, its live instances, one call for a batch
+//! time       event time: the clocks of partitions, and their minimum for a stage
 //! trial      runs a single plugin for its developer
 //! loader     a file's bytes -> a plugin, linked with the host's functions
 //! outputs    decodes and checks the outputs of a plugin
@@ -33,6 +34,7 @@ pub mod runner;
 pub mod runtime;
 pub mod stage;
 pub mod state;
+pub mod time;
 pub mod trial;
 
 #[cfg(any(test, feature = "testing"))]

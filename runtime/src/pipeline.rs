@@ -7,6 +7,7 @@
 //! ```
 
 mod fields;
+mod flow;
 mod load;
 mod node;
 mod problem;
@@ -17,6 +18,7 @@ mod topics;
 mod validate;
 mod yaml;
 
+pub use flow::flow_to;
 pub use load::{DirPlugins, PluginSource, PluginVersion, Versions};
 pub use problem::{Place, Problem, Severity};
 pub use schema::json_schema;

@@ -69,6 +69,7 @@ pub struct Plugin {
     /// The imported interfaces that a plugin may use only if the pipeline grants them.
     needs: BTreeSet<Capability>,
     has_state: bool,
+    has_timers: bool,
     pre: Pre,
 }
 
@@ -95,6 +96,8 @@ impl Plugin {
         let component_type = pre.component().component_type();
         let has_state =
             component_type.imports(&engine.engine).any(|(name, _)| name.starts_with(STATE_INTERFACES));
+        let timers = format!("{STATE_INTERFACES}timers@");
+        let has_timers = component_type.imports(&engine.engine).any(|(name, _)| name.starts_with(&timers));
         let pre = match (export.contract, export.interface) {
             (Contract::V0_1, interface) => ComponentPre::V0_1(v0_1::TransformPre::new(pre, interface)?),
             (Contract::V0_2 | Contract::V0_3, Interface::TransformBatch) => {
@@ -104,7 +107,7 @@ impl Plugin {
                 ComponentPre::Transform(bindings::TransformerPre::new(pre)?)
             }
         };
-        Ok(Self { engine, sha256, needs, has_state, pre: Pre::Component(pre) })
+        Ok(Self { engine, sha256, needs, has_state, has_timers, pre: Pre::Component(pre) })
     }
 
     /// Creates a producer or consumer plugin.
@@ -115,11 +118,18 @@ impl Plugin {
         pre: InstancePre<StoreData>,
     ) -> wasmtime::Result<Self> {
         let pre = Pre::Runner(bindings::RunnerPre::new(pre)?);
-        Ok(Self { engine, sha256, needs, has_state: false, pre })
+        Ok(Self { engine, sha256, needs, has_state: false, has_timers: false, pre })
     }
 
     pub(crate) fn redpanda(engine: Arc<EngineState>, sha256: [u8; 32], pre: RedpandaPre) -> Self {
-        Self { engine, sha256, needs: BTreeSet::new(), has_state: false, pre: Pre::Redpanda(pre) }
+        Self {
+            engine,
+            sha256,
+            needs: BTreeSet::new(),
+            has_state: false,
+            has_timers: false,
+            pre: Pre::Redpanda(pre),
+        }
     }
 
     /// Returns the way in which the plugin takes and returns records.
@@ -169,6 +179,10 @@ impl Plugin {
     /// True if the plugin is a transform with state: it imports stores or timers.
     pub fn has_state(&self) -> bool {
         self.has_state
+    }
+
+    pub(crate) fn has_timers(&self) -> bool {
+        self.has_timers
     }
 
     /// Returns the hash of the plugin's file, which identifies the plugin's version.

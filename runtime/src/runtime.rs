@@ -3,6 +3,7 @@
 //! | task | owner | ends when |
 //! | --- | --- | --- |
 //! | a stage's task, `parallelism` of them | the stage's `TaskTracker`, here | its stage is stopped, or one of its siblings fails |
+//! | the follower of a stage's event time | the stage's `TaskTracker` | its stage is stopped or fails |
 //! | a task's worker thread | the stage's task | the task ends |
 
 mod capacity;
@@ -31,10 +32,11 @@ use crate::pipeline::{Pipeline, PipelineSpec, PluginSource, Problem};
 use crate::plugin::PluginLogs;
 use crate::runner::run_runner;
 use crate::stage::{
-    AnyFactory, PortFactory, RuntimeMetrics, StageEvent, StageShared, StageSpec, StageStatus, Tap, TapError,
-    TapFilter, run_stage,
+    AnyFactory, EventTime, PortFactory, RuntimeMetrics, StageEvent, StageShared, StageSpec, StageStatus, Tap,
+    TapError, TapFilter, run_stage,
 };
 use crate::state::StateBackend;
+use crate::time::Flows;
 
 /// Events that may wait for the receiver.
 const EVENTS_MAX: usize = 256;
@@ -57,6 +59,8 @@ pub struct Runtime {
     logs: Arc<PluginLogs>,
     /// None if plugins can't keep state.
     state: Option<StateBackend>,
+    /// None if stages have no event time.
+    flows: Option<Arc<dyn Flows>>,
     /// The receiver, until `events` returns it.
     event_receiver: Mutex<Option<mpsc::Receiver<StageEvent>>>,
 }
@@ -113,6 +117,7 @@ impl Runtime {
             changes: tokio::sync::Mutex::default(),
             events,
             state: None,
+            flows: None,
             event_receiver: Mutex::new(Some(event_receiver)),
         }
     }
@@ -121,6 +126,12 @@ impl Runtime {
     #[must_use]
     pub fn with_state(self, backend: StateBackend) -> Self {
         Self { state: Some(backend), ..self }
+    }
+
+    /// Gives stages an event time.
+    #[must_use]
+    pub fn with_flows(self, flows: Arc<dyn Flows>) -> Self {
+        Self { flows: Some(flows), ..self }
     }
 
     /// Returns the events of the stages. There is one receiver: the second call returns none.
@@ -306,7 +317,8 @@ impl Runtime {
     fn share(&self, spec: StageSpec) -> Arc<StageShared> {
         let (clock, events, logs) = (Arc::clone(&self.clock), self.events.clone(), Arc::clone(&self.logs));
         let environment = self.environment.clone();
-        let shared = StageShared::new(spec, &self.metrics, clock, events, logs, environment);
+        let mut shared = StageShared::new(spec, &self.metrics, clock, events, logs, environment);
+        shared.event_time = self.flows.clone().map(EventTime::new);
         Arc::new(match &self.state {
             Some(backend) => shared.with_state(backend),
             None => shared,
@@ -341,6 +353,8 @@ impl Runtime {
             // It ends after the stage's tasks.
             let keep = Arc::clone(states).keep(shared.spec.standby, std::mem::take(&mut tasks), stop.clone());
             tasks.spawn_on(keep, &self.handle);
+            let follow = Arc::clone(&shared).follow_event_time();
+            tasks.spawn_on(stop.clone().run_until_cancelled_owned(follow), &self.handle);
             tasks.close();
         }
         Running { shared, stop, tasks }

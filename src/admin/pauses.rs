@@ -1,4 +1,4 @@
-//! Routes that pause, resume and reset a stage, a source or a sink, or all of a pipeline.
+//! Routes that pause, resume and reset a stage, a source or a sink, or all of a pipeline, and the one that flushes a pipeline.
 
 use axum::Json;
 use axum::extract::rejection::{JsonRejection, PathRejection};
@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use super::route::{self, Routes};
 use super::{Node, failed, pipeline_failed};
-use crate::node::{PauseError, PauseOutcome, ResetError, ResetOutcome, ResetRequest};
+use crate::node::{FlushOutcome, PauseError, PauseOutcome, ResetError, ResetOutcome, ResetRequest};
 
 /// The pipeline or the stage that a path names.
 #[derive(Debug, Deserialize)]
@@ -26,6 +26,7 @@ pub(super) fn routes() -> Routes {
         .serve(route::PAUSE, pause)
         .serve(route::RESUME, resume)
         .serve(route::RESET, reset)
+        .serve(route::FLUSH, flush)
         .serve(route::PAUSE_STAGE, pause)
         .serve(route::RESUME_STAGE, resume)
         .serve(route::RESET_STAGE, reset)
@@ -39,6 +40,11 @@ async fn pause(State(node): Node, named: Named) -> Result<Json<PauseOutcome>, Re
 async fn resume(State(node): Node, named: Named) -> Result<Json<PauseOutcome>, Response> {
     let Path(Part { pipeline, stage }) = named.map_err(|error| failed(error.status(), error.body_text()))?;
     node.pipelines.pause(&pipeline, stage.as_deref(), false).await.map(Json).map_err(pipeline_failed)
+}
+
+async fn flush(State(node): Node, named: Named) -> Result<Json<FlushOutcome>, Response> {
+    let Path(Part { pipeline, .. }) = named.map_err(|error| failed(error.status(), error.body_text()))?;
+    node.pipelines.flush(&pipeline).await.map(Json).map_err(pipeline_failed)
 }
 
 async fn reset(

@@ -37,6 +37,7 @@ pub(super) const REMOVE: Route = Route::delete("/v1/pipelines/{name}", ALTER);
 
 pub(super) const PAUSE: Route = Route::post("/v1/pipelines/{pipeline}/pause", ALTER);
 pub(super) const RESUME: Route = Route::post("/v1/pipelines/{pipeline}/resume", ALTER);
+pub(super) const FLUSH: Route = Route::post("/v1/pipelines/{pipeline}/flush", Needs::Pipeline);
 pub(super) const RESET: Route = Route::post("/v1/pipelines/{pipeline}/reset", Needs::Pipeline);
 pub(super) const PAUSE_STAGE: Route = Route::post("/v1/pipelines/{pipeline}/stages/{stage}/pause", ALTER);
 pub(super) const RESUME_STAGE: Route = Route::post("/v1/pipelines/{pipeline}/stages/{stage}/resume", ALTER);

@@ -376,6 +376,8 @@ pub(crate) enum PipelineCommand {
     Resume(PipelinePauseArgs),
     /// Move the committed offsets of a paused stage or sink, or delete the stored position of a paused source
     Reset(PipelineResetArgs),
+    /// Wait until no stage of a pipeline lags, then close its open windows and end the waits of its joins
+    Flush(PipelineFlushArgs),
     /// Delete a pipeline and stop its stages. Its topics and its committed offsets stay
     Delete(PipelineDeleteArgs),
 }
@@ -433,6 +435,15 @@ pub(crate) struct PipelineResetArgs {
     /// Reset the offsets of this partition only; may be repeated
     #[arg(long = "partition", short, value_name = "N")]
     pub(crate) partitions: Vec<i32>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct PipelineFlushArgs {
+    #[command(flatten)]
+    pub(crate) connection: AdminConnection,
+
+    /// The pipeline
+    pub(crate) name: String,
 }
 
 #[derive(Debug, Args)]

@@ -1,5 +1,6 @@
 //! `millstream apply`, `validate`, `status` and `pipeline`: manage pipelines through a node's admin interface.
 
+mod flush;
 mod pauses;
 
 use std::collections::BTreeMap;
@@ -151,8 +152,9 @@ pub(super) fn status(args: &StatusArgs, output: &mut Output) -> Result<(), Failu
 }
 
 fn stage_table(stages: &[&Value], output: &mut Output) -> Result<(), Failure> {
-    let mut table =
-        Table::new(["PIPELINE", "STAGE", "POSITION", "STATE", "BROKERS", "IN", "OUT", "REJECTED", "LAG"]);
+    let mut table = Table::new([
+        "PIPELINE", "STAGE", "POSITION", "STATE", "BROKERS", "IN", "OUT", "REJECTED", "LATE", "LAG",
+    ]);
     let mut are_several = false;
     for stage in stages {
         let parts = stage["brokers"].as_array().map_or(&[][..], Vec::as_slice);
@@ -168,8 +170,12 @@ fn stage_table(stages: &[&Value], output: &mut Output) -> Result<(), Failure> {
             number("records_in"),
             number("records_out"),
             number("records_rejected"),
+            stage["records_late"].as_u64().unwrap_or(0).to_string(),
             number("lag"),
         ]);
+    }
+    if stages.iter().all(|stage| stage["records_late"].as_u64().unwrap_or(0) == 0) {
+        table = table.without("LATE");
     }
     output.table(&if are_several { table } else { table.without("BROKERS") })
 }
@@ -181,6 +187,15 @@ pub(super) fn places<'a>(parts: impl Iterator<Item = (impl Display, &'a str)>) -
         state => format!("{broker}({state})"),
     });
     places.collect::<Vec<_>>().join(",")
+}
+
+/// Describes the event time of a stage; none if it has none.
+pub(super) fn event_time(time_ms: Option<i64>, held_back_by: Option<&str>) -> Option<String> {
+    let time = time_ms.map_or_else(|| "not known yet".to_owned(), crate::timestamp::format);
+    match held_back_by {
+        Some(input) => Some(format!("event time {time}, held back by {input}")),
+        None => time_ms.map(|_| format!("event time {time}, all inputs are idle")),
+    }
 }
 
 /// Prints why a stage does not run, its trials and rollbacks, the size of its state, and the last record that it
@@ -213,6 +228,10 @@ fn stage_remarks(stage: &Value, output: &mut Output) -> Result<(), Failure> {
     if let Some(size) = size_in_status(stage) {
         output.line(format_args!("{name}: state: {size}"))?;
     }
+    let late = stage["records_late"].as_u64().unwrap_or(0);
+    if let Some(time) = event_time(stage["event_time_ms"].as_i64(), text("held_back_by")) {
+        output.line(format_args!("{name}: {time}; {late} late record(s)"))?;
+    }
     if let Some(rollback) = text("last_rollback") {
         output.line(format_args!("{name}: {rollback}"))?;
     }
@@ -237,6 +256,7 @@ pub(super) fn run(command: PipelineCommand, output: &mut Output) -> Result<(), F
         PipelineCommand::Pause(args) => pauses::pause(&args, output),
         PipelineCommand::Resume(args) => pauses::resume(&args, output),
         PipelineCommand::Reset(args) => pauses::reset(&args, output),
+        PipelineCommand::Flush(args) => flush::run(&args, output),
         PipelineCommand::Delete(args) => {
             let client = AdminClient::new(&args.connection);
             let removed: Value = client.delete(&format!("/v1/pipelines/{}", path_segment(&args.name)))?;

@@ -41,6 +41,8 @@ pub(crate) const NO_OFFSET: i64 = -1;
 
 /// Offsets by partition.
 pub(crate) type Offsets = HashMap<TopicPartition, i64>;
+/// Committed offsets with their metadata, by partition.
+pub(crate) type NotedOffsets = HashMap<TopicPartition, (i64, String)>;
 
 impl<C: Connector> GroupClient<C> {
     /// Returns the group's committed offsets in the topics that exist now. Leaves out partitions without one.
@@ -55,11 +57,30 @@ impl<C: Connector> GroupClient<C> {
         ids: &TopicIds,
         partitions: &[TopicPartition],
     ) -> Result<Offsets, ClientError> {
+        let found = self.fetch_offsets(ids, partitions, true).await?;
+        Ok(found.into_iter().map(|(partition, (offset, _))| (partition, offset)).collect())
+    }
+
+    /// Returns the group's committed offsets with their metadata, without waiting for open transactions.
+    pub(crate) async fn last_committed(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Result<NotedOffsets, ClientError> {
+        let topics = TopicIds::find(&self.cluster, partitions).await?;
+        self.fetch_offsets(&topics, partitions, false).await
+    }
+
+    async fn fetch_offsets(
+        &self,
+        ids: &TopicIds,
+        partitions: &[TopicPartition],
+        require_stable: bool,
+    ) -> Result<NotedOffsets, ClientError> {
         let key = ApiKey::OffsetFetch;
         let known = partitions.iter().filter(|of| ids.exists(&of.topic));
         let topics = by_topic(known.map(|of| (Arc::clone(&of.topic), of.partition)));
         if topics.is_empty() {
-            return Ok(Offsets::new());
+            return Ok(NotedOffsets::new());
         }
         let topics = topics.into_iter().map(|(name, partition_indexes)| OffsetFetchRequestTopics {
             topic_id: ids.id(&name),
@@ -72,12 +93,12 @@ impl<C: Connector> GroupClient<C> {
             topics: Some(topics.collect()),
             ..Default::default()
         };
-        let request = OffsetFetchRequest { groups: vec![group], require_stable: true, ..Default::default() };
+        let request = OffsetFetchRequest { groups: vec![group], require_stable, ..Default::default() };
         let answer = self.call(REQUEST_TIMEOUT, &request, |response, _| {
             let missing = || ClientError::Incomplete { key, missing: "the group".to_owned() };
             let group = response.groups.into_iter().next().ok_or_else(missing)?;
             check(key, group.error_code)?;
-            let mut offsets = Offsets::new();
+            let mut offsets = NotedOffsets::new();
             for topic in group.topics {
                 let Some(name) = ids.name(topic.topic_id) else { continue };
                 for found in topic.partitions {
@@ -88,7 +109,8 @@ impl<C: Connector> GroupClient<C> {
                         return Err(refused(key, partition, found.error_code));
                     }
                     if found.committed_offset != NO_OFFSET {
-                        offsets.insert(partition, found.committed_offset);
+                        let metadata = found.metadata.unwrap_or_default().into_owned();
+                        offsets.insert(partition, (found.committed_offset, metadata));
                     }
                 }
             }

@@ -14,6 +14,7 @@ mod apply;
 mod attempts;
 mod changelogs;
 mod documents;
+mod flush;
 mod growth;
 mod pauses;
 mod repartition;
@@ -36,6 +37,7 @@ use super::Shared;
 use super::bindings::Bindings;
 use super::checks::Checks;
 use super::cluster_queries::ClusterQueries;
+use super::flows::NodeFlows;
 use super::ports::NodeConnector;
 use super::run_state::RunState;
 use super::state_stores::StateStores;
@@ -44,8 +46,11 @@ use super::uploads::Uploads;
 pub(crate) use self::apply::PipelineError;
 pub(super) use self::apply::{ApplyOutcome, Checked, applied_specs};
 pub(super) use self::attempts::{retry_overtaken, retry_until_possible};
+pub(crate) use self::flush::FlushOutcome;
 pub(super) use self::growth::only_reads_tables;
+pub(super) use self::pauses::pauses_of;
 pub(crate) use self::pauses::{PauseError, PauseOutcome};
+pub(super) use self::reset::partitions_of;
 pub(crate) use self::reset::{ResetError, ResetOutcome, ResetRequest};
 
 /// Called with the name of each pipeline that runs something new.
@@ -56,6 +61,7 @@ pub(crate) struct Pipelines {
     broker: Arc<RunningBroker>,
     runtime: Arc<Runtime>,
     connector: Arc<NodeConnector>,
+    flows: Arc<NodeFlows>,
     engine: Arc<PluginEngine>,
     clock: SharedClock,
     /// The files, secrets and HTTP client that plugins of this node can be granted.
@@ -89,6 +95,7 @@ impl Pipelines {
             broker: Arc::clone(&shared.broker),
             runtime: Arc::clone(&shared.runtime),
             connector: Arc::clone(&shared.connector),
+            flows: Arc::clone(&shared.flows),
             engine: Arc::clone(&shared.engine),
             clock: Arc::clone(&shared.clock),
             environment: shared.environment.clone(),

@@ -93,6 +93,7 @@ pub(crate) fn stage(position: Position, job: &Job) -> StageSpec {
         canary: None,
         tables: Vec::new(),
         standby: 0,
+        time: millstream_runtime::time::StageTime::default(),
         to: vec![to.into()],
         group: "bench.copy".to_owned(),
         parallelism: 1,

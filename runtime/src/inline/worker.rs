@@ -204,6 +204,7 @@ impl Worker {
             InlineAnswer::Rejected(rejected) => (0, rejected.len()),
         };
         self.context.shared.count_inline(&UnitCounts {
+            records_late: 0,
             records_in: input.len() as u64,
             records_out: records_out as u64,
             records_rejected: rejected as u64,

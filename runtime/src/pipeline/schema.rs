@@ -8,6 +8,7 @@ use super::spec::{
 };
 use crate::limits::{HTTP_REQUESTS_CEILING, PARALLELISM_MAX, PluginLimits};
 use crate::stage::{Delivery, PLUGINS_MAX, RetryPolicy, TOPICS_MAX};
+use crate::time::IDLE;
 
 const COMPONENT: &str = "Path of the component, relative to this file; or builtin:NAME";
 
@@ -251,6 +252,19 @@ fn table() -> Value {
     })
 }
 
+fn time() -> Value {
+    let field = json!({ "type": ["string", "integer"] });
+    let properties = json!({
+        "field": field,
+        "format": { "type": "string", "description": "A format of strftime, or seconds, milliseconds, microseconds or nanoseconds" },
+        "zone": { "type": "string", "description": "Zone of times that name none, like Asia/Tokyo or +09:00" },
+    });
+    json!({
+        "description": "Field of the JSON value that becomes the record's timestamp",
+        "oneOf": [field, { "type": "object", "required": ["field"], "additionalProperties": false, "properties": properties }],
+    })
+}
+
 fn stage() -> Value {
     let retry = RetryPolicy::default();
     let names = millstream_record::Compression::ALL.map(millstream_record::Compression::name);
@@ -278,6 +292,9 @@ fn stage() -> Value {
                 "propertyNames": { "pattern": "^[a-zA-Z0-9._-]{1,100}$" },
                 "additionalProperties": { "oneOf": [{ "$ref": "#/$defs/topicName" }, table()] },
             },
+            "time": time(),
+            "idle": { "type": "string", "pattern": "^(never|[0-9]+ *(ms|s|m|h|d|w))$", "default": format!("{}s", IDLE.as_secs()),
+                "description": "Time after which a producer's partition without new records no longer holds event time back" },
             "standby": { "type": "integer", "minimum": 0, "maximum": STANDBY_MAX, "default": 0,
                 "description": "Number of other brokers that keep a copy of each partition's state, to take over at once" },
             "group": { "type": ["string", "integer"], "minLength": 1, "maxLength": GROUP_BYTES_MAX, "description": "Consumer group; default: PIPELINE.NAME, with the name of this stage or sink" },

@@ -5,6 +5,7 @@ mod builtin;
 mod inlines;
 mod repartition;
 mod runners;
+mod time;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,6 +17,7 @@ pub use self::builtin::{BUILTIN, unknown_builtin};
 pub use self::inlines::InlineOptions;
 pub(super) use self::inlines::{BUDGET_MS_MAX, INGEST_BUDGET_MS, VIEW_BUDGET_MS};
 pub use self::repartition::Repartition;
+pub(super) use self::time::duration;
 use super::fields::{Fields, string, strings};
 use super::node::{self, Node, Value};
 use super::problem::{Place, Problem, Problems};
@@ -25,6 +27,7 @@ use crate::grants::{Grants, RunnerKind};
 use crate::limits::{PARALLELISM_MAX, PluginLimits};
 use crate::stage::{Delivery, PLUGINS_MAX, RetryPolicy, TOPICS_MAX};
 use crate::state::check_store;
+use crate::time::StageTime;
 
 /// Maximum number of retries. A stage that needs more should use the policy `stop`.
 pub(super) const RETRIES_MAX: i64 = 1_000_000;
@@ -111,6 +114,8 @@ pub struct StageDefinition {
     pub tables: Vec<TableDefinition>,
     /// The number of other nodes that keep a copy of each partition's state.
     pub standby: u32,
+    /// Only set by stages.
+    pub time: StageTime,
     pub to: Vec<(String, Place)>,
     pub group: String,
     pub parallelism: u32,
@@ -338,6 +343,7 @@ fn stage(
     let to = topics_of(&mut fields, "to", &what, problems);
     let tables = entries(fields.take("tables"), "tables", problems, table);
     let standby = fields.number("standby", 0, STANDBY_MAX, problems).unwrap_or(0);
+    let time = time::stage_time(&mut fields, &what, problems);
     let group = fields.string("group", problems);
     if let Some((group, place)) = &group {
         check_group(group, &what, *place, problems);
@@ -360,6 +366,7 @@ fn stage(
         plugins,
         tables,
         standby: u32::try_from(standby).unwrap_or(0),
+        time,
         to,
         group: group.map_or_else(|| format!("{pipeline}.{name}"), |(group, _)| group),
         parallelism: u32::try_from(parallelism).unwrap_or(1),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use super::Pipeline;
+use super::flow::check_times;
 use super::load::{GIVEN_UP, Loaded, LoadedVersion, Loader, PluginSource, load_plugins};
 use super::problem::{Place, Problem, Problems, did_you_mean};
 use super::relations::{
@@ -75,6 +76,7 @@ pub fn validate(
     check_groups(spec, others, &mut problems);
     check_repartition_topics(spec, others, &mut problems);
     check_cycles(spec, others, &mut problems);
+    check_times(spec, others, &mut problems);
     check_inlines(spec, others, &mut problems);
     check_dead_letters(spec, others, &mut problems);
     let loader = Loader { engine, source: plugins, stop };
@@ -195,6 +197,7 @@ fn resolve(
         canary,
         tables: stage.tables.iter().map(table).collect(),
         standby: stage.standby,
+        time: stage.time.clone(),
         to: names(&stage.to),
         group: stage.group.clone(),
         parallelism: stage.parallelism,

@@ -54,8 +54,14 @@ impl config::Host for HostState {
     }
 }
 
+/// The counter with which a plugin with state reports late records to its stage.
+const LATE_RECORDS: &str = "late_records";
+
 impl metrics::Host for HostState {
     async fn counter(&mut self, name: String, by: u64) -> Result<(), metrics::Error> {
+        if let Some(call) = self.state.call.as_mut().filter(|_| name == LATE_RECORDS) {
+            call.count_late(by);
+        }
         self.capabilities.metrics.counter(&name, by).map_err(invalid)
     }
 

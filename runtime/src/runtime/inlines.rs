@@ -128,6 +128,7 @@ mod tests {
             canary: None,
             tables: Vec::new(),
             standby: 0,
+            time: crate::time::StageTime::default(),
             to: vec!["orders".into()],
             group: String::new(),
             parallelism: 1,

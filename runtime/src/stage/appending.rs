@@ -51,7 +51,8 @@ impl BatchWorker {
             Ok::<(), std::convert::Infallible>(())
         });
         self.put_letters(letters);
-        self.take_changes(input);
+        self.observe_times(input);
+        self.take_changes(input, rejections.as_slice());
         if let Some(last) = rejections.as_slice().last() {
             self.shared.set_last_rejection(&last.reason);
         }

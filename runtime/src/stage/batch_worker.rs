@@ -8,8 +8,10 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::chains::{Chains, not_started, start_chains};
+use super::clocks::Clocks;
 use super::consumer_lag::consumer_lag;
 use super::deployment::{AfterCrash, Crash};
+use super::event_time::Moment;
 use super::port::{FetchedPartition, TopicPartition};
 use super::spec::OnError;
 use super::status::{StageFailure, StageShared, StageState};
@@ -35,6 +37,11 @@ pub(super) struct BatchWorker {
     /// That of the last job.
     pub(super) topology: Arc<Topology>,
     pub(super) owned: OwnedStates,
+    pub(super) clocks: Clocks,
+    /// The partition of the last batch.
+    pub(super) reading: TopicPartition,
+    /// The moment that the timers of all partitions were checked at.
+    pub(super) checked: Moment,
     units: mpsc::Sender<Unit>,
     finish: CancellationToken,
 }
@@ -76,7 +83,9 @@ impl BatchWorker {
         })?;
         let topology = Arc::default();
         let unit = UnitBuilder::new(Arc::clone(&topology), shared.spec.compression);
-        Ok(Self { shared, task, chains, unit, topology, owned, units, finish })
+        let (clocks, checked) = Default::default();
+        let reading = TopicPartition { topic: Arc::default(), partition: 0 };
+        Ok(Self { shared, task, chains, unit, topology, owned, clocks, reading, checked, units, finish })
     }
 
     /// Processes jobs until there are none, one fails, or the worker is told to finish.
@@ -118,6 +127,7 @@ impl BatchWorker {
                     Err(_) => finish.cancel(),
                 },
                 job = jobs.recv() => return Ok(job),
+                () = self.until_next_moment() => self.fire_due_timers().await?,
                 () = self.until_timers() => self.fire_due_timers().await?,
                 () = shared.deployments.replaced(self.chains.generation()) => self.switch_deployment().await?,
             }
@@ -150,11 +160,17 @@ impl BatchWorker {
     async fn work(&mut self, job: &Job) -> Result<(), Halt> {
         self.topology = Arc::clone(&job.topology);
         self.unit.use_topology(&job.topology);
+        self.clocks.restore(
+            job.notes.clone(),
+            self.shared.spec.time.field.is_some(),
+            self.shared.clock().wall_ms(),
+        );
         // A slow plugin may need minutes for one job.
         job.fetched.iter().for_each(|fetched| self.report_lag(fetched, fetched.position));
         for fetched in &job.fetched {
             let FetchedPartition { topic, partition, .. } = fetched;
             let partition = TopicPartition { topic: Arc::clone(topic), partition: *partition };
+            self.reading = partition.clone();
             let mut position = fetched.position;
             for batch in RecordBatch::batches(&fetched.batches) {
                 // Lets the task that cancels the worker run, which shares its thread.
@@ -176,6 +192,7 @@ impl BatchWorker {
                 if let Some(state) = self.state_of(partition.partition) {
                     // A new group deletes the old state with its first offset, even if the plugin is not called.
                     self.unit.include(&state);
+                    state.advance(self.moment().time);
                 }
                 self.work_batch(job, fetched, &batch, position).await?;
                 position = position.max(batch.next_offset());
@@ -205,7 +222,7 @@ impl BatchWorker {
     }
 
     pub(super) fn move_to(&mut self, partition: &TopicPartition, position: i64) {
-        let metadata = self.chains.metadata(partition.partition);
+        let metadata = self.metadata(partition);
         self.unit.move_to(partition.clone(), position, metadata);
     }
 

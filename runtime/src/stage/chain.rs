@@ -1,5 +1,6 @@
 //! The chain of a stage's plugins: the outputs of each are the input of the next.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use millstream_record::varint::{put_varint, put_varlong, varint_bytes, varlong_bytes};
@@ -7,6 +8,7 @@ use millstream_record::varint::{put_varint, put_varlong, varint_bytes, varlong_b
 use super::crash_lines::CrashLines;
 use super::rejections::Rejection;
 use super::spec::StagePlugin;
+use super::stamps::Stamps;
 use super::status::StageShared;
 use super::track_record::TrackRecord;
 use crate::batch::{InputBatch, InputRecord, Lineage, Span};
@@ -14,6 +16,10 @@ use crate::clock::SharedClock;
 use crate::outputs::{OutputRecord, Transformed};
 use crate::plugin::{CallUsage, Instance, InstanceConfig, InstanceUsage, Plugin, PluginError, StartError};
 use crate::state::{StageStates, StateCall, StateChanges, timers_of};
+use crate::time::TimeField;
+
+/// The output of a timer that is further ahead of the node's clock gets the present time.
+const TIMER_AHEAD_MS_MAX: i64 = 59 * 60_000;
 
 /// The live instances of a chain.
 pub(crate) struct Chain {
@@ -23,8 +29,13 @@ pub(crate) struct Chain {
     rejected: Vec<Rejection>,
     /// The input of the last plugin that was called; none if that is the stage's own input.
     derived: Option<InputBatch>,
-    /// The index of the last plugin that was called.
-    last: usize,
+    /// The index of the last plugin that was called; none if `derived` or the input is the result.
+    last: Option<usize>,
+    /// The stage's `time:`.
+    field: Option<TimeField>,
+    stamps: Stamps,
+    /// The present time, if the last batch consists of timers.
+    timers_ms: Option<i64>,
     /// The index of the plugin that keeps state, and the state of the stage's partitions.
     states: Option<(usize, Arc<StageStates>)>,
     /// The changes of the last batch, until it is appended.
@@ -60,6 +71,7 @@ pub(crate) struct ChainOutput<'a> {
     last: Option<&'a Transformed>,
     /// True if the last plugin's input was made by another plugin.
     derived: bool,
+    timers_ms: Option<i64>,
     /// The rejections in the order of the plugins. A record can be rejected several times, and have outputs as well.
     pub(crate) rejected: &'a [Rejection],
 }
@@ -96,7 +108,9 @@ impl Chain {
         let clock = Arc::clone(clock);
         let with_state = plugins.iter().position(|link| link.plugin.has_state());
         let states = with_state.zip(shared.states.clone());
-        Ok(Self { links, topics, clock, rejected: Vec::new(), derived: None, last: 0, states, changes: None })
+        let field = shared.spec.time.field.clone();
+        let (rejected, derived, last, stamps, timers_ms, changes) = Default::default();
+        Ok(Self { links, topics, clock, rejected, derived, last, field, stamps, timers_ms, states, changes })
     }
 
     /// Replaces an instance that crashed. The other instances keep their state.
@@ -132,16 +146,55 @@ impl Chain {
     /// Maps one batch through all plugins. `output` returns the result. The error contains the index of the plugin.
     pub(crate) async fn transform(&mut self, input: &InputBatch) -> Result<(), (usize, PluginError)> {
         self.rejected.clear();
-        (self.derived, self.changes) = (None, None);
-        let count = self.links.len();
+        (self.last, self.changes) = (None, None);
+        self.timers_ms = timers_of(input).map(|_| self.clock.wall_ms());
+        self.derived = self.stamps.begin(input, self.field.as_ref().filter(|_| self.timers_ms.is_none()));
         // Timers go to the plugin that has set them.
-        let first =
-            self.states.as_ref().filter(|_| timers_of(input).is_some()).map_or(0, |(index, _)| *index);
-        for (index, link) in self.links.iter_mut().enumerate().skip(first) {
-            if index > first {
+        let (count, with_state) = (self.links.len(), self.states.as_ref().map(|(index, _)| *index));
+        let first = with_state.filter(|_| self.timers_ms.is_some()).unwrap_or(0);
+        // The plugin with state needs the time of each record. Without one, the outputs do.
+        let timed = with_state.unwrap_or(count);
+        self.call(input, first..timed).await?;
+        if let Some(field) = self.field.as_ref().filter(|_| !self.stamps.are_complete()) {
+            let current = self.derived.as_ref().unwrap_or(input);
+            let outputs = self.last.take().map(|last| next_input(current, &self.links[last].out));
+            self.derived =
+                Some(self.stamps.complete(outputs.as_ref().unwrap_or(current), field, &mut self.rejected));
+        }
+        let has_timers = self.has_timers();
+        if has_timers {
+            self.note_passed(input);
+        }
+        self.call(input, timed..count).await?;
+        if !has_timers {
+            self.note_passed(input);
+        }
+        Ok(())
+    }
+
+    /// Notes the timestamps of the records that the plugins have returned so far.
+    fn note_passed(&mut self, input: &InputBatch) {
+        let current = self.derived.as_ref().unwrap_or(input);
+        match self.last {
+            Some(last) => self.stamps.pass_outputs(current, &self.links[last].out),
+            None => self.stamps.pass_batch(current),
+        }
+    }
+
+    /// Maps the records that the plugins before have returned through some more plugins.
+    async fn call(&mut self, input: &InputBatch, indexes: Range<usize>) -> Result<(), (usize, PluginError)> {
+        for index in indexes {
+            if let Some(last) = self.last.take() {
+                self.derived =
+                    Some(next_input(self.derived.as_ref().unwrap_or(input), &self.links[last].out));
                 // A stop need not wait for the whole chain.
                 tokio::task::yield_now().await;
             }
+            // No plugin is called without records.
+            if self.derived.as_ref().is_some_and(InputBatch::is_empty) {
+                break;
+            }
+            let link = &mut self.links[index];
             let current = self.derived.as_ref().unwrap_or(input);
             link.lines.begin(current);
             let states = self.states.as_ref().filter(|(with_state, _)| *with_state == index);
@@ -185,14 +238,18 @@ impl Chain {
                     reason: rejected.reason.as_str().into(),
                 });
             }
-            self.last = index;
-            // No plugin is called without records.
-            if index + 1 == count || link.out.outputs.is_empty() {
-                break;
-            }
-            self.derived = Some(next_input(current, &link.out));
+            self.last = Some(index);
         }
         Ok(())
+    }
+
+    pub(super) fn has_timers(&self) -> bool {
+        self.states.as_ref().is_some_and(|(index, _)| self.links[*index].plugin.has_timers())
+    }
+
+    /// Returns the timestamps of the last batch.
+    pub(super) fn stamps(&self) -> &Stamps {
+        &self.stamps
     }
 
     /// Returns the changes of state that belong to the last batch.
@@ -204,7 +261,8 @@ impl Chain {
     pub(crate) fn output<'a>(&'a self, input: &'a InputBatch) -> ChainOutput<'a> {
         ChainOutput {
             input: self.derived.as_ref().unwrap_or(input),
-            last: self.links.get(self.last).map(|link| &link.out),
+            last: self.last.map(|last| &self.links[last].out),
+            timers_ms: self.timers_ms,
             derived: self.derived.is_some(),
             rejected: &self.rejected,
         }
@@ -234,18 +292,21 @@ impl ChainOutput<'_> {
     fn record<'b>(&'b self, output: &OutputRecord, payload: &'b [u8]) -> ChainRecord<'b> {
         let input = &self.input.records[output.index as usize];
         let lineage = lineage(self.input, output.index);
+        let timestamp = output.timestamp.unwrap_or(input.timestamp);
+        // A flush closes windows that end in the future, and topics take no such timestamps.
+        let present = self.timers_ms.filter(|now_ms| timestamp > now_ms.saturating_add(TIMER_AHEAD_MS_MAX));
         ChainRecord {
             origin: lineage.origin,
             topic: output.topic.or(lineage.topic).unwrap_or(0),
             partition: output.partition.or(lineage.partition),
-            timestamp: output.timestamp.unwrap_or(input.timestamp),
+            timestamp: present.unwrap_or(timestamp),
             body: output.body.map_or_else(|| self.input.body(input), |span| span.of(payload)),
             changed: self.derived || output.body.is_some(),
         }
     }
 }
 
-fn lineage(input: &InputBatch, index: u32) -> Lineage {
+pub(super) fn lineage(input: &InputBatch, index: u32) -> Lineage {
     match input.lineage.get(index as usize) {
         Some(lineage) => *lineage,
         None => Lineage { origin: index, topic: None, partition: None },
@@ -253,7 +314,7 @@ fn lineage(input: &InputBatch, index: u32) -> Lineage {
 }
 
 /// Encodes the outputs of one plugin as a records section, the input of the next.
-fn next_input(input: &InputBatch, out: &Transformed) -> InputBatch {
+pub(super) fn next_input(input: &InputBatch, out: &Transformed) -> InputBatch {
     let mut section = Vec::with_capacity(out.payload.len() + input.section.len() / 2);
     let mut records = Vec::with_capacity(out.outputs.len());
     let mut lineages = Vec::with_capacity(out.outputs.len());

@@ -9,6 +9,7 @@ use super::status::StageFailure;
 use super::topic::OutputTopic;
 use super::worker::Topology;
 use crate::batch::InputBatch;
+use crate::time::NO_TIME;
 
 impl BatchWorker {
     /// Applies the stage's policy to rejected records. Returns their dead letters, or the failure that stops the stage.
@@ -33,6 +34,10 @@ impl BatchWorker {
                             &format!("the plugin rejected the record at offset {offset}: {reason}"),
                         )
                     },
+                    None if reason.starts_with(NO_TIME) => StageFailure::without_batch(
+                        "rejected",
+                        &format!("the record at offset {offset} is rejected: {reason}"),
+                    ),
                     None => StageFailure::without_batch(
                         "refused",
                         &format!("can't write the output of the record at offset {offset}: {reason}"),

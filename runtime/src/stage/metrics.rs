@@ -22,6 +22,7 @@ pub struct RuntimeMetrics {
     records_in: Family<Labels, Counter>,
     records_out: Family<Labels, Counter>,
     records_rejected: Family<Labels, Counter>,
+    records_late: Family<Labels, Counter>,
     bytes_in: Family<Labels, Counter>,
     bytes_out: Family<Labels, Counter>,
     batches_in: Family<Labels, Counter>,
@@ -57,6 +58,7 @@ impl RuntimeMetrics {
             records_in: Family::default(),
             records_out: Family::default(),
             records_rejected: Family::default(),
+            records_late: Family::default(),
             bytes_in: Family::default(),
             bytes_out: Family::default(),
             batches_in: Family::default(),
@@ -81,6 +83,8 @@ impl RuntimeMetrics {
             "Records that a plugin rejected",
             metrics.records_rejected.clone(),
         );
+        let help = "Records that came after the event time had closed their windows or ended their wait";
+        registry.register("records_late", help, metrics.records_late.clone());
         registry.register(
             "bytes_in",
             "Bytes of batches that a stage has read and committed",
@@ -156,6 +160,7 @@ impl RuntimeMetrics {
         for family in counters.into_iter().chain([&self.batches_in, &self.commits, &self.rollbacks]) {
             family.remove(labels);
         }
+        self.records_late.remove(labels);
         self.lag.remove(labels);
         self.swaps.remove(labels);
         for kind in &known.kinds {
@@ -178,6 +183,7 @@ pub(crate) struct StageMetrics {
     pub(super) records_in: Counter,
     pub(super) records_out: Counter,
     pub(super) records_rejected: Counter,
+    pub(super) records_late: Counter,
     pub(super) bytes_in: Counter,
     pub(super) bytes_out: Counter,
     pub(super) batches_in: Counter,
@@ -205,6 +211,7 @@ impl StageMetrics {
             records_in: counter(&metrics.records_in),
             records_out: counter(&metrics.records_out),
             records_rejected: counter(&metrics.records_rejected),
+            records_late: counter(&metrics.records_late),
             bytes_in: counter(&metrics.bytes_in),
             bytes_out: counter(&metrics.bytes_out),
             batches_in: counter(&metrics.batches_in),
@@ -225,6 +232,7 @@ impl StageMetrics {
         self.records_in.inc_by(counts.records_in);
         self.records_out.inc_by(counts.records_out);
         self.records_rejected.inc_by(counts.records_rejected);
+        self.records_late.inc_by(counts.records_late);
         self.bytes_in.inc_by(counts.bytes_in);
         self.bytes_out.inc_by(counts.bytes_out);
         self.batches_in.inc_by(counts.batches_in);

@@ -13,6 +13,7 @@ use crate::grants::{Grants, RunnerKind};
 use crate::limits::PluginLimits;
 use crate::plugin::{Capabilities, InstanceConfig, Plugin, StageNames, TracingLog};
 use crate::state::StageTable;
+use crate::time::StageTime;
 
 /// The most topics that a stage may read, and the most that it may write.
 pub const TOPICS_MAX: usize = 64;
@@ -189,6 +190,7 @@ pub struct StageSpec {
     pub tables: Vec<StageTable>,
     /// The number of other nodes that keep a copy of each partition's state.
     pub standby: u32,
+    pub time: StageTime,
     /// The output topics. The first one is the default.
     pub to: Vec<Arc<str>>,
     pub group: String,
@@ -240,6 +242,7 @@ impl StageSpec {
             && self.to == other.to
             && self.tables == other.tables
             && self.standby == other.standby
+            && self.time == other.time
             && self.group == other.group
             && self.parallelism == other.parallelism
             && self.on_error == other.on_error

@@ -6,6 +6,7 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 
 use super::deployment::{AfterCrash, Crash, Deployments, RolledBack};
+use super::event_time::EventTime;
 use super::metrics::{RuntimeMetrics, StageMetrics};
 use super::port::TopicPartition;
 use super::spec::{StagePlugin, StageSpec, plugin_principal};
@@ -164,6 +165,7 @@ pub struct StageStatus {
     pub records_in: u64,
     pub records_out: u64,
     pub records_rejected: u64,
+    pub records_late: u64,
     pub bytes_in: u64,
     pub bytes_out: u64,
     pub batches_in: u64,
@@ -171,6 +173,10 @@ pub struct StageStatus {
     /// Errors that have stopped or delayed the stage since it was started.
     pub errors: u64,
     pub lag: i64,
+    /// Milliseconds since the Unix epoch. None until it is known, and if the plugin does not use it.
+    pub event_time_ms: Option<i64>,
+    /// The input that holds the event time back.
+    pub held_back_by: Option<String>,
     /// The reason of the last rejection.
     pub last_rejection: Option<String>,
     /// The last automatic rollback.
@@ -198,6 +204,8 @@ pub(crate) struct StageShared {
     cpu_accounts: CpuAccounts,
     /// The state of its partitions, if a plugin keeps any.
     pub(crate) states: Option<Arc<StageStates>>,
+    /// None if the stage commits no notes about time.
+    pub(crate) event_time: Option<EventTime>,
     status: Mutex<MutableStatus>,
 }
 
@@ -248,6 +256,7 @@ impl StageShared {
             usages,
             cpu_accounts: CpuAccounts::default(),
             states: None,
+            event_time: None,
             status: Mutex::new(status),
         }
     }
@@ -445,6 +454,8 @@ impl StageShared {
             usage: self.usages[index].status(),
             canary: canary(index),
         };
+        let (event_time_ms, held_back_by) =
+            self.event_time.as_ref().map(EventTime::status).unwrap_or_default();
         StageStatus {
             pipeline: spec.pipeline.clone(),
             stage: spec.name.clone(),
@@ -461,12 +472,15 @@ impl StageShared {
             records_in: metrics.records_in.get(),
             records_out: metrics.records_out.get(),
             records_rejected: metrics.records_rejected.get(),
+            records_late: metrics.records_late.get(),
             bytes_in: metrics.bytes_in.get(),
             bytes_out: metrics.bytes_out.get(),
             batches_in: metrics.batches_in.get(),
             commits: metrics.commits.get(),
             errors: metrics.errors_total(),
             lag: metrics.lag(),
+            event_time_ms,
+            held_back_by,
             last_rejection: status.last_rejection.clone(),
             last_rollback: status.last_rollback.clone(),
             last_failure: status.last_failure.clone(),

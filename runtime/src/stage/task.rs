@@ -352,7 +352,9 @@ impl<'a> Session<'a> {
     async fn polled(&mut self, polled: Polled) -> Result<(), Ended> {
         let Polled { revoked, assigned, mut fetched } = polled;
         self.revoked.extend(revoked);
+        let mut notes = Vec::new();
         if !assigned.is_empty() {
+            notes = self.shared.committed_notes(&assigned).await.map_err(ended_by)?;
             self.owned.extend_from_slice(&assigned);
             let names: Vec<String> = assigned
                 .iter()
@@ -382,10 +384,10 @@ impl<'a> Session<'a> {
             fetched.clear();
             self.opening = Some(open_states(self.shared, states, self.port, assigned));
         }
-        if fetched.is_empty() {
+        if fetched.is_empty() && notes.is_empty() {
             return Ok(());
         }
-        self.job = Some(Job { fetched, topology: Arc::clone(&self.topology) });
+        self.job = Some(Job { fetched, topology: Arc::clone(&self.topology), notes });
         self.jobs_in_flight += 1;
         Ok(())
     }
@@ -399,7 +401,7 @@ impl Session<'_> {
         }
         self.worker.owned.set(partition_numbers(self.owned));
         // Timers may be due although there are no records. A worker with other jobs looks for them after these.
-        let job = Job { fetched: Vec::new(), topology: Arc::clone(&self.topology) };
+        let job = Job { fetched: Vec::new(), topology: Arc::clone(&self.topology), notes: Vec::new() };
         if self.worker.jobs.try_send(job).is_ok() {
             self.jobs_in_flight += 1;
         }

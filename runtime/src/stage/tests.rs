@@ -81,6 +81,7 @@ impl Fixture {
             canary: None,
             tables: Vec::new(),
             standby: 0,
+            time: crate::time::StageTime::default(),
             to: vec!["out".into()],
             group: "test.stage".to_owned(),
             parallelism: 1,

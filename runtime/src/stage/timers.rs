@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::batch_worker::{BatchWorker, Halt, Unmapped};
+use super::event_time::{Flush, Moment};
 use super::port::TopicPartition;
+use super::rejections::Rejection;
 use super::spec::OnError;
 use super::status::StageState;
 use super::unit::BatchCounts;
@@ -16,6 +18,8 @@ use crate::state::{
 
 /// The longest wait before it is checked again whether a timer is due: the clock can be set.
 const WAIT_MAX: Duration = Duration::from_secs(1);
+/// How often a flush goes to the last timer. A timer may set a later one, as those of sessions do, and some do so for ever.
+const FLUSH_ROUNDS: usize = 4;
 
 impl BatchWorker {
     pub(super) fn state_of(&self, partition: i32) -> Option<Arc<PartitionState>> {
@@ -23,13 +27,15 @@ impl BatchWorker {
     }
 
     /// Adds the changes of state of a batch, whose results are appended, to the unit.
-    pub(super) fn take_changes(&mut self, input: &InputBatch) {
-        let Some(changes) = self.chains.of_mut(input.partition).take_changes() else { return };
+    pub(super) fn take_changes(&mut self, input: &InputBatch, rejected: &[Rejection]) {
+        let Some(mut changes) = self.chains.of_mut(input.partition).take_changes() else { return };
         if timers_of(input).is_some() {
             return self.change_by_timers(changes);
         }
-        let latest = input.records.iter().map(|record| record.timestamp).max();
-        self.unit.change_state(changes, latest);
+        // The windows of an older SDK don't report the late records that they reject.
+        let late = rejected.iter().filter(|rejection| rejection.reason.starts_with("late: ")).count();
+        changes.late = changes.late.max(late as u64);
+        self.unit.change_state(changes);
     }
 
     /// Deletes timers that the plugin fails to handle, when their batch was rejected.
@@ -43,8 +49,8 @@ impl BatchWorker {
 
     /// Adds changes that no record has caused. The unit commits the present offsets of the partition again, so that the group's
     /// coordinator refuses it if the partition belongs to another member.
-    fn change_by_timers(&mut self, changes: StateChanges) {
-        let state = self.unit.change_state(changes, None);
+    pub(super) fn change_by_timers(&mut self, changes: StateChanges) {
+        let state = self.unit.change_state(changes);
         for (topic, offset) in state.positions() {
             self.move_to(&TopicPartition { topic, partition: state.partition() }, offset);
         }
@@ -133,16 +139,70 @@ impl BatchWorker {
         }
     }
 
-    /// Passes due timers to the plugin, and deletes values whose time has passed. Timers of the records' clock are among them
-    /// if their last batch had too many, or if this task has just got the partition.
+    /// Passes due timers to the plugin, and deletes values whose time has passed.
     pub(super) async fn fire_due_timers(&mut self) -> Result<(), Halt> {
         let topology = Arc::clone(&self.topology);
+        self.checked = self.moment();
         for partition in self.owned.partitions() {
             let Some(state) = self.state_of(partition) else { continue };
+            state.advance(self.checked.time);
+            if let Some(flush) = self.checked.flush {
+                self.flush(&topology, &state, flush).await?;
+            }
             for clock in TimerClock::ALL {
                 self.fire_timers(&topology, &state, clock).await?;
             }
+            self.renew_notes(&state);
+            if let Some(event_time) = self.shared.event_time.as_ref().filter(|_| state.uses_event_time()) {
+                event_time.use_at(state.event_time());
+            }
         }
+        Ok(())
+    }
+
+    pub(super) fn moment(&self) -> Moment {
+        self.shared.event_time.as_ref().map(|event_time| *event_time.moment.borrow()).unwrap_or_default()
+    }
+
+    /// Waits until the event time has moved, or a flush is requested.
+    pub(super) async fn until_next_moment(&self) {
+        let Some(event_time) = self.shared.event_time.as_ref().filter(|_| !self.topology.sources.is_empty())
+        else {
+            return std::future::pending().await;
+        };
+        // This can't fail, because the stage has the sender.
+        let _ = event_time.moment.subscribe().wait_for(|moment| *moment != self.checked).await;
+    }
+
+    /// Moves the event time of a partition to its last timer, once for each flush. It goes no further, so that the records of
+    /// later windows still count.
+    async fn flush(
+        &mut self,
+        topology: &Topology,
+        state: &Arc<PartitionState>,
+        flush: Flush,
+    ) -> Result<(), Halt> {
+        let partition = state.partition();
+        if self.clocks.notes(partition).all(|note| note.flushed >= Some(flush.number)) {
+            return Ok(());
+        }
+        let latest = self.clocks.notes(partition).filter_map(|note| note.latest).max();
+        let waits_until = latest.map(|latest| latest.saturating_add(flush.delay_ms).saturating_add(1));
+        for _ in 0..FLUSH_ROUNDS {
+            let last = state.last_event_timer().map_err(|error| Halt::NoRoom(error.to_string()))?;
+            let Some(last) = last else { break };
+            state.advance(waits_until.max(Some(last)));
+            while state.first_event_timer().is_some_and(|first| Some(first) <= state.event_time()) {
+                if self.moment().flush.is_none()
+                    || !self.owned.contains(partition)
+                    || state.positions().is_empty()
+                {
+                    return Ok(());
+                }
+                self.fire_timers(topology, state, TimerClock::Event).await?;
+            }
+        }
+        self.clocks.notes(partition).for_each(|note| note.flushed = Some(flush.number));
         Ok(())
     }
 }

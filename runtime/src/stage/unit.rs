@@ -57,6 +57,7 @@ pub(crate) struct UnitCounts {
     pub(crate) records_in: u64,
     pub(crate) records_out: u64,
     pub(crate) records_rejected: u64,
+    pub(crate) records_late: u64,
     pub(crate) bytes_in: u64,
     pub(crate) bytes_out: u64,
     pub(crate) batches_in: u64,
@@ -98,13 +99,10 @@ impl UnitBuilder {
         }
     }
 
-    /// Adds the changes of state of a batch. `event_time` is the latest timestamp of its records. Returns the state.
-    pub(super) fn change_state(
-        &mut self,
-        changes: StateChanges,
-        event_time: Option<i64>,
-    ) -> Arc<PartitionState> {
-        let (state, bytes) = changes.apply(event_time);
+    /// Adds the changes of state of a batch. Returns the state.
+    pub(super) fn change_state(&mut self, changes: StateChanges) -> Arc<PartitionState> {
+        self.counts.records_late = self.counts.records_late.saturating_add(changes.late);
+        let (state, bytes) = changes.apply(None);
         self.include(&state);
         self.state_bytes += bytes;
         state
@@ -137,9 +135,9 @@ impl UnitBuilder {
         self.bytes_read += bytes.max(bytes_uncompressed);
     }
 
-    /// Sets the next offset of a partition. `metadata` names the plugin versions that did the work.
-    pub(super) fn move_to(&mut self, partition: TopicPartition, next_offset: i64, metadata: &Arc<str>) {
-        self.next_offsets.insert(partition, (next_offset, Arc::clone(metadata)));
+    /// Sets the next offset of a partition. `metadata` has the plugin versions that did the work, and the note about time.
+    pub(super) fn move_to(&mut self, partition: TopicPartition, next_offset: i64, metadata: Arc<str>) {
+        self.next_offsets.insert(partition, (next_offset, metadata));
     }
 
     pub(super) fn end_job(&mut self) {

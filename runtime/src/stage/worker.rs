@@ -9,12 +9,13 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::batch_worker::BatchWorker;
-use super::port::FetchedPartition;
+use super::port::{FetchedPartition, TopicPartition};
 use super::status::StageShared;
 use super::topic::OutputTopic;
 use super::unit::{Ending, Unit};
 use crate::batch::InputBatch;
 use crate::state::timers_of;
+use crate::time::TimeNote;
 
 /// The most jobs that wait for the worker. The next one is fetched while one is mapped.
 const JOBS_QUEUED_MAX: usize = 2;
@@ -25,6 +26,8 @@ const UNITS_QUEUED_MAX: usize = 1;
 pub(super) struct Job {
     pub(super) fetched: Vec<FetchedPartition>,
     pub(super) topology: Arc<Topology>,
+    /// The notes of partitions that were assigned since the last job.
+    pub(super) notes: Vec<(TopicPartition, TimeNote)>,
 }
 
 /// The partitions and limits of a stage's topics.

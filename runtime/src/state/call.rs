@@ -9,7 +9,7 @@ use super::changes::Changes;
 use super::entry::Entry;
 use super::key::{append_key, check_store, range_of, within};
 use super::lookup::Lookup;
-use super::partition::{PartitionState, format_key};
+use super::partition::{PartitionState, format_key, put_event_time};
 use super::port::StateError;
 use super::scan::SCAN_BYTES_MAX;
 use super::timer::{Timer, TimerClock, timers_of};
@@ -56,22 +56,32 @@ pub(crate) struct StateCall {
     bytes_max: u64,
     /// Bytes that one answer may have.
     answer_bytes_max: usize,
+    late: u64,
 }
 
 /// The changes of a call that has succeeded.
 pub(crate) struct StateChanges {
     state: Arc<PartitionState>,
     changes: Changes,
+    /// The records that the plugin has reported as late.
+    pub(crate) late: u64,
 }
 
 impl StateChanges {
+    /// Returns changes that write the event time again.
+    pub(crate) fn of_event_time(state: Arc<PartitionState>) -> Self {
+        let mut changes = Changes::default();
+        put_event_time(&mut changes, state.event_time());
+        Self { state, changes, late: 0 }
+    }
+
     /// Returns changes that delete the timers of a batch.
     pub(crate) fn without_timers(state: Arc<PartitionState>, part: &InputBatch) -> Self {
         let mut changes = Changes::default();
         for timer in timers_of(part).unwrap_or_default() {
             changes.delete(&timer.to_key());
         }
-        Self { state, changes }
+        Self { state, changes, late: 0 }
     }
 
     /// Returns changes that delete the values whose life has ended. `due` are the timers that say so. If a value lives longer
@@ -94,12 +104,12 @@ impl StateChanges {
                 None => {}
             }
         }
-        Ok(Self { state, changes })
+        Ok(Self { state, changes, late: 0 })
     }
 
     /// Adds the changes to those of the partition's next unit. Returns the partition's state, and the memory that they take.
     pub(crate) fn apply(self, event_time: Option<i64>) -> (Arc<PartitionState>, usize) {
-        let Self { state, changes } = self;
+        let Self { state, changes, .. } = self;
         let bytes = changes.bytes();
         state.apply(changes, event_time);
         (state, bytes)
@@ -125,11 +135,16 @@ impl StateCall {
             keys_max: limits.state_keys_max,
             bytes_max: limits.state_bytes_max,
             answer_bytes_max: usize::try_from(limits.memory_bytes_max).unwrap_or(usize::MAX),
+            late: 0,
         }
     }
 
     pub(crate) fn end(self) -> StateChanges {
-        StateChanges { state: self.state, changes: self.changes }
+        StateChanges { state: self.state, changes: self.changes, late: self.late }
+    }
+
+    pub(crate) fn count_late(&mut self, records: u64) {
+        self.late = self.late.saturating_add(records);
     }
 
     /// Returns the values of these keys, in their order.
@@ -268,7 +283,7 @@ impl StateCall {
     }
 
     pub(crate) fn event_time(&self) -> Option<i64> {
-        self.state.event_time()
+        self.state.ask_event_time()
     }
 
     fn find(&self, key: &[u8]) -> Result<Option<Entry>, StateError> {

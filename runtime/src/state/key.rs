@@ -7,7 +7,7 @@ const SEPARATOR: u8 = b'/';
 /// The byte after the separator: it ends the range of a store's keys.
 const AFTER_SEPARATOR: u8 = SEPARATOR + 1;
 
-/// The latest timestamp of the partition's records, as decimal text.
+/// The event time that the partition has reached, as decimal text.
 pub(super) const EVENT_TIME: &[u8] = b"@meta/event-time";
 /// The formats of the values that a store has had. Keys are `STORE/FORMAT`.
 pub(super) const FORMATS: &str = "@format";

@@ -49,6 +49,10 @@ struct Memory {
     sent_count: u64,
     end: Option<ChangelogEnd>,
     event_time: Option<i64>,
+    /// The event time that the changes have. It moves in memory alone until a batch or a timer depends on it.
+    written_time: Option<i64>,
+    /// True if the plugin has asked for the event time.
+    is_time_asked: bool,
     /// The formats of the values that stores have had.
     formats: BTreeSet<(String, u32)>,
     /// For each clock, a time before which no timer is due.
@@ -99,6 +103,8 @@ impl PartitionState {
             sent_count: 0,
             end: None,
             event_time: None,
+            written_time: None,
+            is_time_asked: false,
             formats,
             quiet_until: [i64::MIN; TimerClock::ALL.len()],
             positions,
@@ -178,7 +184,7 @@ impl PartitionState {
         self.committed().scan(&[], range, each)
     }
 
-    /// Adds the changes of a batch to those of the next unit. `event_time` is the latest timestamp of its records.
+    /// Adds the changes of a batch to those of the next unit. `event_time` is the event time after it, if that has moved.
     pub(super) fn apply(&self, changes: Changes, event_time: Option<i64>) {
         self.settle();
         let mut memory = self.lock();
@@ -190,11 +196,45 @@ impl PartitionState {
             memory.formats.extend(format_of(key));
         }
         memory.gathered.extend(changes);
-        if event_time > memory.event_time {
-            memory.event_time = event_time;
-            let bytes = event_time.unwrap_or_default().to_string().into_bytes();
-            memory.gathered.put(EVENT_TIME, &Entry { bytes, ..Entry::default() });
+        let event_time = event_time.max(memory.event_time);
+        if event_time > memory.written_time {
+            (memory.event_time, memory.written_time) = (event_time, event_time);
+            put_event_time(&mut memory.gathered, event_time);
         }
+    }
+
+    /// Moves the event time. It never goes back.
+    pub(crate) fn advance(&self, event_time: Option<i64>) {
+        let mut memory = self.lock();
+        memory.event_time = memory.event_time.max(event_time);
+    }
+
+    /// Returns a time before which no timer of event time is due; none without such timers.
+    pub(crate) fn first_event_timer(&self) -> Option<i64> {
+        let mut clocks = TimerClock::ALL.into_iter().zip(self.lock().quiet_until);
+        clocks.find_map(|(clock, until)| (clock == TimerClock::Event && until < i64::MAX).then_some(until))
+    }
+
+    /// Returns the time of the last timer of event time. Reads all of them.
+    pub(crate) fn last_event_timer(&self) -> Result<Option<i64>, StateError> {
+        let mut last = None;
+        self.scan(&Changes::default(), TimerClock::Event.keys(0, None), &mut |key, _| {
+            last = Timer::of_key(TimerClock::Event, key).map(|timer| timer.at).max(last);
+            ControlFlow::Continue(())
+        })?;
+        Ok(last)
+    }
+
+    /// Returns the event time for the plugin.
+    pub(super) fn ask_event_time(&self) -> Option<i64> {
+        let mut memory = self.lock();
+        memory.is_time_asked = true;
+        memory.event_time
+    }
+
+    /// True if the plugin has asked for the event time, or has timers that wait for it.
+    pub(crate) fn uses_event_time(&self) -> bool {
+        self.first_event_timer().is_some_and(|at| at > i64::MIN) || self.lock().is_time_asked
     }
 
     /// Returns the gathered changes as batches for the changelog, with the number of records in each. The caller commits
@@ -245,7 +285,7 @@ impl PartitionState {
     pub(crate) fn next_timer(&self) -> i64 {
         let memory = self.lock();
         let next = TimerClock::ALL.into_iter().zip(memory.quiet_until).map(|(clock, until)| match clock {
-            // Such a timer is due at once, or waits for records.
+            // Such a timer is due at once, or waits for the event time.
             TimerClock::Event if until < i64::MAX && memory.event_time >= Some(until) => i64::MIN,
             TimerClock::Event => i64::MAX,
             TimerClock::Wall | TimerClock::Expiry => until,
@@ -367,6 +407,11 @@ impl Memory {
         let sent = self.sent.iter().rev().map(|(_, changes)| changes);
         above.iter().copied().chain([&self.gathered]).chain(sent).collect()
     }
+}
+
+pub(super) fn put_event_time(changes: &mut Changes, event_time: Option<i64>) {
+    let bytes = event_time.map(|time| time.to_string()).unwrap_or_default().into_bytes();
+    changes.put(EVENT_TIME, &Entry { bytes, ..Entry::default() });
 }
 
 /// Returns the store and the format that a key names; none if it is no key of [`FORMATS`].

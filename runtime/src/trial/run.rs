@@ -182,6 +182,7 @@ impl RunTrial {
             canary: None,
             tables: Vec::new(),
             standby: 0,
+            time: crate::time::StageTime::default(),
             to: self.to.iter().map(|topic| topic.as_str().into()).collect(),
             group: GROUP.to_owned(),
             parallelism: 1,

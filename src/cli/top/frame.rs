@@ -2,6 +2,7 @@
 
 use super::rows::{Row, Rows};
 use crate::cli::output::{Table, human_bytes};
+use crate::cli::pipeline::event_time;
 use crate::stage_state::{StateSize, restoring};
 
 /// The contents of the screen.
@@ -46,6 +47,7 @@ impl Frame {
             "OUT/S",
             "BYTES/S",
             "REJECTED",
+            "LATE",
             "ERRORS",
             "LAG",
             "CPU",
@@ -61,6 +63,13 @@ impl Frame {
         if rows.rows.iter().all(|row| row.stored.is_none()) {
             table = table.without("STORED");
         }
+        if rows.rows.iter().all(|row| row.late.is_none()) {
+            table = table.without("LATE");
+        }
+        let times = rows.rows.iter().filter_map(|row| {
+            let time = event_time(row.event_time_ms, row.held_back_by.as_deref())?;
+            Some((format!("{}/{}: {time}", row.pipeline, row.stage), Style::Plain))
+        });
         let not_running = rows
             .not_running
             .iter()
@@ -69,7 +78,7 @@ impl Frame {
             head,
             table: Some(table),
             styles: rows.rows.iter().map(style).collect(),
-            below: not_running.map(|line| (line, Style::Bad)).collect(),
+            below: not_running.map(|line| (line, Style::Bad)).chain(times).collect(),
         }
     }
 
@@ -104,7 +113,7 @@ fn style(row: &Row) -> Style {
     }
 }
 
-fn cells(row: &Row) -> [String; 14] {
+fn cells(row: &Row) -> [String; 15] {
     let some = |text: Option<String>| text.unwrap_or_else(|| NOTHING.to_owned());
     let (name, state) = match (&row.plugin, &row.state) {
         // A plugin has the state of its stage.
@@ -125,6 +134,7 @@ fn cells(row: &Row) -> [String; 14] {
         some(row.records_out_per_s.map(rate)),
         of_stage(row.bytes_in_per_s.map(|bytes| human_bytes(bytes.round() as u64))),
         of_stage(row.rejected.map(|count| count.to_string())),
+        row.late.map(|late| late.to_string()).unwrap_or_default(),
         row.errors.to_string(),
         of_stage(row.lag.map(|lag| lag.to_string())),
         some(row.cpu_share.map(|share| {

@@ -36,6 +36,13 @@ pub(super) struct Row {
     pub(super) records_out_per_s: Option<f64>,
     pub(super) bytes_in_per_s: Option<f64>,
     pub(super) rejected: Option<u64>,
+    /// This field and the next two are none unless the stage uses event time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) late: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) event_time_ms: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) held_back_by: Option<String>,
     pub(super) errors: u64,
     /// None for ingests and views, which have no lag.
     pub(super) lag: Option<u64>,
@@ -95,6 +102,9 @@ impl Rates<'_> {
             records_out_per_s: rate(|part| part.records_out),
             bytes_in_per_s: rate(|part| part.bytes_in),
             rejected: Some(stage.records_rejected),
+            late: (stage.records_late > 0 || stage.event_time_ms.is_some()).then_some(stage.records_late),
+            event_time_ms: stage.event_time_ms,
+            held_back_by: stage.held_back_by.clone(),
             errors: stage.errors,
             lag: (stage.position == "stream").then_some(stage.lag),
             cpu_share: rate(|part| part.plugins.iter().map(|plugin| plugin.cpu_us).sum()).map(share),

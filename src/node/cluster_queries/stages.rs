@@ -12,10 +12,11 @@ use super::broker_query::BrokerQuery;
 use crate::stage_state::{PartitionState, STATE_PARTITIONS};
 
 /// Fields that are added up over all brokers.
-const COUNTS: [&str; 15] = [
+const COUNTS: [&str; 16] = [
     "records_in",
     "records_out",
     "records_rejected",
+    "records_late",
     "bytes_in",
     "bytes_out",
     "batches_in",

@@ -26,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Pipelines;
 use super::attempts::retry_overtaken;
+use super::flush::FlushError;
 use super::pauses::PauseError;
 use super::reset::ResetError;
 use crate::node::checks::CheckError;
@@ -75,6 +76,8 @@ pub(crate) enum PipelineError {
     Pause(#[from] PauseError),
     #[error(transparent)]
     Reset(#[from] ResetError),
+    #[error(transparent)]
+    Flush(#[from] FlushError),
     #[error(transparent)]
     Check(#[from] CheckError),
 }

@@ -188,7 +188,7 @@ impl Pipelines {
 }
 
 /// Returns the pauses of a pipeline, and the version of their document.
-pub(super) fn pauses_of(image: &MetadataImage, pipeline: &str) -> (Result<Pauses, PauseError>, u64) {
+pub(in crate::node) fn pauses_of(image: &MetadataImage, pipeline: &str) -> (Result<Pauses, PauseError>, u64) {
     let Some(document) = image.document(PAUSES, pipeline) else { return (Ok(Pauses::default()), 0) };
     let pauses = serde_json::from_slice(&document.bytes);
     (pauses.map_err(|_| PauseError::Unreadable(pipeline.to_owned())), document.version)

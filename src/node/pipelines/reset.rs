@@ -401,7 +401,7 @@ fn is_source(stage: &StageDefinition) -> bool {
 }
 
 /// Returns all partitions of these topics and views.
-pub(super) fn partitions_of<'a>(
+pub(in crate::node) fn partitions_of<'a>(
     image: &MetadataImage,
     topics: impl Iterator<Item = &'a str>,
 ) -> Vec<TopicPartition> {

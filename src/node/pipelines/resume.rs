@@ -326,6 +326,7 @@ mod tests {
             canary: None,
             tables: Vec::new(),
             standby: 0,
+            time: millstream_runtime::time::StageTime::default(),
             to: vec!["t".into()],
             group: String::new(),
             parallelism: 1,

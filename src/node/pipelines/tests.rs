@@ -549,6 +549,7 @@ fn stage_with_state(pipeline: &str, name: &str, from: &[&str]) -> StageSpec {
         canary: None,
         tables: Vec::new(),
         standby: 0,
+        time: millstream_runtime::time::StageTime::default(),
         to: Vec::new(),
         group: String::new(),
         parallelism: 1,

@@ -111,6 +111,7 @@ fn finish(
         plugins,
         tables: Vec::new(),
         standby: 0,
+        time: crate::time::StageTime::default(),
         to: vec![topic],
         group: String::new(),
         parallelism: u32::try_from(parallelism).unwrap_or(1),

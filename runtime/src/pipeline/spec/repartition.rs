@@ -17,6 +17,7 @@ use super::super::node::{Node, Value};
 use super::super::problem::Problems;
 use super::{BUILTIN, GROUP_BYTES_MAX, NAME_BYTES_MAX, PluginUse, StageDefinition, check_group, check_name};
 use crate::stage::repartition_topic;
+use crate::time::StageTime;
 
 /// Ends the name of the first stage, and the group of the second.
 const SUFFIX: &str = ".by";
@@ -87,7 +88,9 @@ pub(super) fn split(
     if group.len() > GROUP_BYTES_MAX {
         check_group(&group, &what, stage.place, problems);
     }
+    // The writer gives the records their timestamps.
+    let time = StageTime { field: None, ..stage.time.clone() };
     let reader =
-        StageDefinition { from: vec![topic], group, repartition: Some(Repartition::Reader), ..stage };
+        StageDefinition { from: vec![topic], group, time, repartition: Some(Repartition::Reader), ..stage };
     vec![writer, reader]
 }

@@ -76,6 +76,7 @@ pub(super) fn runner(
         plugins,
         tables: Vec::new(),
         standby: 0,
+        time: crate::time::StageTime::default(),
         to,
         group,
         parallelism: parallelism.and_then(|parallelism| u32::try_from(parallelism).ok()).unwrap_or(1),

@@ -1,0 +1,169 @@
+//! Finds the stages through which records flow to a stage, in all pipelines.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::problem::Problems;
+use super::spec::{BUILTIN, PipelineSpec, StageDefinition, duration};
+use crate::batch::Position;
+use crate::time::{Flow, FlowInput, FlowStage, Timing};
+
+/// Built-in plugins whose records keep their timestamps. Those with timers get them as they are.
+const KEEPING: [&str; 9] = [
+    "access-log-errors",
+    "aggregate",
+    "csv-lines",
+    "enrich",
+    "filter",
+    "join",
+    "mask",
+    "pseudonymize",
+    "rekey",
+];
+
+/// A stage with its pipeline.
+type Part<'a> = (&'a PipelineSpec, &'a StageDefinition);
+
+/// Returns the flow to a stage; none if there is no such stage. No stage in it is paused.
+pub fn flow_to(pipelines: &[PipelineSpec], pipeline: &str, stage: &str) -> Option<Flow> {
+    let parts: Vec<Part<'_>> = parts(pipelines.iter()).collect();
+    let is_meant = |part: &Part<'_>| part.0.name == pipeline && part.1.name == stage && is_stage(part.1);
+    let mut flow = Flow::default();
+    add(&parts, parts.iter().position(is_meant)?, &mut BTreeMap::new(), &mut flow);
+    Some(flow)
+}
+
+fn parts<'a>(pipelines: impl Iterator<Item = &'a PipelineSpec>) -> impl Iterator<Item = Part<'a>> {
+    pipelines.flat_map(|pipeline| pipeline.stages.iter().map(move |stage| (pipeline, stage)))
+}
+
+/// Sources and sinks write records of their own, as producers do.
+fn is_stage(part: &StageDefinition) -> bool {
+    part.position == Position::Stream && part.runner.is_none()
+}
+
+/// Returns the indexes of the stages that write a topic, or the source of a view.
+fn writers<'a>(parts: &'a [Part<'_>], topic: &'a str) -> impl Iterator<Item = usize> {
+    let view = parts.iter().find(|(_, part)| part.position == Position::View && part.name == topic);
+    let topic = view.and_then(|(_, view)| view.from.first()).map_or(topic, |(source, _)| source);
+    (0..parts.len())
+        .filter(move |at| is_stage(parts[*at].1) && parts[*at].1.to.iter().any(|(to, _)| to == topic))
+}
+
+/// Adds a stage after those upstream of it, and returns its index in the flow. None for a circle, which no check lets pass.
+fn add(
+    parts: &[Part<'_>],
+    at: usize,
+    added: &mut BTreeMap<usize, Option<usize>>,
+    flow: &mut Flow,
+) -> Option<usize> {
+    if let Some(index) = added.get(&at) {
+        return *index;
+    }
+    added.insert(at, None);
+    let (pipeline, stage) = parts[at];
+    let mut inputs = Vec::new();
+    for (topic, _) in &stage.from {
+        let writers = writers(parts, topic).filter_map(|writer| add(parts, writer, added, flow)).collect();
+        inputs.push(FlowInput { topic: topic.as_str().into(), writers });
+    }
+    let plugins = || builtins((pipeline, stage));
+    let timing = match stage.time.field {
+        Some(_) => Timing::Sets,
+        None if plugins().all(|(name, _)| KEEPING.contains(&name)) => Timing::Keeps,
+        None => Timing::Unknown,
+    };
+    let waits = plugins().filter(|(name, _)| ["aggregate", "join"].contains(name));
+    let waits = waits.flat_map(|(_, config)| [&config["within"], &config["grace"]]);
+    let delay_ms: u128 = waits.filter_map(|wait| duration(wait.as_str()?)).map(|wait| wait.as_millis()).sum();
+    flow.stages.push(FlowStage {
+        pipeline: pipeline.name.clone(),
+        name: stage.name.clone(),
+        group: stage.group.clone(),
+        inputs,
+        timing,
+        delay_ms: i64::try_from(delay_ms).unwrap_or(i64::MAX),
+        is_paused: false,
+    });
+    added.insert(at, Some(flow.stages.len() - 1));
+    added[&at]
+}
+
+/// Returns the name and the configuration of each plugin of a stage. The name is empty unless the plugin is built in.
+fn builtins<'a>((pipeline, stage): Part<'a>) -> impl Iterator<Item = (&'a str, &'a Value)> {
+    stage.plugins.iter().filter_map(|used| {
+        let declared = pipeline.plugins.iter().find(|plugin| plugin.name == used.name)?;
+        Some((
+            declared.file.strip_prefix(BUILTIN).unwrap_or_default(),
+            used.config.as_ref().unwrap_or(&declared.config),
+        ))
+    })
+}
+
+/// Warns about `time` on a stage whose input another stage has mixed.
+pub(super) fn check_times(spec: &PipelineSpec, others: &[PipelineSpec], problems: &mut Problems) {
+    let parts: Vec<Part<'_>> = parts(others.iter().chain([spec])).collect();
+    // The others leave each record in its partition, as far as their file shows.
+    let mixes = |part: Part<'_>| {
+        let mixes = |(name, config): (&str, &Value)| {
+            ["rekey", "access-log-parser"].contains(&name)
+                || (name == "csv-lines" && !config["key"].is_null())
+        };
+        part.1.time.field.is_none() && (part.1.from.len() > 1 || builtins(part).any(mixes))
+    };
+    for stage in spec.stages.iter().filter(|stage| stage.time.field.is_some()) {
+        let mut writers = stage.from.iter().flat_map(|(topic, _)| writers(&parts, topic)).map(|at| parts[at]);
+        if let Some((pipeline, writer)) = writers.find(|writer| mixes(*writer)) {
+            let (name, writer) =
+                (stage.name_in_file(), format!("{}/{}", pipeline.name, writer.name_in_file()));
+            let message = format!(
+                "stage {name:?} reads its time after {writer} has mixed the partitions, so the records of a producer that is \
+                 behind the others can be late"
+            );
+            problems.warning(stage.place, message, Some(format!("move \"time\" to {writer}")));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::parse;
+    use super::*;
+
+    fn pipelines() -> [PipelineSpec; 2] {
+        let first = "pipeline: a\nviews: {shown: {from: parsed, plugin: builtin:mask}}\n\
+                     stages: {parse: {from: raw, plugin: builtin:access-log-parser, to: parsed}}\n";
+        let second = "pipeline: b\nstages:\n  count: {from: parsed, by: status, time: time, to: counts,\n    \
+                      plugin: builtin:aggregate, config: {window: 1m, grace: 2s}}\n  \
+                      both: {from: [counts, shown, other], to: out}\n";
+        [first, second].map(|text| parse("p.yaml", text).unwrap())
+    }
+
+    #[test]
+    fn a_flow_leads_through_by_views_and_other_pipelines() {
+        let flow = flow_to(&pipelines(), "b", "both").unwrap();
+        let stages = flow.stages.iter().map(|stage| (stage.name.as_str(), stage.timing, stage.delay_ms));
+        assert_eq!(
+            stages.collect::<Vec<_>>(),
+            [
+                ("parse", Timing::Unknown, 0),
+                ("count.by", Timing::Sets, 0),
+                ("count", Timing::Keeps, 2000),
+                ("both", Timing::Keeps, 0)
+            ]
+        );
+        let writers: Vec<&[usize]> = flow.stages[3].inputs.iter().map(|input| &input.writers[..]).collect();
+        assert_eq!(writers, [&[2][..], &[0], &[]]);
+        assert_eq!(flow_to(&pipelines(), "a", "shown"), None);
+    }
+
+    #[test]
+    fn a_time_behind_mixed_partitions_is_a_warning() {
+        let ([first, second], mut problems) = (pipelines(), Problems::new("p.yaml"));
+        check_times(&second, &[first], &mut problems);
+        let remedies: Vec<_> =
+            problems.into_sorted().into_iter().filter_map(|problem| problem.remedy).collect();
+        assert_eq!(remedies, ["move \"time\" to a/parse"]);
+    }
+}

@@ -1,0 +1,115 @@
+//! The clocks of a worker's partitions, and the notes that it commits about them.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use super::batch_worker::BatchWorker;
+use super::port::TopicPartition;
+use crate::batch::InputBatch;
+use crate::state::{PartitionState, StateChanges, TimerClock, timers_of};
+use crate::time::{Basis, OriginClock, TimeNote};
+
+/// See the module's documentation.
+#[derive(Default)]
+pub(super) struct Clocks(BTreeMap<TopicPartition, PartitionClock>);
+
+#[derive(Default)]
+struct PartitionClock {
+    clock: OriginClock,
+    /// True if a plugin gives records other timestamps than they come with.
+    follows_outputs: bool,
+    /// The next note, without the clock and the timer.
+    note: TimeNote,
+    committed: TimeNote,
+}
+
+impl Clocks {
+    /// Continues with the notes of partitions that were assigned.
+    pub(super) fn restore(&mut self, notes: Vec<(TopicPartition, TimeNote)>, has_field: bool, now_ms: i64) {
+        for (partition, note) in notes {
+            let clock = OriginClock::restored(note.clock, note.live, now_ms);
+            let follows_outputs = note.basis == Basis::Set && !has_field;
+            self.0
+                .insert(partition, PartitionClock { clock, follows_outputs, committed: note.clone(), note });
+        }
+    }
+
+    /// Returns the next notes of the partitions with this number.
+    pub(super) fn notes(&mut self, number: i32) -> impl Iterator<Item = &mut TimeNote> {
+        self.0.iter_mut().filter(move |(of, _)| of.partition == number).map(|(_, clock)| &mut clock.note)
+    }
+}
+
+impl BatchWorker {
+    /// Moves the clock of a partition by a batch that was mapped.
+    pub(super) fn observe_times(&mut self, input: &InputBatch) {
+        let (chain, now_ms) = (self.chains.of(input.partition), self.shared.clock().wall_ms());
+        let stamps = chain.stamps();
+        let timers = timers_of(input);
+        if chain.has_timers() && timers.iter().flatten().all(|timer| timer.clock == TimerClock::Event) {
+            let mut delay = 0;
+            let Ok(()) = chain.output(input).for_each(|record| {
+                if record.timestamp >= 0 {
+                    delay = stamps
+                        .at_timers(record.origin)
+                        .min(now_ms)
+                        .saturating_sub(record.timestamp)
+                        .max(delay);
+                }
+                Ok::<(), Infallible>(())
+            });
+            for note in self.clocks.notes(input.partition) {
+                note.delay = note.delay.max(Some(delay).filter(|delay| *delay > 0));
+                note.latest = note.latest.max(stamps.passed().max().filter(|_| timers.is_none()));
+            }
+        }
+        let Some(of) = self.clocks.0.get_mut(&self.reading).filter(|_| timers.is_none()) else { return };
+        of.follows_outputs |= stamps.are_moved();
+        if (of.follows_outputs || self.shared.spec.time.field.is_some()) && of.note.basis != Basis::Set {
+            (of.clock, of.note.basis) = (OriginClock::default(), Basis::Set);
+        } else if of.note.basis == Basis::Input && stamps.passed().next().is_some() {
+            of.note.basis = Basis::Kept;
+        }
+        // Records that a plugin drops show how far the partition is, too.
+        match of.follows_outputs {
+            true => of.clock.observe(stamps.passed(), now_ms),
+            false => of.clock.observe(stamps.entered(), now_ms),
+        }
+    }
+
+    /// Returns the metadata of a partition's offset: the versions of the plugins, and the note.
+    pub(super) fn metadata(&mut self, partition: &TopicPartition) -> Arc<str> {
+        let (note, versions) = (self.note(partition), self.chains.metadata(partition.partition));
+        let (Some(note), Some(of)) = (note, self.clocks.0.get_mut(partition)) else {
+            return Arc::clone(versions);
+        };
+        of.committed = note;
+        of.committed.after(versions).into()
+    }
+
+    fn note(&self, partition: &TopicPartition) -> Option<TimeNote> {
+        let PartitionClock { clock, note, .. } = self.clocks.0.get(partition)?;
+        let has_timers = self.chains.of(partition.partition).has_timers();
+        let timer = self
+            .state_of(partition.partition)
+            .filter(|_| has_timers)
+            .and_then(|state| state.first_event_timer());
+        Some(TimeNote { clock: clock.time(), live: clock.live_offset(), timer, ..note.clone() })
+    }
+
+    /// Commits the offsets of a state again if others wait for what their notes say now.
+    pub(super) fn renew_notes(&mut self, state: &Arc<PartitionState>) {
+        let is_outdated = |(topic, _): (Arc<str>, i64)| {
+            let partition = TopicPartition { topic, partition: state.partition() };
+            let notes = self.note(&partition).zip(self.clocks.0.get(&partition));
+            notes.is_some_and(|(now, of)| {
+                (now.timer, now.flushed) != (of.committed.timer, of.committed.flushed)
+            })
+        };
+        if self.owned.contains(state.partition()) && state.positions().into_iter().any(is_outdated) {
+            // A state with changes is not closed before they are committed, so the offsets can't follow those of a later owner.
+            self.change_by_timers(StateChanges::of_event_time(Arc::clone(state)));
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! The event time of a stage on this node. A task follows it for all workers, as soon as the plugin uses it.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use super::port::{PortError, TopicPartition};
+use super::status::StageShared;
+use crate::time::{Flows, Now, TimeNote, Tracker};
+
+/// The wait between two readings of the flow. Under load, event time takes one for each stage of the flow.
+const READ_INTERVAL: Duration = Duration::from_millis(80);
+/// The same while all inputs are idle, or the plugin uses no event time.
+const REST_INTERVAL: Duration = Duration::from_millis(400);
+/// The shortest time between two log lines about late records.
+const LATE_LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// What the workers of a stage act on.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Moment {
+    pub(super) time: Option<i64>,
+    pub(super) flush: Option<Flush>,
+}
+
+/// A request to close all windows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Flush {
+    pub(super) number: u64,
+    /// How long the plugin lets records wait.
+    pub(super) delay_ms: i64,
+}
+
+/// See the module's documentation.
+pub(crate) struct EventTime {
+    flows: Arc<dyn Flows>,
+    pub(super) moment: watch::Sender<Moment>,
+    held_by: watch::Sender<Option<String>>,
+    is_used: AtomicBool,
+    /// The latest event time of a partition's state. A flush or an earlier owner can have moved it beyond the moment.
+    reached: AtomicI64,
+}
+
+impl EventTime {
+    pub(crate) fn new(flows: Arc<dyn Flows>) -> Self {
+        let (moment, held_by, is_used) = Default::default();
+        Self { flows, moment, held_by, is_used, reached: AtomicI64::new(-1) }
+    }
+
+    /// Notes that the plugin uses event time in a partition, which has reached `time`.
+    pub(super) fn use_at(&self, time: Option<i64>) {
+        self.is_used.store(true, Ordering::Relaxed);
+        self.reached.fetch_max(time.unwrap_or(-1), Ordering::Relaxed);
+    }
+
+    /// Returns the event time, and the input that holds it back.
+    pub(super) fn status(&self) -> (Option<i64>, Option<String>) {
+        let time = Some(self.reached.load(Ordering::Relaxed)).filter(|time| *time >= 0);
+        (time.max(self.moment.borrow().time), self.held_by.borrow().clone())
+    }
+}
+
+impl StageShared {
+    /// Returns the notes with which the last owner has left these partitions.
+    pub(super) async fn committed_notes(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Result<Vec<(TopicPartition, TimeNote)>, PortError> {
+        let Some(EventTime { flows, .. }) = &self.event_time else { return Ok(Vec::new()) };
+        let named: Vec<_> = partitions.iter().map(|of| (Arc::clone(&of.topic), of.partition)).collect();
+        let notes = flows.notes(&self.spec.group, &named).await.map_err(PortError::Unavailable)?;
+        Ok(partitions.iter().cloned().zip(notes.into_iter().map(Option::unwrap_or_default)).collect())
+    }
+
+    /// Follows the event time of a stage with state.
+    pub(crate) async fn follow_event_time(self: Arc<Self>) -> Infallible {
+        let Some(event_time) = &self.event_time else { return std::future::pending().await };
+        let EventTime { flows, moment, held_by, is_used, .. } = event_time;
+        let (pipeline, stage) = (&self.spec.pipeline, &self.spec.name);
+        let (mut tracker, mut logged) = (Tracker::default(), (self.metrics.records_late.get(), None));
+        loop {
+            let (is_used, flush) = (is_used.load(Ordering::Relaxed), flows.flush(pipeline, stage));
+            let flow = (is_used || flush.is_some()).then(|| flows.flow(pipeline, stage)).flatten();
+            if let Some(flow) = flow.as_ref().filter(|_| is_used) {
+                let now = Now { monotonic: self.clock().monotonic(), wall_ms: self.clock().wall_ms() };
+                match flows.read(flow).await {
+                    Ok(readings) => tracker.read(flow, &readings, self.spec.time.idle, now),
+                    Err(reason) => tracker.miss(format!("inputs that can't be read: {reason}")),
+                }
+                held_by.send_replace(tracker.held_by.clone());
+            }
+            let delay_ms = flow.and_then(|flow| Some(flow.stages.last()?.delay_ms)).unwrap_or(0);
+            let next = Moment { time: tracker.time, flush: flush.map(|number| Flush { number, delay_ms }) };
+            moment.send_if_modified(|moment| std::mem::replace(moment, next) != next);
+            self.log_late(event_time, &mut logged);
+            tokio::time::sleep(if is_used && !tracker.is_at_rest() { READ_INTERVAL } else { REST_INTERVAL })
+                .await;
+        }
+    }
+
+    /// `logged` has the number of late records at the last line, and its time.
+    fn log_late(&self, event_time: &EventTime, logged: &mut (u64, Option<Duration>)) {
+        let (late, now) = (self.metrics.records_late.get(), self.clock().monotonic());
+        if late <= logged.0 || logged.1.is_some_and(|at| now.saturating_sub(at) < LATE_LOG_INTERVAL) {
+            return;
+        }
+        let (event_time_ms, held_back_by) = event_time.status();
+        tracing::warn!(
+            pipeline = self.spec.pipeline,
+            stage = self.spec.name,
+            records = late - logged.0,
+            event_time_ms,
+            held_back_by,
+            "late records are missing from the results: raise `grace` or `idle`, or send them to a dead letter topic with \
+             `late: reject`"
+        );
+        *logged = (late, Some(now));
+    }
+}

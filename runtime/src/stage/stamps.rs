@@ -1,0 +1,98 @@
+//! The timestamps of one batch on its way through a chain: those that `time:` sets, and those that the partition's clock
+//! follows.
+
+use super::chain::{lineage, next_input};
+use super::rejections::Rejection;
+use crate::batch::InputBatch;
+use crate::outputs::{OutputRecord, Transformed};
+use crate::time::TimeField;
+
+/// See the module's documentation.
+#[derive(Default)]
+pub(super) struct Stamps {
+    /// The time of each record of the stage's input. None if `time:` has not found one in it.
+    entered: Vec<Option<i64>>,
+    /// The records that reach the plugin with timers, or else leave the chain: the index of each one's origin, and its time.
+    passed: Vec<(u32, i64)>,
+}
+
+impl Stamps {
+    /// Begins a batch. With a field, returns the batch with the times that can be read already: a plugin may still have to parse
+    /// the other records.
+    pub(super) fn begin(&mut self, input: &InputBatch, field: Option<&TimeField>) -> Option<InputBatch> {
+        self.passed.clear();
+        self.entered.clear();
+        let Some(field) = field else {
+            self.entered.extend(input.records.iter().map(|record| Some(record.timestamp)));
+            return None;
+        };
+        self.entered
+            .extend(input.records.iter().map(|record| field.read(input.fields(record).fields().1).ok()));
+        Some(with_times(input, (0..).zip(self.entered.iter().copied())))
+    }
+
+    /// True if all records of the stage's input have a time.
+    pub(super) fn are_complete(&self) -> bool {
+        self.entered.iter().all(Option::is_some)
+    }
+
+    /// Returns the batch with the times that were missing at the beginning. Records that have none now are rejected.
+    pub(super) fn complete(
+        &self,
+        batch: &InputBatch,
+        field: &TimeField,
+        rejected: &mut Vec<Rejection>,
+    ) -> InputBatch {
+        let time = |(index, record)| {
+            let origin = lineage(batch, index).origin;
+            if self.entered[origin as usize].is_some() {
+                return Some((index, None));
+            }
+            let read = field.read(batch.fields(record).fields().1);
+            let read = read
+                .map_err(|reason| rejected.push(Rejection { origin, plugin: None, reason: reason.into() }));
+            Some((index, Some(read.ok()?)))
+        };
+        with_times(batch, (0..).zip(&batch.records).filter_map(time))
+    }
+
+    /// Notes the records that reach the plugin with timers.
+    pub(super) fn pass_batch(&mut self, batch: &InputBatch) {
+        let passed =
+            (0..).zip(&batch.records).map(|(index, record)| (lineage(batch, index).origin, record.timestamp));
+        self.passed.extend(passed);
+    }
+
+    /// Notes the records that a plugin has made of a batch.
+    pub(super) fn pass_outputs(&mut self, batch: &InputBatch, out: &Transformed) {
+        self.passed.extend(out.outputs.iter().map(|OutputRecord { index, timestamp, .. }| {
+            (lineage(batch, *index).origin, timestamp.unwrap_or(batch.records[*index as usize].timestamp))
+        }));
+    }
+
+    pub(super) fn entered(&self) -> impl Iterator<Item = i64> {
+        self.entered.iter().flatten().copied()
+    }
+
+    pub(super) fn passed(&self) -> impl Iterator<Item = i64> {
+        self.passed.iter().map(|(_, time)| *time)
+    }
+
+    /// True if a record has passed with another time than it has entered with.
+    pub(super) fn are_moved(&self) -> bool {
+        self.passed.iter().any(|(origin, time)| self.entered[*origin as usize] != Some(*time))
+    }
+
+    /// Returns the time with which a record of the stage's input has reached the plugin with timers.
+    pub(super) fn at_timers(&self, origin: u32) -> i64 {
+        let found = self.passed.binary_search_by_key(&origin, |(origin, _)| *origin);
+        found.map_or(i64::MIN, |at| self.passed[at].1)
+    }
+}
+
+/// Returns the records with these indexes, and with these times if they have one.
+fn with_times(batch: &InputBatch, times: impl Iterator<Item = (u32, Option<i64>)>) -> InputBatch {
+    let output =
+        |(index, timestamp)| OutputRecord { index, topic: None, partition: None, timestamp, body: None };
+    next_input(batch, &Transformed { outputs: times.map(output).collect(), ..Transformed::default() })
+}

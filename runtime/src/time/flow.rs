@@ -1,0 +1,82 @@
+//! The stages through which records flow to a stage, and the interface through which it learns how far they are. The root
+//! crate implements it with a Kafka client.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+
+use super::note::TimeNote;
+
+/// A stage, and all stages upstream of it, in whichever pipeline they are.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Flow {
+    /// Each comes after those that write its inputs. The stage itself is the last.
+    pub stages: Vec<FlowStage>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FlowStage {
+    pub pipeline: String,
+    pub name: String,
+    pub group: String,
+    pub inputs: Vec<FlowInput>,
+    pub timing: Timing,
+    /// How far its outputs lie behind its event time, by the configuration of a built-in plugin.
+    pub delay_ms: i64,
+    pub is_paused: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FlowInput {
+    pub topic: Arc<str>,
+    /// The indexes of the stages that write it. Without any, its partitions are origins.
+    pub writers: Vec<usize>,
+}
+
+/// What the pipeline's file says about the timestamps of a stage's records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Timing {
+    Keeps,
+    Sets,
+    /// Its records have to show that.
+    Unknown,
+}
+
+/// How far a stage is in one partition.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Reading {
+    pub committed: Option<i64>,
+    pub note: Option<TimeNote>,
+    /// The partition's first offset, or a lower one if the stage has read all of it.
+    pub start: i64,
+    /// The partition's end, including open transactions. It was read after the offsets of all stages.
+    pub end: i64,
+}
+
+impl Reading {
+    /// True if the stage has committed all records before this offset that the partition still has.
+    pub fn has_passed(&self, offset: i64) -> bool {
+        self.committed.unwrap_or(0).max(self.start) >= offset.min(self.end)
+    }
+}
+
+/// By stage, input and partition, in the order of a [`Flow`].
+pub type Readings = Vec<Vec<Vec<Reading>>>;
+
+/// See the module's documentation. An error is a reason to try again.
+pub trait Flows: Send + Sync + 'static {
+    /// Returns the flow to a stage; none if no applied pipeline has it.
+    fn flow(&self, pipeline: &str, stage: &str) -> Option<Flow>;
+
+    fn read<'a>(&'a self, flow: &'a Flow) -> BoxFuture<'a, Result<Readings, String>>;
+
+    /// Returns the notes that a group has committed for these topics and partitions, in their order.
+    fn notes<'a>(
+        &'a self,
+        group: &'a str,
+        partitions: &'a [(Arc<str>, i32)],
+    ) -> BoxFuture<'a, Result<Vec<Option<TimeNote>>, String>>;
+
+    /// Returns the number of the flush that waits for a stage to close its windows.
+    fn flush(&self, pipeline: &str, stage: &str) -> Option<u64>;
+}

@@ -1,0 +1,69 @@
+//! What a stage says about time in the metadata of a committed offset, after the versions of its plugins:
+//! `count@v1:5f2c1a9e {"basis":"kept","clock":1431857103000}`.
+
+use serde::{Deserialize, Serialize};
+
+/// The times that a partition's clock is made of.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Basis {
+    /// The timestamps of the input. No record has passed yet, so the plugins may still set others.
+    #[default]
+    Input,
+    /// The timestamps of the input, which the records that have passed have kept.
+    Kept,
+    /// The timestamps that the stage has set.
+    Set,
+}
+
+/// See the module's documentation. It holds for the records before the offset. Times are milliseconds since the Unix epoch.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TimeNote {
+    pub(crate) basis: Basis,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) clock: Option<i64>,
+    /// How far the clock was ahead of the node's, if the records carry the present time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) live: Option<i64>,
+    /// The latest timestamp that a plugin with timers has got, however far ahead.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) latest: Option<i64>,
+    /// A time before which the partition has no timer of event time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) timer: Option<i64>,
+    /// How much earlier than its record or timer an output of a plugin with timers has been at most.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) delay: Option<i64>,
+    /// The number of the last flush that is complete in this partition.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub flushed: Option<u64>,
+}
+
+impl TimeNote {
+    /// Returns the note in an offset's metadata. None if there is none: an older release or a reset has committed the offset.
+    pub fn of_metadata(metadata: &str) -> Option<Self> {
+        serde_json::from_str(&metadata[metadata.find('{')?..]).ok()
+    }
+
+    /// Returns the metadata of an offset.
+    pub(crate) fn after(&self, versions: &str) -> String {
+        let note = serde_json::to_string(self).expect("numbers are JSON");
+        format!("{versions} {note}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_note_follows_the_versions() {
+        let note = TimeNote { basis: Basis::Kept, clock: Some(7), ..TimeNote::default() };
+        assert_eq!(note.after("count@v1:5f"), r#"count@v1:5f {"basis":"kept","clock":7}"#);
+        assert_eq!(TimeNote::of_metadata(&note.after("")), Some(note));
+        for other in ["", "count@v1:5f", "{", r#"{"clock":"x"}"#] {
+            assert_eq!(TimeNote::of_metadata(other), None, "{other}");
+        }
+    }
+}

@@ -1,0 +1,282 @@
+//! Computes the event time of a stage from readings of its flow. Pure: time is an argument.
+//!
+//! Each reading yields a *cut*: the minimum of the origins' clocks at that moment. The cut then follows the records through the
+//! flow. At each stage it notes the ends of the inputs, and waits until the stage has committed that far. When it has passed the
+//! last stage, its time is the event time.
+//!
+//! A stage that sets timestamps on records of other stages knows no origins of them. Its own partitions stand in for these, and
+//! the cut also waits for everything that the origins had at that moment.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use super::flow::{Flow, Reading, Readings, Timing};
+use super::note::{Basis, TimeNote};
+
+/// Cuts that wait at a time. In a longer backlog, every second one is dropped.
+const CUTS_MAX: usize = 512;
+/// After a longer time without a reading, producers may have been kept from writing, too. So no origin counts as idle.
+const GAP_MAX: Duration = Duration::from_secs(10);
+/// The time after which the stage at which a cut waits counts as holding event time back.
+const WAIT_SHOWN: Duration = Duration::from_secs(2);
+
+/// The node's clocks.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Now {
+    pub(crate) monotonic: Duration,
+    pub(crate) wall_ms: i64,
+}
+
+/// The indexes of a stage, of its input, and the partition.
+type Place = (usize, usize, usize);
+
+/// See the module's documentation.
+#[derive(Default)]
+pub(crate) struct Tracker {
+    flow: Flow,
+    roles: Vec<Role>,
+    /// The end of each partition, and since when its stage has been there.
+    quiet: BTreeMap<Place, (i64, Duration)>,
+    /// Of the origins, and of the last stage's own partitions: true if all were idle at the last reading.
+    were_idle: [bool; 2],
+    read_at: Duration,
+    cuts: VecDeque<Cut>,
+    /// The time of the last cut that has passed all stages.
+    pub(crate) time: Option<i64>,
+    /// The input that holds event time back; none if all are idle.
+    pub(crate) held_by: Option<String>,
+}
+
+/// What a stage means for the event time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Role {
+    timing: Timing,
+    /// The timestamps of its outputs reach the last stage.
+    counts: bool,
+    /// A stage behind it sets timestamps, so cuts wait for its origins.
+    is_awaited: bool,
+}
+
+struct Cut {
+    /// The minimum of the clocks, and what is left of it behind stages that hold records back.
+    clocks: i64,
+    time: i64,
+    made: Duration,
+    stage: usize,
+    /// The ends that the stage has to reach, by input and partition. None until the cut has arrived there.
+    ends: Option<Vec<Vec<i64>>>,
+}
+
+/// What some partitions say about the time.
+enum Clocks {
+    /// The partition that is furthest behind, and its clock if it has one.
+    Slowest(Place, Option<i64>),
+    /// All are idle. The time is that of the one that is furthest ahead.
+    Idle(Option<i64>),
+}
+
+impl Tracker {
+    /// Notes that the flow could not be read.
+    pub(crate) fn miss(&mut self, reason: String) {
+        self.quiet.clear();
+        self.held_by = Some(reason);
+    }
+
+    /// True if the last reading has left nothing to wait for.
+    pub(crate) fn is_at_rest(&self) -> bool {
+        self.cuts.is_empty() && self.were_idle == [true; 2]
+    }
+
+    pub(crate) fn read(&mut self, flow: &Flow, readings: &Readings, idle: Duration, now: Now) {
+        let roles = roles(flow, readings);
+        if self.flow != *flow || self.roles != roles {
+            // A stage that is paused or resumed changes nothing for the cuts.
+            let layout = |flow: &Flow| {
+                let stages = flow.stages.iter();
+                stages.map(|stage| (stage.group.clone(), stage.inputs.clone())).collect::<Vec<_>>()
+            };
+            if self.roles != roles || layout(&self.flow) != layout(flow) {
+                self.cuts.clear();
+            }
+            self.quiet.clear();
+            (self.flow, self.roles) = (flow.clone(), roles);
+        }
+        self.note_quiet(readings, now.monotonic);
+        let last = flow.stages.len().saturating_sub(1);
+        let is_origin = |&(stage, input, _): &Place| {
+            let Role { timing, counts, .. } = self.roles[stage];
+            counts && (timing != Timing::Keeps || flow.stages[stage].inputs[input].writers.is_empty())
+        };
+        let origins: Vec<Place> = self.quiet.keys().copied().filter(is_origin).collect();
+        let own: Vec<Place> = self.quiet.keys().copied().filter(|(stage, ..)| *stage == last).collect();
+        // While the origins are idle, producers may write to a topic between the stages.
+        let (time, slowest) = match (self.clocks(0, &origins, readings, idle, now), own == origins) {
+            (Clocks::Slowest(place, time), _) => (time, Some(place)),
+            (Clocks::Idle(time), true) => {
+                self.were_idle[1] = true;
+                (time, None)
+            }
+            (Clocks::Idle(time), false) => match self.clocks(1, &own, readings, idle, now) {
+                Clocks::Slowest(place, own) => {
+                    (time.max(own), Some(place).filter(|_| own > time || time.is_none()))
+                }
+                Clocks::Idle(own) => (time.max(own), None),
+            },
+        };
+        if let Some(time) = time.filter(|time| self.cuts.back().is_none_or(|cut| cut.clocks < *time)) {
+            self.add(Cut { clocks: time, time, made: now.monotonic, stage: 0, ends: None });
+        }
+        self.pass(readings);
+        self.held_by = self.holder(slowest, readings, now.monotonic);
+    }
+
+    fn note_quiet(&mut self, readings: &Readings, now: Duration) {
+        let is_paused = self.flow.stages.iter().any(|stage| stage.is_paused);
+        let has_gap = now.saturating_sub(std::mem::replace(&mut self.read_at, now)) > GAP_MAX;
+        let before = std::mem::take(&mut self.quiet);
+        for (stage, inputs) in readings.iter().enumerate() {
+            for (input, partitions) in inputs.iter().enumerate() {
+                for (partition, reading) in partitions.iter().enumerate() {
+                    let (place, is_read) = ((stage, input, partition), reading.has_passed(reading.end));
+                    let quiet = before.get(&place).filter(|(end, _)| *end == reading.end && is_read);
+                    let quiet = quiet.filter(|_| !is_paused && !has_gap);
+                    self.quiet.insert(place, quiet.copied().unwrap_or((reading.end, now)));
+                }
+            }
+        }
+    }
+
+    /// Returns the time of these partitions. `set` is their index in `were_idle`.
+    fn clocks(
+        &mut self,
+        set: usize,
+        places: &[Place],
+        readings: &Readings,
+        idle: Duration,
+        now: Now,
+    ) -> Clocks {
+        let is_idle = |quiet: &BTreeMap<Place, (i64, Duration)>, place: &Place| {
+            now.monotonic.saturating_sub(quiet[place].1) >= idle
+        };
+        let are_idle = places.iter().all(|place| is_idle(&self.quiet, place));
+        if std::mem::replace(&mut self.were_idle[set], are_idle) && !are_idle {
+            // A producer that begins to write reaches one partition first. The others get the time to follow.
+            for (_, (_, since)) in
+                self.quiet.iter_mut().filter(|(place, _)| places.binary_search(place).is_ok())
+            {
+                *since = now.monotonic;
+            }
+        }
+        let note = |&(stage, input, partition): &Place| {
+            let note = readings[stage][input][partition].note.as_ref()?;
+            let is_valid = self.roles[stage].timing == Timing::Keeps || note.basis == Basis::Set;
+            (is_valid && note.clock.is_some()).then_some(note)
+        };
+        let active = places.iter().filter(|place| !is_idle(&self.quiet, place));
+        if let Some((time, place)) =
+            active.map(|place| (note(place).and_then(|note| note.clock), *place)).min()
+        {
+            return Clocks::Slowest(place, time);
+        }
+        // Records that carry the present time show how it goes on without them. `None` is the least offset.
+        let offset = places.iter().filter_map(note).map(|note| note.live).min().flatten();
+        let idle_ms = i64::try_from(idle.as_millis()).unwrap_or(i64::MAX);
+        let present = offset.map(|offset| now.wall_ms.saturating_add(offset.min(0)).saturating_sub(idle_ms));
+        Clocks::Idle(places.iter().filter_map(|place| note(place)?.clock).max().max(present))
+    }
+
+    fn add(&mut self, cut: Cut) {
+        if self.cuts.len() >= CUTS_MAX {
+            let mut stays = false;
+            self.cuts.retain(|_| {
+                stays = !stays;
+                stays
+            });
+        }
+        self.cuts.push_back(cut);
+    }
+
+    /// Moves each cut as far as the stages have come.
+    fn pass(&mut self, readings: &Readings) {
+        let Self { flow, roles, cuts, time, .. } = self;
+        let mut passed = None;
+        cuts.retain_mut(|cut| {
+            while let Some(stage) = flow.stages.get(cut.stage) {
+                let (role, inputs) = (roles[cut.stage], &readings[cut.stage]);
+                cut.ends.get_or_insert_with(|| {
+                    // The clock of an origin comes from the stage's own offsets.
+                    let ends = stage.inputs.iter().zip(inputs).map(|(input, partitions)| {
+                        let is_awaited = role.is_awaited || !input.writers.is_empty();
+                        partitions.iter().filter(|_| is_awaited).map(|reading| reading.end).collect()
+                    });
+                    ends.collect()
+                });
+                if cut.waits_for(readings).is_some() {
+                    return true;
+                }
+                if role.counts && cut.stage + 1 < flow.stages.len() {
+                    // Its timers can still write outputs.
+                    let timer = notes(inputs).filter_map(|note| note.timer).min().unwrap_or(i64::MAX);
+                    let delay = notes(inputs).filter_map(|note| note.delay).fold(stage.delay_ms, i64::max);
+                    cut.time = cut.time.min(timer.saturating_sub(1)).saturating_sub(delay);
+                }
+                (cut.stage, cut.ends) = (cut.stage + 1, None);
+            }
+            passed = passed.max(Some(cut.time).filter(|time| *time >= 0));
+            false
+        });
+        *time = passed.or(*time);
+    }
+
+    fn holder(&self, slowest: Option<Place>, readings: &Readings, now: Duration) -> Option<String> {
+        if let Some(stage) = self.flow.stages.iter().find(|stage| stage.is_paused) {
+            return Some(format!("stage {}/{}, which is paused", stage.pipeline, stage.name));
+        }
+        let waiting = self.cuts.front().filter(|cut| now.saturating_sub(cut.made) >= WAIT_SHOWN);
+        let (stage, input, partition) = waiting.and_then(|cut| cut.waits_for(readings)).or(slowest)?;
+        let (reading, stage) = (&readings[stage][input][partition], &self.flow.stages[stage]);
+        let name = format!("{}-{partition}", stage.inputs[input].topic);
+        Some(match reading.has_passed(reading.end) {
+            true => name,
+            false => format!("{name}, in which {}/{} lags", stage.pipeline, stage.name),
+        })
+    }
+}
+
+impl Cut {
+    /// Returns a partition that the cut's stage has not read far enough.
+    fn waits_for(&self, readings: &Readings) -> Option<Place> {
+        let mut inputs = self.ends.iter().flatten().zip(&readings[self.stage]).enumerate();
+        inputs.find_map(|(input, (ends, partitions))| {
+            let partition =
+                ends.iter().zip(partitions).position(|(end, reading)| !reading.has_passed(*end))?;
+            Some((self.stage, input, partition))
+        })
+    }
+}
+
+fn notes(inputs: &[Vec<Reading>]) -> impl Iterator<Item = &TimeNote> {
+    inputs.iter().flatten().filter_map(|reading| reading.note.as_ref())
+}
+
+/// Returns the role of each stage, going upstream from the last one.
+fn roles(flow: &Flow, readings: &Readings) -> Vec<Role> {
+    let role = |(at, inputs): (usize, &Vec<Vec<Reading>>)| {
+        let has = |basis: Basis| notes(inputs).any(|note| note.basis == basis);
+        let timing = match flow.stages[at].timing {
+            Timing::Unknown if has(Basis::Set) => Timing::Sets,
+            Timing::Unknown if has(Basis::Kept) => Timing::Keeps,
+            timing => timing,
+        };
+        Role { timing, counts: at + 1 == readings.len(), is_awaited: false }
+    };
+    let mut roles: Vec<Role> = readings.iter().enumerate().map(role).collect();
+    for (at, stage) in flow.stages.iter().enumerate().rev() {
+        let Role { timing, counts, is_awaited } = roles[at];
+        for writer in stage.inputs.iter().flat_map(|input| &input.writers) {
+            roles[*writer].counts |= counts && timing == Timing::Keeps;
+            roles[*writer].is_awaited |= is_awaited || timing != Timing::Keeps;
+        }
+    }
+    roles
+}

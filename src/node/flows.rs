@@ -1,0 +1,152 @@
+//! Tells stages with timers which stages are upstream of them, and how far these have come.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, try_join_all};
+use millstream_broker::metadata::MetadataImage;
+use millstream_broker::run::RunningBroker;
+use millstream_runtime::clock::SharedClock;
+use millstream_runtime::pipeline::{PipelineSpec, flow_to};
+use millstream_runtime::stage::TopicPartition;
+use millstream_runtime::time::{Flow, Flows, Reading, Readings, TimeNote};
+use serde::{Deserialize, Serialize};
+
+use super::document::PIPELINE;
+use super::pipelines::{applied_specs, partitions_of, pauses_of};
+use super::ports::NodeConnector;
+use crate::client::{
+    ClientError, Cluster, GroupClient, NotedOffsets, PortConfig, TIMESTAMP_EARLIEST, high_watermarks,
+    offsets_at, retry,
+};
+
+/// The kind of the document that asks a stage to close its windows. Its name is `PIPELINE/STAGE`, and its version is the number
+/// of the flush.
+pub(super) const FLUSH: &str = "pipeline-flush";
+const CLIENT_ID: &str = "millstream-event-time";
+/// The node reads the offsets: a stage may not read the groups of other pipelines.
+const PRINCIPAL: &str = "User:millstream";
+/// How long a stage that starts waits for its notes.
+const NOTES_TIME_MAX: Duration = Duration::from_secs(30);
+/// A broker that hangs must not keep a reading from being tried again.
+const READ_TIME_MAX: Duration = Duration::from_secs(5);
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct FlushDocument {
+    /// The request is void after this time, in case its broker has died before it could delete the document.
+    pub(super) until_ms: i64,
+}
+
+/// The number of the pipelines' documents and their newest version, and the pipelines.
+type ParsedPipelines = ((usize, u64), Arc<[PipelineSpec]>);
+
+/// See the module's documentation.
+pub(super) struct NodeFlows {
+    broker: Arc<RunningBroker>,
+    cluster: Arc<Cluster<NodeConnector>>,
+    clock: SharedClock,
+    parsed: Mutex<ParsedPipelines>,
+}
+
+impl NodeFlows {
+    pub(super) fn new(
+        broker: Arc<RunningBroker>,
+        connector: &Arc<NodeConnector>,
+        clock: SharedClock,
+    ) -> Self {
+        let cluster = Arc::new(Cluster::new(Arc::clone(connector), CLIENT_ID, PRINCIPAL));
+        Self { broker, cluster, clock, parsed: Mutex::default() }
+    }
+
+    fn pipelines(&self, image: &MetadataImage) -> Arc<[PipelineSpec]> {
+        let version = (image.documents(PIPELINE).count(), image.newest_document(PIPELINE));
+        let mut parsed = self.parsed.lock().unwrap_or_else(PoisonError::into_inner);
+        if parsed.0 != version {
+            *parsed = (version, applied_specs(image).into());
+        }
+        Arc::clone(&parsed.1)
+    }
+
+    async fn offsets(&self, group: &str, partitions: &[TopicPartition]) -> Result<NotedOffsets, ClientError> {
+        let config = Arc::new(PortConfig::new(CLIENT_ID, group, Vec::new()));
+        GroupClient { cluster: Arc::clone(&self.cluster), config }.last_committed(partitions).await
+    }
+
+    async fn readings(&self, flow: &Flow) -> Result<Readings, ClientError> {
+        let image = self.broker.metadata().image();
+        let partitions = |topic: &str| partitions_of(&image, std::iter::once(topic));
+        let inputs: Vec<Vec<Vec<TopicPartition>>> = flow
+            .stages
+            .iter()
+            .map(|stage| stage.inputs.iter().map(|input| partitions(&input.topic)).collect())
+            .collect();
+        let of_stages: Vec<Vec<TopicPartition>> = inputs.iter().map(|inputs| inputs.concat()).collect();
+        let offsets = flow.stages.iter().zip(&of_stages).map(|(stage, of)| self.offsets(&stage.group, of));
+        let offsets = try_join_all(offsets).await?;
+        let mut all = of_stages.concat();
+        all.sort_unstable();
+        all.dedup();
+        // After the offsets, so that the ends include all outputs of the records before these.
+        let ends = high_watermarks(&self.cluster, &all).await?;
+        let is_unread = |of: &TopicPartition| {
+            let mut readers = of_stages.iter().zip(&offsets).filter(|(read, _)| read.contains(of));
+            readers.any(|(_, offsets)| offsets.get(of).map_or(0, |(offset, _)| *offset) < ends[of])
+        };
+        all.retain(is_unread);
+        let starts = offsets_at(&self.cluster, &all, TIMESTAMP_EARLIEST).await?;
+        let of_stage = |(inputs, offsets): (&Vec<Vec<TopicPartition>>, &NotedOffsets)| {
+            let reading = |of: &TopicPartition| Reading {
+                committed: offsets.get(of).map(|(offset, _)| *offset),
+                note: offsets.get(of).and_then(|(_, metadata)| TimeNote::of_metadata(metadata)),
+                start: starts.get(of).copied().unwrap_or(0),
+                end: ends[of],
+            };
+            inputs.iter().map(|partitions| partitions.iter().map(reading).collect()).collect()
+        };
+        Ok(inputs.iter().zip(&offsets).map(of_stage).collect())
+    }
+}
+
+impl Flows for NodeFlows {
+    fn flow(&self, pipeline: &str, stage: &str) -> Option<Flow> {
+        let image = self.broker.metadata().image();
+        let mut flow = flow_to(&self.pipelines(&image), pipeline, stage)?;
+        for stage in &mut flow.stages {
+            let (pauses, _) = pauses_of(&image, &stage.pipeline);
+            stage.is_paused = pauses.is_ok_and(|pauses| pauses.is_paused(&stage.name));
+        }
+        Some(flow)
+    }
+
+    fn read<'a>(&'a self, flow: &'a Flow) -> BoxFuture<'a, Result<Readings, String>> {
+        Box::pin(async move {
+            let read = tokio::time::timeout(READ_TIME_MAX, self.readings(flow)).await;
+            let read = read.map_err(|_| "a broker does not answer".to_owned())?;
+            read.map_err(|error| error.to_port_error().to_string())
+        })
+    }
+
+    fn notes<'a>(
+        &'a self,
+        group: &'a str,
+        partitions: &'a [(Arc<str>, i32)],
+    ) -> BoxFuture<'a, Result<Vec<Option<TimeNote>>, String>> {
+        Box::pin(async move {
+            let of = |(topic, partition): &(Arc<str>, i32)| TopicPartition {
+                topic: Arc::clone(topic),
+                partition: *partition,
+            };
+            let partitions: Vec<TopicPartition> = partitions.iter().map(of).collect();
+            let offsets = retry(NOTES_TIME_MAX, || self.offsets(group, &partitions)).await;
+            let offsets = offsets.map_err(|error| error.to_port_error().to_string())?;
+            Ok(partitions.iter().map(|of| TimeNote::of_metadata(&offsets.get(of)?.1)).collect())
+        })
+    }
+
+    fn flush(&self, pipeline: &str, stage: &str) -> Option<u64> {
+        let image = self.broker.metadata().image();
+        let document = image.document(FLUSH, &format!("{pipeline}/{stage}"))?;
+        let FlushDocument { until_ms } = serde_json::from_slice(&document.bytes).ok()?;
+        (self.clock.wall_ms() < until_ms).then_some(document.version)
+    }
+}

@@ -1,0 +1,211 @@
+//! `pipeline flush`: waits until the stages have processed their input, and lets those with state close their windows, from the
+//! first stage to the last.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use millstream_runtime::grants::RunnerKind;
+use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity};
+use millstream_runtime::time::{Flow, FlowInput, FlowStage, Flows as _, Reading, Readings};
+use serde::Serialize;
+use tokio::time::Instant;
+
+use super::Pipelines;
+use super::apply::PipelineError;
+use crate::node::document::problem_of;
+use crate::node::flows::{FLUSH, FlushDocument};
+
+/// The longest time of a flush. The admin listener ends a connection after ten minutes.
+const FLUSH_TIME_MAX: Duration = Duration::from_secs(8 * 60);
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// How often it is checked whether a stage has failed.
+const STATUS_INTERVAL: Duration = Duration::from_secs(2);
+/// The time without new records after which producers count as done, and the same for sources.
+const QUIET: Duration = Duration::from_millis(300);
+const SOURCES_QUIET: Duration = Duration::from_secs(3);
+/// How long a flush waits for producers to be done, once the stages have caught up with them.
+const PRODUCERS_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// The reason why windows are not closed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FlushError {
+    #[error("can't flush: stage {0} is paused: run `millstream pipeline resume {0}` first")]
+    Paused(String),
+    #[error("can't flush: stage {stage} has failed: {reason}")]
+    Failed { stage: String, reason: String },
+    #[error("the flush is not complete in time, because {0}: run it again")]
+    NotDone(String),
+    #[error("the flush is not complete, because the node is stopping: run it again")]
+    Stopping,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct FlushOutcome {
+    pipeline: String,
+    /// The stages with state, in the order in which they have closed their windows.
+    flushed: Vec<String>,
+    warnings: Vec<Problem>,
+}
+
+impl Pipelines {
+    /// Returns when the results of all records that were written before are in their topics.
+    pub(crate) async fn flush(self: &Arc<Self>, pipeline: &str) -> Result<FlushOutcome, PipelineError> {
+        let (spec, until) = (self.applied_spec(pipeline)?, Instant::now() + FLUSH_TIME_MAX);
+        let mut flows: Vec<Flow> =
+            spec.stages.iter().filter_map(|stage| self.flows.flow(pipeline, &stage.name)).collect();
+        // The flow of a stage contains those of the stages upstream.
+        flows.sort_by_key(|flow| flow.stages.len());
+        let has_state = |stage: &&FlowStage| self.has_changelog(pipeline, &stage.name);
+        if let Some(stage) =
+            flows.iter().filter_map(|flow| flow.stages.last()).filter(has_state).find(|stage| stage.is_paused)
+        {
+            return Err(FlushError::Paused(name_of(stage)).into());
+        }
+        let warnings = self.until_quiet(&spec, &flows, until).await?.into_iter().collect();
+        let mut flushed = Vec::new();
+        for flow in &flows {
+            self.drain(flow, until).await?;
+            let Some(stage) = flow.stages.last().filter(has_state) else { continue };
+            let (state, flow) = (Arc::clone(self), flow.clone());
+            self.run_to_completion(async move { state.close_windows(&flow, until).await }).await?;
+            flushed.push(stage.name.clone());
+        }
+        Ok(FlushOutcome { pipeline: pipeline.to_owned(), flushed, warnings })
+    }
+
+    /// Waits until no more records come. Returns a warning if producers go on writing.
+    async fn until_quiet(
+        &self,
+        spec: &PipelineSpec,
+        flows: &[Flow],
+        until: Instant,
+    ) -> Result<Option<Problem>, FlushError> {
+        let sources = spec.stages.iter().filter(|stage| stage.runner == Some(RunnerKind::Source));
+        let of_sources: Vec<&str> =
+            sources.flat_map(|source| &source.to).map(|(topic, _)| topic.as_str()).collect();
+        let mut caught_up = None;
+        loop {
+            let before = self.origin_ends(flows, until).await?;
+            for flow in flows {
+                self.drain(flow, until).await?;
+            }
+            let caught_up = *caught_up.get_or_insert_with(Instant::now);
+            tokio::time::sleep(if of_sources.is_empty() { QUIET } else { SOURCES_QUIET }).await;
+            let mut growing = self.origin_ends(flows, until).await?;
+            growing.retain(|ends| !before.contains(ends));
+            let of_source = growing.iter().find(|(topic, _)| of_sources.contains(&&**topic));
+            match (of_source, growing.first()) {
+                (_, None) => return Ok(None),
+                (Some((topic, _)), _) if Instant::now() >= until => {
+                    return Err(FlushError::NotDone(format!(
+                        "a source that is not paused still writes to {topic}"
+                    )));
+                }
+                (None, Some((topic, _))) if caught_up.elapsed() >= PRODUCERS_TIME_MAX => {
+                    let message = format!(
+                        "producers still write to {topic}: their records for closed windows are late"
+                    );
+                    let remedy = "stop them before a flush".to_owned();
+                    return Ok(Some(problem_of(&spec.name, Severity::Warning, message, Some(remedy))));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Returns the topics that producers write, each with the sum of its ends.
+    async fn origin_ends(&self, flows: &[Flow], until: Instant) -> Result<Vec<(Arc<str>, i64)>, FlushError> {
+        let mut ends = Vec::new();
+        for flow in flows {
+            let readings = self.wait_for(flow, until, |_| None).await?;
+            let inputs = flow.stages.iter().flat_map(|stage| &stage.inputs).zip(readings.iter().flatten());
+            let end = |(input, of): (&FlowInput, &Vec<Reading>)| {
+                (Arc::clone(&input.topic), of.iter().map(|of| of.end).sum())
+            };
+            ends.extend(inputs.filter(|(input, _)| input.writers.is_empty()).map(end));
+        }
+        Ok(ends)
+    }
+
+    /// Waits until the records that the flow has now have passed all of its stages.
+    async fn drain(&self, flow: &Flow, until: Instant) -> Result<(), FlushError> {
+        let mut readings = self.wait_for(flow, until, |_| None).await?;
+        for at in 0..flow.stages.len() {
+            let ends = std::mem::take(&mut readings[at]);
+            let lags = |now: &Readings| {
+                let mut partitions = now[at].iter().zip(&ends).flat_map(|(now, ends)| now.iter().zip(ends));
+                partitions.any(|(now, before)| !now.has_passed(before.end)).then_some(at)
+            };
+            readings = self.wait_for(flow, until, lags).await?;
+        }
+        Ok(())
+    }
+
+    /// Asks the last stage of a flow to close its windows, and waits until it has committed that in all partitions.
+    async fn close_windows(&self, flow: &Flow, until: Instant) -> Result<(), PipelineError> {
+        let (metadata, last) = (self.broker.metadata(), flow.stages.len() - 1);
+        let name = name_of(&flow.stages[last]);
+        let left_ms = i64::try_from(until.saturating_duration_since(Instant::now()).as_millis()).unwrap_or(0);
+        let document = serde_json::to_vec(&FlushDocument { until_ms: self.clock.wall_ms() + left_ms });
+        let number = metadata.put_document(FLUSH, &name, document.expect("a number is JSON"), None).await;
+        let number = number.map_err(PipelineError::Propose)?;
+        let is_open = |of: &Reading| {
+            of.committed.is_some()
+                && of.note.as_ref().and_then(|note| note.flushed).is_none_or(|flushed| flushed < number)
+        };
+        let closed =
+            self.wait_for(flow, until, |now| now[last].iter().flatten().any(is_open).then_some(last)).await;
+        // This fails if another flush has replaced the document. That one deletes it then.
+        if let Err(error) = metadata.delete_document(FLUSH, &name, Some(number)).await {
+            tracing::debug!(stage = name, %error, "the request to flush stays");
+        }
+        Ok(closed.map(drop)?)
+    }
+
+    /// Reads the flow until `awaited` returns no stage to wait for.
+    async fn wait_for(
+        &self,
+        flow: &Flow,
+        until: Instant,
+        awaited: impl Fn(&Readings) -> Option<usize>,
+    ) -> Result<Readings, FlushError> {
+        let mut checked = Instant::now();
+        loop {
+            let reason = match self.flows.read(flow).await {
+                Ok(readings) => {
+                    let Some(stage) = awaited(&readings).map(|at| &flow.stages[at]) else {
+                        return Ok(readings);
+                    };
+                    if checked.elapsed() >= STATUS_INTERVAL {
+                        self.check_running(stage).await?;
+                        checked = Instant::now();
+                    }
+                    format!("stage {} lags", name_of(stage))
+                }
+                Err(reason) => format!("its topics can't be read: {reason}"),
+            };
+            if Instant::now() >= until {
+                return Err(FlushError::NotDone(reason));
+            }
+            let wait = self.stop.run_until_cancelled(tokio::time::sleep(CHECK_INTERVAL));
+            wait.await.ok_or(FlushError::Stopping)?;
+        }
+    }
+
+    async fn check_running(&self, stage: &FlowStage) -> Result<(), FlushError> {
+        let stages = self.queries.stages_everywhere().await;
+        let status = stages
+            .iter()
+            .find(|status| status["pipeline"] == *stage.pipeline && status["stage"] == *stage.name);
+        let text = |key: &str| status.and_then(|status| status[key].as_str()).unwrap_or_default();
+        match text("state") {
+            "paused" => Err(FlushError::Paused(name_of(stage))),
+            "failed" => Err(FlushError::Failed { stage: name_of(stage), reason: text("reason").to_owned() }),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn name_of(stage: &FlowStage) -> String {
+    format!("{}/{}", stage.pipeline, stage.name)
+}
