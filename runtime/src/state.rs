@@ -23,6 +23,7 @@ mod memory;
 mod partition;
 mod port;
 mod scan;
+mod size;
 mod stage_states;
 mod standby;
 mod table;

@@ -41,7 +41,8 @@ fn the_state_of_a_stage_can_be_read() {
     let (_dir, file) = pipeline_file(&counting());
     succeed(&apply(&node, &file));
     produce_keys(&node, &["alice", "bob", "alice", "al\x1b"]);
-    let is_counted = || get(&node, "alice").stdout == "2\n" && get(&node, "bob").stdout == "1\n";
+    let counts = [("alice", "2\n"), ("bob", "1\n"), ("al\x1b", "1\n")];
+    let is_counted = || counts.iter().all(|(key, count)| get(&node, key).stdout == *count);
     assert!(until(is_counted), "{:#}\n{}", status(&node), node.stderr());
 
     let missing = get(&node, "carol");
@@ -68,6 +69,8 @@ fn the_state_of_a_stage_can_be_read() {
     let partitions = succeed(&state(&node, &["list", "p/count", "--json"]));
     let brokers = [&partitions[0]["broker"], &partitions[1]["broker"]];
     assert_eq!(brokers, [&json!(1), &json!(1)], "{partitions:#}");
+    let keys = |partition: usize| partitions[partition]["keys"].as_u64().expect("a number");
+    assert_eq!(keys(0) + keys(1), 3, "{partitions:#}");
     assert_eq!(stage_of(&status(&node), "count")["state_partitions"], {
         let part = |of: &Value| {
             json!({

@@ -39,7 +39,7 @@ impl Runtime {
         found.ok_or(StateQueryError::Restoring { partitions: vec![partition] })
     }
 
-    /// Returns the partitions whose state this node has.
+    /// Returns the partitions whose state this node has. Blocks.
     pub fn state_partitions(&self, pipeline: &str, stage: &str) -> Vec<StatePartition> {
         self.states(pipeline, stage).map(|states| states.partitions()).unwrap_or_default()
     }

@@ -13,6 +13,7 @@ use super::blocking::blocking;
 use super::changelog::{Form, decode};
 use super::changes::Changes;
 use super::entry::Entry;
+use super::key::is_of_host;
 use super::key_filter::KeyFilter;
 use super::lookup::Lookup;
 use super::port::{
@@ -25,6 +26,8 @@ use crate::clock::SharedClock;
 /// Memory of changes after which they are written to the local store, and their largest age.
 const UNSAVED_BYTES_MAX: usize = 32 * 1024 * 1024;
 const UNSAVED_MS_MAX: i64 = 10_000;
+/// The number of unsaved changes up to which the reported size includes them. Each costs a look-up.
+const MEASURED_CHANGES_MAX: usize = 4096;
 /// A local store is written at this interval even without changes, because an old one is not continued.
 const IDLE_SAVE_MS: i64 = 60 * 60 * 1000;
 /// The age from which the copy of a table is built again. Compaction keeps tombstones for a day by default
@@ -43,6 +46,8 @@ pub(super) struct LocalCopy {
     memory: Mutex<Memory>,
     /// The size of the local store.
     size: Mutex<StoreSize>,
+    /// The size of the plugin's keys in the local store; none until it is asked for. Changes only while `writing` is held.
+    plugin_size: Mutex<Option<StoreSize>>,
     filter: KeyFilter,
     /// Held while the local store is written, or its filter is built.
     writing: Mutex<()>,
@@ -117,6 +122,7 @@ impl LocalCopy {
             clock,
             memory,
             size,
+            plugin_size: Mutex::default(),
             filter: KeyFilter::default(),
             writing: Mutex::default(),
         })
@@ -290,6 +296,32 @@ impl LocalCopy {
         *self.size.lock().expect("no code panics while it holds this lock")
     }
 
+    /// Returns the size of the plugin's keys, without the host's own. If many changes wait for the local store, they are
+    /// left out, so that a reader does not hold up a busy stage.
+    pub(super) fn plugin_size(&self) -> Result<StoreSize, StateError> {
+        let unsaved: usize = self.usable()?.layers().iter().map(|layer| layer.len()).sum();
+        let known = *self.saved_plugin_size();
+        if let Some(saved) = known.filter(|_| unsaved > MEASURED_CHANGES_MAX) {
+            return Ok(saved);
+        }
+        let _writing = self.writing.lock().expect("no code panics while it holds this lock");
+        let known = *self.saved_plugin_size();
+        let saved = match known {
+            Some(saved) => saved,
+            None => self.store.size()?.without(StoreSize::of_host(&*self.store)?),
+        };
+        *self.saved_plugin_size() = Some(saved);
+        let memory = self.usable()?;
+        if memory.recent.len() > MEASURED_CHANGES_MAX {
+            return Ok(saved);
+        }
+        saved.after(&[&memory.recent], &*self.store, |key| !is_of_host(key))
+    }
+
+    fn saved_plugin_size(&self) -> MutexGuard<'_, Option<StoreSize>> {
+        self.plugin_size.lock().expect("no code panics while it holds this lock")
+    }
+
     /// Returns the memory of the changes that wait for the next write of the local store.
     pub(super) fn unsaved_bytes(&self) -> usize {
         self.lock().recent.bytes()
@@ -340,6 +372,8 @@ impl LocalCopy {
                 Ok(())
             }
             Err(error) => {
+                // The store may have the changes nevertheless.
+                *self.saved_plugin_size() = None;
                 let earlier = Arc::into_inner(saving).expect("only this function has it");
                 let later = std::mem::replace(&mut memory.recent, earlier);
                 memory.recent.extend(later);
@@ -350,8 +384,14 @@ impl LocalCopy {
 
     fn write(&self, changes: &Changes, saved: Saved) -> Result<StoreSize, StateError> {
         self.filter.add(changes);
+        let of_host =
+            |of_plugin| self.store.size()?.without(of_plugin).after(&[changes], &*self.store, is_of_host);
+        let of_plugin = *self.saved_plugin_size();
+        let of_host = of_plugin.map(of_host).transpose()?;
         self.store.write(&mut changes.sorted(), saved)?;
-        self.store.size()
+        let size = self.store.size()?;
+        *self.saved_plugin_size() = of_host.map(|of_host| size.without(of_host));
+        Ok(size)
     }
 
     fn usable(&self) -> Result<MutexGuard<'_, Memory>, StateError> {

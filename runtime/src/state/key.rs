@@ -46,6 +46,11 @@ pub(super) fn is_of_host(key: &[u8]) -> bool {
     key.starts_with(b"@")
 }
 
+/// Returns the range of the keys of the host's own stores.
+pub(super) fn of_host() -> Range<Vec<u8>> {
+    vec![b'@']..vec![b'@' + 1]
+}
+
 /// Returns indexes in the order of their keys.
 pub(super) fn sorted<'a>(indexes: Range<usize>, key_of: impl Fn(usize) -> &'a [u8]) -> Vec<usize> {
     // The first bytes of a key decide most comparisons. They are compared as a number, without reading the key again.

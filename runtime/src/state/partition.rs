@@ -337,23 +337,7 @@ impl PartitionState {
     /// Returns the size of the state with these changes, the latest first. Looks up each changed key.
     pub(super) fn size_with(&self, changes: &[&Changes]) -> Result<StoreSize, StateError> {
         self.copy.with_layers(&self.lock().layers(changes), |layers, store| {
-            let mut newest: BTreeMap<&[u8], Option<&[u8]>> = BTreeMap::new();
-            for (key, entry) in layers.iter().flat_map(|layer| layer.iter()) {
-                newest.entry(key).or_insert(entry);
-            }
-            let (mut size, keys) = (store.size()?, newest.keys().copied().collect::<Vec<_>>());
-            store.get_each(&keys, &mut |at, stored| {
-                size.keys = size.keys.saturating_sub(1);
-                size.bytes = size.bytes.saturating_sub((keys[at].len() + stored.len()) as u64);
-                ControlFlow::Continue(())
-            })?;
-            for (key, entry) in newest {
-                if let Some(entry) = entry {
-                    size.keys += 1;
-                    size.bytes += (key.len() + entry.len()) as u64;
-                }
-            }
-            Ok(size)
+            store.size()?.after(layers, store, |_| true)
         })
     }
 

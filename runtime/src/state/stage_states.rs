@@ -362,17 +362,22 @@ impl StageStates {
         self.slots.lock().expect("no code panics while it holds this lock")
     }
 
-    /// Returns the partitions with their sizes.
+    /// Returns the partitions with the sizes of the plugin's committed keys. Blocks.
     pub(crate) fn partitions(&self) -> Vec<StatePartition> {
-        let describe = |(partition, slot): (&i32, &Slot)| {
-            let (size, restoring) = match slot {
-                Slot::Open(state) => (state.saved_size(), None),
-                Slot::Restoring(progress) => (StoreSize::default(), Some(progress.share())),
-                Slot::Standby(_) | Slot::Closing => return None,
-            };
-            Some(StatePartition { partition: *partition, keys: size.keys, bytes: size.bytes, restoring })
+        let find = |(partition, slot): (&i32, &Slot)| match slot {
+            Slot::Open(state) => Some((*partition, Some(Arc::clone(state)), None)),
+            Slot::Restoring(progress) => Some((*partition, None, Some(progress.share()))),
+            Slot::Standby(_) | Slot::Closing => None,
         };
-        self.lock().iter().filter_map(describe).collect()
+        let found: Vec<_> = self.lock().iter().filter_map(find).collect();
+        let describe = |(partition, state, restoring): (i32, Option<Arc<PartitionState>>, _)| {
+            // The stage reports a store that can't be read. Until then, its last known size stands in.
+            let size =
+                state.map(|state| state.committed().plugin_size().unwrap_or_else(|_| state.saved_size()));
+            let StoreSize { keys, bytes } = size.unwrap_or_default();
+            StatePartition { partition, keys, bytes, restoring }
+        };
+        found.into_iter().map(describe).collect()
     }
 
     /// Returns the copies of partitions that other nodes work on.

@@ -145,6 +145,27 @@ async fn state_survives_a_restart_with_and_without_its_local_store() {
 }
 
 #[tokio::test]
+async fn the_size_counts_the_committed_keys_of_the_plugin_whether_or_not_they_are_saved() {
+    let mut fixture = Fixture::new().await;
+    let size = |fixture: &Fixture| fixture.states.partitions().pop().map(|of| (of.keys, of.bytes)).unwrap();
+    fixture.put("s", &[("a", Some("1")), ("b", Some("2")), ("c", Some("3"))]);
+    assert_eq!(size(&fixture), (0, 0));
+    fixture.commit();
+    let (keys, bytes) = size(&fixture);
+    assert_eq!(keys, 3);
+    fixture.state().committed().save().unwrap();
+    assert_eq!(size(&fixture), (3, bytes));
+    fixture.put("s", &[("a", Some("4")), ("b", None), ("d", None)]);
+    fixture.commit();
+    let expected = (2, bytes / 3 * 2);
+    assert_eq!(size(&fixture), expected);
+    fixture.state().committed().save().unwrap();
+    assert_eq!(size(&fixture), expected);
+    fixture.restart().await;
+    assert_eq!(size(&fixture), expected);
+}
+
+#[tokio::test]
 async fn only_the_rest_of_the_changelog_is_read() {
     let mut fixture = Fixture::new().await;
     fixture.put("s", &[("a", Some("1"))]);
