@@ -26,6 +26,7 @@ mod handle;
 mod image;
 mod internal_topics;
 mod leadership;
+mod level;
 mod log_store;
 mod members;
 mod moves;
@@ -66,6 +67,7 @@ pub use image::{
     TopicImage, is_internal_topic,
 };
 pub use internal_topics::ManagedTopics;
+pub use level::{ClusterLevel, LEVEL_MAX};
 pub use moves::{Load, MoveGoal, MovePlan, PlanError, PlannedMove, plan_moves};
 pub use placement::{PlacementError, place, replication_factor};
 pub use raft::{BatchResponse, TypeConfig};

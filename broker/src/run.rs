@@ -89,6 +89,8 @@ pub enum StartError {
     OutOfReach { bound: SocketAddr, join: HostPort },
     #[error("can't join the cluster")]
     Join(#[source] metadata::ProposeError),
+    #[error("{0}")]
+    Level(String),
     #[error(
         "the listener binds every interface: set advertised.listeners to the address that clients can reach"
     )]

@@ -12,7 +12,7 @@ use self::problems::problems;
 use super::UnwritableLogDir;
 use crate::config::{BrokerConfig, DynamicBrokerConfig, TopicConfig};
 use crate::ids::{BrokerId, PartitionIndex, TopicIdPartition, TopicName};
-use crate::metadata::{ManagedTopics, MetadataImage, PartitionImage, replication_factor};
+use crate::metadata::{ClusterLevel, ManagedTopics, MetadataImage, PartitionImage, replication_factor};
 use crate::security::has_authority;
 
 /// Most partitions with a problem that are listed. All of them are counted.
@@ -35,6 +35,7 @@ pub struct ClusterHealth {
     pub cluster_id: String,
     /// `None` while there is no controller.
     pub controller: Option<BrokerId>,
+    pub level: ClusterLevel,
     pub brokers: Vec<BrokerHealth>,
     pub partitions: usize,
     pub without_leader: Affected,
@@ -153,6 +154,7 @@ impl ClusterHealth {
         let mut health = Self {
             cluster_id: image.cluster_id().to_string(),
             controller: seen.controller,
+            level: image.cluster_level(),
             brokers: Vec::new(),
             partitions: image.partition_count(),
             without_leader: Affected::default(),

@@ -41,6 +41,8 @@ pub(crate) enum PeerApiKey {
     JoinTransaction = 10_017,
     /// Asks the controller for the last committed entry of the metadata's Raft log.
     AskCommitted = 10_018,
+    /// Asks for the cluster level that a broker supports.
+    AskLevel = 10_019,
 }
 
 /// The kinds of encoded values: on disk, in requests between brokers, and in their responses. A kind without a comment
@@ -116,4 +118,7 @@ pub(crate) enum Kind {
     AskCommitted = 42,
     /// The response to `AskCommitted`.
     CommittedAnswer = 43,
+    AskLevel = 44,
+    /// The response to `AskLevel`.
+    LevelAnswer = 45,
 }

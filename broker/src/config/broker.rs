@@ -37,6 +37,8 @@ config_table! {
         "If true, this broker uses TLS with the brokers that have it, and plain text with the others. So a running cluster can switch to INTER_BROKER:SSL, as SECURITY.md describes.";
     cluster_join: Option<Vec<HostPort>>, "cluster.join" = null, Valid::Any, Served, [],
         "Addresses (host:port) of brokers whose cluster a new broker joins. If unset, a new broker starts a new cluster. A broker that is in a cluster already stays in it.";
+    cluster_level_max: Option<i32>, "cluster.level.max" = null, Valid::AtLeast(1), Served, [],
+        "The highest cluster level that this broker allows. Set it to the current level before an upgrade, to keep a way back. If unset, the level is raised as soon as all brokers support it. It is never lowered.";
     admin_listener: HostPort, "admin.listener" = "127.0.0.1:9644", Valid::Any, Served, [],
         "Address of the HTTP listener for pipelines, plugins, health and metrics.";
     insecure_listeners: bool, "insecure.listeners" = "false", Valid::Any, Served, [],

@@ -1,11 +1,12 @@
 //! Requests about the metadata that a broker answers for its peers.
 
 use super::cluster::{ByController, Commands, Forwarded, Join, Joined};
-use super::command::Rejection;
+use super::command::{Command, Rejection};
 use super::controller::{AskQuorum, Heartbeat, HeartbeatAnswer, QuorumAnswer};
 use super::current_image::{AskCommitted, CommittedAnswer};
 use super::handle::{Metadata, ProposeError};
-use super::peer_network::{answer_raft, is_raft_request};
+use super::level::{AskLevel, LEVEL_MAX, LevelAnswer, LevelRefusal};
+use super::peer_network::{AddressBook as _, answer_raft, is_raft_request};
 use crate::codec::{self, Encoded};
 use crate::peer::{Call, Hello, Welcome};
 
@@ -62,6 +63,7 @@ impl Metadata {
             Heartbeat::API_KEY => self.answer_heartbeat(peer, body),
             AskQuorum::API_KEY => written(&QuorumAnswer(self.quorum_here())),
             AskCommitted::API_KEY => written(&CommittedAnswer(self.committed_here().await)),
+            AskLevel::API_KEY => written(&LevelAnswer(LEVEL_MAX)),
             _ => return None,
         })
     }
@@ -76,11 +78,28 @@ impl Metadata {
         if join.member != peer.from {
             return Err("a broker joins for itself".to_owned());
         }
+        // A broker that can't be reached is admitted, and reports that it receives nothing. It can't register.
+        if let Err(older @ LevelRefusal::Older { .. }) =
+            self.check_level_of(join.member.id, &join.address).await
+        {
+            return Err(older.to_string());
+        }
         written(&Joined(self.admit(&join).await))
     }
 
     async fn answer_commands(&self, body: &[u8]) -> Result<Vec<u8>, String> {
         let Commands(commands) = read(body)?;
+        for command in &commands {
+            let Command::RegisterBroker { broker_id, .. } = command else { continue };
+            // `apply` rejects a broker that is no member.
+            let Some(address) = self.peers().addresses.address_of(*broker_id) else { continue };
+            match self.check_level_of(*broker_id, &address).await {
+                Ok(()) => {}
+                Err(older @ LevelRefusal::Older { .. }) => return Err(older.to_string()),
+                // The broker tries again.
+                Err(unknown) => return written(&Forwarded(ByController::Done(Err(unknown.to_string())))),
+            }
+        }
         let outcome = match self.propose_all_here(&commands).await {
             Ok(outcomes) => ByController::Done(Ok(outcomes)),
             Err(ProposeError::NotController { leader }) => self.redirect_to(leader),

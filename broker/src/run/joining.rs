@@ -57,6 +57,7 @@ pub(super) async fn join_cluster(
         let dirs = dirs?;
         starting.joins(&metadata);
         let dirs = join(&metadata, dirs, endpoint).await?;
+        metadata.follow_level(config.cluster_level_max).await;
         let publish = || publish_authority(&metadata, authority);
         until_confirmed(publish).await.map_err(StartError::Join)?;
         Ok::<_, StartError>(dirs)
@@ -163,6 +164,7 @@ pub(super) async fn until_confirmed<T, F: Future<Output = Result<T, ProposeError
 
 /// Makes this broker a part of its cluster.
 async fn join(metadata: &Metadata, mut dirs: LogDirs, endpoint: Endpoint) -> Result<Vec<LogDir>, StartError> {
+    metadata.image().check_level().map_err(StartError::Level)?;
     until_confirmed(|| metadata.become_member()).await.map_err(StartError::Join)?;
     dirs.claim(metadata)?;
     let dirs = dirs.report_losses(metadata).await?;

@@ -11,6 +11,7 @@ mod gauges;
 mod groups;
 mod ingest;
 mod ingest_order;
+mod levels;
 mod log_dirs;
 mod logins;
 mod lost_logs;

@@ -1,5 +1,7 @@
 //! `millstream cluster status`: shows the brokers, and the problems of the cluster with their remedies.
 
+use millstream_broker::metadata::ClusterLevel;
+use serde::Deserialize as _;
 use serde_json::Value;
 
 use crate::cli::admin_client::AdminClient;
@@ -36,6 +38,11 @@ pub(super) fn run(args: &StatusArgs, output: &mut Output) -> Result<(), Failure>
         if problems.is_empty() { "; all is well" } else { "" },
     ))?;
     output.table(&brokers(&health))?;
+    // A broker of an older release reports no level.
+    if let Ok(level) = ClusterLevel::deserialize(&health["level"]) {
+        let next = level.remedy().map(|remedy| format!("; for level {}, {remedy}", level.supported));
+        output.line(format_args!("\ncluster level {}{}", level.current, next.unwrap_or_default()))?;
+    }
     let lacking = [
         ("without_leader", "without a leader"),
         ("under_min_in_sync", "with fewer replicas in sync than min.insync.replicas"),
