@@ -394,6 +394,8 @@ fn a_stage_handles_refused_records_and_deleted_topics() {
     producer.flush(PATIENCE).expect("everything is acknowledged");
     assert!(until(|| stored(&node, "out") == 2 && stored(&node, "dead") == 1), "{:#}", status(&node));
     assert_eq!(read(&node, "dead"), [large]);
+    // A stage counts records after their commit, so consumers may see them first.
+    assert!(until(|| stage_of(&status(&node), "copy")["records_in"] == 3), "{:#}", status(&node));
     let stage = stage_of(&status(&node), "copy").clone();
     assert_eq!((&stage["state"], &stage["records_rejected"]), (&json!("running"), &json!(1)), "{stage:#}");
 

@@ -101,6 +101,7 @@ pub(crate) fn run(args: &TapArgs, output: &mut Output) -> Result<(), Failure> {
     }
     let mut silent = SilentBrokers::default();
     let mut stream = client.stream(&path)?;
+    tracing::debug!("the tap is open");
     loop {
         let mut lines = BufReader::new(stream);
         let mut line = String::new();

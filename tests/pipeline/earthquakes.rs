@@ -111,7 +111,9 @@ fn the_earthquakes_example_agrees_with_a_plain_computation() {
         counted
     };
     let lag = || stage_of(&status(&node), "count")["lag"].as_i64();
-    assert!(until(|| lag() == Some(0)), "{:#}", status(&node));
+    // The lag may have been measured before the last lines arrived.
+    let has_counted = || counted().values().sum::<u64>() >= quakes.len() as u64;
+    assert!(until(|| has_counted() && lag() == Some(0)), "{:#}", status(&node));
     assert_eq!(counted(), counts);
     let shown = admin(&node, &["status"]).stdout;
     for (part, place) in [("catalogue", "source"), ("check-reports", "ingest"), ("count", "sink")] {

@@ -112,6 +112,10 @@ fn outcomes(node: &Node, grants: &[&str], config: &Value) -> Vec<String> {
     let before = if names_of_topics(node).contains(&"out".to_owned()) { stored(node, "out") } else { 0 };
     succeed(&apply(node, &file));
     assert!(until(|| state(node, "call") == "finished"), "{:#}\n{}", status(node), node.stderr());
+    // Consumers see the last transaction when its markers are written, which may be after the source has finished.
+    let uncommitted = consumer_settings(node).set("isolation.level", "read_uncommitted").create();
+    let (all, committed) = (ends(&uncommitted.expect("valid settings"), "out"), consumer(node));
+    assert!(until(|| ends(&committed, "out") >= all), "{:#}", status(node));
     read(node, "out").split_off(before)
 }
 

@@ -32,17 +32,19 @@ fn an_apply_is_completed_after_its_client_disconnects() {
     succeed(&apply(&node, &file));
     assert!(until(|| is_running(&node, "slow")), "{:#}", status(&node));
     let producer = producer(&node.bootstrap());
-    produce(&producer, "in", "loop");
+    produce(&producer, "in", "log and loop");
     producer.flush(PATIENCE).expect("everything is acknowledged");
-    // This waits until the plugin has the record, which is not visible from outside.
-    std::thread::sleep(std::time::Duration::from_secs(2));
+    let is_looping = || admin(&node, &["plugin", "logs", "slow"]).stdout.contains("looping");
+    assert!(until(is_looping), "{:#}\n{}", status(&node), node.stderr());
     // Stopping the stage takes as long as the plugin's call. The client disconnects earlier.
-    let (_dir, file) = pipeline_file(&text(2));
+    let (_dir, file) = pipeline_file(&text(2).replace("topics: {", "topics: {begun: {partitions: 1}, "));
     let mut client = Command::new(env!("CARGO_BIN_EXE_millstream"))
         .args(["apply", &super::text(&file), "--admin", &node.admin().to_string()])
         .spawn()
         .expect("the binary runs");
-    std::thread::sleep(std::time::Duration::from_secs(4));
+    // A change begins with its topics.
+    let topics = || millstream(&["topic", "list", "--bootstrap", &node.bootstrap()]).stdout;
+    assert!(until(|| topics().contains("begun")), "{}", node.stderr());
     assert_eq!(client.try_wait().expect("a child can be asked"), None, "the stage is still stopping");
     client.kill().expect("it runs");
     client.wait().expect("a child can be waited for");

@@ -109,6 +109,8 @@ fn without_kills_every_line_is_produced_and_counted_once() {
     ));
     succeed(&apply(&node, &file));
     assert!(until(|| state(&node, "lines") == "finished"), "{:#}\n{}", status(&node), node.stderr());
+    // Consumers see the last transaction when its markers are written, which may be after the source has finished.
+    assert!(until(|| stored(&node, "raw") + 1 >= text.lines().count()), "{:#}", status(&node));
     let mut raw = read(&node, "raw");
     let mut expected: Vec<String> = text.lines().skip(1).map(str::to_owned).collect();
     raw.sort_unstable();

@@ -161,7 +161,7 @@ fn a_watched_file_is_deployed_when_its_signature_arrives() {
     files.sign("watched/p/f.wasm", "release");
     let number = || stage_of(&status(&node), "s")["plugins"][0]["number"].clone();
     assert!(until(|| number() == 2), "{:#}\n{}", status(&node), node.stderr());
-    assert_eq!(status(&node)["not_deployed"], json!([]));
+    assert!(until(|| status(&node)["not_deployed"] == json!([])), "{:#}", status(&node));
 }
 
 #[test]

@@ -20,6 +20,9 @@ fn top_shows_stages_and_plugins_at_work() {
     ["one", "two", "three"].iter().for_each(|value| produce(&producer, "in", value));
     producer.flush(PATIENCE).expect("everything is acknowledged");
     assert!(until(|| stored(&node, "out") == 3), "{:#}", status(&node));
+    // A stage counts records after their commit, so consumers may see them first.
+    let is_counted = |stage: &Value| stage["records_in"] == 3 && stage["lag"] == 0;
+    assert!(until(|| is_counted(stage_of(&status(&node), "pass"))), "{:#}", status(&node));
 
     let status = status(&node);
     for stage in ["pass", "check"] {
@@ -335,19 +338,34 @@ fn lines_of_plugins_are_shown_and_followed() {
     drop(waiting);
 }
 
-/// Starts `millstream tap`. Returns the process and its output lines.
-fn tap(
-    node: &Node,
-    args: &[&str],
-) -> (std::process::Child, std::io::Lines<std::io::BufReader<std::process::ChildStdout>>) {
-    let mut client = Command::new(env!("CARGO_BIN_EXE_millstream"))
-        .args([&["tap"], args, &["--json", "--admin", &node.admin().to_string()]].concat())
-        .stdout(std::process::Stdio::piped())
-        .stderr(std::process::Stdio::null())
-        .spawn()
-        .expect("the binary runs");
-    let stdout = std::io::BufReader::new(client.stdout.take().expect("it is piped"));
-    (client, std::io::BufRead::lines(stdout))
+type Tap = (std::process::Child, std::io::Lines<std::io::BufReader<std::process::ChildStdout>>);
+
+/// Starts `millstream tap`, and waits until the tap is open, because it misses earlier records. Tries again while the
+/// stage has too many taps. Returns the process and its output lines.
+fn tap(node: &Node, args: &[&str]) -> Tap {
+    use std::io::{BufRead as _, BufReader};
+    let (mut open, mut said) = (None, String::new());
+    until(|| {
+        let mut client = Command::new(env!("CARGO_BIN_EXE_millstream"))
+            .args([&["tap"], args, &["--json", "--admin", &node.admin().to_string()]].concat())
+            .env("MILLSTREAM_LOG", "millstream::cli::tap=debug")
+            .stdout(std::process::Stdio::piped())
+            .stderr(std::process::Stdio::piped())
+            .spawn()
+            .expect("the binary runs");
+        said.clear();
+        BufReader::new(client.stderr.as_mut().expect("it is piped"))
+            .read_line(&mut said)
+            .expect("it is text");
+        if said.contains("the tap is open") {
+            let lines = BufReader::new(client.stdout.take().expect("it is piped")).lines();
+            open = Some((client, lines));
+        } else {
+            client.wait().expect("a child can be waited for");
+        }
+        !said.contains("taps are open at this stage already")
+    });
+    open.unwrap_or_else(|| panic!("the tap does not open: {said}"))
 }
 
 /// A tap shows the records that pass a stage, and what happened to them. It ends when its client disconnects, after the
@@ -372,17 +390,10 @@ fn taps_show_records_and_what_happened_to_them() {
     let (mut dead, dead_lines) =
         tap(&node, &["orders/check", "--filter", "fate=dead_lettered", "-f", "partition=1"]);
     let (mut gone, _) = tap(&node, &["orders/check"]);
-    // This waits until all taps are open, because a tap misses earlier records.
-    let open = std::thread::spawn(move || lines.map(|line| line.expect("a line")).collect::<Vec<String>>());
-    std::thread::sleep(std::time::Duration::from_millis(1500));
     produce_whole(&node, "in", 1, "k", "fine", now_ms());
     produce_whole(&node, "in", 1, "k", "reject", now_ms());
-    let seen: Vec<Value> = open
-        .join()
-        .expect("three lines")
-        .iter()
-        .map(|line| serde_json::from_str(line).expect("JSON"))
-        .collect();
+    let seen: Vec<Value> =
+        lines.map(|line| serde_json::from_str(&line.expect("a line")).expect("JSON")).collect();
     let expected = ["in in-1 0 passed fine", "out out-1 0 - fine", "in in-1 1 dead_lettered reject"];
     assert_eq!(seen.iter().map(place).collect::<Vec<_>>(), expected);
     assert_eq!((&seen[2]["plugin"], &seen[2]["reason"]), (&json!("hostile"), &json!("told to reject")));
@@ -392,10 +403,7 @@ fn taps_show_records_and_what_happened_to_them() {
     // A stage has at most four taps. When a client disconnects, another one can connect.
     gone.kill().expect("it runs");
     gone.wait().expect("a child can be waited for");
-    let pause = || std::thread::sleep(std::time::Duration::from_millis(2500));
-    pause();
     let more: Vec<_> = (0..3).map(|_| tap(&node, &["orders/check"])).collect();
-    pause();
     let full = admin(&node, &["tap", "orders/check", "-n", "1"]);
     assert!(full.stderr.contains("4 taps are open at this stage already"), "{}", full.stderr);
 

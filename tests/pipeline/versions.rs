@@ -223,7 +223,9 @@ fn a_version_is_tried_on_some_partitions_first() {
     }
     producer.flush(PATIENCE).expect("everything is acknowledged");
     assert!(until(|| stage_of(&status(&node), "s")["records_in"] == 2), "{:#}", status(&node));
-    assert_eq!(stored(&node, "out"), 1);
+    // Consumers see a transaction when its markers are written, which may be after the stage has counted it.
+    assert!(until(|| stored(&node, "out") > 0), "{:#}", status(&node));
+    assert_eq!((stored(&node, "out"), &stage_of(&status(&node), "s")["records_out"]), (1, &json!(1)));
     let shown = admin(&node, &["status"]).stdout;
     assert!(shown.contains("plugin f: version 2 is tried on partitions 1"), "{shown}");
     let beyond = plugin(&node, &["deploy", "p/f", FILTER, "--config", nothing, "--partitions", "0,7"]);
@@ -258,7 +260,8 @@ fn a_plugin_that_is_put_into_the_watched_directory_is_deployed() {
     // The file was there before its pipeline. The node deploys it when the pipeline is applied.
     succeed(&apply(&node, &file));
     assert!(until(|| active(&node) == 2), "{:#}\n{}", status(&node), node.stderr());
-    assert_eq!(not_deployed(&node), json!([]));
+    // The error is cleared after the deployment has ended.
+    assert!(until(|| not_deployed(&node) == json!([])), "{:#}", status(&node));
 
     let large = fs::File::create(&dropped).expect("it can be made");
     large.set_len(200 << 20).expect("it can be long");

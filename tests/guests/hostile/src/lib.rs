@@ -33,6 +33,12 @@ fn hostile(record: Record, out: &mut Output, _config: &Config) -> Result<()> {
         b"loop" => loop {
             std::hint::black_box(());
         },
+        b"log and loop" => {
+            log::info("looping");
+            loop {
+                std::hint::black_box(());
+            }
+        }
         b"eat memory" => {
             let mut eaten = Vec::new();
             loop {
