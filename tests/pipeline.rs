@@ -43,6 +43,8 @@ mod state;
 mod tables;
 #[path = "pipeline/tools.rs"]
 mod tools;
+#[path = "pipeline/upgrade.rs"]
+mod upgrade;
 #[path = "pipeline/versions.rs"]
 mod versions;
 

@@ -78,6 +78,14 @@ impl Node {
         Self::launch(home, settings, ANY_PORT, ANY_PORT)
     }
 
+    /// Starts a node with the directory `data` of an archive.
+    pub(crate) fn start_from(archive: &Path, settings: Settings) -> Self {
+        let home = TempDir::new().expect("a temporary directory");
+        let unpacked = run_to_end(Command::new("tar").arg("-xf").arg(archive).arg("-C").arg(home.path()));
+        assert!(unpacked.status.success(), "{}", unpacked.stderr);
+        Self::launch(home, settings, ANY_PORT, ANY_PORT)
+    }
+
     fn launch(home: TempDir, settings: Settings, kafka: &str, admin: &str) -> Self {
         let log = OpenOptions::new().create(true).append(true).open(home.path().join(STDERR));
         let mut command = command(&home.path().join(DATA), kafka, admin);

@@ -1,0 +1,128 @@
+//! A node starts on a data directory of release 0.2, and its pipeline goes on with its counts. `tests/data-0.2/write.py`
+//! shows the records that the directory has.
+
+use super::runners::read_pairs;
+use super::*;
+
+/// The start of a minute. Records have their time in seconds after it.
+const START_MS: i64 = 1_700_000_040_000;
+
+fn fixture(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data-0.2").join(name)
+}
+
+/// Returns the settings with which the directory was written.
+fn settings() -> Settings {
+    Settings::default()
+        .with("log.retention.ms", "-1")
+        .with("offsets.topic.num.partitions", "1")
+        .with("transaction.state.log.num.partitions", "1")
+}
+
+/// Writes records in one transaction, with the transactional id that release 0.2 has used.
+fn commit(node: &Node, records: &[(&str, &str, i64, Value)]) {
+    let producer: ThreadedProducer<DefaultProducerContext> = ClientConfig::new()
+        .set("bootstrap.servers", node.bootstrap())
+        .set("transactional.id", "till")
+        .set("partitioner", "murmur2")
+        .create()
+        .expect("valid settings");
+    producer.init_transactions(PATIENCE).expect("the coordinator answers");
+    producer.begin_transaction().expect("the producer is initialized");
+    for (topic, key, second, value) in records {
+        let value = value.to_string();
+        let record = BaseRecord::to(topic).key(*key).payload(&value).timestamp(START_MS + second * 1000);
+        producer.send(record).map_err(|(error, _)| error).expect("the queue has room");
+    }
+    producer.commit_transaction(PATIENCE).expect("the transaction is committed");
+}
+
+/// Waits until a topic has exactly these records, in any order. Each is its key and the values of `fields`.
+#[track_caller]
+fn expect(node: &Node, topic: &str, fields: &[&str], expected: &[&str]) {
+    let found = || {
+        let line = |(key, value): (String, String)| {
+            let value: Value = serde_json::from_str(&value).expect("JSON");
+            fields.iter().fold(key, |line, field| format!("{line} {}", value[field]))
+        };
+        let mut lines: Vec<String> = read_pairs(node, topic).into_iter().map(line).collect();
+        lines.sort_unstable();
+        lines
+    };
+    let is_complete = (0..READS_MAX * 5).any(|_| {
+        std::thread::sleep(PATIENCE / 600);
+        found().len() >= expected.len()
+    });
+    assert!(is_complete, "{topic}: {:?}\n{:#}\n{}", found(), status(node), node.stderr());
+    assert_eq!(found(), expected, "{topic}\n{}", node.stderr());
+}
+
+/// Adds records to the open windows, the totals and the join, resumes the pipeline, and checks all results.
+fn counts_go_on(node: &Node) {
+    let sale = |item: &str, amount: i64| json!({"item": item, "amount": amount});
+    commit(
+        node,
+        &[
+            ("sales", "kyoto", 10, sale("tea", 100)),
+            ("sales", "morioka", 11, sale("tea", 200)),
+            ("payments", "b", 10, json!(2)),
+            ("orders", "d", 10, json!("d")),
+        ],
+    );
+    succeed(&admin(node, &["pipeline", "resume", "shop", "--json"]));
+    let totals = [
+        "kyoto 1 10 10",
+        "kyoto 2 12.5 6.25",
+        "kyoto 3 112.5 37.5",
+        "morioka 1 20 20",
+        "morioka 2 25 12.5",
+        "morioka 3 225 75",
+    ];
+    expect(node, "totals", &["n", "sum", "mean"], &totals);
+    let located = [["kyoto \"Kansai\""; 3], ["morioka \"Tohoku\""; 3]];
+    expect(node, "located", &["city"], located.as_flattened());
+    let pairs = ["a \"a\" 1", "b \"b\" 2", "d \"d\" 4"];
+    expect(node, "paid", &["order", "payment"], &pairs);
+
+    // Later records close the windows. The two keys are in different partitions, so every clock moves.
+    let mut later = Vec::new();
+    for second in 600..610 {
+        for key in ["kyoto", "morioka"] {
+            later.extend(["tea", "rice"].map(|item| ("sales", key, second, sale(item, 0))));
+            later.push(("orders", key, second, json!("later")));
+            later.push(("payments", key, second, json!(0)));
+        }
+    }
+    commit(node, &later);
+    let minutes = [format!("kyoto {START_MS} 3 112.5 100"), format!("morioka {START_MS} 3 225 200")];
+    expect(node, "minutes", &["start", "n", "sum", "most"], &minutes.each_ref().map(String::as_str));
+    expect(node, "sessions", &["n"], &["kyoto 3", "morioka 3"]);
+    expect(node, "items", &["n", "sum"], &["rice 2 7.5", "tea 4 330"]);
+    let unpaid = || read_pairs(node, "paid").into_iter().filter(|(key, _)| key.len() == 1).count();
+    assert!(until(|| unpaid() > pairs.len()), "{:#}\n{}", status(node), node.stderr());
+    let mut paid = read_pairs(node, "paid");
+    paid.retain(|(key, value)| key.len() == 1 && value.contains("null"));
+    assert_eq!(paid, [("c".to_owned(), r#"{"order":"c","payment":null}"#.to_owned())]);
+}
+
+fn level(node: &Node) -> Value {
+    succeed(&admin(node, &["cluster", "status", "--json"]))["level"]["current"].clone()
+}
+
+#[test]
+fn a_stored_pipeline_of_release_0_2_goes_on_with_its_counts() {
+    let node = Node::start_from(&fixture("data.tar.xz"), settings());
+    counts_go_on(&node);
+    assert!(admin(&node, &["user", "list"]).stdout.contains("alice"));
+    assert_eq!(level(&node), 2);
+    assert!(node.stop().status.success());
+}
+
+#[test]
+fn the_plugins_of_this_release_go_on_with_the_state_of_release_0_2() {
+    let node = Node::start_from(&fixture("data.tar.xz"), settings());
+    succeed(&admin(&node, &["pipeline", "pause", "shop", "--json"]));
+    succeed(&apply(&node, &fixture("shop.yaml")));
+    counts_go_on(&node);
+    assert!(node.stop().status.success());
+}
