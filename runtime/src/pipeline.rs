@@ -8,6 +8,7 @@
 
 mod fields;
 mod flow;
+mod level;
 mod load;
 mod node;
 mod problem;
@@ -19,6 +20,7 @@ mod validate;
 mod yaml;
 
 pub use flow::flow_to;
+pub use level::needs_of_level_2;
 pub use load::{DirPlugins, PluginSource, PluginVersion, Versions};
 pub use problem::{Place, Problem, Severity};
 pub use schema::json_schema;

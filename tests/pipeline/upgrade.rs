@@ -126,3 +126,46 @@ fn the_plugins_of_this_release_go_on_with_the_state_of_release_0_2() {
     counts_go_on(&node);
     assert!(node.stop().status.success());
 }
+
+#[test]
+fn below_level_2_a_pipeline_gets_nothing_that_older_brokers_would_misread() {
+    let node = Node::start_from(&fixture("data.tar.xz"), settings().with("cluster.level.max", "1"));
+    succeed(&admin(&node, &["pipeline", "pause", "shop", "--json"]));
+    let remedy = "restart broker 1 without cluster.level.max";
+    let shown = admin(&node, &["cluster", "status"]).stdout;
+    assert!(shown.contains(&format!("cluster level 1; for level 2, {remedy}")), "{shown}");
+    let refused = |arguments: &[&str], what: &str| {
+        let ended = admin(&node, arguments);
+        let expected = format!("{what} needs cluster level 2, and the cluster has level 1; {remedy}");
+        assert!(
+            !ended.status.success() && ended.stderr.contains(&expected),
+            "{arguments:?}: {}",
+            ended.stderr
+        );
+    };
+    let shop = fs::read_to_string(fixture("shop.yaml")).expect("it can be read");
+    let other = "pipeline: other\nstages: {s: {from: sales, to: totals, plugin: builtin:aggregate, config: {values: {n: count}}}}";
+    for (changed, what) in [
+        (shop.replace("by: item", "idle: 1m"), ":26:5: error: \"idle\""),
+        (shop.replace("by: item", "by: $key"), "\"by: $key\""),
+        (shop.replace("by: [item]", "zone: UTC"), "the setting \"zone\" of builtin:aggregate"),
+        (other.to_owned(), "builtin:aggregate of this release"),
+    ] {
+        let (_dir, file) = pipeline_file(&changed);
+        ["validate", "apply"].into_iter().for_each(|command| refused(&[command, &text(&file)], what));
+    }
+    refused(&["plugin", "deploy", "shop/join", "builtin:join"], "builtin:join of this release");
+
+    let versions = |node: &Node| succeed(&admin(node, &["plugin", "versions", "shop/aggregate", "--json"]));
+    let before = versions(&node);
+    let warnings = succeed(&apply(&node, &fixture("shop.yaml")))["warnings"].to_string();
+    assert!(warnings.contains("builtin:aggregate stays at its older release"), "{warnings}");
+    assert_eq!(versions(&node), before);
+
+    let node = node.stop().with_settings(settings()).start();
+    assert_eq!(level(&node), 2);
+    succeed(&apply(&node, &fixture("shop.yaml")));
+    assert_eq!(versions(&node)["active"], 2);
+    counts_go_on(&node);
+    assert!(node.stop().status.success());
+}

@@ -27,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 use super::Pipelines;
 use super::attempts::retry_overtaken;
 use super::flush::FlushError;
+use super::level::BelowLevel2;
 use super::pauses::PauseError;
 use super::reset::ResetError;
 use crate::node::checks::CheckError;
@@ -269,28 +270,36 @@ impl Pipelines {
             basis: Basis { replaces: 0, newest: None },
             uploaded: BTreeSet::new(),
         };
-        let spec = match wanted.spec() {
+        let image = self.broker.metadata().image();
+        let below = BelowLevel2::of(&image);
+        let spec = match wanted.spec(below.as_ref()) {
             Ok(spec) => spec,
             Err(problems) => return refused(problems),
         };
-        let image = self.broker.metadata().image();
+        let mut kept = Vec::new();
         let (document, basis, uploaded) = match wanted {
             Wanted::File(mut request) => {
                 if let Err(problem) = self.uploads.add_builtins(&spec, &mut request.plugins) {
                     return refused(vec![problem]);
                 }
                 let (before, replaces) = PipelineDocument::find(&image, &spec.name);
-                let uploaded = request.plugins.values().cloned().collect();
-                let now_ms = self.clock.wall_ms();
                 // A document that can't be read is replaced, like a missing one.
                 let before = before.ok().flatten();
-                let document = PipelineDocument::applied(request, &spec, before.as_ref(), now_ms);
+                if let Some(below) = &below {
+                    kept = below.keep_builtins(&spec, before.as_ref(), &mut request.plugins);
+                }
+                let uploaded = request.plugins.values().cloned().collect();
+                let document =
+                    PipelineDocument::applied(request, &spec, before.as_ref(), self.clock.wall_ms());
                 (document, Basis { replaces, newest: Some(image.newest_document(PIPELINE)) }, uploaded)
             }
             Wanted::Document { document, read } => {
                 (document, Basis { replaces: read, newest: None }, BTreeSet::new())
             }
         };
+        if let Some(Err(problems)) = below.map(|below| below.check_components(&spec, &document)) {
+            return refused(problems);
+        }
         let topics = KnownTopics { image, broker: &self.broker, missing };
         let plugins = Uploaded { uploads: &self.uploads, document: &document };
         // This comes first, because the checks below start all plugins of the pipeline.
@@ -311,6 +320,7 @@ impl Pipelines {
             }
             validated.problems.extend(problems.into_iter().chain(self.check_changed_by(&spec)));
         }
+        validated.problems.extend(kept);
         Checked { validated, document: Some(document), basis, uploaded }
     }
 
@@ -384,10 +394,11 @@ impl Wanted {
         }
     }
 
-    fn spec(&self) -> Result<PipelineSpec, Vec<Problem>> {
-        match self {
-            Self::File(request) => parse(&request.file, &request.text),
-            Self::Document { document, .. } => document.spec(),
+    fn spec(&self, below: Option<&BelowLevel2>) -> Result<PipelineSpec, Vec<Problem>> {
+        match (self, below) {
+            (Self::File(request), None) => parse(&request.file, &request.text),
+            (Self::File(request), Some(below)) => below.parse(&request.file, &request.text),
+            (Self::Document { document, .. }, _) => document.spec(),
         }
     }
 }

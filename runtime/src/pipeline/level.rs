@@ -1,0 +1,83 @@
+//! The parts of a pipeline file that brokers of cluster level 1 would refuse or misread.
+
+use super::node::{self, Node, Value};
+use super::problem::{Place, Problems};
+use super::spec::{BUILTIN, parse};
+use super::yaml::yaml_options;
+
+/// The keys that the parts of a pipeline have had since level 2.
+const NEW_KEYS: [&str; 3] = ["time", "idle", "was"];
+
+/// The settings at level 1 of the built-in plugins that have more of them now.
+const OLD_SETTINGS: [(&str, &str); 5] = [
+    ("aggregate", "by window grace late emit values"),
+    ("enrich", "table by as missing"),
+    ("filter", "field header action equals not_equals in matches exists gt gte lt lte"),
+    ("join", "topics within grace unmatched"),
+    ("rekey", "by"),
+];
+
+/// Returns the name and the place of each thing in a file that needs level 2. Its mistakes are left to the parser.
+pub fn needs_of_level_2(text: &str) -> Vec<(String, Place)> {
+    let mut needs = Vec::new();
+    let root = node::parse(text, yaml_options(), &mut Problems::new(""));
+    let sections = root.iter().flat_map(entries).filter(|(name, ..)| !matches!(*name, "topics" | "plugins"));
+    let parts = sections.flat_map(|(_, _, section)| entries(section));
+    for (key, place, value) in parts.flat_map(|(_, _, part)| entries(part)) {
+        match (key, &value.value) {
+            ("by", Value::Map(_)) => needs.push(("\"by\" for each input".to_owned(), place)),
+            ("by", _) if names_key(value) => needs.push(("\"by: $key\"".to_owned(), place)),
+            _ if NEW_KEYS.contains(&key) => needs.push((format!("{key:?}"), place)),
+            _ => {}
+        }
+    }
+    let Ok(spec) = parse("", text) else { return needs };
+    for used in spec.stages.iter().flat_map(|stage| &stage.plugins) {
+        let Some(plugin) = spec.plugins.iter().find(|plugin| plugin.name == used.name) else { continue };
+        let is_plugin = |(name, _): &&(&str, &str)| plugin.file.strip_prefix(BUILTIN) == Some(*name);
+        let Some((_, old)) = OLD_SETTINGS.iter().find(is_plugin) else { continue };
+        let config = used.config.as_ref().unwrap_or(&plugin.config).as_object();
+        let settings = config.into_iter().flat_map(|config| config.keys());
+        let new = settings.filter(|setting| old.split(' ').all(|old| old != *setting));
+        needs.extend(new.map(|setting| (format!("the setting {setting:?} of {}", plugin.file), used.place)));
+    }
+    needs
+}
+
+fn entries(node: &Node) -> impl Iterator<Item = (&str, Place, &Node)> {
+    let entries = if let Value::Map(entries) = &node.value { entries.as_slice() } else { &[] };
+    entries.iter().map(|(key, value)| (key.name.as_str(), key.place, value))
+}
+
+fn names_key(by: &Node) -> bool {
+    match &by.value {
+        Value::String(field) => field == "$key",
+        Value::List(fields) => fields.iter().any(names_key),
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[track_caller]
+    fn check(stage: &str, expected: &[&str]) {
+        let plugins = "plugins: {time: {file: builtin:filter, config: {field: a, regex: b}}}";
+        let text = format!("pipeline: p\n{plugins}\nstages: {{was: {{from: a, to: b, {stage}}}}}");
+        assert_eq!(needs_of_level_2(&text).into_iter().map(|(what, _)| what).collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn only_new_keys_and_new_settings_need_level_2() {
+        check("by: [time, idle], plugin: builtin:aggregate, config: {by: a, window: 1m}", &[]);
+        check("time: a, idle: 1m, was: old", &["\"time\"", "\"idle\"", "\"was\""]);
+        check("by: {a: id}", &["\"by\" for each input"]);
+        check("by: [shop, $key]", &["\"by: $key\""]);
+        check(
+            "plugin: builtin:aggregate, config: {zone: UTC}",
+            &["the setting \"zone\" of builtin:aggregate"],
+        );
+        check("plugin: time", &["the setting \"regex\" of builtin:filter"]);
+    }
+}

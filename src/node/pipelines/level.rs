@@ -1,0 +1,95 @@
+//! Keeps pipelines to what all brokers understand, while the cluster is below level 2.
+//!
+//! Older brokers refuse new keys of a file. They would run the new built-in plugins with windows, but with the clock of
+//! a single partition, and the old plugins could not read their state after a way back.
+
+use std::collections::BTreeMap;
+
+use millstream_broker::metadata::MetadataImage;
+use millstream_runtime::pipeline::{
+    BUILTIN, PipelineSpec, Place, Problem, Severity, needs_of_level_2, parse,
+};
+
+use crate::builtin;
+use crate::node::document::PipelineDocument;
+use crate::node::plugin_hash;
+
+/// The built-in plugins whose components of this release need level 2.
+const NEW_STATE: [&str; 2] = ["aggregate", "join"];
+
+/// A cluster that is below level 2.
+pub(super) struct BelowLevel2 {
+    remedy: String,
+}
+
+impl BelowLevel2 {
+    /// Returns none if the cluster has level 2.
+    pub(super) fn of(image: &MetadataImage) -> Option<Self> {
+        let level = image.cluster_level();
+        let remedy = || level.remedy().unwrap_or_else(|| "try again in a moment".to_owned());
+        (level.current < 2).then(|| Self { remedy: remedy() })
+    }
+
+    /// Parses a file as the older brokers do. Returns an error for each part of it that needs level 2.
+    pub(super) fn parse(&self, file: &str, text: &str) -> Result<PipelineSpec, Vec<Problem>> {
+        let needs = needs_of_level_2(text).into_iter();
+        let refusals: Vec<Problem> = needs.map(|(what, place)| self.refusal(file, place, &what)).collect();
+        if refusals.is_empty() { parse(file, text) } else { Err(refusals) }
+    }
+
+    /// Replaces the built-in plugins in `plugins` by those that the pipeline has had `before`. Returns a warning for each.
+    pub(super) fn keep_builtins(
+        &self,
+        spec: &PipelineSpec,
+        before: Option<&PipelineDocument>,
+        plugins: &mut BTreeMap<String, String>,
+    ) -> Vec<Problem> {
+        let mut warnings = Vec::new();
+        for plugin in spec.plugins.iter().filter(|plugin| plugin.file.starts_with(BUILTIN)) {
+            let Some(stored) = before.and_then(|before| before.plugins.get(&plugin.file)) else { continue };
+            if plugins.insert(plugin.file.clone(), stored.clone()).is_some_and(|own| own != *stored) {
+                warnings.push(Problem {
+                    severity: Severity::Warning,
+                    file: spec.file.clone(),
+                    place: plugin.file_place,
+                    message: format!(
+                        "{} stays at its older release until the cluster has level 2",
+                        plugin.file
+                    ),
+                    remedy: Some(format!("{}; then apply the file again", self.remedy)),
+                });
+            }
+        }
+        warnings
+    }
+
+    /// Returns an error for each plugin that would run a component with new state, whether it was applied or deployed.
+    pub(super) fn check_components(
+        &self,
+        spec: &PipelineSpec,
+        document: &PipelineDocument,
+    ) -> Result<(), Vec<Problem>> {
+        let mut refusals = Vec::new();
+        for builtin in NEW_STATE.into_iter().filter_map(|name| builtin::find(name).ok()) {
+            let sha256 = plugin_hash(builtin.component);
+            for plugin in &spec.plugins {
+                let versions = document.versions.get(&plugin.name);
+                if versions.into_iter().flat_map(|of| of.running()).any(|version| version.sha256 == sha256) {
+                    let what = format!("{} of this release", builtin.reference());
+                    refusals.push(self.refusal(&spec.file, plugin.file_place, &what));
+                }
+            }
+        }
+        if refusals.is_empty() { Ok(()) } else { Err(refusals) }
+    }
+
+    fn refusal(&self, file: &str, place: Place, what: &str) -> Problem {
+        Problem {
+            severity: Severity::Error,
+            file: file.to_owned(),
+            place,
+            message: format!("{what} needs cluster level 2, and the cluster has level 1"),
+            remedy: Some(self.remedy.clone()),
+        }
+    }
+}
