@@ -6,6 +6,7 @@
 //! so that a busy partition does not starve the others.
 
 mod aborted;
+mod alignment;
 mod leader_request;
 mod position;
 mod whole_batches;
@@ -19,6 +20,7 @@ use millstream_runtime::stage::{FetchedPartition, SeekTo, TopicPartition};
 use millstream_wire::{ApiKey, ErrorCode};
 use tokio::time::Instant;
 
+use self::alignment::{backlog_times, hold_back};
 use self::leader_request::{Answer, LeaderRequest, PartitionAnswer, drive, first_answered};
 use self::position::{Place, Position};
 use self::whole_batches::{FetchedBatches, whole_batches};
@@ -96,6 +98,11 @@ impl<C: Connector> Fetcher<C> {
     async fn send_requests(&mut self) -> Result<(), ClientError> {
         let now = Instant::now();
         self.positions.iter_mut().for_each(|position| position.end_wait(now));
+        let is_overdue = |request: &&LeaderRequest| request.waits_until < now;
+        let is_read = |position: &Position| {
+            !self.requests.iter().filter(is_overdue).any(|request| request.covers(position))
+        };
+        hold_back(self.positions.iter_mut(), is_read, now);
         let due = self.positions.iter().filter(|position| position.is_due(now));
         let due: Vec<TopicPartition> = due.map(|position| position.partition.clone()).collect();
         let leaders = self.cluster.leaders(&due).await?;
@@ -224,6 +231,8 @@ fn accept_partition(
     let PartitionAnswer { partition, code, log_start_offset, last_stable_offset, aborted, records } = answer;
     let TopicPartition { topic, partition: index } = &partition;
     let Some(offset) = position.place.offset else { return Ok(None) };
+    // An answer that is full has no records for the last partitions.
+    position.backlog.take_if(|_| code != ErrorCode::NONE || offset >= last_stable_offset);
     match code {
         ErrorCode::NONE => position.reset_retry(),
         ErrorCode::OFFSET_OUT_OF_RANGE => {
@@ -247,12 +256,14 @@ fn accept_partition(
     let Some(FetchedBatches { batches, next_offset }) = found else { return Ok(None) };
     position.place.offset = Some(next_offset);
     let TopicPartition { topic, partition } = partition;
-    Ok(Some(FetchedPartition {
+    let fetched = FetchedPartition {
         topic,
         partition,
         position: offset,
         log_start_offset,
         last_stable_offset,
         batches,
-    }))
+    };
+    position.backlog = backlog_times(&fetched, next_offset);
+    Ok(Some(fetched))
 }

@@ -1,5 +1,6 @@
 //! The position of a partition: the offset from which it is read next.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use millstream_runtime::stage::{SeekTo, TopicPartition};
@@ -28,6 +29,8 @@ pub(super) struct Position {
     pub(super) paused: bool,
     /// The time before which the partition is not read again.
     pub(super) retry_at: Option<Instant>,
+    /// The timestamps of its last fetch, if it has more records.
+    pub(super) backlog: Option<RangeInclusive<i64>>,
     /// The last wait after an error.
     retry_after: Duration,
 }
@@ -35,7 +38,7 @@ pub(super) struct Position {
 impl Position {
     pub(super) fn new(partition: TopicPartition, offset: Option<i64>) -> Self {
         let place = Place { offset, begin: TIMESTAMP_EARLIEST };
-        Self { partition, place, paused: false, retry_at: None, retry_after: Duration::ZERO }
+        Self { partition, place, paused: false, retry_at: None, backlog: None, retry_after: Duration::ZERO }
     }
 
     pub(super) fn is_due(&self, now: Instant) -> bool {
@@ -51,12 +54,13 @@ impl Position {
             SeekTo::Paused => (self.place.offset, self.place.begin, true),
         };
         (self.place, self.paused, self.retry_at) = (Place { offset, begin }, paused, None);
+        self.backlog = None;
     }
 
     /// Delays the next attempt to read the partition.
     pub(super) fn retry_later(&mut self, now: Instant) {
         self.retry_after = (self.retry_after * 2).clamp(RETRY_FIRST, RETRY_LONGEST);
-        self.retry_at = Some(now + self.retry_after);
+        (self.retry_at, self.backlog) = (Some(now + self.retry_after), None);
     }
 
     /// Records that the partition could be read, which resets the waits.
