@@ -31,6 +31,8 @@ mod operations;
 mod pauses;
 #[path = "pipeline/projects.rs"]
 mod projects;
+#[path = "pipeline/random.rs"]
+mod random;
 #[path = "pipeline/redpanda.rs"]
 mod redpanda;
 #[path = "pipeline/runners.rs"]
