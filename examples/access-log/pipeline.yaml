@@ -1,4 +1,4 @@
-# From the lines of a web server's access log to its errors, counted by status and path, and by minute.
+# From the lines of a web server's access log to its errors, counted by status and path and by minute, and to its requests in each hour.
 pipeline: access-log
 
 topics:
@@ -6,6 +6,8 @@ topics:
     partitions: 3
   access-log.parsed:          # JSON, by client
     partitions: 3
+    config:
+      retention.ms: -1        # its records have the times of their requests, which can be years ago
   access-log.rejected:        # lines that are none, with the reason in their headers
     partitions: 1
   access-log.errors:          # JSON, by status and path: compaction leaves the newest count of each
@@ -17,12 +19,18 @@ topics:
     partitions: 1
     config:
       cleanup.policy: compact
+  access-log.per-hour:        # JSON: the requests of each status and hour, written once when the hour is over
+    partitions: 1
+    config:
+      retention.ms: -1
 
 # The plugins ship with the binary: `millstream plugin list --builtin` lists them all.
 stages:
   parse:
     from: access-log
     plugin: builtin:access-log-parser
+    config:
+      timestamp: request      # windows go by the time in the log
     to: access-log.parsed
     on_error:
       dead_letter: access-log.rejected
@@ -40,3 +48,12 @@ stages:
       by: [{first: 16, of: time}]   # the minute in the log, like 2015-05-17T10:05
       values: {errors: count}
     to: access-log.per-minute
+  per-hour:                   # an hour closes when all three partitions of the log have passed it
+    from: access-log.parsed
+    plugin: builtin:aggregate
+    config:
+      by: [status]
+      window: 1h
+      grace: 2m               # a server logs a request when it ends, with the time at which it began
+      values: {requests: count}
+    to: access-log.per-hour

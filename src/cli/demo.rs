@@ -1,4 +1,4 @@
-//! `millstream demo`: shows the whole path of a record. It starts a node, applies a pipeline of three plugins,
+//! `millstream demo`: shows the whole path of a record. It starts a node, applies a pipeline of four stages,
 //! produces an access log, and prints the pipeline's output while it runs.
 
 mod feed;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use millstream_broker::config::BrokerConfig;
 use millstream_runtime::stage::{StageState, StageStatus};
 
-use self::feed::{ErrorRecord, Follower, MinuteRecord, Sent, send_lines};
+use self::feed::{ErrorRecord, Follower, HourRecord, MinuteRecord, Sent, send_lines};
 use self::report::Report;
 use super::clock::Stopwatch;
 use super::failure::Failure;
@@ -23,16 +23,19 @@ use super::up::{chain, runtime};
 use crate::node::{ApplyRequest, Node, SECURITY_DIR};
 
 const PIPELINE_FILE: &str = "examples/access-log/pipeline.yaml";
+const PIPELINE_NAME: &str = "access-log";
 const PIPELINE: &str = include_str!("../../examples/access-log/pipeline.yaml");
 const SAMPLE: &[u8] = include_bytes!("../../examples/access-log/access.log");
 
 const INPUT_TOPIC: &str = "access-log";
 const OUTPUT_TOPIC: &str = "access-log.errors";
 const MINUTES_TOPIC: &str = "access-log.per-minute";
+const HOURS_TOPIC: &str = "access-log.per-hour";
 const PARSE_STAGE: &str = "parse";
 const ERRORS_STAGE: &str = "errors";
 const MINUTES_STAGE: &str = "per-minute";
-/// What the last stage remembers.
+const HOURS_STAGE: &str = "per-hour";
+/// What the stage of the minutes remembers.
 const MINUTES_STORE: &str = "access-log/per-minute/totals";
 
 /// Pause between two checks of the stages' counters.
@@ -105,6 +108,9 @@ fn show(
         ))?;
         output.line("pipeline access-log -> [access-log-parser] -> access-log.parsed -> [access-log-errors] -> access-log.errors")?;
         output.line("         access-log.errors -> [aggregate] -> access-log.per-minute")?;
+        output.line(
+            "         access-log.parsed -> [aggregate, in windows of an hour] -> access-log.per-hour",
+        )?;
         output.line(format_args!("input    {}", input_name(args.input.as_ref())))?;
         output.line("")?;
         output.flush()?;
@@ -112,15 +118,20 @@ fn show(
     let watch = Stopwatch::start();
     let mut errors = Follower::<ErrorRecord>::start(&address, OUTPUT_TOPIC)?;
     let mut minutes = Follower::<MinuteRecord>::start(&address, MINUTES_TOPIC)?;
+    let mut hours = Follower::<HourRecord>::start(&address, HOURS_TOPIC)?;
     // The followers see all results that come after this.
     let before = counts(&parts.queries.stages());
     let sent = send_lines(&address, INPUT_TOPIC, args.input.as_deref(), SAMPLE, interrupt)?;
     let mut report = Report::new(output.json());
-    let mut progress = Progress::default();
+    let (mut progress, mut seconds) = (Progress::default(), None);
     loop {
         errors.take(|error| report.show(error, output))?;
         minutes.take(|minute| {
             report.count(minute);
+            Ok(())
+        })?;
+        hours.take(|hour| {
+            report.add(hour);
             Ok(())
         })?;
         let stages = parts.queries.stages();
@@ -128,15 +139,23 @@ fn show(
             return Err(Failure::Incomplete(failed));
         }
         let now = counts(&stages);
-        if interrupt.requested() || now.is_done(&before, &sent, report.complete()) {
+        let new = now.since(&before);
+        if interrupt.requested() || (seconds.is_some() && report.in_windows() + new.late >= new.parsed) {
             break;
+        }
+        if seconds.is_none() && now.is_done(&before, &sent, report.complete()) {
+            seconds = Some(watch.seconds());
+            // The log has ended, so no later line closes its last hour.
+            let flushed = runtime.block_on(parts.pipelines.flush(PIPELINE_NAME));
+            flushed.map_err(|error| Failure::Node(chain(&error)))?;
+            progress.at_seconds = watch.seconds();
         }
         if progress.stalled(&now, &watch) {
             return Err(Failure::Incomplete(format!("the pipeline made no progress for {STALL_MAX:?}")));
         }
         std::thread::sleep(LOOK_INTERVAL);
     }
-    let seconds = watch.seconds();
+    let seconds = seconds.unwrap_or_else(|| watch.seconds());
     report.finish(&sent, &counts(&parts.queries.stages()).since(&before), seconds, output)
 }
 
@@ -169,6 +188,8 @@ struct Counts {
     examined: u64,
     kept: u64,
     grouped: u64,
+    windowed: u64,
+    late: u64,
 }
 
 fn counts(stages: &[StageStatus]) -> Counts {
@@ -181,6 +202,8 @@ fn counts(stages: &[StageStatus]) -> Counts {
         examined: errors.map_or(0, |stage| stage.records_in),
         kept: errors.map_or(0, |stage| stage.records_out),
         grouped: minutes.map_or(0, |stage| stage.records_in),
+        windowed: stage(HOURS_STAGE).map_or(0, |stage| stage.records_in),
+        late: stage(HOURS_STAGE).map_or(0, |stage| stage.records_late),
     }
 }
 
@@ -193,6 +216,8 @@ impl Counts {
             examined: self.examined - before.examined,
             kept: self.kept - before.kept,
             grouped: self.grouped - before.grouped,
+            windowed: self.windowed - before.windowed,
+            late: self.late - before.late,
         }
     }
 
@@ -204,6 +229,7 @@ impl Counts {
         now.read >= sent.lines
             && now.examined >= now.parsed
             && now.grouped >= now.kept
+            && now.windowed >= now.parsed
             && complete >= now.kept
     }
 }

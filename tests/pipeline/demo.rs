@@ -14,19 +14,28 @@ fn sample() -> Vec<String> {
     text.lines().map(str::to_owned).collect()
 }
 
-/// Returns the minute of a line, if its status is an error. All valid lines of the sample are of May 2015, in UTC.
-fn error_minute(line: &str) -> Option<String> {
+/// Returns the minute and the status of a line. All valid lines of the sample are of May 2015, in UTC.
+fn request(line: &str) -> Option<(String, u16)> {
     let (_, rest) = line.split_once('[')?;
     let (time, rest) = rest.split_once("] \"")?;
     let (_, rest) = rest.split_once("\" ")?;
     let status: u16 = rest.get(..3)?.parse().ok()?;
     let (day, clock) = time.split_once("/May/2015:")?;
-    (status >= 400).then(|| format!("2015-05-{day}T{}", &clock[..5]))
+    Some((format!("2015-05-{day}T{}", &clock[..5]), status))
+}
+
+fn by_hour(lines: &[String]) -> Value {
+    let mut hours: BTreeMap<String, BTreeMap<u16, u64>> = BTreeMap::new();
+    for (minute, status) in lines.iter().filter_map(|line| request(line)) {
+        *hours.entry(format!("{}:00:00Z", &minute[..13])).or_default().entry(status).or_default() += 1;
+    }
+    assert_eq!(hours.values().flat_map(BTreeMap::values).sum::<u64>(), 310);
+    json!(hours)
 }
 
 fn plain_computation(lines: &[String]) -> ByMinute {
     let mut minutes = ByMinute::new();
-    for minute in lines.iter().filter_map(|line| error_minute(line)) {
+    for (minute, _) in lines.iter().filter_map(|line| request(line)).filter(|(_, status)| *status >= 400) {
         *minutes.entry(minute).or_default() += 1;
     }
     assert_eq!(minutes.values().sum::<u64>(), 45, "{minutes:?}");
@@ -87,5 +96,8 @@ fn the_demo_continues_its_counts_in_the_same_directory() {
             expected.iter().map(|(minute, errors)| (minute.clone(), errors * run)).collect();
         assert_eq!(report["by_minute"], json!(by_minute), "run {run}: {report:#}");
         assert_eq!((&report["kept"], &report["by_status"]["404"]), (&json!(45), &json!(37)), "run {run}");
+        // No window is written twice.
+        let (hours, late) = if run == 1 { (by_hour(&sample()), 0) } else { (json!({}), 310) };
+        assert_eq!((&report["by_hour"], &report["late"]), (&hours, &json!(late)), "run {run}");
     }
 }

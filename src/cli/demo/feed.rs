@@ -1,4 +1,4 @@
-//! The Kafka clients of the demo: one produces the log's lines, the others consume the errors and their counts.
+//! The Kafka clients of the demo: one produces the log's lines, the others consume the errors and the counts.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
@@ -51,6 +51,15 @@ pub(super) struct MinuteRecord {
     /// The minute in the log, like `2015-05-17T10:05`.
     pub(super) time: Option<String>,
     pub(super) errors: u64,
+}
+
+/// An output record of the windows: the requests of one status in one hour.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub(super) struct HourRecord {
+    pub(super) status: u16,
+    /// Milliseconds since 1970.
+    pub(super) start: i64,
+    pub(super) requests: u64,
 }
 
 /// Number of lines that were not acknowledged.

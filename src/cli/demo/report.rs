@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::json;
 
 use super::Counts;
-use super::feed::{ErrorRecord, MinuteRecord, Sent};
+use super::feed::{ErrorRecord, HourRecord, MinuteRecord, Sent};
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, Table, human_bytes};
 
@@ -14,7 +14,7 @@ const SHOWN_ALL: u64 = 40;
 const SHOWN_ONE_IN: u64 = 50;
 /// Most rows of the table of paths.
 const TOP_ROWS: usize = 10;
-/// Most rows of the table of minutes.
+/// Most rows of the tables of minutes and hours.
 const MINUTE_ROWS: usize = 5;
 
 /// Most characters of a path that are shown.
@@ -31,6 +31,11 @@ fn shortened(path: &str) -> String {
     shown
 }
 
+/// Returns a text like `37 x 404, 3 x 500`.
+fn listed(by_status: &BTreeMap<u16, u64>) -> String {
+    by_status.iter().map(|(status, count)| format!("{count} x {status}")).collect::<Vec<_>>().join(", ")
+}
+
 pub(super) struct Report {
     json: bool,
     shown: u64,
@@ -40,6 +45,9 @@ pub(super) struct Report {
     grouped: u64,
     /// The pipeline's own counts. They go on when the demo runs again with the same data.
     by_minute: BTreeMap<String, u64>,
+    /// The requests of the windows that have closed, by their start and status.
+    by_hour: BTreeMap<String, BTreeMap<u16, u64>>,
+    in_windows: u64,
 }
 
 impl Report {
@@ -51,6 +59,8 @@ impl Report {
             by_path: BTreeMap::new(),
             grouped: 0,
             by_minute: BTreeMap::new(),
+            by_hour: BTreeMap::new(),
+            in_windows: 0,
         }
     }
 
@@ -63,6 +73,16 @@ impl Report {
     pub(super) fn count(&mut self, minute: MinuteRecord) {
         self.grouped += 1;
         self.by_minute.insert(minute.time.unwrap_or_else(|| "-".to_owned()), minute.errors);
+    }
+
+    pub(super) fn add(&mut self, HourRecord { status, start, requests }: HourRecord) {
+        self.in_windows += requests;
+        self.by_hour.entry(crate::timestamp::format(start)).or_default().insert(status, requests);
+    }
+
+    /// Returns the number of requests in the windows that have been received.
+    pub(super) fn in_windows(&self) -> u64 {
+        self.in_windows
     }
 
     /// Counts an error, and prints it unless there are too many.
@@ -91,7 +111,7 @@ impl Report {
             return output.document(&json!({
                 "lines_sent": sent.lines, "bytes_sent": sent.bytes, "read": counts.read,
                 "parsed": counts.parsed, "rejected": counts.rejected, "kept": counts.kept,
-                "by_status": self.by_status, "by_minute": self.by_minute,
+                "by_status": self.by_status, "by_minute": self.by_minute, "by_hour": self.by_hour, "late": counts.late,
                 "seconds": seconds, "lines_per_second": rate,
             }));
         }
@@ -105,8 +125,8 @@ impl Report {
         output.table(&table)?;
         output.line("")?;
         output.table(&self.worst_minutes())?;
-        let statuses: Vec<String> =
-            self.by_status.iter().map(|(status, count)| format!("{count} x {status}")).collect();
+        output.line("")?;
+        output.table(&self.last_hours())?;
         output.line("")?;
         output.line(format_args!("read      {} lines, {}", counts.read, human_bytes(sent.bytes)))?;
         output.line(format_args!("parsed    {}", counts.parsed))?;
@@ -114,10 +134,27 @@ impl Report {
             "rejected  {} (no access log lines; in topic access-log.rejected)",
             counts.rejected
         ))?;
-        output.line(format_args!("kept      {} errors: {}", counts.kept, statuses.join(", ")))?;
+        output.line(format_args!("kept      {} errors: {}", counts.kept, listed(&self.by_status)))?;
+        let windows: usize = self.by_hour.values().map(BTreeMap::len).sum();
+        output.line(format_args!(
+            "counted   {} requests in {windows} windows of a status and an hour",
+            self.in_windows
+        ))?;
+        if counts.late > 0 {
+            let why = "their hours were closed before, by later lines or by an earlier run";
+            output.line(format_args!("late      {} requests: {why}", counts.late))?;
+        }
         output.line(format_args!(
             "took      {seconds:.2} s, {rate:.0} lines/s through the pipeline, every record on disk"
         ))
+    }
+
+    fn last_hours(&self) -> Table {
+        let mut table = Table::new(["LAST HOURS", "REQUESTS"]);
+        for (hour, by_status) in self.by_hour.iter().skip(self.by_hour.len().saturating_sub(MINUTE_ROWS)) {
+            table.row([hour.clone(), listed(by_status)]);
+        }
+        table
     }
 
     fn worst_minutes(&self) -> Table {
