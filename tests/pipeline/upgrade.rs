@@ -154,6 +154,7 @@ fn below_level_2_a_pipeline_gets_nothing_that_older_brokers_would_misread() {
         let (_dir, file) = pipeline_file(&changed);
         ["validate", "apply"].into_iter().for_each(|command| refused(&[command, &text(&file)], what));
     }
+    refused(&["pipeline", "flush", "shop"], "a flush");
     refused(&["plugin", "deploy", "shop/join", "builtin:join"], "builtin:join of this release");
 
     let versions = |node: &Node| succeed(&admin(node, &["plugin", "versions", "shop/aggregate", "--json"]));

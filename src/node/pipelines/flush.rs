@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::Pipelines;
 use super::apply::PipelineError;
+use super::level::BelowLevel2;
 use crate::node::document::problem_of;
 use crate::node::flows::{FLUSH, FlushDocument};
 
@@ -37,6 +38,8 @@ pub(crate) enum FlushError {
     NotDone(String),
     #[error("the flush is not complete, because the node is stopping: run it again")]
     Stopping,
+    #[error("{0}")]
+    Level(String),
 }
 
 #[derive(Debug, Serialize)]
@@ -50,6 +53,9 @@ pub(crate) struct FlushOutcome {
 impl Pipelines {
     /// Returns when the results of all records that were written before are in their topics.
     pub(crate) async fn flush(self: &Arc<Self>, pipeline: &str) -> Result<FlushOutcome, PipelineError> {
+        if let Some(below) = BelowLevel2::of(&self.broker.metadata().image()) {
+            return Err(FlushError::Level(below.reason("a flush")).into());
+        }
         let (spec, until) = (self.applied_spec(pipeline)?, Instant::now() + FLUSH_TIME_MAX);
         let mut flows: Vec<Flow> =
             spec.stages.iter().filter_map(|stage| self.flows.flow(pipeline, &stage.name)).collect();

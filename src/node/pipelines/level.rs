@@ -17,6 +17,8 @@ use crate::node::plugin_hash;
 /// The built-in plugins whose components of this release need level 2.
 const NEW_STATE: [&str; 2] = ["aggregate", "join"];
 
+const NEEDS_LEVEL_2: &str = "needs cluster level 2, and the cluster has level 1";
+
 /// A cluster that is below level 2.
 pub(super) struct BelowLevel2 {
     remedy: String,
@@ -83,12 +85,17 @@ impl BelowLevel2 {
         if refusals.is_empty() { Ok(()) } else { Err(refusals) }
     }
 
+    /// Returns the reason why something is refused, with the remedy.
+    pub(super) fn reason(&self, what: &str) -> String {
+        format!("{what} {NEEDS_LEVEL_2}; {}", self.remedy)
+    }
+
     fn refusal(&self, file: &str, place: Place, what: &str) -> Problem {
         Problem {
             severity: Severity::Error,
             file: file.to_owned(),
             place,
-            message: format!("{what} needs cluster level 2, and the cluster has level 1"),
+            message: format!("{what} {NEEDS_LEVEL_2}"),
             remedy: Some(self.remedy.clone()),
         }
     }
