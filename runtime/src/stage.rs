@@ -44,6 +44,7 @@ mod timers;
 mod topic;
 mod track_record;
 mod unit;
+mod warnings;
 mod worker;
 
 pub mod memory;

@@ -198,8 +198,8 @@ pub(super) fn event_time(time_ms: Option<i64>, held_back_by: Option<&str>) -> Op
     }
 }
 
-/// Prints why a stage does not run, its trials and rollbacks, the size of its state, and the last record that it
-/// rejected.
+/// Prints why a stage does not run, its warnings, its trials and rollbacks, the size of its state, and the last record
+/// that it rejected.
 fn stage_remarks(stage: &Value, output: &mut Output) -> Result<(), Failure> {
     let text = |key: &str| stage[key].as_str();
     let name = format!("{}/{}", text("pipeline").unwrap_or_default(), text("stage").unwrap_or_default());
@@ -211,6 +211,9 @@ fn stage_remarks(stage: &Value, output: &mut Output) -> Result<(), Failure> {
         };
         let state = text("state").unwrap_or_default();
         output.line(format_args!("{name}: {state}{plugin}{batch}: {reason}"))?;
+    }
+    for warning in stage["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+        output.line(format_args!("{name}: warning: {warning}"))?;
     }
     for plugin in stage["plugins"].as_array().into_iter().flatten() {
         let canary = &plugin["canary"];

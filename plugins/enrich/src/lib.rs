@@ -16,7 +16,7 @@ use std::borrow::Cow;
 
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
-use millstream_sdk::{Decimal, JsonObject};
+use millstream_sdk::{Decimal, Expected, JsonObject};
 use serde::Deserialize;
 
 /// The pipeline's `config:`.
@@ -44,6 +44,8 @@ enum Missing {
 struct Enrich {
     config: Config,
     table: State<Bytes>,
+    /// The field `by`, or else the record's key.
+    key: Expected,
     /// True after a key was missing.
     is_checked: bool,
 }
@@ -54,7 +56,8 @@ impl Transform for Enrich {
 
     fn new(config: Config) -> Result<Self> {
         let table = State::open(&config.table)?;
-        Ok(Self { config, table, is_checked: false })
+        let key = config.by.as_deref().map_or_else(|| Expected::named("a key"), Expected::field);
+        Ok(Self { config, table, key, is_checked: false })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
@@ -67,6 +70,7 @@ impl Transform for Enrich {
             Some(path) => key_in(&mut object, path)?.map(|key| key.into_bytes().into()),
             None => record.key().map(Cow::Borrowed),
         };
+        self.key.note(key.is_some());
         let value = key.as_deref().map_or(Ok(None), |key| self.table.get(key))?;
         if value.is_none() {
             self.warn_if_empty()?;

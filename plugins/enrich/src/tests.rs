@@ -77,3 +77,12 @@ fn an_empty_table_is_logged_once() {
     let outcome = enriched(r#"{"table": "customers"}"#, [Input::value("{}").key("c9")]);
     assert_eq!(outcome.log, []);
 }
+
+#[test]
+fn a_field_that_no_record_has_is_reported() {
+    let mut harness = Harness::<Enrich>::new(r#"{"table": "customers", "by": "custmer"}"#).unwrap();
+    harness.run([r#"{"customer": 7}"#]).unwrap();
+    assert_eq!(harness.missing(), [r#"the field "custmer""#]);
+    harness.run([r#"{"custmer": 7}"#]).unwrap();
+    assert!(harness.missing().is_empty());
+}

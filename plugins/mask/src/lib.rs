@@ -14,7 +14,7 @@
 use std::collections::BTreeMap;
 
 use millstream_sdk::prelude::*;
-use millstream_sdk::{Decimal, JsonObject};
+use millstream_sdk::{Decimal, Expected, JsonObject};
 use serde::Deserialize;
 
 /// The pipeline's `config:`.
@@ -29,14 +29,22 @@ struct Config {
     round: BTreeMap<String, u32>,
 }
 
-struct Mask(Config);
+/// The fields, in the order in which they are changed.
+struct Mask(Vec<(String, Change, Expected)>);
+
+#[derive(Clone, Copy)]
+enum Change {
+    Hide,
+    Remove,
+    Round(u32),
+}
 
 #[transform]
 impl Transform for Mask {
     type Config = Config;
 
     fn new(config: Config) -> Result<Self> {
-        let Config { hide, remove, round } = &config;
+        let Config { hide, remove, round } = config;
         if hide.is_empty() && remove.is_empty() && round.is_empty() {
             return Err(Error::stop("nothing is masked: name fields in `hide`, `remove` or `round`"));
         }
@@ -45,7 +53,14 @@ impl Transform for Mask {
                 "`round` keeps {places} decimal places of {name:?}: use at most 15"
             )));
         }
-        Ok(Self(config))
+        let hide = hide.into_iter().map(|path| (path, Change::Hide));
+        let remove = remove.into_iter().map(|path| (path, Change::Remove));
+        let round = round.into_iter().map(|(path, places)| (path, Change::Round(places)));
+        let field = |(path, change): (String, Change)| {
+            let expected = Expected::field(&path);
+            (path, change, expected)
+        };
+        Ok(Self(hide.chain(remove).chain(round).map(field).collect()))
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
@@ -53,19 +68,22 @@ impl Transform for Mask {
             out.keep(&record);
             return Ok(());
         }
-        let Config { hide, remove, round } = &self.0;
         let mut object = record.json_object()?;
-        for path in hide {
-            object.change_path(path, |object, name| object.set(name, "***"))?;
-        }
-        for path in remove {
-            object.change_path(path, |object, name| {
-                object.remove(name);
-                Ok(())
-            })?;
-        }
-        for (path, places) in round {
-            object.change_path(path, |object, name| self::round(object, name, *places))?;
+        for (path, change, expected) in &self.0 {
+            let mut is_found = false;
+            let changed = object.change_path(path, |object, name| {
+                is_found = true;
+                match *change {
+                    Change::Hide => object.set(name, "***"),
+                    Change::Remove => {
+                        object.remove(name);
+                        Ok(())
+                    }
+                    Change::Round(places) => round(object, name, places),
+                }
+            });
+            expected.note(is_found);
+            changed?;
         }
         out.record(&record).value(&object).emit()
     }
@@ -107,6 +125,7 @@ mod tests {
         assert_eq!(texts, [Some(expected[0]), Some(expected[1]), None]);
         assert_eq!(outcome.rejected.len(), 2);
         assert_eq!(outcome.rejected[1].reason, "c is no number");
+        assert_eq!(harness.missing(), [r#"the field "absent""#]);
     }
 
     /// Regression: long ids ended in other digits, and fields changed their order, because the whole value was parsed

@@ -22,6 +22,7 @@ mod compact;
 use std::fmt::Write as _;
 
 use hmac::{Hmac, KeyInit, Mac};
+use millstream_sdk::Expected;
 use millstream_sdk::prelude::*;
 use serde::Deserialize;
 use sha2::Sha256;
@@ -44,7 +45,7 @@ fn key_name() -> String {
 }
 
 struct Pseudonymize {
-    fields: Vec<String>,
+    fields: Vec<(Expected, String)>,
     mac: Hmac<Sha256>,
 }
 
@@ -62,6 +63,7 @@ impl Transform for Pseudonymize {
             return Err(Error::stop(format!("the key {key:?} is shorter than {KEY_BYTES_MIN} bytes")));
         }
         let mac = Hmac::new_from_slice(&secret).map_err(|error| Error::stop(error.to_string()))?;
+        let fields = fields.into_iter().map(|path| (Expected::field(&path), path)).collect();
         Ok(Self { fields, mac })
     }
 
@@ -72,13 +74,16 @@ impl Transform for Pseudonymize {
         }
         let mut object = record.json_object()?;
         let mut made = 0;
-        for path in &self.fields {
+        for (expected, path) in &self.fields {
+            let mut is_found = false;
             object.change_path(path, |object, name| {
+                is_found = true;
                 let Some(json) = object.get(name).filter(|json| *json != "null") else { return Ok(()) };
                 let pseudonym = self.pseudonym(path, &compact::json(json)?);
                 made += 1;
                 object.set(name, &pseudonym)
             })?;
+            expected.note(is_found);
         }
         metrics::counter("pseudonyms", made)?;
         out.record(&record).value(&object).emit()
@@ -107,6 +112,14 @@ mod tests {
     use super::Pseudonymize;
 
     const KEY: (&str, &str) = ("pseudonyms", "0123456789abcdef");
+
+    #[test]
+    fn a_field_that_no_record_has_is_reported() {
+        let mut harness =
+            Harness::<Pseudonymize>::with_secrets(r#"{"fields": ["a", "emial"]}"#, [KEY]).unwrap();
+        harness.run([r#"{"email": "eve"}"#, r#"{"a": null}"#]).unwrap();
+        assert_eq!(harness.missing(), [r#"the field "emial""#]);
+    }
 
     #[test]
     fn equal_values_get_equal_pseudonyms_that_depend_on_the_key_and_the_field() {

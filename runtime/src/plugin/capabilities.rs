@@ -7,6 +7,7 @@ use std::sync::Arc;
 use wasmtime::component::Resource;
 
 use super::bindings::imports::{config, metrics, secrets};
+use super::expected::Expected;
 use super::host::HostState;
 use super::metrics::{MetricError, PluginMetrics};
 use crate::environment::Environment;
@@ -18,12 +19,13 @@ pub struct Capabilities {
     pub(crate) grants: Grants,
     pub(crate) environment: Environment,
     pub(crate) metrics: Arc<PluginMetrics>,
+    pub(crate) expected: Arc<Expected>,
 }
 
 impl Capabilities {
     /// Creates capabilities whose metrics are not exported, for the trial of a plugin.
     pub fn for_trial(grants: Grants, environment: Environment) -> Self {
-        Self { grants, environment, metrics: Arc::new(PluginMetrics::unexported()) }
+        Self { grants, environment, metrics: Arc::new(PluginMetrics::unexported()), expected: Arc::default() }
     }
 }
 

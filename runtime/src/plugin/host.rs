@@ -56,6 +56,9 @@ impl HostState {
     }
 
     pub(super) fn log_line(&self, level: LogLevel, message: &str) {
+        if level == LogLevel::Trace && self.capabilities.expected.note(&self.mask(message)) {
+            return;
+        }
         self.log.lock().expect("no code panics while it holds this lock").line(level, message);
     }
 

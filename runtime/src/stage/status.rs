@@ -13,6 +13,7 @@ use super::spec::{StagePlugin, StageSpec, plugin_principal};
 use super::tap::Taps;
 use super::track_record::PROVEN_RECORDS_MIN;
 use super::unit::UnitCounts;
+use super::warnings::Warnings;
 use crate::batch::Position;
 use crate::clock::SharedClock;
 use crate::engine::{Contract, PluginForm};
@@ -183,6 +184,11 @@ pub struct StageStatus {
     pub last_rollback: Option<String>,
     /// For an ingest or a view, the reason why the last failed batch was not mapped.
     pub last_failure: Option<String>,
+    /// Signs that the results may not be the intended ones, each with its remedy.
+    pub warnings: Vec<String>,
+    /// Warnings that the records of this node have refuted. They don't hold, even if another node has them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub refuted_warnings: Vec<String>,
 }
 
 /// The state that the tasks of a stage share.
@@ -207,6 +213,7 @@ pub(crate) struct StageShared {
     /// None if the stage commits no notes about time.
     pub(crate) event_time: Option<EventTime>,
     status: Mutex<MutableStatus>,
+    warnings: Warnings,
 }
 
 /// The variable part of the status. Its lock also makes changes of several counters atomic, see `count_commit`.
@@ -258,6 +265,7 @@ impl StageShared {
             states: None,
             event_time: None,
             status: Mutex::new(status),
+            warnings: Warnings::default(),
         }
     }
 
@@ -343,6 +351,12 @@ impl StageShared {
         status.last_failure = Some(reason.to_owned());
     }
 
+    /// Shows a warning in the status, in the place of the last one with this key. `None` removes it.
+    #[allow(dead_code, reason = "only plugins have warnings so far")]
+    pub(crate) fn set_warning(&self, key: &str, warning: Option<String>) {
+        self.warnings.set(key, warning);
+    }
+
     /// Counts a batch of an ingest or a view.
     pub(crate) fn count_inline(&self, counts: &UnitCounts) {
         let _status = self.status.lock().expect("no code panics while it holds this lock");
@@ -384,6 +398,7 @@ impl StageShared {
             grants: plugin.grants.clone(),
             environment: self.environment.clone(),
             metrics: Arc::clone(&self.plugin_metrics[index]),
+            expected: self.warnings.expected_by(index, plugin),
         };
         let mut config = plugin.instance_config(&self.spec, &self.clock, capabilities);
         config.log = self.keep_lines(plugin, config.log);
@@ -456,6 +471,7 @@ impl StageShared {
         };
         let (event_time_ms, held_back_by) =
             self.event_time.as_ref().map(EventTime::status).unwrap_or_default();
+        let (warnings, refuted_warnings) = self.warnings.list(&deployment.plugins);
         StageStatus {
             pipeline: spec.pipeline.clone(),
             stage: spec.name.clone(),
@@ -484,6 +500,8 @@ impl StageShared {
             last_rejection: status.last_rejection.clone(),
             last_rollback: status.last_rollback.clone(),
             last_failure: status.last_failure.clone(),
+            warnings,
+            refuted_warnings,
         }
     }
 }

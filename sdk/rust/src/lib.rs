@@ -14,7 +14,7 @@
 //! - A record without an output is dropped. [`Output::keep`] passes it on as it is, at almost no cost.
 //!   [`Output::record`] makes a new record from it.
 //! - To change some fields of a JSON value and leave the others as they are, use [`Record::json_object`].
-//!   [`JsonFields`] finds fields that the configuration names.
+//!   [`JsonFields`] finds fields that the configuration names, and [`Expected`] reports one that no record has.
 //! - An `Err` rejects this record, with its reason, and discards its outputs. `?` converts any error and any text to a
 //!   rejection. [`Error::retry`] and [`Error::stop`] affect the whole batch.
 //! - With `counts: &mut State<u64>` as a further parameter, the transform remembers values by key, and with `timers:
@@ -44,6 +44,7 @@ pub mod testing;
 pub mod window;
 
 mod error;
+mod expected;
 mod instance;
 mod json;
 mod output;
@@ -56,6 +57,7 @@ mod transform;
 pub mod guest;
 
 pub use error::{Error, Result};
+pub use expected::Expected;
 pub use json::{Decimal, JsonFields, JsonObject};
 pub use millstream_sdk_macros::{sink, source, transform};
 pub use output::{Output, RecordBuilder};

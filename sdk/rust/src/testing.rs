@@ -179,6 +179,11 @@ impl<T: Transform> Harness<T> {
         self.host.counters.get(name).copied().unwrap_or_default()
     }
 
+    /// Returns what the transform [expects](crate::Expected) and no record has had, like `the field "amount"`.
+    pub fn missing(&self) -> Vec<&str> {
+        self.host.expected.iter().filter(|(_, is_found)| !**is_found).map(|(name, _)| name.as_str()).collect()
+    }
+
     /// Runs the transform on one batch. An error concerns the whole batch: retry or stop.
     ///
     /// After the batch, the transform gets the timers that are due. They are in the outcome, too: their positions begin
@@ -308,6 +313,9 @@ fn made(
 }
 
 pub(crate) fn log(level: Level, message: &str) {
+    if level == Level::Trace && memory::note_expected(message) {
+        return;
+    }
     LOG.with_borrow_mut(|lines| {
         if lines.len() < LOG_LINES_MAX {
             lines.push((level, message.to_owned()));

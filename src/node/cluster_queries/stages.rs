@@ -32,6 +32,9 @@ const COUNTS: [&str; 16] = [
 ];
 /// Fields of which the largest value is shown: that of the slowest broker.
 const LARGEST: [&str; 2] = ["call_us_p50", "call_us_p99"];
+/// The lists of a stage's warnings, and of those that a broker's records have refuted.
+const WARNINGS: &str = "warnings";
+const REFUTED_WARNINGS: &str = "refuted_warnings";
 /// The states of a stage, the most urgent first. The merged stage has the most urgent state.
 const STATES: [&str; 7] = ["failed", "waiting", "starting", "running", "paused", "finished", "stopped"];
 
@@ -51,6 +54,7 @@ impl ClusterQueries {
                 }
             }
         }
+        stages.iter_mut().for_each(settle_warnings);
         stages
     }
 
@@ -98,7 +102,8 @@ fn of_broker(broker: BrokerId, mut stage: Value) -> Value {
 
 fn merge_stage(known: &mut Value, mut other: Value) {
     let brokers = [known["brokers"].take(), other["brokers"].take()];
-    let partitions = [&mut *known, &mut other].map(take_partitions).concat();
+    let lists = [STATE_PARTITIONS, WARNINGS, REFUTED_WARNINGS]
+        .map(|name| (name, [take_list(known, name), take_list(&mut other, name)].concat()));
     let rank = |stage: &Value| STATES.iter().position(|state| stage["state"] == *state);
     if rank(&other) < rank(known) {
         std::mem::swap(known, &mut other);
@@ -109,15 +114,27 @@ fn merge_stage(known: &mut Value, mut other: Value) {
         _ => None,
     });
     known["brokers"] = brokers.flatten().collect();
-    if !partitions.is_empty() {
-        known[STATE_PARTITIONS] = partitions.into();
+    for (name, list) in lists.into_iter().filter(|(_, list)| !list.is_empty()) {
+        known[name] = list.into();
     }
 }
 
-/// Removes the partitions of the stage's state from its status, and returns them.
-fn take_partitions(stage: &mut Value) -> Vec<Value> {
-    match stage.as_object_mut().and_then(|fields| fields.remove(STATE_PARTITIONS)) {
-        Some(Value::Array(partitions)) => partitions,
+/// Leaves each warning of a merged stage once, unless a broker has refuted it.
+fn settle_warnings(stage: &mut Value) {
+    let refuted = take_list(stage, REFUTED_WARNINGS);
+    let mut warnings = Vec::new();
+    for warning in take_list(stage, WARNINGS) {
+        if !refuted.contains(&warning) && !warnings.contains(&warning) {
+            warnings.push(warning);
+        }
+    }
+    stage[WARNINGS] = warnings.into();
+}
+
+/// Removes a list from the status of a stage, and returns it. Brokers of older releases don't send every list.
+fn take_list(stage: &mut Value, name: &str) -> Vec<Value> {
+    match stage.as_object_mut().and_then(|fields| fields.remove(name)) {
+        Some(Value::Array(list)) => list,
         _ => Vec::new(),
     }
 }
@@ -175,6 +192,19 @@ mod tests {
         merge_stage(&mut known, of(3, stage("running", 1, 0, json!("other"))));
         assert_eq!((&known["state"], &known["records_in"]), (&json!("failed"), &json!(8)));
         assert_eq!(known["brokers"][2], part(3, "running", 1));
+    }
+
+    #[test]
+    fn a_stage_has_the_warnings_of_all_brokers_that_none_has_refuted() {
+        let mut known = json!({"state": "running"});
+        merge_stage(&mut known, json!({"state": "running", "warnings": ["a", "b"]}));
+        merge_stage(
+            &mut known,
+            json!({"state": "failed", "warnings": ["c", "a"], "refuted_warnings": ["b"]}),
+        );
+        merge_stage(&mut known, json!({"state": "running"}));
+        settle_warnings(&mut known);
+        assert_eq!(known, json!({"state": "failed", "brokers": [], "warnings": ["a", "c"]}));
     }
 
     #[test]

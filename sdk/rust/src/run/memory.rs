@@ -13,6 +13,7 @@ pub use files::Files;
 
 use super::http::{Request, Response};
 use super::{Message, Outgoing, Partition, SeekTo};
+use crate::expected::{FOUND, MISSING};
 use crate::{Error, Result};
 
 thread_local! {
@@ -42,6 +43,8 @@ pub(crate) struct Host {
     /// The changes of the files, one for each wait.
     pub(crate) file_changes: VecDeque<FileChange>,
     pub(crate) counters: BTreeMap<String, u64>,
+    /// What the plugin [expects](crate::Expected), and true if a record has had it.
+    pub(crate) expected: BTreeMap<String, bool>,
     pub(crate) gauges: BTreeMap<String, f64>,
     /// All values, in their order.
     pub(crate) histograms: BTreeMap<String, Vec<f64>>,
@@ -49,6 +52,16 @@ pub(crate) struct Host {
     pub(crate) server: Option<Server>,
     /// The number of waits after which the plugin is stopped.
     pub(crate) sleeps_left: u32,
+}
+
+/// Notes a report of an [`Expected`](crate::Expected). Returns false if the line is an ordinary log line.
+pub(crate) fn note_expected(line: &str) -> bool {
+    let missing = line.strip_prefix(MISSING).map(|name| (name, false));
+    let Some((name, is_found)) = missing.or(line.strip_prefix(FOUND).map(|name| (name, true))) else {
+        return false;
+    };
+    HOST.with_borrow_mut(|host| *host.expected.entry(name.to_owned()).or_default() |= is_found);
+    true
 }
 
 /// Runs `work` with this host. Returns its result, and the state of the host after it.

@@ -1,0 +1,70 @@
+//! The warnings in the status of a stage: signs that its results may not be the intended ones.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use super::spec::StagePlugin;
+use crate::plugin::Expected;
+
+/// The warnings of one stage on this node.
+#[derive(Default)]
+pub(super) struct Warnings(Mutex<Inner>);
+
+#[derive(Default)]
+struct Inner {
+    by_key: BTreeMap<String, String>,
+    expected: BTreeMap<PluginKey, Arc<Expected>>,
+}
+
+/// A plugin's index in the chain, its version and its configuration. Another configuration may name other fields.
+type PluginKey = (usize, String, String);
+
+impl Warnings {
+    pub(super) fn set(&self, key: &str, warning: Option<String>) {
+        match warning {
+            Some(warning) => self.inner().by_key.insert(key.to_owned(), warning),
+            None => self.inner().by_key.remove(key),
+        };
+    }
+
+    /// Returns the place where the instances of a plugin report what they expect in records.
+    pub(super) fn expected_by(&self, index: usize, plugin: &StagePlugin) -> Arc<Expected> {
+        let key = key_of(index, plugin);
+        let mut inner = self.inner();
+        // Forgets the other versions at this index that have no instance.
+        inner
+            .expected
+            .retain(|other, expected| other.0 != index || *other == key || Arc::strong_count(expected) > 1);
+        Arc::clone(inner.expected.entry(key).or_default())
+    }
+
+    /// Returns the warnings of a stage that runs these plugins, and the warnings that its records have refuted.
+    pub(super) fn list(&self, plugins: &[StagePlugin]) -> (Vec<String>, Vec<String>) {
+        let inner = self.inner();
+        let mut warnings: Vec<String> = inner.by_key.values().cloned().collect();
+        let mut refuted = Vec::new();
+        for (index, plugin) in plugins.iter().enumerate() {
+            let Some(expected) = inner.expected.get(&key_of(index, plugin)) else { continue };
+            // A chain can have the same plugin several times.
+            let is_repeated = plugins.iter().filter(|other| other.name == plugin.name).count() > 1;
+            let step = if is_repeated { format!(" (step {})", index + 1) } else { String::new() };
+            for (thing, is_found) in expected.all() {
+                let warning = format!(
+                    "plugin {}{step}: no record has had {thing} since the stage started; compare its `config` with \
+                     the records",
+                    plugin.name
+                );
+                if is_found { refuted.push(warning) } else { warnings.push(warning) }
+            }
+        }
+        (warnings, refuted)
+    }
+
+    fn inner(&self) -> MutexGuard<'_, Inner> {
+        self.0.lock().expect("no code panics while it holds this lock")
+    }
+}
+
+fn key_of(index: usize, plugin: &StagePlugin) -> PluginKey {
+    (index, plugin.label(), plugin.config.clone())
+}
