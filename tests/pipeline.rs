@@ -49,6 +49,8 @@ mod tools;
 mod upgrade;
 #[path = "pipeline/versions.rs"]
 mod versions;
+#[path = "pipeline/warnings.rs"]
+mod warnings;
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -11,6 +11,7 @@ mod flow;
 mod level;
 mod load;
 mod node;
+mod patterns;
 mod problem;
 mod relations;
 mod schema;

@@ -3,10 +3,8 @@
 use std::borrow::Cow;
 
 use millstream_sdk::Decimal;
+use regex_lite::Regex;
 use serde_json::{Number, Value};
-
-/// Most digits of a number that any configuration can contain as a number.
-const LONG_DIGITS: usize = 19;
 
 /// The value of the header or field that the conditions compare.
 #[derive(Debug)]
@@ -27,7 +25,8 @@ pub(crate) enum Condition {
     Equals(Value),
     NotEquals(Value),
     In(Vec<Value>),
-    Matches(String),
+    StartsWith(String),
+    Regex(Regex),
     Exists(bool),
     Greater(f64),
     GreaterOrEqual(f64),
@@ -41,12 +40,39 @@ impl Condition {
             Self::Equals(value) => operand.is(value),
             Self::NotEquals(value) => !operand.is(value),
             Self::In(values) => values.iter().any(|value| operand.is(value)),
-            Self::Matches(prefix) => operand.text().is_some_and(|text| text.starts_with(prefix.as_str())),
+            Self::StartsWith(prefix) => operand.text().is_some_and(|text| text.starts_with(prefix.as_str())),
+            Self::Regex(regex) => operand.text().is_some_and(|text| regex.is_match(text)),
             Self::Exists(exists) => *exists != matches!(operand, Operand::Nothing),
             Self::Greater(limit) => operand.number().is_some_and(|number| number > *limit),
             Self::GreaterOrEqual(limit) => operand.number().is_some_and(|number| number >= *limit),
             Self::Less(limit) => operand.number().is_some_and(|number| number < *limit),
             Self::LessOrEqual(limit) => operand.number().is_some_and(|number| number <= *limit),
+        }
+    }
+
+    /// Returns the only kind of operand for which the condition can hold, if there is one.
+    pub(crate) fn kind(&self) -> Option<Kind> {
+        match self {
+            Self::Equals(_) | Self::NotEquals(_) | Self::In(_) | Self::Exists(_) => None,
+            Self::StartsWith(_) | Self::Regex(_) => Some(Kind::Text),
+            Self::Greater(_) | Self::GreaterOrEqual(_) | Self::Less(_) | Self::LessOrEqual(_) => {
+                Some(Kind::Number)
+            }
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Kind {
+    Text,
+    Number,
+}
+
+impl Kind {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Text => "text",
+            Self::Number => "a number",
         }
     }
 }
@@ -60,13 +86,25 @@ impl<'a> Operand<'a> {
         }
     }
 
+    pub(crate) fn has_kind(&self, kind: Kind) -> bool {
+        match kind {
+            Kind::Text => self.text().is_some(),
+            Kind::Number => matches!(self, Self::Number(_)) || self.number().is_some(),
+        }
+    }
+
+    /// Two texts are compared as texts. If either side is a number, the other one may be a number in quotes.
     fn is(&self, value: &Value) -> bool {
         match (self, value) {
             (Self::Nothing | Self::Nested, _) => false,
             (Self::Number(found), Value::Number(value)) => is_number(found, value),
-            // A configuration can contain such a long number only as text.
-            (Self::Number(found), Value::String(text)) => found.len() > LONG_DIGITS && found == text,
+            (Self::Number(found), Value::String(text)) => {
+                number_in(text).is_some_and(|text| are_equal(found, text))
+            }
             (Self::Number(_), _) => false,
+            (_, Value::Number(value)) => {
+                self.text().and_then(number_in).is_some_and(|found| is_number(found, value))
+            }
             (Self::Field(found), value) => found == value,
             (Self::Header(None), value) => value.is_null(),
             (Self::Header(Some(found)), Value::String(value)) => found == value,
@@ -87,7 +125,8 @@ impl<'a> Operand<'a> {
         match self {
             Self::Header(text) => text.as_deref()?.trim().parse().ok(),
             Self::Number(json) => json.parse().ok(),
-            Self::Nothing | Self::Field(_) | Self::Nested => None,
+            Self::Field(value) => number_in(value.as_str()?)?.parse().ok(),
+            Self::Nothing | Self::Nested => None,
         }
     }
 }
@@ -96,6 +135,16 @@ fn is_number(found: &str, value: &Number) -> bool {
     if value.is_f64() {
         return found.parse().ok() == value.as_f64();
     }
-    let value = value.to_string();
-    found == value || Decimal::parse(found) == Decimal::parse(&value)
+    are_equal(found, &value.to_string())
+}
+
+fn are_equal(one: &str, other: &str) -> bool {
+    one == other || Decimal::parse(one).is_some_and(|one| Some(one) == Decimal::parse(other))
+}
+
+/// Returns the number that a text is, without blanks and a plus sign. Words like `inf` and `NaN` are not numbers.
+pub(crate) fn number_in(text: &str) -> Option<&str> {
+    let text = text.trim();
+    let is_number = text.bytes().any(|byte| byte.is_ascii_digit()) && text.parse::<f64>().is_ok();
+    is_number.then(|| text.trim_start_matches('+'))
 }

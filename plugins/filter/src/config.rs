@@ -1,11 +1,12 @@
 //! The pipeline's `config:`.
 
 use millstream_sdk::JsonFields;
+use regex_lite::Regex;
 use serde::Deserialize;
 use serde_json::Value;
 
 use crate::Subject;
-use crate::condition::Condition;
+use crate::condition::{Condition, number_in};
 
 /// The keys are described on the crate's page.
 #[derive(Clone, Debug, Deserialize)]
@@ -22,12 +23,15 @@ pub(crate) struct Config {
     not_equals: Option<Value>,
     #[serde(rename = "in")]
     one_of: Option<Vec<Value>>,
+    starts_with: Option<String>,
+    /// Another name of `starts_with`.
     matches: Option<String>,
+    regex: Option<String>,
     exists: Option<bool>,
-    gt: Option<f64>,
-    gte: Option<f64>,
-    lt: Option<f64>,
-    lte: Option<f64>,
+    gt: Option<Value>,
+    gte: Option<Value>,
+    lt: Option<Value>,
+    lte: Option<Value>,
 }
 
 /// Decides what happens to a record that matches. The opposite happens to all others.
@@ -40,6 +44,14 @@ pub(crate) enum Action {
 }
 
 impl Config {
+    /// Returns the subject as a warning names it.
+    pub(crate) fn subject_name(&self) -> String {
+        match &self.header {
+            Some(name) => format!("the header {name:?}"),
+            None => format!("the field {:?}", self.field.as_deref().unwrap_or_default()),
+        }
+    }
+
     pub(crate) fn check(&self) -> Result<(Subject, Vec<Condition>), String> {
         let subject = match (&self.header, &self.field) {
             (Some(name), None) => Subject::Header(name.clone()),
@@ -57,19 +69,21 @@ impl Config {
             self.equals.clone().map(Condition::Equals),
             self.not_equals.clone().map(Condition::NotEquals),
             self.one_of.clone().map(Condition::In),
-            self.matches.clone().map(Condition::Matches),
+            self.starts_with.clone().map(Condition::StartsWith),
+            self.matches.clone().map(Condition::StartsWith),
+            self.regex.as_deref().map(regex).transpose()?.map(Condition::Regex),
             self.exists.map(Condition::Exists),
-            self.gt.map(Condition::Greater),
-            self.gte.map(Condition::GreaterOrEqual),
-            self.lt.map(Condition::Less),
-            self.lte.map(Condition::LessOrEqual),
+            limit("gt", self.gt.as_ref())?.map(Condition::Greater),
+            limit("gte", self.gte.as_ref())?.map(Condition::GreaterOrEqual),
+            limit("lt", self.lt.as_ref())?.map(Condition::Less),
+            limit("lte", self.lte.as_ref())?.map(Condition::LessOrEqual),
         ]
         .into_iter()
         .flatten()
         .collect();
         if conditions.is_empty() {
             return Err(
-                "there is no condition: use equals, not_equals, in, matches, exists, gt, gte, lt or lte"
+                "there is no condition: use equals, not_equals, in, starts_with, regex, exists, gt, gte, lt or lte"
                     .to_owned(),
             );
         }
@@ -81,6 +95,18 @@ impl Config {
             None => Ok((subject, conditions)),
         }
     }
+}
+
+fn regex(pattern: &str) -> Result<Regex, String> {
+    Regex::new(pattern)
+        .map_err(|error| format!("`regex` is {pattern:?}, which is not a valid regular expression: {error}"))
+}
+
+/// Reads the number of `gt` and the like, which may be in quotes.
+fn limit(name: &str, value: Option<&Value>) -> Result<Option<f64>, String> {
+    let Some(value) = value else { return Ok(None) };
+    let number = value.as_f64().or_else(|| number_in(value.as_str()?)?.parse().ok());
+    number.map(Some).ok_or_else(|| format!("`{name}` is {value}: use a number"))
 }
 
 /// Returns `Some` for a null in the configuration, for which an `Option` would be `None`.

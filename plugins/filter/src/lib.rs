@@ -13,27 +13,31 @@
 //! | `equals: V` | is V |
 //! | `not_equals: V` | is not V, or does not exist |
 //! | `in: [V, …]` | is one of these values |
-//! | `matches: P` | is a text that begins with P |
+//! | `starts_with: P`, `matches: P` | is a text that begins with P |
+//! | `regex: R` | is a text in which the regular expression R is found |
 //! | `exists: true` or `false` | exists, or does not exist |
 //! | `gt: N`, `gte: N`, `lt: N`, `lte: N` | is a number that is greater than N, greater or equal, less, less or equal |
 //!
-//! A value V is a text, a number, a boolean or null. Numbers are compared as numbers, so 1 equals 1.0. Write a number
-//! with more than 19 digits in quotes. A header's value is text, which is compared with the text of V; `gt`, `gte`,
-//! `lt` and `lte` parse it as a number. A record whose value is null has no fields. A record whose value is not JSON is
-//! rejected if the condition is about a field.
+//! A value V is a text, a number, a boolean or null. Numbers are compared as numbers, so 1 equals 1.0. A number in
+//! quotes is a number too, but two texts are compared as texts. Write a number with more than 19 digits in quotes. A
+//! header's value is text. A record whose value is null has no fields. A record whose value is not JSON is rejected if
+//! the condition is about a field.
 
 mod condition;
 mod config;
 
-use condition::{Condition, Operand};
+use condition::{Condition, Kind, Operand};
 use config::{Action, Config};
-use millstream_sdk::JsonFields;
 use millstream_sdk::prelude::*;
+use millstream_sdk::{Expected, JsonFields};
 
 struct Filter {
     subject: Subject,
     conditions: Vec<Condition>,
     action: Action,
+    expected_subject: Expected,
+    /// The kind of value that the conditions need in the subject.
+    expected_kind: Option<(Kind, Expected)>,
 }
 
 /// The part of a record that the conditions compare.
@@ -50,7 +54,16 @@ impl Transform for Filter {
 
     fn new(config: Config) -> Result<Self> {
         let (subject, conditions) = config.check().map_err(Error::stop)?;
-        Ok(Self { subject, conditions, action: config.action })
+        let name = config.subject_name();
+        let kind = conditions.iter().find_map(Condition::kind);
+        let expected_kind = kind.map(|kind| (kind, Expected::named(format!("{} in {name}", kind.name()))));
+        Ok(Self {
+            subject,
+            conditions,
+            action: config.action,
+            expected_subject: Expected::named(name),
+            expected_kind,
+        })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
@@ -66,6 +79,11 @@ impl Transform for Filter {
                 operand.map_err(|error| format!("the value is not JSON: {error}"))?
             }
         };
+        let exists = !matches!(operand, Operand::Nothing);
+        self.expected_subject.note(exists);
+        if exists && let Some((kind, expected)) = &self.expected_kind {
+            expected.note(operand.has_kind(*kind));
+        }
         let is_match = self.conditions.iter().all(|condition| condition.holds(&operand));
         if is_match == (self.action == Action::Keep) {
             out.keep(&record);

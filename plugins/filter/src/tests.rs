@@ -43,14 +43,14 @@ fn a_field_equals() {
     check_field(r#"{"field":"a.b","equals":"x"}"#, r#"{"a":"x"}"#, false);
     check_field(r#"{"field":"n","equals":404}"#, r#"{"n":404}"#, true);
     check_field(r#"{"field":"n","equals":404}"#, r#"{"n":404.0}"#, true);
-    check_field(r#"{"field":"n","equals":404}"#, r#"{"n":"404"}"#, false);
+    check_field(r#"{"field":"n","equals":404}"#, r#"{"n":"404"}"#, true);
     // Floating point can't distinguish these two numbers.
     check_field(r#"{"field":"n","equals":9007199254740993}"#, r#"{"n":9007199254740992}"#, false);
     let long = r#"{"field":"n","equals":"653247040368672768123"}"#;
     check_field(long, r#"{"n":653247040368672768123}"#, true);
     check_field(long, r#"{"n":653247040368672768124}"#, false);
     check_field(r#"{"field":"n","equals":18446744073709551615}"#, r#"{"n":18446744073709551616}"#, false);
-    check_field(r#"{"field":"n","equals":"404"}"#, r#"{"n":404}"#, false);
+    check_field(r#"{"field":"n","equals":"404"}"#, r#"{"n":404}"#, true);
     check_field(r#"{"field":"n","equals":0.5}"#, r#"{"n":5e-1}"#, true);
     check_field(r#"{"field":"n","gt":5}"#, r#"{"n":1E400}"#, true);
     check_field(r#"{"field":"n","equals":null}"#, r#"{"n":null}"#, true);
@@ -70,7 +70,7 @@ fn a_field_is_compared_with_limits_and_prefixes() {
     check_field(r#"{"field":"n","gt":399,"lt":500}"#, r#"{"n":399}"#, false);
     check_field(r#"{"field":"n","gte":399,"lte":500}"#, r#"{"n":500}"#, true);
     check_field(r#"{"field":"n","gte":399,"lte":500}"#, r#"{"n":398.9}"#, false);
-    check_field(r#"{"field":"n","gt":0}"#, r#"{"n":"7"}"#, false);
+    check_field(r#"{"field":"n","gt":0}"#, r#"{"n":"seven"}"#, false);
     check_field(r#"{"field":"n","lt":0}"#, "{}", false);
     check_field(r#"{"field":"path","matches":"/api/"}"#, r#"{"path":"/api/x"}"#, true);
     check_field(r#"{"field":"path","matches":"/api/"}"#, r#"{"path":"/x/api/"}"#, false);
@@ -78,6 +78,54 @@ fn a_field_is_compared_with_limits_and_prefixes() {
     check_field(r#"{"field":"0","exists":false}"#, "[]", true);
     check_field(r#"{"field":"0","exists":false}"#, "[1]", false);
     check(r#"{"field":"a","exists":false}"#, Input::null(), true);
+}
+
+#[test]
+fn numbers_in_quotes_are_numbers() {
+    for (amount, kept) in
+        [("1250.00", true), (" +1e3 ", true), ("999.99", false), ("Infinity", false), ("", false)]
+    {
+        let record = format!(r#"{{"n":"{amount}"}}"#);
+        check_field(r#"{"field":"n","gte":1000}"#, &record, kept);
+        check_field(r#"{"field":"n","gte":"1000"}"#, &record, kept);
+    }
+    check_field(r#"{"field":"n","lt":0}"#, r#"{"n":"-2.5"}"#, true);
+    check_field(r#"{"field":"n","in":[1250]}"#, r#"{"n":"1250.00"}"#, true);
+    check_field(r#"{"field":"n","not_equals":2.5}"#, r#"{"n":"2.50"}"#, false);
+    check_field(r#"{"field":"n","equals":9007199254740993}"#, r#"{"n":"9007199254740992"}"#, false);
+    check_field(r#"{"field":"version","equals":"1.10"}"#, r#"{"version":"1.1"}"#, false);
+}
+
+#[test]
+fn text_is_compared_with_a_prefix_or_a_regular_expression() {
+    let path = r#"{"path":"/api/v2/users"}"#;
+    for (condition, kept) in [
+        (r#""starts_with":"/api/""#, true),
+        (r#""starts_with":"/v2""#, false),
+        (r#""regex":"^/api/.*""#, true),
+        (r#""regex":"v\\d+/(users|orders)$""#, true),
+        (r#""regex":"^/v2""#, false),
+        (r#""matches":"^/api/.*""#, false),
+    ] {
+        check_field(&format!(r#"{{"field":"path",{condition}}}"#), path, kept);
+    }
+    check_header(r#"{"header":"h","regex":"(?i)^AB"}"#, "abc", true);
+    // A search that backtracks would not end.
+    check_header(r#"{"header":"h","regex":"^(a+)+$"}"#, &format!("{}b", "a".repeat(1000)), false);
+}
+
+#[test]
+fn what_no_record_has_had_is_reported() {
+    let check = |config: &str, values: &[&str], expected: &[&str]| {
+        let mut harness = Harness::<Filter>::new(config).unwrap();
+        harness.run(values.iter().copied()).unwrap();
+        assert_eq!(harness.missing(), expected);
+    };
+    check(r#"{"field":"amout","gte":1}"#, &[r#"{"amount":1}"#], &[r#"the field "amout""#]);
+    check(r#"{"field":"n","gte":1}"#, &["{}", r#"{"n":"0"}"#, r#"{"n":null}"#, "{}"], &[]);
+    check(r#"{"field":"n","gte":1}"#, &[r#"{"n":"1,250"}"#], &[r#"a number in the field "n""#]);
+    check(r#"{"field":"n","regex":"^4"}"#, &[r#"{"n":404}"#], &[r#"text in the field "n""#]);
+    check(r#"{"header":"h","equals":1}"#, &["{}"], &[r#"the header "h""#]);
 }
 
 #[test]
@@ -112,6 +160,11 @@ fn an_invalid_configuration_is_refused() {
     check_refused(r#"{"field":"a","in":[[1]]}"#, "can't compare with [1]");
     check_refused(r#"{"field":"a","greater":1}"#, "unknown field `greater`");
     check_refused(r#"{"field":"a","action":"hide","exists":true}"#, "unknown variant `hide`");
+    check_refused(
+        r#"{"field":"a","regex":"(a"}"#,
+        "`regex` is \"(a\", which is not a valid regular expression",
+    );
+    check_refused(r#"{"field":"a","gte":"many"}"#, "`gte` is \"many\": use a number");
     let deep = ["a"; 33].join(".");
     check_refused(&format!(r#"{{"field":"{deep}","exists":true}}"#), "`field`: a field has 33 names");
 }

@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::Pipeline;
 use super::flow::check_times;
 use super::load::{GIVEN_UP, Loaded, LoadedVersion, Loader, PluginSource, load_plugins};
+use super::patterns::check_patterns;
 use super::problem::{Place, Problem, Problems, did_you_mean};
 use super::relations::{
     check_cycles, check_dead_letters, check_groups, check_inlines, check_repartition_topics,
@@ -88,6 +89,7 @@ pub fn validate(
     for definition in &spec.stages {
         check_canaries(spec, definition, &loaded, topics, &mut problems);
         let Some(stage) = resolve(spec, definition, &loaded, &mut needs, &mut problems) else { continue };
+        check_patterns(spec, definition, &stage, &mut problems);
         resolved.push((definition, stage.clone()));
         match &definition.inline {
             None => stages.push(stage),
