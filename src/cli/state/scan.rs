@@ -2,6 +2,7 @@
 
 use clap::Args;
 use millstream_runtime::printable::printable;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use super::pages::Pages;
@@ -12,8 +13,10 @@ use crate::cli::node_args::AdminConnection;
 use crate::cli::output::{Output, Table, remark};
 use crate::cli::timestamp;
 
-/// Longest part of a key or a value in the text output. JSON has all of it.
+/// Longest part of a key or a value in the text output. `--json` has all of it.
 const SHOWN_BYTES_MAX: usize = 400;
+/// The same for a value that is a JSON object or array, which is of little use without its end.
+const SHOWN_JSON_BYTES_MAX: usize = 128 * 1024;
 
 #[derive(Debug, Args)]
 pub(crate) struct ScanArgs {
@@ -79,6 +82,11 @@ fn table(entries: &[Value]) -> Table {
 
 /// Formats a text as one line of limited length.
 fn short(text: &str) -> String {
+    let is_json = text.starts_with(['{', '[']) && serde_json::from_str::<IgnoredAny>(text).is_ok();
+    if is_json && text.len() <= SHOWN_JSON_BYTES_MAX {
+        // In JSON, line breaks stand only between values.
+        return printable(&text.lines().map(str::trim).collect::<String>(), usize::MAX);
+    }
     let shown = printable(text, SHOWN_BYTES_MAX);
     if text.len() > SHOWN_BYTES_MAX { shown + "\u{2026}" } else { shown }
 }
@@ -88,6 +96,14 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn json_is_shown_whole_on_one_line() {
+        let value = json!({"orders": {"newest": vec![json!({"at": 1, "value": "a b\n"}); 100]}});
+        let shown = short(&format!("{value:#}"));
+        assert_eq!(serde_json::from_str::<Value>(&shown).unwrap(), value);
+        assert_eq!(shown.lines().count(), 1);
+    }
 
     #[test]
     fn entries_are_a_table() {
