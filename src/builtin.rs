@@ -186,8 +186,12 @@ pub(crate) static BUILTINS: [Builtin; 13] = [
         settings: &[
             setting("topics", "the two topics, or {NAME: TOPIC, NAME: TOPIC} with names for the output"),
             setting("within", "the longest time between two records that belong together, like 10m"),
-            setting("grace", "how much longer records wait for late ones; 0s by default"),
+            setting("grace", "how far records may be out of order; 0s by default"),
             setting("unmatched", "the names whose records are also written without a partner"),
+            setting(
+                "late",
+                "\"join\", the default, \"drop\" or \"reject\": records that may have missed a partner",
+            ),
         ],
         component: include_bytes!(env!("GUEST_JOIN")),
     },

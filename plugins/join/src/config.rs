@@ -1,8 +1,12 @@
 //! The pipeline's `config:`.
 
+use std::ops::RangeInclusive;
+
 use millstream_sdk::window::configured_time;
 use serde::Deserialize;
 use serde_json::Value;
+
+use crate::waiting::Json;
 
 /// The keys are described on the crate's page.
 #[derive(Debug, Deserialize)]
@@ -12,6 +16,19 @@ pub(crate) struct Config {
     within: Value,
     grace: Option<Value>,
     unmatched: Option<Value>,
+    #[serde(default)]
+    late: Late,
+}
+
+/// Decides what happens to a record that may have missed a partner.
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Late {
+    /// It is joined with the partners that are left.
+    #[default]
+    Join,
+    Drop,
+    Reject,
 }
 
 /// A checked configuration.
@@ -22,6 +39,7 @@ pub(crate) struct Plan {
     pub(crate) within_ms: i64,
     /// The time after which a record no longer waits for another one.
     pub(crate) wait_ms: i64,
+    pub(crate) late: Late,
 }
 
 /// One of the two topics.
@@ -52,7 +70,36 @@ impl Config {
         };
         let within_ms = time("within", &self.within)?;
         let grace_ms = self.grace.as_ref().map_or(Ok(0), |grace| time("grace", grace))?;
-        Ok(Plan { sides: [side(first), side(second)], within_ms, wait_ms: within_ms + grace_ms })
+        Ok(Plan {
+            sides: [side(first), side(second)],
+            within_ms,
+            wait_ms: within_ms.saturating_add(grace_ms),
+            late: self.late,
+        })
+    }
+}
+
+impl Plan {
+    pub(crate) fn side_of(&self, topic: &str) -> Option<usize> {
+        self.sides.iter().position(|side| side.topic == topic)
+    }
+
+    /// Returns the timestamps of the records that belong to one with the timestamp `at`.
+    pub(crate) fn partner_times(&self, at: i64) -> RangeInclusive<i64> {
+        at.saturating_sub(self.within_ms)..=at.saturating_add(self.within_ms)
+    }
+
+    /// Returns the first time at which a record no longer waits.
+    pub(crate) fn end_of_wait(&self, at: i64) -> i64 {
+        at.saturating_add(self.wait_ms).saturating_add(1)
+    }
+
+    /// Returns the value of an output. `side` is the topic of `value`, and `partner` is from the other one.
+    pub(crate) fn output(&self, side: usize, value: &Json, partner: Option<&Json>) -> String {
+        let (value, partner) = (value.text(), partner.map_or("null", Json::text));
+        let [first, second] = if side == 0 { [value, partner] } else { [partner, value] };
+        let [first_name, second_name] = self.sides.each_ref().map(|side| side.name.as_str());
+        format!("{{{first_name}:{first},{second_name}:{second}}}")
     }
 }
 

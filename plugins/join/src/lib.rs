@@ -4,42 +4,43 @@
 //! config:
 //!   topics: {order: orders, payment: payments}    # names in the output, and the topics; or only [orders, payments]
 //!   within: 10m             # the longest time between two records that belong together
-//!   grace: 30s              # how long to wait for late records; none by default
+//!   grace: 30s              # how long to wait for records that are out of order; none by default
 //!   unmatched: [order]      # the records that are also written without a partner; none by default
+//!   late: join              # a late record gets the partners that still wait (the default); or `drop` or `reject` it
 //! ```
 //!
 //! The output has the common key, and a value like `{"order":{"id":7},"payment":{"amount":12}}`.
 //!
-//! A record is joined with the waiting ones of the other topic, as Kafka Streams does it, and then [waits](waiting) itself.
-//! A timer ends the waits of a key when the other topic has come to [the end of their time](progress).
+//! A record is joined with the [waiting](waiting) ones of the other topic, and then waits itself, until event time has
+//! passed its timestamp, `within` and `grace`. So each pair is written by the record that begins to wait later. If the
+//! pairs of a record are more than a call has [room](room) for, the record is *unfinished*: timers write the rest, and
+//! no record of its key is deleted until then.
 
 mod config;
-mod progress;
+mod deleted;
+mod room;
 mod waiting;
 
-use config::{Config, Plan};
+use config::{Config, Late, Plan};
+use deleted::Deleted;
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Clock, metrics};
-use progress::Progress;
-use waiting::{Held, Json, Queues, Waiting};
-
-/// Most unmatched records that are written for one timer. Further ones follow with the next.
-const WRITTEN_MAX: usize = 64;
+use room::Room;
+use waiting::{Held, Json, Place, Queues, Unfinished, Waiting};
 
 /// The counter of records that can't have a partner, because their key or value is null.
 const IGNORED_RECORDS: &str = "ignored_records";
-
-/// The names of the topics that bring the records of stages with `by` begin with this.
-const REPARTITION_PREFIX: &str = "__by.";
-
-const BY_IS_IMPOSSIBLE: &str = "a stage with `by` reads its topics as one, so it can't join them: delete `by`, and \
-                                write each topic with its new keys by a stage with builtin:rekey";
+/// The counter of records that may have missed a partner.
+const LATE_RECORDS: &str = "late_records";
+/// The counter of records that waited when their topic was removed from `topics`.
+const ABANDONED_RECORDS: &str = "abandoned_records";
 
 struct Join {
     plan: Plan,
-    progress: Progress,
     waiting: Waiting,
+    deleted: Deleted,
     timers: Timers,
+    room: Room,
 }
 
 #[transform]
@@ -49,30 +50,27 @@ impl Transform for Join {
     fn new(config: Config) -> Result<Self> {
         Ok(Self {
             plan: config.check().map_err(Error::stop)?,
-            progress: Progress::default(),
             waiting: Waiting::open()?,
+            deleted: Deleted::open()?,
             timers: Timers::open()?,
+            room: Room::default(),
         })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        self.room.begin_record(out);
         if record.timer().is_some() {
-            return self.end_waits(&record, out);
+            return self.on_timer(&record, out);
         }
         let topic = record.topic();
-        let Some(side) = self.plan.sides.iter().position(|side| side.topic == topic) else {
-            return Err(Error::stop(match topic.starts_with(REPARTITION_PREFIX) {
-                true => BY_IS_IMPOSSIBLE.to_owned(),
-                false => format!("the stage reads {topic:?}, which is not in `topics`"),
-            }));
+        let Some(side) = self.plan.side_of(topic) else {
+            return Err(Error::stop(format!("the stage reads {topic:?}, which is not in `topics`")));
         };
-        let timestamp = record.timestamp();
-        if timestamp < 0 {
+        if record.timestamp() < 0 {
             return Err(Error::reject("it has no timestamp, so it belongs to no other record"));
         }
-        self.progress.advance(record.partition(), side, timestamp, self.timers.wall_time());
         match (record.key(), record.value()) {
-            (Some(key), Some(value)) => self.join(&record, side, (key, Json::new(value)?), out),
+            (Some(key), Some(value)) => self.on_record(&record, side, (key, Json::new(value)?), out),
             (None, Some(value)) if self.plan.sides[side].writes_unmatched => {
                 let value = self.plan.output(side, &Json::new(value)?, None);
                 out.record(&record).value(value).emit()
@@ -84,99 +82,187 @@ impl Transform for Join {
 
 impl Join {
     /// Writes a record with each of its partners, and lets it wait for further ones.
-    fn join(
+    fn on_record(
         &mut self,
         record: &Record<'_>,
         side: usize,
         (key, value): (&[u8], Json),
         out: &mut Output<'_>,
     ) -> Result<()> {
-        let (at, other) = (record.timestamp(), 1 - side);
-        let mut queues = self.waiting.queues(key)?;
-        // Some may wait no longer, but have not had their timer yet.
-        let earliest = self.read_to(record, side)?.saturating_sub(self.plan.wait_ms);
-        let times =
-            at.saturating_sub(self.plan.within_ms).max(earliest)..=at.saturating_add(self.plan.within_ms);
-        let mut matched = false;
-        let plan = &self.plan;
-        let partners = (key, plan.sides[other].topic.as_str());
-        let marks = plan.sides[other].writes_unmatched;
-        self.waiting.match_records(partners, &mut queues, &times, marks, |partner| {
-            matched = true;
-            let pair = plan.output(side, &value, Some(&partner.value));
-            out.record(record).value(pair).timestamp(at.max(partner.at)).emit()
-        })?;
-        if self.read_to(record, other)? <= at.saturating_add(self.plan.wait_ms) {
-            if self.earliest(&queues).is_none_or(|earliest| at < earliest) {
-                self.timers.set(Clock::Event, key, self.plan.end_of_wait(at))?;
+        let at = record.timestamp();
+        let is_late = self.is_late(side, at)?;
+        if is_late {
+            metrics::counter(LATE_RECORDS, 1)?;
+            match self.plan.late {
+                Late::Join => {}
+                Late::Drop => return Ok(()),
+                Late::Reject => {
+                    return Err(Error::reject(format!(
+                        "it is late: records that may belong to its time {at} no longer wait; a longer `grace` \
+                         keeps them"
+                    )));
+                }
             }
-            self.waiting.add(key, &self.plan.sides[side].topic, &mut queues, Held { at, value, matched })?;
-        } else if !matched && self.plan.sides[side].writes_unmatched {
-            out.record(record).value(self.plan.output(side, &value, None)).emit()?;
+        }
+        let mut queues = self.queues(key)?;
+        queues.check_room(key, &self.plan.sides[side].topic, &value)?;
+        if queues.earliest().is_none_or(|earliest| at < earliest) {
+            self.timers.set(Clock::Event, key, self.plan.end_of_wait(at))?;
+        }
+        let mut new = Unfinished { held: Held { at, value, matched: is_late }, next: Place::default() };
+        let is_finished = self.write_pairs(record, side, &mut queues, &mut new, out)?;
+        let topic = &self.plan.sides[side].topic;
+        if is_finished {
+            self.waiting.add((key, topic), &mut queues, new.held)?;
+        } else {
+            self.waiting.add_unfinished((key, topic), &mut queues, new)?;
+            self.continue_at_once(key)?;
         }
         self.waiting.put(key, queues)
     }
 
-    /// Deletes the records of a key whose time is over, and writes the unmatched ones.
-    fn end_waits(&mut self, timer: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
+    /// True if a record's own wait is over, or if a partner may have been deleted. Neither holds within `grace`.
+    fn is_late(&mut self, side: usize, at: i64) -> Result<bool> {
+        let waits_from = self.waits_from()?;
+        let kept_from = self.deleted.before(&self.plan.sides[1 - side].topic, waits_from)?;
+        // The other topic's first record may come long after this one.
+        self.deleted.before(&self.plan.sides[side].topic, waits_from)?;
+        Ok(at < waits_from || at.saturating_sub(self.plan.within_ms).max(0) < kept_from)
+    }
+
+    /// Writes the next pairs of a record. Returns false if there was no room for all of them.
+    fn write_pairs(
+        &mut self,
+        cause: &Record<'_>,
+        side: usize,
+        queues: &mut Queues,
+        Unfinished { held, next }: &mut Unfinished,
+        out: &mut Output<'_>,
+    ) -> Result<bool> {
+        let Self { plan, waiting, room, .. } = self;
+        let partners = (cause.key().unwrap_or_default(), plan.sides[1 - side].topic.as_str());
+        waiting.visit(partners, queues, &plan.partner_times(held.at), next, |partner| {
+            if !room.take(out) {
+                return Ok(false);
+            }
+            held.matched = true;
+            partner.matched = true;
+            let pair = plan.output(side, &held.value, Some(&partner.value));
+            out.record(cause).value(pair).timestamp(held.at.max(partner.at)).emit()?;
+            Ok(true)
+        })
+    }
+
+    /// Does the work that is due for a key, and sets its next timer. The clock of the timer does not matter.
+    fn on_timer(&mut self, timer: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
         let Some(key) = timer.key() else { return Ok(()) };
-        let mut queues = self.waiting.queues(key)?;
-        let mut written = 0;
-        for side in [0, 1] {
-            let before = self.read_to(timer, 1 - side)?.saturating_sub(self.plan.wait_ms);
-            let (topic, writes) = (&self.plan.sides[side].topic, self.plan.sides[side].writes_unmatched);
-            let at_most = WRITTEN_MAX - written;
-            let ended = self.waiting.take_before((key, topic), &mut queues, before, writes, at_most)?;
-            written += ended.len();
-            for Held { at, value, .. } in ended {
-                out.record(timer).value(self.plan.output(side, &value, None)).timestamp(at).emit()?;
+        let mut queues = self.queues(key)?;
+        if self.finish_records(timer, key, &mut queues, out)? {
+            self.end_waits(timer, key, &mut queues, out)?;
+            if let Some(earliest) = queues.earliest() {
+                self.timers.set(Clock::Event, key, self.plan.end_of_wait(earliest))?;
             }
+        } else {
+            self.continue_at_once(key)?;
         }
-        self.set_timer(timer, key, &queues)?;
         self.waiting.put(key, queues)
     }
 
-    /// Sets the next timer of a key. There is one, so that timers don't multiply.
-    fn set_timer(&mut self, timer: &Record<'_>, key: &[u8], queues: &Queues) -> Result<()> {
-        let (now, event_time) = (self.timers.wall_time(), self.timers.event_time()?.unwrap_or(i64::MIN));
-        for side in [0, 1] {
-            let Some(earliest) = queues.earliest(&self.plan.sides[side].topic) else { continue };
-            let end = self.plan.end_of_wait(earliest);
-            if end <= event_time && end > self.read_to(timer, 1 - side)? {
-                // Only the other topic can have records of its time.
-                let wait = self.progress.wait_ms(timer.partition(), 1 - side, end, now);
-                return self.timers.set(Clock::Wall, key, now.saturating_add(wait));
+    /// Writes further pairs of the unfinished records of a key. Returns true if none is left.
+    fn finish_records(
+        &mut self,
+        timer: &Record<'_>,
+        key: &[u8],
+        queues: &mut Queues,
+        out: &mut Output<'_>,
+    ) -> Result<bool> {
+        for topic in queues.topics() {
+            while let Some(mut first) = self.waiting.first_unfinished((key, &topic), queues)? {
+                if let Some(side) = self.plan.side_of(&topic)
+                    && !self.write_pairs(timer, side, queues, &mut first, out)?
+                {
+                    self.waiting.put_first_unfinished((key, &topic), queues, first)?;
+                    return Ok(false);
+                }
+                self.waiting.finish_first((key, &topic), queues, first.held)?;
             }
         }
-        match self.earliest(queues) {
-            Some(earliest) => self.timers.set(Clock::Event, key, self.plan.end_of_wait(earliest)),
-            None => Ok(()),
+        Ok(true)
+    }
+
+    /// Deletes the records of a key whose time is over, and writes the unmatched ones, as far as there is room.
+    fn end_waits(
+        &mut self,
+        timer: &Record<'_>,
+        key: &[u8],
+        queues: &mut Queues,
+        out: &mut Output<'_>,
+    ) -> Result<()> {
+        let waits_from = self.waits_from()?;
+        let Self { plan, waiting, deleted, room, .. } = self;
+        for topic in queues.topics() {
+            let side = plan.side_of(&topic);
+            let written_side = side.filter(|side| plan.sides[*side].writes_unmatched);
+            let (mut count, mut latest) = (0, None);
+            waiting.delete_before((key, &topic), queues, waits_from, |held| {
+                if let Some(side) = written_side.filter(|_| !held.matched) {
+                    if !room.take(out) {
+                        return Ok(false);
+                    }
+                    out.record(timer)
+                        .value(plan.output(side, &held.value, None))
+                        .timestamp(held.at)
+                        .emit()?;
+                }
+                count += 1;
+                latest = latest.max(Some(held.at));
+                Ok(true)
+            })?;
+            let Some(latest) = latest else { continue };
+            deleted.note(&topic, latest, waits_from)?;
+            if side.is_none() {
+                metrics::counter(ABANDONED_RECORDS, count)?;
+                log::warn(format!(
+                    "deleted {count} waiting records of topic {topic:?}, which is no longer in `topics`; to write \
+                     them, run `millstream pipeline flush` before such a change"
+                ));
+            }
         }
+        Ok(())
     }
 
-    fn earliest(&self, queues: &Queues) -> Option<i64> {
-        self.plan.sides.iter().filter_map(|side| queues.earliest(&side.topic)).min()
+    /// Sets a timer that is due. One of event time comes before the stage's time moves on, but needs a known time.
+    fn continue_at_once(&mut self, key: &[u8]) -> Result<()> {
+        if self.timers.event_time()?.is_none() {
+            self.timers.set(Clock::Wall, key, 0)?;
+        }
+        self.timers.set(Clock::Event, key, 0)
     }
 
-    /// Returns the time up to which a topic is read, in the partition of this record.
-    fn read_to(&mut self, record: &Record<'_>, side: usize) -> Result<i64> {
-        let event_time = self.timers.event_time()?.unwrap_or(i64::MIN);
-        Ok(self.progress.read_to(record.partition(), side, event_time, self.timers.wall_time()))
+    /// Reads the records of a key. Older releases noted partners only for the topics of `unmatched`, so a topic that
+    /// may be new there gets these notes now.
+    fn queues(&mut self, key: &[u8]) -> Result<Queues> {
+        let mut queues = self.waiting.queues(key)?;
+        for (side, other) in [(0, 1), (1, 0)] {
+            let (side, other) = (&self.plan.sides[side], &self.plan.sides[other]);
+            if !side.writes_unmatched || queues.begin_notes(&side.topic) {
+                continue;
+            }
+            let mut times = Vec::new();
+            self.waiting.visit_all((key, &other.topic), &mut queues, |held| times.push(held.at))?;
+            times.sort_unstable();
+            self.waiting.visit_all((key, &side.topic), &mut queues, |held| {
+                let wanted = self.plan.partner_times(held.at);
+                let first = times.get(times.partition_point(|at| at < wanted.start()));
+                held.matched |= first.is_some_and(|at| wanted.contains(at));
+            })?;
+        }
+        Ok(queues)
     }
-}
 
-impl Plan {
-    /// Returns the first time at which a record no longer waits.
-    fn end_of_wait(&self, at: i64) -> i64 {
-        at.saturating_add(self.wait_ms).saturating_add(1)
-    }
-
-    /// Returns the value of an output. `side` is the topic of `value`, and `partner` is from the other one.
-    fn output(&self, side: usize, value: &Json, partner: Option<&Json>) -> String {
-        let (value, partner) = (value.text(), partner.map_or("null", Json::text));
-        let [first, second] = if side == 0 { [value, partner] } else { [partner, value] };
-        let [first_name, second_name] = self.sides.each_ref().map(|side| side.name.as_str());
-        format!("{{{first_name}:{first},{second_name}:{second}}}")
+    /// Returns the earliest timestamp whose wait is not over.
+    fn waits_from(&self) -> Result<i64> {
+        Ok(self.timers.event_time()?.map_or(0, |now| now.saturating_sub(self.plan.wait_ms).max(0)))
     }
 }
 

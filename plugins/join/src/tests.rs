@@ -1,5 +1,8 @@
 //! Joins records of two topics, `orders` and `payments`.
 
+mod changes;
+mod nested_loop;
+
 use std::time::Duration;
 
 use millstream_sdk::testing::{Harness, Input, Outcome};
@@ -15,7 +18,9 @@ struct Test(Harness<Join>);
 
 impl Test {
     fn new(config: &str) -> Self {
-        Self(Harness::new(config).unwrap())
+        let mut harness = Harness::new(config).unwrap();
+        harness.hold_event_time();
+        Self(harness)
     }
 
     /// Passes records with the key `k`, and returns the outputs as `TIMESTAMP VALUE`.
@@ -32,13 +37,13 @@ impl Test {
         outputs(&self.0.topic(topic).run(inputs).unwrap())
     }
 
-    /// Lets both topics come to this time with records of another key.
+    /// Moves event time, and returns the outputs of the timers.
     fn advance(&mut self, at: i64) -> Vec<String> {
-        let record = || [Input::value("0").key("other").timestamp(at)];
-        let mut outputs = outputs(&self.0.topic("orders").run(record()).unwrap());
-        outputs.extend(self::outputs(&self.0.topic("payments").run(record()).unwrap()));
-        outputs.retain(|output| !output.ends_with(r#"{"orders":0,"payments":0}"#));
-        outputs
+        outputs(&self.0.advance_event_time(at).unwrap())
+    }
+
+    fn is_empty(&self) -> bool {
+        ["waiting", "waiting-parts", "unfinished"].iter().all(|store| self.0.state(store).is_empty())
     }
 
     fn wait(&mut self, seconds: u64) -> Vec<String> {
@@ -92,7 +97,7 @@ fn an_unmatched_record_is_written_when_its_time_has_passed() {
         assert!(test.0.state("waiting").contains_key("k"), "the last payment still waits: {config}");
         written.extend(test.advance(42));
         assert_eq!(written, expected, "{config}");
-        assert_eq!(test.0.state("waiting").into_keys().collect::<Vec<_>>(), ["other"], "{config}");
+        assert!(test.is_empty(), "{config}");
     }
 }
 
@@ -103,38 +108,65 @@ fn a_grace_time_lets_records_wait_for_late_ones() {
     test.orders([(1, "1")]);
     assert!(test.advance(16).is_empty());
     assert_eq!(test.payments([(11, "2"), (12, "3")]), [r#"11 {"orders":1,"payments":2}"#]);
+    assert_eq!(test.0.counter("late_records"), 0);
     assert!(test.advance(17).is_empty());
     assert!(test.payments([(11, "4")]).is_empty());
+    assert_eq!(test.0.counter("late_records"), 1);
 }
 
 #[test]
-fn a_record_that_comes_too_late_is_unmatched_at_once() {
-    let mut test = Test::new(OUTER);
-    test.advance(100);
-    assert_eq!(test.orders([(89, "1")]), [r#"89 {"orders":1,"payments":null}"#]);
-    assert!(test.orders([(90, "2")]).is_empty());
-    assert_eq!(test.payments([(89, "3")]), [r#"90 {"orders":2,"payments":3}"#]);
-}
-
-/// A new pipeline reads old topics, one after the other. Event time alone would end the waits before the first payment.
-#[test]
-fn records_wait_for_a_topic_that_is_far_behind() {
-    let mut test = Test::new(LEFT);
-    for at in 0..5 {
-        assert!(test.orders([(at * 1000, "1")]).is_empty());
+fn a_late_record_is_counted_and_never_unmatched() {
+    let pair = r#"100 {"orders":2,"payments":3}"#;
+    let unmatched = r#"100 {"orders":2,"payments":null}"#;
+    for (late, expected, rejected) in [("join", pair, 0), ("drop", unmatched, 0), ("reject", unmatched, 3)] {
+        let mut test = Test::new(&OUTER.replace('}', &format!(r#", "late": "{late}"}}"#)));
+        test.orders([(85, "1"), (100, "2")]);
+        assert_eq!(test.advance(100), [r#"85 {"orders":1,"payments":null}"#]);
+        let payment = |at, key| Input::value("3").key(key).timestamp(at);
+        let mut outcome =
+            test.0.topic("payments").run([payment(5, "k"), payment(95, "k"), payment(95, "l")]).unwrap();
+        assert_eq!(std::mem::take(&mut outcome.rejected).len(), rejected, "{late}");
+        assert_eq!([outputs(&outcome), test.advance(1000)].concat(), [expected], "{late}");
+        assert_eq!(test.0.counter("late_records"), 3, "{late}");
+        assert!(test.is_empty());
     }
-    assert!(test.wait(29).is_empty());
-    assert_eq!(
-        test.payments([(1000, "2"), (3000, "3")]),
-        [r#"1000 {"orders":1,"payments":2}"#, r#"3000 {"orders":1,"payments":3}"#]
-    );
+}
+
+#[test]
+fn a_record_behind_event_time_is_not_late_if_it_cannot_have_missed_a_partner() {
+    let mut test = Test::new(OUTER);
+    test.orders([(85, "1")]);
+    test.advance(100);
+    assert!(test.payments([(96, "2")]).is_empty());
+    assert_eq!(test.advance(107), [r#"96 {"orders":null,"payments":2}"#]);
+    assert_eq!(test.0.counter("late_records"), 0);
+}
+
+/// A new pipeline reads old topics, one after the other.
+#[test]
+fn records_wait_for_event_time_however_long_that_takes() {
+    let mut test = Test::new(LEFT);
+    assert!(test.orders([(0, "1"), (1000, "1"), (2000, "1"), (9000, "1")]).is_empty());
+    assert!(test.wait(3600).is_empty());
+    assert_eq!(test.payments([(1000, "2")]), [r#"1000 {"orders":1,"payments":2}"#]);
     let unmatched = |at| format!(r#"{at} {{"orders":1,"payments":null}}"#);
-    assert_eq!(test.wait(29), [unmatched(0), unmatched(2000)]);
-    // Nothing else comes, so the payments are not behind.
-    assert_eq!(test.wait(30), [] as [&str; 0]);
-    assert_eq!(test.0.state("waiting").len(), 1, "the last order is as late as the latest record");
-    assert_eq!(test.orders([(9000, "4")]), [] as [&str; 0]);
-    assert_eq!(test.wait(30), [unmatched(4000)]);
+    assert_eq!(test.advance(9010), [unmatched(0), unmatched(2000)]);
+    assert_eq!(test.advance(9011), [unmatched(9000)]);
+}
+
+#[test]
+fn the_pairs_of_a_record_with_many_partners_are_spread_over_calls() {
+    let mut test = Test::new(&OUTER.replace("10ms", "10s"));
+    let record = |at: i64| Input::value(at.to_string()).key("k").timestamp(at);
+    test.0.topic("orders").run((0..5000).map(record)).unwrap();
+    let outcome = test.0.topic("payments").run([record(1), record(2)]).unwrap();
+    let of_records = outcome.outputs.iter().filter(|output| output.input < 2).count();
+    assert_eq!(of_records, 1024 + 64);
+    assert!(outcome.outputs.chunk_by(|a, b| a.input == b.input).all(|outputs| outputs.len() <= 1024));
+    let pairs: std::collections::BTreeSet<String> = outputs(&outcome).into_iter().collect();
+    assert_eq!((pairs.len(), outcome.outputs.len()), (10_000, 10_000));
+    assert!(test.advance(100_000).is_empty());
+    assert!(test.is_empty());
 }
 
 #[test]
@@ -159,14 +191,13 @@ fn a_key_can_have_any_number_of_waiting_records() {
     test.0.topic("orders").run((0..COUNT).map(order).chain([large])).unwrap();
     assert!(test.0.state("waiting")["k"].len() < 100_000);
 
-    let written = test.payments([(11_900, "true")]);
+    let written = [test.payments([(11_900, "true")]), test.advance(11_900)].concat();
     let (pairs, unmatched) = written.split_at(101);
     assert_eq!(pairs[0], r#"11900 {"orders":1900,"payments":true}"#);
     assert_eq!(unmatched.len(), 1900);
     assert_eq!(unmatched[1899], r#"1899 {"orders":1899,"payments":null}"#);
     assert!(test.advance(22_000).is_empty());
-    assert!(test.wait(1).is_empty());
-    assert!(test.0.state("waiting-parts").is_empty());
+    assert!(test.is_empty());
 }
 
 #[test]
@@ -191,9 +222,6 @@ fn values_can_have_other_names_than_their_topics() {
     test.orders([(0, "1")]);
     assert_eq!(test.payments([(0, "2")]), [r#"0 {"a \"b\"":2,"order":1}"#]);
     assert!(test.0.topic("refunds").run(["1"]).unwrap_err().reason().contains("\"refunds\""));
-    assert!(
-        Test::new(INNER).0.topic("__by.p.paid").run(["1"]).unwrap_err().reason().contains("builtin:rekey")
-    );
 }
 
 #[test]

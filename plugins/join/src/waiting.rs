@@ -1,10 +1,10 @@
 //! The records that wait for a partner, by key.
 //!
 //! Most keys have few, which are one value of the store `waiting`. A key with many has further ones in `waiting-parts`, so
-//! that a new record costs the same as the first.
+//! that a new record costs the same as the first. Records whose pairs are not all written yet are in `unfinished`.
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::rc::Rc;
 
 use millstream_sdk::prelude::*;
@@ -16,6 +16,8 @@ const PART_RECORDS: usize = 250;
 const PART_BYTES: usize = 64 * 1024;
 /// Most parts of a key and a topic. They are listed in one value.
 const PARTS_MAX: usize = 5000;
+/// Most parts that one timer reads to delete records. The next timer goes on.
+const PARTS_DELETED_MAX: usize = 8;
 /// Most bytes of a record that waits. A value in a store has up to 1 MB, with its key.
 const RECORD_BYTES_MAX: usize = 900_000;
 
@@ -29,9 +31,24 @@ pub(crate) struct Held {
     /// Its timestamp.
     pub(crate) at: i64,
     pub(crate) value: Json,
-    /// True if it has had a partner. Only known if unmatched records are written.
+    /// True if it has had a partner, or may have missed one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) matched: bool,
+}
+
+/// A record whose pairs are not all written yet.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Unfinished {
+    pub(crate) held: Held,
+    /// The next record of the other topic to compare with.
+    pub(crate) next: Place,
+}
+
+/// A place in a queue. New records don't change it: the newest ones have the number of the part that they will become.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub(crate) struct Place {
+    part: u64,
+    index: usize,
 }
 
 /// The waiting records of a key, by topic.
@@ -43,6 +60,12 @@ struct Queue {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     parts: Vec<Part>,
     newest: Vec<Held>,
+    /// The numbers of the unfinished records.
+    #[serde(default, skip_serializing_if = "Range::is_empty")]
+    unfinished: Range<u64>,
+    /// True if `matched` is set in all records that have had a partner.
+    #[serde(default)]
+    notes_partners: bool,
 }
 
 /// Records that are a value of their own.
@@ -54,15 +77,23 @@ struct Part {
     to: i64,
 }
 
+/// The key and the topic of a queue.
+type QueueName<'a> = (&'a [u8], &'a str);
+
 /// The stores.
 pub(crate) struct Waiting {
     queues: State<Queues>,
     parts: State<Vec<Held>>,
+    unfinished: State<Unfinished>,
 }
 
 impl Waiting {
     pub(crate) fn open() -> Result<Self> {
-        Ok(Self { queues: State::open("waiting")?, parts: State::open("waiting-parts")? })
+        Ok(Self {
+            queues: State::open("waiting")?,
+            parts: State::open("waiting-parts")?,
+            unfinished: State::open("unfinished")?,
+        })
     }
 
     pub(crate) fn queues(&self, key: &[u8]) -> Result<Queues> {
@@ -73,106 +104,198 @@ impl Waiting {
         if queues.0.is_empty() { self.queues.delete(key) } else { self.queues.put(key, queues) }
     }
 
-    /// Calls `each` with the records of a topic whose time is in a range. If `marks`, notes that they have had a partner.
-    pub(crate) fn match_records(
+    /// Calls `each` with the records from `next` on whose time is in a range, and keeps its changes of `matched`. If
+    /// `each` returns false, so does this function, and `next` is the place of that record.
+    pub(crate) fn visit(
         &mut self,
-        (key, topic): (&[u8], &str),
+        name: QueueName<'_>,
         queues: &mut Queues,
         times: &RangeInclusive<i64>,
-        marks: bool,
-        mut each: impl FnMut(&Held) -> Result<()>,
-    ) -> Result<()> {
-        let Some(queue) = queues.0.get_mut(topic) else { return Ok(()) };
-        for part in queue.parts.iter().filter(|part| part.from <= *times.end() && part.to >= *times.start()) {
-            let part_key = part.key(key, topic);
+        next: &mut Place,
+        mut each: impl FnMut(&mut Held) -> Result<bool>,
+    ) -> Result<bool> {
+        let Some(queue) = queues.0.get_mut(name.1) else { return Ok(true) };
+        let first = *next;
+        let mut visit = |part: u64, records: &mut [Held]| -> Result<bool> {
+            let skipped = if part == first.part { first.index } else { 0 };
+            for (index, held) in records.iter_mut().enumerate().skip(skipped) {
+                if times.contains(&held.at) && !each(held)? {
+                    *next = Place { part, index };
+                    return Ok(false);
+                }
+            }
+            Ok(true)
+        };
+        let matched = |records: &[Held]| records.iter().filter(|held| held.matched).count();
+        for part in &queue.parts {
+            if part.number < first.part || part.from > *times.end() || part.to < *times.start() {
+                continue;
+            }
+            let part_key = numbered(name, part.number);
             let mut records = self.parts.get(&part_key)?.unwrap_or_default();
-            if match_in(&mut records, times, marks, &mut each)? {
+            let matched_before = matched(&records);
+            let is_complete = visit(part.number, &mut records)?;
+            if matched(&records) != matched_before {
                 self.parts.put(&part_key, records)?;
             }
+            if !is_complete {
+                return Ok(false);
+            }
         }
-        match_in(&mut queue.newest, times, marks, &mut each)?;
-        Ok(())
+        visit(queue.next_part(), &mut queue.newest)
     }
 
-    /// Adds a record of a topic.
-    pub(crate) fn add(&mut self, key: &[u8], topic: &str, queues: &mut Queues, held: Held) -> Result<()> {
+    /// Calls `each` with all records of a queue.
+    pub(crate) fn visit_all(
+        &mut self,
+        name: QueueName<'_>,
+        queues: &mut Queues,
+        mut each: impl FnMut(&mut Held),
+    ) -> Result<()> {
+        let each = |held: &mut Held| {
+            each(held);
+            Ok(true)
+        };
+        self.visit(name, queues, &(0..=i64::MAX), &mut Place::default(), each).map(drop)
+    }
+
+    /// Adds a record to the end of a queue.
+    pub(crate) fn add(&mut self, name: QueueName<'_>, queues: &mut Queues, held: Held) -> Result<()> {
         let bytes = held.value.text().len();
-        if bytes + key.len() > RECORD_BYTES_MAX {
-            return Err(Error::reject(format!(
-                "it has {bytes} bytes; {RECORD_BYTES_MAX} can wait for a partner"
-            )));
-        }
-        let queue = queues.0.entry(topic.to_owned()).or_default();
+        let queue = queues.of(name.1);
         let newest_bytes: usize = queue.newest.iter().map(|held| held.value.text().len()).sum();
         if queue.newest.len() >= PART_RECORDS || newest_bytes + bytes > PART_BYTES {
-            self.close_part(key, topic, queue)?;
+            self.close_part(name, queue)?;
         }
         queue.newest.push(held);
         if bytes > PART_BYTES {
-            self.close_part(key, topic, queue)?;
+            self.close_part(name, queue)?;
         }
         Ok(())
     }
 
     /// Moves the newest records to a part of their own.
-    fn close_part(&mut self, key: &[u8], topic: &str, queue: &mut Queue) -> Result<()> {
+    fn close_part(&mut self, name: QueueName<'_>, queue: &mut Queue) -> Result<()> {
         let Some((from, to)) = span(&queue.newest) else { return Ok(()) };
-        if queue.parts.len() >= PARTS_MAX {
-            return Err(Error::reject("too many records with its key wait for a partner"));
-        }
-        let number = queue.parts.last().map_or(0, |last| last.number + 1);
-        let part = Part { number, from, to };
-        self.parts.put(part.key(key, topic), std::mem::take(&mut queue.newest))?;
-        queue.parts.push(part);
+        let number = queue.next_part();
+        self.parts.put(numbered(name, number), std::mem::take(&mut queue.newest))?;
+        queue.parts.push(Part { number, from, to });
         Ok(())
     }
 
-    /// Deletes the records of a topic from before `time`. Returns those without a partner if `wants_unmatched`, but not
-    /// more than `at_most`: the others stay.
-    pub(crate) fn take_before(
+    pub(crate) fn add_unfinished(
         &mut self,
-        (key, topic): (&[u8], &str),
+        name: QueueName<'_>,
+        queues: &mut Queues,
+        record: Unfinished,
+    ) -> Result<()> {
+        let numbers = &mut queues.of(name.1).unfinished;
+        numbers.end += 1;
+        self.unfinished.put(numbered(name, numbers.end - 1), record)
+    }
+
+    pub(crate) fn first_unfinished(
+        &self,
+        name: QueueName<'_>,
+        queues: &mut Queues,
+    ) -> Result<Option<Unfinished>> {
+        let first = queues.of(name.1).unfinished.clone().next();
+        first.map_or(Ok(None), |number| self.unfinished.get(numbered(name, number)))
+    }
+
+    pub(crate) fn put_first_unfinished(
+        &mut self,
+        name: QueueName<'_>,
+        queues: &mut Queues,
+        record: Unfinished,
+    ) -> Result<()> {
+        self.unfinished.put(numbered(name, queues.of(name.1).unfinished.start), record)
+    }
+
+    /// Lets the first unfinished record wait.
+    pub(crate) fn finish_first(
+        &mut self,
+        name: QueueName<'_>,
+        queues: &mut Queues,
+        held: Held,
+    ) -> Result<()> {
+        if let Some(number) = queues.of(name.1).unfinished.next() {
+            self.unfinished.delete(numbered(name, number))?;
+        }
+        self.add(name, queues, held)
+    }
+
+    /// Deletes the records of a queue from before `time`, until `each` returns false for one. No record of the key may
+    /// be unfinished, because places change.
+    pub(crate) fn delete_before(
+        &mut self,
+        name: QueueName<'_>,
         queues: &mut Queues,
         time: i64,
-        wants_unmatched: bool,
-        at_most: usize,
-    ) -> Result<Vec<Held>> {
-        let mut taken = Vec::new();
-        let Some(mut queue) = queues.0.remove(topic) else { return Ok(taken) };
-        let mut parts = Vec::new();
-        for part in queue.parts {
-            if part.from >= time || taken.len() >= at_most {
-                parts.push(part);
+        mut each: impl FnMut(&Held) -> Result<bool>,
+    ) -> Result<()> {
+        let Some(mut queue) = queues.0.remove(name.1) else { return Ok(()) };
+        let mut goes_on = true;
+        let mut parts_left = PARTS_DELETED_MAX;
+        for part in std::mem::take(&mut queue.parts) {
+            if part.from >= time || !goes_on {
+                queue.parts.push(part);
                 continue;
             }
-            let part_key = part.key(key, topic);
-            if part.to < time && !wants_unmatched {
-                self.parts.delete(&part_key)?;
-                continue;
-            }
+            let part_key = numbered(name, part.number);
             let mut records = self.parts.get(&part_key)?.unwrap_or_default();
-            take_from(&mut records, time, wants_unmatched, at_most, &mut taken);
+            goes_on = delete_from(&mut records, time, &mut each)?;
+            parts_left -= 1;
+            goes_on &= parts_left > 0;
             match span(&records) {
                 Some((from, to)) => {
                     self.parts.put(&part_key, records)?;
-                    parts.push(Part { from, to, ..part });
+                    queue.parts.push(Part { from, to, ..part });
                 }
                 None => self.parts.delete(&part_key)?,
             }
         }
-        take_from(&mut queue.newest, time, wants_unmatched, at_most, &mut taken);
-        queue.parts = parts;
-        if queue.earliest().is_some() {
-            queues.0.insert(topic.to_owned(), queue);
+        if goes_on {
+            delete_from(&mut queue.newest, time, &mut each)?;
         }
-        Ok(taken)
+        if queue.earliest().is_some() {
+            queues.0.insert(name.1.to_owned(), queue);
+        }
+        Ok(())
     }
 }
 
 impl Queues {
-    /// Returns the earliest timestamp of a topic's records.
-    pub(crate) fn earliest(&self, topic: &str) -> Option<i64> {
-        self.0.get(topic)?.earliest()
+    pub(crate) fn topics(&self) -> Vec<String> {
+        self.0.keys().cloned().collect()
+    }
+
+    /// Returns the earliest timestamp of a record that waits.
+    pub(crate) fn earliest(&self) -> Option<i64> {
+        self.0.values().filter_map(Queue::earliest).min()
+    }
+
+    /// Rejects a value that can't wait.
+    pub(crate) fn check_room(&self, key: &[u8], topic: &str, value: &Json) -> Result<()> {
+        let bytes = value.text().len();
+        if bytes + key.len() > RECORD_BYTES_MAX {
+            return Err(Error::reject(format!(
+                "it has {bytes} bytes; {RECORD_BYTES_MAX} can wait for a partner"
+            )));
+        }
+        if self.0.get(topic).is_some_and(|queue| queue.parts.len() >= PARTS_MAX) {
+            return Err(Error::reject("too many records with its key wait for a partner"));
+        }
+        Ok(())
+    }
+
+    /// Returns true if the records of a topic have all their notes of partners. If not, the caller must add them.
+    pub(crate) fn begin_notes(&mut self, topic: &str) -> bool {
+        self.0.get_mut(topic).is_none_or(|queue| std::mem::replace(&mut queue.notes_partners, true))
+    }
+
+    fn of(&mut self, topic: &str) -> &mut Queue {
+        self.0.entry(topic.to_owned()).or_insert_with(|| Queue { notes_partners: true, ..Queue::default() })
     }
 }
 
@@ -181,49 +304,34 @@ impl Queue {
         let newest = self.newest.iter().map(|held| held.at);
         self.parts.iter().map(|part| part.from).chain(newest).min()
     }
-}
 
-impl Part {
-    fn key(self, key: &[u8], topic: &str) -> Vec<u8> {
-        [key, format!("/{topic}/{}", self.number).as_bytes()].concat()
+    fn next_part(&self) -> u64 {
+        self.parts.last().map_or(0, |last| last.number + 1)
     }
 }
 
-/// Returns true if it has marked a record.
-fn match_in(
-    records: &mut [Held],
-    times: &RangeInclusive<i64>,
-    marks: bool,
-    each: &mut impl FnMut(&Held) -> Result<()>,
-) -> Result<bool> {
-    let mut has_marked = false;
-    for held in records.iter_mut().filter(|held| times.contains(&held.at)) {
-        each(held)?;
-        if marks && !held.matched {
-            held.matched = true;
-            has_marked = true;
-        }
-    }
-    Ok(has_marked)
+/// Returns the key of a part or of an unfinished record.
+fn numbered((key, topic): QueueName<'_>, number: u64) -> Vec<u8> {
+    [key, format!("/{topic}/{number}").as_bytes()].concat()
 }
 
-fn take_from(
+/// Deletes records from before `time`. Returns false as soon as `each` does, whose record stays.
+fn delete_from(
     records: &mut Vec<Held>,
     time: i64,
-    wants_unmatched: bool,
-    at_most: usize,
-    taken: &mut Vec<Held>,
-) {
-    records.retain(|held| {
-        let is_wanted = wants_unmatched && !held.matched;
-        if held.at >= time || (is_wanted && taken.len() >= at_most) {
-            return true;
+    each: &mut impl FnMut(&Held) -> Result<bool>,
+) -> Result<bool> {
+    let mut goes_on = true;
+    for held in std::mem::take(records) {
+        if held.at < time && goes_on {
+            goes_on = each(&held)?;
+            if goes_on {
+                continue;
+            }
         }
-        if is_wanted {
-            taken.push(held.clone());
-        }
-        false
-    });
+        records.push(held);
+    }
+    Ok(goes_on)
 }
 
 fn span(records: &[Held]) -> Option<(i64, i64)> {

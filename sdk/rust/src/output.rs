@@ -73,6 +73,18 @@ impl Output<'_> {
         RecordBuilder::new(&mut self.sink, &mut self.scratch, record)
     }
 
+    /// Returns about how many bytes the outputs of this call have so far. It is 0 until a record is made. A transform with
+    /// very many outputs can use it to stay below its limits, and leave the rest to a timer.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        match &self.sink {
+            Sink::Packed(packed) => packed.bytes(),
+            Sink::Typed(outputs) => {
+                outputs.iter().filter_map(|output| output.body.as_ref()).map(TypedBody::bytes).sum()
+            }
+        }
+    }
+
     pub(crate) fn mark(&self) -> Mark {
         match &self.sink {
             Sink::Packed(packed) => Mark::Packed(packed.mark()),

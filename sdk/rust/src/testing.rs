@@ -196,7 +196,25 @@ impl<T: Transform> Harness<T> {
         let offset = self.offsets.get(&(topic.clone(), partition)).copied().unwrap_or_default();
         self.call(&topic, offset, &inputs, &[], &mut run)?;
         self.offsets.insert((topic, partition), offset + i64::try_from(inputs.len()).unwrap_or(i64::MAX));
-        self.host.state.advance_event_time(inputs.iter().map(Input::timestamp_ms));
+        if !self.host.state.holds_event_time {
+            self.host.state.advance_event_time(inputs.iter().map(Input::timestamp_ms));
+        }
+        self.fire_timers(&mut run)?;
+        Ok(Outcome { log: LOG.take(), ..run.outcome })
+    }
+
+    /// From now on, only [`advance_event_time`](Self::advance_event_time) moves event time. In a stage, it can lag far
+    /// behind the records.
+    pub fn hold_event_time(&mut self) -> &mut Self {
+        self.host.state.holds_event_time = true;
+        self
+    }
+
+    /// Moves the event time of the present partition forward to `time`. The transform gets the timers that are due.
+    pub fn advance_event_time(&mut self, time: i64) -> Result<Outcome> {
+        self.host.state.advance_event_time(std::iter::once(time));
+        LOG.with_borrow_mut(Vec::clear);
+        let mut run = Run::default();
         self.fire_timers(&mut run)?;
         Ok(Outcome { log: LOG.take(), ..run.outcome })
     }

@@ -57,6 +57,10 @@ impl Packed {
         self.bytes
     }
 
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
     pub(super) fn mark(&self) -> Mark {
         Mark { length: self.bytes.len(), last_index: self.last_index, run: self.run }
     }

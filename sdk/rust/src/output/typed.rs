@@ -23,6 +23,13 @@ pub(crate) struct TypedBody {
     pub(crate) headers: Vec<(String, Option<Vec<u8>>)>,
 }
 
+impl TypedBody {
+    pub(super) fn bytes(&self) -> usize {
+        let headers = self.headers.iter().map(|(_, value)| value);
+        size_of::<Self>() + headers.chain([&self.key, &self.value]).flatten().map(Vec::len).sum::<usize>()
+    }
+}
+
 impl TypedOutput {
     pub(super) fn unchanged(route: &Route<'_>) -> Self {
         Self {

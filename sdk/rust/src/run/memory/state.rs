@@ -38,6 +38,8 @@ pub(crate) struct Partitions {
     pub(crate) current: u32,
     /// The node's clock.
     pub(crate) wall_time: i64,
+    /// True if only the test moves event time.
+    pub(crate) holds_event_time: bool,
     /// The format of the values that are written to each store.
     formats: BTreeMap<String, u32>,
     /// The number of `get` and `write` calls, which tests of the SDK compare.
