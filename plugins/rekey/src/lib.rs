@@ -3,6 +3,8 @@
 //! ```yaml
 //! config:
 //!   by: customer      # a dotted path, or a JSON Pointer if it begins with a slash; or a list of them
+//!   by: $key          # the record's own key
+//!   by: {orders: customer, payments: $key}    # for each topic
 //! ```
 //!
 //! | field | key |
@@ -16,28 +18,69 @@
 //! not JSON.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Decimal, JsonFields};
 use serde::Deserialize;
 
+/// Stands for the record's own key in the place of a field.
+const OWN_KEY: &str = "$key";
+
+/// The host sets `groups` and `source_header` in the stages that write its repartition topics.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Config {
-    by: Paths,
+    by: Option<By>,
+    /// The `by` of builtin:aggregate, which takes a missing field as null.
+    groups: Option<Vec<Group>>,
+    /// The name of a header that gets `TOPIC PARTITION OFFSET`.
+    source_header: Option<String>,
 }
 
 #[derive(Deserialize)]
-#[serde(untagged, expecting = "`by` is neither a field nor a list of fields")]
+#[serde(untagged, expecting = "`by` is neither a field nor a list of fields, nor a map from topics to these")]
+enum By {
+    All(Paths),
+    Each(BTreeMap<String, Paths>),
+}
+
+#[derive(Deserialize)]
+#[serde(untagged)]
 enum Paths {
     One(String),
     Several(Vec<String>),
 }
 
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Group {
+    Whole(String),
+    Start { first: usize, of: String },
+}
+
 struct Rekey {
+    /// The key for each topic; none stands for all topics.
+    keys: Vec<(Option<String>, Key)>,
+    source_header: Option<String>,
+}
+
+/// The way in which a key is made.
+#[derive(Default)]
+struct Key {
     fields: JsonFields,
-    /// The path and the number of each field.
-    by: Vec<(String, usize)>,
+    parts: Vec<Part>,
+    takes_null: bool,
+}
+
+enum Part {
+    OwnKey,
+    /// With `first`, only so many characters of a text count.
+    Field {
+        path: String,
+        field: usize,
+        first: Option<usize>,
+    },
 }
 
 #[transform]
@@ -45,38 +88,116 @@ impl Transform for Rekey {
     type Config = Config;
 
     fn new(config: Config) -> Result<Self> {
-        let paths = match config.by {
+        let keys = match (config.by, config.groups) {
+            (Some(By::All(paths)), _) => vec![(None, Key::of_paths(paths)?)],
+            (Some(By::Each(topics)), _) => {
+                let key = |(topic, paths)| Ok((Some(topic), Key::of_paths(paths)?));
+                topics.into_iter().map(key).collect::<Result<_>>()?
+            }
+            (None, Some(groups)) => vec![(None, Key::of_groups(groups)?)],
+            (None, None) => return Err(Error::stop("missing field `by`")),
+        };
+        Ok(Self { keys, source_header: config.source_header })
+    }
+
+    fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        let topic = record.topic();
+        let Some((_, key)) = self.keys.iter().find(|(of, _)| of.as_ref().is_none_or(|of| of == topic)) else {
+            return Err(Error::stop(format!("`by` names no key for topic {topic:?}: add `{topic}: FIELD`")));
+        };
+        let key = key.of(&record)?;
+        let mut output = out.record(&record);
+        if let Some(key) = &key {
+            output = output.key(key.as_bytes());
+        }
+        if let Some(name) = &self.source_header {
+            output =
+                output.header(name.as_str(), format!("{topic} {} {}", record.partition(), record.offset()));
+        }
+        output.emit()
+    }
+}
+
+impl Key {
+    fn of_paths(paths: Paths) -> Result<Self> {
+        let paths = match paths {
             Paths::One(path) => vec![path],
             Paths::Several(paths) => paths,
         };
         if paths.is_empty() {
             return Err(Error::stop("`by` names no field"));
         }
-        let mut fields = JsonFields::default();
-        let mut by = Vec::new();
+        let mut key = Self::default();
         for path in paths {
-            let field = fields.add(&path).map_err(|error| Error::stop(format!("`by`: {error}")))?;
-            by.push((path, field));
+            if path == OWN_KEY { key.parts.push(Part::OwnKey) } else { key.add(path, None)? }
         }
-        Ok(Self { fields, by })
+        Ok(key)
     }
 
-    fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
-        let found = self.fields.find(record.value())?;
-        let values = self.by.iter().map(|(path, field)| match found[*field] {
-            None => Err(format!("the field {path} is missing, which would be the key")),
-            Some("null") => Err(format!("the field {path} is null, which would be the key")),
-            Some(json) => Ok(json),
-        });
-        let values = values.collect::<Result<Vec<_>, _>>()?;
-        let key = match values[..] {
-            [value] => text_of(value)?,
-            _ => {
-                let values = values.into_iter().map(canonical).collect::<Result<Vec<_>>>()?;
-                format!("[{}]", values.join(",")).into()
+    fn of_groups(groups: Vec<Group>) -> Result<Self> {
+        let mut key = Self { takes_null: true, ..Self::default() };
+        for group in groups {
+            match group {
+                Group::Whole(path) => key.add(path, None)?,
+                Group::Start { first, of } => key.add(of, Some(first))?,
             }
+        }
+        Ok(key)
+    }
+
+    fn add(&mut self, path: String, first: Option<usize>) -> Result<()> {
+        let field = self.fields.add(&path).map_err(|error| Error::stop(format!("`by`: {error}")))?;
+        self.parts.push(Part::Field { path, field, first });
+        Ok(())
+    }
+
+    /// Returns the new key of a record; none if the record keeps its own.
+    fn of(&self, record: &Record<'_>) -> Result<Option<String>> {
+        if matches!(self.parts[..], [Part::OwnKey]) {
+            return Ok(None);
+        }
+        let found = self.fields.find(record.value()).map_err(|error| self.with_hint(error.reason()))?;
+        Ok(Some(match &self.parts[..] {
+            [part] => text_of(&self.json_of(part, record, &found)?)?.into_owned(),
+            parts => {
+                let value = |part| Ok(canonical(&self.json_of(part, record, &found)?)?.into_owned());
+                format!("[{}]", parts.iter().map(value).collect::<Result<Vec<_>>>()?.join(","))
+            }
+        }))
+    }
+
+    fn json_of<'j>(
+        &self,
+        part: &Part,
+        record: &Record<'_>,
+        found: &[Option<&'j str>],
+    ) -> Result<Cow<'j, str>> {
+        let quoted = |text: &str| Cow::Owned(serde_json::Value::from(text).to_string());
+        let Part::Field { path, field, first } = part else {
+            let key = record.key().and_then(|key| std::str::from_utf8(key).ok());
+            return Ok(quoted(
+                key.ok_or("its key is null or is not text, so it can't be a part of the new key")?,
+            ));
         };
-        out.record(&record).key(key.as_bytes()).emit()
+        match (found[*field], first) {
+            (None | Some("null"), _) if self.takes_null => Ok("null".into()),
+            (None, _) => Err(self.with_hint(&format!("the field {path} is missing, which would be the key"))),
+            (Some("null"), _) => Err(format!("the field {path} is null, which would be the key").into()),
+            (Some(json), Some(first)) if json.starts_with('"') => {
+                Ok(quoted(&text_of(json)?.chars().take(*first).collect::<String>()))
+            }
+            (Some(json), _) => Ok(json.into()),
+        }
+    }
+
+    /// Returns the rejection of a record that lacks a field. A name like `key` or `@key` was probably not meant as a field.
+    fn with_hint(&self, reason: &str) -> Error {
+        let means_key =
+            |part: &Part| matches!(part, Part::Field { path, .. } if path.to_lowercase().ends_with("key"));
+        match !self.takes_null && self.parts.iter().any(means_key) {
+            true => Error::reject(format!("{reason}; for the record's own key, write `by: {OWN_KEY}`")),
+            false => Error::reject(reason),
+        }
     }
 }
 

@@ -66,6 +66,38 @@ fn a_record_without_the_field_is_rejected() {
 }
 
 #[test]
+fn each_topic_has_its_own_key() {
+    let config = r#"{"by":{"orders":"id","payments":"$key","both":["$key","id"]},"source_header":"from"}"#;
+    let output = |topic: &str| {
+        let outcome =
+            Harness::<Rekey>::new(config).unwrap().topic(topic).run([Input::value(r#"{"id":7}"#).key("own")]);
+        outcome.map(|outcome| (outcome.outputs[0].key.clone().unwrap(), outcome.outputs[0].headers.len()))
+    };
+    assert_eq!(output("orders").unwrap(), (b"7".to_vec(), 1));
+    assert_eq!(output("payments").unwrap(), (b"own".to_vec(), 1));
+    assert_eq!(output("both").unwrap(), (br#"["own",7]"#.to_vec(), 1));
+    assert!(output("other").unwrap_err().reason().contains("add `other: FIELD`"));
+}
+
+#[test]
+fn the_own_key_needs_neither_json_nor_a_key() {
+    let outcome = Harness::<Rekey>::new(r#"{"by":"$key"}"#).unwrap().run(["plain text"]).unwrap();
+    assert_eq!((outcome.outputs.len(), &outcome.outputs[0].key), (1, &None));
+    for value in ["{}", "plain text"] {
+        assert!(key(r#"{"by":"key"}"#, value).unwrap_err().ends_with("write `by: $key`"));
+    }
+}
+
+#[test]
+fn the_records_of_a_group_get_one_key() {
+    let groups = r#"{"groups":["shop",{"first":4,"of":"day"}]}"#;
+    check(groups, r#"{"shop":1.0,"day":"20\u00326-03"}"#, r#"[1,"2026"]"#);
+    check(groups, r#"{"day":20260301}"#, "[null,20260301]");
+    check(groups, r#"{"shop":null,"day":20260301}"#, "[null,20260301]");
+    check(r#"{"groups":[]}"#, "plain text", "[]");
+}
+
+#[test]
 fn an_invalid_configuration_is_refused() {
     for (config, expect) in [
         ("null", "missing field `by`"),
