@@ -19,7 +19,7 @@ use millstream_runtime::pipeline::Pipeline;
 use millstream_runtime::runtime::Runtime;
 use millstream_runtime::stage::memory::MemoryCluster;
 use millstream_runtime::stage::{
-    Delivery, OnError, RetryPolicy, RunnerSpec, RuntimeMetrics, StagePlugin, StageSpec,
+    Delivery, KeyUse, OnError, RetryPolicy, RunnerSpec, RuntimeMetrics, StagePlugin, StageSpec,
 };
 use peak_alloc::PeakAlloc;
 use prometheus_client::registry::Registry;
@@ -77,6 +77,7 @@ async fn records_with_many_headers_take_a_bounded_amount_of_memory() {
             runner,
             from: vec!["in".into()],
             plugins: vec![plugin],
+            keys: KeyUse::default(),
             canary: None,
             tables: Vec::new(),
             standby: 0,

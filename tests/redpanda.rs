@@ -20,7 +20,7 @@ use millstream_runtime::pipeline::{
 use millstream_runtime::runtime::Runtime;
 use millstream_runtime::stage::memory::MemoryCluster;
 use millstream_runtime::stage::{
-    Delivery, OnError, RetryPolicy, RuntimeMetrics, StageFailure, StagePlugin, StageSpec, StageState,
+    Delivery, KeyUse, OnError, RetryPolicy, RuntimeMetrics, StageFailure, StagePlugin, StageSpec, StageState,
 };
 use millstream_runtime::state::UsedFormats;
 use prometheus_client::registry::Registry;
@@ -81,6 +81,7 @@ impl Fixture {
             runner: None,
             from: vec!["in".into()],
             plugins: plugins.iter().map(plugin).collect(),
+            keys: KeyUse::default(),
             canary: None,
             tables: Vec::new(),
             standby: 0,

@@ -28,7 +28,7 @@ use millstream_runtime::runtime::{Applied, Runtime};
 use millstream_runtime::stage::dead_letter_headers::{OFFSET, PLUGIN, REASON};
 use millstream_runtime::stage::memory::MemoryCluster;
 use millstream_runtime::stage::{
-    Delivery, OnError, PortError, RetryPolicy, RunnerSpec, RuntimeMetrics, StageFailure, StagePlugin,
+    Delivery, KeyUse, OnError, PortError, RetryPolicy, RunnerSpec, RuntimeMetrics, StageFailure, StagePlugin,
     StageSpec, StageState, StageStatus, TapFate, TapFilter, TapSide, TopicPartition,
 };
 use prometheus_client::registry::Registry;
@@ -80,6 +80,7 @@ impl Fixture {
             runner: Some(RunnerSpec { kind: RunnerKind::Sink }),
             from: vec!["in".into(), "other".into()],
             plugins: vec![plugin],
+            keys: KeyUse::default(),
             canary: None,
             tables: Vec::new(),
             standby: 0,

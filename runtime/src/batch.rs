@@ -89,11 +89,21 @@ pub enum Position {
     View,
 }
 
+/// The place that the records of a batch had before they were repartitioned.
+#[derive(Debug)]
+pub struct Source {
+    pub(crate) topic: Arc<str>,
+    /// For each record, its offset delta in the batch, and its partition and offset in `topic`.
+    pub(crate) places: Vec<(i32, i32, i64)>,
+}
+
 /// Records of one partition that a plugin transforms.
 #[derive(Debug, Clone)]
 pub struct InputBatch {
     pub position: Position,
     pub topic: Arc<str>,
+    /// Set if `topic` is the repartition topic of a stage with several inputs.
+    pub source: Option<Arc<Source>>,
     pub partition: i32,
     pub base_offset: i64,
     pub base_timestamp: i64,
@@ -128,6 +138,7 @@ impl InputBatch {
         let mut opened = Self {
             position,
             topic: Arc::clone(topic),
+            source: None,
             partition,
             base_offset: batch.base_offset(),
             base_timestamp: batch.base_timestamp(),
@@ -139,6 +150,20 @@ impl InputBatch {
         };
         opened.index(batch, section, from)?;
         Ok(if opened.records.is_empty() { None } else { Some(opened) })
+    }
+
+    /// Returns the topic that plugins see.
+    pub(crate) fn source_topic(&self) -> &str {
+        self.source.as_ref().map_or(&self.topic, |source| &source.topic)
+    }
+
+    /// Returns the partition and the offset of a record in [`Self::source_topic`].
+    pub(crate) fn source_place(&self, record: &InputRecord) -> (i32, i64) {
+        let places = self.source.as_ref().map_or(&[][..], |source| &source.places);
+        match places.binary_search_by_key(&record.offset_delta, |(delta, ..)| *delta) {
+            Ok(at) => (places[at].1, places[at].2),
+            Err(_) => (self.partition, self.offset(record)),
+        }
     }
 
     /// Returns the position of the first record, for messages.
@@ -194,6 +219,7 @@ impl InputBatch {
             section: self.section.slice(start as usize..end as usize),
             records: self.records[range].iter().map(moved).collect(),
             topic: Arc::clone(&self.topic),
+            source: self.source.clone(),
             lineage: Vec::new(),
             ..*self
         }

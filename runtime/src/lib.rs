@@ -26,7 +26,7 @@ pub mod inline;
 pub mod limits;
 pub mod loader;
 pub mod outputs;
-mod partitioner;
+pub mod partitioner;
 pub mod pipeline;
 pub mod plugin;
 pub mod printable;

@@ -1,4 +1,41 @@
-//! Kafka's default partitioner. A key goes to the same partition from every client.
+//! The partitioners of Kafka's clients. The host uses that of the Java client.
+
+/// A hash by which clients choose the partition of a key.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Partitioner {
+    #[default]
+    Murmur2,
+    Crc32,
+    Fnv1a,
+}
+
+impl Partitioner {
+    pub const ALL: [Self; 3] = [Self::Murmur2, Self::Crc32, Self::Fnv1a];
+
+    /// Returns the partition of `key` among `partitions`, which must be positive.
+    pub fn partition(self, key: &[u8], partitions: i32) -> i32 {
+        let hash = match self {
+            Self::Murmur2 => return partition_of_key(key, partitions),
+            Self::Crc32 => crc32fast::hash(key),
+            Self::Fnv1a => fnv1a(key).cast_signed().unsigned_abs(),
+        };
+        (hash % partitions.unsigned_abs()).cast_signed()
+    }
+
+    /// Returns the name for messages.
+    pub(crate) const fn describe(self) -> &'static str {
+        match self {
+            Self::Murmur2 => "Java's murmur2",
+            Self::Crc32 => "librdkafka's CRC32",
+            Self::Fnv1a => "Sarama's FNV-1a",
+        }
+    }
+}
+
+fn fnv1a(data: &[u8]) -> u32 {
+    data.iter().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193))
+}
 
 /// Returns the partition of `key` among `partitions`, as the Java client chooses it.
 pub(crate) fn partition_of_key(key: &[u8], partitions: i32) -> i32 {
@@ -47,6 +84,13 @@ mod tests {
         check("a-little-bit-longer-string", -1_486_304_829);
         check("lkjh234lh9fiuh90y23oiuhsafujhadof229phr9h19h89h8", -58_897_971);
         check("abc", 479_470_107);
+    }
+
+    /// The check values of both hashes. The second one is negative as an i32.
+    #[test]
+    fn other_clients_have_other_hashes() {
+        assert_eq!(Partitioner::Crc32.partition(b"123456789", 1000), (0xcbf4_3926_u32 % 1000).cast_signed());
+        assert_eq!(Partitioner::Fnv1a.partition(b"foobar", 1000), -(0xbf9c_f968_u32.cast_signed() % 1000));
     }
 
     #[test]

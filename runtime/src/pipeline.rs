@@ -8,6 +8,7 @@
 
 mod fields;
 mod flow;
+mod keys;
 mod level;
 mod load;
 mod node;
@@ -27,7 +28,7 @@ pub use problem::{Place, Problem, Severity};
 pub use schema::json_schema;
 pub use spec::{
     BUILTIN, InlineOptions, OnErrorSpec, PipelineSpec, PluginSpec, PluginUse, Repartition, StageDefinition,
-    TopicSpec, parse, parse_yaml_1_1, unknown_builtin,
+    TopicSpec, parse, parse_level_1, parse_yaml_1_1, unknown_builtin,
 };
 pub use topics::TopicCatalogue;
 pub use validate::{Validated, World, validate};

@@ -59,10 +59,10 @@ pub use port::{
     Commit, CommittedOffset, FetchedPartition, OutputBatch, Polled, PortError, PortFactory, PortRequest,
     RunnerPort, SeekTo, StagePort, TopicPartition,
 };
-pub use repartition::{REPARTITION_PREFIX, repartition_topic};
+pub use repartition::{REPARTITION_PREFIX, SOURCE_HEADER, repartition_topic};
 pub use spec::{
-    Delivery, OnError, PLUGINS_MAX, Previous, RetryPolicy, RunnerSpec, StagePlugin, StageSpec, TOPICS_MAX,
-    plugin_principal,
+    Delivery, KeyUse, OnError, PLUGINS_MAX, Previous, RetryPolicy, RunnerSpec, StagePlugin, StageSpec,
+    TOPICS_MAX, plugin_principal,
 };
 pub use status::{CanaryStatus, PluginStatus, StageEvent, StageFailure, StageState, StageStatus};
 pub use tap::{Tap, TapError, TapFate, TapFilter, TapNews, TapRecord, TapSide};

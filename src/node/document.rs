@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use millstream_broker::metadata::MetadataImage;
-use millstream_runtime::pipeline::{PipelineSpec, Place, Problem, Severity, parse, parse_yaml_1_1};
+use millstream_runtime::pipeline::{
+    PipelineSpec, Place, Problem, Severity, parse, parse_level_1, parse_yaml_1_1,
+};
 use serde::{Deserialize, Serialize};
 
 use super::versions::{Content, PluginVersions, Versions};
@@ -15,6 +17,8 @@ pub(super) const PAUSES: &str = "pipeline-pauses";
 /// The first line of a text that was applied as YAML 1.2. Older releases read YAML 1.1, and stored the text without
 /// this line. It is a comment, because they refuse documents with additional fields.
 const YAML_1_2: &str = "# applied as YAML 1.2\n";
+/// The second line of a text that has the meaning of cluster level 2, in which more stages are repartitioned.
+const LEVEL_2: &str = "# applied at level 2\n";
 
 /// A pipeline file, with the plugins that it names, which were uploaded before.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,7 +36,7 @@ pub(crate) struct ApplyRequest {
 pub(super) struct PipelineDocument {
     /// The file's name, for messages.
     pub(super) file: String,
-    /// The text of the file, after the line `YAML_1_2` if it was applied as that.
+    /// The text of the file, after the lines `YAML_1_2` and `LEVEL_2` if it was applied as that.
     pub(super) text: String,
     /// The sha-256 of each plugin as it was applied last, by the path that the file names.
     pub(super) plugins: BTreeMap<String, String>,
@@ -126,7 +130,8 @@ impl PipelineDocument {
             };
             versions.insert(plugin.name.clone(), next);
         }
-        Self { file, text: format!("{YAML_1_2}{text}"), plugins, versions }
+        let level = if spec.level > 1 { LEVEL_2 } else { "" };
+        Self { file, text: format!("{YAML_1_2}{level}{text}"), plugins, versions }
     }
 
     /// Returns the hashes of all plugins that may still be needed.
@@ -142,7 +147,9 @@ impl PipelineDocument {
 /// Parses the text of a document. After an upgrade, a pipeline keeps its meaning until its file is applied again.
 fn parse_stored(file: &str, text: &str) -> Result<PipelineSpec, Vec<Problem>> {
     match text.strip_prefix(YAML_1_2) {
-        Some(text) => parse(file, text),
+        Some(text) => {
+            text.strip_prefix(LEVEL_2).map_or_else(|| parse_level_1(file, text), |text| parse(file, text))
+        }
         None => parse_yaml_1_1(file, text),
     }
 }
@@ -218,6 +225,20 @@ mod tests {
         assert_eq!(config(&PipelineDocument::spec_in(&older.to_bytes()).unwrap()), config(&spec));
         let applied = PipelineDocument::applied(request, &spec, Some(&older), 1);
         assert_eq!(config(&applied.spec().unwrap()), serde_json::json!(["yes"]));
+    }
+
+    #[test]
+    fn an_aggregate_of_level_1_is_not_repartitioned_until_it_is_applied() {
+        let text =
+            "pipeline: p\nstages: {s: {from: a, to: b, plugin: builtin:aggregate, config: {by: shop}}}";
+        let stages = |spec: PipelineSpec| {
+            let request =
+                ApplyRequest { file: "p.yaml".to_owned(), text: text.to_owned(), plugins: BTreeMap::new() };
+            PipelineDocument::applied(request, &spec, None, 1).spec().unwrap().stages.len()
+        };
+        assert_eq!(parse_stored("p.yaml", &format!("{YAML_1_2}{text}")).unwrap().stages.len(), 1);
+        assert_eq!(stages(parse_level_1("p.yaml", text).unwrap()), 1);
+        assert_eq!(stages(parse("p.yaml", text).unwrap()), 2);
     }
 
     /// Symptom: while a cluster was half upgraded, records bypassed an ingest on a broker that had restarted, and the

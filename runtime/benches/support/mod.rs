@@ -12,7 +12,7 @@ use millstream_runtime::grants::Grants;
 use millstream_runtime::limits::PluginLimits;
 use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::plugin::Plugin;
-use millstream_runtime::stage::{Delivery, OnError, RetryPolicy, StagePlugin, StageSpec};
+use millstream_runtime::stage::{Delivery, KeyUse, OnError, RetryPolicy, StagePlugin, StageSpec};
 
 pub(crate) const ROUNDS: usize = 5;
 const BATCH_BYTES: usize = 128 * 1024;
@@ -90,6 +90,7 @@ pub(crate) fn stage(position: Position, job: &Job) -> StageSpec {
         runner: None,
         from: vec!["in".into()],
         plugins: job.plugin.iter().map(plugin).collect(),
+        keys: KeyUse::default(),
         canary: None,
         tables: Vec::new(),
         standby: 0,

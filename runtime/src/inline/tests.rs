@@ -61,6 +61,7 @@ impl Fixture {
             canary: None,
             tables: Vec::new(),
             standby: 0,
+            keys: crate::stage::KeyUse::default(),
             time: crate::time::StageTime::default(),
             to: vec!["orders".into()],
             group: String::new(),

@@ -2,7 +2,7 @@
 
 use super::node::{self, Node, Value};
 use super::problem::{Place, Problems};
-use super::spec::{BUILTIN, parse};
+use super::spec::{BUILTIN, parse_level_1};
 use super::yaml::yaml_options;
 
 /// The keys that the parts of a pipeline have had since level 2.
@@ -31,7 +31,7 @@ pub fn needs_of_level_2(text: &str) -> Vec<(String, Place)> {
             _ => {}
         }
     }
-    let Ok(spec) = parse("", text) else { return needs };
+    let Ok(spec) = parse_level_1("", text) else { return needs };
     for used in spec.stages.iter().flat_map(|stage| &stage.plugins) {
         let Some(plugin) = spec.plugins.iter().find(|plugin| plugin.name == used.name) else { continue };
         let is_plugin = |(name, _): &&(&str, &str)| plugin.file.strip_prefix(BUILTIN) == Some(*name);

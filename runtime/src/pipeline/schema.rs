@@ -276,11 +276,10 @@ fn stage() -> Value {
         "properties": {
             "from": { "$ref": "#/$defs/topicNames", "description": "Topics to read" },
             "by": {
-                "description": "Fields of the JSON value that become the record's key; records with the same key are in one partition",
-                "oneOf": [
-                    { "type": ["string", "integer"] },
-                    { "type": "array", "items": { "type": ["string", "integer"] }, "minItems": 1 },
-                ],
+                "description": "Fields of the JSON value that become the record's key, or $key for its own key; or those of each topic in \"from\". Records with the same key are in one partition",
+                "type": ["string", "integer", "array", "object"],
+                "items": { "type": ["string", "integer"] },
+                "minItems": 1,
             },
             "plugin": { "$ref": "#/$defs/pluginName" },
             "config": { "description": "The configuration of \"plugin\"" },

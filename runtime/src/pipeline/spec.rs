@@ -13,10 +13,12 @@ use std::time::Duration;
 use millstream_record::Compression;
 use serde_saphyr::Options;
 
+pub(super) use self::builtin::builtin_of;
 pub use self::builtin::{BUILTIN, unknown_builtin};
 pub use self::inlines::InlineOptions;
 pub(super) use self::inlines::{BUDGET_MS_MAX, INGEST_BUDGET_MS, VIEW_BUDGET_MS};
 pub use self::repartition::Repartition;
+use self::repartition::Splitter;
 pub(super) use self::time::duration;
 use super::fields::{Fields, string, strings};
 use super::node::{self, Node, Value};
@@ -43,6 +45,9 @@ pub struct PipelineSpec {
     /// Name of the file for problems.
     pub file: String,
     pub name: String,
+    /// The cluster level whose meaning the file has. At level 1, only a stage's own `by` repartitions its records, and
+    /// `builtin:rekey` leaves a record with an unchanged key in its partition.
+    pub level: u8,
     pub topics: Vec<TopicSpec>,
     pub plugins: Vec<PluginSpec>,
     /// All parts of the pipeline: stages, sources, sinks, ingests and views.
@@ -146,25 +151,30 @@ pub enum OnErrorSpec {
 
 /// Parses a pipeline file. Returns all problems if there is an error.
 pub fn parse(file: &str, text: &str) -> Result<PipelineSpec, Vec<Problem>> {
-    parse_with(file, text, yaml_options())
+    parse_with(file, text, yaml_options(), 2)
+}
+
+/// Parses a pipeline file as brokers of cluster level 1 do.
+pub fn parse_level_1(file: &str, text: &str) -> Result<PipelineSpec, Vec<Problem>> {
+    parse_with(file, text, yaml_options(), 1)
 }
 
 /// Parses a pipeline that an older release has applied, as that release did: as YAML 1.1, in which `no` means false.
 pub fn parse_yaml_1_1(file: &str, text: &str) -> Result<PipelineSpec, Vec<Problem>> {
-    parse_with(file, text, yaml_1_1_options())
+    parse_with(file, text, yaml_1_1_options(), 1)
 }
 
-fn parse_with(file: &str, text: &str, options: Options) -> Result<PipelineSpec, Vec<Problem>> {
+fn parse_with(file: &str, text: &str, options: Options, level: u8) -> Result<PipelineSpec, Vec<Problem>> {
     let mut problems = Problems::new(file);
     let root = node::parse(text, options, &mut problems);
-    let spec = root.and_then(|root| pipeline(file, &root, &mut problems));
+    let spec = root.and_then(|root| pipeline(file, &root, level, &mut problems));
     match spec {
         Some(spec) if problems.error_count() == 0 => Ok(spec),
         _ => Err(problems.into_sorted()),
     }
 }
 
-fn pipeline(file: &str, root: &Node, problems: &mut Problems) -> Option<PipelineSpec> {
+fn pipeline(file: &str, root: &Node, level: u8, problems: &mut Problems) -> Option<PipelineSpec> {
     let mut fields = Fields::of(root, "the pipeline", problems)?;
     let name = fields.require("pipeline", problems);
     let name = name.and_then(|node| {
@@ -177,6 +187,7 @@ fn pipeline(file: &str, root: &Node, problems: &mut Problems) -> Option<Pipeline
     let pipeline = name.unwrap_or_default();
     let parts =
         ["sources", "stages", "sinks", "ingests", "views"].map(|section| (section, fields.take(section)));
+    let splitter = Splitter { pipeline: &pipeline, plugins: &plugins, level };
     let mut stages = Vec::new();
     for (section, node) in parts {
         let read = entries(node, section, problems, |name, place, node, problems| {
@@ -185,7 +196,7 @@ fn pipeline(file: &str, root: &Node, problems: &mut Problems) -> Option<Pipeline
                 "sources" => runners::runner(RunnerKind::Source, &pipeline, name, place, node, problems),
                 "sinks" => runners::runner(RunnerKind::Sink, &pipeline, name, place, node, problems),
                 "views" => inlines::view(name, place, node, problems),
-                _ => return stage(&pipeline, name, place, node, problems),
+                _ => return stage(&splitter, name, place, node, problems),
             };
             part.map(|part| vec![part])
         });
@@ -199,7 +210,7 @@ fn pipeline(file: &str, root: &Node, problems: &mut Problems) -> Option<Pipeline
     builtin::declare(&mut plugins, &mut stages, problems);
     check_unique(&stages, problems);
     fields.finish(problems);
-    Some(PipelineSpec { file: file.to_owned(), name: pipeline, topics, plugins, stages })
+    Some(PipelineSpec { file: file.to_owned(), name: pipeline, level, topics, plugins, stages })
 }
 
 /// Names must be unique, because metrics and the status identify a part by its name.
@@ -328,12 +339,13 @@ fn limits(node: &Node, what: &str, problems: &mut Problems) -> PluginLimits {
 
 /// Reads a stage. With `by`, it becomes two.
 fn stage(
-    pipeline: &str,
+    splitter: &Splitter<'_>,
     name: &str,
     place: Place,
     node: &Node,
     problems: &mut Problems,
 ) -> Option<Vec<StageDefinition>> {
+    let pipeline = splitter.pipeline;
     check_name(name, "stage", place, problems);
     let what = format!("stage {name:?}");
     let mut fields = Fields::of(node, &what, problems)?;
@@ -375,10 +387,7 @@ fn stage(
         compression,
         delivery,
     };
-    Some(match by {
-        Some(by) => repartition::split(pipeline, stage, by, problems),
-        None => vec![stage],
-    })
+    Some(splitter.split(stage, by, problems))
 }
 
 fn table(name: &str, place: Place, node: &Node, problems: &mut Problems) -> Option<TableDefinition> {

@@ -8,6 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Pipeline;
 use super::flow::check_times;
+use super::keys::key_use;
 use super::load::{GIVEN_UP, Loaded, LoadedVersion, Loader, PluginSource, load_plugins};
 use super::patterns::check_patterns;
 use super::problem::{Place, Problem, Problems, did_you_mean};
@@ -195,6 +196,7 @@ fn resolve(
         position: stage.position,
         runner,
         from: names(&stage.from),
+        keys: key_use(spec, stage, &plugins, problems),
         plugins,
         canary,
         tables: stage.tables.iter().map(table).collect(),

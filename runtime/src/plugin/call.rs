@@ -133,7 +133,7 @@ pub(super) fn batch_info(input: &InputBatch) -> BatchInfo<'_> {
     };
     BatchInfo {
         position,
-        topic: &input.topic,
+        topic: input.source_topic(),
         partition: input.partition.unsigned_abs(),
         base_offset: input.base_offset,
         base_timestamp: input.base_timestamp,

@@ -124,7 +124,7 @@ impl Transform {
 
 fn batch_info(input: &InputBatch) -> BatchInfo<'_> {
     BatchInfo {
-        topic: &input.topic,
+        topic: input.source_topic(),
         partition: input.partition.unsigned_abs(),
         base_offset: input.base_offset,
         base_timestamp: input.base_timestamp,

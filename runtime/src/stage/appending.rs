@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use millstream_record::RecordBatch;
 
+use super::assemble::Placing;
 use super::batch_worker::BatchWorker;
 use super::dead_letter::Original;
 use super::port::FetchedPartition;
 use super::rejections::Rejections;
-use super::spec::OnError;
+use super::spec::{KeyUse, OnError};
 use super::status::StageFailure;
 use super::tap::{TapFate, TappedBatch};
 use super::unit::BatchCounts;
@@ -28,7 +29,11 @@ impl BatchWorker {
         let refused = self.unit.assembler.check(&output, now_ms);
         let rejections = Rejections::new([output.rejected, &refused].concat());
         let letters = self.apply_on_error(topology, input, rejections.as_slice(), now_ms)?;
-        let sources = topology.partitions_behind(input);
+        let KeyUse { is_always_hashed, partitioner, .. } = self.shared.spec.keys;
+        let placing = Placing {
+            stays_with: (!is_always_hashed).then(|| topology.partitions_behind(input)),
+            partitioner,
+        };
         if self.shared.taps.is_open() {
             let batch = TappedBatch {
                 input,
@@ -39,14 +44,14 @@ impl BatchWorker {
             };
             let name = |index: usize| self.chains.of(input.partition).plugin_name(index).to_owned();
             self.shared.taps.show(&batch, name, |record| {
-                let (topic, partition) = self.unit.assembler.place(input, sources, record);
+                let (topic, partition) = self.unit.assembler.place(input, placing, record);
                 (Arc::clone(topic), partition)
             });
         }
         let assembler = &mut self.unit.assembler;
         let Ok(()) = output.for_each(|record| {
             if !rejections.contains(record.origin) {
-                assembler.push(input, sources, &record);
+                assembler.push(input, placing, &record);
             }
             Ok::<(), std::convert::Infallible>(())
         });

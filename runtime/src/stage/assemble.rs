@@ -12,7 +12,7 @@ use super::rejections::Rejection;
 use super::repartition::REPARTITION_PREFIX;
 use super::topic::{OutputTopic, Refusal};
 use crate::batch::{InputBatch, UNCOMPRESSED_BYTES_MAX};
-use crate::partitioner::partition_of_key;
+use crate::partitioner::Partitioner;
 
 /// The size at which a batch is closed, even if its topic would take more.
 const BATCH_BYTES_MAX: usize = 1024 * 1024 - 4096;
@@ -31,12 +31,22 @@ pub(crate) struct Assembler {
     pub(crate) records: u64,
 }
 
+/// Decides on the partitions of a batch's outputs.
+#[derive(Clone, Copy)]
+pub(super) struct Placing {
+    /// In a topic with this number of partitions, a record with an unchanged key keeps its partition.
+    pub(super) stays_with: Option<i32>,
+    pub(super) partitioner: Partitioner,
+}
+
 struct Open {
     topic: OutputTopic,
     /// The size at which a batch of several records is closed, uncompressed.
     bytes_max: usize,
     /// True if even a record whose key was not changed leaves its partition: its producer may have another partitioner.
     is_repartitioned: bool,
+    /// The input whose records are in the open batches of a repartition topic.
+    input: Option<Arc<str>>,
     batches: Vec<Option<BatchBuilder>>,
 }
 
@@ -49,6 +59,7 @@ impl Assembler {
                 topic: topic.clone(),
                 bytes_max,
                 is_repartitioned: topic.name.starts_with(REPARTITION_PREFIX),
+                input: None,
                 batches: (0..partitions).map(|_| None).collect(),
             }
         };
@@ -135,30 +146,35 @@ impl Assembler {
         batches.find(|batch| batch.len() <= max)
     }
 
-    /// Appends one record of a checked batch. `input` is the stage's input, whose topic has `source_partitions`
-    /// partitions.
-    pub(super) fn push(&mut self, input: &InputBatch, source_partitions: i32, record: &ChainRecord<'_>) {
-        let (_, partition) = self.place(input, source_partitions, record);
-        self.append(usize::from(record.topic), partition, record.timestamp, record.body);
+    /// Appends one record of a checked batch. `input` is the stage's input.
+    pub(super) fn push(&mut self, input: &InputBatch, placing: Placing, record: &ChainRecord<'_>) {
+        let (_, partition) = self.place(input, placing, record);
+        let topic = usize::from(record.topic);
+        let open = &mut self.topics[topic];
+        if open.is_repartitioned && open.input.as_ref() != Some(&input.topic) {
+            open.input = Some(Arc::clone(&input.topic));
+            (0..open.topic.partitions).for_each(|partition| self.close(topic, partition));
+        }
+        self.append(topic, partition, record.timestamp, record.body);
     }
 
     /// Returns the topic and the partition of one record of a checked batch.
     pub(super) fn place(
         &self,
         input: &InputBatch,
-        source_partitions: i32,
+        placing: Placing,
         record: &ChainRecord<'_>,
     ) -> (&Arc<str>, i32) {
         let body = parsed(record.body);
         let Open { topic, is_repartitioned, .. } = &self.topics[usize::from(record.topic)];
         let OutputTopic { name, partitions, .. } = topic;
         let stays =
-            !is_repartitioned && *partitions == source_partitions && !key_changed(input, record, body);
-        let partition = match record.partition {
+            !is_repartitioned && placing.stays_with == Some(*partitions) && !key_changed(input, record, body);
+        let partition = match record.partition.filter(|_| !is_repartitioned) {
             Some(partition) => partition,
             None if stays => input.partition,
             None => match body.fields().0 {
-                Some(key) => partition_of_key(key, *partitions),
+                Some(key) => placing.partitioner.partition(key, *partitions),
                 None => input.partition % partitions,
             },
         };

@@ -235,7 +235,7 @@ impl BatchWorker {
     ) -> Result<(), Halt> {
         let FetchedPartition { topic, partition, batches, .. } = fetched;
         let input = match InputBatch::open(Position::Stream, topic, *partition, batch, batches, position) {
-            Ok(Some(input)) => input,
+            Ok(Some(input)) => super::repartition::with_source(input),
             Ok(None) => return Ok(()),
             Err(error) => return Ok(self.reject_batch(job, fetched, batch, position, &error)?),
         };

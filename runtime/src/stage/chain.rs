@@ -15,7 +15,7 @@ use crate::batch::{InputBatch, InputRecord, Lineage, Span};
 use crate::clock::SharedClock;
 use crate::outputs::{OutputRecord, Transformed};
 use crate::plugin::{CallUsage, Instance, InstanceConfig, InstanceUsage, Plugin, PluginError, StartError};
-use crate::state::{StageStates, StateCall, StateChanges, timers_of};
+use crate::state::{KeyCheck, StageStates, StateCall, StateChanges, timers_of};
 use crate::time::TimeField;
 
 /// The output of a timer that is further ahead of the node's clock gets the present time.
@@ -38,6 +38,7 @@ pub(crate) struct Chain {
     timers_ms: Option<i64>,
     /// The index of the plugin that keeps state, and the state of the stage's partitions.
     states: Option<(usize, Arc<StageStates>)>,
+    key_check: Option<Arc<KeyCheck>>,
     /// The changes of the last batch, until it is appended.
     changes: Option<StateChanges>,
 }
@@ -108,9 +109,23 @@ impl Chain {
         let clock = Arc::clone(clock);
         let with_state = plugins.iter().position(|link| link.plugin.has_state());
         let states = with_state.zip(shared.states.clone());
+        let key_check = shared.key_check.clone();
         let field = shared.spec.time.field.clone();
         let (rejected, derived, last, stamps, timers_ms, changes) = Default::default();
-        Ok(Self { links, topics, clock, rejected, derived, last, field, stamps, timers_ms, states, changes })
+        Ok(Self {
+            links,
+            topics,
+            clock,
+            rejected,
+            derived,
+            last,
+            field,
+            stamps,
+            timers_ms,
+            states,
+            key_check,
+            changes,
+        })
     }
 
     /// Replaces an instance that crashed. The other instances keep their state.
@@ -207,7 +222,9 @@ impl Chain {
                     return Err((index, PluginError::Stop(error.to_string())));
                 }
                 let now_ms = self.clock.wall_ms();
-                link.instance.begin_state(StateCall::begin(state, current, &link.config.limits, now_ms));
+                let call = StateCall::begin(state, current, &link.config.limits, now_ms);
+                link.instance
+                    .begin_state(call.noting(self.key_check.iter().flat_map(|check| check.tables())));
             }
             let (before, cpu_before) = (self.clock.monotonic(), self.clock.thread_cpu());
             let result = link.instance.transform(current, &self.topics, &mut link.out).await;
@@ -227,6 +244,12 @@ impl Chain {
                 return Err((index, error));
             }
             if states.is_some() {
+                if let (Some(check), Some(changes)) = (&self.key_check, &changes) {
+                    check
+                        .check(current, changes)
+                        .await
+                        .map_err(|reason| (index, PluginError::Stop(reason)))?;
+                }
                 self.changes = changes;
             }
             link.record.add(link.out.outputs.len() as u64);
@@ -335,6 +358,7 @@ pub(super) fn next_input(input: &InputBatch, out: &Transformed) -> InputBatch {
     InputBatch {
         position: input.position,
         topic: Arc::clone(&input.topic),
+        source: input.source.clone(),
         partition: input.partition,
         base_offset: input.base_offset,
         base_timestamp: input.base_timestamp,

@@ -30,10 +30,11 @@ pub(crate) struct Original<'a> {
 impl<'a> Original<'a> {
     pub(crate) fn record(input: &'a InputBatch, record: &InputRecord) -> Self {
         let (key, value, headers) = input.fields(record).fields();
+        let (partition, offset) = input.source_place(record);
         Self {
-            topic: &input.topic,
-            partition: input.partition,
-            offset: input.offset(record),
+            topic: input.source_topic(),
+            partition,
+            offset,
             timestamp: record.timestamp,
             key,
             value,

@@ -4,7 +4,7 @@ use super::assemble::Assembler;
 use super::batch_worker::BatchWorker;
 use super::dead_letter::{self, Cause, Original};
 use super::rejections::Rejection;
-use super::spec::OnError;
+use super::spec::{OnError, StagePlugin};
 use super::status::StageFailure;
 use super::topic::OutputTopic;
 use super::worker::Topology;
@@ -47,7 +47,8 @@ impl BatchWorker {
             OnError::DeadLetter(_) => {
                 let letter = |rejection: &Rejection| {
                     let original = Original::record(input, &input.records[rejection.origin as usize]);
-                    self.letter(topology, &original, &rejection.reason, rejection.plugin, now_ms)
+                    let plugin = rejection.plugin.map(|index| self.chains.plugin(input.partition, index));
+                    self.letter(topology, &original, &rejection.reason, plugin, now_ms)
                 };
                 rejected.iter().map(letter).collect()
             }
@@ -59,11 +60,10 @@ impl BatchWorker {
         topology: &Topology,
         original: &Original<'_>,
         reason: &str,
-        plugin: Option<usize>,
+        plugin: Option<&StagePlugin>,
         now_ms: i64,
     ) -> Result<Letter, Box<StageFailure>> {
         let spec = &self.shared.spec;
-        let plugin = plugin.map(|index| self.chains.plugin(original.partition, index));
         let cause = Cause::of(spec, reason, plugin);
         let topic = &topology.outputs[spec.to.len()];
         let letter = Letter::new(&self.unit.assembler, (spec.to.len(), topic), original, &cause, now_ms);
@@ -100,7 +100,7 @@ impl Letter {
         // A shorter value does not help if the limit is too small for any dead letter, or if a key is missing.
         let body = body.ok_or_else(|| format!("topic {:?} takes no letter", topic.name))?;
         assembler.takes(at, timestamp, &body, now_ms).map_err(|refusal| refusal.to_string())?;
-        Ok(Self { topic: at, partition: original.partition % topic.partitions, timestamp, body })
+        Ok(Self { topic: at, partition: original.partition.rem_euclid(topic.partitions), timestamp, body })
     }
 
     pub(crate) fn put(self, assembler: &mut Assembler) {

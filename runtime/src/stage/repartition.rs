@@ -1,10 +1,66 @@
 //! The topics of stages with `by`. State belongs to a partition, so the records of such a stage go through a topic that
 //! is partitioned by their new key, before the stage gets them.
+//!
+//! If the stage has several inputs, the last header of each record names the record's source, and a batch has only records
+//! of one input. The reader removes that header, and shows the source to plugins and in dead letters.
 
+use std::sync::Arc;
+
+use millstream_record::varint::put_varint;
+use millstream_record::{Header, Headers};
+
+use super::chain::next_input;
+use crate::batch::{InputBatch, Source, Span};
+use crate::outputs::{OutputRecord, Transformed};
+
+/// The header whose value is `TOPIC PARTITION OFFSET`.
+pub const SOURCE_HEADER: &str = "__by.source";
 /// Begins the names of all repartition topics.
 pub const REPARTITION_PREFIX: &str = "__by.";
 
 /// Returns the name of the topic through which the records of a stage with `by` go.
 pub fn repartition_topic(pipeline: &str, stage: &str) -> String {
     format!("{REPARTITION_PREFIX}{pipeline}.{stage}")
+}
+
+/// Moves the source headers of a batch from a repartition topic to [`InputBatch::source`]. Other batches stay as they are.
+pub(super) fn with_source(input: InputBatch) -> InputBatch {
+    if !input.topic.starts_with(REPARTITION_PREFIX) {
+        return input;
+    }
+    let (mut out, mut places, mut topic) = (Transformed::default(), Vec::new(), None);
+    for (index, record) in (0..).zip(&input.records) {
+        let (key, value, headers) = input.fields(record).fields();
+        let Some((name, partition, offset)) = source_in(headers.clone()) else { return input };
+        topic.get_or_insert_with(|| Arc::from(name));
+        places.push((record.offset_delta, partition, offset));
+        let (start, kept) = (out.payload.len(), headers.len() - 1);
+        put_bytes(&mut out.payload, key);
+        put_bytes(&mut out.payload, value);
+        put_varint(&mut out.payload, length(kept));
+        for Header { key, value } in headers.take(kept) {
+            put_bytes(&mut out.payload, Some(key));
+            put_bytes(&mut out.payload, value);
+        }
+        let body = Some(Span::new(start, out.payload.len()));
+        out.outputs.push(OutputRecord { index, topic: None, partition: None, timestamp: None, body });
+    }
+    let source = topic.map(|topic| Arc::new(Source { topic, places }));
+    InputBatch { source, lineage: Vec::new(), ..next_input(&input, &out) }
+}
+
+/// Returns the topic, the partition and the offset that the last header names.
+fn source_in(headers: Headers<'_>) -> Option<(&str, i32, i64)> {
+    let header = headers.last().filter(|header| header.key == SOURCE_HEADER.as_bytes())?;
+    let mut words = str::from_utf8(header.value?).ok()?.split(' ');
+    Some((words.next()?, words.next()?.parse().ok()?, words.next()?.parse().ok()?))
+}
+
+fn put_bytes(payload: &mut Vec<u8>, bytes: Option<&[u8]>) {
+    put_varint(payload, bytes.map_or(-1, |bytes| length(bytes.len())));
+    payload.extend_from_slice(bytes.unwrap_or_default());
+}
+
+fn length(length: usize) -> i32 {
+    i32::try_from(length).expect("it was read from a record")
 }

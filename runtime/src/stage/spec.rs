@@ -6,13 +6,15 @@ use std::time::Duration;
 use millstream_record::Compression;
 
 use super::deployment::Canary;
+use super::repartition::REPARTITION_PREFIX;
 use super::tap::TapFate;
 use crate::batch::Position;
 use crate::clock::SharedClock;
 use crate::grants::{Grants, RunnerKind};
 use crate::limits::PluginLimits;
+use crate::partitioner::Partitioner;
 use crate::plugin::{Capabilities, InstanceConfig, Plugin, StageNames, TracingLog};
-use crate::state::StageTable;
+use crate::state::{KeyCheck, KeysFrom, StageTable, StateBackend};
 use crate::time::StageTime;
 
 /// The most topics that a stage may read, and the most that it may write.
@@ -174,6 +176,17 @@ pub struct RunnerSpec {
     pub kind: RunnerKind,
 }
 
+/// The facts about a stage's plugins that decide how its keys are placed and checked.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct KeyUse {
+    /// True if an output goes to the partition of its key's hash even if the key is unchanged.
+    pub is_always_hashed: bool,
+    /// True if a plugin is known to keep state by the keys of its records. Other plugins show it by what they store.
+    pub has_state_by_key: bool,
+    /// Places the outputs. The writer of a repartition topic has that of the producers if its reader had state before.
+    pub partitioner: Partitioner,
+}
+
 /// A stage, ready to run: its plugins are compiled and have accepted their configuration.
 #[derive(Debug, Clone)]
 pub struct StageSpec {
@@ -184,6 +197,7 @@ pub struct StageSpec {
     /// Set for a source or a sink, which has exactly one plugin. None for a stage.
     pub runner: Option<RunnerSpec>,
     pub from: Vec<Arc<str>>,
+    pub keys: KeyUse,
     /// The chain of plugins. Without plugins the stage copies records.
     pub plugins: Vec<StagePlugin>,
     pub canary: Option<Canary>,
@@ -226,6 +240,19 @@ impl StageSpec {
             && self.plugins.iter().any(|plugin| plugin.plugin.has_state())
     }
 
+    /// Creates the check of the keys that the plugin with state gets.
+    pub(super) fn key_check(&self, backend: &StateBackend, clock: &SharedClock) -> KeyCheck {
+        let keys_from = if !self.plugins.first().is_some_and(|first| first.plugin.has_state()) {
+            KeysFrom::Plugin
+        } else if self.from.iter().any(|topic| topic.starts_with(REPARTITION_PREFIX)) {
+            KeysFrom::Host
+        } else {
+            KeysFrom::Producers
+        };
+        let (inputs, by_key) = (self.from.clone(), self.keys.has_state_by_key);
+        KeyCheck::new(backend.clone(), Arc::clone(clock), inputs, &self.tables, keys_from, by_key)
+    }
+
     fn principal(&self, plugin: Option<&StagePlugin>) -> String {
         match plugin {
             Some(plugin) => plugin_principal(&self.pipeline, &plugin.name),
@@ -239,6 +266,7 @@ impl StageSpec {
         self.position == other.position
             && self.runner == other.runner
             && self.from == other.from
+            && self.keys == other.keys
             && self.to == other.to
             && self.tables == other.tables
             && self.standby == other.standby

@@ -24,7 +24,7 @@ use crate::plugin::{
     Capabilities, CpuAccount, CpuAccounts, InstanceConfig, LineOrigin, PluginLog, PluginLogs, PluginMetrics,
     PluginUsage, UsageStatus,
 };
-use crate::state::{StageStates, StateBackend};
+use crate::state::{KeyCheck, StageStates, StateBackend};
 
 /// The state of a stage.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -212,6 +212,8 @@ pub(crate) struct StageShared {
     pub(crate) states: Option<Arc<StageStates>>,
     /// None if the stage commits no notes about time.
     pub(crate) event_time: Option<EventTime>,
+    /// Set together with `states`.
+    pub(crate) key_check: Option<Arc<KeyCheck>>,
     status: Mutex<MutableStatus>,
     warnings: Warnings,
 }
@@ -264,6 +266,7 @@ impl StageShared {
             cpu_accounts: CpuAccounts::default(),
             states: None,
             event_time: None,
+            key_check: None,
             status: Mutex::new(status),
             warnings: Warnings::default(),
         }
@@ -273,6 +276,7 @@ impl StageShared {
     pub(crate) fn with_state(mut self, backend: &StateBackend) -> Self {
         let StageSpec { pipeline, name, .. } = &self.spec;
         if self.spec.has_state() {
+            self.key_check = Some(Arc::new(self.spec.key_check(backend, &self.clock)));
             let (backend, clock) = (backend.clone(), Arc::clone(&self.clock));
             let states = StageStates::new(
                 backend,

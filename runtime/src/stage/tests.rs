@@ -78,6 +78,7 @@ impl Fixture {
             runner: None,
             from: vec!["in".into()],
             plugins: guests.iter().enumerate().map(plugin).collect(),
+            keys: KeyUse::default(),
             canary: None,
             tables: Vec::new(),
             standby: 0,

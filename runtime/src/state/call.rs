@@ -1,16 +1,16 @@
 //! The state during one call of a plugin. Its changes are kept apart until the call has succeeded.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::ControlFlow;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use super::changelog::ENTRY_BYTES_MAX;
 use super::changes::Changes;
 use super::entry::Entry;
-use super::key::{append_key, check_store, range_of, within};
+use super::key::{append_key, check_store, is_of_host, range_of, within};
 use super::lookup::Lookup;
 use super::partition::{PartitionState, format_key, put_event_time};
-use super::port::StateError;
+use super::port::{Changelog, StateError};
 use super::scan::SCAN_BYTES_MAX;
 use super::timer::{Timer, TimerClock, timers_of};
 use crate::batch::InputBatch;
@@ -20,6 +20,12 @@ use crate::limits::PluginLimits;
 const CALL_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Room in a record of the changelog for what is neither key nor value.
 const ENTRY_OVERHEAD_BYTES: usize = 1024;
+
+/// Bytes of the keys that are noted for one table in one call.
+const LOOKED_UP_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// For each table whose look-ups are noted, the keys and their bytes.
+type LookedUp = BTreeMap<String, (Vec<Vec<u8>>, usize)>;
 
 /// The formats of a store that a version of the plugin can read.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -57,12 +63,14 @@ pub(crate) struct StateCall {
     /// Bytes that one answer may have.
     answer_bytes_max: usize,
     late: u64,
+    looked_up: Mutex<LookedUp>,
 }
 
 /// The changes of a call that has succeeded.
 pub(crate) struct StateChanges {
     state: Arc<PartitionState>,
     changes: Changes,
+    looked_up: LookedUp,
     /// The records that the plugin has reported as late.
     pub(crate) late: u64,
 }
@@ -72,7 +80,28 @@ impl StateChanges {
     pub(crate) fn of_event_time(state: Arc<PartitionState>) -> Self {
         let mut changes = Changes::default();
         put_event_time(&mut changes, state.event_time());
-        Self { state, changes, late: 0 }
+        Self { state, changes, late: 0, looked_up: LookedUp::new() }
+    }
+
+    pub(super) fn changelog(&self) -> &Changelog {
+        self.state.changelog()
+    }
+
+    /// Returns the keys that the call has looked up in a table that [`StateCall::noting`] has named.
+    pub(super) fn looked_up(&self, table: &str) -> &[Vec<u8>] {
+        self.looked_up.get(table).map_or(&[][..], |(keys, _)| keys)
+    }
+
+    /// True if the call has changed one of these keys in any store.
+    pub(super) fn changes_any<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) -> bool {
+        if self.changes.is_empty() {
+            return false;
+        }
+        let keys: HashSet<&[u8], foldhash::fast::RandomState> = keys.collect();
+        let changed = self.changes.iter().filter(|(whole, _)| !is_of_host(whole));
+        changed
+            .filter_map(|(whole, _)| whole.splitn(2, |byte| *byte == b'/').nth(1))
+            .any(|key| keys.contains(key))
     }
 
     /// Returns changes that delete the timers of a batch.
@@ -81,7 +110,7 @@ impl StateChanges {
         for timer in timers_of(part).unwrap_or_default() {
             changes.delete(&timer.to_key());
         }
-        Self { state, changes, late: 0 }
+        Self { state, changes, late: 0, looked_up: LookedUp::new() }
     }
 
     /// Returns changes that delete the values whose life has ended. `due` are the timers that say so. If a value lives longer
@@ -104,7 +133,7 @@ impl StateChanges {
                 None => {}
             }
         }
-        Ok(Self { state, changes, late: 0 })
+        Ok(Self { state, changes, late: 0, looked_up: LookedUp::new() })
     }
 
     /// Adds the changes to those of the partition's next unit. Returns the partition's state, and the memory that they take.
@@ -136,11 +165,31 @@ impl StateCall {
             bytes_max: limits.state_bytes_max,
             answer_bytes_max: usize::try_from(limits.memory_bytes_max).unwrap_or(usize::MAX),
             late: 0,
+            looked_up: Mutex::default(),
+        }
+    }
+
+    /// Lets the call note the keys that it looks up in these tables.
+    pub(crate) fn noting<'a>(self, tables: impl Iterator<Item = &'a str>) -> Self {
+        Self {
+            looked_up: Mutex::new(tables.map(|table| (table.to_owned(), (Vec::new(), 0))).collect()),
+            ..self
+        }
+    }
+
+    fn note(&self, store: &str, keys: &[Vec<u8>]) {
+        let mut looked_up = self.looked_up.lock().expect("no code panics while it holds this lock");
+        if let Some((noted, bytes)) =
+            looked_up.get_mut(store).filter(|(_, bytes)| *bytes < LOOKED_UP_BYTES_MAX)
+        {
+            *bytes += keys.iter().map(|key| size_of_val(key) + key.len()).sum::<usize>();
+            noted.extend_from_slice(keys);
         }
     }
 
     pub(crate) fn end(self) -> StateChanges {
-        StateChanges { state: self.state, changes: self.changes, late: self.late }
+        let looked_up = self.looked_up.into_inner().expect("no code panics while it holds this lock");
+        StateChanges { state: self.state, changes: self.changes, late: self.late, looked_up }
     }
 
     pub(crate) fn count_late(&mut self, records: u64) {
@@ -149,6 +198,7 @@ impl StateCall {
 
     /// Returns the values of these keys, in their order.
     pub(crate) fn get(&self, store: &str, keys: &[Vec<u8>]) -> Result<Vec<Option<Entry>>, CallError> {
+        self.note(store, keys);
         check_store(store).map_err(CallError::Invalid)?;
         let found = match self.state.table(store) {
             Some(table) => table.look_up(keys, self.answer_bytes_max)?,

@@ -22,7 +22,7 @@ use crate::plugin::{ANSWER_LINES_MAX, LineFilter, Plugin, PluginLogs};
 use crate::runner::{POSITIONS_TOPIC, position_key, run_runner};
 use crate::stage::memory::{MemoryCluster, MemoryPort};
 use crate::stage::{
-    AnyFactory, Commit, Delivery, OnError, Polled, PortError, PortFactory, PortRequest, RetryPolicy,
+    AnyFactory, Commit, Delivery, KeyUse, OnError, Polled, PortError, PortFactory, PortRequest, RetryPolicy,
     RunnerPort, RunnerSpec, RuntimeMetrics, SeekTo, StagePlugin, StagePort, StageShared, StageSpec,
     StageState, TopicInfo, TopicPartition,
 };
@@ -179,6 +179,7 @@ impl RunTrial {
                 RunnerKind::Sink => vec![self.input.topic.as_str().into()],
             },
             plugins: vec![plugin],
+            keys: KeyUse::default(),
             canary: None,
             tables: Vec::new(),
             standby: 0,

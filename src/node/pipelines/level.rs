@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use millstream_broker::metadata::MetadataImage;
 use millstream_runtime::pipeline::{
-    BUILTIN, PipelineSpec, Place, Problem, Severity, needs_of_level_2, parse,
+    BUILTIN, PipelineSpec, Place, Problem, Severity, needs_of_level_2, parse_level_1,
 };
 
 use crate::builtin;
@@ -36,7 +36,7 @@ impl BelowLevel2 {
     pub(super) fn parse(&self, file: &str, text: &str) -> Result<PipelineSpec, Vec<Problem>> {
         let needs = needs_of_level_2(text).into_iter();
         let refusals: Vec<Problem> = needs.map(|(what, place)| self.refusal(file, place, &what)).collect();
-        if refusals.is_empty() { parse(file, text) } else { Err(refusals) }
+        if refusals.is_empty() { parse_level_1(file, text) } else { Err(refusals) }
     }
 
     /// Replaces the built-in plugins in `plugins` by those that the pipeline has had `before`. Returns a warning for each.

@@ -326,6 +326,7 @@ mod tests {
             canary: None,
             tables: Vec::new(),
             standby: 0,
+            keys: millstream_runtime::stage::KeyUse::default(),
             time: millstream_runtime::time::StageTime::default(),
             to: vec!["t".into()],
             group: String::new(),

@@ -12,7 +12,8 @@ use millstream_record::{BatchBuilder, Compression};
 use millstream_runtime::batch;
 use millstream_runtime::runner::POSITIONS_TOPIC;
 use millstream_runtime::stage::{
-    Commit, Delivery, OnError, OutputBatch, RetryPolicy, StageFailure, StagePort as _, StageSpec, StageState,
+    Commit, Delivery, KeyUse, OnError, OutputBatch, RetryPolicy, StageFailure, StagePort as _, StageSpec,
+    StageState,
 };
 use serde_json::json;
 use tempfile::TempDir;
@@ -546,6 +547,7 @@ fn stage_with_state(pipeline: &str, name: &str, from: &[&str]) -> StageSpec {
         runner: None,
         from: from.iter().map(|&topic| topic.into()).collect(),
         plugins: Vec::new(),
+        keys: KeyUse::default(),
         canary: None,
         tables: Vec::new(),
         standby: 0,

@@ -4,8 +4,10 @@
 //! The parser accepts any name, so that a broker can read a pipeline that a broker of another release has applied.
 //! Unknown names are reported when a pipeline is applied.
 
+use serde_json::Value;
+
 use super::super::problem::{Place, Problems, did_you_mean};
-use super::{PluginSpec, StageDefinition, check_name};
+use super::{PluginSpec, PluginUse, StageDefinition, check_name};
 
 /// Prefix of a built-in plugin's name.
 pub const BUILTIN: &str = "builtin:";
@@ -15,6 +17,19 @@ impl PluginSpec {
     pub(in super::super) fn is_implied(&self) -> bool {
         self.place == self.file_place
     }
+}
+
+/// Returns the name of the built-in plugin that a stage uses, and its configuration in the file. The name is empty for other
+/// plugins.
+pub(in super::super) fn builtin_of<'a>(
+    used: &'a PluginUse,
+    plugins: &'a [PluginSpec],
+) -> (&'a str, &'a Value) {
+    let name = used.name.strip_prefix(BUILTIN).unwrap_or(&used.name);
+    let declared = plugins.iter().find(|plugin| plugin.name == name);
+    let file = declared.map_or(&used.name, |declared| &declared.file);
+    let config = used.config.as_ref().or(declared.map(|declared| &declared.config));
+    (file.strip_prefix(BUILTIN).unwrap_or_default(), config.unwrap_or(&Value::Null))
 }
 
 /// Declares the plugins that stages name as `builtin:NAME`, as `NAME: builtin:NAME` under `plugins` would.

@@ -25,12 +25,12 @@ fn a_stage_with_by_becomes_two() {
     assert_eq!((topics(&reader.from), topics(&reader.to)), ("__by.p.count".into(), "sink".into()));
     // The group of the file reads the topics of the file.
     assert_eq!((writer.group.as_str(), reader.group.as_str()), ("p.count", "p.count.by"));
-    assert_eq!(writer.plugins[0].config, r#"{"by":["customer.id"]}"#);
+    assert_eq!(writer.plugins[0].config, r#"{"by":["customer.id"],"source_header":"__by.source"}"#);
     assert!(reader.plugins.is_empty());
     for stage in [writer, reader] {
         assert_eq!((&stage.on_error, stage.parallelism), (&OnError::Skip, 2));
     }
-    let several = parse("p.yaml", &BY.replacen("customer.id", "[customer, 0]", 1)).unwrap();
+    let several = parse_level_1("p.yaml", &BY.replacen("customer.id", "[customer, 0]", 1)).unwrap();
     let config = several.stages[0].plugins[0].config.as_ref().unwrap();
     assert_eq!(config.to_string(), r#"{"by":["customer","0"]}"#);
 }
@@ -47,7 +47,14 @@ fn mistakes_are_reported_as_those_of_the_stage_in_the_file() {
         BY,
         "customer.id",
         "{a: b}",
-        "p.yaml:5:9: error: \"by\" of stage \"count\" is a mapping, not a string",
+        "p.yaml:5:10: error: \"by\" of stage \"count\" names \"a\", which is not a topic in \"from\"; did you mean \"raw\"?",
+    );
+    check_in(
+        BY,
+        "customer.id",
+        "{raw: id}",
+        "p.yaml:5:9: error: \"by\" of stage \"count\" names no key for topic \"other\"; add \"other: FIELD\", or \
+         \"other: $key\" for the record's own key",
     );
     check_in(
         BY,
@@ -73,4 +80,52 @@ fn two_pipelines_can_not_share_a_repartition_topic() {
     let shared = validated_beside(&[&stage("a", "b.c")], &stage("a.b", "c"));
     let expect = "the \"by\" of stage \"c\" needs the same topic as that of \"b.c\" of pipeline \"a\"";
     assert_eq!(messages(&shared), [expect]);
+}
+
+/// Returns the plugins of the writer with the configuration of its last one, and the plugins of the reader.
+fn split(stage: &str) -> String {
+    let text = format!(
+        "pipeline: p\nplugins: {{sum: {{file: builtin:aggregate, config: {{by: [shop]}}}}}}\nstages: {{s: {{to: out, {stage}}}}}"
+    );
+    let stages = match parse("p.yaml", &text) {
+        Ok(spec) => spec.stages,
+        Err(problems) => return problems[0].remedy.clone().unwrap(),
+    };
+    let [writer, reader] = &stages[..] else { return "whole".to_owned() };
+    let names = |stage: &StageDefinition| {
+        Vec::from_iter(stage.plugins.iter().map(|used| used.name.as_str())).join(",")
+    };
+    format!("{} {} {}", names(writer), writer.plugins.last().unwrap().config.as_ref().unwrap(), names(reader))
+}
+
+#[test]
+fn a_stage_is_split_where_its_records_must_change_partitions() {
+    for (stage, expect) in [
+        ("from: a, plugin: sum", r#"rekey {"groups":["shop"]} sum"#),
+        ("from: a, plugin: sum, config: {by: []}", r#"rekey {"groups":[]} sum"#),
+        (
+            "from: a, plugin: sum, config: {by: {first: 4, of: t}}",
+            r#"rekey {"groups":[{"first":4,"of":"t"}]} sum"#,
+        ),
+        ("from: a, plugin: sum, config: {}", "whole"),
+        ("from: a, plugin: sum, config: {}, by: shop", r#"rekey {"by":["shop"]} sum"#),
+        ("from: a, plugin: sum, by: shop", r#"rekey {"by":["shop"]} sum"#),
+        ("from: a, plugin: sum, by: [shop, till]", r#"rekey {"groups":["shop"]} sum"#),
+        (
+            "from: a, plugins: [builtin:csv-lines, sum, builtin:mask]",
+            r#"csv-lines,rekey {"groups":["shop"]} sum,mask"#,
+        ),
+        (
+            "from: a, plugins: [builtin:csv-lines, sum], by: till",
+            r#"delete it: the "by" in "config" is enough"#,
+        ),
+        ("from: a, plugins: [builtin:rekey, builtin:aggregate]", r#"rekey,rekey {"by":["$key"]} aggregate"#),
+        ("from: a, by: {key: true}", r#"rekey {"by":["$key"]} "#),
+        (
+            "from: [a, b], by: {a: id, b: $KEY}, plugin: builtin:join",
+            r#"rekey {"by":{"a":["id"],"b":["$key"]},"source_header":"__by.source"} join"#,
+        ),
+    ] {
+        assert_eq!(split(stage), expect, "{stage}");
+    }
 }

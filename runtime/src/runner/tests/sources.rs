@@ -87,6 +87,7 @@ async fn start(run: &str, ports: impl PortFactory) -> Runtime {
         canary: None,
         tables: Vec::new(),
         standby: 0,
+        keys: crate::stage::KeyUse::default(),
         time: crate::time::StageTime::default(),
         to: vec!["out".into()],
         group: String::new(),

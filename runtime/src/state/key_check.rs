@@ -1,0 +1,181 @@
+//! Checks that equal keys meet in one partition. Clients place keys by different hashes, and state belongs to a partition.
+//!
+//! The check comes after the plugin's call and before its results are used: only the call shows whether the plugin keeps state
+//! by key, and which keys it looks up in a partitioned table.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tokio::sync::Mutex;
+
+use super::call::StateChanges;
+use super::changelog::Form;
+use super::key_sample::{KeyPlace, KeySample, Misplaced};
+use super::key_survey::KeySurvey;
+use super::port::{Changelog, StateBackend};
+use super::table::{StageTable, TABLE_SEPARATOR};
+use super::timer::timers_of;
+use crate::batch::InputBatch;
+use crate::clock::SharedClock;
+use crate::partitioner::Partitioner;
+
+/// The most bytes of a key that a message shows.
+const SHOWN_BYTES_MAX: usize = 60;
+
+/// The records that the plugin with state gets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum KeysFrom {
+    /// Those of the stage's input.
+    Producers,
+    /// Those of a repartition topic, which the host has placed.
+    Host,
+    /// The outputs of another plugin, which may have changed their keys.
+    Plugin,
+}
+
+/// The check of one stage. Its tasks on this node share it.
+pub(crate) struct KeyCheck {
+    backend: StateBackend,
+    clock: SharedClock,
+    inputs: Vec<Arc<str>>,
+    keys_from: KeysFrom,
+    /// True if the plugin is meant to have one state for each key. Others may have one for each key in each partition.
+    is_strict: bool,
+    /// True once the plugin is known to keep state by key.
+    uses_keys: AtomicBool,
+    /// Only the partitioned ones.
+    tables: Vec<StageTable>,
+    /// That of the inputs, and those of the tables by their names.
+    surveys: Mutex<BTreeMap<Option<String>, KeySurvey>>,
+}
+
+impl KeyCheck {
+    pub(crate) fn new(
+        backend: StateBackend,
+        clock: SharedClock,
+        inputs: Vec<Arc<str>>,
+        tables: &[StageTable],
+        keys_from: KeysFrom,
+        has_state_by_key: bool,
+    ) -> Self {
+        Self {
+            backend,
+            clock,
+            is_strict: has_state_by_key || inputs.len() > 1 || keys_from == KeysFrom::Plugin,
+            inputs,
+            keys_from,
+            uses_keys: AtomicBool::new(has_state_by_key),
+            tables: tables.iter().filter(|table| table.is_partitioned).cloned().collect(),
+            surveys: Mutex::default(),
+        }
+    }
+
+    /// Returns the names of the tables whose look-ups are checked.
+    pub(crate) fn tables(&self) -> impl Iterator<Item = &str> {
+        self.tables.iter().map(|table| table.name.as_str())
+    }
+
+    /// Returns the reason, with the remedy, why the results of a call would be wrong.
+    pub(crate) async fn check(&self, input: &InputBatch, call: &StateChanges) -> Result<(), String> {
+        let stage = call.changelog();
+        let Some(partitions @ 2..) = self.backend.placement.partitions(&stage.topic) else { return Ok(()) };
+        // Two readers of one partition need two names.
+        let reader = Changelog { stage: format!("{}{TABLE_SEPARATOR}", stage.stage), ..stage.clone() };
+        for table in &self.tables {
+            let keys = call.looked_up(&table.name);
+            if keys.is_empty() {
+                continue;
+            }
+            let mut surveys = self.surveys.lock().await;
+            let new = || KeySurvey::new(std::slice::from_ref(&table.topic), partitions, Form::Table);
+            let survey = surveys.entry(Some(table.name.clone())).or_insert_with(new);
+            survey.update(&*self.backend.changelogs, &reader, self.clock.monotonic()).await;
+            let at = KeyPlace { topic: 0, partition: input.partition };
+            if let Some(misplaced) = keys.iter().find_map(|key| survey.sample.misplaced(key, at)) {
+                return Err(self.table_failure(table, &misplaced, partitions));
+            }
+        }
+        let Some(topic) = self.inputs.iter().position(|topic| *topic == input.topic) else { return Ok(()) };
+        // An input with another number of partitions stops the stage with another remedy.
+        let is_resized = || self.backend.placement.partitions(&input.topic) != Some(partitions);
+        if self.keys_from == KeysFrom::Host || timers_of(input).is_some() || is_resized() {
+            return Ok(());
+        }
+        let keys = || input.records.iter().filter_map(|record| input.fields(record).fields().0);
+        if !self.uses_keys.load(Ordering::Relaxed) && !call.changes_any(keys()) {
+            return Ok(());
+        }
+        self.uses_keys.store(true, Ordering::Relaxed);
+        let mut surveys = self.surveys.lock().await;
+        let survey =
+            surveys.entry(None).or_insert_with(|| KeySurvey::new(&self.inputs, partitions, Form::Changelog));
+        let at = KeyPlace { topic, partition: input.partition };
+        let Some(known) = keys().position(|key| !survey.sample.is_only_in(key, at.partition)) else {
+            return Ok(());
+        };
+        if self.keys_from == KeysFrom::Producers {
+            survey.update(&*self.backend.changelogs, &reader, self.clock.monotonic()).await;
+        }
+        let sample = &mut survey.sample;
+        let misplaced = keys().skip(known).find_map(|key| {
+            let misplaced = sample.misplaced(key, at);
+            sample.add(key, at);
+            misplaced
+        });
+        match misplaced.or_else(|| sample.disagreement.clone()) {
+            Some(misplaced) if self.is_strict || sample.is_hashed() => {
+                Err(self.input_failure(sample, &misplaced))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn input_failure(&self, sample: &KeySample, misplaced: &Misplaced) -> String {
+        let Misplaced { key, at, other, is_seen } = misplaced;
+        let place =
+            |at: &KeyPlace| describe(key, at.partition, &sample.topics[at.topic].name, sample.partitions);
+        let remedy = match self.keys_from {
+            KeysFrom::Plugin => {
+                "add \"by: $key\" to the stage; if an earlier plugin of it changes keys, move that one to a stage of its own"
+            }
+            KeysFrom::Producers | KeysFrom::Host => "add \"by: $key\" to the stage, and apply the file",
+        };
+        format!(
+            "records with the same key would not meet in one state: key {:?} is in {}, {} in {}; {remedy}",
+            shown(key),
+            place(at),
+            if *is_seen { "and also" } else { "but would be" },
+            place(other),
+        )
+    }
+
+    fn table_failure(&self, table: &StageTable, misplaced: &Misplaced, partitions: i32) -> String {
+        let Misplaced { key, at, other, is_seen } = misplaced;
+        let is_ours = Partitioner::Murmur2.partition(key, partitions) == other.partition;
+        let by = match is_ours && self.keys_from == KeysFrom::Producers {
+            true => ", or give the stage this key: add \"by: $key\" or \"by: FIELD\"",
+            false => "",
+        };
+        format!(
+            "table {:?} is not partitioned like the input: key {:?} is looked up in partition {}, but {} in {}; write \
+             \"partitioned: false\" for the table{by}",
+            table.name,
+            shown(key),
+            at.partition,
+            if *is_seen { "is" } else { "would be" },
+            describe(key, other.partition, &table.topic, partitions),
+        )
+    }
+}
+
+/// Returns the place of a key for a message, with the partitioner that explains it.
+fn describe(key: &[u8], partition: i32, topic: &str, partitions: i32) -> String {
+    let known = Partitioner::ALL.into_iter().find(|each| each.partition(key, partitions) == partition);
+    let by = known.map_or_else(String::new, |known| format!(" (as {} places it)", known.describe()));
+    format!("partition {partition} of {topic}{by}")
+}
+
+fn shown(key: &[u8]) -> String {
+    String::from_utf8_lossy(&key[..key.len().min(SHOWN_BYTES_MAX)]).into_owned()
+}

@@ -1,0 +1,145 @@
+//! Fills a [sample of keys](super::key_sample) from the beginning of each partition of its topics. So it knows the keys of
+//! partitions that other nodes work on, and those from before a restart.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::{self, StreamExt as _};
+use millstream_record::{RecordBatch, RecordIter};
+
+use super::changelog::Form;
+use super::key_sample::{KeyPlace, KeySample};
+use super::port::{Changelog, ChangelogPart, Changelogs, StateError};
+use crate::batch::UNCOMPRESSED_BYTES_MAX;
+
+/// The most partitions of a topic that are read, and the bytes after which no more of one is read.
+const PARTITIONS_MAX: i32 = 64;
+const BYTES_MAX: usize = 1024 * 1024;
+/// Partitions that are read at the same time.
+const READS_MAX: usize = 8;
+/// A stage does not wait longer for partitions that can't be read.
+const READ_TIME_MAX: Duration = Duration::from_secs(5);
+/// A sample that can't be complete is brought up to date at this interval at most.
+const PARTIAL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// See the module's documentation.
+pub(super) struct KeySurvey {
+    pub(super) sample: KeySample,
+    /// In a table, a tombstone removes its key.
+    form: Form,
+    /// By the index of the topic, and the partition.
+    progress: BTreeMap<(usize, i32), Progress>,
+    /// The time of the last update, on the monotonic clock.
+    updated: Option<Duration>,
+}
+
+#[derive(Clone, Default)]
+struct Progress {
+    topic_id: Option<String>,
+    next_offset: i64,
+    bytes: usize,
+}
+
+/// The records that a partition has got since the last update.
+struct News {
+    progress: Progress,
+    parts: Vec<ChangelogPart>,
+    is_complete: bool,
+}
+
+impl KeySurvey {
+    pub(super) fn new(topics: &[Arc<str>], partitions: i32, form: Form) -> Self {
+        Self { sample: KeySample::new(topics, partitions), form, progress: BTreeMap::new(), updated: None }
+    }
+
+    /// Reads the new records. `reader` names the stage that reads them.
+    pub(super) async fn update(&mut self, changelogs: &dyn Changelogs, reader: &Changelog, now: Duration) {
+        let is_recent = self.updated.is_some_and(|updated| now.saturating_sub(updated) < PARTIAL_INTERVAL);
+        if self.sample.is_partial && is_recent {
+            return;
+        }
+        self.updated = Some(now);
+        let reading = tokio::time::timeout(READ_TIME_MAX, self.read_all(changelogs, reader));
+        let is_complete = reading.await.unwrap_or(false);
+        self.sample.is_partial |= !is_complete;
+    }
+
+    /// Returns true if all partitions are read to their ends.
+    async fn read_all(&mut self, changelogs: &dyn Changelogs, reader: &Changelog) -> bool {
+        let (mut reads, partitions) = (Vec::new(), self.sample.partitions);
+        let mut is_complete = partitions <= PARTITIONS_MAX;
+        for (topic, sampled) in self.sample.topics.iter().enumerate() {
+            for partition in 0..partitions.min(PARTITIONS_MAX) {
+                let at = KeyPlace { topic, partition };
+                let progress = self.progress.get(&(topic, partition)).cloned().unwrap_or_default();
+                if progress.bytes >= BYTES_MAX || !self.sample.has_room(at) {
+                    is_complete = false;
+                    continue;
+                }
+                let of = Changelog { topic: Arc::clone(&sampled.name), partition, ..reader.clone() };
+                reads.push(async move { (at, read(changelogs, &of, progress).await) });
+            }
+        }
+        let mut reads = stream::iter(reads).buffer_unordered(READS_MAX);
+        while let Some((at, news)) = reads.next().await {
+            match news {
+                Ok(news) => {
+                    is_complete &= news.is_complete;
+                    let before = self.progress.insert((at.topic, at.partition), news.progress);
+                    let from = before.map_or(0, |before| before.next_offset);
+                    news.parts.iter().for_each(|part| self.add(part, at, from));
+                }
+                Err(StateError::Damaged(_)) => {
+                    let topics: Vec<_> =
+                        self.sample.topics.iter().map(|topic| Arc::clone(&topic.name)).collect();
+                    *self = Self::new(&topics, partitions, self.form);
+                    return false;
+                }
+                Err(error) => {
+                    tracing::debug!(%error, "can't read the keys of a partition now");
+                    is_complete = false;
+                }
+            }
+        }
+        is_complete
+    }
+
+    /// Adds the keys from an offset on. Batches that can't be read are left to the stage, which reports them.
+    fn add(&mut self, part: &ChangelogPart, at: KeyPlace, from: i64) {
+        for batch in
+            RecordBatch::batches(&part.batches).map_while(Result::ok).filter(|batch| !batch.is_control())
+        {
+            let Ok(section) = batch.uncompressed_records(UNCOMPRESSED_BYTES_MAX) else { continue };
+            for record in RecordIter::new(&section).map_while(Result::ok) {
+                match record.key.filter(|_| batch.offset_of(&record) >= from) {
+                    Some(key) if self.form == Form::Table && record.value.is_none() => {
+                        self.sample.remove(key, at.partition);
+                    }
+                    Some(key) => self.sample.add(key, at),
+                    None => {}
+                }
+            }
+        }
+    }
+}
+
+async fn read(
+    changelogs: &dyn Changelogs,
+    of: &Changelog,
+    mut progress: Progress,
+) -> Result<News, StateError> {
+    let bounds = changelogs.bounds(of).await?;
+    if *progress.topic_id.get_or_insert_with(|| bounds.topic_id.clone()) != bounds.topic_id {
+        return Err(StateError::Damaged(format!("topic {} was created again", of.topic)));
+    }
+    progress.next_offset = progress.next_offset.max(bounds.start_offset);
+    let mut parts = Vec::new();
+    while progress.next_offset < bounds.stable_offset && progress.bytes < BYTES_MAX {
+        let part = changelogs.read(of, progress.next_offset).await?;
+        progress.next_offset = progress.next_offset.max(part.next_offset);
+        progress.bytes += part.batches.len();
+        parts.push(part);
+    }
+    Ok(News { is_complete: progress.next_offset >= bounds.stable_offset, progress, parts })
+}
