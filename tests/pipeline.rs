@@ -23,6 +23,8 @@ mod event_time;
 mod http;
 #[path = "pipeline/inlines.rs"]
 mod inlines;
+#[path = "pipeline/keys.rs"]
+mod keys;
 #[path = "support/node.rs"]
 mod node;
 #[path = "pipeline/operations.rs"]
@@ -145,7 +147,7 @@ fn clean_run(log: &Log) -> Outcome {
     let node = Node::start();
     let file = access_log_pipeline();
     let applied = succeed(&apply(&node, &file));
-    assert_eq!(names(&applied["started"]), ["errors", "parse", "per-minute"], "{applied}");
+    assert_eq!(names(&applied["started"]), ["errors", "parse", "per-minute", "per-minute.by"], "{applied}");
     let producer = producer(&node.bootstrap());
     send(&producer, &log.lines);
     producer.flush(PATIENCE).expect("everything is acknowledged");
@@ -156,7 +158,7 @@ fn clean_run(log: &Log) -> Outcome {
     let by_status: Vec<_> = outcome.by_status.iter().map(|(status, count)| (*status, *count)).collect();
     assert_eq!(by_status, log.by_status);
     let again = succeed(&apply(&node, &file));
-    assert_eq!(names(&again["unchanged"]), ["errors", "parse", "per-minute"], "{again}");
+    assert_eq!(names(&again["unchanged"]), ["errors", "parse", "per-minute", "per-minute.by"], "{again}");
     assert!(node.stop().status.success());
     outcome
 }

@@ -16,6 +16,7 @@ mod changelogs;
 mod documents;
 mod flush;
 mod growth;
+mod key_moves;
 mod level;
 mod pauses;
 mod repartition;

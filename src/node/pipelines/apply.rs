@@ -170,6 +170,9 @@ impl Pipelines {
         let state = Arc::clone(self);
         let made = self.run_to_completion(async move {
             let _applying = applying;
+            if let Ok(spec) = document.spec() {
+                state.keep_keys_with_state(&spec).await?;
+            }
             let created_topics = state.create_topics(&pipeline).await?;
             state.check_views(&pipeline)?;
             state.uploads.share(uploaded).await;

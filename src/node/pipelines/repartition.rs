@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use super::Pipelines;
 use super::apply::{PipelineError, applied_specs};
+use super::key_moves::key_fields;
 use super::pauses::pauses_of;
 use super::reset::{RETRY_TIME_MAX, ResetOffset, commit, partitions_of};
 use crate::client::{
@@ -26,11 +27,11 @@ use crate::client::{
 use crate::node::document::{PIPELINE, problem_of};
 use crate::node::ports::{NodeConnector, client_id_of};
 
-const CLIENT_ID: &str = "millstream-repartition";
+pub(super) const CLIENT_ID: &str = "millstream-repartition";
 /// The retention that keeps everything.
 const UNLIMITED: i64 = -1;
 /// The principal of the node's requests.
-const PRINCIPAL: &str = "User:millstream";
+pub(super) const PRINCIPAL: &str = "User:millstream";
 /// How long the old stages may take to stop on all brokers. The consumers of a broker that has died count as members
 /// until their session ends.
 const STOP_TIME_MAX: Duration = Duration::from_secs(120);
@@ -308,12 +309,14 @@ impl Pipelines {
         // None if the pipeline has no such stage.
         let by = |spec: &PipelineSpec, name: &str| {
             let stage = spec.stages.iter().find(|stage| stage.name == name)?;
-            let writer = spec.stages.iter().find(|writer| writer.repartitions_for(stage));
-            Some(writer.and_then(|writer| writer.plugins.first()?.config.clone()))
+            Some(key_fields(spec, stage).cloned())
         };
         let warning = |stage: &StageDefinition| {
             let (pipeline, name, now) = (&spec.name, &stage.name, by(spec, &stage.name)?);
-            if !self.has_changelog(pipeline, name) || by(&applied, name)? == now {
+            // A stage that gets its first `by` keeps its state, or is refused.
+            if !self.has_changelog(pipeline, name)
+                || by(&applied, name)?.is_none_or(|before| Some(before) == now)
+            {
                 return None;
             }
             let message = format!(
@@ -370,7 +373,7 @@ impl Pipelines {
     }
 }
 
-fn group_client(cluster: &Arc<Cluster<NodeConnector>>, group: &str) -> GroupClient<NodeConnector> {
+pub(super) fn group_client(cluster: &Arc<Cluster<NodeConnector>>, group: &str) -> GroupClient<NodeConnector> {
     let config = Arc::new(PortConfig::new(CLIENT_ID, group, Vec::new()));
     GroupClient { cluster: Arc::clone(cluster), config }
 }

@@ -168,6 +168,7 @@ impl Pipelines {
     /// Runs a version of a pipeline whose topics exist, and records that. Returns the problems that remain. The status
     /// shows them, and the pipeline is tried again.
     pub(super) async fn run(&self, pipeline: &Pipeline, version: u64) -> (Applied, Vec<Problem>) {
+        let pipeline = &self.with_partitioners(pipeline);
         let name = pipeline.name.as_str();
         // Locked until the new version is recorded. Otherwise, a stage that is resumed meanwhile could stay paused: it
         // waits for the start of the new version, which has already begun with the old pauses.

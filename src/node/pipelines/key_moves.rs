@@ -1,0 +1,278 @@
+//! Stages that have state when they get a `by`, or another one. Their state stays in its partitions.
+//!
+//! It is still right if `by` sends each key to the partition that it came from. If a known partitioner explains the records that
+//! the stage has processed, the writer uses that one from then on. Otherwise the file is refused until the stage is reset.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use millstream_record::{RecordBatch, RecordIter};
+use millstream_runtime::batch::UNCOMPRESSED_BYTES_MAX;
+use millstream_runtime::partitioner::Partitioner;
+use millstream_runtime::pipeline::{BUILTIN, Pipeline, PipelineSpec, Repartition, Severity, StageDefinition};
+use millstream_runtime::stage::{PortError, REPARTITION_PREFIX, TopicPartition};
+use millstream_runtime::state::{Changelog, Changelogs, StateError, changelog_topic};
+use serde_json::Value;
+
+use super::Pipelines;
+use super::apply::PipelineError;
+use super::repartition::{CLIENT_ID, PRINCIPAL, group_client};
+use super::reset::{RETRY_TIME_MAX, partitions_of};
+use crate::client::{ClientError, Cluster, ClusterChangelogs, high_watermarks, retry};
+use crate::node::document::problem_of;
+
+/// The kind of the document with the partitioner of a repartition topic. It has the topic's name, and stays when the pipeline is
+/// deleted, like the state that needs it.
+const PARTITIONER: &str = "pipeline-partitioner";
+/// The most bytes of a stage's input that are examined, and the longest time for one partition.
+const BYTES_MAX: usize = 64 * 1024 * 1024;
+const READ_TIME_MAX: Duration = Duration::from_secs(15);
+/// If retention has deleted records, those that are left must be this many.
+const RECORDS_MIN: usize = 100;
+
+/// The partitioners that explain the records so far.
+struct Evidence<'a> {
+    /// The configuration of the new writer's `builtin:rekey`.
+    rekey: &'a Value,
+    /// True if the state is kept by groups of fields, so that the records' own keys don't matter.
+    has_groups: bool,
+    partitions: i32,
+    partitioners: Vec<Partitioner>,
+    records: usize,
+}
+
+impl Pipelines {
+    /// Gives the writers of repartition topics their partitioners.
+    pub(super) fn with_partitioners(&self, pipeline: &Pipeline) -> Pipeline {
+        let mut pipeline = pipeline.clone();
+        for stage in &mut pipeline.stages {
+            if let Some(topic) = stage.to.first().filter(|topic| topic.starts_with(REPARTITION_PREFIX)) {
+                stage.keys.partitioner = self.partitioner_of(topic);
+            }
+        }
+        pipeline
+    }
+
+    fn partitioner_of(&self, topic: &str) -> Partitioner {
+        let image = self.broker.metadata().image();
+        image
+            .document(PARTITIONER, topic)
+            .and_then(|of| serde_json::from_slice(&of.bytes).ok())
+            .unwrap_or_default()
+    }
+
+    /// Returns an error if a stage of the new file would not find its state. Chooses the partitioners of new writers.
+    pub(super) async fn keep_keys_with_state(&self, spec: &PipelineSpec) -> Result<(), PipelineError> {
+        let Some(applied) = self.spec(&spec.name) else { return Ok(()) };
+        for reader in spec.stages.iter().filter(|stage| stage.repartition == Some(Repartition::Reader)) {
+            let old = applied.stages.iter().find(|old| old.name == reader.name);
+            let (Some(old), Some(topic)) = (old, reader.repartition_topic()) else { continue };
+            let unknown = |error: String| PipelineError::State {
+                stage: reader.name.clone(),
+                error: PortError::Unavailable(error),
+            };
+            let found =
+                self.partitioner_for((&applied, old), (spec, reader), topic).await.map_err(unknown)?;
+            // Brokers of level 1 know only one.
+            let Some(partitioner) = found.filter(|found| spec.level > 1 || *found == Partitioner::default())
+            else {
+                return Err(refusal(&spec.name, old));
+            };
+            if partitioner != self.partitioner_of(topic) {
+                let bytes = serde_json::to_vec(&partitioner).expect("a name is JSON");
+                let put = self.broker.metadata().put_document(PARTITIONER, topic, bytes, None).await;
+                put.map_err(PipelineError::Propose)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the partitioner with which the reader finds the state of the old stage; none if there is none.
+    async fn partitioner_for(
+        &self,
+        (applied, old): (&PipelineSpec, &StageDefinition),
+        (spec, reader): (&PipelineSpec, &StageDefinition),
+        topic: &str,
+    ) -> Result<Option<Partitioner>, String> {
+        let groups = groups_of(spec, reader);
+        let unchanged =
+            if old.repartition.is_some() { self.partitioner_of(topic) } else { Partitioner::default() };
+        // State by key belongs to the same partition with any `by`. Other groups don't use the old state.
+        let stays = old.repartition.is_some()
+            && (groups.is_none() || key_fields(applied, old) == key_fields(spec, reader));
+        if stays || groups != groups_of(applied, old) || builtin(applied, old, "enrich").is_some() {
+            return Ok(Some(unchanged));
+        }
+        let image = self.broker.metadata().image();
+        let changelog = changelog_topic(&applied.name, &old.name);
+        let states = partitions_of(&image, std::iter::once(changelog.as_str()));
+        let Some(writer) = spec.stages.iter().find(|writer| writer.repartitions_for(reader)) else {
+            return Ok(None);
+        };
+        let first_input = writer.from.first().map_or("", |(input, _)| input);
+        let partitions =
+            image.listed(topic).or_else(|| image.listed(first_input)).map(|of| of.partition_count());
+        // With another number of partitions, the stage does not run until it is reset.
+        let Some(partitions @ 2..) = partitions.filter(|count| usize::try_from(*count) == Ok(states.len()))
+        else {
+            return Ok(Some(unchanged));
+        };
+        let failed = |error: ClientError| error.to_port_error().to_string();
+        let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), CLIENT_ID, PRINCIPAL));
+        let ends = retry(RETRY_TIME_MAX, || high_watermarks(&cluster, &states)).await.map_err(failed)?;
+        if ends.values().all(|end| *end == 0) {
+            return Ok(Some(unchanged));
+        }
+        let ([only], None) = (&writer.plugins[..], old.repartition) else { return Ok(None) };
+        let inputs = partitions_of(&image, old.from.iter().map(|(input, _)| input.as_str()));
+        let group = group_client(&cluster, &old.group);
+        let committed = retry(RETRY_TIME_MAX, || group.committed(&inputs)).await.map_err(failed)?;
+        let evidence = Evidence {
+            rekey: only.config.as_ref().unwrap_or(&Value::Null),
+            has_groups: groups.is_some(),
+            partitions,
+            partitioners: Partitioner::ALL.to_vec(),
+            records: 0,
+        };
+        self.examine(&applied.name, &old.name, committed.into_iter().collect(), evidence).await
+    }
+
+    /// Returns the first partitioner that explains the records before these offsets.
+    async fn examine(
+        &self,
+        pipeline: &str,
+        stage: &str,
+        committed: BTreeMap<TopicPartition, i64>,
+        mut evidence: Evidence<'_>,
+    ) -> Result<Option<Partitioner>, String> {
+        let stop = self.stop.child_token();
+        let _stopping = stop.clone().drop_guard();
+        let logs = ClusterChangelogs::new(Arc::clone(&self.connector), self.tasks.clone(), stop);
+        let (bytes_max, mut has_deleted) = (BYTES_MAX.div_ceil(committed.len().max(1)), false);
+        for (TopicPartition { topic, partition }, end) in committed {
+            let (pipeline, stage, reads_as) = (pipeline.to_owned(), stage.to_owned(), PRINCIPAL.to_owned());
+            let of = Changelog { pipeline, stage, topic, partition, reads_as };
+            let reading = async {
+                let (mut at, mut bytes) = (logs.bounds(&of).await?.start_offset, 0);
+                has_deleted |= at > 0;
+                while at < end && bytes < bytes_max && !evidence.partitioners.is_empty() {
+                    let part = logs.read(&of, at).await?;
+                    RecordBatch::batches(&part.batches)
+                        .map_while(Result::ok)
+                        .for_each(|batch| evidence.add(&of, &batch, end));
+                    (at, bytes) = (at.max(part.next_offset), bytes + part.batches.len());
+                }
+                Ok::<_, StateError>(())
+            };
+            let read = tokio::time::timeout(READ_TIME_MAX, reading).await;
+            read.map_err(|_| format!("topic {} can't be read in time", of.topic))?
+                .map_err(|error| error.to_string())?;
+        }
+        Ok(evidence.partitioners.first().copied().filter(|_| !has_deleted || evidence.records >= RECORDS_MIN))
+    }
+}
+
+impl Evidence<'_> {
+    /// Adds the records of a batch before the offset `end`. The stage has not processed a batch that can't be read.
+    fn add(&mut self, of: &Changelog, batch: &RecordBatch<'_>, end: i64) {
+        let fields = fields_in(self.rekey);
+        let fields = fields.get(&*of.topic).unwrap_or(fields).as_array().map_or(&[][..], Vec::as_slice);
+        let section = batch.uncompressed_records(UNCOMPRESSED_BYTES_MAX).ok().filter(|_| !batch.is_control());
+        let Some(section) = section else { return };
+        for record in
+            RecordIter::new(&section).map_while(Result::ok).filter(|record| batch.offset_of(record) < end)
+        {
+            let key = match (fields == ["$key"], record.key) {
+                (true, None) => continue,
+                (true, Some(key)) => Some(key.to_vec()),
+                (false, own) => {
+                    new_key(fields, record.value).filter(|key| self.has_groups || Some(&key[..]) == own)
+                }
+            };
+            let explains = |each: &Partitioner| {
+                key.as_ref().is_some_and(|key| each.partition(key, self.partitions) == of.partition)
+            };
+            self.partitioners.retain(explains);
+            self.records += 1;
+        }
+    }
+}
+
+/// Returns the key that `builtin:rekey` makes of texts, whole numbers and booleans. None for anything else.
+fn new_key(fields: &[Value], value: Option<&[u8]>) -> Option<Vec<u8>> {
+    let value: Value = serde_json::from_slice(value?).ok()?;
+    let find = |field: &Value| {
+        let path = field.as_str()?;
+        let found = match path.starts_with('/') {
+            true => value.pointer(path),
+            false => path.split('.').try_fold(&value, Value::get),
+        };
+        found.filter(|found| found.is_string() || found.is_i64() || found.is_boolean()).cloned()
+    };
+    let key = match fields.iter().map(find).collect::<Option<Vec<Value>>>()?.as_slice() {
+        [Value::String(text)] => text.clone(),
+        [other] => other.to_string(),
+        several => Value::from(several).to_string(),
+    };
+    Some(key.into_bytes())
+}
+
+/// Returns the fields by which the records of a stage are repartitioned.
+pub(super) fn key_fields<'a>(spec: &'a PipelineSpec, stage: &StageDefinition) -> Option<&'a Value> {
+    let writer = spec.stages.iter().find(|writer| writer.repartitions_for(stage))?;
+    writer.plugins.last()?.config.as_ref().map(fields_in)
+}
+
+fn fields_in(rekey: &Value) -> &Value {
+    rekey.get("by").unwrap_or(&rekey["groups"])
+}
+
+/// Returns the `by` of the stage's `builtin:aggregate`, as a list.
+fn groups_of<'a>(spec: &'a PipelineSpec, stage: &'a StageDefinition) -> Option<&'a [Value]> {
+    let by = builtin(spec, stage, "aggregate")?.get("by").filter(|by| !by.is_null())?;
+    Some(by.as_array().map_or(std::slice::from_ref(by), Vec::as_slice))
+}
+
+/// Returns the configuration of a built-in plugin, if the stage has it.
+fn builtin<'a>(spec: &'a PipelineSpec, stage: &'a StageDefinition, name: &str) -> Option<&'a Value> {
+    stage.plugins.iter().find_map(|used| {
+        let declared = spec.plugins.iter().find(|plugin| plugin.name == used.name)?;
+        (declared.file.strip_prefix(BUILTIN) == Some(name))
+            .then(|| used.config.as_ref().unwrap_or(&declared.config))
+    })
+}
+
+fn refusal(pipeline: &str, old: &StageDefinition) -> PipelineError {
+    let name = &old.name;
+    let message = format!(
+        "the records of stage {name:?} would go to the partitions of their \"by\", but its state is in other partitions, so its \
+         results would be wrong"
+    );
+    let first = if old.repartition.is_some() { format!("{name}.by") } else { name.clone() };
+    let remedy = format!(
+        "to compute its state and its outputs again, run `millstream pipeline pause {pipeline}` and `millstream pipeline reset \
+         {pipeline}/{first} --to beginning`, apply the file again, and run `millstream pipeline resume {pipeline}`"
+    );
+    PipelineError::Problems(vec![problem_of(pipeline, Severity::Error, message, Some(remedy))])
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// The values are those of the tests of `builtin:rekey`.
+    #[test]
+    fn keys_are_those_of_rekey() {
+        let key = |fields: &[Value]| {
+            let key = new_key(fields, Some(br#"{"a":{"b":"\u0065ve"},"n":7,"f":1.50}"#))?;
+            String::from_utf8(key).ok()
+        };
+        assert_eq!(key(&[json!("a.b")]).unwrap(), "eve");
+        assert_eq!(key(&[json!("/n")]).unwrap(), "7");
+        assert_eq!(key(&[json!("a.b"), json!("n")]).unwrap(), r#"["eve",7]"#);
+        assert_eq!((key(&[json!("f")]), key(&[json!("missing")])), (None, None));
+    }
+}
