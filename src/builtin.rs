@@ -76,8 +76,9 @@ pub(crate) static BUILTINS: [Builtin; 13] = [
             ),
             setting(
                 "window",
-                "1m, {hopping: 5m, every: 1m} or {session: 30s}; by default, since the beginning",
+                "1m, 1d, 1w, 1mo, {hopping: 5m, every: 1m} or {session: 30s}; by default, since the beginning",
             ),
+            setting("zone", "where days and hours begin, like Asia/Tokyo or +09:00; UTC by default"),
             setting("grace", "how long a window waits for late records; 0s by default"),
             setting("late", "\"drop\", the default, or \"reject\": records whose window is closed"),
             setting("emit", "\"close\" writes a window once, \"change\" a result for each record"),

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use millstream_sdk::window::configured_time as time;
-use serde::Deserialize;
+use millstream_sdk::window::{Period, Zone, configured_period as period, configured_time as time};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// The keys are described on the crate's page.
@@ -14,6 +14,7 @@ use serde_json::Value;
 pub(crate) struct Config {
     by: Option<Value>,
     window: Option<Value>,
+    zone: Option<Value>,
     grace: Option<Value>,
     emit: Option<Emit>,
     late: Option<Late>,
@@ -49,16 +50,18 @@ pub(crate) struct Plan {
 }
 
 /// A field of `by`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct GroupBy {
     pub(crate) path: String,
     /// If it is set, only so many characters of a text count. The first 10 of a time are its day.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) first: Option<NonZeroUsize>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct WindowPlan {
     pub(crate) span: Span,
+    pub(crate) zone: Option<Zone>,
     pub(crate) grace: Duration,
     pub(crate) late: Late,
 }
@@ -67,8 +70,8 @@ pub(crate) struct WindowPlan {
 pub(crate) enum Span {
     /// Windows of a size, of which one begins so often.
     Hopping {
-        size: Duration,
-        every: Duration,
+        size: Period,
+        every: Period,
     },
     Session {
         gap: Duration,
@@ -118,16 +121,18 @@ struct FunctionFields {
 impl Config {
     pub(crate) fn check(self) -> Result<Plan, String> {
         let span = self.window.as_ref().map(span).transpose()?;
+        let zone = self.zone.as_ref().map(zone).transpose()?;
         let window = match (span, &self.grace, self.late) {
             (Some(span), grace, late) => {
                 let grace = grace.as_ref().map_or(Ok(Duration::ZERO), |grace| time("grace", grace))?;
-                Some(WindowPlan { span, grace, late: late.unwrap_or_default() })
+                Some(WindowPlan { span, zone, grace, late: late.unwrap_or_default() })
             }
             (None, Some(_), _) => return Err("`grace` needs a `window`".to_owned()),
             (None, _, Some(_)) => return Err("`late` needs a `window`".to_owned()),
+            (None, None, None) if zone.is_some() => return Err("`zone` needs a `window`".to_owned()),
             (None, None, None) => None,
         };
-        let emit = match (self.emit, window) {
+        let emit = match (self.emit, &window) {
             (Some(Emit::Close), None) => {
                 return Err("`emit` is close, but there is no `window` that closes: use change".to_owned());
             }
@@ -176,23 +181,29 @@ fn group(value: &Value) -> Option<GroupBy> {
 
 fn span(value: &Value) -> Result<Span, String> {
     if !value.is_object() {
-        let size = time("window", value)?;
+        let size = period("window", value)?;
         return Ok(Span::Hopping { size, every: size });
     }
     let fields = WindowFields::deserialize(value).map_err(|error| format!("`window`: {error}"))?;
     match fields {
         WindowFields { tumbling: Some(size), hopping: None, every: None, session: None } => {
-            let size = time("tumbling", &size)?;
+            let size = period("tumbling", &size)?;
             Ok(Span::Hopping { size, every: size })
         }
         WindowFields { tumbling: None, hopping: Some(size), every: Some(every), session: None } => {
-            Ok(Span::Hopping { size: time("hopping", &size)?, every: time("every", &every)? })
+            Ok(Span::Hopping { size: period("hopping", &size)?, every: period("every", &every)? })
         }
         WindowFields { tumbling: None, hopping: None, every: None, session: Some(gap) } => {
             Ok(Span::Session { gap: time("session", &gap)? })
         }
         _ => Err(format!("`window` is {value}: use 1m, {{hopping: 5m, every: 1m}} or {{session: 30s}}")),
     }
+}
+
+fn zone(value: &Value) -> Result<Zone, String> {
+    let advice = "use a name like Asia/Tokyo, or an offset in quotes like \"+09:00\"";
+    let text = value.as_str().ok_or_else(|| format!("`zone` is {value}: {advice}"))?;
+    Zone::parse(text).map_err(|error| format!("`zone`: {error}"))
 }
 
 fn function(value: &Value) -> Result<Function, String> {

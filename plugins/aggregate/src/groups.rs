@@ -67,7 +67,7 @@ impl Groups {
     }
 
     /// Begins the JSON object of an output with the group's fields, and returns the output's key. Returns `None` if the
-    /// group belongs to an older configuration.
+    /// group was made with another `by`.
     pub(crate) fn begin_output<'k>(&self, key: &'k [u8], json: &mut String) -> Option<Cow<'k, [u8]>> {
         json.push('{');
         let Self::Fields(fields) = self else { return Some(key.into()) };

@@ -3,7 +3,8 @@
 //! ```yaml
 //! config:
 //!   by: [status]            # without it, by the record's key; {first: 10, of: time} is the day of a time
-//!   window: 1m              # or {hopping: 5m, every: 1m}, or {session: 30s}; without it, since the beginning
+//!   window: 1m              # or 1d, 1w, 1mo, {hopping: 5m, every: 1m}, {session: 30s}; without it, since the beginning
+//!   zone: Asia/Tokyo        # where days and hours begin; without it, UTC
 //!   grace: 10s              # how long a window waits for late records
 //!   emit: close             # once when the window closes (the default), or at each `change`
 //!   late: drop              # records whose window is closed: `drop` and count them (the default), or `reject`
@@ -22,16 +23,20 @@
 mod config;
 mod groups;
 mod histogram;
+mod made_with;
 mod number;
 mod summary;
 mod totals;
 
 use std::fmt::Write as _;
+use std::rc::Rc;
 
 use config::{Config, Emit, Late, Plan, Span, WindowPlan};
 use groups::Groups;
+use made_with::MadeWith;
 use millstream_sdk::JsonFields;
 use millstream_sdk::prelude::*;
+use millstream_sdk::state::{Format, Value};
 use millstream_sdk::window::{Window, Windows};
 use summary::Summary;
 use totals::Totals;
@@ -39,20 +44,24 @@ use totals::Totals;
 /// Most bytes of a value in a store.
 const STORED_BYTES_MAX: usize = 1_000_000;
 
-/// The bytes that a window takes in a store beside its totals.
-const WINDOW_BYTES: usize = 80;
+/// The format of the stores. Format 0 had totals as one text, and no settings.
+const FORMAT: u32 = 1;
+
+const WINDOWS: &str = "windows";
+const TOTALS: &str = "totals";
 
 struct Aggregate {
     fields: JsonFields,
     groups: Groups,
-    summary: Summary,
+    summary: Rc<Summary>,
     memory: Memory,
+    made_with: MadeWith,
     emit: Emit,
 }
 
 /// The totals of each group.
 enum Memory {
-    Windows(Windows<Totals>),
+    Windows(Box<Windows<Totals>>),
     /// Since the beginning.
     Always(State<Totals>),
 }
@@ -64,23 +73,27 @@ impl Transform for Aggregate {
     fn new(config: Config) -> Result<Self> {
         let Plan { by, window, emit, values } = config.check().map_err(Error::stop)?;
         let mut fields = JsonFields::default();
-        let groups = Groups::new(by, &mut fields).map_err(Error::stop)?;
-        let summary = Summary::new(&values, &mut fields).map_err(Error::stop)?;
+        let groups = Groups::new(by.clone(), &mut fields).map_err(Error::stop)?;
+        let summary = Rc::new(Summary::new(&values, &mut fields).map_err(Error::stop)?);
+        let unused = open(if window.is_some() { TOTALS } else { WINDOWS })?;
+        let made_with = MadeWith::open(by, window.is_some(), emit, unused)?;
         let memory = match window {
-            Some(window) => Memory::Windows(windows(window, summary.bytes_max())?),
-            None => Memory::Always(State::open("totals")?),
+            Some(window) => Memory::Windows(Box::new(windows(window, &summary)?)),
+            None => Memory::Always(open(TOTALS)?),
         };
-        Ok(Self { fields, groups, summary, memory, emit })
+        Ok(Self { fields, groups, summary, memory, made_with, emit })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        let has_held_back = self.made_with.check()?;
         if record.timer().is_some() {
-            return self.close(&record, out);
+            return self.close(&record, has_held_back, out);
         }
         let found = self.fields.find(record.value())?;
         let key = self.groups.key_of(&record, &found)?;
-        let numbers = summary::numbers(&found);
-        let add = |totals| self.summary.add(totals, &found, &numbers);
+        let numbers = self.summary.numbers(&found)?;
+        let is_written = has_held_back && self.emit == Emit::Change;
+        let add = |totals| Totals { is_written, ..self.summary.add(totals, &found, &numbers) };
         match &mut self.memory {
             Memory::Windows(windows) => {
                 let changed = windows.update(&*key, record.timestamp(), add)?;
@@ -100,12 +113,11 @@ impl Transform for Aggregate {
 }
 
 impl Aggregate {
-    /// Writes the windows that a timer closes.
-    fn close(&mut self, timer: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
+    /// Writes the windows that a timer closes, unless their last change was written.
+    fn close(&mut self, timer: &Record<'_>, has_held_back: bool, out: &mut Output<'_>) -> Result<()> {
         let Memory::Windows(windows) = &mut self.memory else { return Ok(()) };
-        let closed = windows.closed(timer)?;
-        if self.emit == Emit::Close {
-            for Window { start, end, value } in closed {
+        for Window { start, end, value } in windows.closed(timer)? {
+            if self.emit == Emit::Close || (has_held_back && !value.is_written) {
                 self.put(timer, timer.key().unwrap_or_default(), Some((start, end)), value, out)?;
             }
         }
@@ -122,7 +134,8 @@ impl Aggregate {
         out: &mut Output<'_>,
     ) -> Result<()> {
         let mut json = String::new();
-        let Some(key) = self.groups.begin_output(key, &mut json) else { return Ok(()) };
+        let key =
+            self.groups.begin_output(key, &mut json).ok_or_else(|| made_with::changed("another `by`"))?;
         if let Some((start, end)) = window {
             json.push_str(if json.ends_with('{') { "" } else { "," });
             write!(json, r#""start":{start},"end":{end}"#)?;
@@ -138,22 +151,30 @@ impl Aggregate {
     }
 }
 
-/// Opens the windows. `bytes_max` is the size of a window's totals.
-fn windows(plan: WindowPlan, bytes_max: usize) -> Result<Windows<Totals>> {
-    let WindowPlan { span, grace, late } = plan;
-    let (builder, size, every) = match span {
-        Span::Hopping { size, every } => (Windows::hopping(size, every), size, every),
-        Span::Session { gap } => (Windows::sessions(gap, Totals::merged), gap, gap),
-    };
-    let open_max = (size + grace).as_millis() / every.as_millis().max(1) + 1;
-    if open_max * (bytes_max + WINDOW_BYTES) as u128 > STORED_BYTES_MAX as u128 {
-        let advice = "use a longer `every`, a shorter `grace` or fewer values";
-        return Err(Error::stop(format!(
-            "{open_max} windows of a group can be open at a time, too many: {advice}"
-        )));
+/// Opens a store whose values are read in the same way in both formats.
+fn open<T: Value>(name: &str) -> Result<State<T>> {
+    State::open_format(name, Format::new(FORMAT).older(0, Ok))
+}
+
+fn windows(plan: WindowPlan, summary: &Rc<Summary>) -> Result<Windows<Totals>> {
+    if summary.bytes_max() > STORED_BYTES_MAX {
+        return Err(Error::stop(
+            "the totals of a window can be too large for the state: use fewer percentiles",
+        ));
     }
-    let builder = builder.grace(grace);
-    if late == Late::Drop { builder.count_late() } else { builder }.open("windows")
+    let WindowPlan { span, zone, grace, late } = plan;
+    let summary = Rc::clone(summary);
+    let mut builder = match span {
+        Span::Hopping { size, every } => Windows::calendar_hopping(size, every),
+        Span::Session { gap } => Windows::sessions(gap, move |totals, other| summary.merge(totals, other)),
+    };
+    if let Some(zone) = zone {
+        builder = builder.zone(zone);
+    }
+    if late == Late::Drop {
+        builder = builder.count_late();
+    }
+    builder.grace(grace).open(WINDOWS)
 }
 
 #[cfg(test)]

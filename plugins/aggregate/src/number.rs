@@ -4,6 +4,8 @@ use std::cmp::Ordering;
 use std::fmt;
 
 use millstream_sdk::Decimal;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
+use serde_json::value::RawValue;
 
 /// A number has up to this many digits. Further ones are rounded.
 const DIGITS_MAX: u32 = 36;
@@ -55,11 +57,21 @@ impl Number {
                 _ => return None,
             }
         }
-        if mantissa.is_empty() {
+        if mantissa.is_empty() || mantissa == "." {
             return None;
         }
         let number = Self::rounded(digits, exponent.checked_add(shift)?)?;
         Some(if is_negative { Self { digits: -number.digits, ..number } } else { number })
+    }
+
+    /// Parses a JSON number, or a text that has one.
+    pub(crate) fn of_field(json: &str) -> Option<Self> {
+        if !json.starts_with('"') {
+            return Self::parse(json);
+        }
+        let text: String = serde_json::from_str(json).ok()?;
+        let text = text.trim();
+        Self::parse(text.strip_prefix('+').filter(|rest| !rest.starts_with('-')).unwrap_or(text))
     }
 
     pub(crate) fn is_zero(self) -> bool {
@@ -178,6 +190,22 @@ impl fmt::Display for Number {
             Some(decimal) => write!(f, "{decimal}"),
             None => f.write_str("null"),
         }
+    }
+}
+
+impl Serialize for Number {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match i64::try_from(self.digits) {
+            Ok(digits) if self.exponent == 0 => serializer.serialize_i64(digits),
+            _ => RawValue::from_string(self.to_string()).map_err(ser::Error::custom)?.serialize(serializer),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Number {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let json = <&RawValue>::deserialize(deserializer)?.get();
+        Self::parse(json).ok_or_else(|| de::Error::custom(format_args!("{json} is not a number")))
     }
 }
 

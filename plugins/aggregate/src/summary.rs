@@ -4,15 +4,18 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::rc::Rc;
 
-use millstream_sdk::JsonFields;
+use millstream_sdk::{JsonFields, Result};
 
 use crate::config::Function;
 use crate::histogram::{self, Histogram};
 use crate::number::Number;
-use crate::totals::{Amount, Total, Totals};
+use crate::totals::{Amount, Kind, Sum, Total, Totals};
 
 /// Most bytes of a total as text, if it is not a histogram.
-const TOTAL_BYTES_MAX: usize = 80;
+const TOTAL_BYTES_MAX: usize = 100;
+
+/// Most characters of a field in an error.
+const SHOWN_CHARS_MAX: usize = 50;
 
 /// Digits of an estimate. More would look exact.
 const ESTIMATE_DIGITS: usize = 4;
@@ -22,25 +25,21 @@ pub(crate) struct Summary {
     /// Several values can need the same ones.
     measures: Vec<Measure>,
     values: Vec<Value>,
+    /// The fields that must have numbers, with their paths.
+    numeric: BTreeMap<usize, String>,
 }
 
 /// The running results for one field, or for whole records.
 #[derive(Debug)]
-pub(crate) struct Measure {
+struct Measure {
     kind: Kind,
     /// `None` for a count of all records.
     field: Option<usize>,
-    /// Follows from the kind and the field's path. So totals survive a change of the configuration.
-    pub(crate) id: u32,
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Kind {
-    Count,
-    Sum,
-    Min,
-    Max,
-    Histogram,
+    /// The name of its total. It follows from the kind and the field's path, so totals survive a change of the
+    /// configuration.
+    name: Rc<str>,
+    /// The name of a total that was read from format 0.
+    old_name: String,
 }
 
 /// A value of the output.
@@ -94,9 +93,35 @@ impl Summary {
     pub(crate) fn bytes_max(&self) -> usize {
         let bytes = |measure: &Measure| match measure.kind {
             Kind::Histogram => histogram::BYTES_MAX,
-            Kind::Count | Kind::Sum | Kind::Min | Kind::Max => TOTAL_BYTES_MAX,
+            Kind::Count | Kind::Sum | Kind::Min | Kind::Max => TOTAL_BYTES_MAX + measure.name.len(),
         };
         self.measures.iter().map(bytes).sum()
+    }
+
+    /// Parses the numbers among the fields. A field that needs one, and has something else than null, is an error.
+    pub(crate) fn numbers(&self, found: &[Option<&str>]) -> Result<Vec<Option<Number>>> {
+        let mut numbers = vec![None; found.len()];
+        for (field, path) in &self.numeric {
+            let Some(json) = found[*field].filter(|json| *json != "null") else { continue };
+            let reason = || {
+                let shown: String = json.chars().take(SHOWN_CHARS_MAX).collect();
+                format!(
+                    "{path} is {shown}, which is not a number: write a number or null, or leave the field out"
+                )
+            };
+            numbers[*field] = Some(Number::of_field(json).ok_or_else(reason)?);
+        }
+        Ok(numbers)
+    }
+
+    /// Joins the totals of two sessions.
+    pub(crate) fn merge(&self, totals: Totals, other: Totals) -> Totals {
+        let mut totals = self.conform(totals);
+        let others = Rc::unwrap_or_clone(self.conform(other).all);
+        for (total, other) in Rc::make_mut(&mut totals.all).iter_mut().zip(others) {
+            total.amount.merge(other.amount);
+        }
+        totals
     }
 
     /// Adds a record to the totals of its group.
@@ -106,22 +131,27 @@ impl Summary {
         found: &[Option<&str>],
         numbers: &[Option<Number>],
     ) -> Totals {
-        let mut totals = self.conform(totals.unwrap_or_default());
-        for (total, measure) in Rc::make_mut(&mut totals.0).iter_mut().zip(&self.measures) {
+        let mut totals = match totals {
+            Some(totals) => self.conform(totals),
+            None => Totals::new(self.measures.iter().map(Measure::empty).collect()),
+        };
+        for (total, measure) in Rc::make_mut(&mut totals.all).iter_mut().zip(&self.measures) {
             let number = measure.field.and_then(|field| numbers[field]);
             match (&mut total.amount, number) {
                 (Amount::Count(count), _) => {
                     let is_there = |field: usize| found[field].is_some_and(|json| json != "null");
                     *count += u64::from(measure.field.is_none_or(is_there));
                 }
-                (Amount::Sum { sum, count }, Some(number)) => {
-                    *sum = sum.plus(number);
-                    *count += 1;
+                (Amount::Sum(sum), Some(number)) => {
+                    sum.get_or_insert_default().add(Sum { sum: number, count: 1 })
+                }
+                (Amount::Sum(sum), None) if measure.field.is_some_and(|field| found[field].is_some()) => {
+                    sum.get_or_insert_default();
                 }
                 (Amount::Min(min), Some(number)) => *min = Some(min.map_or(number, |min| min.min(number))),
                 (Amount::Max(max), Some(number)) => *max = Some(max.map_or(number, |max| max.max(number))),
                 (Amount::Histogram(histogram), Some(number)) => histogram.add(number.approximate()),
-                (_, None) => {}
+                (Amount::Unknown, _) | (_, None) => {}
             }
         }
         totals
@@ -134,18 +164,20 @@ impl Summary {
             json.push_str(if json.ends_with('{') { "" } else { "," });
             json.push_str(name);
             let written = match source {
-                Source::Total(at) => match &totals.0[*at].amount {
+                Source::Total(at) => match &totals.all[*at].amount {
                     Amount::Count(count) => write!(json, "{count}"),
-                    Amount::Sum { sum, .. } => write!(json, "{sum}"),
+                    Amount::Sum(Some(Sum { sum, .. })) => write!(json, "{sum}"),
                     Amount::Min(Some(number)) | Amount::Max(Some(number)) => write!(json, "{number}"),
-                    Amount::Min(None) | Amount::Max(None) | Amount::Histogram(_) => write!(json, "null"),
+                    _ => write!(json, "null"),
                 },
-                Source::Average(at) => match &totals.0[*at].amount {
-                    Amount::Sum { sum, count: count @ 1.. } => write!(json, "{}", sum.divided_by(*count)),
+                Source::Average(at) => match &totals.all[*at].amount {
+                    Amount::Sum(Some(Sum { sum, count: count @ 1.. })) => {
+                        write!(json, "{}", sum.divided_by(*count))
+                    }
                     _ => write!(json, "null"),
                 },
                 Source::Percentile { percent, histogram, min, max } => {
-                    let at = |at: &usize| &totals.0[*at].amount;
+                    let at = |at: &usize| &totals.all[*at].amount;
                     match percentile(*percent, at(histogram), at(min), at(max)) {
                         Some(number) => write!(json, "{number}"),
                         None => write!(json, "null"),
@@ -156,32 +188,39 @@ impl Summary {
         }
     }
 
-    /// Returns the totals in the order of the measures. Those that are new begin now, and the others are left out.
+    /// Returns the totals in the order of the measures, and leaves out the others. The total of a measure that is newer
+    /// than the totals has missed records, and so is unknown.
     fn conform(&self, totals: Totals) -> Totals {
-        let ids = totals.0.iter().map(|total| total.id);
-        if ids.eq(self.measures.iter().map(|measure| measure.id)) {
+        let names = totals.all.iter().map(|total| &total.name);
+        if names.eq(self.measures.iter().map(|measure| &measure.name)) {
             return totals;
         }
-        let total = |measure: &Measure| {
-            let present = totals.0.iter().find(|total| total.id == measure.id);
-            present.cloned().unwrap_or_else(|| measure.empty())
+        let total = |Measure { name, old_name, .. }: &Measure| {
+            let present = totals.all.iter().find(|total| total.name == *name || *total.name == **old_name);
+            let amount = present.map_or(Amount::Unknown, |total| total.amount.clone());
+            Total { name: Rc::clone(name), amount }
         };
-        Totals(Rc::new(self.measures.iter().map(total).collect()))
+        Totals { all: Rc::new(self.measures.iter().map(total).collect()), ..totals }
     }
 
     /// Returns the place of the count of all records.
     fn count(&mut self) -> usize {
-        self.place(Measure { kind: Kind::Count, field: None, id: id(Kind::Count, None) })
+        self.place(Kind::Count, None, None)
     }
 
     /// Returns the place of what is kept of a field.
     fn measure(&mut self, kind: Kind, path: &str, fields: &mut JsonFields) -> Result<usize, String> {
-        Ok(self.place(Measure { kind, field: Some(fields.add(path)?), id: id(kind, Some(path)) }))
+        let field = fields.add(path)?;
+        if kind != Kind::Count {
+            self.numeric.insert(field, path.to_owned());
+        }
+        Ok(self.place(kind, Some(field), Some(path)))
     }
 
-    fn place(&mut self, measure: Measure) -> usize {
-        self.measures.iter().position(|other| other.id == measure.id).unwrap_or_else(|| {
-            self.measures.push(measure);
+    fn place(&mut self, kind: Kind, field: Option<usize>, path: Option<&str>) -> usize {
+        let name = kind.name(path);
+        self.measures.iter().position(|other| *other.name == *name).unwrap_or_else(|| {
+            self.measures.push(Measure { kind, field, name: name.into(), old_name: kind.old_name(path) });
             self.measures.len() - 1
         })
     }
@@ -191,24 +230,13 @@ impl Measure {
     fn empty(&self) -> Total {
         let amount = match self.kind {
             Kind::Count => Amount::Count(0),
-            Kind::Sum => Amount::Sum { sum: Number::default(), count: 0 },
+            Kind::Sum => Amount::Sum(None),
             Kind::Min => Amount::Min(None),
             Kind::Max => Amount::Max(None),
             Kind::Histogram => Amount::Histogram(Histogram::default()),
         };
-        Total { id: self.id, amount }
+        Total { name: Rc::clone(&self.name), amount }
     }
-}
-
-/// Parses the numbers among the fields.
-pub(crate) fn numbers(found: &[Option<&str>]) -> Vec<Option<Number>> {
-    found.iter().map(|json| json.and_then(Number::parse)).collect()
-}
-
-/// Returns the 32-bit FNV-1a hash of a kind and a field's path.
-fn id(kind: Kind, path: Option<&str>) -> u32 {
-    let text = format!("{kind:?} {}", path.unwrap_or_default());
-    text.bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
 }
 
 /// Returns an estimate with few digits. It lies between the least and the greatest number, which are exact.
@@ -218,7 +246,6 @@ fn percentile(percent: f64, histogram: &Amount, min: &Amount, max: &Amount) -> O
     };
     let estimate = format!("{:.*e}", ESTIMATE_DIGITS - 1, histogram.percentile(percent)?);
     let estimate = Number::parse(&estimate)?;
-    // A value that is new in the configuration can have a histogram that began before these.
     let estimate = min.map_or(estimate, |min| estimate.max(min));
     Some(max.map_or(estimate, |max| estimate.min(max)))
 }

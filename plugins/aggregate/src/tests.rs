@@ -1,5 +1,7 @@
 //! Tests configurations with records.
 
+mod changes;
+
 use millstream_sdk::testing::{Harness, Input, Outcome};
 
 use super::Aggregate;
@@ -49,7 +51,8 @@ fn records_are_counted_in_windows_by_their_key() {
     let output = &outcome.outputs[0];
     assert_eq!((output.timestamp, output.headers.len()), (9999, 0));
     // Nothing is left of a closed window.
-    assert_eq!(harness.state("windows").into_keys().collect::<Vec<_>>(), ["b"]);
+    let open = r#"[{"start":10000,"end":20000,"value":{"count":2}}]"#;
+    assert_eq!(harness.state("windows"), [("b ..20000".to_owned(), open.to_owned())].into());
     check(&mut harness, [record(30_000, "c", "")], &[r#"b {"start":10000,"end":20000,"requests":2}"#]);
 }
 
@@ -123,20 +126,65 @@ fn records_are_grouped_by_the_beginning_of_a_text() {
 
 #[test]
 fn values_are_made_of_fields() {
-    let sizes = [r#"{"size":0.1}"#, r#"{"size":"big"}"#, r#"{"size":0.2}"#, r#"{"size":null}"#, "{}"];
+    let sizes = [r#"{"size":0.1}"#, r#"{"other":"big"}"#, r#"{"size":"0.2"}"#, r#"{"size":null}"#, "{}"];
     check_value(r#""count""#, &sizes, "5");
-    check_value(r#"{"count":"size"}"#, &sizes, "3");
+    check_value(r#"{"count":"size"}"#, &sizes, "2");
+    check_value(r#"{"count":"other"}"#, &sizes, "1");
+    check_value(r#"{"sum":"size"}"#, &[r#"{"size":null}"#, "{}"], "0");
     check_value(r#"{"sum":"size"}"#, &sizes, "0.3");
     check_value(r#"{"min":"size"}"#, &sizes, "0.1");
     check_value(r#"{"max":"size"}"#, &sizes, "0.2");
     check_value(r#"{"average":"size"}"#, &sizes, "0.15");
     check_value(r#"{"percentile":100,"of":"size"}"#, &sizes, "0.2");
     for (function, nothing) in
-        [("sum", "0"), ("count", "0"), ("min", "null"), ("max", "null"), ("average", "null")]
+        [("sum", "null"), ("count", "0"), ("min", "null"), ("max", "null"), ("average", "null")]
     {
         check_value(&format!(r#"{{"{function}":"size"}}"#), &["{}"], nothing);
     }
     check_value(r#"{"percentile":50,"of":"size"}"#, &["{}"], "null");
+}
+
+#[test]
+fn numbers_in_quotes_are_numbers() {
+    let amounts =
+        [r#""1250.00""#, "45", r#"" 2.5 ""#, r#""+1e1""#, r#""-010""#].map(|x| format!(r#"{{"x":{x}}}"#));
+    let amounts = amounts.each_ref().map(String::as_str);
+    check_value(r#"{"sum":"x"}"#, &amounts, "1297.5");
+    check_value(r#"{"min":"x"}"#, &amounts, "-10");
+    check_value(r#"{"max":"x"}"#, &amounts, "1250");
+    check_value(r#"{"average":"x"}"#, &amounts, "259.5");
+    check_value(r#"{"percentile":50,"of":"x"}"#, &amounts[..1], "1250");
+}
+
+#[test]
+fn other_values_than_numbers_are_rejected() {
+    let mut harness = harness(r#"{"values":{"n":"count","sum":{"sum":"x"}}}"#);
+    for x in [r#""big""#, r#""1,250""#, r#""""#, r#"".""#, r#""+-1""#, r#""NaN""#, "true", "[1]", "{}"] {
+        let advice = "write a number or null, or leave the field out";
+        let reason = format!("rejected: x is {x}, which is not a number: {advice}");
+        check(&mut harness, [record(0, "k", &format!(r#"{{"x":{x}}}"#))], &[&reason]);
+    }
+    check(&mut harness, [record(0, "k", r#"{"x":1}"#)], &[r#"k {"n":1,"sum":1}"#]);
+}
+
+#[test]
+fn days_and_months_begin_in_the_zone() {
+    // 1 March 2026, 23:59:59.999 in Tokyo, and the next millisecond.
+    let records =
+        || [1_772_377_199_999, 1_772_377_200_000, 1_800_000_000_000].map(|time| record(time, "a", ""));
+    for zone in ["Asia/Tokyo", "+09:00"] {
+        let config = |window| format!(r#"{{"window":"{window}","zone":"{zone}","values":{{"n":"count"}}}}"#);
+        let days = [
+            r#"a {"start":1772290800000,"end":1772377200000,"n":1}"#,
+            r#"a {"start":1772377200000,"end":1772463600000,"n":1}"#,
+        ];
+        check(&mut harness(&config("1d")), records(), &days);
+        check(
+            &mut harness(&config("month")),
+            records(),
+            &[r#"a {"start":1772290800000,"end":1774969200000,"n":2}"#],
+        );
+    }
 }
 
 #[test]
@@ -161,7 +209,7 @@ fn percentiles_are_estimates() {
         assert!((estimate - exact).abs() <= exact / 100.0, "{name}: {estimate}");
     }
     // All four share one histogram.
-    assert_eq!(harness.state("totals")["k"].matches('~').count(), 1);
+    assert_eq!(harness.state("totals")["k"].matches("histogram").count(), 1);
 }
 
 #[test]
@@ -210,10 +258,7 @@ fn late_records_are_dropped_or_rejected() {
         // The times of a batch count when it is complete.
         check(&mut harness, late.clone(), &[r#"a {"start":0,"end":10000,"n":1}"#]);
         let outcome = harness.run([record(1000, "a", "")]).unwrap();
-        assert_eq!(
-            (harness.counter("late_records"), outcome.rejected.len()),
-            (dropped, 1 - dropped as usize)
-        );
+        assert_eq!((harness.counter("late_records"), outcome.rejected.len()), (1, 1 - dropped));
     }
 }
 
@@ -256,29 +301,6 @@ fn groups_are_independent() {
 }
 
 #[test]
-fn totals_survive_a_change_of_the_values() {
-    let upgrade = |harness: Harness<Aggregate>, config: &str| harness.upgrade::<Aggregate>(config).unwrap();
-    let x = || [record(0, "a", r#"{"x":3}"#)];
-    let mut harness = harness(r#"{"values":{"n":"count","sum":{"sum":"x"}}}"#);
-    check(&mut harness, x(), &[r#"a {"n":1,"sum":3}"#]);
-    let mut harness =
-        upgrade(harness, r#"{"values":{"average":{"average":"x"},"count":"count","max":{"max":"x"}}}"#);
-    check(&mut harness, x(), &[r#"a {"average":3,"count":2,"max":3}"#]);
-}
-
-/// The key of a group's state says by which fields it was made. So it is not taken for one of another configuration.
-#[test]
-fn open_windows_of_other_groups_are_dropped() {
-    let value = || Input::value(r#"{"a":1,"b":2}"#);
-    let mut harness = harness(r#"{"by":["a","b"],"window":"10s","values":{"n":"count"}}"#);
-    check(&mut harness, [value()], &[]);
-    let mut harness =
-        harness.upgrade::<Aggregate>(r#"{"by":["a"],"window":"10s","values":{"n":"count"}}"#).unwrap();
-    check(&mut harness, [value()], &[]);
-    check(&mut harness, [value().timestamp(10_000)], &[r#"1 {"a":1,"start":0,"end":10000,"n":1}"#]);
-}
-
-#[test]
 fn an_invalid_configuration_is_refused() {
     check_refused("null", "there are no `values`");
     check_refused(
@@ -304,13 +326,17 @@ fn an_invalid_configuration_is_refused() {
     }
     let window =
         |rest: &str, expect: &str| check_refused(&format!(r#"{{"values":{{"n":"count"}},{rest}}}"#), expect);
-    window(r#""window":60"#, "`window` is 60: write a time like 500ms, 30s, 5m, 12h or 7d");
+    window(r#""window":60"#, "`window` is 60: write a time like 500ms, 30s, 5m, 12h, 1d, 1w or 1mo");
     window(r#""window":"1 minute""#, "write a time like");
     window(r#""window":"0s""#, "at least a millisecond");
     window(r#""window":{"hoping":"1m"}"#, "`window`: unknown field `hoping`, expected one of");
     window(r#""window":{"hopping":"1m"}"#, "use 1m, {hopping: 5m, every: 1m} or {session: 30s}");
     window(r#""window":{"hopping":"1m","every":"2m"}"#, "use a shorter `every`");
-    window(r#""window":"1s","grace":"7d""#, "604802 windows of a group can be open at a time");
+    window(r#""window":{"hopping":"1mo","every":"1d"}"#, "months differ in length");
+    window(r#""window":"1d","zone":"Tokyo""#, r#"`zone`: "Tokyo" is not a time zone: use a name like"#);
+    window(r#""window":"1d","zone":9"#, "`zone` is 9: use a name like");
+    window(r#""window":{"session":"1m"},"zone":"UTC""#, "remove the `zone`");
+    window(r#""zone":"UTC""#, "`zone` needs a `window`");
     window(r#""grace":"1s""#, "`grace` needs a `window`");
     window(r#""late":"drop""#, "`late` needs a `window`");
     window(r#""emit":"close""#, "there is no `window` that closes");

@@ -1,144 +1,199 @@
-//! The running results of a group in a window.
+//! The running results of a group in a window, and their form in the store.
+//!
+//! They are a JSON object like `{"count":12,"sum(size)":{"sum":5120,"count":11},"max(size)":4096}`. In format 0, they
+//! were a text like `1f3a9c02#12 8d00be41+5120/11`, with a hash for each name.
 
 use std::fmt;
 use std::rc::Rc;
 
-use serde::de::{Deserializer, Error, Visitor};
+use serde::de::{Deserializer, Error, MapAccess, Visitor};
+use serde::ser::SerializeMap as _;
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::histogram::Histogram;
 use crate::number::Number;
 
-/// The running results of a group in a window. In the store, it is one text, which is smaller than JSON with names.
-///
-/// The SDK clones them for each record, in case that it is rejected. So clones share their memory until one changes.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Totals(pub(crate) Rc<Vec<Total>>);
+/// The name of [`Totals::is_written`] in the store.
+const WRITTEN: &str = "written";
+
+/// The running results of a group in a window.
+#[derive(Clone, Debug)]
+pub(crate) struct Totals {
+    /// The SDK clones totals for each record, in case that it is rejected. So clones share memory until one changes.
+    pub(crate) all: Rc<Vec<Total>>,
+    /// True if the last change was written, after `emit` has changed from `close` to `change`.
+    pub(crate) is_written: bool,
+}
 
 /// One number or histogram.
 #[derive(Clone, Debug)]
 pub(crate) struct Total {
-    /// Tells what is kept, also after a change of the configuration: see [`Measure::id`](crate::summary::Measure).
-    pub(crate) id: u32,
+    /// See [`Kind::name`] and [`Kind::old_name`].
+    pub(crate) name: Rc<str>,
     pub(crate) amount: Amount,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Count,
+    Sum,
+    Min,
+    Max,
+    Histogram,
 }
 
 #[derive(Clone, Debug)]
 pub(crate) enum Amount {
     Count(u64),
-    Sum { sum: Number, count: u64 },
+    /// `None` until a record has had the field, at least as null.
+    Sum(Option<Sum>),
     Min(Option<Number>),
     Max(Option<Number>),
     Histogram(Histogram),
+    /// It was not kept for all records. The store does not have it.
+    Unknown,
+}
+
+/// The sum of so many numbers.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Sum {
+    pub(crate) sum: Number,
+    pub(crate) count: u64,
 }
 
 impl Totals {
-    /// Joins the totals of two sessions.
-    pub(crate) fn merged(mut self, other: Self) -> Self {
-        let totals = Rc::make_mut(&mut self.0);
-        for total in Rc::unwrap_or_clone(other.0) {
-            match totals.iter_mut().find(|present| present.id == total.id) {
-                Some(present) => present.amount.merge(total.amount),
-                None => totals.push(total),
-            }
+    pub(crate) fn new(all: Vec<Total>) -> Self {
+        Self { all: Rc::new(all), is_written: false }
+    }
+}
+
+impl Kind {
+    const ALL: [Self; 5] = [Self::Count, Self::Sum, Self::Min, Self::Max, Self::Histogram];
+
+    fn word(self) -> &'static str {
+        match self {
+            Self::Count => "count",
+            Self::Sum => "sum",
+            Self::Min => "min",
+            Self::Max => "max",
+            Self::Histogram => "histogram",
         }
-        self
+    }
+
+    /// Returns the name of a total of this field, or of whole records: `sum(size)`, `count`.
+    pub(crate) fn name(self, path: Option<&str>) -> String {
+        path.map_or_else(|| self.word().to_owned(), |path| format!("{}({path})", self.word()))
+    }
+
+    /// Returns the name of a total of format 0, which has only a 32-bit FNV-1a hash: `sum#8d00be41`.
+    pub(crate) fn old_name(self, path: Option<&str>) -> String {
+        let text = format!("{self:?} {}", path.unwrap_or_default());
+        let step = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+        format!("{}#{:x}", self.word(), text.bytes().fold(0x811c_9dc5, step))
+    }
+}
+
+impl Sum {
+    pub(crate) fn add(&mut self, other: Self) {
+        self.sum = self.sum.plus(other.sum);
+        self.count += other.count;
     }
 }
 
 impl Amount {
-    fn merge(&mut self, other: Self) {
+    pub(crate) fn merge(&mut self, other: Self) {
         match (self, other) {
             (Self::Count(count), Self::Count(other)) => *count += other,
-            (Self::Sum { sum, count }, Self::Sum { sum: other, count: others }) => {
-                *sum = sum.plus(other);
-                *count += others;
-            }
+            (Self::Sum(sum), Self::Sum(Some(other))) => sum.get_or_insert_default().add(other),
+            (Self::Sum(_), Self::Sum(None)) => {}
             (Self::Min(min), Self::Min(other)) => *min = (*min).into_iter().chain(other).min(),
             (Self::Max(max), Self::Max(other)) => *max = (*max).max(other),
             (Self::Histogram(histogram), Self::Histogram(other)) => histogram.merge(other),
-            // Equal ids stand for equal kinds.
-            _ => {}
-        }
-    }
-
-    fn parse(kind: char, text: &str) -> Option<Self> {
-        let limit = |text: &str| if text.is_empty() { Some(None) } else { Number::parse(text).map(Some) };
-        Some(match kind {
-            '#' => Self::Count(text.parse().ok()?),
-            '+' => {
-                let (sum, count) = text.split_once('/')?;
-                Self::Sum { sum: Number::parse(sum)?, count: count.parse().ok()? }
-            }
-            '<' => Self::Min(limit(text)?),
-            '>' => Self::Max(limit(text)?),
-            '~' => Self::Histogram(Histogram::parse(text)?),
-            _ => return None,
-        })
-    }
-}
-
-impl fmt::Display for Amount {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let limit = |f: &mut fmt::Formatter<'_>, kind, number: &Option<Number>| match number {
-            Some(number) => write!(f, "{kind}{number}"),
-            None => write!(f, "{kind}"),
-        };
-        match self {
-            Self::Count(count) => write!(f, "#{count}"),
-            Self::Sum { sum, count } => write!(f, "+{sum}/{count}"),
-            Self::Min(number) => limit(f, '<', number),
-            Self::Max(number) => limit(f, '>', number),
-            Self::Histogram(histogram) => write!(f, "~{histogram}"),
+            (amount, _) => *amount = Self::Unknown,
         }
     }
 }
 
-impl fmt::Display for Totals {
-    /// Writes for example `1f3a9c02#12 8d00be41+5120/12`.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (at, Total { id, amount }) in self.0.iter().enumerate() {
-            let separator = if at == 0 { "" } else { " " };
-            write!(f, "{separator}{id:x}{amount}")?;
+/// Parses a total of format 0.
+fn old_total(text: &str) -> Option<Total> {
+    let (hash, rest) = text.split_at(text.find(|character: char| !character.is_ascii_hexdigit())?);
+    let (sign, text) = rest.split_at_checked(1)?;
+    let limit = || if text.is_empty() { Some(None) } else { Number::parse(text).map(Some) };
+    let (kind, amount) = match sign {
+        "#" => (Kind::Count, Amount::Count(text.parse().ok()?)),
+        "+" => {
+            let (sum, count) = text.split_once('/')?;
+            (Kind::Sum, Amount::Sum(Some(Sum { sum: Number::parse(sum)?, count: count.parse().ok()? })))
         }
-        Ok(())
-    }
-}
-
-impl Totals {
-    fn parse(text: &str) -> Option<Self> {
-        let total = |part: &str| {
-            let at = part.find(|character: char| !character.is_ascii_hexdigit())?;
-            let kind = part[at..].chars().next()?;
-            let amount = Amount::parse(kind, &part[at + kind.len_utf8()..])?;
-            Some(Total { id: u32::from_str_radix(&part[..at], 16).ok()?, amount })
-        };
-        text.split_ascii_whitespace().map(total).collect::<Option<_>>().map(|totals| Self(Rc::new(totals)))
-    }
+        "<" => (Kind::Min, Amount::Min(limit()?)),
+        ">" => (Kind::Max, Amount::Max(limit()?)),
+        "~" => (Kind::Histogram, Amount::Histogram(Histogram::parse(text)?)),
+        _ => return None,
+    };
+    Some(Total { name: format!("{}#{hash}", kind.word()).into(), amount })
 }
 
 impl Serialize for Totals {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
+        let mut map = serializer.serialize_map(None)?;
+        for Total { name, amount } in self.all.iter() {
+            let name: &str = name;
+            match amount {
+                Amount::Count(count) => map.serialize_entry(name, count)?,
+                Amount::Sum(sum) => map.serialize_entry(name, sum)?,
+                Amount::Min(number) | Amount::Max(number) => map.serialize_entry(name, number)?,
+                Amount::Histogram(histogram) => map.serialize_entry(name, &format_args!("{histogram}"))?,
+                Amount::Unknown => {}
+            }
+        }
+        if self.is_written {
+            map.serialize_entry(WRITTEN, &true)?;
+        }
+        map.end()
     }
 }
 
 impl<'de> Deserialize<'de> for Totals {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Text;
+        deserializer.deserialize_any(TotalsVisitor)
+    }
+}
 
-        impl Visitor<'_> for Text {
-            type Value = Totals;
+struct TotalsVisitor;
 
-            fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-                formatter.write_str("totals")
-            }
+impl<'de> Visitor<'de> for TotalsVisitor {
+    type Value = Totals;
 
-            fn visit_str<E: Error>(self, text: &str) -> Result<Totals, E> {
-                Totals::parse(text).ok_or_else(|| E::custom(format_args!("{text:?} are no totals")))
-            }
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("totals")
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<Totals, E> {
+        let all = text.split_ascii_whitespace().map(old_total).collect::<Option<_>>();
+        all.map(Totals::new).ok_or_else(|| E::custom(format_args!("{text:?} are not totals")))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Totals, A::Error> {
+        let mut all = Vec::with_capacity(1);
+        let mut is_written = false;
+        while let Some(name) = map.next_key::<String>()? {
+            let amount = match Kind::ALL.into_iter().find(|kind| name.starts_with(kind.word())) {
+                Some(Kind::Count) => Amount::Count(map.next_value()?),
+                Some(Kind::Sum) => Amount::Sum(map.next_value()?),
+                Some(Kind::Min) => Amount::Min(map.next_value()?),
+                Some(Kind::Max) => Amount::Max(map.next_value()?),
+                Some(Kind::Histogram) => {
+                    let histogram = Histogram::parse(map.next_value()?);
+                    Amount::Histogram(histogram.ok_or_else(|| Error::custom("a histogram can't be read"))?)
+                }
+                None if name == WRITTEN => {
+                    is_written = map.next_value()?;
+                    continue;
+                }
+                None => return Err(Error::custom(format_args!("{name:?} is not a total"))),
+            };
+            all.push(Total { name: name.into(), amount });
         }
-
-        deserializer.deserialize_str(Text)
+        Ok(Totals { all: Rc::new(all), is_written })
     }
 }

@@ -66,6 +66,7 @@ pub use timers::{Clock, Timer, Timers};
 pub use value::{Bytes, Value};
 
 pub(crate) use instance::{InstanceState, Records};
+pub(crate) use key::required;
 pub(crate) use timers::KeyedTimer;
 
 #[cfg(target_family = "wasm")]

@@ -18,7 +18,7 @@
 //!     }
 //!
 //!     fn record(&mut self, record: Record, out: &mut Output) -> Result<()> {
-//!         // Windows close when records of a later time have come. Then the transform gets a timer.
+//!         // A window closes when event time has passed its end and the grace. Then the transform gets a timer.
 //!         for window in self.counts.closed(&record)? {
 //!             out.record(&record).json(&window).emit()?;
 //!         }
@@ -38,20 +38,48 @@
 //!
 //! To emit each change instead, use the windows that [`update`](Windows::update) returns. Call
 //! [`closed`](Windows::closed) in any case, because it deletes them.
+//!
+//! With the crate's feature `calendar`, windows can be days, weeks and months, in any time zone: see
+//! `Windows::calendar` and `Builder::zone`.
+//!
+//! # Changes of the settings
+//!
+//! The state knows the settings that it was made with, and a new version of a plugin may have others.
+//!
+//! - After a change of the size, the zone or the kind of windows, the old windows go on until the last one that has a
+//!   record ends. The first new window begins there or later. So each window gets all of its records.
+//! - A new grace applies to all open windows. A closed window stays closed.
+//! - A new gap of sessions applies to the records that come after the change.
 
+mod builder;
+#[cfg(feature = "calendar")]
+mod calendar;
+mod review;
+mod sessions;
+mod settings;
 mod span;
+mod stored;
 
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use self::span::{Span, millis};
-use crate::state::Key;
+pub use self::builder::Builder;
+#[cfg(feature = "calendar")]
+pub use self::calendar::{Period, Zone, configured_period};
+use self::sessions::Pages;
+use self::settings::Settings;
+use self::span::Span;
+use self::stored::{Stored, entry_key};
+use crate::state::{Key, required};
 use crate::{Clock, Error, Record, Result, State, Timers, metrics};
 
-/// The counter of late records, if they are not rejected.
+/// The counter of late records.
 const LATE_RECORDS: &str = "late_records";
+
+/// The key of the settings in their store.
+const SETTINGS: &str = "settings";
 
 /// A window with its value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,42 +94,30 @@ pub struct Window<T> {
 
 /// The open windows of each key, in a [`State`]. See [the module](self).
 pub struct Windows<T> {
-    span: Span<T>,
+    span: Span,
     grace_ms: i64,
-    counts_late: bool,
-    windows: State<Vec<Window<T>>>,
+    join: Option<Join<T>>,
+    drops_late: bool,
+    entries: State<Stored<T>>,
+    pages: Pages<T>,
+    settings: State<Settings>,
     timers: Timers,
+    /// The number of the last call that has reviewed entries.
+    reviewed_in: u64,
+    /// Memory that each record uses again: the bounds of its windows, and the key of an entry.
+    bounds: Vec<(i64, i64)>,
+    entry_key: Vec<u8>,
 }
 
-/// Windows that are not open yet.
-#[must_use = "call `open`"]
-pub struct Builder<T> {
-    span: Span<T>,
-    grace_ms: i64,
-    counts_late: bool,
-}
+/// Makes one value of those of two sessions.
+type Join<T> = Box<dyn Fn(T, T) -> T>;
 
 impl<T: Serialize + DeserializeOwned + Clone + 'static> Windows<T> {
-    /// Returns windows of this size, one after the other.
-    pub fn tumbling(size: Duration) -> Builder<T> {
-        Self::hopping(size, size)
-    }
-
-    /// Returns windows of this size, of which one begins `every` so often. So a record belongs to several.
-    pub fn hopping(size: Duration, every: Duration) -> Builder<T> {
-        Builder::new(Span::Fixed { size: millis(size), every: millis(every) })
-    }
-
-    /// Returns windows that end when a key has had no record for this time. A record between two windows joins them,
-    /// and `join` makes one value of theirs.
-    pub fn sessions(gap: Duration, join: impl Fn(T, T) -> T + 'static) -> Builder<T> {
-        Builder::new(Span::Session { gap: millis(gap), join: Box::new(join) })
-    }
-
     /// Changes the windows of a key that a time belongs to, and returns them with their new values. `change` gets
     /// `None` for a new window.
     ///
-    /// If all of them are closed, the record is late, and rejected: see [`Builder::count_late`].
+    /// If one of them is closed, the record is late, and counted in the plugin's [metric](metrics) `late_records`. If
+    /// all are closed, it is rejected, too: see [`Builder::count_late`].
     pub fn update(
         &mut self,
         key: impl Key,
@@ -111,20 +127,46 @@ impl<T: Serialize + DeserializeOwned + Clone + 'static> Windows<T> {
         if timestamp < 0 {
             return Err(Error::reject("it has no timestamp, so it belongs to no window"));
         }
+        let key = required(&key)?;
+        let settings = self.settings_for(key)?;
         let now = self.timers.event_time()?.unwrap_or(i64::MIN);
-        let is_open = |end: i64| end.saturating_add(self.grace_ms) > now;
-        let (span, key) = (&self.span, &key);
-        let (changed, is_new) = self.windows.modify(key, |windows| {
-            let mut all = windows.take().unwrap_or_default();
-            let changed = span.update(&mut all, timestamp, is_open, &mut change);
-            *windows = (!all.is_empty()).then_some(all);
-            changed
-        })?;
-        if changed.is_empty() {
-            return self.late(timestamp, now).map(|()| changed);
+        if settings.has_fixed_windows() {
+            self.entries.read_ahead(key, timestamp, |key, time, wanted| {
+                // An error is reported when its record is processed.
+                if settings.fixed_windows(time.max(0), &mut self.bounds).is_ok() {
+                    for (_, end) in &self.bounds {
+                        wanted(entry_key(key, *end, &mut self.entry_key));
+                    }
+                }
+            })?;
         }
-        for window in changed.iter().zip(is_new).filter_map(|(window, is_new)| is_new.then_some(window)) {
-            self.timers.set(Clock::Event, key, window.end.saturating_add(self.grace_ms))?;
+        let mut changed = Vec::new();
+        let mut is_late = false;
+        settings.fixed_windows(timestamp, &mut self.bounds)?;
+        for index in 0..self.bounds.len() {
+            let (start, end) = self.bounds[index];
+            if settings.is_open(end, now) {
+                changed.push(self.update_fixed(key, start, end, &settings, &mut change)?);
+            } else {
+                is_late = true;
+            }
+        }
+        if let Some(reach) = settings.session_reach(timestamp) {
+            let session = self.update_session(key, reach, now, &settings, &mut change)?;
+            is_late |= session.is_none();
+            changed.extend(session);
+        }
+        if let Some(end) = changed.iter().map(|window| window.end).max() {
+            self.note_end(end, &settings)?;
+        }
+        if is_late {
+            metrics::counter(LATE_RECORDS, 1)?;
+        }
+        if changed.is_empty() && !self.drops_late {
+            let behind = now.saturating_sub(timestamp);
+            return Err(Error::reject(format!(
+                "late: its windows are closed, because other records are {behind} ms ahead"
+            )));
         }
         Ok(changed)
     }
@@ -134,56 +176,62 @@ impl<T: Serialize + DeserializeOwned + Clone + 'static> Windows<T> {
         let Some(timer) = record.timer().filter(|timer| timer.clock == Clock::Event) else {
             return Ok(Vec::new());
         };
-        let Some(windows) = self.windows.get(record.key())? else { return Ok(Vec::new()) };
-        let closes = |window: &Window<T>| window.end.saturating_add(self.grace_ms);
-        let (closed, open): (Vec<_>, Vec<_>) =
-            windows.into_iter().partition(|window| closes(window) <= timer.at);
-        if matches!(self.span, Span::Session { .. }) {
-            // A session that has become longer since it began needs a later timer.
-            for window in &open {
-                self.timers.set(Clock::Event, record.key(), closes(window))?;
-            }
+        let key = record.key().unwrap_or_default();
+        let settings = self.settings_for(key)?;
+        let mut closed = Vec::new();
+        if settings.has_sessions() {
+            closed = self.close_sessions(key, timer.at, &settings)?;
         }
-        match (closed.is_empty(), open.is_empty()) {
-            (true, _) => {}
-            (false, true) => self.windows.delete(record.key())?,
-            (false, false) => self.windows.put(record.key(), open)?,
+        if settings.has_fixed_windows() {
+            let end = timer.at.saturating_sub(settings.grace_ms);
+            self.entries.read_ahead(key, end, |key, end, wanted| {
+                wanted(entry_key(key, end, &mut self.entry_key));
+            })?;
+            let entry_key = entry_key(key, end, &mut self.entry_key);
+            if let Some(Stored::Fixed(windows)) = self.entries.get(entry_key)? {
+                self.entries.delete(entry_key)?;
+                closed.extend(windows);
+            }
         }
         Ok(closed)
     }
 
-    fn late(&self, timestamp: i64, now: i64) -> Result<()> {
-        if self.counts_late {
-            return metrics::counter(LATE_RECORDS, 1);
+    /// Changes one window that is not a session.
+    fn update_fixed(
+        &mut self,
+        key: &[u8],
+        start: i64,
+        end: i64,
+        settings: &Settings,
+        change: &mut impl FnMut(Option<T>) -> T,
+    ) -> Result<Window<T>> {
+        let (window, is_new) = self.entries.modify(entry_key(key, end, &mut self.entry_key), |entry| {
+            let mut windows = match entry.take() {
+                Some(Stored::Fixed(windows)) => windows,
+                None => Vec::with_capacity(1),
+                Some(_) => return Err(stored::taken(key)),
+            };
+            let is_new = windows.is_empty();
+            let index = windows.iter().position(|window| window.start == start);
+            let window = Window { start, end, value: change(index.map(|index| windows.remove(index).value)) };
+            windows.push(window.clone());
+            *entry = Some(Stored::Fixed(windows));
+            Ok((window, is_new))
+        })??;
+        if is_new {
+            self.timers.set(Clock::Event, key, settings.closes(end))?;
         }
-        let behind = now.saturating_sub(timestamp);
-        Err(Error::reject(format!(
-            "late: its windows are closed, because other records are {behind} ms ahead"
-        )))
-    }
-}
-
-impl<T: Serialize + DeserializeOwned + Clone + 'static> Builder<T> {
-    fn new(span: Span<T>) -> Self {
-        Self { span, grace_ms: 0, counts_late: false }
+        Ok(window)
     }
 
-    /// Lets windows wait for late records: they close when a record has come whose time is so much behind their end.
-    pub fn grace(self, grace: Duration) -> Self {
-        Self { grace_ms: millis(grace), ..self }
-    }
-
-    /// Drops late records, and counts them in the plugin's [metric](metrics) `late_records`. By default, they are
-    /// rejected, and the stage's `on_error` decides: they can go to a dead letter topic.
-    pub fn count_late(self) -> Self {
-        Self { counts_late: true, ..self }
-    }
-
-    /// Opens the store of the windows, in [`Transform::new`](crate::Transform::new).
-    pub fn open(self, name: &str) -> Result<Windows<T>> {
-        self.span.check()?;
-        let Self { span, grace_ms, counts_late } = self;
-        Ok(Windows { span, grace_ms, counts_late, windows: State::open(name)?, timers: Timers::open()? })
+    /// Notes that a window with this end has a record.
+    fn note_end(&mut self, end: i64, settings: &Settings) -> Result<()> {
+        if end <= settings.latest_end {
+            return Ok(());
+        }
+        let mut settings = settings.clone();
+        settings.edit().latest_end = end;
+        self.settings.put(SETTINGS, settings)
     }
 }
 

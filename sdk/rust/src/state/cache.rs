@@ -12,6 +12,8 @@ pub(super) struct Cache<T> {
     /// The entries that the record `changed_by` has changed, as they were before.
     before: Vec<(usize, Entry<T>)>,
     changed_by: u64,
+    /// The number of the first record whose values were not read ahead.
+    pub(super) read_until: u64,
 }
 
 /// A value, and how to write it if it has changed.
@@ -36,7 +38,7 @@ pub(super) struct Lifetime {
 
 impl<T> Default for Cache<T> {
     fn default() -> Self {
-        Self { slots: HashMap::new(), entries: Vec::new(), before: Vec::new(), changed_by: 0 }
+        Self { slots: HashMap::new(), entries: Vec::new(), before: Vec::new(), changed_by: 0, read_until: 0 }
     }
 }
 
@@ -53,6 +55,11 @@ impl<T> Cache<T> {
             Some(slot) => *slot,
             None => self.add(key.to_vec(), Cached::Unread),
         }
+    }
+
+    /// Adds a slot for a key that is about to be read, unless the key has one.
+    pub(super) fn reserve(&mut self, key: &[u8]) -> Option<usize> {
+        (!self.slots.contains_key(key)).then(|| self.add(key.to_vec(), Cached::Unread))
     }
 
     /// Adds a value that was read.
@@ -103,6 +110,7 @@ impl<T> Cache<T> {
     /// Removes everything, and returns the changes.
     pub(super) fn take_changes(&mut self) -> impl Iterator<Item = (Vec<u8>, Option<T>, Lifetime)> {
         self.before.clear();
+        self.read_until = 0;
         let mut entries = mem::take(&mut self.entries);
         self.slots.drain().filter_map(move |(key, slot)| {
             let taken = mem::replace(&mut entries[slot], Entry { value: Cached::Unread, write: None });
@@ -118,6 +126,7 @@ impl<T> Cache<T> {
     pub(super) fn clear(&mut self) {
         self.slots.clear();
         self.entries.clear();
+        self.read_until = 0;
         self.before.clear();
     }
 }

@@ -46,6 +46,8 @@ pub(super) struct Call {
     position: Cell<usize>,
     /// Counts the records of all calls, so that changes of earlier records are told from those of the current one.
     record: Cell<u64>,
+    /// Counts the calls.
+    number: Cell<u64>,
     cached_bytes: Cell<usize>,
 }
 
@@ -72,6 +74,7 @@ impl InstanceState {
     pub(crate) fn begin_call(&self, records: impl FnOnce() -> Records) {
         if !self.parts.is_empty() {
             self.call.records.replace(records());
+            self.call.number.set(self.call.number.get() + 1);
         }
     }
 
@@ -106,7 +109,7 @@ impl InstanceState {
     /// Limits the memory of the caches.
     #[inline]
     pub(crate) fn end_record(&self) -> Result<()> {
-        if self.call.cached_bytes.get() > CACHED_BYTES_MAX { self.write() } else { Ok(()) }
+        if self.call.is_cache_full() { self.write() } else { Ok(()) }
     }
 
     fn write(&self) -> Result<()> {
@@ -147,6 +150,14 @@ impl Call {
         self.record.get() == record
     }
 
+    pub(super) fn number(&self) -> u64 {
+        self.number.get()
+    }
+
+    pub(super) fn is_cache_full(&self) -> bool {
+        self.cached_bytes.get() > CACHED_BYTES_MAX
+    }
+
     pub(super) fn cached(&self, bytes: usize) {
         self.cached_bytes.set(self.cached_bytes.get().saturating_add(bytes));
     }
@@ -158,17 +169,17 @@ impl Call {
 }
 
 impl Records {
-    /// Returns the keys of the records from `position` on.
-    pub(super) fn keys(&self, position: usize) -> Box<dyn Iterator<Item = Option<&[u8]>> + '_> {
+    /// Returns the keys of the records from `position` on, with their times. These count from any point.
+    pub(super) fn keys(&self, position: usize) -> Box<dyn Iterator<Item = (Option<&[u8]>, i64)> + '_> {
         match self {
             Self::None => Box::new(std::iter::empty()),
             Self::Packed(records) => {
                 let records = RecordIter::new(records.get(position..).unwrap_or_default());
-                Box::new(records.map_while(Result::ok).map(|record| record.key))
+                Box::new(records.map_while(Result::ok).map(|record| (record.key, record.timestamp_delta)))
             }
             Self::Typed(messages) => {
                 let messages = messages.get(position..).unwrap_or_default();
-                Box::new(messages.iter().map(|message| message.key.as_deref()))
+                Box::new(messages.iter().map(|message| (message.key.as_deref(), message.timestamp)))
             }
         }
     }

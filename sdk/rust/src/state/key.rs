@@ -64,7 +64,7 @@ impl<K: Key> Key for Option<K> {
 }
 
 /// Returns the bytes of a key. A null key rejects the record.
-pub(super) fn required(key: &impl Key) -> Result<&[u8]> {
+pub(crate) fn required(key: &impl Key) -> Result<&[u8]> {
     let reason = "its key is null, and the plugin needs it to find its state: write records with a key";
     key.key_bytes().ok_or_else(|| Error::reject(reason))
 }

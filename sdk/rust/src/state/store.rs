@@ -178,6 +178,75 @@ impl<T: Value> State<T> {
     }
 }
 
+// For windows, whose entries have keys of their own.
+impl<T: Value> State<T> {
+    /// Reads the values that this record and those behind it are about to use, if `key` is this record's key.
+    /// `keys_of` gets a record's key and time, and passes on the keys of its values. This record's time is `time`.
+    pub(crate) fn read_ahead(
+        &self,
+        key: &[u8],
+        time: i64,
+        mut keys_of: impl FnMut(&[u8], i64, &mut dyn FnMut(&[u8])),
+    ) -> Result<()> {
+        let store = &self.store;
+        let record = store.call.record()?;
+        let mut cache = store.cache.borrow_mut();
+        if record < cache.read_until {
+            return Ok(());
+        }
+        let (records, position) = store.call.rest();
+        let mut rest = records.keys(position).peekable();
+        let Some(&(_, first_time)) = rest.peek().filter(|(first, _)| *first == Some(key)) else {
+            cache.read_until = u64::MAX;
+            return Ok(());
+        };
+        let mut keys = Vec::new();
+        let mut slots = Vec::new();
+        cache.read_until = record;
+        for (key, other_time) in rest {
+            if keys.len() >= store.keys_max.get() {
+                break;
+            }
+            cache.read_until += 1;
+            let Some(key) = key else { continue };
+            keys_of(key, time.saturating_add(other_time.saturating_sub(first_time)), &mut |key| {
+                if let Some(slot) = cache.reserve(key) {
+                    keys.push(key.to_vec());
+                    slots.push(slot);
+                }
+            });
+        }
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let values = match host::get(&store.name, &keys) {
+            // Each record reads its values alone then, and only the one with the invalid key is rejected.
+            Err(Error::Reject(_)) => return Ok(()),
+            values => values.map_err(|error| store.failed(error))?,
+        };
+        store.count_read(&keys, &values);
+        for (slot, value) in slots.into_iter().zip(values) {
+            *cache.value(slot) = value.map_or(Cached::Decoded(None), Cached::Encoded);
+        }
+        Ok(())
+    }
+
+    /// Returns the entries with keys from `start` on.
+    pub(crate) fn entries_from(&self, start: &[u8]) -> Entries<'_, T> {
+        self.store.entries(start, None)
+    }
+
+    /// Returns a number that is another one in each call.
+    pub(crate) fn call_number(&self) -> u64 {
+        self.store.call.number()
+    }
+
+    /// True if the current record should read no more than it needs.
+    pub(crate) fn is_cache_full(&self) -> bool {
+        self.store.call.is_cache_full()
+    }
+}
+
 /// Returns the first key behind all keys with this prefix.
 fn end_of_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
     let last = prefix.iter().rposition(|byte| *byte != u8::MAX)?;
@@ -211,20 +280,24 @@ impl<T: Value> Store<T> {
             values => values,
         };
         let values = values.map_err(|error| self.failed(error))?;
-        let bytes: usize = values.iter().flatten().map(|value| value.bytes.len()).sum();
-        self.adapt(keys.len(), bytes);
-        self.call.cached(bytes + keys.iter().map(Vec::len).sum::<usize>());
+        self.count_read(&keys, &values);
         for (key, value) in keys.into_iter().zip(values) {
             cache.add(key, value.map_or(Cached::Decoded(None), Cached::Encoded));
         }
         cache.known(key).ok_or_else(|| Error::stop("the host returned fewer values than keys"))
     }
 
+    fn count_read(&self, keys: &[Vec<u8>], values: &[Option<host::Value>]) {
+        let bytes: usize = values.iter().flatten().map(|value| value.bytes.len()).sum();
+        self.adapt(keys.len(), bytes);
+        self.call.cached(bytes + keys.iter().map(Vec::len).sum::<usize>());
+    }
+
     /// Returns a key, and if it is the current record's, those of the records behind it: they are about to be used.
     fn keys_to_read(&self, cache: &Cache<T>, key: &[u8]) -> Vec<Vec<u8>> {
         let mut keys = vec![key.to_vec()];
         let (records, position) = self.call.rest();
-        let mut rest = records.keys(position);
+        let mut rest = records.keys(position).map(|(key, _)| key);
         if rest.next() != Some(Some(key)) {
             return keys;
         }

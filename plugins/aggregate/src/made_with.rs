@@ -1,0 +1,79 @@
+//! The settings with which the groups of a partition were made. The SDK keeps those of the windows.
+
+use std::rc::Rc;
+
+use millstream_sdk::prelude::*;
+use millstream_sdk::state::{Bytes, Format, Value};
+use serde::{Deserialize, Serialize};
+
+use crate::FORMAT;
+use crate::config::{Emit, GroupBy};
+
+/// The name of the store, and its only key.
+const SETTINGS: &str = "settings";
+
+pub(crate) struct MadeWith {
+    present: Settings,
+    store: State<Shared>,
+    /// The store of totals if there is a window, and otherwise that of windows.
+    unused: State<Bytes>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Settings {
+    by: Option<Vec<GroupBy>>,
+    has_window: bool,
+    /// True if `emit` is or was `close`, so that a window can have changes that were not written.
+    has_held_back: bool,
+}
+
+/// Each record reads the settings, so clones share their memory.
+#[derive(Clone)]
+struct Shared(Rc<Settings>);
+
+impl MadeWith {
+    pub(crate) fn open(
+        by: Option<Vec<GroupBy>>,
+        has_window: bool,
+        emit: Emit,
+        unused: State<Bytes>,
+    ) -> Result<Self> {
+        let present = Settings { by, has_window, has_held_back: emit == Emit::Close };
+        Ok(Self { present, store: State::open_format(SETTINGS, Format::new(FORMAT))?, unused })
+    }
+
+    /// Stops the stage if its state can't go on with the present settings. Returns true if `emit` is or was `close`.
+    pub(crate) fn check(&mut self) -> Result<bool> {
+        let present = &self.present;
+        let other_window = || changed(if present.has_window { "no `window`" } else { "a `window`" });
+        match self.store.get(SETTINGS)? {
+            Some(Shared(stored)) if stored.by != present.by => return Err(changed("another `by`")),
+            Some(Shared(stored)) if stored.has_window != present.has_window => return Err(other_window()),
+            Some(Shared(stored)) if stored.has_held_back || !present.has_held_back => {
+                return Ok(stored.has_held_back);
+            }
+            None if self.unused.scan("")?.next().transpose()?.is_some() => return Err(other_window()),
+            Some(_) | None => {}
+        }
+        self.store.put(SETTINGS, Shared(Rc::new(present.clone())))?;
+        Ok(present.has_held_back)
+    }
+}
+
+/// Returns the error for state that was made with this setting.
+pub(crate) fn changed(setting: &str) -> Error {
+    Error::stop(format!(
+        "the state was made with {setting}, so the results would miss records: go back to that setting, or pause the \
+         pipeline and compute the results again with `millstream pipeline reset PIPELINE --to beginning`"
+    ))
+}
+
+impl Value for Shared {
+    fn encode(&self) -> Result<Vec<u8>, String> {
+        self.0.encode()
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, String> {
+        Settings::decode(bytes).map(|settings| Self(Rc::new(settings)))
+    }
+}

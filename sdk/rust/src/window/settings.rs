@@ -1,0 +1,154 @@
+//! The settings with which the windows of a partition were made, and their changes.
+
+use std::ops::{Deref, Range};
+use std::rc::Rc;
+
+use serde::{Deserialize, Serialize};
+
+use super::span::{Span, TIME_MAX};
+use crate::Result;
+use crate::state::Value;
+
+/// Each record reads the settings, so clones share their memory.
+#[derive(Clone)]
+pub(super) struct Settings(Rc<Fields>);
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Fields {
+    /// The spans that the windows have had, in the order of their times. There is at least one.
+    eras: Vec<Era>,
+    pub(super) grace_ms: i64,
+    /// Windows that end at this time or before it were closed under another grace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    closed_until: Option<i64>,
+    /// The latest end of a window that has had a record, or 0.
+    pub(super) latest_end: i64,
+    /// The first key that the [review](super::review) has not reached, if one is running.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) review_from: Option<Vec<u8>>,
+}
+
+/// A span, for the windows that begin before the next era.
+#[derive(Clone, Serialize, Deserialize)]
+struct Era {
+    /// The start of its first window. The first era has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    from: Option<i64>,
+    span: Span,
+}
+
+impl Settings {
+    /// Returns the settings of a partition that has none. It may have windows of format 0, so a review begins.
+    pub(super) fn new(span: Span, grace_ms: i64) -> Self {
+        let eras = vec![Era { from: None, span }];
+        Self(Rc::new(Fields {
+            eras,
+            grace_ms,
+            closed_until: None,
+            latest_end: 0,
+            review_from: Some(Vec::new()),
+        }))
+    }
+
+    pub(super) fn edit(&mut self) -> &mut Fields {
+        Rc::make_mut(&mut self.0)
+    }
+}
+
+impl Fields {
+    /// True if these are the present settings.
+    pub(super) fn are(&self, span: &Span, grace_ms: i64) -> bool {
+        self.grace_ms == grace_ms && self.eras.last().is_some_and(|era| era.span == *span)
+    }
+
+    /// Changes the settings at the event time `now`.
+    pub(super) fn change(&mut self, span: &Span, grace_ms: i64, now: Option<i64>) {
+        if grace_ms != self.grace_ms {
+            self.closed_until = self.closed_until.max(now.map(|now| now.saturating_sub(self.grace_ms)));
+            self.grace_ms = grace_ms;
+            self.review_from = Some(Vec::new());
+        }
+        // An era that has no window yet is replaced.
+        self.eras.pop_if(|era| era.from.is_some_and(|from| from >= self.latest_end));
+        match self.eras.last_mut() {
+            Some(era) if era.span == *span => {}
+            Some(era) if era.span.is_session() && span.is_session() => era.span = span.clone(),
+            _ => self.eras.push(Era { from: Some(span.first_start(self.latest_end)), span: span.clone() }),
+        }
+    }
+
+    /// Returns the start of the first window with the present span, if others were before it.
+    pub(super) fn present_from(&self) -> Option<i64> {
+        self.eras.last()?.from
+    }
+
+    pub(super) fn first_span(&self) -> Option<&Span> {
+        self.eras.first().map(|era| &era.span)
+    }
+
+    pub(super) fn has_sessions(&self) -> bool {
+        self.eras.iter().any(|era| era.span.is_session())
+    }
+
+    pub(super) fn has_fixed_windows(&self) -> bool {
+        self.eras.iter().any(|era| !era.span.is_session())
+    }
+
+    /// Returns the event time at which a window with this end closes.
+    pub(super) fn closes(&self, end: i64) -> i64 {
+        end.min(TIME_MAX).saturating_add(self.grace_ms)
+    }
+
+    /// True if a window with this end can still change at the event time `now`.
+    pub(super) fn is_open(&self, end: i64, now: i64) -> bool {
+        self.closes(end) > now && Some(end) > self.closed_until
+    }
+
+    /// Replaces `bounds` by those of the windows that have this time, in their order. Sessions are left out.
+    pub(super) fn fixed_windows(&self, time: i64, bounds: &mut Vec<(i64, i64)>) -> Result<()> {
+        bounds.clear();
+        for (span, from, until) in self.eras_at(time) {
+            span.windows(time, |start, end| {
+                if Some(start) >= from && until.is_none_or(|until| start < until) {
+                    bounds.push((start, end));
+                }
+            })?;
+        }
+        bounds.reverse();
+        Ok(())
+    }
+
+    /// Returns the session of a single record with this time, if the time belongs to sessions. It ends with its era.
+    pub(super) fn session_reach(&self, time: i64) -> Option<Range<i64>> {
+        match self.eras_at(time).next()? {
+            (Span::Session { gap }, _, until) => {
+                Some(time..time.saturating_add(*gap).min(until.unwrap_or(i64::MAX)))
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the spans that have begun at a time, the last one first, each with the bounds of its era.
+    fn eras_at(&self, time: i64) -> impl Iterator<Item = (&Span, Option<i64>, Option<i64>)> {
+        let begun = self.eras.iter().enumerate().rev().filter(move |(_, era)| era.from <= Some(time));
+        begun.map(|(index, era)| (&era.span, era.from, self.eras.get(index + 1).and_then(|next| next.from)))
+    }
+}
+
+impl Deref for Settings {
+    type Target = Fields;
+
+    fn deref(&self) -> &Fields {
+        &self.0
+    }
+}
+
+impl Value for Settings {
+    fn encode(&self) -> Result<Vec<u8>, String> {
+        Fields::encode(self)
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, String> {
+        Fields::decode(bytes).map(|fields| Self(Rc::new(fields)))
+    }
+}
