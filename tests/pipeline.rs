@@ -3,6 +3,8 @@
 
 #![expect(clippy::print_stdout, reason = "a failed run is repeated with the seed that it printed")]
 
+#[path = "pipeline/aggregates.rs"]
+mod aggregates;
 #[path = "pipeline/approval.rs"]
 mod approval;
 #[path = "pipeline/builtin.rs"]

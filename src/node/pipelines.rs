@@ -10,6 +10,7 @@
 //! lock `pausing`, which a change holds only while its checked pipeline starts. A change that needs both locks takes
 //! `applying` first.
 
+mod aggregates;
 mod apply;
 mod attempts;
 mod changelogs;

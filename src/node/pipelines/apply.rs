@@ -324,6 +324,13 @@ impl Pipelines {
             validated.problems.extend(problems.into_iter().chain(self.check_changed_by(&spec)));
         }
         validated.problems.extend(kept);
+        if validated.pipeline.is_some() {
+            let problems = self.check_changed_aggregates(&spec, &document);
+            validated
+                .pipeline
+                .take_if(|_| problems.iter().any(|problem| problem.severity == Severity::Error));
+            validated.problems.extend(problems);
+        }
         Checked { validated, document: Some(document), basis, uploaded }
     }
 
