@@ -44,6 +44,9 @@ use totals::Totals;
 /// Most bytes of a value in a store.
 const STORED_BYTES_MAX: usize = 1_000_000;
 
+/// Room for most outputs.
+const OUTPUT_BYTES: usize = 256;
+
 /// The format of the stores. Format 0 had totals as one text, and no settings.
 const FORMAT: u32 = 1;
 
@@ -133,7 +136,7 @@ impl Aggregate {
         totals: Totals,
         out: &mut Output<'_>,
     ) -> Result<()> {
-        let mut json = String::new();
+        let mut json = String::with_capacity(OUTPUT_BYTES);
         let key =
             self.groups.begin_output(key, &mut json).ok_or_else(|| made_with::changed("another `by`"))?;
         if let Some((start, end)) = window {

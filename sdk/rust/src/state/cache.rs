@@ -45,7 +45,11 @@ impl<T> Default for Cache<T> {
 impl<T> Cache<T> {
     /// Returns the slot of a key, unless its value is unknown.
     pub(super) fn known(&self, key: &[u8]) -> Option<usize> {
-        let slot = *self.slots.get(key)?;
+        // A store of settings has one key, which each record reads. To compare it is faster than to hash it.
+        let slot = match self.slots.len() {
+            1 => *self.slots.iter().find(|(only, _)| *only == key)?.1,
+            _ => *self.slots.get(key)?,
+        };
         (!matches!(self.entries[slot].value, Cached::Unread)).then_some(slot)
     }
 
