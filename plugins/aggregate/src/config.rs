@@ -160,6 +160,21 @@ impl Config {
     }
 }
 
+impl Function {
+    /// Returns the path of the field that it reads.
+    pub(crate) fn path(&self) -> Option<&str> {
+        match self {
+            Self::Count => None,
+            Self::CountOf(path)
+            | Self::Sum(path)
+            | Self::Min(path)
+            | Self::Max(path)
+            | Self::Average(path)
+            | Self::Percentile(_, path) => Some(path),
+        }
+    }
+}
+
 /// Reads one field, or a list.
 fn groups(value: &Value) -> Result<Vec<GroupBy>, String> {
     let fields: Option<Vec<GroupBy>> = match value {

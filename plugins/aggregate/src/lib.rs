@@ -28,16 +28,17 @@ mod number;
 mod summary;
 mod totals;
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::rc::Rc;
 
-use config::{Config, Emit, Late, Plan, Span, WindowPlan};
+use config::{Config, Emit, Function, Late, Plan, Span, WindowPlan};
 use groups::Groups;
 use made_with::MadeWith;
-use millstream_sdk::JsonFields;
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::{Format, Value};
 use millstream_sdk::window::{Window, Windows};
+use millstream_sdk::{Expected, JsonFields};
 use summary::Summary;
 use totals::Totals;
 
@@ -55,6 +56,8 @@ const TOTALS: &str = "totals";
 
 struct Aggregate {
     fields: JsonFields,
+    /// All fields, by their numbers.
+    expected: BTreeMap<usize, Expected>,
     groups: Groups,
     summary: Rc<Summary>,
     memory: Memory,
@@ -78,13 +81,18 @@ impl Transform for Aggregate {
         let mut fields = JsonFields::default();
         let groups = Groups::new(by.clone(), &mut fields).map_err(Error::stop)?;
         let summary = Rc::new(Summary::new(&values, &mut fields).map_err(Error::stop)?);
+        let mut expected = BTreeMap::new();
+        let of_groups = by.iter().flatten().map(|field| field.path.as_str());
+        for path in of_groups.chain(values.values().filter_map(Function::path)) {
+            expected.insert(fields.add(path).map_err(Error::stop)?, Expected::field(path));
+        }
         let unused = open(if window.is_some() { TOTALS } else { WINDOWS })?;
         let made_with = MadeWith::open(by, window.is_some(), emit, unused)?;
         let memory = match window {
             Some(window) => Memory::Windows(Box::new(windows(window, &summary)?)),
             None => Memory::Always(open(TOTALS)?),
         };
-        Ok(Self { fields, groups, summary, memory, made_with, emit })
+        Ok(Self { fields, expected, groups, summary, memory, made_with, emit })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
@@ -93,6 +101,9 @@ impl Transform for Aggregate {
             return self.close(&record, has_held_back, out);
         }
         let found = self.fields.find(record.value())?;
+        for (field, expected) in &self.expected {
+            expected.note(found[*field].is_some());
+        }
         let key = self.groups.key_of(&record, &found)?;
         let numbers = self.summary.numbers(&found)?;
         let is_written = has_held_back && self.emit == Emit::Change;

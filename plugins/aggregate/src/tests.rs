@@ -145,6 +145,14 @@ fn values_are_made_of_fields() {
 }
 
 #[test]
+fn fields_that_no_record_has_had_are_reported() {
+    let mut harness =
+        harness(r#"{"by":["shop","tll"],"values":{"a":{"sum":"amount"},"b":{"sum":"amuont"}}}"#);
+    harness.run([r#"{"shop":"nara","till":1}"#, r#"{"amount":2}"#]).unwrap();
+    assert_eq!(harness.missing(), [r#"the field "amuont""#, r#"the field "tll""#]);
+}
+
+#[test]
 fn numbers_in_quotes_are_numbers() {
     let amounts =
         [r#""1250.00""#, "45", r#"" 2.5 ""#, r#""+1e1""#, r#""-010""#].map(|x| format!(r#"{{"x":{x}}}"#));
