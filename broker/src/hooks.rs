@@ -21,6 +21,7 @@ mod rewrite;
 mod view_cache;
 mod view_reader;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -57,6 +58,11 @@ pub trait Hooks: Send + Sync + 'static {
     /// Returns why no client may delete the topic now, and what to do instead.
     fn use_of(&self, _topic: &TopicImage, _image: &MetadataImage) -> Option<String> {
         None
+    }
+
+    /// Returns the topics whose records stay for `retention.ms` after they were written, even with older timestamps.
+    fn retained_from_write(&self, _image: &MetadataImage) -> BTreeSet<String> {
+        BTreeSet::new()
     }
 
     /// Returns true if the end of the topic must never be out of date. Its leader then asks the controller whether it

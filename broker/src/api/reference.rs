@@ -220,6 +220,8 @@ const NOTES: &str = "\n## Notes\n\n\
     - **UnregisterBroker** refuses to remove a running broker, with DUPLICATE_BROKER_REGISTRATION. Kafka removes it.\n\
     - Record batches have magic 2. The broker checks the header and the CRC-32C of a compressed batch. It decompresses \
       the batch only if the topic is compacted (each record needs a key) or has a `message.timestamp.before.max.ms`.\n\
+    - In a topic that a pipeline writes or has written, **retention** also keeps each record for `retention.ms` after it \
+      was written, whatever its timestamp. After a restart, the records of the newest segment count as written then.\n\
     - The **timestamps** of the records themselves count, as in Kafka: retention decompresses a batch before it \
       deletes it for its age. ListOffsets by time, and `message.timestamp.after.max.ms`, can't decompress every batch. \
       For a compressed batch, they use the largest timestamp in its header. kafkajs 2.2.4 writes a wrong one if the \

@@ -18,7 +18,7 @@ use super::in_flight::InFlight;
 use super::leader_epochs::LeaderEpochs;
 use super::producer_states::ProducerStates;
 use super::queue::Command;
-use super::retention::UnexpiredBatch;
+use super::retention::{PastEnds, UnexpiredBatch};
 use super::schema::Range;
 use super::segment::Segment;
 use super::span::Span;
@@ -86,6 +86,8 @@ pub(crate) struct LogInner {
     pub(crate) in_flight: Option<InFlight>,
     /// The batch that keeps the log start offset from moving, if retention had to open it to find out.
     pub(crate) unexpired_batch: Option<UnexpiredBatch>,
+    /// Tells retention when records were written.
+    pub(crate) past_ends: PastEnds,
     /// Counts the changes that removed batches. Aborted transactions go with them, so a reader that read the batches
     /// before such a change can't get their aborted transactions after it.
     pub(crate) removals: u64,
@@ -365,6 +367,7 @@ impl LogInner {
             first_dirty_offset: 0,
             in_flight: None,
             unexpired_batch: None,
+            past_ends: PastEnds::default(),
             removals: 0,
         }
     }

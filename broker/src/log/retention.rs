@@ -1,11 +1,13 @@
 //! Retention: finds the records that a log no longer has to keep, and moves the log start past them.
 
 mod unexpired;
+mod written;
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 pub(crate) use self::unexpired::UnexpiredBatch;
+pub(crate) use self::written::PastEnds;
 use super::partition::{AppendError, Log, LogInner};
 use super::span::SpanIndex;
 use crate::ids::Offset;
@@ -18,6 +20,8 @@ pub struct RetentionPolicy {
     /// How far in the future a record's timestamp may be (`message.timestamp.after.max.ms`). A record with a later
     /// timestamp doesn't keep its batch.
     pub timestamp_after_max_ms: i64,
+    /// True if a record also stays for `retention_ms` after it was written. That needs calls of [`Log::note_end`].
+    pub counts_from_write: bool,
 }
 
 impl RetentionPolicy {
@@ -43,7 +47,10 @@ impl Log {
         stop: &dyn Fn() -> bool,
     ) -> Result<Option<Offset>, AppendError> {
         let due = self.inner().due(policy, now_ms, upper_bound.0);
-        let Some(Due { surplus_end, end }) = due else { return Ok(None) };
+        let Some(Due { surplus_end, mut end }) = due else { return Ok(None) };
+        if let Some(times) = policy.kept_times(now_ms).filter(|_| policy.counts_from_write) {
+            end = self.first_written_since(surplus_end..end, *times.start());
+        }
         let unexpired =
             policy.kept_times(now_ms).and_then(|times| self.first_unexpired(surplus_end..end, &times, stop));
         let start = Offset(unexpired.unwrap_or(end));

@@ -165,20 +165,25 @@ async fn reclaim(broker: &Arc<Broker>) {
 fn retain(broker: &Broker) {
     let now_ms = broker.clock.wall_ms();
     let stop = || broker.stopping.is_cancelled();
+    let retained_from_write = broker.hooks.retained_from_write(&broker.metadata.image());
     for topic in broker.topics.all() {
         let mut removed = 0;
+        let policy = RetentionPolicy {
+            retention_ms: Some(topic.config().retention_ms).filter(|&ms| ms >= 0),
+            retention_bytes: u64::try_from(topic.config().retention_bytes).ok(),
+            timestamp_after_max_ms: topic.config().message_timestamp_after_max_ms,
+            counts_from_write: retained_from_write.contains(topic.image().name.as_str()),
+        };
         for partition in topic.partitions() {
             partition.expire_producers(i64::from(broker.config.producer_id_expiration_ms));
+            let high_watermark = partition.bounds().high_watermark;
+            if let Some(retention_ms) = policy.retention_ms.filter(|_| policy.counts_from_write) {
+                partition.log().note_end(high_watermark, broker.clock.wall_ms(), retention_ms);
+            }
             // Followers take the log start of their leader.
             if !topic.config().cleanup_policy.delete || !partition.is_leader() {
                 continue;
             }
-            let policy = RetentionPolicy {
-                retention_ms: Some(topic.config().retention_ms).filter(|&ms| ms >= 0),
-                retention_bytes: u64::try_from(topic.config().retention_bytes).ok(),
-                timestamp_after_max_ms: topic.config().message_timestamp_after_max_ms,
-            };
-            let high_watermark = partition.bounds().high_watermark;
             let before = partition.log().log_start_offset();
             match partition.log().enforce_retention(&policy, now_ms, high_watermark, &stop) {
                 Ok(start) => removed += start.map_or(0, |start| start.0 - before.0),

@@ -68,7 +68,7 @@ impl Log {
     }
 
     /// Returns the segments that have some of the offsets, each with the first offset that it has of the log.
-    fn segments_with(&self, offsets: &Range<i64>) -> Vec<(i64, Arc<Segment>)> {
+    pub(super) fn segments_with(&self, offsets: &Range<i64>) -> Vec<(i64, Arc<Segment>)> {
         let inner = self.inner();
         let spans = inner.spans.iter();
         let spans = spans.filter(|span| span.first_offset < offsets.end && span.end_offset > offsets.start);

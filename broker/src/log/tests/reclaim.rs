@@ -102,6 +102,27 @@ fn a_batch_is_kept_as_long_as_its_youngest_record() {
     }
 }
 
+#[test]
+fn old_records_can_stay_for_the_retention_after_they_were_written() {
+    const HOUR: i64 = 3_600_000;
+    let policy = RetentionPolicy {
+        retention_ms: Some(2 * HOUR),
+        counts_from_write: true,
+        ..RetentionPolicy::default()
+    };
+    let (dir, log, _) = filled(&FaultyDisk::new(1), &small_segments());
+    let start_at = |hour: i64, end: i64, policy: &RetentionPolicy| {
+        log.note_end(Offset(end), hour * HOUR, 2 * HOUR);
+        log.enforce_retention(policy, hour * HOUR, Offset(end), &|| false).unwrap();
+        dir.flush().unwrap();
+        log.log_start_offset().0
+    };
+    let starts = [(100, 10), (101, 30), (102, 60), (103, 60), (104, 60)]
+        .map(|(hour, end)| start_at(hour, end, &policy));
+    assert_eq!(starts, [0, 0, 0, 10, 30]);
+    assert_eq!(start_at(104, 60, &RetentionPolicy { retention_bytes: Some(0), ..policy }), 60);
+}
+
 /// `retention.bytes` deletes records whatever their age.
 #[test]
 fn young_records_are_deleted_if_the_log_is_too_large() {
