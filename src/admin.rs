@@ -41,7 +41,7 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json, Router, middleware};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use millstream_runtime::pipeline::{Problem, parse};
+use millstream_runtime::pipeline::Problem;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -225,7 +225,7 @@ async fn apply(
     };
     // A file that can't be parsed is not applied either.
     if caller.login != Login::Open
-        && let Ok(spec) = parse(&request.file, &request.text)
+        && let Some(spec) = node.pipelines.spec_of(&request)
     {
         let image = node.broker.metadata().image();
         if let Err(refused) = caller.require(&node.broker, &used_by(&spec, &image)) {

@@ -11,7 +11,7 @@
 //!   eviction       removes the member of a dead broker from the group, and aborts its transaction
 //!   producer       idempotent Produce: sequence numbers and retries; transactions
 //!   offsets, transaction_offsets   a group's offsets, committed at once or in a transaction
-//!   topics, last_value   a topic's partitions and rules, the last value of a key
+//!   topics, scan         a topic's partitions and rules, all records of a partition
 //!   topic_ids      the ids that the topics had when the member joined
 //!   changelog      the state of stages, read with a fetcher
 //! cluster        leaders, coordinators, and the connections to the brokers
@@ -41,7 +41,6 @@ mod consumer_protocol;
 mod error;
 mod eviction;
 mod fetcher;
-mod last_value;
 mod member;
 mod membership;
 mod offsets;
@@ -49,6 +48,7 @@ mod ownership;
 mod producer;
 mod range_assignor;
 mod replica_assignor;
+mod scan;
 mod seeks;
 mod stage_port;
 mod stream_transport;
@@ -70,6 +70,7 @@ pub(crate) use self::offsets::{
     NotedOffsets, Offsets, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, high_watermarks, offsets_at,
 };
 pub(crate) use self::replica_assignor::NODE_MARK;
+pub(crate) use self::scan::{each_batch, each_keyed_record};
 pub(crate) use self::stage_port::ClientPort;
 pub(crate) use self::stream_transport::StreamTransport;
 pub(crate) use self::transport::{Connector, Target, Transport, TransportError};

@@ -73,6 +73,7 @@ async fn records_with_many_headers_take_a_bounded_amount_of_memory() {
         let stage = StageSpec {
             pipeline: "test".to_owned(),
             name: "stage".to_owned(),
+            stored_as: None,
             position: Position::Stream,
             runner,
             from: vec!["in".into()],

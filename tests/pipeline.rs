@@ -11,6 +11,8 @@ mod approval;
 mod builtin;
 #[path = "pipeline/cases.rs"]
 mod cases;
+#[path = "pipeline/changes.rs"]
+mod changes;
 #[path = "pipeline/conformance.rs"]
 mod conformance;
 #[path = "pipeline/demo.rs"]

@@ -77,6 +77,7 @@ impl Fixture {
         StageSpec {
             pipeline: "test".to_owned(),
             name: "stage".to_owned(),
+            stored_as: None,
             position: Position::Stream,
             runner: None,
             from: vec!["in".into()],

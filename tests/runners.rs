@@ -76,6 +76,7 @@ impl Fixture {
         StageSpec {
             pipeline: "test".to_owned(),
             name: "sink".to_owned(),
+            stored_as: None,
             position: Position::Stream,
             runner: Some(RunnerSpec { kind: RunnerKind::Sink }),
             from: vec!["in".into(), "other".into()],

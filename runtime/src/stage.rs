@@ -38,6 +38,7 @@ mod repartition;
 mod spec;
 mod stamps;
 mod status;
+mod stored_name;
 mod tap;
 mod task;
 mod timers;
@@ -65,6 +66,7 @@ pub use spec::{
     TOPICS_MAX, plugin_principal,
 };
 pub use status::{CanaryStatus, PluginStatus, StageEvent, StageFailure, StageState, StageStatus};
+pub use stored_name::StoredName;
 pub use tap::{Tap, TapError, TapFate, TapFilter, TapNews, TapRecord, TapSide};
 pub use topic::{TopicInfo, TopicRules};
 

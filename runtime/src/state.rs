@@ -43,6 +43,7 @@ pub use port::{
 pub use stage_states::{StateEntry, StatePartition};
 pub use standby::StateStandby;
 pub use table::{StageTable, TABLE_SEPARATOR};
+pub use timer::is_event_timer;
 
 pub(crate) use call::{CallError, StateCall, StateChanges, StoreFormats, check_formats};
 pub(crate) use entry::Entry;

@@ -263,6 +263,9 @@ pub(super) fn run(command: PipelineCommand, output: &mut Output) -> Result<(), F
         PipelineCommand::Delete(args) => {
             let client = AdminClient::new(&args.connection);
             let removed: Value = client.delete(&format!("/v1/pipelines/{}", path_segment(&args.name)))?;
+            for warning in removed["warnings"].as_array().into_iter().flatten() {
+                output::remark(problem_text(warning));
+            }
             match output.json() {
                 true => output.document(&removed),
                 false => output.line(format_args!("deleted {}", args.name)),

@@ -6,6 +6,7 @@ use millstream_broker::metadata::MetadataImage;
 use millstream_runtime::pipeline::{
     PipelineSpec, Place, Problem, Severity, parse, parse_level_1, parse_yaml_1_1,
 };
+use millstream_runtime::stage::StoredName;
 use serde::{Deserialize, Serialize};
 
 use super::versions::{Content, PluginVersions, Versions};
@@ -43,6 +44,9 @@ pub(super) struct PipelineDocument {
     /// The versions of each plugin. Empty in a document from before there were versions.
     #[serde(default)]
     pub(super) versions: PluginVersions,
+    /// The stored names of renamed parts, by their names in the file. Older releases refuse this field, and `was`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) stored_as: BTreeMap<String, StoredName>,
 }
 
 /// The versions of the documents from which a new document was made. If these have changed, the new one is outdated.
@@ -92,9 +96,11 @@ impl PipelineDocument {
         struct PipelineFile {
             file: String,
             text: String,
+            #[serde(default)]
+            stored_as: BTreeMap<String, StoredName>,
         }
-        let PipelineFile { file, text } = serde_json::from_slice(bytes).ok()?;
-        parse_stored(&file, &text).ok()
+        let PipelineFile { file, text, stored_as } = serde_json::from_slice(bytes).ok()?;
+        Some(parse_stored(&file, &text).ok()?.with_stored_names(&stored_as))
     }
 
     pub(super) fn to_bytes(&self) -> Vec<u8> {
@@ -102,7 +108,7 @@ impl PipelineDocument {
     }
 
     pub(super) fn spec(&self) -> Result<PipelineSpec, Vec<Problem>> {
-        parse_stored(&self.file, &self.text)
+        Ok(parse_stored(&self.file, &self.text)?.with_stored_names(&self.stored_as))
     }
 
     /// Returns the document for a file that is applied in the place of `before`. A plugin gets a new version if its
@@ -131,7 +137,10 @@ impl PipelineDocument {
             versions.insert(plugin.name.clone(), next);
         }
         let level = if spec.level > 1 { LEVEL_2 } else { "" };
-        Self { file, text: format!("{YAML_1_2}{level}{text}"), plugins, versions }
+        let in_file = spec.stages.iter().filter(|stage| stage.name == stage.name_in_file());
+        let stored_as =
+            in_file.filter_map(|stage| Some((stage.name.clone(), stage.stored_as.clone()?))).collect();
+        Self { file, text: format!("{YAML_1_2}{level}{text}"), plugins, versions, stored_as }
     }
 
     /// Returns the hashes of all plugins that may still be needed.
@@ -152,6 +161,14 @@ fn parse_stored(file: &str, text: &str) -> Result<PipelineSpec, Vec<Problem>> {
         }
         None => parse_yaml_1_1(file, text),
     }
+}
+
+/// Returns the changelog of a stage of an applied pipeline.
+pub(super) fn changelog_of(image: &MetadataImage, pipeline: &str, stage: &str) -> String {
+    let spec =
+        image.document(PIPELINE, pipeline).and_then(|document| PipelineDocument::spec_in(&document.bytes));
+    let stored = spec.and_then(|spec| spec.stages.into_iter().find(|other| other.name == stage)?.stored_as);
+    stored.unwrap_or_else(|| StoredName::new(pipeline, stage)).changelog()
 }
 
 /// Returns a problem that has no place in the pipeline's file.
@@ -218,7 +235,13 @@ mod tests {
         let (file, text, plugins) = ("p.yaml".to_owned(), text.to_owned(), BTreeMap::new());
         let request = ApplyRequest { file, text, plugins };
         let ApplyRequest { file, text, plugins } = request.clone();
-        let older = PipelineDocument { file, text, plugins, versions: PluginVersions::new() };
+        let older = PipelineDocument {
+            file,
+            text,
+            plugins,
+            versions: PluginVersions::new(),
+            stored_as: BTreeMap::new(),
+        };
         let config = |spec: &PipelineSpec| spec.stages[0].plugins[0].config.clone().unwrap();
         let spec = older.spec().unwrap();
         assert_eq!(config(&spec), serde_json::json!([true]));

@@ -1,5 +1,6 @@
 //! The hooks that the broker calls: for ingests, views, files of plugins, and queries of other nodes.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock, Weak};
 
 use futures_util::future::BoxFuture;
@@ -8,12 +9,12 @@ use millstream_broker::metadata::{ManagedTopics, MetadataImage, TopicImage, View
 use millstream_runtime::pipeline::{PipelineSpec, StageDefinition};
 use millstream_runtime::runner::POSITIONS_TOPIC;
 use millstream_runtime::stage::REPARTITION_PREFIX;
-use millstream_runtime::state::{CHANGELOG_PREFIX, changelog_topic};
+use millstream_runtime::state::CHANGELOG_PREFIX;
 
 use super::bindings::Bindings;
 use super::cluster_queries::{BrokerQuery, ClusterQueries};
 use super::fetch_url::fetch_url;
-use super::pipelines::applied_specs;
+use super::pipelines::{applied_specs, written_topics};
 use super::plugins::Plugins;
 
 /// True for the names of the topics in which the node stores the positions of sources, the state of stages, and the
@@ -49,7 +50,7 @@ impl Hooks for NodeHooks {
         let topic = Some(topic.name.as_str()).filter(|topic| is_node_topic(topic))?;
         applied_specs(image).into_iter().find_map(|PipelineSpec { name, stages, .. }| {
             let needs = |stage: &&StageDefinition| {
-                changelog_topic(&name, &stage.name) == topic || stage.repartition_topic() == Some(topic)
+                stage.stored_name(&name).changelog() == topic || stage.repartition_topic() == Some(topic)
             };
             let stage = &stages.iter().find(needs)?.name;
             Some(format!(
@@ -57,6 +58,11 @@ impl Hooks for NodeHooks {
                  {name}/{stage} --to beginning`, or else delete the pipeline first"
             ))
         })
+    }
+
+    /// Results have the timestamps of their data, which may be years old.
+    fn retained_from_write(&self, image: &MetadataImage) -> BTreeSet<String> {
+        written_topics(image)
     }
 
     /// A stage that reads its changelog up to an old end continues with old state.

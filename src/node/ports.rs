@@ -82,8 +82,10 @@ fn instance_id(client_id: &str, task: u32, node_id: BrokerId) -> String {
 /// Returns the transactional id of a task. Names of pipelines and stages contain no slash, so each task has an id of
 /// its own. Two tasks with the same id would fence each other without end.
 fn transactional_id(request: &PortRequest, node_id: BrokerId) -> String {
-    let PortRequest { pipeline, stage, task, from, .. } = request;
-    let id = format!("millstream/{pipeline}/{stage}/task-{task}");
+    let PortRequest { pipeline, stage, stored_as, task, from, .. } = request;
+    // A renamed stage ends the transactions that it has left open under its old name.
+    let name = stored_as.as_ref().map_or_else(|| format!("{pipeline}/{stage}"), ToString::to_string);
+    let id = format!("millstream/{name}/task-{task}");
     // A source runs on one node at a time. So if it moves, its new node fences the old one.
     if from.is_empty() { id } else { format!("{id}/node-{node_id}") }
 }

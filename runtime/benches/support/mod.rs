@@ -86,6 +86,7 @@ pub(crate) fn stage(position: Position, job: &Job) -> StageSpec {
     StageSpec {
         pipeline: "bench".to_owned(),
         name: "copy".to_owned(),
+        stored_as: None,
         position,
         runner: None,
         from: vec!["in".into()],

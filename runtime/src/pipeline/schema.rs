@@ -122,6 +122,7 @@ fn runner(required: &[&str]) -> Value {
             "config": { "description": "The configuration of \"plugin\"" },
             "to": { "$ref": "#/$defs/topicNames", "description": "Topics to write to; the first is the default" },
             "compression": { "enum": names, "default": "none" },
+            "was": was(),
         },
     });
     if required.contains(&"from") {
@@ -234,6 +235,11 @@ fn dead_letter() -> Value {
         "properties": { "dead_letter": { "$ref": "#/$defs/topicName" } } })
 }
 
+fn was() -> Value {
+    json!({ "type": ["string", "integer"], "pattern": "^([a-zA-Z0-9._-]{1,100}/)?[a-zA-Z0-9._-]{1,100}$",
+        "description": "Its previous name, as NAME or PIPELINE/NAME: it keeps its offsets, state and position" })
+}
+
 fn delivery() -> Value {
     json!({ "enum": Delivery::ALL.map(Delivery::name), "default": Delivery::default().name(),
         "description": "With exactly-once, each commit is a transaction; with at-least-once, a crash can repeat records" })
@@ -296,6 +302,7 @@ fn stage() -> Value {
                 "description": "Time after which a producer's partition without new records no longer holds event time back" },
             "standby": { "type": "integer", "minimum": 0, "maximum": STANDBY_MAX, "default": 0,
                 "description": "Number of other brokers that keep a copy of each partition's state, to take over at once" },
+            "was": was(),
             "group": { "type": ["string", "integer"], "minLength": 1, "maxLength": GROUP_BYTES_MAX, "description": "Consumer group; default: PIPELINE.NAME, with the name of this stage or sink" },
             "parallelism": { "type": "integer", "minimum": 1, "maximum": PARALLELISM_MAX, "default": 1 },
             "compression": { "enum": names, "default": "none" },

@@ -3,6 +3,7 @@
 
 mod builtin;
 mod inlines;
+mod renames;
 mod repartition;
 mod runners;
 mod time;
@@ -27,7 +28,7 @@ use super::yaml::{yaml_1_1_options, yaml_options};
 use crate::batch::Position;
 use crate::grants::{Grants, RunnerKind};
 use crate::limits::{PARALLELISM_MAX, PluginLimits};
-use crate::stage::{Delivery, PLUGINS_MAX, RetryPolicy, TOPICS_MAX};
+use crate::stage::{Delivery, PLUGINS_MAX, RetryPolicy, StoredName, TOPICS_MAX};
 use crate::state::check_store;
 use crate::time::StageTime;
 
@@ -105,6 +106,10 @@ pub struct PluginUse {
 #[derive(Debug, Clone)]
 pub struct StageDefinition {
     pub name: String,
+    /// The name that the file gives as its previous one.
+    pub was: Option<StoredName>,
+    /// Set by [`PipelineSpec::with_stored_names`] if it was renamed.
+    pub stored_as: Option<StoredName>,
     pub place: Place,
     pub position: Position,
     /// Only set for an ingest or a view.
@@ -356,6 +361,7 @@ fn stage(
     let tables = entries(fields.take("tables"), "tables", problems, table);
     let standby = fields.number("standby", 0, STANDBY_MAX, problems).unwrap_or(0);
     let time = time::stage_time(&mut fields, &what, problems);
+    let was = renames::was(&mut fields, pipeline, problems);
     let group = fields.string("group", problems);
     if let Some((group, place)) = &group {
         check_group(group, &what, *place, problems);
@@ -369,6 +375,8 @@ fn stage(
     fields.finish(problems);
     let stage = StageDefinition {
         name: name.to_owned(),
+        was,
+        stored_as: None,
         place,
         position: Position::Stream,
         inline: None,

@@ -193,6 +193,7 @@ fn resolve(
     Some(StageSpec {
         pipeline: spec.name.clone(),
         name: stage.name.clone(),
+        stored_as: stage.stored_as.clone(),
         position: stage.position,
         runner,
         from: names(&stage.from),

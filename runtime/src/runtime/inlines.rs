@@ -121,6 +121,7 @@ mod tests {
         let stage = StageSpec {
             pipeline: "test".to_owned(),
             name: "check".to_owned(),
+            stored_as: None,
             position: Position::Ingest,
             runner: None,
             from: vec!["orders".into()],

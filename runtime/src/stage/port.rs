@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::spec::{Delivery, StageSpec};
+use super::stored_name::StoredName;
 use super::topic::TopicInfo;
-use crate::state::changelog_topic;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {
@@ -151,6 +151,8 @@ pub trait RunnerPort: StagePort {
 pub struct PortRequest {
     pub pipeline: String,
     pub stage: String,
+    /// Set if the stage was renamed.
+    pub stored_as: Option<StoredName>,
     pub group: String,
     /// Empty for a source, which is a member of no group.
     pub from: Vec<Arc<str>>,
@@ -169,11 +171,12 @@ impl PortRequest {
         Self {
             pipeline: spec.pipeline.clone(),
             stage: spec.name.clone(),
+            stored_as: spec.stored_as.clone(),
             group: spec.group.clone(),
             from: spec.from.clone(),
             task,
             delivery: spec.delivery,
-            changelog: spec.has_state().then(|| changelog_topic(&spec.pipeline, &spec.name).into()),
+            changelog: spec.has_state().then(|| spec.stored_name().changelog().into()),
             reads_as: spec.reads_as(),
             writes_as: spec.writes_as(),
         }

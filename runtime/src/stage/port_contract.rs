@@ -70,6 +70,7 @@ fn member(stage: &str, from: &[&str], delivery: Delivery) -> PortRequest {
     PortRequest {
         pipeline: "contract".to_owned(),
         stage: stage.to_owned(),
+        stored_as: None,
         group: if from.is_empty() { String::new() } else { format!("contract.{stage}") },
         from: from.iter().map(|topic| Arc::from(*topic)).collect(),
         task: 0,

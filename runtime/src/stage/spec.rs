@@ -7,6 +7,7 @@ use millstream_record::Compression;
 
 use super::deployment::Canary;
 use super::repartition::REPARTITION_PREFIX;
+use super::stored_name::StoredName;
 use super::tap::TapFate;
 use crate::batch::Position;
 use crate::clock::SharedClock;
@@ -192,6 +193,8 @@ pub struct KeyUse {
 pub struct StageSpec {
     pub pipeline: String,
     pub name: String,
+    /// Set if it was renamed.
+    pub stored_as: Option<StoredName>,
     /// The position of its plugins on the path of the records.
     pub position: Position,
     /// Set for a source or a sink, which has exactly one plugin. None for a stage.
@@ -264,6 +267,7 @@ impl StageSpec {
     /// plugin versions.
     pub(crate) fn may_continue_as(&self, other: &Self) -> bool {
         self.position == other.position
+            && self.stored_as == other.stored_as
             && self.runner == other.runner
             && self.from == other.from
             && self.keys == other.keys

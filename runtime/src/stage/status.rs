@@ -286,7 +286,7 @@ impl StageShared {
                 self.spec.reads_as(),
                 self.spec.tables.clone(),
             );
-            self.states = Some(Arc::new(states));
+            self.states = Some(Arc::new(states.stored_in(&self.spec.stored_name().changelog())));
         }
         self
     }

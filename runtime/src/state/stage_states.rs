@@ -125,6 +125,12 @@ impl StageStates {
         }
     }
 
+    /// Sets the name of the changelog. That of a renamed stage does not follow from its name.
+    pub(crate) fn stored_in(mut self, topic: &str) -> Self {
+        self.changelog.topic = topic.into();
+        self
+    }
+
     /// Returns the name of the changelog.
     pub(crate) fn topic(&self) -> &Arc<str> {
         &self.changelog.topic

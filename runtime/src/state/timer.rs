@@ -79,6 +79,11 @@ impl Timer {
     }
 }
 
+/// True if this key of a changelog is a timer that waits for event time.
+pub fn is_event_timer(key: &[u8]) -> bool {
+    key.strip_prefix(TimerClock::Event.store().as_bytes()).is_some_and(|rest| rest.starts_with(b"/"))
+}
+
 /// Returns due timers as a batch for the plugin; none without timers.
 pub(crate) fn timer_batch(clock: TimerClock, partition: i32, timers: &[Timer]) -> Option<InputBatch> {
     let mut batch = BatchBuilder::new(usize::MAX);

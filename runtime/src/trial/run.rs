@@ -172,6 +172,7 @@ impl RunTrial {
         StageSpec {
             pipeline: NAME.to_owned(),
             name: NAME.to_owned(),
+            stored_as: None,
             position: Position::Stream,
             runner: Some(runner),
             from: match self.kind {

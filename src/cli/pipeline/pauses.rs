@@ -48,6 +48,9 @@ pub(super) fn reset(args: &PipelineResetArgs, output: &mut Output) -> Result<(),
         ResetRequest { to: args.to, topics: args.topics.clone(), partitions: args.partitions.clone() };
     let client = AdminClient::new(&args.connection);
     let outcome: Value = client.post(&path_of(&args.name, "reset"), &request)?;
+    for warning in outcome["warnings"].as_array().into_iter().flatten() {
+        output::remark(problem_text(warning));
+    }
     if output.json() {
         return output.document(&outcome);
     }
@@ -73,6 +76,10 @@ pub(super) fn reset(args: &PipelineResetArgs, output: &mut Output) -> Result<(),
     let stages = outcome["stages"].as_array().into_iter().flatten();
     for stage in stages.filter(|stage| stage["state_deleted"] == true) {
         output::remark(format_args!("deleted the state of {}, which goes back", text(&stage["stage"])));
+    }
+    let rewritten = names(&outcome["rewritten"]);
+    if !rewritten.is_empty() {
+        output::remark(format_args!("skipped the records of {rewritten}: the pipeline writes them again"));
     }
     output::remark(format_args!("still paused: `millstream pipeline resume {}`", display(&args.name)));
     Ok(())

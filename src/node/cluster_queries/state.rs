@@ -9,12 +9,12 @@ mod tests;
 use std::sync::Arc;
 
 use millstream_broker::ids::BrokerId;
-use millstream_runtime::state::changelog_topic;
 use serde::{Deserialize, Serialize};
 
 use self::own::{OwnState, PartitionEntries};
 use super::ClusterQueries;
 use super::broker_query::BrokerQuery;
+use crate::node::document::changelog_of;
 
 /// An answer ends after the entry that exceeds this number of bytes. The client continues with another query.
 const ANSWER_BYTES_MAX: usize = 1024 * 1024;
@@ -142,7 +142,7 @@ impl ClusterQueries {
     /// Returns the number of partitions of a stage's state; 0 if the stage has never kept any.
     pub(crate) fn state_partition_count(&self, of: &StageId) -> i32 {
         let image = self.broker.metadata().image();
-        image.topic(&changelog_topic(&of.pipeline, &of.stage)).map_or(0, |topic| topic.partition_count())
+        image.topic(&changelog_of(&image, &of.pipeline, &of.stage)).map_or(0, |topic| topic.partition_count())
     }
 
     /// Returns the partitions of these stages. Stages without state have none.

@@ -29,6 +29,7 @@ use super::attempts::retry_overtaken;
 use super::flush::FlushError;
 use super::level::BelowLevel2;
 use super::pauses::PauseError;
+use super::renames::{check_stored_names, name_before, stored_names};
 use super::reset::ResetError;
 use crate::node::checks::CheckError;
 use crate::node::document::{ApplyRequest, Basis, PIPELINE, PipelineDocument};
@@ -133,6 +134,14 @@ pub(crate) struct ApplyOutcome {
     pub(crate) warnings: Vec<Problem>,
 }
 
+/// The result of deleting a pipeline.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub(crate) struct RemoveOutcome {
+    #[serde(flatten)]
+    pub(crate) stages: Applied,
+    pub(crate) warnings: Vec<Problem>,
+}
+
 impl Pipelines {
     /// Checks a pipeline without any change to it. Returns its errors and warnings.
     pub(crate) async fn validate(
@@ -180,6 +189,10 @@ impl Pipelines {
                 state.forget_pauses(&pipeline.name).await?;
             }
             let before = state.spec(&pipeline.name);
+            if let (Some(before), Ok(after)) = (&before, document.spec()) {
+                state.remember_parts(before, Some(&after)).await?;
+                state.carry_pauses(before, &after).await?;
+            }
             let version = state.put_document(&pipeline.name, &document, basis).await?;
             state.bindings.release(&pipeline.name, &applied_specs(&state.broker.metadata().image()));
             state.update_views().await;
@@ -197,7 +210,11 @@ impl Pipelines {
     }
 
     /// Stops and deletes a pipeline. Its topics and offsets stay.
-    pub(crate) async fn remove(self: &Arc<Self>, name: String) -> Result<Applied, PipelineError> {
+    pub(crate) async fn remove(self: &Arc<Self>, name: String) -> Result<RemoveOutcome, PipelineError> {
+        let warnings = match self.spec(&name) {
+            Some(spec) => self.check_losses(&spec, None).await,
+            None => Vec::new(),
+        };
         let applying = self.lock_changes().await;
         let state = Arc::clone(self);
         self.run_to_completion(async move {
@@ -207,6 +224,9 @@ impl Pipelines {
                 return Err(PipelineError::Unknown(name));
             }
             let before = state.spec(&name);
+            if let Some(before) = &before {
+                state.remember_parts(before, None).await?;
+            }
             metadata.delete_document(PIPELINE, &name, None).await.map_err(PipelineError::Propose)?;
             if let Err(error) = state.forget_pauses(&name).await {
                 // The next pipeline of that name deletes them before it starts.
@@ -219,7 +239,7 @@ impl Pipelines {
             state.uploads.sweep(Unused::Recent);
             state.sweep_state();
             state.retire_repartition_topics(before);
-            Ok(removed)
+            Ok(RemoveOutcome { stages: removed, warnings })
         })
         .await
     }
@@ -263,7 +283,18 @@ impl Pipelines {
     ) -> Result<Checked, CheckError> {
         self.uploads.fetch(wanted.needed()).await;
         let state = Arc::clone(self);
-        self.checks.run(move |stop| state.check(wanted, missing, stop)).await
+        let is_file = matches!(wanted, Wanted::File(_));
+        let mut checked = self.checks.run(move |stop| state.check(wanted, missing, stop)).await?;
+        let spec = checked.document.as_ref().filter(|_| is_file).and_then(|document| document.spec().ok());
+        if let (Some(spec), Validated { pipeline: Some(pipeline), problems, .. }) =
+            (spec, &mut checked.validated)
+        {
+            problems.extend(self.check_duplicates(&spec).await);
+            if let Some(before) = self.spec(&spec.name) {
+                problems.extend(self.check_losses(&before, Some((&spec, pipeline))).await);
+            }
+        }
+        Ok(checked)
     }
 
     fn check(&self, wanted: Wanted, missing: MissingTopics, stop: &CancellationToken) -> Checked {
@@ -275,13 +306,15 @@ impl Pipelines {
         };
         let image = self.broker.metadata().image();
         let below = BelowLevel2::of(&image);
-        let spec = match wanted.spec(below.as_ref()) {
+        let mut spec = match wanted.spec(below.as_ref()) {
             Ok(spec) => spec,
             Err(problems) => return refused(problems),
         };
         let mut kept = Vec::new();
         let (document, basis, uploaded) = match wanted {
             Wanted::File(mut request) => {
+                let names = stored_names(&spec, &image);
+                spec = spec.with_stored_names(&names);
                 if let Err(problem) = self.uploads.add_builtins(&spec, &mut request.plugins) {
                     return refused(vec![problem]);
                 }
@@ -311,7 +344,14 @@ impl Pipelines {
         }
         let mut others = applied_specs(&topics.image);
         others.retain(|other| other.name != spec.name);
-        let formats = |pipeline: &str, stage: &str| self.runtime.state_formats(pipeline, stage);
+        if let Err(problem) = check_stored_names(&spec, &others) {
+            return refused(vec![problem]);
+        }
+        let applied = self.spec(&spec.name);
+        let formats = |pipeline: &str, stage: &str| {
+            let before = applied.as_ref().and_then(|applied| name_before(applied, &spec, stage));
+            self.runtime.state_formats(pipeline, before.unwrap_or(stage))
+        };
         let world =
             World { topics: &topics, others: &others, environment: &self.environment, formats: &formats };
         let mut validated = validate(&spec, &self.engine, &plugins, &world, &self.clock, stop);

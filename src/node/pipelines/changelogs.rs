@@ -9,11 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use millstream_broker::admin::TopicError;
 use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem, Severity, StageDefinition, TopicSpec};
 use millstream_runtime::stage::StageSpec;
-use millstream_runtime::state::changelog_topic;
 
 use super::Pipelines;
 use super::apply::{PipelineError, applied_specs};
-use crate::node::document::{PIPELINE, PipelineDocument, problem_of};
+use crate::node::document::{PIPELINE, PipelineDocument, changelog_of, problem_of};
 use crate::node::state_stores::TOMBSTONES_KEPT_MS;
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
@@ -34,8 +33,7 @@ impl Pipelines {
     /// Returns a warning if a stage has fewer standbys than it asks for. They are on the brokers with the replicas of its
     /// changelog.
     pub(super) fn check_standby(&self, stage: &StageSpec) -> Option<Problem> {
-        let (image, changelog) =
-            (self.broker.metadata().image(), changelog_topic(&stage.pipeline, &stage.name));
+        let (image, changelog) = (self.broker.metadata().image(), stage.stored_name().changelog());
         let brokers = image.brokers().count();
         let replicas = image.topic(&changelog).map_or(brokers.min(REPLICAS), |topic| image.factor_of(topic));
         let (StageSpec { name, standby, .. }, wanted) = (stage, stage.standby as usize + 1);
@@ -68,7 +66,7 @@ impl Pipelines {
             self.check_changelog(stage, &[]).map_err(|problem| PipelineError::Problems(vec![problem]))?;
         // Without an input, the stage waits for it.
         let Some(partitions) = partitions else { return Ok(()) };
-        let name = changelog_topic(&stage.pipeline, &stage.name);
+        let name = stage.stored_name().changelog();
         let created = self.create_changelog(&name, partitions).await;
         created.map_err(|source| PipelineError::Topic { name, source })
     }
@@ -80,8 +78,7 @@ impl Pipelines {
         stage: &StageSpec,
         defined: &[TopicSpec],
     ) -> Result<Option<i32>, Problem> {
-        let (image, changelog) =
-            (self.broker.metadata().image(), changelog_topic(&stage.pipeline, &stage.name));
+        let (image, changelog) = (self.broker.metadata().image(), stage.stored_name().changelog());
         let name = &stage.name;
         let failed =
             |message, remedy| Err(problem_of(&stage.pipeline, Severity::Error, message, Some(remedy)));
@@ -143,7 +140,8 @@ impl Pipelines {
     }
 
     pub(super) fn has_changelog(&self, pipeline: &str, stage: &str) -> bool {
-        self.broker.metadata().image().topic(&changelog_topic(pipeline, stage)).is_some()
+        let image = self.broker.metadata().image();
+        image.topic(&changelog_of(&image, pipeline, stage)).is_some()
     }
 
     /// Deletes the state of a paused stage on all nodes: the changelog is created again, and local stores of a topic
@@ -153,7 +151,7 @@ impl Pipelines {
         pipeline: &str,
         stage: &StageDefinition,
     ) -> Result<(), TopicError> {
-        let (image, name) = (self.broker.metadata().image(), changelog_topic(pipeline, &stage.name));
+        let (image, name) = (self.broker.metadata().image(), stage.stored_name(pipeline).changelog());
         let Some(before) = image.topic(&name) else { return Ok(()) };
         let input = stage.from.first().and_then(|(topic, _)| image.listed(topic));
         let partitions = input.map_or(before.partition_count(), |input| input.partition_count());
@@ -187,6 +185,8 @@ fn other_owner<'a>(
     changelog: &str,
 ) -> Option<(&'a str, &'a str)> {
     let others = applied.iter().filter(|other| other.name != pipeline);
-    let mut stages = others.flat_map(|other| other.stages.iter().map(|stage| (&*other.name, &*stage.name)));
-    stages.find(|(pipeline, stage)| changelog_topic(pipeline, stage) == changelog)
+    let mut stages = others.flat_map(|other| other.stages.iter().map(|stage| (&*other.name, stage)));
+    let (pipeline, stage) =
+        stages.find(|(pipeline, stage)| stage.stored_name(pipeline).changelog() == changelog)?;
+    Some((pipeline, &stage.name))
 }

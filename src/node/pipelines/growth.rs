@@ -13,7 +13,6 @@ use std::time::Duration;
 use millstream_broker::metadata::{MetadataImage, ProposeError};
 use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem, Severity, StageDefinition};
 use millstream_runtime::stage::{GrownInput, REPARTITION_PREFIX};
-use millstream_runtime::state::changelog_topic;
 
 use super::Pipelines;
 use super::apply::applied_specs;
@@ -105,7 +104,7 @@ impl Pipelines {
         for spec in applied_specs(image) {
             for stage in spec.stages.iter().filter(|stage| only_reads_tables(&spec, stage)) {
                 if let Some(GrownInput { partitions, .. }) = larger_input(image, &spec, stage)
-                    && let Some(changelog) = image.topic(&changelog_topic(&spec.name, &stage.name))
+                    && let Some(changelog) = image.topic(&stage.stored_name(&spec.name).changelog())
                 {
                     metadata.propose(metadata.create_partitions_command(changelog.id, partitions)?).await?;
                 }
@@ -130,7 +129,7 @@ fn outgrown(image: &MetadataImage, spec: &PipelineSpec, stage: &StageDefinition)
 
 /// Returns an input that has more partitions than the stage's changelog, or that the pipeline creates with more.
 fn larger_input(image: &MetadataImage, spec: &PipelineSpec, stage: &StageDefinition) -> Option<GrownInput> {
-    let state_partitions = image.topic(&changelog_topic(&spec.name, &stage.name))?.partition_count();
+    let state_partitions = image.topic(&stage.stored_name(&spec.name).changelog())?.partition_count();
     stage.from.iter().find_map(|(topic, _)| {
         let defined = || spec.topics.iter().find(|defined| defined.name == *topic)?.partitions;
         let partitions = image.listed(topic).map(|listed| listed.partition_count()).or_else(defined)?;

@@ -12,7 +12,7 @@ use millstream_runtime::batch::UNCOMPRESSED_BYTES_MAX;
 use millstream_runtime::partitioner::Partitioner;
 use millstream_runtime::pipeline::{BUILTIN, Pipeline, PipelineSpec, Repartition, Severity, StageDefinition};
 use millstream_runtime::stage::{PortError, REPARTITION_PREFIX, TopicPartition};
-use millstream_runtime::state::{Changelog, Changelogs, StateError, changelog_topic};
+use millstream_runtime::state::{Changelog, Changelogs, StateError};
 use serde_json::Value;
 
 use super::Pipelines;
@@ -66,7 +66,10 @@ impl Pipelines {
     pub(super) async fn keep_keys_with_state(&self, spec: &PipelineSpec) -> Result<(), PipelineError> {
         let Some(applied) = self.spec(&spec.name) else { return Ok(()) };
         for reader in spec.stages.iter().filter(|stage| stage.repartition == Some(Repartition::Reader)) {
-            let old = applied.stages.iter().find(|old| old.name == reader.name);
+            let old = applied
+                .stages
+                .iter()
+                .find(|old| old.stored_name(&spec.name) == reader.stored_name(&spec.name));
             let (Some(old), Some(topic)) = (old, reader.repartition_topic()) else { continue };
             let unknown = |error: String| PipelineError::State {
                 stage: reader.name.clone(),
@@ -105,7 +108,7 @@ impl Pipelines {
             return Ok(Some(unchanged));
         }
         let image = self.broker.metadata().image();
-        let changelog = changelog_topic(&applied.name, &old.name);
+        let changelog = old.stored_name(&applied.name).changelog();
         let states = partitions_of(&image, std::iter::once(changelog.as_str()));
         let Some(writer) = spec.stages.iter().find(|writer| writer.repartitions_for(reader)) else {
             return Ok(None);

@@ -99,7 +99,12 @@ impl Pipelines {
         Ok(PauseOutcome { pipeline: pipeline.to_owned(), paused, not_paused, warnings })
     }
 
-    async fn put_pauses(&self, pipeline: &str, pauses: &Pauses, replaces: u64) -> Result<(), PipelineError> {
+    pub(super) async fn put_pauses(
+        &self,
+        pipeline: &str,
+        pauses: &Pauses,
+        replaces: u64,
+    ) -> Result<(), PipelineError> {
         let bytes = serde_json::to_vec(pauses).expect("names and booleans are JSON");
         let put = self.broker.metadata().put_document(PAUSES, pipeline, bytes, Some(replaces)).await;
         put.map(drop).map_err(|error| match error {

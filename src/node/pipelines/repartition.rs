@@ -20,6 +20,7 @@ use super::Pipelines;
 use super::apply::{PipelineError, applied_specs};
 use super::key_moves::key_fields;
 use super::pauses::pauses_of;
+use super::renames::name_before;
 use super::reset::{RETRY_TIME_MAX, ResetOffset, commit, partitions_of};
 use crate::client::{
     ClientError, Cluster, GroupClient, PortConfig, TIMESTAMP_EARLIEST, high_watermarks, offsets_at, retry,
@@ -139,9 +140,9 @@ impl Pipelines {
     /// Returns the writers and readers of the stages that have state, and are not applied with `by` now.
     fn new_with_state<'a>(&self, pipeline: &'a Pipeline) -> Vec<(&'a StageSpec, &'a StageSpec)> {
         let applied = self.spec(&pipeline.name);
-        let is_applied = |name: &str| {
+        let is_applied = |topic: &str| {
             let mut stages = applied.iter().flat_map(|spec| &spec.stages);
-            stages.any(|stage| stage.name == name && stage.repartition_topic().is_some())
+            stages.any(|stage| stage.repartition_topic() == Some(topic))
         };
         let mut found = Vec::new();
         for reader in &pipeline.stages {
@@ -149,8 +150,8 @@ impl Pipelines {
             let writer = pipeline.stages.iter().find(|writer| writer.to.contains(topic));
             if let Some(writer) = writer
                 && topic.starts_with(REPARTITION_PREFIX)
-                && !is_applied(&reader.name)
-                && self.has_changelog(&pipeline.name, &reader.name)
+                && !is_applied(topic)
+                && self.broker.metadata().image().topic(&reader.stored_name().changelog()).is_some()
             {
                 found.push((writer, reader));
             }
@@ -313,9 +314,10 @@ impl Pipelines {
         };
         let warning = |stage: &StageDefinition| {
             let (pipeline, name, now) = (&spec.name, &stage.name, by(spec, &stage.name)?);
+            let old_name = name_before(&applied, spec, name)?;
             // A stage that gets its first `by` keeps its state, or is refused.
-            if !self.has_changelog(pipeline, name)
-                || by(&applied, name)?.is_none_or(|before| Some(before) == now)
+            if !self.has_changelog(pipeline, old_name)
+                || by(&applied, old_name)?.is_none_or(|before| Some(before) == now)
             {
                 return None;
             }
@@ -339,8 +341,10 @@ impl Pipelines {
         };
         for reader in stages.iter().filter(|stage| stage.repartition == Some(Repartition::Reader)) {
             let (Some(topic), name) = (reader.repartition_topic(), &reader.name) else { continue };
-            let reads_input =
-                |stage: &StageSpec| stage.name == *name && stage.from.iter().all(|from| **from != *topic);
+            let reads_input = |stage: &StageSpec| {
+                stage.stored_name() == reader.stored_name(&applied)
+                    && stage.from.iter().all(|from| **from != *topic)
+            };
             if !pipeline.stages.iter().any(reads_input) {
                 continue;
             }

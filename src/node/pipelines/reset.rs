@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use millstream_broker::metadata::MetadataImage;
 use millstream_runtime::grants::RunnerKind;
-use millstream_runtime::pipeline::StageDefinition;
+use millstream_runtime::pipeline::{Problem, StageDefinition};
 use millstream_runtime::runner::{POSITIONS_TOPIC, position_tombstone};
 use millstream_runtime::runtime::Pauses;
 use millstream_runtime::stage::{Commit, CommittedOffset, PortError, StagePort as _, TopicPartition};
@@ -29,9 +29,9 @@ use crate::node::document::pauses_version;
 use crate::node::ports::NodeConnector;
 use crate::position::Position;
 
-const CLIENT_ID: &str = "millstream-reset";
+pub(super) const CLIENT_ID: &str = "millstream-reset";
 /// The principal of the node's requests.
-const PRINCIPAL: &str = "User:millstream";
+pub(super) const PRINCIPAL: &str = "User:millstream";
 /// How long a request is retried while leaders and coordinators move.
 pub(super) const RETRY_TIME_MAX: Duration = Duration::from_secs(15);
 /// How long the members of a stage that has just been paused may take to leave its group.
@@ -62,6 +62,11 @@ impl ResetRequest {
 pub(crate) struct ResetOutcome {
     pub(crate) pipeline: String,
     pub(crate) stages: Vec<ResetStage>,
+    /// The topics between stages, whose readers skip what is there because it is written again.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) rewritten: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) warnings: Vec<Problem>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -82,6 +87,12 @@ pub(crate) struct ResetOffset {
     /// None if nothing was committed.
     pub(crate) from: Option<i64>,
     pub(crate) to: i64,
+}
+
+impl ResetOffset {
+    pub(super) fn goes_back(&self) -> bool {
+        self.from.is_some_and(|from| self.to < from)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -135,7 +146,7 @@ pub(crate) enum ResetError {
 }
 
 impl ResetError {
-    fn of(stage: &StageDefinition, error: PortError) -> Self {
+    pub(super) fn of(stage: &StageDefinition, error: PortError) -> Self {
         match error {
             PortError::Fenced(_) => Self::GroupInUse(stage.group.clone()),
             error => Self::Unavailable { stage: stage.name.clone(), error },
@@ -152,10 +163,12 @@ impl ResetError {
 }
 
 /// The reset of a stage.
-struct Planned {
-    stage: StageDefinition,
-    group: GroupClient<NodeConnector>,
-    offsets: Vec<ResetOffset>,
+pub(super) struct Planned {
+    pub(super) stage: StageDefinition,
+    pub(super) group: GroupClient<NodeConnector>,
+    pub(super) offsets: Vec<ResetOffset>,
+    /// True if it loses its state because a stage in front of it goes back.
+    pub(super) begins_anew: bool,
     /// The stage that reads the repartition topic of this one, if it has to begin anew.
     reader: Option<StageDefinition>,
 }
@@ -182,6 +195,9 @@ impl Pipelines {
         check_reset(pipeline, stage, &stages, &pauses?, request)?;
         self.wait_until_paused(pipeline, version).await?;
         let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), CLIENT_ID, PRINCIPAL));
+        let is_replayed = stage.is_none() && request.to != Position::End;
+        let mut replay = self.plan_replay(&cluster, pipeline, is_replayed).await?;
+        stages.retain(|stage| !replay.keeps(stage));
         let mut planned: Vec<Planned> = Vec::new();
         for &stage in &stages {
             if stages.iter().any(|writer| writer.repartitions_for(stage)) {
@@ -201,8 +217,10 @@ impl Pipelines {
                 }
             }
             let reader = reader.filter(|_| request.is_for_all()).cloned();
-            planned.push(Planned { stage: stage.clone(), group, offsets, reader });
+            planned.push(Planned { stage: stage.clone(), group, offsets, begins_anew: false, reader });
         }
+        replay.skip_rewritten(&mut planned, request.to).await?;
+        self.note_duplicates(&mut replay, &planned).await?;
         let (state, pipeline) = (Arc::clone(self), pipeline.to_owned());
         let made = self.run_to_completion(async move {
             let _locked = locked;
@@ -210,8 +228,10 @@ impl Pipelines {
             if pauses_version(&state.broker.metadata().image(), &pipeline) != version {
                 return Err(ResetError::PausesChanged(pipeline));
             }
-            let stages = state.reset_planned(&pipeline, planned).await?;
-            Ok::<_, ResetError>(ResetOutcome { pipeline, stages })
+            let mut stages = state.reset_planned(&pipeline, planned).await?;
+            stages.sort_by_key(|reset| spec.stages.iter().position(|stage| stage.name == reset.stage));
+            let rewritten = replay.rewritten.into_iter().collect();
+            Ok::<_, ResetError>(ResetOutcome { pipeline, stages, rewritten, warnings: replay.warnings })
         });
         Ok(made.await?)
     }
@@ -234,10 +254,13 @@ impl Pipelines {
         planned: Vec<Planned>,
     ) -> Result<Vec<ResetStage>, ResetError> {
         let mut done = Vec::new();
-        for Planned { stage, group, offsets: partitions, reader } in planned {
+        for Planned { stage, group, offsets: partitions, begins_anew, reader } in planned {
             let with_state = [Some(&stage), reader.as_ref()].into_iter().flatten();
-            let losing: Vec<_> =
-                with_state.filter(|of| self.loses_state(pipeline, of, &partitions)).collect();
+            let is_lost = |of: &&StageDefinition| {
+                self.loses_state(pipeline, of, &partitions)
+                    || (begins_anew && self.has_changelog(pipeline, &of.name))
+            };
+            let losing: Vec<_> = with_state.filter(is_lost).collect();
             let moved = self.move_stage(pipeline, &stage, &group, &partitions, &losing).await;
             moved.map_err(|error| error.after(&done))?;
             let is_losing = |of: &StageDefinition| losing.iter().any(|losing| losing.name == of.name);
@@ -358,7 +381,8 @@ impl Pipelines {
         // Without this topic, no source has ever stored a position.
         let Some(topic) = image.topic(POSITIONS_TOPIC) else { return Ok(()) };
         let now_ms = self.clock.wall_ms();
-        let tombstone = position_tombstone(pipeline, &source.name, topic.partition_count(), now_ms);
+        let stored = source.stored_name(pipeline);
+        let tombstone = position_tombstone(&stored.pipeline, &stored.stage, topic.partition_count(), now_ms);
         let mut config = PortConfig::new(CLIENT_ID, "", Vec::new());
         PRINCIPAL.clone_into(&mut config.writes_as);
         let port = ClientPort::open(&self.connector, config, &self.tasks);

@@ -320,6 +320,7 @@ mod tests {
         let stage = StageSpec {
             pipeline: "p".to_owned(),
             name: name.to_owned(),
+            stored_as: None,
             position: Position::Ingest,
             runner: None,
             from: vec!["t".into()],

@@ -543,6 +543,7 @@ fn stage_with_state(pipeline: &str, name: &str, from: &[&str]) -> StageSpec {
     StageSpec {
         pipeline: pipeline.to_owned(),
         name: name.to_owned(),
+        stored_as: None,
         position: batch::Position::Stream,
         runner: None,
         from: from.iter().map(|&topic| topic.into()).collect(),

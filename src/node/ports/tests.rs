@@ -98,6 +98,7 @@ fn each_task_has_a_transactional_id_of_its_own() {
             let request = PortRequest {
                 pipeline: pipeline.to_owned(),
                 stage: stage.to_owned(),
+                stored_as: None,
                 group: String::new(),
                 // A source reads no topics.
                 from: from.split_whitespace().map(Arc::from).collect(),

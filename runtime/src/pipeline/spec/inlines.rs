@@ -102,6 +102,8 @@ fn finish(
     let topic = topic?;
     Some(StageDefinition {
         name: name.to_owned(),
+        was: None,
+        stored_as: None,
         place,
         position,
         inline: Some(InlineOptions { budget_ms: budget_ms.unsigned_abs(), on_failure }),

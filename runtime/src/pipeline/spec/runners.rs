@@ -29,6 +29,7 @@ pub(super) fn runner(
     let what = format!("{} {name:?}", kind.name());
     let mut fields = Fields::of(node, &what, problems)?;
     let plugins = plugin_uses(&mut fields, &what, problems);
+    let was = super::renames::was(&mut fields, pipeline, problems);
     let (from, group, parallelism) = match kind {
         RunnerKind::Source => (Vec::new(), None, None),
         RunnerKind::Sink => {
@@ -67,6 +68,8 @@ pub(super) fn runner(
     };
     Some(StageDefinition {
         name: name.to_owned(),
+        was,
+        stored_as: None,
         place,
         position: Position::Stream,
         inline: None,

@@ -91,7 +91,8 @@ impl Session {
         if spec.delivery == Delivery::ExactlyOnce {
             self.output.keep_for_position();
         }
-        let key: Arc<str> = position_key(&spec.pipeline, &spec.name, self.task).into();
+        let stored = spec.stored_name();
+        let key: Arc<str> = position_key(&stored.pipeline, &stored.stage, self.task).into();
         let partition = partition_of_key(key.as_bytes(), info.partitions);
         Ok((key, TopicPartition { topic, partition }))
     }

@@ -80,6 +80,7 @@ async fn start(run: &str, ports: impl PortFactory) -> Runtime {
     let source = StageSpec {
         pipeline: "test".to_owned(),
         name: "source".to_owned(),
+        stored_as: None,
         position: Position::Stream,
         runner: Some(RunnerSpec { kind: RunnerKind::Source }),
         from: Vec::new(),

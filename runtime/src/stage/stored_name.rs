@@ -1,0 +1,43 @@
+//! The name under which a stage's offsets, state and position are stored. It stays when the stage is renamed.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::spec::StageSpec;
+use crate::state::changelog_topic;
+
+/// A stage, source or sink of a pipeline, by the names that both had first.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredName {
+    pub pipeline: String,
+    pub stage: String,
+}
+
+impl StoredName {
+    pub fn new(pipeline: &str, stage: &str) -> Self {
+        Self { pipeline: pipeline.to_owned(), stage: stage.to_owned() }
+    }
+
+    /// Returns the topic with the stage's state.
+    pub fn changelog(&self) -> String {
+        changelog_topic(&self.pipeline, &self.stage)
+    }
+
+    /// Returns the consumer group of a stage that names none.
+    pub fn default_group(&self) -> String {
+        format!("{}.{}", self.pipeline, self.stage)
+    }
+}
+
+impl fmt::Display for StoredName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.pipeline, self.stage)
+    }
+}
+
+impl StageSpec {
+    pub fn stored_name(&self) -> StoredName {
+        self.stored_as.clone().unwrap_or_else(|| StoredName::new(&self.pipeline, &self.name))
+    }
+}

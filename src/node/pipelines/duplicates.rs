@@ -1,0 +1,236 @@
+//! Warns of changes that write outputs a second time.
+//!
+//! A part that has no offsets in an input reads all of it. That repeats work if these records, or those that they were
+//! made of, have reached one of the part's outputs before: on a way that ends now, or through an equal part.
+
+use std::sync::Arc;
+
+use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity};
+
+use super::Pipelines;
+use super::flow::{Flow, Part, PartKind};
+use super::history::History;
+use super::reset::{CLIENT_ID, PRINCIPAL, partitions_of};
+use crate::client::{Cluster, GroupClient, PortConfig};
+
+/// A part of the new file that would repeat the work of another one.
+struct Repeat<'a> {
+    part: &'a Part,
+    input: &'a String,
+    earlier: &'a Part,
+    /// The state of `earlier`.
+    standing: Standing,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Standing {
+    /// The new file ends its work.
+    Replaced,
+    /// Its work has ended before.
+    Former,
+    /// It continues.
+    Running,
+}
+
+impl Pipelines {
+    /// Returns a warning for each part of a file that would write outputs a second time.
+    pub(super) async fn check_duplicates(&self, spec: &PipelineSpec) -> Vec<Problem> {
+        let image = self.broker.metadata().image();
+        let (parts, applied, history) = (Part::all_of(spec), Part::applied(&image), History::of_all(&image));
+        let mut warnings: Vec<Problem> = Vec::new();
+        for part in &parts {
+            for repeat in repeats(part, &parts, &applied, &history.parts) {
+                if repeat.standing != Standing::Former || self.has_offsets(repeat.earlier).await {
+                    warnings.push(repeat.warning(spec, &parts));
+                    break;
+                }
+            }
+        }
+        warnings
+    }
+
+    /// False if a former part has read nothing of the topics that exist now, or if its offsets have expired.
+    async fn has_offsets(&self, part: &Part) -> bool {
+        let partitions = partitions_of(&self.broker.metadata().image(), part.from.iter().map(String::as_str));
+        if partitions.is_empty() {
+            return part.kind == PartKind::Source;
+        }
+        let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), CLIENT_ID, PRINCIPAL));
+        let group =
+            GroupClient { cluster, config: Arc::new(PortConfig::new(CLIENT_ID, &part.group, Vec::new())) };
+        !group.committed(&partitions).await.is_ok_and(|offsets| offsets.is_empty())
+    }
+}
+
+/// Returns the parts whose work `part` would repeat, the closest match first. `file` are all parts of its file.
+fn repeats<'a>(part: &'a Part, file: &'a [Part], applied: &'a [Part], former: &'a [Part]) -> Vec<Repeat<'a>> {
+    let reads =
+        |other: &Part, group: &str, input: &String| other.group == group && other.from.contains(input);
+    let next = || file.iter().chain(applied.iter().filter(|other| other.pipeline != part.pipeline));
+    let old_flow = Flow::of(applied.iter().chain(former));
+    let reached = Flow::of(next()).downstream(&part.to);
+    let mut found = Vec::new();
+    for input in part.from.iter().filter(|_| part.has_progress()) {
+        if applied.iter().any(|other| reads(other, &part.group, input)) {
+            continue;
+        }
+        let origins = old_flow.upstream([input]);
+        let is_replaced = |earlier: &&'a Part| {
+            let ended =
+                earlier.from.iter().filter(|from| !next().any(|other| reads(other, &earlier.group, from)));
+            earlier.has_progress()
+                && !old_flow.upstream(ended).is_disjoint(&origins)
+                && !old_flow.downstream(&earlier.to).is_disjoint(&reached)
+        };
+        let is_equal = |earlier: &&Part| {
+            earlier.kind == part.kind
+                && earlier.from.contains(input)
+                && earlier.to.iter().any(|topic| part.to.contains(topic))
+                && (earlier.work == part.work || earlier.name == part.name)
+        };
+        let repeat = |standing| move |earlier| Repeat { part, input, earlier, standing };
+        found.extend(applied.iter().filter(is_replaced).map(repeat(Standing::Replaced)));
+        found.extend(applied.iter().filter(is_equal).map(repeat(Standing::Running)));
+        if !former.iter().any(|other| reads(other, &part.group, input)) {
+            found.extend(former.iter().filter(is_replaced).map(repeat(Standing::Former)));
+        }
+    }
+    found.sort_by_key(|Repeat { input, earlier, .. }| {
+        (
+            !earlier.from.contains(input),
+            earlier.stored_as != part.stored_as,
+            earlier.to != part.to,
+            earlier.work != part.work,
+        )
+    });
+    found
+}
+
+impl Repeat<'_> {
+    fn warning(&self, spec: &PipelineSpec, file: &[Part]) -> Problem {
+        let Self { part, input, earlier, .. } = *self;
+        let (label, earlier_label) = (part.label_in(&spec.name), earlier.label_in(&spec.name));
+        let begins = match part.kind {
+            PartKind::Source => "has no position, so it starts from its beginning".to_owned(),
+            _ => format!("reads topic {input} from its beginning with group {:?}", part.group),
+        };
+        let message = match earlier.stored_as == part.stored_as {
+            false if earlier.pipeline == part.pipeline && earlier.name == part.name => format!(
+                "{label} goes back to the offsets and state of {}, and repeats what it has written since",
+                part.stored_as
+            ),
+            true => format!("{label} {begins}, and writes its outputs a second time"),
+            false => format!("{label} {begins}, and writes the outputs of {earlier_label} a second time"),
+        };
+        let remedy = self.line_to_add(file).unwrap_or_else(|| {
+            let reader = spec.stages.iter().find(|stage| {
+                stage.name_in_file() == part.name && stage.from.iter().any(|(topic, _)| topic == input)
+            });
+            let Some(reader) = reader else { return "remove one of them".to_owned() };
+            format!(
+                "to skip the records that are there, pause the pipeline, apply the file, and run `millstream pipeline \
+                 reset {}/{} --to end -t {input}`",
+                spec.name, reader.name
+            )
+        });
+        Problem {
+            severity: Severity::Warning,
+            file: spec.file.clone(),
+            place: part.place,
+            message,
+            remedy: Some(remedy),
+        }
+    }
+
+    /// Returns the change of the file with which the part continues the work of the earlier one, if there is one.
+    fn line_to_add(&self, file: &[Part]) -> Option<String> {
+        let Self { part, input, earlier, standing } = *self;
+        if !earlier.from.contains(input) {
+            return None;
+        }
+        let group = format!("\"group: {}\"", earlier.group);
+        if earlier.stored_as == part.stored_as {
+            return Some(format!("to continue at its offsets, write {group}"));
+        }
+        if earlier.pipeline == part.pipeline && earlier.name == part.name {
+            return Some("to continue where it is now, delete \"was\"".to_owned());
+        }
+        if file.iter().any(|other| other.stored_as == earlier.stored_as) {
+            return None;
+        }
+        let mut lines = format!("\"was: {}\"", earlier.name_in(&part.pipeline));
+        if part.kind != PartKind::Source
+            && [part, earlier].iter().any(|of| of.group != of.stored_as.default_group())
+        {
+            lines = format!("{lines} and {group}");
+        }
+        Some(match standing == Standing::Running && earlier.pipeline != part.pipeline {
+            true => format!(
+                "if it takes that place, run `millstream pipeline delete {}` first, and add {lines}",
+                earlier.pipeline
+            ),
+            false => format!("to continue where that one is, add {lines}"),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use millstream_runtime::pipeline::parse;
+
+    use super::*;
+
+    /// Checks the warnings about a file that follows another. Each text is a pipeline's name and its parts.
+    #[track_caller]
+    fn check(before: &str, after: &str, expected: &[&str]) {
+        let spec = |text: &str| {
+            let (name, parts) = text.split_once(' ').unwrap();
+            parse("p.yaml", &format!("pipeline: {name}\nplugins: {{f: f.wasm}}\n{parts}")).unwrap()
+        };
+        let after = spec(after);
+        let (applied, file) = (Part::all_of(&spec(before)), Part::all_of(&after));
+        let warning =
+            |part| Some(repeats(part, &file, &applied, &[]).first()?.warning(&after, &file).to_string());
+        let warnings: Vec<String> = file.iter().filter_map(warning).collect();
+        assert_eq!(warnings.len(), expected.len(), "{warnings:#?}");
+        assert!(warnings.iter().zip(expected).all(|(found, end)| found.ends_with(end)), "{warnings:#?}");
+    }
+
+    const ONE: &str = "p stages: {a: {from: in, to: out}}";
+    const TWO: &str = "p stages: {a: {from: in, to: mid}, b: {from: mid, to: out}}";
+
+    #[test]
+    fn a_warning_names_the_line_that_continues_the_work() {
+        check(ONE, "p stages: {b: {from: in, plugin: f, by: k, to: out}}", &["add \"was: a\""]);
+        check(ONE, "p stages: {a: {from: in, to: out, group: g}}", &["write \"group: p.a\""]);
+        check(ONE, "p stages: {b: {from: in, to: out, group: g}}", &["add \"was: a\" and \"group: p.a\""]);
+        check(ONE, &ONE.replace("p ", "q "), &["delete p` first, and add \"was: p/a\""]);
+        check(TWO, &TWO.replace("a:", "c:").replace("b:", "d:"), &["\"was: a\"", "\"was: b\""]);
+        check("p sinks: {a: {from: in, plugin: f}}", "p sinks: {b: {from: in, plugin: f}}", &["\"was: a\""]);
+        check("p sources: {a: {to: in, plugin: f}}", "p sources: {b: {to: in, plugin: f}}", &["\"was: a\""]);
+    }
+
+    #[test]
+    fn records_that_reach_an_output_on_a_new_way_are_duplicates() {
+        let in_front = "p stages: {new: {from: in, to: mid}, a: {from: mid, to: out}}";
+        check(ONE, in_front, &["reset p/new --to end -t in`"]);
+        // The merged stage can continue at the offsets of the first one.
+        check(TWO, "p stages: {b: {from: in, to: out}}", &["add \"was: a\""]);
+        check(
+            ONE,
+            "p stages: {a: {from: in, to: out}, b: {from: in, to: out}}",
+            &["reset p/b --to end -t in`"],
+        );
+    }
+
+    #[test]
+    fn new_work_is_no_duplicate() {
+        check(ONE, ONE, &[]);
+        check(ONE, TWO, &[]);
+        check(ONE, "p stages: {a: {from: [in, more], by: k, to: out}}", &[]);
+        check(ONE, "p stages: {b: {from: in, to: other}}", &[]);
+        check(ONE, "p stages: {b: {from: other, to: out}}", &[]);
+        check(ONE, "p stages: {a: {from: in, to: out}, b: {from: in, plugin: f, to: out}}", &[]);
+        check(TWO, &TWO.replace("mid", "middle"), &[]);
+    }
+}

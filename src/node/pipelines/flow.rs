@@ -1,0 +1,176 @@
+//! The parts of pipelines as their files name them, and the ways that records take through them.
+
+use std::collections::BTreeSet;
+
+use millstream_broker::metadata::MetadataImage;
+use millstream_runtime::batch::Position;
+use millstream_runtime::grants::RunnerKind;
+use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec, Place, Repartition, StageDefinition};
+use millstream_runtime::stage::{Delivery, REPARTITION_PREFIX, StoredName};
+use serde::{Deserialize, Serialize};
+
+use super::apply::applied_specs;
+
+/// A source, stage, sink, ingest or view. A stage with `by` is one part, without its repartition topics.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Part {
+    pub(super) pipeline: String,
+    pub(super) name: String,
+    pub(super) kind: PartKind,
+    pub(super) stored_as: StoredName,
+    /// The name of its progress in its inputs: its group, or the stored name of a source. Empty for an ingest and a
+    /// view.
+    pub(super) group: String,
+    /// Topics. A source reads, and a sink also writes, the outside: a name with its plugin's file that no topic has.
+    pub(super) from: Vec<String>,
+    pub(super) to: Vec<String>,
+    pub(super) dead_letter: Option<String>,
+    pub(super) was: Option<StoredName>,
+    pub(super) is_transactional: bool,
+    #[serde(skip)]
+    pub(super) place: Place,
+    /// Equal for parts with the same plugins and settings.
+    #[serde(skip)]
+    pub(super) work: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum PartKind {
+    Source,
+    Stage,
+    Sink,
+    Ingest,
+    View,
+}
+
+impl Part {
+    /// Returns the parts of a pipeline.
+    pub(super) fn all_of(spec: &PipelineSpec) -> Vec<Self> {
+        let in_file = spec.stages.iter().filter(|stage| stage.repartition != Some(Repartition::Writer));
+        in_file.map(|stage| Self::new(spec, stage)).collect()
+    }
+
+    /// Returns the parts of all applied pipelines.
+    pub(super) fn applied(image: &MetadataImage) -> Vec<Self> {
+        applied_specs(image).iter().flat_map(Self::all_of).collect()
+    }
+
+    fn new(spec: &PipelineSpec, stage: &StageDefinition) -> Self {
+        let halves = || spec.stages.iter().filter(|half| half.name_in_file() == stage.name);
+        let plugins = halves().flat_map(|half| &half.plugins).filter_map(|used| {
+            let plugin = spec.plugins.iter().find(|plugin| plugin.name == used.name)?;
+            Some((&plugin.file, used.config.as_ref().unwrap_or(&plugin.config), &plugin.grants))
+        });
+        let plugins: Vec<_> = plugins.collect();
+        let file = plugins.first().map_or("", |(file, ..)| file.as_str());
+        let inputs = halves().flat_map(|half| &half.from).map(|(topic, _)| topic.clone());
+        let mut from: Vec<String> = inputs.filter(|topic| !topic.starts_with(REPARTITION_PREFIX)).collect();
+        let mut to: Vec<String> = stage.to.iter().map(|(topic, _)| topic.clone()).collect();
+        let stored_as = stage.stored_name(&spec.name);
+        // The groups of the halves begin with that of the file.
+        let mut group = halves().map(|half| &half.group).min().unwrap_or(&stage.group).clone();
+        let kind = match (stage.runner, stage.position) {
+            (Some(RunnerKind::Source), _) => {
+                from.push(format!("source {file}"));
+                group = stored_as.to_string();
+                PartKind::Source
+            }
+            (Some(RunnerKind::Sink), _) => {
+                to.push(format!("sink {file}"));
+                PartKind::Sink
+            }
+            (None, Position::Stream) => PartKind::Stage,
+            (None, Position::Ingest) => PartKind::Ingest,
+            (None, Position::View) => {
+                to = vec![stage.name.clone()];
+                PartKind::View
+            }
+        };
+        let dead_letter = match &stage.on_error {
+            OnErrorSpec::DeadLetter { topic, .. } => Some(topic.clone()),
+            OnErrorSpec::Stop | OnErrorSpec::Skip => None,
+        };
+        Self {
+            pipeline: spec.name.clone(),
+            name: stage.name.clone(),
+            kind,
+            stored_as,
+            group,
+            from,
+            to,
+            dead_letter,
+            was: stage.was.clone(),
+            place: stage.place,
+            is_transactional: stage.delivery == Delivery::ExactlyOnce,
+            work: format!("{plugins:?}"),
+        }
+    }
+
+    /// True for a source, a stage and a sink.
+    pub(super) fn has_progress(&self) -> bool {
+        !self.group.is_empty()
+    }
+
+    /// Returns all that it writes.
+    pub(super) fn outputs(&self) -> impl Iterator<Item = &String> {
+        self.to.iter().chain(&self.dead_letter)
+    }
+
+    /// Returns its name as a file of `pipeline` writes it.
+    pub(super) fn name_in(&self, pipeline: &str) -> String {
+        match self.pipeline == pipeline {
+            true => self.name.clone(),
+            false => format!("{}/{}", self.pipeline, self.name),
+        }
+    }
+
+    /// Returns its kind and name, for a message about `pipeline`.
+    pub(super) fn label_in(&self, pipeline: &str) -> String {
+        let kind = match self.kind {
+            PartKind::Source => "source",
+            PartKind::Stage => "stage",
+            PartKind::Sink => "sink",
+            PartKind::Ingest => "ingest",
+            PartKind::View => "view",
+        };
+        format!("{kind} {:?}", self.name_in(pipeline))
+    }
+}
+
+/// Pairs of an input and an output of the same part.
+pub(super) struct Flow<'a>(Vec<(&'a String, &'a String)>);
+
+impl<'a> Flow<'a> {
+    pub(super) fn of(parts: impl IntoIterator<Item = &'a Part>) -> Self {
+        // An ingest does not read what its topic has.
+        let parts = parts.into_iter().filter(|part| part.kind != PartKind::Ingest);
+        let steps =
+            |part: &'a Part| part.from.iter().flat_map(|from| part.outputs().map(move |to| (from, to)));
+        Self(parts.flat_map(steps).collect())
+    }
+
+    /// Returns these topics, and all that their records reach.
+    pub(super) fn downstream(&self, topics: impl IntoIterator<Item = &'a String>) -> BTreeSet<&'a String> {
+        reach(topics, self.0.iter().copied())
+    }
+
+    /// Returns these topics, and all whose records reach them.
+    pub(super) fn upstream(&self, topics: impl IntoIterator<Item = &'a String>) -> BTreeSet<&'a String> {
+        reach(topics, self.0.iter().map(|&(from, to)| (to, from)))
+    }
+}
+
+fn reach<'a>(
+    topics: impl IntoIterator<Item = &'a String>,
+    steps: impl Iterator<Item = (&'a String, &'a String)> + Clone,
+) -> BTreeSet<&'a String> {
+    let mut reached = BTreeSet::new();
+    let mut open: Vec<&String> = topics.into_iter().collect();
+    while let Some(topic) = open.pop() {
+        if reached.insert(topic) {
+            open.extend(steps.clone().filter(|(from, _)| *from == topic).map(|(_, to)| to));
+        }
+    }
+    reached
+}

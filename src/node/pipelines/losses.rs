@@ -1,0 +1,127 @@
+//! Warns of changes after which a stage does not continue with its state, so that totals begin at zero, or open windows
+//! and waiting records are never written.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use millstream_runtime::pipeline::{BUILTIN, Pipeline, PipelineSpec, Problem, Severity, StageDefinition};
+use millstream_runtime::state::is_event_timer;
+use tokio::time::{Instant, timeout_at};
+
+use super::Pipelines;
+use super::flow::Part;
+use super::reset::{CLIENT_ID, PRINCIPAL, partitions_of};
+use crate::client::{Cluster, each_keyed_record};
+use crate::node::document::problem_of;
+
+/// How long the changelogs of a pipeline are searched for timers.
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(10);
+/// The built-in plugins with timers. No other plugin continues their work.
+const WITH_TIMERS: [&str; 2] = ["aggregate", "join"];
+
+impl Pipelines {
+    /// Returns warnings about the state that the stages of `before` leave behind. `after` is the new file, or none if
+    /// the pipeline is deleted.
+    pub(super) async fn check_losses(
+        &self,
+        before: &PipelineSpec,
+        after: Option<(&PipelineSpec, &Pipeline)>,
+    ) -> Vec<Problem> {
+        let (pipeline, deadline) = (&before.name, Instant::now() + SEARCH_TIME_MAX);
+        let new_parts = after.map(|(spec, _)| Part::all_of(spec)).unwrap_or_default();
+        let mut warnings = Vec::new();
+        let mut warn =
+            |message, remedy| warnings.push(problem_of(pipeline, Severity::Warning, message, Some(remedy)));
+        let mut with_state = Part::all_of(before);
+        with_state.retain(|old| {
+            self.has_changelog(pipeline, &old.name) && !self.runtime.is_stateless(pipeline, &old.name)
+        });
+        for old in &with_state {
+            let name = &old.name;
+            let same = new_parts.iter().find(|part| part.stored_as == old.stored_as);
+            let change = match same.zip(after) {
+                Some((part, (spec, checked))) => {
+                    let has_state =
+                        checked.stages.iter().any(|stage| stage.name == part.name && stage.has_state());
+                    let (Some(was), Some(now)) = (stage_of(before, name), stage_of(spec, &part.name)) else {
+                        continue;
+                    };
+                    if has_state
+                        && timer_plugin(before, was).is_none_or(|of| timer_plugin(spec, now) == Some(of))
+                    {
+                        // With `by`, it keeps the offsets of its repartition topic.
+                        if now.repartition.is_none()
+                            && !part.from.iter().any(|topic| old.from.contains(topic))
+                        {
+                            warn(
+                                format!("stage {name:?} reads other topics now, so it begins with an empty state"),
+                                "to keep its totals and open windows, leave one of its old topics in \"from\"".to_owned(),
+                            );
+                        }
+                        continue;
+                    }
+                    "loses its plugin with state"
+                }
+                None => {
+                    if let Some(heir) = new_parts.iter().find(|part| part.group == old.group) {
+                        warn(
+                            format!(
+                                "stage {:?} continues at the offsets of stage {name:?}, but without its state",
+                                heir.name
+                            ),
+                            format!("to keep the state, add \"was: {name}\""),
+                        );
+                        continue;
+                    }
+                    "is removed"
+                }
+            };
+            let has = match timeout_at(deadline, self.has_event_timers(&old.stored_as.changelog())).await {
+                Ok(Some(false)) => continue,
+                Ok(Some(true)) => "has",
+                Ok(None) | Err(_) => "may have",
+            };
+            warn(
+                format!(
+                    "stage {name:?} {change} while it {has} open windows or waiting records: their results will be lost"
+                ),
+                format!(
+                    "to write them, run `millstream pipeline flush {pipeline}` first; the state stays, so you can apply \
+                     the old file again for that"
+                ),
+            );
+        }
+        warnings
+    }
+
+    /// True if a changelog has timers that wait for event time; none if it can't be read. The changelog tells that
+    /// also while the stage is paused, or runs on other brokers.
+    async fn has_event_timers(&self, changelog: &str) -> Option<bool> {
+        let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), CLIENT_ID, PRINCIPAL));
+        let partitions = partitions_of(&self.broker.metadata().image(), std::iter::once(changelog));
+        for partition in partitions {
+            let mut timers = HashSet::new();
+            let note = |key: &[u8], value: Option<&[u8]>| match value {
+                _ if !is_event_timer(key) => {}
+                Some(_) => _ = timers.insert(key.to_vec()),
+                None => _ = timers.remove(key),
+            };
+            each_keyed_record(&cluster, &partition, note).await.ok()?;
+            if !timers.is_empty() {
+                return Some(true);
+            }
+        }
+        Some(false)
+    }
+}
+
+fn stage_of<'a>(spec: &'a PipelineSpec, name: &str) -> Option<&'a StageDefinition> {
+    spec.stages.iter().find(|stage| stage.name == name)
+}
+
+/// Returns the built-in plugin with timers that a stage uses.
+fn timer_plugin<'a>(spec: &'a PipelineSpec, stage: &StageDefinition) -> Option<&'a str> {
+    let used = spec.plugins.iter().filter(|plugin| stage.plugins.iter().any(|used| used.name == plugin.name));
+    used.filter_map(|plugin| plugin.file.strip_prefix(BUILTIN)).find(|name| WITH_TIMERS.contains(name))
+}

@@ -1,0 +1,255 @@
+//! What a reset means for the stages behind the ones that go back.
+//!
+//! If a whole pipeline is reset, its stages write the topics between them again. So the readers of these topics skip
+//! what is there, and begin without state. That would lose records that others have written to such a topic. Then the
+//! topic counts as an input: it is read again, and the parts that write it stay where they are.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use millstream_record::RecordBatch;
+use millstream_runtime::grants::RunnerKind;
+use millstream_runtime::pipeline::{Problem, Severity, StageDefinition};
+use millstream_runtime::stage::TopicPartition;
+use tokio::time::{Instant, timeout_at};
+
+use super::Pipelines;
+use super::apply::{PipelineError, list};
+use super::flow::{Flow, Part, PartKind};
+use super::history::History;
+use super::reset::{Planned, RETRY_TIME_MAX, ResetError, ResetOffset, partitions_of};
+use crate::client::{ClientError, Cluster, each_batch, high_watermarks, retry};
+use crate::node::document::problem_of;
+use crate::node::ports::NodeConnector;
+use crate::position::Position;
+
+/// How long the topics between stages are searched for the records of producers.
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(30);
+
+pub(super) struct Replay {
+    pipeline: String,
+    /// The parts of all pipelines.
+    parts: Vec<Part>,
+    /// The parts that are not reset, by their names in the file.
+    kept: BTreeSet<String>,
+    /// The topics whose readers skip what is there.
+    pub(super) rewritten: BTreeSet<String>,
+    pub(super) warnings: Vec<Problem>,
+}
+
+impl Replay {
+    pub(super) fn keeps(&self, stage: &StageDefinition) -> bool {
+        self.kept.contains(stage.name_in_file())
+    }
+
+    fn own(&self) -> impl Iterator<Item = &Part> {
+        self.parts.iter().filter(|part| part.pipeline == self.pipeline && part.has_progress())
+    }
+
+    fn part_of(&self, stage: &StageDefinition) -> Option<&Part> {
+        self.own().find(|part| part.name == stage.name_in_file())
+    }
+
+    /// Returns the topics that are written again on the way from one part that is reset to another.
+    fn topics_between(&self) -> BTreeSet<String> {
+        let flow = Flow::of(&self.parts);
+        let reset = || self.own().filter(|part| !self.kept.contains(&part.name));
+        let written = flow.downstream(reset().flat_map(Part::outputs));
+        let read = flow.upstream(reset().flat_map(|part| &part.from));
+        written.intersection(&read).map(|topic| (*topic).clone()).collect()
+    }
+
+    /// True if a part writes the topic that does not write its records again.
+    fn has_other_writer(&self, topic: &String, between: &BTreeSet<String>) -> bool {
+        self.parts.iter().any(|part| match part.kind {
+            PartKind::Ingest => part.dead_letter.as_ref() == Some(topic),
+            _ if !part.outputs().any(|output| output == topic) => false,
+            _ if part.pipeline == self.pipeline && part.has_progress() => self.kept.contains(&part.name),
+            _ => !part.from.iter().all(|input| between.contains(input)),
+        })
+    }
+
+    /// Leaves the parts in front of a topic where they are.
+    fn keep_writers(&mut self, topic: &String) {
+        let upstream = Flow::of(&self.parts).upstream([topic]);
+        let writers = self.own().filter(|part| part.outputs().any(|output| upstream.contains(output)));
+        let names: Vec<String> = writers.map(|part| part.name.clone()).collect();
+        let message = format!(
+            "not reset: {}; topic {topic} also has records of others, so it is read again as it is",
+            list(&names)
+        );
+        let remedy =
+            "to process the input in front of it again, give the others a topic of their own".to_owned();
+        self.warn(message, remedy);
+        self.kept.extend(names);
+    }
+
+    fn warn(&mut self, message: String, remedy: String) {
+        self.warnings.push(problem_of(&self.pipeline, Severity::Warning, message, Some(remedy)));
+    }
+
+    /// Moves the readers of rewritten topics to their ends, and puts them first: if the reset is interrupted, the
+    /// stages in front of them still go back when it is repeated.
+    pub(super) async fn skip_rewritten(
+        &self,
+        planned: &mut [Planned],
+        to: Position,
+    ) -> Result<(), ResetError> {
+        if self.rewritten.is_empty() {
+            return Ok(());
+        }
+        for Planned { stage, group, offsets, .. } in planned.iter_mut() {
+            for offset in offsets {
+                if !self.rewritten.contains(&offset.topic) {
+                    continue;
+                }
+                let of =
+                    [TopicPartition { topic: offset.topic.as_str().into(), partition: offset.partition }];
+                // The marker of the last transaction may still be on its way.
+                let ends = retry(RETRY_TIME_MAX, || high_watermarks(&group.cluster, &of)).await;
+                offset.to = ends.map_err(|error| ResetError::of(stage, error.to_port_error()))?[&of[0]];
+            }
+        }
+        let flow = Flow::of(&self.parts);
+        let going_back = planned.iter().filter(|reset| to == Position::Beginning || reset.goes_back());
+        let again = flow
+            .downstream(going_back.filter_map(|reset| self.part_of(&reset.stage)).flat_map(Part::outputs));
+        let inputs = |reset: &Planned| self.part_of(&reset.stage).into_iter().flat_map(|part| &part.from);
+        for reset in planned.iter_mut() {
+            reset.begins_anew = inputs(reset).any(|input| again.contains(input));
+        }
+        planned.sort_by_cached_key(|reset| {
+            let upstream = flow.upstream(inputs(reset));
+            std::cmp::Reverse(upstream.iter().filter(|topic| self.rewritten.contains(**topic)).count())
+        });
+        Ok(())
+    }
+}
+
+impl Planned {
+    /// True if it writes outputs again.
+    fn goes_back(&self) -> bool {
+        self.stage.runner == Some(RunnerKind::Source) || self.offsets.iter().any(ResetOffset::goes_back)
+    }
+}
+
+impl Pipelines {
+    /// Finds the parts that stay and the topics that are written again. There are none unless `is_whole`.
+    pub(super) async fn plan_replay(
+        &self,
+        cluster: &Arc<Cluster<NodeConnector>>,
+        pipeline: &str,
+        is_whole: bool,
+    ) -> Result<Replay, ResetError> {
+        let mut replay = Replay {
+            pipeline: pipeline.to_owned(),
+            parts: Part::applied(&self.broker.metadata().image()),
+            kept: BTreeSet::new(),
+            rewritten: BTreeSet::new(),
+            warnings: Vec::new(),
+        };
+        if !is_whole {
+            return Ok(replay);
+        }
+        let deadline = Instant::now() + SEARCH_TIME_MAX;
+        for topic in replay.topics_between() {
+            match timeout_at(deadline, self.has_records_of_producers(cluster, &replay.parts, &topic)).await {
+                Ok(Ok(false)) => {}
+                Ok(Ok(true)) => replay.keep_writers(&topic),
+                Ok(Err(error)) => {
+                    return Err(ResetError::Unavailable { stage: pipeline.to_owned(), error: error.to_port_error() });
+                }
+                Err(_) => replay.warn(
+                    format!("topic {topic} is too large to search it for records of producers: they would be skipped"),
+                    "if it has any, produce them again".to_owned(),
+                ),
+            }
+        }
+        loop {
+            let between = replay.topics_between();
+            match between.iter().find(|topic| replay.has_other_writer(topic, &between)) {
+                Some(topic) => replay.keep_writers(topic),
+                None => return Ok(Replay { rewritten: between, ..replay }),
+            }
+        }
+    }
+
+    /// True if the topic has a batch that no part of a pipeline can have written. These always have a producer id, and
+    /// most of them a transaction.
+    async fn has_records_of_producers(
+        &self,
+        cluster: &Arc<Cluster<NodeConnector>>,
+        parts: &[Part],
+        topic: &String,
+    ) -> Result<bool, ClientError> {
+        let image = self.broker.metadata().image();
+        if image.topic(topic).is_none() {
+            return Ok(false);
+        }
+        let former = History::of_all(&image).parts;
+        let writes = |part: &Part| part.outputs().any(|output| output == topic);
+        let is_transactional = parts.iter().chain(&former).all(|part| part.is_transactional || !writes(part));
+        let find = |batch: &RecordBatch<'_>| {
+            let is_foreign = batch.producer_id() < 0 || (is_transactional && !batch.is_transactional());
+            Ok(if is_foreign { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        };
+        for partition in partitions_of(&image, std::iter::once(topic.as_str())) {
+            if each_batch(cluster, &partition, find).await?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Warns of the records that will count twice after a reset, and notes the topics that will have them twice.
+    pub(super) async fn note_duplicates(
+        &self,
+        replay: &mut Replay,
+        planned: &[Planned],
+    ) -> Result<(), PipelineError> {
+        let (image, pipeline) = (self.broker.metadata().image(), replay.pipeline.clone());
+        let id_of = |topic: &String| Some(image.topic(topic)?.id.to_string());
+        let earlier = History::of_all(&image).rewritten;
+        for reset in planned {
+            let read_again =
+                reset.offsets.iter().filter(|offset| offset.goes_back()).map(|offset| &offset.topic);
+            let twice = read_again.filter(|topic| id_of(topic).is_some_and(|id| earlier.contains(&id)));
+            for topic in twice.collect::<BTreeSet<_>>() {
+                let name = reset.stage.name_in_file();
+                replay.warn(
+                    format!("an earlier reset has written records of topic {topic} twice, and {name:?} may read both"),
+                    "to count each record once, reset the whole pipeline that writes the topic".to_owned(),
+                );
+            }
+        }
+        let going_back = planned.iter().filter(|reset| reset.goes_back() || reset.begins_anew);
+        let outputs = going_back.filter_map(|reset| replay.part_of(&reset.stage)).flat_map(Part::outputs);
+        let again = Flow::of(&replay.parts).downstream(outputs);
+        let ids: Vec<String> = again.iter().filter_map(|topic| id_of(topic)).collect();
+        let is_reset = |part: &Part| planned.iter().any(|reset| replay.part_of(&reset.stage) == Some(part));
+        let readers = replay.parts.iter().filter(|part| part.has_progress() && !is_reset(part));
+        let readers: Vec<&Part> =
+            readers.filter(|part| part.from.iter().any(|input| again.contains(input))).collect();
+        if !readers.is_empty() {
+            let labels: Vec<String> = readers.iter().map(|part| part.label_in(&pipeline)).collect();
+            let remedy = match readers.iter().all(|part| part.pipeline == pipeline) {
+                true => format!("to count each record once, pause and reset the whole pipeline: `millstream pipeline reset {pipeline} --to POSITION`"),
+                false => "to count each record once, pause these before you resume, and reset each first to `beginning`, \
+                          which deletes its state, and then to `end`"
+                    .to_owned(),
+            };
+            replay.warn(
+                format!("{} will get records a second time, and count them twice", list(&labels)),
+                remedy,
+            );
+        }
+        self.change_history(&pipeline, |history| {
+            let exists: BTreeSet<String> = image.topics().map(|topic| topic.id.to_string()).collect();
+            history.rewritten.extend(ids);
+            history.rewritten.retain(|id| exists.contains(id));
+        })
+        .await
+    }
+}
