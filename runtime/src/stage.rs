@@ -35,6 +35,7 @@ mod open_states;
 mod port;
 mod rejections;
 mod repartition;
+mod skipped;
 mod spec;
 mod stamps;
 mod status;
@@ -61,6 +62,7 @@ pub use port::{
     RunnerPort, SeekTo, StagePort, TopicPartition,
 };
 pub use repartition::{REPARTITION_PREFIX, SOURCE_HEADER, repartition_topic};
+pub use skipped::SkipReporter;
 pub use spec::{
     Delivery, KeyUse, OnError, PLUGINS_MAX, Previous, RetryPolicy, RunnerSpec, StagePlugin, StageSpec,
     TOPICS_MAX, plugin_principal,

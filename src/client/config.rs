@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_runtime::stage::SkipReporter;
+
 /// How many answers are fetched ahead of the stage, including the one that is in flight. If the partitions have
 /// several leaders, each of them has another request in flight.
 pub(crate) const FETCHES_AHEAD_MAX: usize = 2;
@@ -64,6 +66,7 @@ pub(crate) struct PortConfig {
     pub(crate) topics: Vec<Arc<str>>,
     /// The changelog of a stage with state. Its replicas decide which broker gets a partition.
     pub(crate) changelog: Option<Arc<str>>,
+    pub(crate) skips: SkipReporter,
     /// After this time without a heartbeat, the group removes the member.
     pub(crate) session_timeout: Duration,
     /// How long a stage may take to finish its batches in flight before a rebalance.
@@ -80,6 +83,7 @@ impl PortConfig {
             group_instance_id: None,
             topics,
             changelog: None,
+            skips: SkipReporter::default(),
             session_timeout: Duration::from_secs(10),
             rebalance_timeout: Duration::from_secs(30),
         }

@@ -16,7 +16,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millstream_runtime::stage::{FetchedPartition, SeekTo, TopicPartition};
+use millstream_runtime::stage::{FetchedPartition, SeekTo, SkipReporter, TopicPartition};
 use millstream_wire::{ApiKey, ErrorCode};
 use tokio::time::Instant;
 
@@ -44,6 +44,7 @@ pub(crate) struct Fetcher<C: Connector> {
     positions: VecDeque<Position>,
     /// At most one request to each leader.
     requests: Vec<LeaderRequest>,
+    pub(super) skips: SkipReporter,
 }
 
 impl<C: Connector> Fetcher<C> {
@@ -59,7 +60,7 @@ impl<C: Connector> Fetcher<C> {
         // The member joins again when the missing topics exist.
         let known = partitions.iter().filter(|partition| topics.exists(&partition.topic));
         let positions = known.map(position).collect();
-        Self { cluster, topics, positions, requests: Vec::new() }
+        Self { cluster, topics, positions, requests: Vec::new(), skips: SkipReporter::default() }
     }
 
     /// Continues a partition from another position.
@@ -157,7 +158,12 @@ impl<C: Connector> Fetcher<C> {
         match answer {
             Ok(Answer::Records(answers)) => return self.accept_records(request, answers, now),
             Ok(Answer::Offsets(found)) => {
-                asked.for_each(|position| accept_offset(position, found.get(&position.partition), now));
+                for position in asked {
+                    accept_offset(position, found.get(&position.partition), now);
+                    if let Some(skipped) = position.take_skipped() {
+                        self.skips.report(&position.partition, skipped);
+                    }
+                }
             }
             Err(error) if error.is_retriable() => {
                 tracing::debug!(broker = request.leader, %error, "its partitions can't be read now");
@@ -238,6 +244,7 @@ fn accept_partition(
         ErrorCode::OFFSET_OUT_OF_RANGE => {
             tracing::warn!(%topic, partition = index, offset, "the position is out of range: reading from the beginning");
             position.place = Place { offset: None, begin: TIMESTAMP_EARLIEST };
+            position.out_of_range = Some(offset);
             return Ok(None);
         }
         code if code.is_retriable() => {

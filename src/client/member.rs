@@ -267,6 +267,7 @@ impl<C: Connector> Member<C> {
         let Membership { partitions, topics, .. } = &owned.membership;
         let mut fetcher =
             Fetcher::new(Arc::clone(&self.group.cluster), Arc::clone(topics), partitions, &committed);
+        fetcher.skips = self.group.config.skips.clone();
         let mut backoff = Backoff::new(RETRY_TIMEOUT);
         let (serial, mut seek) = (owned.serial, 0);
         loop {

@@ -45,6 +45,7 @@ impl PortFactory for LocalPorts {
             writes_as: request.writes_as.clone(),
             group_instance_id: Some(instance_id(&client_id, request.task, self.0.node_id)),
             changelog: request.changelog.clone(),
+            skips: request.skips.clone(),
             ..PortConfig::new(&client_id, &request.group, request.from.clone())
         };
         let (connector, tasks) = (&self.0, &self.0.tasks);

@@ -235,6 +235,23 @@ fn results_with_old_timestamps_stay_for_the_retention_of_their_topic() {
     assert!(node.stop().status.success());
 }
 
+#[test]
+fn the_status_shows_input_that_was_deleted_before_it_was_read() {
+    let node = Node::start_with(Settings::default().with("log.retention.check.interval.ms", "50"));
+    change(&node, TOTALS);
+    sell(&node, "in", &[1]);
+    check_total(&node, 1, 1);
+    pipeline(&node, &["pause", "p/copy"]);
+    pipeline(&node, &["reset", "p/copy", "--to", "end"]);
+    sell_at(&node, "in", &[2], Some(LONG_AGO_MS));
+    assert!(until(|| start_of(&node, "in", 0) == 1), "{}", node.stderr());
+    pipeline(&node, &["resume", "p"]);
+    let deleted =
+        "records of topic in were deleted before they were read, last at offsets 0 to 0 of partition 0";
+    assert!(until(|| admin(&node, &["status"]).stdout.contains(deleted)), "{:#}", status(&node));
+    assert!(node.stop().status.success());
+}
+
 fn start_of(node: &Node, topic: &str, partition: i32) -> i64 {
     consumer(node).fetch_watermarks(topic, partition, PATIENCE).expect("the node answers").0
 }

@@ -76,7 +76,7 @@ pub(crate) async fn run_runner(
     let mut port_task = PortTask {
         factory,
         stop: stop.clone(),
-        request: PortRequest::of(&shared.spec, task),
+        request: PortRequest::of_task(&shared, task),
         port: None,
         receiver,
         undelivered: None,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::skipped::SkipReporter;
 use super::spec::{Delivery, StageSpec};
 use super::stored_name::StoredName;
 use super::topic::TopicInfo;
@@ -164,6 +165,8 @@ pub struct PortRequest {
     /// The principal that reads and commits, and the one that writes.
     pub reads_as: String,
     pub writes_as: String,
+    /// Gets the offsets that were deleted before the member has read them.
+    pub skips: SkipReporter,
 }
 
 impl PortRequest {
@@ -179,6 +182,7 @@ impl PortRequest {
             changelog: spec.has_state().then(|| spec.stored_name().changelog().into()),
             reads_as: spec.reads_as(),
             writes_as: spec.writes_as(),
+            skips: SkipReporter::default(),
         }
     }
 }

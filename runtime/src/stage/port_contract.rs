@@ -78,6 +78,7 @@ fn member(stage: &str, from: &[&str], delivery: Delivery) -> PortRequest {
         changelog: None,
         reads_as: PRINCIPAL.to_owned(),
         writes_as: PRINCIPAL.to_owned(),
+        skips: super::SkipReporter::default(),
     }
 }
 

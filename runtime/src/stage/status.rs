@@ -356,7 +356,6 @@ impl StageShared {
     }
 
     /// Shows a warning in the status, in the place of the last one with this key. `None` removes it.
-    #[allow(dead_code, reason = "only plugins have warnings so far")]
     pub(crate) fn set_warning(&self, key: &str, warning: Option<String>) {
         self.warnings.set(key, warning);
     }

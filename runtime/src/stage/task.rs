@@ -64,7 +64,7 @@ pub(crate) async fn run_stage(
         let ended = tokio::select! {
             biased;
             () = stop.cancelled() => Ended::Stopped,
-            opened = factory.open(PortRequest::of(&shared.spec, task)) => match opened {
+            opened = factory.open(PortRequest::of_task(&shared, task)) => match opened {
                 Ok(port) => with_port(&shared, port, task, &mut owned, &stop).await,
                 Err(error) => ended_by(error),
             },

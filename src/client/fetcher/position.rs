@@ -1,6 +1,6 @@
 //! The position of a partition: the offset from which it is read next.
 
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
 use millstream_runtime::stage::{SeekTo, TopicPartition};
@@ -31,6 +31,8 @@ pub(super) struct Position {
     pub(super) retry_at: Option<Instant>,
     /// The timestamps of its last fetch, if it has more records.
     pub(super) backlog: Option<RangeInclusive<i64>>,
+    /// The offset that the partition did not have, until the next one is known.
+    pub(super) out_of_range: Option<i64>,
     /// The last wait after an error.
     retry_after: Duration,
 }
@@ -38,7 +40,15 @@ pub(super) struct Position {
 impl Position {
     pub(super) fn new(partition: TopicPartition, offset: Option<i64>) -> Self {
         let place = Place { offset, begin: TIMESTAMP_EARLIEST };
-        Self { partition, place, paused: false, retry_at: None, backlog: None, retry_after: Duration::ZERO }
+        Self {
+            partition,
+            place,
+            paused: false,
+            retry_at: None,
+            backlog: None,
+            out_of_range: None,
+            retry_after: Duration::ZERO,
+        }
     }
 
     pub(super) fn is_due(&self, now: Instant) -> bool {
@@ -55,6 +65,13 @@ impl Position {
         };
         (self.place, self.paused, self.retry_at) = (Place { offset, begin }, paused, None);
         self.backlog = None;
+        self.out_of_range = None;
+    }
+
+    /// Returns the offsets that were deleted before they were read, once their end is known.
+    pub(super) fn take_skipped(&mut self) -> Option<Range<i64>> {
+        let next = self.place.offset?;
+        Some(self.out_of_range.take()?..next).filter(|skipped| !skipped.is_empty())
     }
 
     /// Delays the next attempt to read the partition.

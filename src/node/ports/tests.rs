@@ -107,6 +107,7 @@ fn each_task_has_a_transactional_id_of_its_own() {
                 changelog: None,
                 reads_as: String::new(),
                 writes_as: String::new(),
+                skips: millstream_runtime::stage::SkipReporter::default(),
             };
             let id = transactional_id(&request, BrokerId(node_id));
             assert!(ids.insert(id.clone()), "{id} is there twice");
