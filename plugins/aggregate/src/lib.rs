@@ -63,6 +63,22 @@ struct Aggregate {
     memory: Memory,
     made_with: MadeWith,
     emit: Emit,
+    bounds: Bounds,
+}
+
+/// The bounds of the last window that was written, and their JSON. Most outputs have those of the one before.
+#[derive(Default)]
+struct Bounds(Option<(i64, i64)>, String);
+
+impl Bounds {
+    fn write(&mut self, start: i64, end: i64, json: &mut String) -> Result<()> {
+        if self.0.replace((start, end)) != Some((start, end)) {
+            self.1.clear();
+            write!(self.1, r#""start":{start},"end":{end}"#)?;
+        }
+        json.push_str(&self.1);
+        Ok(())
+    }
 }
 
 /// The totals of each group.
@@ -92,7 +108,7 @@ impl Transform for Aggregate {
             Some(window) => Memory::Windows(Box::new(windows(window, &summary)?)),
             None => Memory::Always(open(TOTALS)?),
         };
-        Ok(Self { fields, expected, groups, summary, memory, made_with, emit })
+        Ok(Self { fields, expected, groups, summary, memory, made_with, emit, bounds: Bounds::default() })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
@@ -140,7 +156,7 @@ impl Aggregate {
 
     /// Writes the result of a group.
     fn put(
-        &self,
+        &mut self,
         record: &Record<'_>,
         key: &[u8],
         window: Option<(i64, i64)>,
@@ -152,7 +168,7 @@ impl Aggregate {
             self.groups.begin_output(key, &mut json).ok_or_else(|| made_with::changed("another `by`"))?;
         if let Some((start, end)) = window {
             json.push_str(if json.ends_with('{') { "" } else { "," });
-            write!(json, r#""start":{start},"end":{end}"#)?;
+            self.bounds.write(start, end, &mut json)?;
         }
         self.summary.write(totals, &mut json);
         json.push('}');

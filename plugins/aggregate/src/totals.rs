@@ -6,7 +6,7 @@
 use std::fmt;
 use std::rc::Rc;
 
-use serde::de::{Deserializer, Error, MapAccess, Visitor};
+use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, Visitor};
 use serde::ser::SerializeMap as _;
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -159,6 +159,29 @@ impl<'de> Deserialize<'de> for Totals {
     }
 }
 
+/// Reads the name of a total, without a `String` in between.
+struct Name;
+
+impl<'de> DeserializeSeed<'de> for Name {
+    type Value = Rc<str>;
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Rc<str>, D::Error> {
+        deserializer.deserialize_str(self)
+    }
+}
+
+impl Visitor<'_> for Name {
+    type Value = Rc<str>;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a name")
+    }
+
+    fn visit_str<E: Error>(self, name: &str) -> Result<Rc<str>, E> {
+        Ok(name.into())
+    }
+}
+
 struct TotalsVisitor;
 
 impl<'de> Visitor<'de> for TotalsVisitor {
@@ -176,7 +199,7 @@ impl<'de> Visitor<'de> for TotalsVisitor {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Totals, A::Error> {
         let mut all = Vec::with_capacity(1);
         let mut is_written = false;
-        while let Some(name) = map.next_key::<String>()? {
+        while let Some(name) = map.next_key_seed(Name)? {
             let amount = match Kind::ALL.into_iter().find(|kind| name.starts_with(kind.word())) {
                 Some(Kind::Count) => Amount::Count(map.next_value()?),
                 Some(Kind::Sum) => Amount::Sum(map.next_value()?),
@@ -186,13 +209,13 @@ impl<'de> Visitor<'de> for TotalsVisitor {
                     let histogram = Histogram::parse(map.next_value()?);
                     Amount::Histogram(histogram.ok_or_else(|| Error::custom("a histogram can't be read"))?)
                 }
-                None if name == WRITTEN => {
+                None if *name == *WRITTEN => {
                     is_written = map.next_value()?;
                     continue;
                 }
                 None => return Err(Error::custom(format_args!("{name:?} is not a total"))),
             };
-            all.push(Total { name: name.into(), amount });
+            all.push(Total { name, amount });
         }
         Ok(Totals { all: Rc::new(all), is_written })
     }
