@@ -12,8 +12,7 @@ use crate::{Error, Result};
 /// The clock that makes a timer due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Clock {
-    /// The timestamps of the partition's records. The timer is due after the batch that has the first record with its
-    /// time or a later one, so it waits while no records come.
+    /// The stage's event time: see [`Timers::event_time`].
     Event,
     /// The clock of the node.
     Wall,
@@ -116,7 +115,8 @@ impl Timers {
         if at < 0 { Ok(()) } else { self.queue.change(clock, &key, at, false) }
     }
 
-    /// Returns the latest timestamp of the partition's records before this batch, or `None` before the first batch.
+    /// Returns the time that all partitions of producers upstream have reached, or `None` until it is known. It never goes
+    /// back. Records can be far ahead of it.
     pub fn event_time(&self) -> Result<Option<i64>> {
         self.queue.call.record()?;
         match self.queue.event_time.get() {
