@@ -140,6 +140,17 @@ fn a_join_of_two_kinds_of_clients_stops_until_it_has_by() {
 }
 
 #[test]
+fn the_state_of_a_deleted_pipeline_is_found_with_by() {
+    let node = start(COUNT);
+    send_ids(&node, "in", CRC32, 0..10);
+    check_counts(&node, 10, 1);
+    assert!(admin(&node, &["pipeline", "delete", "p"]).status.success());
+    succeed(&try_apply(&node, &format!("{COUNT}    by: id\n")));
+    send_ids(&node, "in", MURMUR2, 0..10);
+    check_counts(&node, 10, 2);
+}
+
+#[test]
 fn a_count_stops_at_another_client_even_after_a_restart() {
     let node = start(COUNT);
     send_ids(&node, "in", FNV1A, 0..10);

@@ -27,6 +27,8 @@ pub(super) struct Part {
     pub(super) dead_letter: Option<String>,
     pub(super) was: Option<StoredName>,
     pub(super) is_transactional: bool,
+    #[serde(default)]
+    pub(super) is_repartitioned: bool,
     #[serde(skip)]
     pub(super) place: Place,
     /// Equal for parts with the same plugins and settings.
@@ -93,6 +95,7 @@ impl Part {
         };
         Self {
             pipeline: spec.name.clone(),
+            is_repartitioned: stage.repartition.is_some(),
             name: stage.name.clone(),
             kind,
             stored_as,

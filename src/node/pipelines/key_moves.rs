@@ -17,6 +17,7 @@ use serde_json::Value;
 
 use super::Pipelines;
 use super::apply::PipelineError;
+use super::history::History;
 use super::repartition::{CLIENT_ID, PRINCIPAL, group_client};
 use super::reset::{RETRY_TIME_MAX, partitions_of};
 use crate::client::{ClientError, Cluster, ClusterChangelogs, high_watermarks, retry};
@@ -64,23 +65,24 @@ impl Pipelines {
 
     /// Returns an error if a stage of the new file would not find its state. Chooses the partitioners of new writers.
     pub(super) async fn keep_keys_with_state(&self, spec: &PipelineSpec) -> Result<(), PipelineError> {
-        let Some(applied) = self.spec(&spec.name) else { return Ok(()) };
+        let applied = self.spec(&spec.name);
         for reader in spec.stages.iter().filter(|stage| stage.repartition == Some(Repartition::Reader)) {
-            let old = applied
-                .stages
-                .iter()
-                .find(|old| old.stored_name(&spec.name) == reader.stored_name(&spec.name));
-            let (Some(old), Some(topic)) = (old, reader.repartition_topic()) else { continue };
+            let stored = reader.stored_name(&spec.name);
+            let running = applied.as_ref().and_then(|applied| {
+                Some((applied, applied.stages.iter().find(|old| old.stored_name(&spec.name) == stored)?))
+            });
+            let removed = self.removed_without_by(spec, reader);
+            let before = running.or(removed.as_ref().map(|old| (spec, old)));
+            let (Some((applied, old)), Some(topic)) = (before, reader.repartition_topic()) else { continue };
             let unknown = |error: String| PipelineError::State {
                 stage: reader.name.clone(),
                 error: PortError::Unavailable(error),
             };
-            let found =
-                self.partitioner_for((&applied, old), (spec, reader), topic).await.map_err(unknown)?;
+            let found = self.partitioner_for((applied, old), (spec, reader), topic).await.map_err(unknown)?;
             // Brokers of level 1 know only one.
             let Some(partitioner) = found.filter(|found| spec.level > 1 || *found == Partitioner::default())
             else {
-                return Err(refusal(&spec.name, old));
+                return Err(refusal(&spec.name, old, running.is_some()));
             };
             if partitioner != self.partitioner_of(topic) {
                 let bytes = serde_json::to_vec(&partitioner).expect("a name is JSON");
@@ -89,6 +91,21 @@ impl Pipelines {
             }
         }
         Ok(())
+    }
+
+    /// Returns the stage that this one continues, if that was removed when it had no `by`. Its plugins are not known any more,
+    /// so it gets the present ones.
+    fn removed_without_by(&self, spec: &PipelineSpec, reader: &StageDefinition) -> Option<StageDefinition> {
+        let parts = History::of_all(&self.broker.metadata().image()).parts;
+        let stored = reader.stored_name(&spec.name);
+        parts.iter().find(|part| part.stored_as == stored).filter(|part| !part.is_repartitioned)?;
+        let writer = spec.stages.iter().find(|writer| writer.repartitions_for(reader))?;
+        Some(StageDefinition {
+            from: writer.from.clone(),
+            group: writer.group.clone(),
+            repartition: None,
+            ..reader.clone()
+        })
     }
 
     /// Returns the partitioner with which the reader finds the state of the old stage; none if there is none.
@@ -246,15 +263,16 @@ fn builtin<'a>(spec: &'a PipelineSpec, stage: &'a StageDefinition, name: &str) -
     })
 }
 
-fn refusal(pipeline: &str, old: &StageDefinition) -> PipelineError {
+fn refusal(pipeline: &str, old: &StageDefinition, is_applied: bool) -> PipelineError {
     let name = &old.name;
     let message = format!(
         "the records of stage {name:?} would go to the partitions of their \"by\", but its state is in other partitions, so its \
          results would be wrong"
     );
     let first = if old.repartition.is_some() { format!("{name}.by") } else { name.clone() };
+    let restore = if is_applied { "" } else { "apply the old file, " };
     let remedy = format!(
-        "to compute its state and its outputs again, run `millstream pipeline pause {pipeline}` and `millstream pipeline reset \
+        "to compute its state and its outputs again, {restore}run `millstream pipeline pause {pipeline}` and `millstream pipeline reset \
          {pipeline}/{first} --to beginning`, apply the file again, and run `millstream pipeline resume {pipeline}`"
     );
     PipelineError::Problems(vec![problem_of(pipeline, Severity::Error, message, Some(remedy))])
