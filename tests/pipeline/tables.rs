@@ -130,8 +130,7 @@ const KEYS: usize = 20;
 fn write_keys(node: &Node) {
     let producer = producer(&node.bootstrap());
     for key in (0..KEYS).map(|number| format!("k{number}")) {
-        let value = json!({ "id": key }).to_string();
-        producer.send(BaseRecord::to("in").key(&key).payload(&value)).expect("the queue has room");
+        producer.send(BaseRecord::to("in").key(&key).payload("{}")).expect("the queue has room");
     }
     producer.flush(PATIENCE).expect("everything is acknowledged");
 }
@@ -178,7 +177,8 @@ fn a_stage_stops_before_it_counts_in_added_partitions_and_the_remedy_works() {
         expect_refusal(&pipeline(&["reset", name, "--to", "beginning"]), "by: $key");
     }
     succeed(&pipeline(&["resume", "p"]));
-    succeed(&apply_text(&node, &counting("by: id,")));
+    let applied = succeed(&apply_text(&node, &counting("by: $key,")));
+    assert!(applied["warnings"].to_string().contains("reset p/count.by"), "{applied}");
     expect_failure(&node, "run `millstream pipeline pause p`");
     assert_eq!(stored(&node, "out"), KEYS);
     succeed(&pipeline(&["pause", "p"]));
@@ -191,12 +191,21 @@ fn a_stage_stops_before_it_counts_in_added_partitions_and_the_remedy_works() {
     assert_eq!(succeed(&alter(&node, "in", "5", &[]))["warnings"], json!([]));
     write_keys(&node);
     expect_counts(&node, 3);
-    succeed(&apply_text(&node, &counting("by: id,")));
+    succeed(&apply_text(&node, &counting("by: $key,")));
     for topic in ["__by.p.count", "__state.p.count"] {
         expect_refusal(&alter(&node, topic, "9", &[]), "the node chooses its partitions");
     }
     expect_refusal(&alter(&node, "in", "4", &[]), "partitions can't be removed");
     expect_refusal(&alter(&node, "missing", "4", &[]), "missing");
     assert_eq!(succeed(&alter(&node, "in", "5", &[]))["altered"], false);
+    assert!(node.stop().status.success());
+}
+
+#[test]
+fn alter_warns_about_state_behind_other_stages() {
+    let text = counting("").replace("from: in", "from: mid").replace("{in:", "{mid: {partitions: 2}, in:");
+    let node = start(&format!("{text}  copy: {{from: in, to: mid}}\n"));
+    let warnings = succeed(&alter(&node, "in", "3", &["--dry-run"]))["warnings"].to_string();
+    assert!(warnings.contains("stage p/count has state, and can stop"), "{warnings}");
     assert!(node.stop().status.success());
 }

@@ -28,10 +28,13 @@ impl Pipelines {
     /// stops until it is reset.
     pub(super) fn check_growth(&self, spec: &PipelineSpec, pipeline: &Pipeline) -> Vec<Problem> {
         let image = self.broker.metadata().image();
+        // The topic of a new `by` does not exist yet.
+        let mut spec = spec.clone();
+        spec.topics.extend(self.repartition_topics(pipeline));
         let has_state = |stage: &&StageDefinition| {
             pipeline.stages.iter().any(|ready| ready.name == stage.name && ready.has_state())
         };
-        let grown = spec.stages.iter().filter(has_state).filter_map(|stage| outgrown(&image, spec, stage));
+        let grown = spec.stages.iter().filter(has_state).filter_map(|stage| outgrown(&image, &spec, stage));
         let problem = |grown: GrownInput| {
             let severity = if grown.is_repartitioned() { Severity::Warning } else { Severity::Error };
             problem_of(&spec.name, severity, grown.to_string(), Some(grown.remedy()))
@@ -50,12 +53,16 @@ impl Pipelines {
         let image = self.broker.metadata().image();
         let applied = applied_specs(&image);
         let stages = || applied.iter().flat_map(|spec| spec.stages.iter().map(move |stage| (spec, stage)));
-        let reads = |stage: &StageDefinition, topics: &BTreeSet<&str>| {
-            stage.from.iter().any(|(from, _)| topics.contains(from.as_str()))
+        let has_own_state = |spec: &PipelineSpec, stage: &StageDefinition| {
+            self.has_changelog(&spec.name, &stage.name)
+                && !self.runtime.is_stateless(&spec.name, &stage.name)
+                && !only_reads_tables(spec, stage)
         };
         // Views have the partitions of their topic.
         let views = image.topic(topic).into_iter().flat_map(|topic| image.views_of(topic.id));
         let grown: BTreeSet<&str> = views.map(|view| view.name.as_str()).chain([topic]).collect();
+        let passing = stages().filter(|(spec, stage)| !has_own_state(spec, stage)).map(|(_, stage)| stage);
+        let behind = topics_behind(&grown, &passing.collect::<Vec<_>>());
         let mut warnings = Vec::new();
         for (spec, stage) in stages() {
             let (pipeline, name) = (&spec.name, &stage.name);
@@ -67,16 +74,19 @@ impl Pipelines {
                     table.name
                 ));
             }
-            if reads(stage, &grown)
-                && self.has_changelog(pipeline, name)
-                && !self.runtime.is_stateless(pipeline, name)
-                && !only_reads_tables(spec, stage)
-                && !topic.starts_with(REPARTITION_PREFIX)
-            {
+            if !has_own_state(spec, stage) || topic.starts_with(REPARTITION_PREFIX) {
+                continue;
+            }
+            if reads(stage, &grown) {
                 warnings.push(format!(
                     "stage {pipeline}/{name} has state, and stops if {topic} gets more partitions, because keys move to \
                      other partitions; {}",
                     GrownInput::remedy_for(pipeline, name, false)
+                ));
+            } else if reads(stage, &behind) {
+                warnings.push(format!(
+                    "stage {pipeline}/{name} has state, and can stop if {topic} gets more partitions, because the stages \
+                     in between can move keys to other partitions; to prevent that, add \"by: $key\" to it first"
                 ));
             }
         }
@@ -121,6 +131,26 @@ pub(in crate::node) fn only_reads_tables(spec: &PipelineSpec, stage: &StageDefin
         |name: &str| spec.plugins.iter().any(|plugin| plugin.name == name && plugin.file == ENRICH);
     stage.plugins.iter().any(|used| is_enrich(&used.name))
         && !stage.tables.iter().any(|table| table.is_partitioned)
+}
+
+fn reads(stage: &StageDefinition, topics: &BTreeSet<&str>) -> bool {
+    stage.from.iter().any(|(from, _)| topics.contains(from.as_str()))
+}
+
+/// Returns these topics, and those that their records reach through these stages without a `by`.
+fn topics_behind<'a>(topics: &BTreeSet<&'a str>, stages: &[&'a StageDefinition]) -> BTreeSet<&'a str> {
+    let mut reached = topics.clone();
+    loop {
+        let known = reached.len();
+        for &stage in stages {
+            if stage.repartition.is_none() && reads(stage, &reached) {
+                reached.extend(stage.to.iter().map(|(to, _)| to.as_str()));
+            }
+        }
+        if reached.len() == known {
+            return reached;
+        }
+    }
 }
 
 fn outgrown(image: &MetadataImage, spec: &PipelineSpec, stage: &StageDefinition) -> Option<GrownInput> {
