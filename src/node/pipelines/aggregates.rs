@@ -10,6 +10,7 @@ use millstream_runtime::state::UsedFormats;
 use serde_json::Value;
 
 use super::Pipelines;
+use super::renames::name_before;
 use crate::node::document::{PipelineDocument, problem_of};
 use crate::node::versions::Versions;
 
@@ -31,8 +32,10 @@ impl Pipelines {
         };
         let Ok(applied_spec) = applied.spec() else { return Vec::new() };
         let mut problems = Vec::new();
-        for stage in spec.stages.iter().filter(|stage| self.has_changelog(&spec.name, &stage.name)) {
-            let before = applied_spec.stages.iter().find(|before| before.name == stage.name);
+        for stage in &spec.stages {
+            let name = name_before(&applied_spec, spec, &stage.name);
+            let Some(name) = name.filter(|name| self.has_changelog(&spec.name, name)) else { continue };
+            let before = applied_spec.stages.iter().find(|before| before.name == name);
             let before = before.and_then(|before| Aggregate::of(before, &applied_spec, &applied));
             let (Some(before), Some(after)) = (before, Aggregate::of(stage, spec, document)) else {
                 continue;
@@ -45,7 +48,7 @@ impl Pipelines {
             };
             // An automatic rollback has happened before it is recorded, so it can't be refused.
             let is_rollback = after.version < before.version;
-            let formats = self.runtime.state_formats(&spec.name, &stage.name);
+            let formats = self.runtime.state_formats(&spec.name, name);
             match change.without_settings(&formats, before.sha256 != after.sha256).filter(|_| !is_rollback) {
                 Some(problem) => problems.push(problem),
                 None => problems
