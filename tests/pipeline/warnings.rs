@@ -79,3 +79,24 @@ views:
     );
     assert!(node.stop().status.success());
 }
+
+#[test]
+fn removing_a_topic_of_a_join_with_waiting_records_is_a_warning() {
+    let node = Node::start();
+    let pipeline = "\
+pipeline: p
+topics: {a: {partitions: 1}, b: {partitions: 1}, c: {partitions: 1}, out: {partitions: 1}}
+stages:
+  join: {from: [a, b], plugin: builtin:join, config: {topics: [a, b], within: 1h}, to: out}
+";
+    succeed(&apply(&node, &pipeline_file(pipeline).1));
+    let producer = producer(&node.bootstrap());
+    let record = BaseRecord::to("b").key("k").payload("1");
+    producer.send(record).map_err(|(error, _)| error).expect("the queue has room");
+    assert!(until(|| stage_of(&status(&node), "join")["records_in"] == 1), "{:#}", status(&node));
+    let validate = |pipeline: &str| admin(&node, &["validate", &text(&pipeline_file(pipeline).1)]).stderr;
+    let warnings = validate(&pipeline.replace("[a, b]", "[a, c]"));
+    assert!(warnings.contains("no longer reads a topic of its join while it"), "{warnings}");
+    assert!(!validate(&pipeline.replace("1h", "2h")).contains("will be lost"));
+    assert!(node.stop().status.success());
+}

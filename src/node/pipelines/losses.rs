@@ -58,10 +58,16 @@ impl Pipelines {
                                 format!("stage {name:?} reads other topics now, so it begins with an empty state"),
                                 "to keep its totals and open windows, leave one of its old topics in \"from\"".to_owned(),
                             );
+                            continue;
                         }
-                        continue;
+                        let keeps_inputs = old.from.iter().all(|topic| part.from.contains(topic));
+                        if keeps_inputs || timer_plugin(before, was) != Some("join") {
+                            continue;
+                        }
+                        "no longer reads a topic of its join"
+                    } else {
+                        "loses its plugin with state"
                     }
-                    "loses its plugin with state"
                 }
                 None => {
                     if let Some(heir) = new_parts.iter().find(|part| part.group == old.group) {
