@@ -195,6 +195,8 @@ fn open_windows_are_not_dropped_without_a_warning() {
     let lost = "while it has open windows or waiting records: their results will be lost; to write them, run \
                 `millstream pipeline flush p` first";
     check_has(&validate(&node, &without_plugin), &format!("\"sum\" loses its plugin with state {lost}"));
+    let renamed = validate(&node, &windows.replace("sum: {from", "b: {from"));
+    assert!(renamed.contains("add \"was: sum\"") && !renamed.contains(lost), "{renamed}");
     let same_group = windows.replace("sum: {from", "b: {group: p.sum, from");
     check_has(&validate(&node, &same_group), "but without its state; to keep the state, add \"was: sum\"");
     pipeline(&node, &["pause", "p"]);

@@ -80,6 +80,11 @@ impl Pipelines {
                         );
                         continue;
                     }
+                    // A new name without `was`: that stage computes the windows again, and has its own warning.
+                    let work = (&old.from, &old.to, &old.work);
+                    if new_parts.iter().any(|part| (&part.from, &part.to, &part.work) == work) {
+                        continue;
+                    }
                     "is removed"
                 }
             };
