@@ -182,7 +182,9 @@ impl Node {
         let state_stores = Arc::new(StateStores::new(&path, Arc::clone(&runtime_clock)));
         let (stop, stop_reading) = (CancellationToken::new(), CancellationToken::new());
         let state = state_backend(&connector, Arc::clone(&state_stores), stop_reading.clone());
-        let flows = Arc::new(NodeFlows::new(Arc::clone(&broker), &connector, Arc::clone(&runtime_clock)));
+        // Its connections to other brokers last as long as the runtime, so a stop must not wait for their tasks.
+        let of_flows = Arc::new(NodeConnector::new(Arc::clone(&broker), node_id, TaskTracker::new()));
+        let flows = Arc::new(NodeFlows::new(Arc::clone(&broker), &of_flows, Arc::clone(&runtime_clock)));
         let runtime = Arc::new(
             Runtime::new(
                 LocalPorts::new(Arc::clone(&connector)),

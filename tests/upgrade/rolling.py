@@ -80,7 +80,10 @@ class Broker:
     def stop(self):
         if self.process:
             self.process.terminate()
-            self.process.wait(PATIENCE_SECONDS)
+            try:
+                self.process.wait(PATIENCE_SECONDS)
+            finally:
+                self.process.kill()
 
     def restart(self, binary, **settings):
         self.stop()
