@@ -68,8 +68,13 @@ impl Fields {
             self.grace_ms = grace_ms;
             self.review_from = Some(Vec::new());
         }
-        // An era that has no window yet is replaced.
-        self.eras.pop_if(|era| era.from.is_some_and(|from| from >= self.latest_end));
+        // An era that has no window yet is replaced, unless its start is the end of a shortened window with records.
+        if let [.., before, Era { from: Some(from), .. }] = &self.eras[..]
+            && (*from > self.latest_end
+                || (*from == self.latest_end && before.span.first_start(*from) == *from))
+        {
+            self.eras.pop();
+        }
         match self.eras.last_mut() {
             Some(era) if era.span == *span => {}
             Some(era) if era.span.is_session() && span.is_session() => era.span = span.clone(),
@@ -109,7 +114,9 @@ impl Fields {
         bounds.clear();
         for (span, from, until) in self.eras_at(time) {
             span.windows(time, |start, end| {
-                if Some(start) >= from && until.is_none_or(|until| start < until) {
+                // The last window of an era ends where the next era begins, so that no record counts twice.
+                let end = until.filter(|_| !span.is_hopping()).map_or(end, |until| end.min(until));
+                if Some(start) >= from && time < end && until.is_none_or(|until| start < until) {
                     bounds.push((start, end));
                 }
             })?;

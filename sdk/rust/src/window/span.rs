@@ -36,12 +36,7 @@ pub(super) fn millis(time: Duration) -> i64 {
 impl Span {
     /// Returns the span, or the reason why it is useless.
     pub(super) fn checked(self) -> Result<Self, &'static str> {
-        let (size, every) = match &self {
-            Self::Fixed { size, every } => (*size, *every),
-            #[cfg(feature = "calendar")]
-            Self::Calendar(calendar) => (calendar.size, calendar.every),
-            Self::Session { gap } => (*gap, *gap),
-        };
+        let (size, every) = self.size_and_every();
         if size == 0 || every == 0 {
             Err("a window is at least a millisecond long")
         } else if every > size {
@@ -51,6 +46,21 @@ impl Span {
         } else {
             Ok(self)
         }
+    }
+
+    fn size_and_every(&self) -> (i64, i64) {
+        match self {
+            Self::Fixed { size, every } => (*size, *every),
+            #[cfg(feature = "calendar")]
+            Self::Calendar(calendar) => (calendar.size, calendar.every),
+            Self::Session { gap } => (*gap, *gap),
+        }
+    }
+
+    /// True if a record belongs to several windows.
+    pub(super) fn is_hopping(&self) -> bool {
+        let (size, every) = self.size_and_every();
+        size > every
     }
 
     pub(super) fn is_session(&self) -> bool {

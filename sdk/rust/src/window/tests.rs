@@ -250,9 +250,11 @@ fn old_windows_go_on_until_new_ones_are_whole() {
     let mut harness = changed(harness, "long");
     check(&mut harness, &[13, 45, 50, 70], "~10-20:2 ~40-50:1 ~50-100:1 ~50-100:2 10-20:2 40-50:1");
     let mut harness = changed(harness, "odd");
-    // The last old window overlaps with the first new one.
-    check(&mut harness, &[99, 104, 105], "~50-100:3 ~100-150:1 ~100-150:2 ~105-112:1 50-100:3");
-    assert_eq!(closed_at(&mut harness, 150), ["105-112:1", "100-150:2"]);
+    // The last old window ends where the first new one begins, also if the change is undone then.
+    check(&mut harness, &[99, 103], "~50-100:3 ~100-105:1 50-100:3");
+    let mut harness = changed(harness, "long");
+    check(&mut harness, &[104, 105], "~100-105:2 ~105-112:1 100-105:2");
+    check(&mut harness, &[149, 150], "~147-150:1 ~150-200:1 105-112:1 147-150:1");
 }
 
 #[test]
