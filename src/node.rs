@@ -163,8 +163,7 @@ impl Node {
         exposure::check(&config, &clients, &brokers, admin.address)?;
         let runtime_clock = millstream_runtime::clock::SystemClock::shared();
         let signatures = signature_policy(&config);
-        let plugins = Plugins::open(&path.join("plugins"), signatures, Arc::clone(&runtime_clock))?;
-        let plugins = Arc::new(plugins);
+        let plugins = Arc::new(Plugins::open(&path.join("plugins"), signatures, Arc::clone(&runtime_clock))?);
         let node_id = config.id();
         let engine = Arc::new(PluginEngine::new(engine_config(&config)?));
         let watch_dir = config.plugin_watch_dir.clone();
@@ -182,9 +181,7 @@ impl Node {
         let state_stores = Arc::new(StateStores::new(&path, Arc::clone(&runtime_clock)));
         let (stop, stop_reading) = (CancellationToken::new(), CancellationToken::new());
         let state = state_backend(&connector, Arc::clone(&state_stores), stop_reading.clone());
-        // Its connections to other brokers last as long as the runtime, so a stop must not wait for their tasks.
-        let of_flows = Arc::new(NodeConnector::new(Arc::clone(&broker), node_id, TaskTracker::new()));
-        let flows = Arc::new(NodeFlows::new(Arc::clone(&broker), &of_flows, Arc::clone(&runtime_clock)));
+        let flows = Arc::new(NodeFlows::new(Arc::clone(&broker), node_id, Arc::clone(&runtime_clock)));
         let runtime = Arc::new(
             Runtime::new(
                 LocalPorts::new(Arc::clone(&connector)),

@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join_all};
+use millstream_broker::ids::BrokerId;
 use millstream_broker::metadata::MetadataImage;
 use millstream_broker::run::RunningBroker;
 use millstream_runtime::clock::SharedClock;
@@ -11,6 +12,7 @@ use millstream_runtime::pipeline::{PipelineSpec, flow_to};
 use millstream_runtime::stage::TopicPartition;
 use millstream_runtime::time::{Flow, Flows, Reading, Readings, TimeNote};
 use serde::{Deserialize, Serialize};
+use tokio_util::task::TaskTracker;
 
 use super::document::PIPELINE;
 use super::pipelines::{applied_specs, partitions_of, pauses_of};
@@ -49,12 +51,10 @@ pub(super) struct NodeFlows {
 }
 
 impl NodeFlows {
-    pub(super) fn new(
-        broker: Arc<RunningBroker>,
-        connector: &Arc<NodeConnector>,
-        clock: SharedClock,
-    ) -> Self {
-        let cluster = Arc::new(Cluster::new(Arc::clone(connector), CLIENT_ID, PRINCIPAL));
+    pub(super) fn new(broker: Arc<RunningBroker>, node_id: BrokerId, clock: SharedClock) -> Self {
+        // Its connections to other brokers last as long as the runtime, so a stop must not wait for their tasks.
+        let connector = NodeConnector::new(Arc::clone(&broker), node_id, TaskTracker::new());
+        let cluster = Arc::new(Cluster::new(Arc::new(connector), CLIENT_ID, PRINCIPAL));
         Self { broker, cluster, clock, parsed: Mutex::default() }
     }
 

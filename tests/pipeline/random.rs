@@ -38,8 +38,10 @@ struct Feed {
     events: Vec<Event>,
 }
 
+#[derive(Default)]
 struct Case {
     name: String,
+    topics: String,
     text: String,
     stages: Vec<String>,
     feeds: Vec<Feed>,
@@ -59,28 +61,13 @@ fn region(shop: u64) -> u64 {
 impl Case {
     fn new(number: usize, dice: &mut Dice) -> Self {
         let name = format!("p{number}");
-        let mut case = Self {
-            name,
-            text: String::new(),
-            stages: Vec::new(),
-            feeds: Vec::new(),
-            expected: Vec::new(),
-            is_total: false,
-        };
-        let mut topics = format!("  {}.out: {{partitions: 2, config: {{retention.ms: -1}}}}\n", case.name);
-        let mut topic = |name: String, dice: &mut Dice| {
-            let partitions = 1 + pick(dice, 5);
-            writeln!(topics, "  {name}: {{partitions: {partitions}, config: {{retention.ms: -1}}}}")
-                .expect("text");
-            (name, i32::try_from(partitions).expect("it is small"))
-        };
+        let mut case = Self { name, ..Self::default() };
         let order = |id| {
             let at = BEGIN_MS + id * 2000 - pick(dice, GRACE_MS);
             Event { id, shop: dice.below(SHOPS), amount: pick(dice, 100), at }
         };
         let mut orders: Vec<Event> = (0..ORDERS).map(order).collect();
-        let (has_timestamps, (mut from, partitions)) =
-            (dice.below(2) == 0, topic(format!("{}.orders", case.name), dice));
+        let (has_timestamps, (mut from, partitions)) = (dice.below(2) == 0, case.add_topic("orders", dice));
         case.add_feeds(&from, partitions, &orders, has_timestamps, dice);
         // The first stage reads the time.
         let mut time = if has_timestamps { "" } else { "time: at, " };
@@ -102,13 +89,13 @@ impl Case {
                         .to_owned()
                 }
             };
-            let (to, _) = topic(format!("{}.t{step}", case.name), dice);
+            let (to, _) = case.add_topic(&format!("t{step}"), dice);
             case.add_stage(&format!("from: {from}, {}{plugin}", std::mem::take(&mut time)), &to);
             from = to;
         }
-        let out = format!("{}.out", case.name);
+        let (out, _) = case.add_topic("out", dice);
         if kind == 4 {
-            let (payments, partitions) = topic(format!("{}.payments", case.name), dice);
+            let (payments, partitions) = case.add_topic("payments", dice);
             let paid = case.add_payments(&payments, partitions, &orders, dice);
             let by = format!("by: {{{from}: id, {payments}: $key}}");
             let config = format!(
@@ -127,7 +114,7 @@ impl Case {
             );
             if kind == 5 {
                 // Windows of ten seconds are added up to minutes.
-                let (between, _) = topic(format!("{}.tens", case.name), dice);
+                let (between, _) = case.add_topic("tens", dice);
                 case.add_stage(&count.replace("window: 1m", "window: 10s"), &between);
                 let config = "{by: [shop], window: 1m, values: {n: {sum: n}, sum: {sum: sum}}}";
                 case.add_stage(
@@ -140,8 +127,16 @@ impl Case {
             (case.expected, case.is_total) = (expected, kind == 3);
         }
         case.expected.sort();
-        case.text = format!("pipeline: {}\ntopics:\n{topics}stages:\n{}", case.name, case.text);
+        case.text = format!("pipeline: {}\ntopics:\n{}stages:\n{}", case.name, case.topics, case.text);
         case
+    }
+
+    /// Returns the name of the topic, and its number of partitions.
+    fn add_topic(&mut self, name: &str, dice: &mut Dice) -> (String, i32) {
+        let (name, partitions) = (format!("{}.{name}", self.name), 1 + pick(dice, 5));
+        writeln!(self.topics, "  {name}: {{partitions: {partitions}, config: {{retention.ms: -1}}}}")
+            .expect("text");
+        (name, i32::try_from(partitions).expect("it is small"))
     }
 
     fn add_stage(&mut self, keys: &str, to: &str) {

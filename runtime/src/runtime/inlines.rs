@@ -130,6 +130,7 @@ mod tests {
             tables: Vec::new(),
             standby: 0,
             time: crate::time::StageTime::default(),
+            keys: crate::stage::KeyUse::default(),
             to: vec!["orders".into()],
             group: String::new(),
             parallelism: 1,

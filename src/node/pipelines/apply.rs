@@ -109,6 +109,12 @@ impl PipelineError {
     }
 }
 
+/// Adds problems to a check. An error among them refuses the pipeline.
+fn add_problems(validated: &mut Validated, problems: Vec<Problem>) {
+    validated.pipeline.take_if(|_| problems.iter().any(|problem| problem.severity == Severity::Error));
+    validated.problems.extend(problems);
+}
+
 pub(super) fn list(names: &[String]) -> String {
     if names.is_empty() { "none".to_owned() } else { names.join(", ") }
 }
@@ -358,18 +364,11 @@ impl Pipelines {
         // A pipeline that was applied before had its changelogs then.
         if let (Some(pipeline), MissingTopics::Refused) = (&validated.pipeline, missing) {
             let problems = [self.check_changelogs(pipeline), self.check_growth(&spec, pipeline)].concat();
-            if problems.iter().any(|problem| problem.severity == Severity::Error) {
-                validated.pipeline = None;
-            }
-            validated.problems.extend(problems.into_iter().chain(self.check_changed_by(&spec)));
+            add_problems(&mut validated, [problems, self.check_changed_by(&spec)].concat());
         }
         validated.problems.extend(kept);
         if validated.pipeline.is_some() {
-            let problems = self.check_changed_aggregates(&spec, &document);
-            validated
-                .pipeline
-                .take_if(|_| problems.iter().any(|problem| problem.severity == Severity::Error));
-            validated.problems.extend(problems);
+            add_problems(&mut validated, self.check_changed_aggregates(&spec, &document));
         }
         Checked { validated, document: Some(document), basis, uploaded }
     }
