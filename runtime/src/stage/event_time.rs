@@ -12,9 +12,9 @@ use super::status::StageShared;
 use crate::time::{Flows, Now, TimeNote, Tracker};
 
 /// The wait between two readings of the flow. Under load, event time takes one for each stage of the flow.
-const READ_INTERVAL: Duration = Duration::from_millis(80);
+const READ_INTERVAL: Duration = Duration::from_millis(60);
 /// The same while all inputs are idle, or the plugin uses no event time.
-const REST_INTERVAL: Duration = Duration::from_millis(400);
+const REST_INTERVAL: Duration = Duration::from_millis(250);
 /// The shortest time between two log lines about late records.
 const LATE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
