@@ -1,11 +1,11 @@
 //! Finds the stages through which records flow to a stage, in all pipelines.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
 use super::problem::Problems;
-use super::spec::{BUILTIN, PipelineSpec, StageDefinition, duration};
+use super::spec::{BUILTIN, PipelineSpec, StageDefinition, changes_keys, duration};
 use crate::batch::Position;
 use crate::time::{Flow, FlowInput, FlowStage, Timing};
 
@@ -104,17 +104,8 @@ fn builtins<'a>((pipeline, stage): Part<'a>) -> impl Iterator<Item = (&'a str, &
 /// Warns about `time` on a stage whose input another stage has mixed.
 pub(super) fn check_times(spec: &PipelineSpec, others: &[PipelineSpec], problems: &mut Problems) {
     let parts: Vec<Part<'_>> = parts(others.iter().chain([spec])).collect();
-    // The others leave each record in its partition, as far as their file shows.
-    let mixes = |part: Part<'_>| {
-        let mixes = |(name, config): (&str, &Value)| {
-            ["rekey", "access-log-parser"].contains(&name)
-                || (name == "csv-lines" && !config["key"].is_null())
-        };
-        part.1.time.field.is_none() && (part.1.from.len() > 1 || builtins(part).any(mixes))
-    };
     for stage in spec.stages.iter().filter(|stage| stage.time.field.is_some()) {
-        let mut writers = stage.from.iter().flat_map(|(topic, _)| writers(&parts, topic)).map(|at| parts[at]);
-        if let Some((pipeline, writer)) = writers.find(|writer| mixes(*writer)) {
+        if let Some((pipeline, writer)) = mixer(&parts, stage, &mut BTreeSet::new()) {
             let (name, writer) =
                 (stage.name_in_file(), format!("{}/{}", pipeline.name, writer.name_in_file()));
             let message = format!(
@@ -124,6 +115,18 @@ pub(super) fn check_times(spec: &PipelineSpec, others: &[PipelineSpec], problems
             problems.warning(stage.place, message, Some(format!("move \"time\" to {writer}")));
         }
     }
+}
+
+/// Returns a stage upstream that moves records to other partitions, as far as its file shows.
+fn mixer<'a>(parts: &[Part<'a>], stage: &StageDefinition, seen: &mut BTreeSet<usize>) -> Option<Part<'a>> {
+    stage.from.iter().flat_map(|(topic, _)| writers(parts, topic)).find_map(|at| {
+        let (part, writer) = (parts[at], parts[at].1);
+        if !seen.insert(at) || writer.time.field.is_some() {
+            return None;
+        }
+        let mixes = writer.from.len() > 1 || builtins(part).any(|(name, config)| changes_keys(name, config));
+        mixer(parts, writer, seen).or(mixes.then_some(part))
+    })
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ pub use self::inlines::InlineOptions;
 pub(super) use self::inlines::{BUDGET_MS_MAX, INGEST_BUDGET_MS, VIEW_BUDGET_MS};
 pub use self::repartition::Repartition;
 use self::repartition::Splitter;
+pub(super) use self::repartition::changes_keys;
 pub(super) use self::time::duration;
 use super::fields::{Fields, string, strings};
 use super::node::{self, Node, Value};

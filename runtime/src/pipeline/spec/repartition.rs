@@ -127,10 +127,13 @@ impl Splitter<'_> {
         let groups = config.get("by").filter(|by| name == "aggregate" && !by.is_null()).map(groups);
         let writing = match (by, groups) {
             (Some((by, place)), None) => return Some(by_keys(by, 0, place)),
-            (Some((by, place)), Some(groups)) if is_within(&by, &groups) => {
+            // Other plugins may change the fields of the groups.
+            (Some((by, place)), Some(groups))
+                if is_within(&by, &groups) && builtins[..at].iter().all(|(name, _)| *name == "filter") =>
+            {
                 return Some(by_keys(by, 0, place));
             }
-            (Some((_, place)), Some(_)) if at > 0 => {
+            (Some((by, place)), Some(groups)) if at > 0 && !is_within(&by, &groups) => {
                 let message = format!(
                     "\"by\" of stage {:?} would spread each group of builtin:aggregate over several partitions",
                     stage.name
@@ -143,7 +146,7 @@ impl Splitter<'_> {
                 return None;
             }
             (_, Some(groups)) => Writing { rekey: json!({ "groups": groups }), plugins: at, place },
-            (None, None) if builtins[..at].iter().any(|(name, _)| *name == "rekey") => {
+            (None, None) if builtins[..at].iter().any(|(name, config)| changes_keys(name, config)) => {
                 by_keys(json!([OWN_KEY]), at, place)
             }
             (None, None) => return None,
@@ -200,6 +203,11 @@ impl Splitter<'_> {
         };
         vec![writer, reader]
     }
+}
+
+/// True if a built-in plugin gives records new keys.
+pub(in crate::pipeline) fn changes_keys(name: &str, config: &Json) -> bool {
+    ["rekey", "access-log-parser"].contains(&name) || (name == "csv-lines" && !config["key"].is_null())
 }
 
 /// Reads `by`. Returns a list of fields, or such a list for each topic.
