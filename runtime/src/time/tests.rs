@@ -107,6 +107,17 @@ fn time_goes_on_without_records_only_if_they_carried_the_present_time() {
 }
 
 #[test]
+fn a_mixed_partition_has_a_clock_only_for_producers_that_write_to_it() {
+    let mut row = Row::new(&[Timing::Keeps; 2]);
+    row.process(0, 0, Basis::Kept, 100);
+    // The records of a fast clock follow each other there.
+    row.process(1, 0, Basis::Kept, 9000);
+    assert_eq!(row.after(100), Some(100));
+    row.process(1, 0, Basis::Kept, 9500);
+    assert_eq!(row.after(100), Some(9500));
+}
+
+#[test]
 fn a_plugin_must_show_that_it_keeps_timestamps() {
     let mut row = Row::new(&[Timing::Unknown, Timing::Keeps]);
     // It has rejected the first lines, whose timestamps are those of their producer.

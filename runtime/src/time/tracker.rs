@@ -40,6 +40,10 @@ pub(crate) struct Tracker {
     /// Of the origins, and of the last stage's own partitions: true if all were idle at the last reading.
     were_idle: [bool; 2],
     read_at: Duration,
+    /// The sum of the ends of the last stage's partitions.
+    own_ends: i64,
+    /// True if these have grown while all stages upstream were idle: producers write to them, too.
+    has_producers: bool,
     cuts: VecDeque<Cut>,
     /// The time of the last cut that has passed all stages.
     pub(crate) time: Option<i64>,
@@ -109,14 +113,18 @@ impl Tracker {
         };
         let origins: Vec<Place> = self.quiet.keys().copied().filter(is_origin).collect();
         let own: Vec<Place> = self.quiet.keys().copied().filter(|(stage, ..)| *stage == last).collect();
-        // While the origins are idle, producers may write to a topic between the stages.
-        let (time, slowest) = match (self.clocks(0, &origins, readings, idle, now), own == origins) {
+        let own_ends = own.iter().map(|place| self.quiet[place].0).fold(0, i64::wrapping_add);
+        let mut upstream = self.quiet.iter().filter(|((stage, ..), _)| *stage < last);
+        self.has_producers |= std::mem::replace(&mut self.own_ends, own_ends) != own_ends
+            && upstream.all(|(_, (_, since))| now.monotonic.saturating_sub(*since) >= idle);
+        // While the origins are idle, the stage's own partitions stand in for producers that write to these.
+        let (time, slowest) = match (self.clocks(0, &origins, readings, idle, now), own != origins) {
             (Clocks::Slowest(place, time), _) => (time, Some(place)),
-            (Clocks::Idle(time), true) => {
+            (Clocks::Idle(time), differ) if !differ || (time.is_some() && !self.has_producers) => {
                 self.were_idle[1] = true;
                 (time, None)
             }
-            (Clocks::Idle(time), false) => match self.clocks(1, &own, readings, idle, now) {
+            (Clocks::Idle(time), _) => match self.clocks(1, &own, readings, idle, now) {
                 Clocks::Slowest(place, own) => {
                     (time.max(own), Some(place).filter(|_| own > time || time.is_none()))
                 }
@@ -178,8 +186,11 @@ impl Tracker {
         {
             return Clocks::Slowest(place, time);
         }
-        // Records that carry the present time show how it goes on without them. `None` is the least offset.
-        let offset = places.iter().filter_map(note).map(|note| note.live).min().flatten();
+        // Records that carry the present time show how it goes on without them.
+        let newest = places.iter().filter_map(note).max_by_key(|note| note.clock);
+        let offset = newest
+            .and_then(|newest| newest.live)
+            .and(places.iter().filter_map(|place| note(place)?.live).min());
         let idle_ms = i64::try_from(idle.as_millis()).unwrap_or(i64::MAX);
         let present = offset.map(|offset| now.wall_ms.saturating_add(offset.min(0)).saturating_sub(idle_ms));
         Clocks::Idle(places.iter().filter_map(|place| note(place)?.clock).max().max(present))
