@@ -28,10 +28,10 @@ pub struct TimeNote {
     pub(crate) live: Option<i64>,
     /// The latest timestamp that a plugin with timers has got, however far ahead.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) latest: Option<i64>,
+    pub latest: Option<i64>,
     /// A time before which the partition has no timer of event time.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) timer: Option<i64>,
+    pub timer: Option<i64>,
     /// How much earlier than its record or timer an output of a plugin with timers has been at most.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) delay: Option<i64>,

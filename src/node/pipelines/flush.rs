@@ -4,9 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_runtime::engine::Contract;
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity};
-use millstream_runtime::time::{Flow, FlowInput, FlowStage, Flows as _, Reading, Readings};
+use millstream_runtime::time::{Flow, FlowInput, FlowStage, Flows as _, Reading, Readings, TimeNote};
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -26,6 +27,8 @@ const QUIET: Duration = Duration::from_millis(300);
 const SOURCES_QUIET: Duration = Duration::from_secs(3);
 /// How long a flush waits for producers to be done, once the stages have caught up with them.
 const PRODUCERS_TIME_MAX: Duration = Duration::from_secs(5);
+/// A record that is further ahead of the node's clock has a wrong time.
+const AHEAD_MS: i64 = 60_000;
 
 /// The reason why windows are not closed.
 #[derive(Debug, thiserror::Error)]
@@ -34,6 +37,10 @@ pub(crate) enum FlushError {
     Paused(String),
     #[error("can't flush: stage {stage} has failed: {reason}")]
     Failed { stage: String, reason: String },
+    #[error(
+        "can't flush: stage {stage} has open windows, whose results would be late: run `millstream pipeline flush {pipeline}` first"
+    )]
+    Upstream { stage: String, pipeline: String },
     #[error("the flush is not complete in time, because {0}: run it again")]
     NotDone(String),
     #[error("the flush is not complete, because the node is stopping: run it again")]
@@ -61,17 +68,27 @@ impl Pipelines {
             spec.stages.iter().filter_map(|stage| self.flows.flow(pipeline, &stage.name)).collect();
         // The flow of a stage contains those of the stages upstream.
         flows.sort_by_key(|flow| flow.stages.len());
-        let has_state = |stage: &&FlowStage| self.has_changelog(pipeline, &stage.name);
+        // The changelog stays when a stage loses its plugin with state.
+        let mut stateless = self.runtime.status();
+        stateless.retain(|stage| {
+            stage.pipeline == pipeline
+                && stage.plugins.iter().all(|plugin| plugin.contract != Some(Contract::V0_3))
+        });
+        let has_state = |stage: &&FlowStage| {
+            self.has_changelog(pipeline, &stage.name)
+                && stateless.iter().all(|other| other.stage != stage.name)
+        };
         if let Some(stage) =
             flows.iter().filter_map(|flow| flow.stages.last()).filter(has_state).find(|stage| stage.is_paused)
         {
             return Err(FlushError::Paused(name_of(stage)).into());
         }
-        let warnings = self.until_quiet(&spec, &flows, until).await?.into_iter().collect();
+        let mut warnings: Vec<Problem> = self.until_quiet(&spec, &flows, until).await?.into_iter().collect();
         let mut flushed = Vec::new();
         for flow in &flows {
             self.drain(flow, until).await?;
             let Some(stage) = flow.stages.last().filter(has_state) else { continue };
+            warnings.extend(self.check_windows(flow, until).await?);
             let (state, flow) = (Arc::clone(self), flow.clone());
             self.run_to_completion(async move { state.close_windows(&flow, until).await }).await?;
             flushed.push(stage.name.clone());
@@ -145,6 +162,49 @@ impl Pipelines {
             readings = self.wait_for(flow, until, lags).await?;
         }
         Ok(())
+    }
+
+    /// Checks what becomes late if the last stage of a flow closes its windows. Returns warnings.
+    async fn check_windows(&self, flow: &Flow, until: Instant) -> Result<Vec<Problem>, FlushError> {
+        let (readings, last) = (self.wait_for(flow, until, |_| None).await?, flow.stages.len() - 1);
+        let notes = |at: usize| readings[at].iter().flatten().filter_map(|reading| reading.note.as_ref());
+        let has_timers = |at: usize| notes(at).any(|note: &TimeNote| note.timer.is_some());
+        let (own, mut warnings) = (&flow.stages[last], Vec::new());
+        if !has_timers(last) {
+            return Ok(warnings);
+        }
+        let mut warn = |message, remedy| {
+            warnings.push(problem_of(&own.pipeline, Severity::Warning, message, Some(remedy)))
+        };
+        for (at, other) in flow
+            .stages
+            .iter()
+            .enumerate()
+            .filter(|(at, other)| other.pipeline != own.pipeline && has_timers(*at))
+        {
+            let (stage, pipeline) = (name_of(other), other.pipeline.clone());
+            // Some plugins have timers after each flush.
+            if notes(at).all(|note| note.flushed.is_none()) {
+                return Err(FlushError::Upstream { stage, pipeline });
+            }
+            warn(
+                format!("stage {stage} has open windows, whose results can be late"),
+                format!("flush {pipeline} first"),
+            );
+        }
+        if let Some(latest) = notes(last)
+            .filter_map(|note| note.latest)
+            .max()
+            .filter(|latest| *latest > self.clock.wall_ms() + AHEAD_MS)
+        {
+            let time = crate::timestamp::format(latest);
+            let message = format!(
+                "stage {:?} has had a record of {time}, so records before that time are late from now on",
+                own.name
+            );
+            warn(message, "if more of them will come, reset the pipeline".to_owned());
+        }
+        Ok(warnings)
     }
 
     /// Asks the last stage of a flow to close its windows, and waits until it has committed that in all partitions.
