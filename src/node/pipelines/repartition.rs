@@ -87,7 +87,7 @@ impl Pipelines {
             let of_input = |key: &str| self.broker.topic_config(input, key);
             // A compacted topic keeps the last value of each key, however old that is.
             let is_compacted = of_input("cleanup.policy").is_some_and(|policy| policy == "compact");
-            match is_compacted && key != "max.message.bytes" {
+            match is_compacted && key.starts_with("retention.") {
                 true => Some(UNLIMITED),
                 false => of_input(key)?.parse::<i64>().ok(),
             }
@@ -96,7 +96,8 @@ impl Pipelines {
             ("cleanup.policy".to_owned(), "delete".to_owned()),
             ("message.timestamp.type".to_owned(), "CreateTime".to_owned()),
         ]);
-        for key in ["retention.ms", "retention.bytes", "max.message.bytes"] {
+        for key in ["retention.ms", "retention.bytes", "max.message.bytes", "message.timestamp.after.max.ms"]
+        {
             let limits = inputs.iter().filter_map(|input| limit(input, key));
             let rank = |limit: &i64| if *limit == UNLIMITED { i64::MAX } else { *limit };
             let Some(mut greatest) = limits.max_by_key(rank) else { continue };

@@ -40,6 +40,16 @@ pub(super) struct Replay {
 }
 
 impl Replay {
+    /// Warns that a stage with `by` goes back without the stage that reads its input.
+    pub(super) fn warn_of_reader(&mut self, reader: &StageDefinition, writer: &StageDefinition) {
+        let (pipeline, reader, writer) = (&self.pipeline, &reader.name, &writer.name);
+        let message = format!(
+            "stage {reader:?} reads only what {writer} has passed on, and no records from before it had \"by\""
+        );
+        let remedy = format!("to read its input again, pause the pipeline, and reset {pipeline}/{writer}");
+        self.warn(message, remedy);
+    }
+
     pub(super) fn keeps(&self, stage: &StageDefinition) -> bool {
         self.kept.contains(stage.name_in_file())
     }

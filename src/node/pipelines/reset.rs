@@ -221,6 +221,10 @@ impl Pipelines {
         }
         replay.skip_rewritten(&mut planned, request.to).await?;
         self.note_duplicates(&mut replay, &planned).await?;
+        let writer = spec.stages.iter().find(|writer| stage.is_some() && writer.repartitions_for(stages[0]));
+        if let Some(writer) = writer.filter(|_| request.to != Position::End) {
+            replay.warn_of_reader(stages[0], writer);
+        }
         let (state, pipeline) = (Arc::clone(self), pipeline.to_owned());
         let made = self.run_to_completion(async move {
             let _locked = locked;
