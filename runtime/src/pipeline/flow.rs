@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::problem::Problems;
-use super::spec::{BUILTIN, PipelineSpec, StageDefinition, changes_keys, duration};
+use super::spec::{PipelineSpec, StageDefinition, builtin_of, changes_keys, duration};
 use crate::batch::Position;
 use crate::time::{Flow, FlowInput, FlowStage, Timing};
 
@@ -92,13 +92,7 @@ fn add(
 
 /// Returns the name and the configuration of each plugin of a stage. The name is empty unless the plugin is built in.
 fn builtins<'a>((pipeline, stage): Part<'a>) -> impl Iterator<Item = (&'a str, &'a Value)> {
-    stage.plugins.iter().filter_map(|used| {
-        let declared = pipeline.plugins.iter().find(|plugin| plugin.name == used.name)?;
-        Some((
-            declared.file.strip_prefix(BUILTIN).unwrap_or_default(),
-            used.config.as_ref().unwrap_or(&declared.config),
-        ))
-    })
+    stage.plugins.iter().map(|used| builtin_of(used, &pipeline.plugins))
 }
 
 /// Warns about `time` on a stage whose input another stage has mixed.
