@@ -83,7 +83,6 @@ async fn records_with_many_headers_take_a_bounded_amount_of_memory() {
             tables: Vec::new(),
             standby: 0,
             time: millstream_runtime::time::StageTime::default(),
-            keys: millstream_runtime::stage::KeyUse::default(),
             to: vec!["out".into()],
             group: "g".to_owned(),
             parallelism: 1,

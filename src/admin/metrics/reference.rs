@@ -55,6 +55,7 @@ const WITHOUT_SERIES: [(&str, &[&str]); 3] = [
             "millstream_stage_plugin_rollbacks",
             "millstream_stage_plugin_throttled_seconds",
             "millstream_stage_records_in",
+            "millstream_stage_records_late",
             "millstream_stage_records_out",
             "millstream_stage_records_rejected",
             "millstream_topic_in_bytes",
