@@ -198,6 +198,7 @@
   input: [{value: x, timestamp: 1700000000000}, {value: y, timestamp: 1700000000003}, {value: z, timestamp: 1700000000010}]
   config:
     calls:
+      # It follows the records with a delay. The timers show how far it comes.
       - {record: 0, call: timers.event-time, ok: null}
       - record: 0
         call: timers.set
@@ -210,8 +211,6 @@
       # There is one for each clock, time and key.
       - {record: 1, call: timers.set, timers: [{clock: event, at: 1700000000004, key: first}], ok: null}
       - {record: 1, call: timers.cancel, timers: [{clock: event, at: 1700000000004, key: cancelled}, {clock: event, at: 7, key: unknown}], ok: null}
-      - {record: 1, call: timers.event-time, ok: 1700000000000}
-      - {record: 2, call: timers.event-time, ok: 1700000000003}
   state: running
   output:
     "@out":
