@@ -76,7 +76,8 @@ fn a_source_and_a_sink_lose_nothing_when_the_node_is_killed() {
     let before = raw.len();
     let mut grown = text.clone();
     grown.push_str("last,0.5,9,1,2.5,ML\n");
-    fs::write(files.path().join("quakes.csv"), &grown).unwrap();
+    let mut appending = fs::OpenOptions::new().append(true).open(files.path().join("quakes.csv")).unwrap();
+    std::io::Write::write_all(&mut appending, &grown.as_bytes()[text.len()..]).unwrap();
     assert!(until(|| stored(&node, "raw") == before + 1), "{:#}\n{}", status(&node), node.stderr());
     let totals = || {
         let mut totals: BTreeMap<String, u64> = BTreeMap::new();
