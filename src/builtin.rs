@@ -221,7 +221,17 @@ pub(crate) static BUILTINS: [Builtin; 13] = [
         name: "rekey",
         role: "transform",
         description: "makes fields of JSON values the key of their records",
-        settings: &[setting("by", "the field, or a list of fields: dotted paths, or JSON pointers")],
+        settings: &[
+            setting("by", "the field, a list of fields, $key, or a map from topic to these"),
+            setting(
+                "groups",
+                "in place of `by`: the `by` of builtin:aggregate, which takes a missing field as null",
+            ),
+            setting(
+                "source_header",
+                "the name of a header that gets the record's topic, partition and offset",
+            ),
+        ],
         component: include_bytes!(env!("GUEST_REKEY")),
     },
     Builtin {
