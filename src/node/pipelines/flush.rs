@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millstream_runtime::engine::Contract;
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity};
 use millstream_runtime::time::{Flow, FlowInput, FlowStage, Flows as _, Reading, Readings, TimeNote};
@@ -69,14 +68,8 @@ impl Pipelines {
         // The flow of a stage contains those of the stages upstream.
         flows.sort_by_key(|flow| flow.stages.len());
         // The changelog stays when a stage loses its plugin with state.
-        let mut stateless = self.runtime.status();
-        stateless.retain(|stage| {
-            stage.pipeline == pipeline
-                && stage.plugins.iter().all(|plugin| plugin.contract != Some(Contract::V0_3))
-        });
         let has_state = |stage: &&FlowStage| {
-            self.has_changelog(pipeline, &stage.name)
-                && stateless.iter().all(|other| other.stage != stage.name)
+            self.has_changelog(pipeline, &stage.name) && !self.runtime.is_stateless(pipeline, &stage.name)
         };
         if let Some(stage) =
             flows.iter().filter_map(|flow| flow.stages.last()).filter(has_state).find(|stage| stage.is_paused)

@@ -88,22 +88,35 @@ impl Pipelines {
                     "is removed"
                 }
             };
-            let has = match timeout_at(deadline, self.has_event_timers(&old.stored_as.changelog())).await {
-                Ok(Some(false)) => continue,
-                Ok(Some(true)) => "has",
-                Ok(None) | Err(_) => "may have",
-            };
-            warn(
-                format!(
-                    "stage {name:?} {change} while it {has} open windows or waiting records: their results will be lost"
-                ),
-                format!(
-                    "to write them, run `millstream pipeline flush {pipeline}` first; the state stays, so you can apply \
-                     the old file again for that"
-                ),
-            );
+            if let Some((message, remedy)) = self.lost_windows(pipeline, old, change, deadline).await {
+                warn(message, remedy);
+            }
         }
         warnings
+    }
+
+    /// Returns a message and a remedy if a stage may have open windows. `change` says what happens to it.
+    async fn lost_windows(
+        &self,
+        pipeline: &str,
+        old: &Part,
+        change: &str,
+        deadline: Instant,
+    ) -> Option<(String, String)> {
+        let has = match timeout_at(deadline, self.has_event_timers(&old.stored_as.changelog())).await {
+            Ok(Some(false)) => return None,
+            Ok(Some(true)) => "has",
+            Ok(None) | Err(_) => "may have",
+        };
+        let message = format!(
+            "stage {:?} {change} while it {has} open windows or waiting records: their results will be lost",
+            old.name
+        );
+        let remedy = format!(
+            "to write them, run `millstream pipeline flush {pipeline}` first; the state stays, so you can apply the old \
+             file again for that"
+        );
+        Some((message, remedy))
     }
 
     /// True if a changelog has timers that wait for event time; none if it can't be read. The changelog tells that
