@@ -110,6 +110,10 @@ impl KeyCheck {
         let mut surveys = self.surveys.lock().await;
         let survey =
             surveys.entry(None).or_insert_with(|| KeySurvey::new(&self.inputs, partitions, Form::Changelog));
+        // No key can stop the stage any more.
+        if !self.is_strict && survey.sample.has_chosen_partitions {
+            return Ok(());
+        }
         let at = KeyPlace { topic, partition: input.partition };
         let Some(known) = keys().position(|key| !survey.sample.is_only_in(key, at.partition)) else {
             return Ok(());

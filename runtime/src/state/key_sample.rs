@@ -50,7 +50,7 @@ pub(super) struct KeySample {
     /// True if the topics have keys that the sample lacks.
     pub(super) is_partial: bool,
     /// True if a key is in a partition that no known partitioner gives it.
-    has_chosen_partitions: bool,
+    pub(super) has_chosen_partitions: bool,
 }
 
 pub(super) struct SampledTopic {

@@ -22,6 +22,8 @@ const READS_MAX: usize = 8;
 const READ_TIME_MAX: Duration = Duration::from_secs(5);
 /// A sample that can't be complete is brought up to date at this interval at most.
 const PARTIAL_INTERVAL: Duration = Duration::from_secs(1);
+/// The wait after partitions could not be read, so that a broker that is away does not hold up each batch.
+const UNREADABLE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// See the module's documentation.
 pub(super) struct KeySurvey {
@@ -61,8 +63,11 @@ impl KeySurvey {
         }
         self.updated = Some(now);
         let reading = tokio::time::timeout(READ_TIME_MAX, self.read_all(changelogs, reader));
-        let is_complete = reading.await.unwrap_or(false);
-        self.sample.is_partial |= !is_complete;
+        let is_complete = reading.await.ok();
+        if is_complete.is_none() {
+            self.updated = Some(now + READ_TIME_MAX + UNREADABLE_INTERVAL);
+        }
+        self.sample.is_partial |= is_complete != Some(true);
     }
 
     /// Returns true if all partitions are read to their ends.
