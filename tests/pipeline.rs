@@ -151,7 +151,11 @@ fn clean_run(log: &Log) -> Outcome {
     let node = Node::start();
     let file = access_log_pipeline();
     let applied = succeed(&apply(&node, &file));
-    assert_eq!(names(&applied["started"]), ["errors", "parse", "per-minute", "per-minute.by"], "{applied}");
+    assert_eq!(
+        names(&applied["started"]),
+        ["errors", "parse", "per-hour", "per-hour.by", "per-minute", "per-minute.by"],
+        "{applied}"
+    );
     let producer = producer(&node.bootstrap());
     send(&producer, &log.lines);
     producer.flush(PATIENCE).expect("everything is acknowledged");
@@ -162,7 +166,11 @@ fn clean_run(log: &Log) -> Outcome {
     let by_status: Vec<_> = outcome.by_status.iter().map(|(status, count)| (*status, *count)).collect();
     assert_eq!(by_status, log.by_status);
     let again = succeed(&apply(&node, &file));
-    assert_eq!(names(&again["unchanged"]), ["errors", "parse", "per-minute", "per-minute.by"], "{again}");
+    assert_eq!(
+        names(&again["unchanged"]),
+        ["errors", "parse", "per-hour", "per-hour.by", "per-minute", "per-minute.by"],
+        "{again}"
+    );
     assert!(node.stop().status.success());
     outcome
 }
