@@ -116,7 +116,8 @@ impl Fields {
             span.windows(time, |start, end| {
                 // The last window of an era ends where the next era begins, so that no record counts twice.
                 let end = until.filter(|_| !span.is_hopping()).map_or(end, |until| end.min(until));
-                if Some(start) >= from && time < end && until.is_none_or(|until| start < until) {
+                let has_time = time < end || end == i64::MAX;
+                if Some(start) >= from && has_time && until.is_none_or(|until| start < until) {
                     bounds.push((start, end));
                 }
             })?;
