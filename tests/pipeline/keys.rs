@@ -187,6 +187,28 @@ fn a_partitioner_of_the_producer_works_until_a_key_is_in_two_partitions() {
 }
 
 #[test]
+fn a_stage_warns_if_it_has_too_many_keys_of_an_unknown_partitioner() {
+    let node = start(COUNT);
+    let value = json!({"padding": "x".repeat(30_000)}).to_string();
+    let send = |ids: Range<i32>| {
+        send_all(&node, "in", CRC32, ids.map(|id| (format!("c{id}"), value.clone(), Some(0))));
+    };
+    let warnings = || stage_of(&status(&node), "s")["warnings"].to_string();
+    send(0..20);
+    check_counts(&node, 20, 1);
+    assert!(!warnings().contains("can't check"), "{}", warnings());
+    send(20..100);
+    check_counts(&node, 100, 1);
+    send(100..101);
+    check_counts(&node, 101, 1);
+    assert!(
+        warnings().contains("can't check that each key of in is in only one partition"),
+        "{}",
+        warnings()
+    );
+}
+
+#[test]
 fn rekey_places_an_unchanged_key_by_its_hash() {
     let rekey = "  r: {from: raw, to: in, plugins: [{plugin: builtin:rekey, config: {by: id}}, \
                  {plugin: builtin:filter, config: {field: id, exists: true}}]}\n";

@@ -474,7 +474,8 @@ impl StageShared {
         };
         let (event_time_ms, held_back_by) =
             self.event_time.as_ref().map(EventTime::status).unwrap_or_default();
-        let (warnings, refuted_warnings) = self.warnings.list(&deployment.plugins);
+        let (mut warnings, refuted_warnings) = self.warnings.list(&deployment.plugins);
+        warnings.extend(self.key_check.as_ref().and_then(|check| check.warning()));
         StageStatus {
             pipeline: spec.pipeline.clone(),
             stage: spec.name.clone(),

@@ -4,8 +4,8 @@
 //! by key, and which keys it looks up in a partitioned table.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use tokio::sync::Mutex;
 
@@ -48,6 +48,8 @@ pub(crate) struct KeyCheck {
     tables: Vec<StageTable>,
     /// That of the inputs, and those of the tables by their names.
     surveys: Mutex<BTreeMap<Option<String>, KeySurvey>>,
+    /// Set once the stage has keys that can't be checked.
+    warning: OnceLock<String>,
 }
 
 impl KeyCheck {
@@ -68,6 +70,27 @@ impl KeyCheck {
             uses_keys: AtomicBool::new(has_state_by_key),
             tables: tables.iter().filter(|table| table.is_partitioned).cloned().collect(),
             surveys: Mutex::default(),
+            warning: OnceLock::new(),
+        }
+    }
+
+    /// Returns the warning for the stage's status, if some keys can't be checked.
+    pub(crate) fn warning(&self) -> Option<String> {
+        self.warning.get().cloned()
+    }
+
+    fn warn_if_blind(&self, sample: &KeySample, remedy: &str) {
+        if sample.is_blind() {
+            self.warning.get_or_init(|| {
+                let topics: Vec<&str> = sample.topics.iter().map(|topic| &*topic.name).collect();
+                let warning = format!(
+                    "can't check that each key of {} is in only one partition: there are too many records, and no \
+                     known partitioner has placed them. Results are wrong for a key that is in two; {remedy}",
+                    topics.join(" and ")
+                );
+                tracing::warn!("{warning}");
+                warning
+            });
         }
     }
 
@@ -95,6 +118,7 @@ impl KeyCheck {
             if let Some(misplaced) = keys.iter().find_map(|key| survey.sample.misplaced(key, at)) {
                 return Err(self.table_failure(table, &misplaced, partitions));
             }
+            self.warn_if_blind(&survey.sample, "write \"partitioned: false\" for the table");
         }
         let Some(topic) = self.inputs.iter().position(|topic| *topic == input.topic) else { return Ok(()) };
         // An input with another number of partitions stops the stage with another remedy.
@@ -127,6 +151,9 @@ impl KeyCheck {
             sample.add(key, at);
             misplaced
         });
+        if self.is_strict {
+            self.warn_if_blind(sample, self.remedy());
+        }
         match misplaced.or_else(|| sample.disagreement.clone()) {
             Some(misplaced) if self.is_strict || sample.is_hashed() => {
                 Err(self.input_failure(sample, &misplaced))
@@ -135,16 +162,20 @@ impl KeyCheck {
         }
     }
 
-    fn input_failure(&self, sample: &KeySample, misplaced: &Misplaced) -> String {
-        let Misplaced { key, at, other, is_seen } = misplaced;
-        let place =
-            |at: &KeyPlace| describe(key, at.partition, &sample.topics[at.topic].name, sample.partitions);
-        let remedy = match self.keys_from {
+    fn remedy(&self) -> &'static str {
+        match self.keys_from {
             KeysFrom::Plugin => {
                 "add \"by: $key\" to the stage; if an earlier plugin of it changes keys, move that one to a stage of its own"
             }
             KeysFrom::Producers | KeysFrom::Host => "add \"by: $key\" to the stage, and apply the file",
-        };
+        }
+    }
+
+    fn input_failure(&self, sample: &KeySample, misplaced: &Misplaced) -> String {
+        let Misplaced { key, at, other, is_seen } = misplaced;
+        let place =
+            |at: &KeyPlace| describe(key, at.partition, &sample.topics[at.topic].name, sample.partitions);
+        let remedy = self.remedy();
         format!(
             "records with the same key would not meet in one state: key {:?} is in {}, {} in {}; {remedy}",
             shown(key),

@@ -87,6 +87,13 @@ impl KeySample {
             && self.topics.iter().map(|topic| topic.keys).sum::<usize>() >= HASHED_KEYS_MIN
     }
 
+    /// True if a key outside the sample could be in two partitions without being noticed.
+    pub(super) fn is_blind(&self) -> bool {
+        let has_no_hash =
+            self.has_chosen_partitions || self.topics.iter().any(|topic| topic.keys >= SHOWING_KEYS_MIN);
+        self.is_partial && has_no_hash && self.topics.iter().all(|topic| topic.partitioner().is_none())
+    }
+
     /// True if the key is known to be in this partition, and in no other.
     pub(super) fn is_only_in(&self, key: &[u8], partition: i32) -> bool {
         matches!(self.places.get(&self.hash(key)), Some([Some(first), None]) if first.partition == partition)
