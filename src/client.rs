@@ -55,6 +55,7 @@ mod stream_transport;
 mod topic_ids;
 mod topics;
 mod transaction_offsets;
+mod transactional_ids;
 mod transport;
 mod versions;
 
@@ -73,6 +74,7 @@ pub(crate) use self::replica_assignor::NODE_MARK;
 pub(crate) use self::scan::{each_batch, each_keyed_record};
 pub(crate) use self::stage_port::ClientPort;
 pub(crate) use self::stream_transport::StreamTransport;
+pub(crate) use self::transactional_ids::transactional_ids;
 pub(crate) use self::transport::{Connector, Target, Transport, TransportError};
 
 #[cfg(test)]

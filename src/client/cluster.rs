@@ -95,6 +95,16 @@ impl<C: Connector> Cluster<C> {
         self.call(Target::Any, REQUEST_TIMEOUT, request, read).await
     }
 
+    /// Sends a request about a broker itself.
+    pub(crate) async fn call_broker<'r, R: Request<'r>, O>(
+        &self,
+        broker: i32,
+        request: &R,
+        read: impl FnOnce(<R::Api as Api>::Response<'_>, &Bytes) -> O,
+    ) -> Result<O, CallError> {
+        self.call(Target::Broker(broker), REQUEST_TIMEOUT, request, read).await
+    }
+
     async fn call<'r, R: Request<'r>, O>(
         &self,
         to: Target,

@@ -80,13 +80,16 @@ fn instance_id(client_id: &str, task: u32, node_id: BrokerId) -> String {
     format!("{client_id}-task-{task}-{}{NODE_MARK}{node_id}", &order[..4])
 }
 
+/// The transactional ids of all tasks begin with this.
+pub(super) const TRANSACTIONAL_ID_PREFIX: &str = "millstream/";
+
 /// Returns the transactional id of a task. Names of pipelines and stages contain no slash, so each task has an id of
 /// its own. Two tasks with the same id would fence each other without end.
 fn transactional_id(request: &PortRequest, node_id: BrokerId) -> String {
     let PortRequest { pipeline, stage, stored_as, task, from, .. } = request;
     // A renamed stage ends the transactions that it has left open under its old name.
     let name = stored_as.as_ref().map_or_else(|| format!("{pipeline}/{stage}"), ToString::to_string);
-    let id = format!("millstream/{name}/task-{task}");
+    let id = format!("{TRANSACTIONAL_ID_PREFIX}{name}/task-{task}");
     // A source runs on one node at a time. So if it moves, its new node fences the old one.
     if from.is_empty() { id } else { format!("{id}/node-{node_id}") }
 }

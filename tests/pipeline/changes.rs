@@ -183,6 +183,38 @@ fn a_reset_does_not_skip_what_producers_have_written_between_stages() {
 }
 
 #[test]
+fn a_reset_finds_producers_with_transactions_between_stages() {
+    let node = Node::start();
+    change(&node, TOTALS);
+    sell(&node, "in", &[1, 2]);
+    let mut config = ClientConfig::new();
+    config.set("bootstrap.servers", node.bootstrap()).set("transactional.id", "till");
+    let till: ThreadedProducer<DefaultProducerContext> = config.create().expect("valid settings");
+    till.init_transactions(PATIENCE).expect("the node answers");
+    till.begin_transaction().expect("no transaction is open");
+    produce(&till, "mid", r#"{"shop": "kyoto", "amount": 4}"#);
+    till.commit_transaction(PATIENCE).expect("the node answers");
+    check_total(&node, 3, 7);
+    pipeline(&node, &["pause", "p"]);
+    let said = warnings(&pipeline(&node, &["reset", "p", "--to", "beginning"]));
+    check_has(&said, "not reset: copy; topic mid also has records of others");
+    pipeline(&node, &["resume", "p"]);
+    check_total(&node, 6, 7);
+}
+
+#[test]
+fn a_reset_says_which_records_it_can_not_read_again() {
+    let node = Node::start();
+    change(&node, &TOTALS.replace("to: mid}", "to: mid, delivery: at-least-once}"));
+    sell(&node, "in", &[1, 2]);
+    check_total(&node, 2, 3);
+    pipeline(&node, &["pause", "p"]);
+    let reset = |name: &str| warnings(&pipeline(&node, &["reset", name, "--to", "beginning"]));
+    check_has(&reset("p/sum"), "stage \"sum\" reads only what sum.by has passed on");
+    check_has(&reset("p"), "topic mid is written at least once");
+}
+
+#[test]
 fn open_windows_are_not_dropped_without_a_warning() {
     let node = Node::start();
     let windows = TOTALS.replace("values:", "window: 1h, emit: change, values:");

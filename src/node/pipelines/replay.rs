@@ -1,4 +1,4 @@
-//! What a reset means for the stages behind the ones that go back.
+//! Lets each record count once in the stages behind those that a reset moves back.
 //!
 //! If a whole pipeline is reset, its stages write the topics between them again. So the readers of these topics skip
 //! what is there, and begin without state. That would lose records that others have written to such a topic. Then the
@@ -20,13 +20,21 @@ use super::apply::{PipelineError, list};
 use super::flow::{Flow, Part, PartKind};
 use super::history::History;
 use super::reset::{Planned, RETRY_TIME_MAX, ResetError, ResetOffset, partitions_of};
-use crate::client::{ClientError, Cluster, each_batch, high_watermarks, retry};
+use crate::client::{ClientError, Cluster, each_batch, high_watermarks, retry, transactional_ids};
 use crate::node::document::problem_of;
-use crate::node::ports::NodeConnector;
+use crate::node::ports::{NodeConnector, TRANSACTIONAL_ID_PREFIX};
 use crate::position::Position;
 
 /// How long the topics between stages are searched for the records of producers.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// The writers of the records in a topic between stages.
+enum Writers {
+    OnlyParts,
+    AlsoProducers,
+    /// A part writes without transactions, so its batches look like those of any idempotent producer.
+    Unknown,
+}
 
 pub(super) struct Replay {
     pipeline: String,
@@ -165,9 +173,13 @@ impl Pipelines {
         }
         let deadline = Instant::now() + SEARCH_TIME_MAX;
         for topic in replay.topics_between() {
-            match timeout_at(deadline, self.has_records_of_producers(cluster, &replay.parts, &topic)).await {
-                Ok(Ok(false)) => {}
-                Ok(Ok(true)) => replay.keep_writers(&topic),
+            match timeout_at(deadline, self.find_writers(cluster, &replay.parts, &topic)).await {
+                Ok(Ok(Writers::OnlyParts)) => {}
+                Ok(Ok(Writers::AlsoProducers)) => replay.keep_writers(&topic),
+                Ok(Ok(Writers::Unknown)) => replay.warn(
+                    format!("topic {topic} is written at least once, so records of other producers can't be found in it: they would be skipped"),
+                    "if it has any, produce them again".to_owned(),
+                ),
                 Ok(Err(error)) => {
                     return Err(ResetError::Unavailable { stage: pipeline.to_owned(), error: error.to_port_error() });
                 }
@@ -186,31 +198,44 @@ impl Pipelines {
         }
     }
 
-    /// True if the topic has a batch that no part of a pipeline can have written. These always have a producer id, and
+    /// Searches the topic for a batch that no part of a pipeline can have written. These always have a producer id, and
     /// most of them a transaction.
-    async fn has_records_of_producers(
+    async fn find_writers(
         &self,
         cluster: &Arc<Cluster<NodeConnector>>,
         parts: &[Part],
         topic: &String,
-    ) -> Result<bool, ClientError> {
+    ) -> Result<Writers, ClientError> {
         let image = self.broker.metadata().image();
         if image.topic(topic).is_none() {
-            return Ok(false);
+            return Ok(Writers::OnlyParts);
         }
         let former = History::of_all(&image).parts;
         let writes = |part: &Part| part.outputs().any(|output| output == topic);
         let is_transactional = parts.iter().chain(&former).all(|part| part.is_transactional || !writes(part));
-        let find = |batch: &RecordBatch<'_>| {
-            let is_foreign = batch.producer_id() < 0 || (is_transactional && !batch.is_transactional());
-            Ok(if is_foreign { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
-        };
+        let mut producers = BTreeSet::new();
+        for broker in image.brokers() {
+            let ids = retry(RETRY_TIME_MAX, || transactional_ids(cluster, broker.id.0)).await?;
+            let foreign = ids.into_iter().filter(|(id, _)| !id.starts_with(TRANSACTIONAL_ID_PREFIX));
+            producers.extend(foreign.map(|(_, producer_id)| producer_id));
+        }
+        let mut writers = Writers::OnlyParts;
         for partition in partitions_of(&image, std::iter::once(topic.as_str())) {
+            let find = |batch: &RecordBatch<'_>| {
+                let id = batch.producer_id();
+                if id < 0 || producers.contains(&id) || (is_transactional && !batch.is_transactional()) {
+                    return Ok(ControlFlow::Break(()));
+                }
+                if !batch.is_transactional() {
+                    writers = Writers::Unknown;
+                }
+                Ok(ControlFlow::Continue(()))
+            };
             if each_batch(cluster, &partition, find).await?.is_some() {
-                return Ok(true);
+                return Ok(Writers::AlsoProducers);
             }
         }
-        Ok(false)
+        Ok(writers)
     }
 
     /// Warns of the records that will count twice after a reset, and notes the topics that will have them twice.
