@@ -150,3 +150,19 @@ fn the_time_can_be_a_field_that_a_plugin_parses() {
     assert!(reason.contains("it has no readable time: the field at is"), "{reason}");
     assert!(node.stop().status.success());
 }
+
+#[test]
+fn a_time_that_is_a_day_ahead_counts_in_its_own_window_behind_by() {
+    let (node, producer) = start(
+        "  count: {from: in, time: at, plugin: builtin:aggregate, to: out,\n    \
+         config: {by: [shop], window: 1m, values: {n: count}}}\n",
+    );
+    let now = std::time::UNIX_EPOCH.elapsed().expect("after 1970").as_secs();
+    let tomorrow = (i64::try_from(now).expect("fits") / 60 + 24 * 60) * 60_000;
+    for at in [MARCH, tomorrow, MARCH + 1000] {
+        produce(&producer, "in", &json!({"shop": "a", "at": at}).to_string());
+    }
+    producer.flush(PATIENCE).expect("everything is acknowledged");
+    flush(&node);
+    assert_eq!(counts(&node), [(0, 2), ((tomorrow - MARCH) / 1000, 1)]);
+}

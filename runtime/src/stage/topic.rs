@@ -71,7 +71,7 @@ pub(crate) enum Refusal {
     NoKey(Arc<str>),
     #[error(
         "the timestamp {timestamp} is too far from now for topic {topic:?} (message.timestamp.before.max.ms, \
-         message.timestamp.after.max.ms)"
+         message.timestamp.after.max.ms); if the record's time is wrong, let \"on_error\" skip such records"
     )]
     Timestamp { topic: Arc<str>, timestamp: i64 },
 }

@@ -29,6 +29,7 @@ use crate::node::document::{PIPELINE, problem_of};
 use crate::node::ports::{NodeConnector, client_id_of};
 
 pub(super) const CLIENT_ID: &str = "millstream-repartition";
+const TIMESTAMP_AFTER_MAX: &str = "message.timestamp.after.max.ms";
 /// The retention that keeps everything.
 const UNLIMITED: i64 = -1;
 /// The principal of the node's requests.
@@ -96,11 +97,14 @@ impl Pipelines {
             ("cleanup.policy".to_owned(), "delete".to_owned()),
             ("message.timestamp.type".to_owned(), "CreateTime".to_owned()),
         ]);
-        for key in ["retention.ms", "retention.bytes", "max.message.bytes", "message.timestamp.after.max.ms"]
-        {
-            let limits = inputs.iter().filter_map(|input| limit(input, key));
-            let rank = |limit: &i64| if *limit == UNLIMITED { i64::MAX } else { *limit };
-            let Some(mut greatest) = limits.max_by_key(rank) else { continue };
+        let rank = |limit: &i64| if *limit == UNLIMITED { i64::MAX } else { *limit };
+        let greatest_of = |key: &str| inputs.iter().filter_map(|input| limit(input, key)).max_by_key(rank);
+        for key in ["retention.ms", "retention.bytes", "max.message.bytes", TIMESTAMP_AFTER_MAX] {
+            let Some(mut greatest) = greatest_of(key) else { continue };
+            if key == TIMESTAMP_AFTER_MAX {
+                // A time from a field can be far ahead. Such a record keeps its segment twice as long at most.
+                greatest = greatest.max(greatest_of("retention.ms").as_ref().map_or(0, rank));
+            }
             if key == "retention.bytes" && greatest != UNLIMITED {
                 // The records of all partitions may get the same key, and must not be deleted before they are read.
                 let partitions: i32 = inputs.iter().filter_map(|input| count(input)).sum();
