@@ -35,7 +35,7 @@ const PARSE_STAGE: &str = "parse";
 const ERRORS_STAGE: &str = "errors";
 const MINUTES_STAGE: &str = "per-minute";
 const HOURS_STAGE: &str = "per-hour";
-/// What the stage of the minutes remembers.
+/// The state of the stage that counts by minute.
 const MINUTES_STORE: &str = "access-log/per-minute/totals";
 
 /// Pause between two checks of the stages' counters.

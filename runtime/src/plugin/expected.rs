@@ -1,4 +1,4 @@
-//! What a plugin expects in its records, such as a field that its configuration names, and whether a record has had it.
+//! Tracks the fields that a plugin expects in its records, and whether a record has had each.
 //!
 //! An instance reports this in log lines of the level `trace`, which every version of the contract has. The host keeps
 //! these lines out of the log.

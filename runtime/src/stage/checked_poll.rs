@@ -1,4 +1,4 @@
-//! What a stage with state checks between a fetch and the mapping of its records. The checks come after the fetch, so they
+//! The checks of a stage with state between a fetch and the mapping of its records. The checks come after the fetch, so they
 //! see each change that was made before one of the records was written.
 
 use std::sync::atomic::{AtomicBool, Ordering};

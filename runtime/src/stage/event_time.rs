@@ -18,7 +18,7 @@ const REST_INTERVAL: Duration = Duration::from_millis(250);
 /// The shortest time between two log lines about late records.
 const LATE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// What the workers of a stage act on.
+/// The event time and the flush that the workers of a stage act on.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Moment {
     pub(super) time: Option<i64>,

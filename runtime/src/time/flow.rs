@@ -33,7 +33,7 @@ pub struct FlowInput {
     pub writers: Vec<usize>,
 }
 
-/// What the pipeline's file says about the timestamps of a stage's records.
+/// The source of the timestamps of a stage's records, according to the pipeline's file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Timing {
     Keeps,

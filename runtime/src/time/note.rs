@@ -1,4 +1,4 @@
-//! What a stage says about time in the metadata of a committed offset, after the versions of its plugins:
+//! The note about time that a stage puts into the metadata of a committed offset, after the versions of its plugins:
 //! `count@v1:5f2c1a9e {"basis":"kept","clock":1431857103000}`.
 
 use serde::{Deserialize, Serialize};

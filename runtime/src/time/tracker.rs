@@ -37,7 +37,7 @@ pub(crate) struct Tracker {
     roles: Vec<Role>,
     /// The end of each partition, and since when its stage has been there.
     quiet: BTreeMap<Place, (i64, Duration)>,
-    /// Of the origins, and of the last stage's own partitions: true if all were idle at the last reading.
+    /// True if all were idle at the last reading: first the origins, then the last stage's own partitions.
     were_idle: [bool; 2],
     read_at: Duration,
     /// The sum of the ends of the last stage's partitions.
@@ -51,7 +51,7 @@ pub(crate) struct Tracker {
     pub(crate) held_by: Option<String>,
 }
 
-/// What a stage means for the event time.
+/// The effect of a stage on the event time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Role {
     timing: Timing,
@@ -71,7 +71,7 @@ struct Cut {
     ends: Option<Vec<Vec<i64>>>,
 }
 
-/// What some partitions say about the time.
+/// The time of a set of partitions.
 enum Clocks {
     /// The partition that is furthest behind, and its clock if it has one.
     Slowest(Place, Option<i64>),

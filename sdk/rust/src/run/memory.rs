@@ -43,7 +43,7 @@ pub(crate) struct Host {
     /// The changes of the files, one for each wait.
     pub(crate) file_changes: VecDeque<FileChange>,
     pub(crate) counters: BTreeMap<String, u64>,
-    /// What the plugin [expects](crate::Expected), and true if a record has had it.
+    /// Each thing that the plugin [expects](crate::Expected), with true if a record has had it.
     pub(crate) expected: BTreeMap<String, bool>,
     pub(crate) gauges: BTreeMap<String, f64>,
     /// All values, in their order.

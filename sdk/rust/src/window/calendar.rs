@@ -48,7 +48,7 @@ pub(super) struct Calendar {
     zone: Zone,
 }
 
-/// What a local time is counted in.
+/// The unit in which a local time is counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Unit {
