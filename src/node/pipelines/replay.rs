@@ -214,7 +214,8 @@ impl Pipelines {
         let writes = |part: &Part| part.outputs().any(|output| output == topic);
         let is_transactional = parts.iter().chain(&former).all(|part| part.is_transactional || !writes(part));
         let mut producers = BTreeSet::new();
-        for broker in image.brokers() {
+        // The others have taken over the transactional ids of a broker that is away.
+        for broker in image.alive_brokers() {
             let ids = retry(RETRY_TIME_MAX, || transactional_ids(cluster, broker.id.0)).await?;
             let foreign = ids.into_iter().filter(|(id, _)| !id.starts_with(TRANSACTIONAL_ID_PREFIX));
             producers.extend(foreign.map(|(_, producer_id)| producer_id));
