@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | 1 | what brokers without levels know |
 //! | 2 | event time across partitions: new keys of pipelines, and new state of built-in plugins |
+//! | 3 | access control entries for pipelines, secrets, files and hosts |
 //!
 //! Each broker publishes its level in a document, because brokers without levels store documents of any kind. The
 //! cluster level is raised when all members allow it, also those that are away, and is never lowered. All of these
@@ -21,7 +22,7 @@ use crate::ids::BrokerId;
 use crate::peer::{Call as _, calls};
 
 /// The level of this release.
-pub const LEVEL_MAX: i32 = 2;
+pub const LEVEL_MAX: i32 = 3;
 /// The level of a cluster or of a broker without a document.
 const LEVEL_MIN: i32 = 1;
 
