@@ -75,6 +75,8 @@ pub(crate) struct Status {
     pub(crate) not_deployed: Vec<NotDeployed>,
     /// Versions of plugins that wait for approval.
     pub(crate) waiting: Vec<Waiting>,
+    /// Problems of single brokers, such as with their configuration or their certificates.
+    pub(crate) problems: Vec<millstream_broker::admin::Problem>,
 }
 
 /// The response to a request that failed.
@@ -144,8 +146,11 @@ async fn is_ready(State(node): Node, Extension(caller): Extension<Caller>) -> Re
 
 async fn status(State(node): Node) -> Json<Status> {
     let image = node.broker.metadata().image();
-    let (stages, not_running) =
-        tokio::join!(node.queries.stages_everywhere(), node.queries.not_running_everywhere());
+    let (stages, not_running, problems) = tokio::join!(
+        node.queries.stages_everywhere(),
+        node.queries.not_running_everywhere(),
+        node.queries.problems_everywhere()
+    );
     Json(Status {
         node_id: node.broker.metadata().node_id().0,
         cluster_id: image.cluster_id().to_string(),
@@ -158,6 +163,7 @@ async fn status(State(node): Node) -> Json<Status> {
         stages,
         not_deployed: node.deployments.not_deployed(),
         waiting: node.deployments.waiting(),
+        problems,
     })
 }
 

@@ -11,7 +11,7 @@ const FILE_LINES_MAX: usize = 600;
 
 /// The layers of the broker, from the top. Each module has the list of modules that it imports, which must be in lower
 /// layers.
-const BROKER_LAYERS: [(&str, &str); 30] = [
+const BROKER_LAYERS: [(&str, &str); 31] = [
     // Starts all parts, so it imports nearly all modules. No module imports it.
     (
         "run",
@@ -26,12 +26,12 @@ const BROKER_LAYERS: [(&str, &str); 30] = [
         "admin broker quotas security transaction_peers hooks partition metadata log group transaction memory \
          config blocking ids",
     ),
-    ("admin", "broker quotas security metadata log group transaction config ids"),
+    ("admin", "broker quotas security metadata log group transaction config own_problems ids"),
     // The struct for request handlers. The modules below get only the parts that they use.
     (
         "broker",
         "quotas security transaction_peers hooks replication partition metadata metrics group transaction memory \
-         config clock ids",
+         config own_problems clock ids",
     ),
     ("quotas", "security metadata config ids"),
     // Authenticates clients and brokers, and decides what clients may do.
@@ -55,6 +55,7 @@ const BROKER_LAYERS: [(&str, &str); 30] = [
     ("gathered_writes", "memory"),
     ("memory", "blocking"),
     ("config", "ids"),
+    ("own_problems", ""),
     ("refusals", ""),
     ("address_counts", ""),
     ("codec", ""),

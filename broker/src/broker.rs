@@ -14,6 +14,7 @@ use crate::ids::{LeaderEpoch, PartitionIndex, TopicId};
 use crate::memory::{Decompression, FetchSessions, RequestBudget, ResponseBudget};
 use crate::metadata::{Metadata, ViewImage};
 use crate::metrics::BrokerMetrics;
+use crate::own_problems::OwnProblems;
 use crate::partition::{LocalTopic, LocalTopics, Partition};
 use crate::quotas::ClientQuotas;
 use crate::replication::{Fetchers, Followers};
@@ -32,6 +33,7 @@ pub(crate) struct Broker {
     /// Limits how much clients use.
     pub(crate) quotas: ClientQuotas,
     pub(crate) endpoints: Endpoints,
+    pub(crate) problems: OwnProblems,
     pub(crate) topics: Arc<LocalTopics>,
     pub(crate) groups: GroupCoordinator,
     pub(crate) transactions: TransactionCoordinator,

@@ -24,6 +24,7 @@ pub mod log;
 mod memory;
 pub mod metadata;
 mod metrics;
+mod own_problems;
 pub mod partition;
 pub mod peer;
 mod quotas;

@@ -40,6 +40,7 @@ use self::listeners::BoundListener;
 pub use self::local_connection::{LocalConnection, LocalError};
 use self::peers::Peers;
 pub use self::starting::Starting;
+use crate::admin::OwnProblems;
 use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::clock::SharedClock;
@@ -188,6 +189,7 @@ impl RunningBroker {
                 access: Access::new(&config),
                 quotas: ClientQuotas::new(&config),
                 endpoints: Endpoints::new(),
+                problems: OwnProblems::default(),
                 config,
                 clock,
                 metadata,
@@ -211,6 +213,11 @@ impl RunningBroker {
 
     pub fn metadata(&self) -> &Metadata {
         &self.broker.metadata
+    }
+
+    /// Returns the problems of this node that `status` and `cluster status` show. Other parts of the node add theirs.
+    pub fn problems(&self) -> &OwnProblems {
+        &self.broker.problems
     }
 
     /// Returns an in-process connection for a client that is known to be `principal`.

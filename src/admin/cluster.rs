@@ -150,8 +150,12 @@ pub(crate) struct Invitation {
 type Answer<T> = Result<Json<T>, Refused>;
 
 async fn health(State(node): Node) -> Json<ClusterHealth> {
-    let (mut health, not_running) =
-        tokio::join!(node.broker.cluster_health(), node.queries.not_running_everywhere());
+    let (mut health, of_brokers, not_running) = tokio::join!(
+        node.broker.cluster_health(),
+        node.queries.problems_everywhere(),
+        node.queries.not_running_everywhere()
+    );
+    health.problems.extend(of_brokers);
     health.problems.extend(not_running.iter().map(not_running_problem));
     Json(health)
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 
 use self::partitions::PartitionsOf;
+pub(super) use self::status::print_problems;
 use super::admin_client::AdminClient;
 use super::clock::Stopwatch;
 use super::failure::Failure;

@@ -114,6 +114,7 @@ pub(super) fn status(args: &StatusArgs, output: &mut Output) -> Result<(), Failu
         status["partitions"],
     ))?;
     let list = |key: &str| status[key].as_array().into_iter().flatten().collect::<Vec<_>>();
+    super::cluster_command::print_problems(&status["problems"], output)?;
     if list("pipelines").is_empty() {
         return output.line("no pipeline is applied: `millstream apply FILE` does it");
     }

@@ -3,6 +3,7 @@
 
 mod broker_query;
 mod logs;
+mod problems;
 mod progress;
 mod stages;
 mod state;

@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-pub use self::problems::Problem;
 pub(crate) use self::problems::list;
 use self::problems::problems;
 use super::UnwritableLogDir;
 use crate::config::{BrokerConfig, DynamicBrokerConfig, TopicConfig};
 use crate::ids::{BrokerId, PartitionIndex, TopicIdPartition, TopicName};
 use crate::metadata::{ClusterLevel, ManagedTopics, MetadataImage, PartitionImage, replication_factor};
+use crate::own_problems::Problem;
 use crate::security::has_authority;
 
 /// Most partitions with a problem that are listed. All of them are counted.

@@ -18,11 +18,7 @@ pub(super) fn run(args: &StatusArgs, output: &mut Output) -> Result<(), Failure>
         return output.document(&health);
     }
     let problems = list(&health["problems"]);
-    for problem in problems {
-        let text = |key: &str| problem[key].as_str().unwrap_or_default();
-        output.line(format_args!("! {}", text("what")))?;
-        output.line(format_args!("  -> {}", text("remedy")))?;
-    }
+    print_problems(&health["problems"], output)?;
     if !problems.is_empty() {
         output.line("")?;
     }
@@ -55,6 +51,16 @@ pub(super) fn run(args: &StatusArgs, output: &mut Output) -> Result<(), Failure>
     if let Some(rate) = health["throttle"].as_u64() {
         let rate = crate::cli::output::human_bytes(rate);
         output.line(format_args!("\nreplicas that are not in sync are throttled to {rate}/s a broker"))?;
+    }
+    Ok(())
+}
+
+/// Prints a list of problems, each with its remedy.
+pub(in crate::cli) fn print_problems(problems: &Value, output: &mut Output) -> Result<(), Failure> {
+    for problem in list(problems) {
+        let text = |key: &str| problem[key].as_str().unwrap_or_default();
+        output.line(format_args!("! {}", text("what")))?;
+        output.line(format_args!("  -> {}", text("remedy")))?;
     }
     Ok(())
 }

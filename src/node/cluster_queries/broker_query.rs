@@ -17,6 +17,8 @@ pub(in crate::node) enum BrokerQuery {
     Stages,
     /// The pipelines that can't be started.
     NotRunning,
+    /// The problems that only the broker itself knows of.
+    Problems,
     /// The state of the pipeline with this name.
     Progress(String),
     /// The lines that plugins have logged.
@@ -38,6 +40,7 @@ impl BrokerQuery {
         let (name, argument) = match self {
             Self::Stages => return ("stages", Vec::new()),
             Self::NotRunning => return ("not-running", Vec::new()),
+            Self::Problems => return ("problems", Vec::new()),
             Self::Progress(pipeline) => ("progress", serde_json::to_vec(pipeline)),
             Self::Logs(argument) => ("logs", serde_json::to_vec(argument)),
             Self::Tap(argument) => ("tap", serde_json::to_vec(argument)),
@@ -53,6 +56,7 @@ impl BrokerQuery {
         match name {
             "stages" => Some(Self::Stages),
             "not-running" => Some(Self::NotRunning),
+            "problems" => Some(Self::Problems),
             "progress" => serde_json::from_slice(argument).ok().map(Self::Progress),
             "logs" => serde_json::from_slice(argument).ok().map(Self::Logs),
             "tap" => serde_json::from_slice(argument).ok().map(Self::Tap),
@@ -70,6 +74,7 @@ impl ClusterQueries {
         match query {
             BrokerQuery::Stages => serde_json::to_vec(&self.stages_with_state()),
             BrokerQuery::NotRunning => serde_json::to_vec(&self.not_running()),
+            BrokerQuery::Problems => serde_json::to_vec(&self.own_problems()),
             BrokerQuery::Progress(pipeline) => serde_json::to_vec(&self.run_state.progress(pipeline)),
             BrokerQuery::Logs(argument) => serde_json::to_vec(&self.own_logs(argument)),
             BrokerQuery::Tap(argument) => serde_json::to_vec(&self.read_tap(argument)),

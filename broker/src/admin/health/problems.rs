@@ -1,20 +1,13 @@
 //! Describes the problems of a cluster, each with its remedy.
 
-use serde::Serialize;
-
 use super::{
     Affected, BrokerHealth, BrokerState, ClusterHealth, FewReplicas, PartitionHealth, UnwritableLogDir,
 };
 use crate::ids::BrokerId;
+use crate::own_problems::Problem;
 
 /// Most names in a sentence.
 const NAMES_MAX: usize = 3;
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Problem {
-    pub what: String,
-    pub remedy: String,
-}
 
 /// Returns the problems, the worst first.
 pub(super) fn problems(health: &ClusterHealth) -> Vec<Problem> {

@@ -1,0 +1,25 @@
+//! Collects the problems that only each broker itself knows of, for `status` and `cluster status`.
+
+use millstream_broker::admin::Problem;
+
+use super::{BrokerQuery, ClusterQueries};
+
+impl ClusterQueries {
+    /// Returns the problems of this node. Must not block.
+    pub(super) fn own_problems(&self) -> Vec<Problem> {
+        self.broker.problems().list()
+    }
+
+    /// Returns the problems of all brokers that answer soon, each with its broker's id in front. Brokers of older
+    /// releases report none.
+    pub(crate) async fn problems_everywhere(&self) -> Vec<Problem> {
+        let (mut answers, _) = self.query_all::<Vec<Problem>>(&BrokerQuery::Problems).await;
+        answers.sort_by_key(|(id, _)| *id);
+        let mut all = Vec::new();
+        for (id, problems) in answers {
+            let named = |Problem { what, remedy }| Problem { what: format!("broker {id}: {what}"), remedy };
+            all.extend(problems.into_iter().map(named));
+        }
+        all
+    }
+}
