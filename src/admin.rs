@@ -14,6 +14,7 @@ mod connection_slots;
 mod credentials;
 mod gate;
 mod guard;
+mod hidden_names;
 mod listener;
 pub(crate) mod login;
 mod logs;
@@ -24,9 +25,11 @@ mod route;
 mod server;
 mod state;
 mod tap;
+mod team_access;
 mod tokens;
 pub(crate) mod users;
 mod versions;
+mod viewer;
 
 pub(crate) use self::listener::AdminListener;
 pub(crate) use self::versions::{ListedPlugin, ListedPlugins};
@@ -41,14 +44,18 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json, Router, middleware};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use millstream_broker::security::Resource;
+use millstream_broker::security::acl::Operation;
 use millstream_runtime::pipeline::Problem;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use self::gate::{Caller, Gate, Login};
 use self::guard::Guard;
-use self::pipeline_access::used_by;
+use self::hidden_names::HiddenNames;
 use self::route::Routes;
+use self::team_access::permit_file;
+use self::viewer::Viewer;
 use crate::node::{
     ApplyRequest, CheckError, NotDeployed, Parts, PipelineError, PluginStoreError, VersionError, Waiting,
 };
@@ -144,14 +151,14 @@ async fn is_ready(State(node): Node, Extension(caller): Extension<Caller>) -> Re
     }
 }
 
-async fn status(State(node): Node) -> Json<Status> {
+async fn status(State(node): Node, Extension(caller): Extension<Caller>) -> Json<Status> {
     let image = node.broker.metadata().image();
     let (stages, not_running, problems) = tokio::join!(
         node.queries.stages_everywhere(),
         node.queries.not_running_everywhere(),
         node.queries.problems_everywhere()
     );
-    Json(Status {
+    let mut status = Status {
         node_id: node.broker.metadata().node_id().0,
         cluster_id: image.cluster_id().to_string(),
         version: env!("CARGO_PKG_VERSION"),
@@ -164,7 +171,9 @@ async fn status(State(node): Node) -> Json<Status> {
         not_deployed: node.deployments.not_deployed(),
         waiting: node.deployments.waiting(),
         problems,
-    })
+    };
+    Viewer::new(&node, &caller).restrict_status(&mut status);
+    Json(status)
 }
 
 async fn topics(State(node): Node) -> Json<BTreeMap<String, i32>> {
@@ -172,11 +181,18 @@ async fn topics(State(node): Node) -> Json<BTreeMap<String, i32>> {
     Json(image.topics().map(|topic| (topic.name.as_str().to_owned(), topic.partition_count())).collect())
 }
 
-async fn growth(State(node): Node, name: Result<Path<String>, PathRejection>) -> Response {
-    match name {
-        Ok(Path(name)) => Json(json!({ "warnings": node.pipelines.growth_warnings(&name) })).into_response(),
-        Err(error) => failed(error.status(), error.body_text()),
+async fn growth(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+    name: Result<Path<String>, PathRejection>,
+) -> Result<Json<Value>, Refused> {
+    let Path(name) = name.map_err(|error| refused(error.status(), error.body_text()))?;
+    let mut answer = json!({ "warnings": node.pipelines.growth_warnings(&name) });
+    if let Some(hidden) = HiddenNames::of(&node, &caller, &name) {
+        caller.require_named(&node.broker, &[(Operation::Describe, Resource::Topic(&name))])?;
+        hidden.hide_in(&mut answer, "");
     }
+    Ok(Json(answer))
 }
 
 async fn plugins(State(node): Node) -> Response {
@@ -207,41 +223,48 @@ async fn upload(
     }
 }
 
-async fn pipelines(State(node): Node) -> Json<Vec<String>> {
-    Json(node.pipelines.names())
+async fn pipelines(State(node): Node, Extension(caller): Extension<Caller>) -> Json<Vec<String>> {
+    let mut names = node.pipelines.names();
+    names.retain(|name| caller.may(&node.broker, Operation::Describe, Resource::Pipeline(name)));
+    Json(names)
 }
 
 async fn validate(
     State(node): Node,
+    Extension(caller): Extension<Caller>,
     request: Result<Json<ApplyRequest>, JsonRejection>,
-) -> Result<Json<Vec<Problem>>, Response> {
-    let Json(request) = request.map_err(|error| failed(error.status(), error.body_text()))?;
+) -> Result<Response, Refused> {
+    let request = read(request)?;
+    // The check starts the plugins with their grants, and its problems tell about topics.
+    if !caller.is_administrator(&node.broker)
+        && let Some(spec) = node.pipelines.spec_of(&request)
+    {
+        permit_file(&node, &caller, &spec)?;
+    }
+    let hidden = HiddenNames::of(&node, &caller, &request.text);
     let problems = node.pipelines.validate(request).await;
-    problems.map(Json).map_err(|error| failed(check_failed(&error), error))
+    let problems = problems.map_err(|error| refused(check_failed(&error), error))?;
+    Ok(HiddenNames::hide_in_response(hidden, Json(problems).into_response()).await)
 }
 
 async fn apply(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     request: Result<Json<ApplyRequest>, JsonRejection>,
-) -> Response {
-    let request = match request {
-        Ok(Json(request)) => request,
-        Err(error) => return failed(error.status(), error.body_text()),
-    };
+) -> Result<Response, Refused> {
+    let request = read(request)?;
     // A file that can't be parsed is not applied either.
     if caller.login != Login::Open
         && let Some(spec) = node.pipelines.spec_of(&request)
     {
-        let image = node.broker.metadata().image();
-        if let Err(refused) = caller.require(&node.broker, &used_by(&spec, &image)) {
-            return refused.into_response();
-        }
+        permit_file(&node, &caller, &spec)?;
     }
-    match node.pipelines.apply(request).await {
+    let hidden = HiddenNames::of(&node, &caller, &request.text);
+    let response = match node.pipelines.apply(request).await {
         Ok(outcome) => Json(outcome).into_response(),
         Err(error) => pipeline_failed(error),
-    }
+    };
+    Ok(HiddenNames::hide_in_response(hidden, response).await)
 }
 
 async fn remove(State(node): Node, name: Result<Path<String>, PathRejection>) -> Response {

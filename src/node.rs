@@ -69,14 +69,15 @@ pub(crate) use self::deployments::{
     ApproveRequest, DeployOutcome, DeployRequest, Deployments, NotDeployed, RejectRequest, RollbackRequest,
     Waiting,
 };
-pub(crate) use self::document::ApplyRequest;
+pub(crate) use self::document::{ApplyRequest, Privileges};
 pub(crate) use self::exposure::{OpenListener, SECURITY_DIR};
 use self::flows::NodeFlows;
 use self::hooks::NodeHooks;
 use self::metrics::{NodeMetrics, ProcessMetrics};
 use self::pipelines::applied_specs;
 pub(crate) use self::pipelines::{
-    FlushOutcome, PauseError, PauseOutcome, PipelineError, Pipelines, ResetError, ResetOutcome, ResetRequest,
+    FlushError, FlushOutcome, Lineage, PauseError, PauseOutcome, PipelineError, Pipelines, Quoted,
+    ResetError, ResetOutcome, ResetRequest,
 };
 use self::plugin_store::Unused;
 pub(crate) use self::plugin_store::{PluginStoreError, StoredPlugin, hash as plugin_hash};

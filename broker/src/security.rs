@@ -14,6 +14,7 @@ pub mod authority;
 mod authorizer;
 mod distinguished_name;
 mod endpoints;
+mod host_patterns;
 mod hosts;
 mod invitations;
 mod join;

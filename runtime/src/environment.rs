@@ -43,6 +43,11 @@ impl Environment {
         Self { http, ..self }
     }
 
+    /// Returns the name that a granted file has in access control entries, however its path is written.
+    pub fn file_name(&self, path: &str) -> String {
+        self.files.name_of(path)
+    }
+
     /// Checks that all granted resources exist.
     pub(crate) fn check(&self, grants: &Grants) -> Vec<GrantProblem> {
         let mut problems = Vec::new();

@@ -7,8 +7,10 @@ use axum::extract::State;
 use axum::extract::rejection::JsonRejection;
 use axum::http::StatusCode;
 use millstream_broker::security::acl::{
-    Acl, AclFilter, AclRule, Operation, PatternFilter, PatternType, Permission, ResourcePattern, ResourceType,
+    Acl, AclFilter, AclRule, Operation, PatternFilter, PatternType, Permission, ResourcePattern,
+    ResourceType, WILDCARD,
 };
+use millstream_runtime::grants::HostGrant;
 use serde::{Deserialize, Serialize};
 
 use super::route::{self, Routes};
@@ -92,6 +94,7 @@ impl AclSelection {
             host: self.host.clone(),
             operation: self.operation,
             permission: self.permission,
+            is_of_kafka: false,
         }
     }
 
@@ -146,14 +149,49 @@ async fn add(
     State(node): Node,
     request: Result<Json<Vec<AclEntry>>, JsonRejection>,
 ) -> Result<Json<AclOutcomes>, Refused> {
-    let entries = few(request)?;
+    let mut outcomes = AclOutcomes { enforced: node.broker.has_authorizer(), ..AclOutcomes::default() };
+    let mut entries = Vec::new();
+    for entry in few(request)? {
+        match check_name(&entry.pattern) {
+            Ok(()) => entries.push(entry),
+            Err(error) => outcomes.add(entry, Err(error)),
+        }
+    }
     let acls = entries.iter().cloned().map(|AclEntry { pattern, rule }| Acl { pattern, rule }).collect();
     let results = node.broker.create_acls(acls).await;
-    let mut outcomes = AclOutcomes { enforced: node.broker.has_authorizer(), ..AclOutcomes::default() };
     for (entry, result) in entries.into_iter().zip(results) {
         outcomes.add(entry, result.map_err(|error| error.to_string()));
     }
     Ok(Json(outcomes))
+}
+
+/// Refuses a name that no pipeline, secret, file or host can have. Its entry would silently allow or deny nothing.
+fn check_name(pattern: &ResourcePattern) -> Result<(), String> {
+    let (name, is_literal) = (pattern.name.as_str(), pattern.pattern_type == PatternType::Literal);
+    let is_odd = |step: &str| [".", ".."].contains(&step);
+    let error = match pattern.resource_type {
+        _ if is_literal && name == WILDCARD => return Ok(()),
+        ResourceType::Pipeline | ResourceType::Secret | ResourceType::File if name.contains('*') => {
+            "for all names that begin with a text, write that text without *, and --resource-pattern-type prefixed"
+        }
+        ResourceType::File if name.starts_with('/') || name.contains("//") || name.split('/').any(is_odd) => {
+            "write the file's path below its directory of plugin.files.dirs, like shop/prices.csv"
+        }
+        ResourceType::Host if is_literal => {
+            let usual = name.parse::<HostGrant>().map_err(|error| error.to_string())?.to_string();
+            return if usual == name { Ok(()) } else { Err(format!("write the host as {usual}")) };
+        }
+        ResourceType::Host if !is_host_prefix(name) => {
+            "write the beginning of a host in lower case, without a path, like https://api.example.com"
+        }
+        _ => return Ok(()),
+    };
+    Err(error.to_owned())
+}
+
+fn is_host_prefix(name: &str) -> bool {
+    let host = name.strip_prefix("https://").or_else(|| name.strip_prefix("http://"));
+    host.is_some_and(|host| !host.contains(|letter: char| letter == '/' || letter.is_ascii_uppercase()))
 }
 
 async fn remove(
@@ -190,6 +228,28 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_name_that_matches_nothing_is_refused() {
+        use PatternType::{Literal, Prefixed};
+        use ResourceType::{File, Host, Pipeline, Topic};
+        for (resource_type, pattern_type, name, is_valid) in [
+            (Pipeline, Literal, "*", true),
+            (Pipeline, Literal, "shop.*", false),
+            (Topic, Literal, "shop.*", true),
+            (File, Prefixed, "shop/", true),
+            (File, Prefixed, "/srv/shop/", false),
+            (File, Literal, "./a.csv", false),
+            (Host, Literal, "https://*.example.com", true),
+            (Host, Literal, "https://example.com:443", false),
+            (Host, Literal, "example.com", false),
+            (Host, Prefixed, "https://", true),
+            (Host, Prefixed, "https://example.com/", false),
+        ] {
+            let pattern = ResourcePattern { resource_type, pattern_type, name: name.to_owned() };
+            assert_eq!(check_name(&pattern).is_ok(), is_valid, "{pattern:?}");
+        }
+    }
 
     #[test]
     fn an_entry_is_one_flat_object() {

@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 
-use axum::Json;
 use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 use millstream_broker::admin::{AdminError, ClusterHealth, ControllersError, Problem};
 use millstream_broker::ids::{BrokerId, PartitionIndex};
 use millstream_broker::metadata::{Load, MoveGoal, PlannedMove};
@@ -15,7 +15,9 @@ use millstream_broker::security::InviteError;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::gate::Caller;
 use super::route::{self, Routes};
+use super::viewer::Viewer;
 use super::{Node, Refused, read, refused};
 
 pub(super) fn routes() -> Routes {
@@ -149,13 +151,14 @@ pub(crate) struct Invitation {
 
 type Answer<T> = Result<Json<T>, Refused>;
 
-async fn health(State(node): Node) -> Json<ClusterHealth> {
-    let (mut health, of_brokers, not_running) = tokio::join!(
+async fn health(State(node): Node, Extension(caller): Extension<Caller>) -> Json<ClusterHealth> {
+    let (mut health, of_brokers, mut not_running) = tokio::join!(
         node.broker.cluster_health(),
         node.queries.problems_everywhere(),
         node.queries.not_running_everywhere()
     );
     health.problems.extend(of_brokers);
+    Viewer::new(&node, &caller).restrict_not_running(&mut not_running);
     health.problems.extend(not_running.iter().map(not_running_problem));
     Json(health)
 }

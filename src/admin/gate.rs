@@ -15,13 +15,14 @@ use millstream_broker::ids::Principal;
 use millstream_broker::metadata::MetadataImage;
 use millstream_broker::run::{AdminSecurity, RunningBroker};
 use millstream_broker::security::Resource;
-use millstream_broker::security::acl::Operation;
+use millstream_broker::security::acl::{Operation, ResourceType};
 use tokio::sync::Semaphore;
 
 use super::audit::{Audit, AuditedRequest};
 use super::credentials::Credentials;
-use super::pipeline_access::used_by;
+use super::hidden_names::HiddenNames;
 use super::route::{Needs, Route};
+use super::team_access::permit_topics;
 use super::{Refused, failed, refused, tokens};
 use crate::node::Parts;
 
@@ -94,37 +95,93 @@ impl Caller {
 
     pub(super) fn may(&self, broker: &RunningBroker, operation: Operation, resource: Resource<'_>) -> bool {
         let Some(principal) = self.principal() else { return self.login == Login::Open };
-        broker.allows(principal, self.address, operation, resource)
-            // As in Kafka, CREATE on the cluster allows a client to create any topic.
-            || (operation == Operation::Create
-                && broker.allows(principal, self.address, operation, Resource::Cluster))
+        let allows = |operation: Operation, resource: Resource<'_>| {
+            broker.allows(principal, self.address, operation, resource)
+        };
+        allows(operation, resource)
+            || match (operation, resource) {
+                // As in Kafka, CREATE on the cluster allows a client to create any topic.
+                (Operation::Create, _) | (Operation::Describe, Resource::Pipeline(_)) => {
+                    allows(operation, Resource::Cluster)
+                }
+                (Operation::Read, Resource::Pipeline(_)) => self.may(broker, Operation::Alter, resource),
+                (_, Resource::Pipeline(_) | Resource::Secret(_) | Resource::File(_) | Resource::Host(_)) => {
+                    self.is_administrator(broker)
+                }
+                _ => false,
+            }
     }
 
-    /// Returns an error that names the missing permissions, if the client lacks any of those in `needed`.
+    /// Returns true if the client has ALTER on the cluster.
+    pub(super) fn is_administrator(&self, broker: &RunningBroker) -> bool {
+        self.may(broker, Operation::Alter, Resource::Cluster)
+    }
+
+    /// Returns an error if the client lacks any of the permissions in `needed`. The error names only the resources that
+    /// the client may describe.
     pub(super) fn require(
         &self,
         broker: &RunningBroker,
         needed: &[(Operation, Resource<'_>)],
     ) -> Result<(), Refused> {
-        let lacking = needed.iter().filter(|(operation, resource)| !self.may(broker, *operation, *resource));
-        let lacking: Vec<String> = lacking.map(|needed| permission(*needed)).collect();
-        if lacking.is_empty() {
+        self.require_naming(broker, needed, &|resource| self.may(broker, Operation::Describe, resource))
+    }
+
+    /// The same for resources whose names the client has sent, or may read. The error names all that it lacks.
+    pub(super) fn require_named(
+        &self,
+        broker: &RunningBroker,
+        needed: &[(Operation, Resource<'_>)],
+    ) -> Result<(), Refused> {
+        self.require_naming(broker, needed, &|_| true)
+    }
+
+    fn require_naming(
+        &self,
+        broker: &RunningBroker,
+        needed: &[(Operation, Resource<'_>)],
+        is_named: &dyn Fn(Resource<'_>) -> bool,
+    ) -> Result<(), Refused> {
+        let mut lacking: Vec<String> = Vec::new();
+        for &(operation, resource) in needed.iter().filter(|needed| !self.may(broker, needed.0, needed.1)) {
+            let text = format!("{operation} on {}", resource_text(resource, is_named(resource)));
+            if !lacking.contains(&text) {
+                lacking.push(text);
+            }
+        }
+        if lacking.is_empty() { Ok(()) } else { Err(self.refusal(&lacking.join(", "))) }
+    }
+
+    /// Returns an error unless the client may do this on the cluster, or on at least one pipeline.
+    fn require_on_any_pipeline(&self, broker: &RunningBroker, operation: Operation) -> Result<(), Refused> {
+        let has_pipeline = |principal: &Principal| {
+            broker.allows_any(principal, self.address, operation, ResourceType::Pipeline)
+        };
+        if self.may(broker, operation, Resource::Cluster) || self.principal().is_some_and(has_pipeline) {
             return Ok(());
         }
+        Err(self.refusal(&format!("{operation} on the cluster or on a pipeline")))
+    }
+
+    fn refusal(&self, lacking: &str) -> Refused {
         let client = self.principal().map_or("this client", Principal::as_str);
-        let lacking = lacking.join(", ");
         let why = format!("{client} needs {lacking}: an administrator grants it with `millstream acl add`");
-        Err(refused(StatusCode::FORBIDDEN, why))
+        refused(StatusCode::FORBIDDEN, why)
     }
 }
 
-fn permission((operation, resource): (Operation, Resource<'_>)) -> String {
-    match resource {
-        Resource::Topic(name) => format!("{operation} on topic {name}"),
-        Resource::Group(name) => format!("{operation} on group {name}"),
-        Resource::TransactionalId(name) => format!("{operation} on transactional id {name}"),
-        Resource::Cluster => format!("{operation} on the cluster"),
-    }
+fn resource_text(resource: Resource<'_>, is_named: bool) -> String {
+    let (kind, name) = match resource {
+        Resource::Cluster => return "the cluster".to_owned(),
+        Resource::Topic(name) => ("topic", name),
+        Resource::Group(name) => ("group", name),
+        Resource::TransactionalId(name) => ("transactional id", name),
+        Resource::Pipeline(name) => ("pipeline", name),
+        Resource::Secret(name) => ("secret", name),
+        Resource::File(name) => ("file", name),
+        Resource::Host(name) => ("host", name),
+    };
+    if is_named { format!("{kind} {name}") } else { format!("a {kind} that it may not describe") }
 }
 
 /// Why a client is not logged in.
@@ -216,18 +273,18 @@ impl Gate {
     }
 
     /// Returns an error if the client may not send requests to this route.
-    fn permit(&self, caller: &Caller, needs: Needs, pipeline: Option<&str>) -> Result<(), Refused> {
+    fn permit(&self, caller: &Caller, needs: Needs, pipeline: &str) -> Result<(), Refused> {
         let broker = &self.node.broker;
         match needs {
             Needs::Nothing | Needs::Login => Ok(()),
             Needs::Cluster(operation) => caller.require(broker, &[(operation, Resource::Cluster)]),
-            Needs::Pipeline => {
-                let spec = pipeline.and_then(|pipeline| self.node.pipelines.spec(pipeline));
-                let image = broker.metadata().image();
-                let mut needed = vec![(Operation::Alter, Resource::Cluster)];
-                // If the pipeline does not exist, the handler reports it.
-                needed.extend(spec.iter().flat_map(|spec| used_by(spec, &image)));
-                caller.require(broker, &needed)
+            Needs::AnyPipeline(operation) => caller.require_on_any_pipeline(broker, operation),
+            Needs::Pipeline(operation) => {
+                caller.require_named(broker, &[(operation, Resource::Pipeline(pipeline))])
+            }
+            Needs::PipelineAndTopics => {
+                self.permit(caller, Needs::Pipeline(Operation::Alter), pipeline)?;
+                permit_topics(&self.node, caller, pipeline)
             }
         }
     }
@@ -257,10 +314,11 @@ pub(super) async fn check(
         status: None,
     };
     let pipeline = parameters.iter().flatten().find(|(name, _)| *name == "pipeline").map(|(_, name)| name);
-    let response = match gate.permit(&caller, route.needs, pipeline) {
+    let response = match gate.permit(&caller, route.needs, pipeline.unwrap_or_default()) {
         Ok(()) => {
+            let hidden = pipeline.and_then(|_| HiddenNames::of(&gate.node, &caller, ""));
             request.extensions_mut().insert(caller);
-            next.run(request).await
+            HiddenNames::hide_in_response(hidden, next.run(request).await).await
         }
         Err(refused) => refused.into_response(),
     };

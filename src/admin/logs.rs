@@ -1,5 +1,6 @@
 //! `GET /v1/logs`: returns the lines that plugins have logged, on all brokers.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,12 +9,16 @@ use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Json};
+use millstream_runtime::plugin::ANSWER_LINES_MAX;
 use serde::Deserialize;
+use serde_json::Value;
 use tokio::sync::Semaphore;
 
+use super::gate::Caller;
 use super::route::{self, Routes};
+use super::viewer::{Viewer, text};
 use super::{Node, failed};
-use crate::node::{Logs, LogsPosition, LogsQuery};
+use crate::node::{Logs, LogsPosition, LogsQuery, Parts};
 
 /// The limit for requests that wait for lines. Each occupies one of the requests that the listener answers at a time.
 const WAITERS_MAX: usize = 16;
@@ -43,6 +48,7 @@ pub(super) fn routes() -> Routes {
 async fn logs(
     State(node): Node,
     Extension(waiters): Extension<Arc<Semaphore>>,
+    Extension(caller): Extension<Caller>,
     parameters: Result<Query<Parameters>, QueryRejection>,
 ) -> Result<Json<Logs>, Response> {
     let Query(parameters) = parameters.map_err(|error| failed(error.status(), error.body_text()))?;
@@ -51,9 +57,12 @@ async fn logs(
     let after = after.map_err(|error| {
         failed(StatusCode::BAD_REQUEST, format!("after is not what an answer had as `after`: {error}"))
     })?;
+    if let Some(pipeline) = &pipeline {
+        Viewer::new(&node, &caller).require_any(pipeline, stage.as_deref())?;
+    }
     let newest = newest.unwrap_or(NEWEST);
     let mut query = LogsQuery { pipeline, stage, plugin, newest, after };
-    let mut answer = node.queries.logs_everywhere(&query).await;
+    let mut answer = readable(&node, &caller, &query).await;
     if wait_ms == 0 || !answer.lines.is_empty() {
         return Ok(Json(answer));
     }
@@ -73,8 +82,42 @@ async fn logs(
         }
         query.after = answer.after;
         let lost = answer.lost;
-        answer = node.queries.logs_everywhere(&query).await;
+        answer = readable(&node, &caller, &query).await;
         answer.lost += lost;
     }
     Ok(Json(answer))
+}
+
+/// Returns the lines of a query that the client may read.
+async fn readable(node: &Parts, caller: &Caller, query: &LogsQuery) -> Logs {
+    let mut logs = node.queries.logs_everywhere(query).await;
+    if keep_readable(node, caller, &mut logs.lines) || !query.after.is_empty() {
+        return logs;
+    }
+    // The lines of others have taken the place of the client's own.
+    let mut logs =
+        node.queries.logs_everywhere(&LogsQuery { newest: ANSWER_LINES_MAX, ..query.clone() }).await;
+    keep_readable(node, caller, &mut logs.lines);
+    logs.lines.drain(..logs.lines.len().saturating_sub(query.newest));
+    logs
+}
+
+/// Removes the lines that the client may not read. Returns true if it may read all.
+fn keep_readable(node: &Parts, caller: &Caller, lines: &mut Vec<Value>) -> bool {
+    if lines.is_empty() {
+        return true;
+    }
+    let (viewer, count) = (Viewer::new(node, caller), lines.len());
+    // A client that may read a line of a stage may also read its later ones.
+    let mut readable_since: HashMap<(String, String), i64> = HashMap::new();
+    lines.retain(|line| {
+        let (pipeline, stage) = (text(line, "pipeline"), text(line, "stage"));
+        let time_ms = line["time_ms"].as_i64().unwrap_or_default();
+        let since = readable_since.entry((pipeline.to_owned(), stage.to_owned())).or_insert(i64::MAX);
+        if time_ms < *since && viewer.reads(pipeline, stage, time_ms) {
+            *since = time_ms;
+        }
+        time_ms >= *since
+    });
+    lines.len() == count
 }

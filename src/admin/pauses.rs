@@ -1,15 +1,19 @@
 //! Routes that pause, resume and reset a stage, a source or a sink, or all of a pipeline, and the one that flushes a pipeline.
 
-use axum::Json;
 use axum::extract::rejection::{JsonRejection, PathRejection};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
+use axum::{Extension, Json};
 use serde::Deserialize;
 
+use super::gate::Caller;
 use super::route::{self, Routes};
+use super::viewer::{NEEDS_INPUTS, NOW, Viewer};
 use super::{Node, failed, pipeline_failed};
-use crate::node::{FlushOutcome, PauseError, PauseOutcome, ResetError, ResetOutcome, ResetRequest};
+use crate::node::{
+    FlushError, FlushOutcome, PauseError, PauseOutcome, PipelineError, ResetError, ResetOutcome, ResetRequest,
+};
 
 /// The pipeline or the stage that a path names.
 #[derive(Debug, Deserialize)]
@@ -42,9 +46,21 @@ async fn resume(State(node): Node, named: Named) -> Result<Json<PauseOutcome>, R
     node.pipelines.pause(&pipeline, stage.as_deref(), false).await.map(Json).map_err(pipeline_failed)
 }
 
-async fn flush(State(node): Node, named: Named) -> Result<Json<FlushOutcome>, Response> {
+async fn flush(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+    named: Named,
+) -> Result<Json<FlushOutcome>, Response> {
     let Path(Part { pipeline, .. }) = named.map_err(|error| failed(error.status(), error.body_text()))?;
-    node.pipelines.flush(&pipeline).await.map(Json).map_err(pipeline_failed)
+    let mut flushed = node.pipelines.flush(&pipeline).await;
+    // The stage that has failed may be upstream, in the pipeline of another team.
+    if let Err(PipelineError::Flush(FlushError::Failed { stage, reason })) = &mut flushed
+        && let Some((pipeline, stage)) = stage.split_once('/')
+        && !Viewer::new(&node, &caller).reads(pipeline, stage, NOW)
+    {
+        NEEDS_INPUTS.clone_into(reason);
+    }
+    flushed.map(Json).map_err(pipeline_failed)
 }
 
 async fn reset(

@@ -1,7 +1,6 @@
 //! The permissions that a pipeline uses. The user who applies the pipeline must have all of them, because its plugins
 //! get them.
 
-use millstream_broker::metadata::MetadataImage;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 use millstream_runtime::batch::Position;
@@ -9,11 +8,7 @@ use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec, StageDefinition};
 use millstream_runtime::stage::TapSide;
 
 /// Returns the permissions that a pipeline uses, each once.
-pub(super) fn used_by<'a>(spec: &'a PipelineSpec, image: &MetadataImage) -> Vec<(Operation, Resource<'a>)> {
-    permissions(spec, |topic| image.listed(topic).is_some())
-}
-
-fn permissions(spec: &PipelineSpec, exists: impl Fn(&str) -> bool) -> Vec<(Operation, Resource<'_>)> {
+pub(super) fn used_by(spec: &PipelineSpec, exists: impl Fn(&str) -> bool) -> Vec<(Operation, Resource<'_>)> {
     let mut needed: Vec<(Operation, Resource<'_>)> = Vec::new();
     let mut need = |operation: Operation, resource| {
         if !needed.contains(&(operation, resource)) {
@@ -117,7 +112,7 @@ views:
     #[test]
     fn a_pipeline_uses_what_its_parts_read_and_write() {
         let spec = parse("p.yaml", TEXT).unwrap();
-        let found = permissions(&spec, |topic| !["new", "letters", "v"].contains(&topic));
+        let found = used_by(&spec, |topic| !["new", "letters", "v"].contains(&topic));
         let found: Vec<String> = found
             .into_iter()
             .map(|(operation, resource)| match resource {

@@ -16,44 +16,46 @@ use crate::node::Parts;
 pub(super) const HEALTHZ: Route = Route::get("/healthz", Needs::Nothing);
 pub(super) const READYZ: Route = Route::get("/readyz", Needs::Nothing);
 pub(super) const METRICS: Route = Route::get("/metrics", DESCRIBE);
-pub(super) const STATUS: Route = Route::get("/v1/status", DESCRIBE);
-pub(super) const LOGS: Route = Route::get("/v1/logs", DESCRIBE);
+pub(super) const STATUS: Route = Route::get("/v1/status", WATCH);
+pub(super) const LOGS: Route = Route::get("/v1/logs", WATCH);
 /// The handler also requires READ on the topics whose records it shows.
-pub(super) const TAP: Route = Route::get("/v1/tap", DESCRIBE);
-pub(super) const STATE: Route = Route::get("/v1/state", DESCRIBE);
+pub(super) const TAP: Route = Route::get("/v1/tap", WATCH);
+pub(super) const STATE: Route = Route::get("/v1/state", WATCH);
 /// The handler also requires READ on the topics that the stage reads.
-pub(super) const STORE: Route = Route::get("/v1/pipelines/{pipeline}/stages/{stage}/state/{store}", DESCRIBE);
+pub(super) const STORE: Route = Route::get("/v1/pipelines/{pipeline}/stages/{stage}/state/{store}", WATCH);
 pub(super) const TOPICS: Route = Route::get("/v1/topics", DESCRIBE);
-pub(super) const GROWTH: Route = Route::get("/v1/topics/{name}/growth", DESCRIBE);
+pub(super) const GROWTH: Route = Route::get("/v1/topics/{name}/growth", WATCH);
 
 pub(super) const PLUGINS: Route = Route::get("/v1/plugins", DESCRIBE);
-pub(super) const UPLOAD: Route = Route { body: Body::Component, ..Route::put("/v1/plugins/{sha256}", ALTER) };
+pub(super) const UPLOAD: Route =
+    Route { body: Body::Component, ..Route::put("/v1/plugins/{sha256}", AUTHOR) };
 
-pub(super) const PIPELINES: Route = Route::get("/v1/pipelines", DESCRIBE);
+pub(super) const PIPELINES: Route = Route::get("/v1/pipelines", WATCH);
 /// The handler also requires the permissions for everything that the pipeline in the body uses.
-pub(super) const APPLY: Route = Route::post("/v1/pipelines", ALTER);
-pub(super) const VALIDATE: Route = Route::post("/v1/pipelines/validate", ALTER);
-pub(super) const REMOVE: Route = Route::delete("/v1/pipelines/{name}", ALTER);
+pub(super) const APPLY: Route = Route::post("/v1/pipelines", AUTHOR);
+pub(super) const VALIDATE: Route = Route::post("/v1/pipelines/validate", AUTHOR);
+pub(super) const REMOVE: Route =
+    Route::delete("/v1/pipelines/{pipeline}", Needs::Pipeline(Operation::Delete));
 
-pub(super) const PAUSE: Route = Route::post("/v1/pipelines/{pipeline}/pause", ALTER);
-pub(super) const RESUME: Route = Route::post("/v1/pipelines/{pipeline}/resume", ALTER);
-pub(super) const FLUSH: Route = Route::post("/v1/pipelines/{pipeline}/flush", Needs::Pipeline);
-pub(super) const RESET: Route = Route::post("/v1/pipelines/{pipeline}/reset", Needs::Pipeline);
-pub(super) const PAUSE_STAGE: Route = Route::post("/v1/pipelines/{pipeline}/stages/{stage}/pause", ALTER);
-pub(super) const RESUME_STAGE: Route = Route::post("/v1/pipelines/{pipeline}/stages/{stage}/resume", ALTER);
+pub(super) const PAUSE: Route = Route::post("/v1/pipelines/{pipeline}/pause", CHANGE);
+pub(super) const RESUME: Route = Route::post("/v1/pipelines/{pipeline}/resume", CHANGE);
+pub(super) const FLUSH: Route = Route::post("/v1/pipelines/{pipeline}/flush", Needs::PipelineAndTopics);
+pub(super) const RESET: Route = Route::post("/v1/pipelines/{pipeline}/reset", Needs::PipelineAndTopics);
+pub(super) const PAUSE_STAGE: Route = Route::post("/v1/pipelines/{pipeline}/stages/{stage}/pause", CHANGE);
+pub(super) const RESUME_STAGE: Route = Route::post("/v1/pipelines/{pipeline}/stages/{stage}/resume", CHANGE);
 pub(super) const RESET_STAGE: Route =
-    Route::post("/v1/pipelines/{pipeline}/stages/{stage}/reset", Needs::Pipeline);
+    Route::post("/v1/pipelines/{pipeline}/stages/{stage}/reset", Needs::PipelineAndTopics);
 
-pub(super) const VERSIONS: Route = Route::get("/v1/versions", DESCRIBE);
+pub(super) const VERSIONS: Route = Route::get("/v1/versions", WATCH);
 pub(super) const DEPLOY: Route =
-    Route::post("/v1/pipelines/{pipeline}/plugins/{plugin}/deploy", Needs::Pipeline);
+    Route::post("/v1/pipelines/{pipeline}/plugins/{plugin}/deploy", Needs::PipelineAndTopics);
 pub(super) const ROLL_BACK: Route =
-    Route::post("/v1/pipelines/{pipeline}/plugins/{plugin}/rollback", Needs::Pipeline);
+    Route::post("/v1/pipelines/{pipeline}/plugins/{plugin}/rollback", Needs::PipelineAndTopics);
 pub(super) const PROMOTE: Route =
-    Route::post("/v1/pipelines/{pipeline}/plugins/{plugin}/promote", Needs::Pipeline);
+    Route::post("/v1/pipelines/{pipeline}/plugins/{plugin}/promote", Needs::PipelineAndTopics);
 pub(super) const APPROVE: Route =
-    Route::post("/v1/pipelines/{pipeline}/plugins/{plugin}/approve", Needs::Pipeline);
-pub(super) const REJECT: Route = Route::post("/v1/pipelines/{pipeline}/plugins/{plugin}/reject", ALTER);
+    Route::post("/v1/pipelines/{pipeline}/plugins/{plugin}/approve", Needs::PipelineAndTopics);
+pub(super) const REJECT: Route = Route::post("/v1/pipelines/{pipeline}/plugins/{plugin}/reject", CHANGE);
 
 pub(super) const CLUSTER: Route = Route::get("/v1/cluster", DESCRIBE);
 pub(super) const START_MOVES: Route = Route::post("/v1/cluster/moves", ALTER);
@@ -85,8 +87,14 @@ pub(super) const REMOVE_ACLS: Route = Route::post("/v1/acls/remove", ALTER);
 
 /// The permission to read the state of the cluster.
 const DESCRIBE: Needs = Needs::Cluster(Operation::Describe);
-/// The permission to change the cluster, or to run code on it.
+/// The permission to change the cluster. It includes all permissions on pipelines and their grants.
 const ALTER: Needs = Needs::Cluster(Operation::Alter);
+/// The permission to see some pipeline. The handler leaves out the others.
+const WATCH: Needs = Needs::AnyPipeline(Operation::Describe);
+/// The permission to apply some pipeline.
+const AUTHOR: Needs = Needs::AnyPipeline(Operation::Alter);
+/// The permission to change the pipeline in the path.
+const CHANGE: Needs = Needs::Pipeline(Operation::Alter);
 
 /// Enough for a pipeline file of one mebibyte with the overhead of JSON.
 const JSON_BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -100,9 +108,13 @@ pub(super) enum Needs {
     Login,
     /// The client must have permission for this operation on the cluster.
     Cluster(Operation),
-    /// The client must have ALTER on the cluster, and the permissions for everything that the pipeline in the path
-    /// uses. Otherwise a client could deploy a plugin that reads topics which the client may not read.
-    Pipeline,
+    /// The client must have permission for this operation on the cluster, or on at least one pipeline.
+    AnyPipeline(Operation),
+    /// The client must have permission for this operation on the pipeline in the path.
+    Pipeline(Operation),
+    /// The client must have ALTER on the pipeline in the path, and the permissions on its topics and groups. Otherwise
+    /// a client could deploy a plugin that reads topics which the client may not read.
+    PipelineAndTopics,
 }
 
 /// The kind of a request's body. Unless it is `Unread`, the whole body is read before the handler runs.
@@ -204,7 +216,8 @@ mod tests {
     fn each_change_needs_alter() {
         let mut others = Vec::new();
         for Route { method, path, needs, .. } in all() {
-            if method != MethodFilter::GET && !matches!(needs, ALTER | Needs::Pipeline) {
+            let alters = matches!(needs, ALTER | AUTHOR | CHANGE | Needs::PipelineAndTopics);
+            if method != MethodFilter::GET && !alters {
                 others.push(path);
             }
         }
@@ -214,6 +227,7 @@ mod tests {
             "/v1/cluster/moves/plan",
             "/v1/login",
             "/v1/login",
+            "/v1/pipelines/{pipeline}",
             "/v1/tokens/{id}",
         ];
         assert_eq!(others, expected);
@@ -228,7 +242,9 @@ mod tests {
     /// The gate finds the pipeline by the name of this parameter.
     #[test]
     fn a_route_that_needs_what_a_pipeline_uses_names_it() {
-        for route in all().iter().filter(|route| route.needs == Needs::Pipeline) {
+        for route in
+            all().iter().filter(|route| matches!(route.needs, Needs::Pipeline(_) | Needs::PipelineAndTopics))
+        {
             assert!(route.path.contains("{pipeline}"), "{}", route.path);
         }
     }

@@ -11,13 +11,12 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
-use millstream_runtime::stage::TapSide;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
 use super::gate::Caller;
-use super::pipeline_access::shown_by;
 use super::route::{self, Routes};
+use super::viewer::NOW;
 use super::{Node, Refused, failed, refused};
 use crate::node::{
     EntryPosition, MissingPartition, Parts, StageId, StateEntries, StatePlaces, StateScan, StoreId,
@@ -101,17 +100,19 @@ pub(super) fn routes() -> Routes {
 
 async fn list(
     State(node): Node,
+    Extension(caller): Extension<Caller>,
     selection: Result<Query<Selection>, QueryRejection>,
 ) -> Result<Json<StatePlaces>, Response> {
     let Query(selection) = selection.map_err(|error| failed(error.status(), error.body_text()))?;
-    let stages = stages_of(&node, &selection)?;
+    let stages = stages_of(&node, &caller, &selection)?;
     Ok(Json(node.queries.state_places(stages).await))
 }
 
-/// Returns the selected stages, with or without state.
-fn stages_of(node: &Parts, selection: &Selection) -> Result<Vec<StageId>, Refused> {
+/// Returns the selected stages that the client may describe, with or without state.
+fn stages_of(node: &Parts, caller: &Caller, selection: &Selection) -> Result<Vec<StageId>, Refused> {
     let Selection { pipeline, stage } = selection;
-    let pipelines = pipeline.as_ref().map_or_else(|| node.pipelines.names(), |name| vec![name.clone()]);
+    let mut pipelines = pipeline.as_ref().map_or_else(|| node.pipelines.names(), |name| vec![name.clone()]);
+    pipelines.retain(|name| caller.may(&node.broker, Operation::Describe, Resource::Pipeline(name)));
     let specs = pipelines.iter().filter_map(|name| Some((name, node.pipelines.spec(name)?)));
     let names = specs.flat_map(|(pipeline, spec)| {
         let stages = spec.stages.into_iter();
@@ -157,18 +158,14 @@ async fn entries(
 fn permit(node: &Parts, caller: &Caller, store: &StoreId) -> Result<(), Refused> {
     let StoreId { of, store } = store;
     let StageId { pipeline, stage } = of;
-    let spec = node.pipelines.spec(pipeline);
-    let topics = spec.as_ref().and_then(|spec| shown_by(spec, stage, Some(TapSide::In)));
-    let Some(topics) = topics else {
+    caller.require_named(&node.broker, &[(Operation::Describe, Resource::Pipeline(pipeline))])?;
+    let Some(quoted) = node.pipelines.lineage().quoted(pipeline, stage, NOW) else {
         let why =
             format!("pipeline {pipeline:?} has no stage {stage:?}: `millstream status` lists the stages");
         return Err(refused(StatusCode::NOT_FOUND, why));
     };
-    // The state may have values of the tables.
-    let stages = spec.iter().flat_map(|spec| &spec.stages).filter(|known| known.name == *stage);
-    let tables = stages.flat_map(|stage| &stage.tables).map(|table| table.topic.as_str());
-    let topics = topics.into_iter().chain(tables);
-    let needed: Vec<_> = topics.map(|topic| (Operation::Read, Resource::Topic(topic))).collect();
+    let needed: Vec<_> =
+        quoted.inputs.iter().map(|topic| (Operation::Read, Resource::Topic(topic))).collect();
     caller.require(&node.broker, &needed)?;
     if !is_store_name(store) {
         let why = format!(

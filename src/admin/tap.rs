@@ -89,6 +89,8 @@ impl Reader {
         if reader.caller.login == Login::Open {
             return Ok(reader);
         }
+        let described = [(Operation::Describe, Resource::Pipeline(&reader.pipeline))];
+        reader.caller.require_named(&reader.node.broker, &described)?;
         if !reader.read_topics() {
             let Self { pipeline, stage, .. } = reader;
             return Err(refused(StatusCode::NOT_FOUND, TapError::NoStage { pipeline, stage }));
@@ -127,6 +129,7 @@ impl Reader {
         let may =
             |topic: &String| self.caller.may(&self.node.broker, Operation::Read, Resource::Topic(topic));
         self.topics.iter().all(may)
+            && self.caller.may(&self.node.broker, Operation::Describe, Resource::Pipeline(&self.pipeline))
     }
 }
 

@@ -2,17 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use axum::Json;
 use axum::extract::rejection::{JsonRejection, PathRejection};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use millstream_runtime::stage::plugin_principal;
 use serde::{Deserialize, Serialize};
 
+use super::gate::{Caller, Login};
 use super::route::{self, Routes};
-use super::{Node, failed, pipeline_failed};
-use crate::node::{ApproveRequest, DeployOutcome, DeployRequest, RejectRequest, RollbackRequest, Versions};
+use super::team_access::{permit_grants, permit_topics};
+use super::viewer::Viewer;
+use super::{Node, Refused, pipeline_failed, read, refused};
+use crate::node::{
+    ApproveRequest, DeployOutcome, DeployRequest, Parts, Privileges, RejectRequest, RollbackRequest, Versions,
+};
 
 /// The names of the pipeline and the plugin in a path.
 type Named = Result<Path<(String, String)>, PathRejection>;
@@ -40,43 +45,91 @@ pub(crate) struct ListedPlugin {
 /// The response to `GET /v1/versions`: plugins by the name of their pipeline, then by their own name.
 pub(crate) type ListedPlugins = BTreeMap<String, BTreeMap<String, ListedPlugin>>;
 
-async fn list(State(node): Node) -> Json<ListedPlugins> {
-    let listed = |pipeline: &str, (plugin, versions): (String, Versions)| {
+async fn list(State(node): Node, Extension(caller): Extension<Caller>) -> Json<ListedPlugins> {
+    let viewer = Viewer::new(&node, &caller);
+    let listed = |pipeline: &str, (plugin, mut versions): (String, Versions)| {
+        viewer.restrict_versions(pipeline, &plugin, &mut versions);
         let principal = plugin_principal(pipeline, &plugin);
         (plugin, ListedPlugin { principal, versions })
     };
-    let all = node.deployments.versions().into_iter().map(|(pipeline, plugins)| {
+    let seen = node.deployments.versions().into_iter().filter(|(pipeline, _)| viewer.sees(pipeline));
+    let all = seen.map(|(pipeline, plugins)| {
         let plugins = plugins.into_iter().map(|plugin| listed(&pipeline, plugin)).collect();
         (pipeline, plugins)
     });
     Json(all.collect())
 }
 
-/// Defines the handler of a change that has a request body.
-macro_rules! change {
-    ($handler:ident, $request:ty, $method:ident) => {
-        async fn $handler(
-            State(node): Node,
-            named: Named,
-            request: Result<Json<$request>, JsonRejection>,
-        ) -> Result<Response, Response> {
-            let Path((pipeline, plugin)) =
-                named.map_err(|error| failed(error.status(), error.body_text()))?;
-            let Json(request) = request.map_err(|error| failed(error.status(), error.body_text()))?;
-            let changed = node.deployments.$method(&pipeline, &plugin, request).await;
-            changed.map(answer).map_err(pipeline_failed)
-        }
-    };
+async fn deploy(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+    named: Named,
+    request: Result<Json<DeployRequest>, JsonRejection>,
+) -> Result<Response, Response> {
+    let (pipeline, plugin) = names(named)?;
+    let mut request = read(request)?;
+    if caller.login != Login::Open {
+        request.permitted = Some(permit(&node, &caller, &pipeline, &plugin)?);
+    }
+    node.deployments.deploy(&pipeline, &plugin, request).await.map(answer).map_err(pipeline_failed)
 }
 
-change!(deploy, DeployRequest, deploy);
-change!(roll_back, RollbackRequest, roll_back);
-change!(approve, ApproveRequest, approve);
-change!(reject, RejectRequest, reject);
+async fn roll_back(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+    named: Named,
+    request: Result<Json<RollbackRequest>, JsonRejection>,
+) -> Result<Response, Response> {
+    let (pipeline, plugin) = names(named)?;
+    let request = read(request)?;
+    permit(&node, &caller, &pipeline, &plugin)?;
+    node.deployments.roll_back(&pipeline, &plugin, request).await.map(answer).map_err(pipeline_failed)
+}
 
-async fn promote(State(node): Node, named: Named) -> Result<Response, Response> {
-    let Path((pipeline, plugin)) = named.map_err(|error| failed(error.status(), error.body_text()))?;
+async fn approve(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+    named: Named,
+    request: Result<Json<ApproveRequest>, JsonRejection>,
+) -> Result<Response, Response> {
+    let (pipeline, plugin) = names(named)?;
+    let request = read(request)?;
+    permit(&node, &caller, &pipeline, &plugin)?;
+    permit_grants(&node, &caller, &request.grants)?;
+    node.deployments.approve(&pipeline, &plugin, request).await.map(answer).map_err(pipeline_failed)
+}
+
+async fn reject(
+    State(node): Node,
+    named: Named,
+    request: Result<Json<RejectRequest>, JsonRejection>,
+) -> Result<Response, Response> {
+    let (pipeline, plugin) = names(named)?;
+    let request = read(request)?;
+    node.deployments.reject(&pipeline, &plugin, request).await.map(answer).map_err(pipeline_failed)
+}
+
+async fn promote(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+    named: Named,
+) -> Result<Response, Response> {
+    let (pipeline, plugin) = names(named)?;
+    permit(&node, &caller, &pipeline, &plugin)?;
     node.deployments.promote(&pipeline, &plugin).await.map(answer).map_err(pipeline_failed)
+}
+
+fn names(named: Named) -> Result<(String, String), Refused> {
+    named.map(|Path(names)| names).map_err(|error| refused(error.status(), error.body_text()))
+}
+
+/// Returns the privileges of a plugin, if the client may run code with them. The gate has checked the topics, too, but
+/// the pipeline may have changed while the body of the request arrived.
+fn permit(node: &Parts, caller: &Caller, pipeline: &str, plugin: &str) -> Result<Privileges, Refused> {
+    let privileges = node.pipelines.privileges(pipeline, plugin);
+    permit_topics(node, caller, pipeline)?;
+    permit_grants(node, caller, &privileges.grants)?;
+    Ok(privileges)
 }
 
 fn answer(outcome: DeployOutcome) -> Response {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use millstream_broker::metadata::MetadataImage;
+use millstream_runtime::grants::Grants;
 use millstream_runtime::pipeline::{
     PipelineSpec, Place, Problem, Severity, parse, parse_level_1, parse_yaml_1_1,
 };
@@ -59,7 +60,23 @@ pub(super) struct Basis {
     pub(super) newest: Option<u64>,
 }
 
+/// Everything that decides what the code of one plugin can reach.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct Privileges {
+    /// The pipeline's file, which names the topics.
+    text: String,
+    /// The grants of the file, and those that were approved since.
+    pub(crate) grants: Grants,
+}
+
 impl PipelineDocument {
+    pub(super) fn privileges(&self, plugin: &str) -> Privileges {
+        let granted = self.versions.get(plugin).and_then(|versions| versions.granted.clone());
+        // A document from before there were versions has only the file.
+        let of_file = || Some(self.spec().ok()?.plugins.into_iter().find(|of| of.name == plugin)?.grants);
+        Privileges { text: self.text.clone(), grants: granted.or_else(of_file).unwrap_or_default() }
+    }
+
     /// Returns the document of a pipeline, and its version in the metadata; 0 if there is none.
     pub(super) fn find(image: &MetadataImage, name: &str) -> (Result<Option<Self>, serde_json::Error>, u64) {
         match image.document(PIPELINE, name) {

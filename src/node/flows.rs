@@ -58,7 +58,8 @@ impl NodeFlows {
         Self { broker, cluster, clock, parsed: Mutex::default() }
     }
 
-    fn pipelines(&self, image: &MetadataImage) -> Arc<[PipelineSpec]> {
+    /// Returns the applied pipelines. They are parsed again only if one has changed.
+    pub(super) fn pipelines(&self, image: &MetadataImage) -> Arc<[PipelineSpec]> {
         let version = (image.documents(PIPELINE).count(), image.newest_document(PIPELINE));
         let mut parsed = self.parsed.lock().unwrap_or_else(PoisonError::into_inner);
         if parsed.0 != version {

@@ -17,14 +17,14 @@ use crate::node::{Ended, Node, PATIENCE, Settings, run_to_end};
 const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
 /// The command line of a user with a home directory of its own.
-struct User {
+pub(crate) struct User {
     home: TempDir,
     admin: String,
     authority: Option<String>,
 }
 
 impl User {
-    fn at(admin: String) -> Self {
+    pub(crate) fn at(admin: String) -> Self {
         Self { home: TempDir::new().unwrap(), admin, authority: None }
     }
 
@@ -41,31 +41,33 @@ impl User {
     }
 
     #[track_caller]
-    fn succeeds(&self, arguments: &str) -> String {
+    pub(crate) fn succeeds(&self, arguments: &str) -> String {
         let ended = self.run(arguments);
         assert!(ended.status.success(), "{arguments}: {}", ended.stderr);
         ended.stdout
     }
 
+    /// Returns the error.
     #[track_caller]
-    fn fails(&self, arguments: &str, word: &str) {
+    pub(crate) fn fails(&self, arguments: &str, word: &str) -> String {
         let ended = self.run(arguments);
         assert!(!ended.status.success(), "{arguments}: {}", ended.stdout);
         assert!(ended.stderr.contains(word), "{arguments}: {word:?} is not in: {}", ended.stderr);
+        ended.stderr
     }
 
-    fn write(&self, name: &str, text: &str) {
+    pub(crate) fn write(&self, name: &str, text: &str) {
         fs::write(self.home.path().join(name), text).unwrap();
     }
 
-    fn log_in(&self, user: &str, password: &str) {
+    pub(crate) fn log_in(&self, user: &str, password: &str) {
         self.write("password", password);
         self.succeeds(&format!("login --user {user} --password-file password"));
     }
 }
 
 /// Starts a node with the users admin, who may do everything, and alice. Their passwords are PASSWORD-OF-USER.
-fn secured(protocol: &str, more: &[(&str, &str)]) -> Node {
+pub(crate) fn secured(protocol: &str, more: &[(&str, &str)]) -> Node {
     let node = Node::start();
     // Without security, everyone may create users. Without them, nobody could log in afterwards.
     let operator = User::at(node.admin().to_string());
@@ -167,6 +169,13 @@ fn a_pipeline_needs_the_permissions_of_its_author() {
     admin.succeeds("acl add --allow-principal User:alice --operation alter --cluster");
     alice.fails("apply p.yaml", "READ on topic secret");
     admin.succeeds("apply p.yaml");
+    for command in
+        ["tap p/s", "state get p/s/counts a", "pipeline reset p --to beginning", "plugin rollback p/f"]
+    {
+        let error = alice.fails(command, "READ on a topic that it may not describe");
+        assert!(!error.contains("secret") && !error.contains("p.s"), "{error}");
+    }
+    admin.succeeds("acl add --allow-principal User:alice --operation describe --topic secret");
     alice.fails("tap p/s", "READ on topic secret");
     alice.fails("state get p/s/counts a", "READ on topic secret");
     admin.fails("state get p/s/counts a", "stage p/s has no state");

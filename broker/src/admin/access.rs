@@ -13,6 +13,8 @@ use crate::security::{
 
 /// The most attempts at a change. An attempt fails if another administrator changes the same document at the same time.
 const ATTEMPTS_MAX: usize = 10;
+/// The cluster level from which all brokers can read entries of the resource types that Kafka does not have.
+const OWN_TYPES_LEVEL: i32 = 3;
 
 /// Why a change of access control entries or users was not made.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -27,6 +29,8 @@ pub enum AccessError {
     UnknownCredential,
     #[error("a later release has written the entries of this resource: upgrade this broker")]
     Unreadable,
+    #[error("entries for pipelines, secrets, files and hosts need cluster level {OWN_TYPES_LEVEL}: {0}")]
+    Level(String),
     #[error("other changes came in between: try again")]
     Contended,
     #[error(transparent)]
@@ -48,8 +52,7 @@ pub(super) fn hashed(text: &str) -> String {
 impl Broker {
     /// Adds entries, unless they exist. Returns the result for each entry, in order.
     pub(crate) async fn create_acls(&self, acls: Vec<Acl>) -> Vec<Result<(), AccessError>> {
-        let mut outcomes: Vec<Result<(), AccessError>> =
-            acls.iter().map(|acl| acl.validate().map_err(AccessError::from)).collect();
+        let mut outcomes: Vec<Result<(), AccessError>> = acls.iter().map(|acl| self.check_acl(acl)).collect();
         let valid = acls.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
         let mut failed: HashMap<ResourcePattern, AccessError> = HashMap::new();
         for (pattern, rules) in by_pattern(valid.map(|(acl, _)| acl.clone()).collect()) {
@@ -67,6 +70,16 @@ impl Broker {
             }
         }
         outcomes
+    }
+
+    fn check_acl(&self, acl: &Acl) -> Result<(), AccessError> {
+        acl.validate()?;
+        let image = self.metadata.image();
+        if acl.pattern.resource_type.is_in_kafka() || image.level() >= OWN_TYPES_LEVEL {
+            return Ok(());
+        }
+        let remedy = image.cluster_level().remedy();
+        Err(AccessError::Level(remedy.unwrap_or_else(|| "try again in a moment".to_owned())))
     }
 
     /// Deletes the entries that the filter selects, and returns them.

@@ -29,7 +29,7 @@ impl Codes<'_> {
     pub(super) fn acl(&self) -> Result<Acl, Refused> {
         Ok(Acl {
             pattern: ResourcePattern {
-                resource_type: known(ResourceType::from_code(self.resource_type), "resource type")?,
+                resource_type: known(kafka_type(self.resource_type), "resource type")?,
                 pattern_type: known(PatternType::from_code(self.pattern_type), "pattern type")?,
                 name: self.name.to_owned(),
             },
@@ -62,15 +62,20 @@ impl FilterCodes<'_> {
             code => PatternFilter::Type(known(PatternType::from_code(code), "pattern type")?),
         };
         Ok(AclFilter {
-            resource_type: any_or(self.resource_type, ResourceType::from_code, "resource type")?,
+            resource_type: any_or(self.resource_type, kafka_type, "resource type")?,
             pattern,
             name: self.name.map(str::to_owned),
             principal: self.principal.map(str::to_owned),
             host: self.host.map(str::to_owned),
             operation: any_or(self.operation, Operation::from_code, "operation")?,
             permission: any_or(self.permission, Permission::from_code, "permission type")?,
+            is_of_kafka: true,
         })
     }
+}
+
+fn kafka_type(code: i8) -> Option<ResourceType> {
+    ResourceType::from_code(code).filter(|resource_type| resource_type.is_in_kafka())
 }
 
 fn any_or<T>(code: i8, from_code: fn(i8) -> Option<T>, what: &str) -> Result<Option<T>, Refused> {

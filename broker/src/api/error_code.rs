@@ -176,7 +176,7 @@ pub(super) fn of_voter(error: &VoterError) -> ErrorCode {
 /// Returns the code of a change of access control entries or users that was not made.
 pub(super) fn of_access(error: &AccessError) -> ErrorCode {
     match error {
-        AccessError::Acl(_) => ErrorCode::INVALID_REQUEST,
+        AccessError::Acl(_) | AccessError::Level(_) => ErrorCode::INVALID_REQUEST,
         AccessError::Credential(_) | AccessError::UserName => ErrorCode::UNACCEPTABLE_CREDENTIAL,
         AccessError::UnknownCredential => ErrorCode::RESOURCE_NOT_FOUND,
         AccessError::Unreadable | AccessError::Propose(ProposeError::Rejected(_)) => {

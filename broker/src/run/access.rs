@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use super::RunningBroker;
 use crate::admin::AccessError;
 use crate::ids::Principal;
-use crate::security::acl::{Acl, AclFilter, Operation};
+use crate::security::acl::{Acl, AclFilter, Operation, ResourceType};
 use crate::security::{
     ITERATIONS_MIN, Resource, SALT_BYTES, ScramCredential, ScramMechanism, Subject, User, is_password_of,
 };
@@ -28,6 +28,18 @@ impl RunningBroker {
     ) -> bool {
         let subject = Subject { principal, host, is_internal: false };
         self.broker.access.allows(&self.broker.metadata.image(), subject, operation, resource)
+    }
+
+    /// Returns true if the client may do this on at least one resource of this type. The resource need not exist.
+    pub fn allows_any(
+        &self,
+        principal: &Principal,
+        host: IpAddr,
+        operation: Operation,
+        resource_type: ResourceType,
+    ) -> bool {
+        let subject = Subject { principal, host, is_internal: false };
+        self.broker.access.allows_any(&self.broker.metadata.image(), subject, operation, resource_type)
     }
 
     /// Returns the principal of a user whose password this is. Takes milliseconds, also for an unknown user.

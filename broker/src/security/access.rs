@@ -42,6 +42,12 @@ pub enum Resource<'a> {
     Group(&'a str),
     Cluster,
     TransactionalId(&'a str),
+    Pipeline(&'a str),
+    Secret(&'a str),
+    /// A path below a directory of `plugin.files.dirs`.
+    File(&'a str),
+    /// A scheme, a host and perhaps a port, as a plugin is granted them.
+    Host(&'a str),
 }
 
 impl<'a> Resource<'a> {
@@ -51,12 +57,17 @@ impl<'a> Resource<'a> {
             Self::Group(_) => ResourceType::Group,
             Self::Cluster => ResourceType::Cluster,
             Self::TransactionalId(_) => ResourceType::TransactionalId,
+            Self::Pipeline(_) => ResourceType::Pipeline,
+            Self::Secret(_) => ResourceType::Secret,
+            Self::File(_) => ResourceType::File,
+            Self::Host(_) => ResourceType::Host,
         }
     }
 
     fn name(self) -> &'a str {
         match self {
             Self::Topic(name) | Self::Group(name) | Self::TransactionalId(name) => name,
+            Self::Pipeline(name) | Self::Secret(name) | Self::File(name) | Self::Host(name) => name,
             Self::Cluster => CLUSTER_NAME,
         }
     }
@@ -105,7 +116,7 @@ impl Access {
             // The pipeline's file grants this, and the user who applied the file had the permission.
             Decision::NotAllowed | Decision::NoEntry if subject.is_internal => true,
             Decision::Denied | Decision::NotAllowed => false,
-            Decision::NoEntry => self.allows_without_entry,
+            Decision::NoEntry => self.is_free(resource.resource_type()),
         };
         if !is_allowed {
             let (resource_type, name) = (resource.resource_type(), resource.name());
@@ -128,8 +139,14 @@ impl Access {
         }
         let index = self.index(image);
         // The empty name stands for a resource that no entry names. Only entries for all resources match it.
-        let is_free = || index.decide(subject, operation, resource_type, "") == Decision::NoEntry;
-        (self.allows_without_entry && is_free()) || index.allows_any(subject, operation, resource_type)
+        let has_no_entry = || index.decide(subject, operation, resource_type, "") == Decision::NoEntry;
+        (self.is_free(resource_type) && has_no_entry()) || index.allows_any(subject, operation, resource_type)
+    }
+
+    /// Returns true if everyone may use a resource of this type that no entry names. This never holds for pipelines and
+    /// their grants: an operator who has closed the cluster with an entry does not expect that everyone can run code.
+    fn is_free(&self, resource_type: ResourceType) -> bool {
+        self.allows_without_entry && resource_type.is_in_kafka()
     }
 
     fn index(&self, image: &Arc<MetadataImage>) -> Arc<AclIndex> {
@@ -183,5 +200,7 @@ mod tests {
         assert!(may_write_some(denying(Operation::Write, "orders")));
         assert!(!may_write_some(denying(Operation::Write, WILDCARD)));
         assert!(!may_write_some(denying(Operation::Read, WILDCARD)), "all topics have an entry");
+        let pipeline = Resource::Pipeline("p");
+        assert!(!Access::new(&config).allows(&Arc::default(), subject, Operation::Alter, pipeline));
     }
 }

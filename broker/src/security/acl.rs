@@ -1,5 +1,5 @@
 //! Access control entries: each allows or denies a principal an operation on the resources that a pattern matches.
-//! Numbers and names are those of Kafka's protocol and tools.
+//! Numbers and names are those of Kafka's protocol and tools, except for the resource types that Kafka does not have.
 
 use std::fmt;
 use std::str::FromStr;
@@ -83,6 +83,17 @@ protocol_enum! {
         TransactionalId = 5 "TRANSACTIONAL_ID",
         DelegationToken = 6 "DELEGATION_TOKEN",
         User = 7 "USER",
+        Pipeline = 64 "PIPELINE",
+        Secret = 65 "SECRET",
+        File = 66 "FILE",
+        Host = 67 "HOST",
+    }
+}
+
+impl ResourceType {
+    /// Returns false for the types that only the admin listener knows. Kafka's clients fail on entries of such a type.
+    pub(crate) fn is_in_kafka(self) -> bool {
+        !matches!(self, Self::Pipeline | Self::Secret | Self::File | Self::Host)
     }
 }
 
@@ -159,6 +170,8 @@ impl Operation {
             ResourceType::TransactionalId => &[Self::Write, Self::Describe, Self::TwoPhaseCommit],
             ResourceType::DelegationToken => &[Self::Describe],
             ResourceType::User => &[Self::CreateTokens, Self::DescribeTokens],
+            ResourceType::Pipeline => &[Self::Read, Self::Delete, Self::Alter, Self::Describe],
+            ResourceType::Secret | ResourceType::File | ResourceType::Host => &[Self::Read],
         }
     }
 }
@@ -254,6 +267,8 @@ pub struct AclFilter {
     pub host: Option<String>,
     pub operation: Option<Operation>,
     pub permission: Option<Permission>,
+    /// Leaves out the resource types that Kafka does not have.
+    pub is_of_kafka: bool,
 }
 
 impl AclFilter {
@@ -265,10 +280,12 @@ impl AclFilter {
         host: None,
         operation: None,
         permission: None,
+        is_of_kafka: false,
     };
 
     pub fn selects_pattern(&self, pattern: &ResourcePattern) -> bool {
-        let has_type = self.resource_type.is_none_or(|wanted| wanted == pattern.resource_type);
+        let has_type = self.resource_type.is_none_or(|wanted| wanted == pattern.resource_type)
+            && (!self.is_of_kafka || pattern.resource_type.is_in_kafka());
         let matches = |name: &str| match pattern.pattern_type {
             PatternType::Literal => pattern.name == name || pattern.name == WILDCARD,
             PatternType::Prefixed => name.starts_with(&pattern.name),
@@ -305,7 +322,8 @@ mod tests {
         let error = "table".parse::<ResourceType>().unwrap_err().to_string();
         assert_eq!(
             error,
-            "\"table\" is no resource type; valid are TOPIC, GROUP, CLUSTER, TRANSACTIONAL_ID, DELEGATION_TOKEN, USER"
+            "\"table\" is no resource type; valid are TOPIC, GROUP, CLUSTER, TRANSACTIONAL_ID, DELEGATION_TOKEN, USER, \
+             PIPELINE, SECRET, FILE, HOST"
         );
         assert_eq!(Operation::from_code(12), Some(Operation::IdempotentWrite));
         assert_eq!(
@@ -343,6 +361,13 @@ mod tests {
         check(acl(ResourceType::Topic, "a", "User:alice", "10.0.0.0/8"), Ok(()));
         let malformed = "10.0.0.0/33".to_owned();
         check(acl(ResourceType::Topic, "a", "User:alice", &malformed), Err(InvalidAcl::Network(malformed)));
+    }
+
+    #[test]
+    fn the_filters_of_kafkas_clients_select_only_kafkas_types() {
+        let filter = AclFilter { is_of_kafka: true, ..AclFilter::EVERYTHING };
+        let selects = |resource_type| filter.selects_pattern(&acl(resource_type, "a", "User:a", "*").pattern);
+        assert!(selects(ResourceType::Topic) && !selects(ResourceType::Pipeline));
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use super::acl::{
     Acl, AclRule, EVERYONE, Operation, PatternType, Permission, ResourcePattern, ResourceType, WILDCARD,
 };
+use super::host_patterns;
 use super::hosts::Hosts;
 use crate::ids::Principal;
 
@@ -33,6 +34,8 @@ pub(super) enum Decision {
 #[derive(Debug, Default)]
 pub(super) struct AclIndex {
     types: HashMap<ResourceType, Entries>,
+    /// The entries of the type HOST, whose names are matched by other rules.
+    hosts: Vec<(ResourcePattern, Entry)>,
 }
 
 #[derive(Debug, Default)]
@@ -56,6 +59,10 @@ impl AclIndex {
     pub(super) fn new<'a>(rules: impl Iterator<Item = (&'a ResourcePattern, &'a [AclRule])>) -> Self {
         let mut index = Self::default();
         for (pattern, rules) in rules {
+            if pattern.resource_type == ResourceType::Host {
+                index.hosts.extend(rules.iter().map(|rule| (pattern.clone(), Entry::new(rule))));
+                continue;
+            }
             let entries = index.types.entry(pattern.resource_type).or_default();
             let of_type = match pattern.pattern_type {
                 PatternType::Literal => &mut entries.literal,
@@ -76,21 +83,14 @@ impl AclIndex {
         resource_type: ResourceType,
         name: &str,
     ) -> Decision {
+        if resource_type == ResourceType::Host {
+            let hosts = self.hosts.iter();
+            let matching =
+                hosts.filter(|(pattern, entry)| host_patterns::applies(pattern, entry.permission, name));
+            return decision(matching.map(|(_, entry)| entry), subject, operation);
+        }
         let Some(entries) = self.types.get(&resource_type) else { return Decision::NoEntry };
-        let (mut has_entry, mut is_allowed) = (false, false);
-        for entry in entries.matching(name) {
-            has_entry = true;
-            match entry.decides(subject, operation) {
-                Some(Permission::Deny) => return Decision::Denied,
-                Some(Permission::Allow) => is_allowed = true,
-                None => {}
-            }
-        }
-        match (is_allowed, has_entry) {
-            (true, _) => Decision::Allowed,
-            (false, true) => Decision::NotAllowed,
-            (false, false) => Decision::NoEntry,
-        }
+        decision(entries.matching(name), subject, operation)
     }
 
     /// Returns true if an entry allows the client to do this on at least one resource of this type. The resource need
@@ -115,6 +115,28 @@ impl AclIndex {
             allows(rules) && !entries.with_prefixes_of(prefix).chain(of_all()).any(is_denial)
         });
         literal || prefixed
+    }
+}
+
+/// Decides by the entries that match a resource.
+fn decision<'a>(
+    matching: impl Iterator<Item = &'a Entry>,
+    subject: Subject<'_>,
+    operation: Operation,
+) -> Decision {
+    let (mut has_entry, mut is_allowed) = (false, false);
+    for entry in matching {
+        has_entry = true;
+        match entry.decides(subject, operation) {
+            Some(Permission::Deny) => return Decision::Denied,
+            Some(Permission::Allow) => is_allowed = true,
+            None => {}
+        }
+    }
+    match (is_allowed, has_entry) {
+        (true, _) => Decision::Allowed,
+        (false, true) => Decision::NotAllowed,
+        (false, false) => Decision::NoEntry,
     }
 }
 

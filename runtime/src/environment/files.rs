@@ -55,6 +55,15 @@ impl FileDirs {
         Self(dirs.into())
     }
 
+    /// Returns a path without its directory, `.` and repeated slashes.
+    pub(super) fn name_of(&self, path: &str) -> String {
+        let named = Path::new(path);
+        let mut dirs = self.0.iter().filter(|_| named.is_absolute());
+        let below = dirs.find_map(|dir| named.strip_prefix(dir).ok()).unwrap_or(named);
+        let name: PathBuf = below.components().filter(|component| *component != Component::CurDir).collect();
+        name.to_string_lossy().into_owned()
+    }
+
     /// Opens a file. A relative path is searched in each of the directories.
     pub(crate) fn open(&self, path: &str) -> Result<File, FileError> {
         if self.0.is_empty() {

@@ -36,6 +36,22 @@ pub(super) struct ResourceArgs {
     #[arg(long, value_name = "PRINCIPAL")]
     user_principal: Vec<String>,
 
+    /// A pipeline, or * for all; may be repeated
+    #[arg(long, value_name = "PIPELINE")]
+    pipeline: Vec<String>,
+
+    /// A secret that plugins may be granted, or * for all; may be repeated
+    #[arg(long, value_name = "NAME")]
+    secret: Vec<String>,
+
+    /// A file that plugins may be granted, by its path below plugin.files.dirs, or * for all; may be repeated
+    #[arg(long, value_name = "PATH")]
+    file: Vec<String>,
+
+    /// A host that plugins may be granted, like `https://api.example.com`, or * for all; may be repeated
+    #[arg(long, value_name = "URL")]
+    host: Vec<String>,
+
     /// `literal`: a name stands for itself. `prefixed`: it stands for all names that begin with it. Lists and removals
     /// also take `any` (both types) and `match` (all entries that apply to the name) [default: literal; any for lists]
     #[arg(long, value_name = "TYPE")]
@@ -97,6 +113,10 @@ impl ResourceArgs {
             (ResourceType::TransactionalId, &self.transactional_id),
             (ResourceType::DelegationToken, &self.delegation_token),
             (ResourceType::User, &self.user_principal),
+            (ResourceType::Pipeline, &self.pipeline),
+            (ResourceType::Secret, &self.secret),
+            (ResourceType::File, &self.file),
+            (ResourceType::Host, &self.host),
         ];
         let named = |(resource_type, names): (ResourceType, &Vec<String>)| {
             names.iter().map(|name| (resource_type, name.clone())).collect::<Vec<_>>()
@@ -174,7 +194,9 @@ pub(super) fn added(resources: &ResourceArgs, entries: &EntryArgs) -> Result<Vec
     }
     let operations = entries.operations(resources.resources());
     if operations.is_empty() {
-        return Err(usage("name at least one resource: --topic, --group, --cluster or --transactional-id"));
+        return Err(usage(
+            "name at least one resource: --topic, --group, --cluster, --transactional-id, --pipeline, --secret, --file or --host",
+        ));
     }
     let mut added = Vec::new();
     for ((resource_type, name), operations) in operations {

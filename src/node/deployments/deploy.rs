@@ -15,7 +15,7 @@ use serde_json::{Map, Value};
 use tokio::sync::OwnedMutexGuard;
 
 use super::Deployments;
-use crate::node::document::{Basis, PipelineDocument};
+use crate::node::document::{Basis, PipelineDocument, Privileges};
 use crate::node::pipelines::{ApplyOutcome, Checked, PipelineError, retry_overtaken, retry_until_possible};
 use crate::node::versions::{Content, PluginVersions, Version, VersionError, Versions, WaitingVersion};
 
@@ -43,6 +43,9 @@ pub(crate) struct DeployRequest {
     /// The broker whose watched directory has the component. Clients can't set this.
     #[serde(skip)]
     pub(crate) watched_by: Option<BrokerId>,
+    /// The privileges for which the client's permissions were checked. Clients can't set this.
+    #[serde(skip)]
+    pub(crate) permitted: Option<Privileges>,
 }
 
 /// A request to roll a plugin back.
@@ -110,6 +113,13 @@ impl DeployRequest {
     fn record_watched(&self, versions: &mut Versions) {
         if let (Some(broker), Some(sha256)) = (self.watched_by, &self.sha256) {
             versions.record_watched(broker, sha256);
+        }
+    }
+
+    fn check_privileges(&self, now: &Privileges) -> Result<(), VersionError> {
+        match self.permitted.as_ref().is_none_or(|permitted| permitted == now) {
+            true => Ok(()),
+            false => Err(VersionError::OtherPrivileges),
         }
     }
 
@@ -187,7 +197,10 @@ impl Deployments {
                 Some(partitions) => versions.start_canary(content, partitions, now_ms),
             }
         };
+        // An approval or another file may have come first while this request waited for the lock.
+        request.check_privileges(&self.pipelines.privileges(pipeline, plugin))?;
         let mut changed = self.checked_change(pipeline, plugin, change).await?;
+        request.check_privileges(&changed.before.privileges(plugin))?;
         if !changed.checked.validated.needs.keys().eq([plugin]) {
             return self.finish_change(applying, plugin, changed).await;
         }

@@ -8,7 +8,7 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::Pipelines;
 use super::apply::PipelineError;
-use crate::node::document::{Basis, PIPELINE, PipelineDocument};
+use crate::node::document::{Basis, PIPELINE, PipelineDocument, Privileges};
 use crate::node::plugin_store::Unused;
 
 impl Pipelines {
@@ -62,6 +62,16 @@ impl Pipelines {
     /// Returns the definition of a pipeline; None if there is no such pipeline, or if its document can't be read.
     pub(crate) fn spec(&self, pipeline: &str) -> Option<PipelineSpec> {
         self.document(pipeline).ok()?.0.spec().ok()
+    }
+
+    /// Returns the privileges of a plugin. It has none if its pipeline can't be read.
+    pub(crate) fn privileges(&self, pipeline: &str, plugin: &str) -> Privileges {
+        self.document(pipeline).map(|(document, _)| document.privileges(plugin)).unwrap_or_default()
+    }
+
+    /// Returns the name that a granted file has in access control entries.
+    pub(crate) fn file_name(&self, path: &str) -> String {
+        self.environment.file_name(path)
     }
 
     /// Returns the version of a pipeline's document; 0 if there is none.

@@ -29,11 +29,25 @@ pub(super) struct Part {
     pub(super) is_transactional: bool,
     #[serde(default)]
     pub(super) is_repartitioned: bool,
+    /// The topics of its tables.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) tables: Vec<String>,
+    /// None for an applied part, and for a former one that an older release has recorded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) ending: Option<Ending>,
     #[serde(skip)]
     pub(super) place: Place,
     /// Equal for parts with the same plugins and settings.
     #[serde(skip)]
     pub(super) work: String,
+}
+
+/// The moment at which a part was removed or changed.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Ending {
+    pub(super) time_ms: i64,
+    /// The ids of its changelog and its repartition topic, if it had them.
+    pub(super) stores: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -104,6 +118,8 @@ impl Part {
             to,
             dead_letter,
             was: stage.was.clone(),
+            tables: halves().flat_map(|half| &half.tables).map(|table| table.topic.clone()).collect(),
+            ending: None,
             place: stage.place,
             is_transactional: stage.delivery == Delivery::ExactlyOnce,
             work: format!("{plugins:?}"),

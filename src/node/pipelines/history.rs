@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Pipelines;
 use super::apply::PipelineError;
-use super::flow::{Part, PartKind};
+use super::flow::{Ending, Part, PartKind};
 
 /// The kind of the document. It has the name of the pipeline.
 const HISTORY: &str = "pipeline-history";
@@ -47,11 +47,16 @@ impl Pipelines {
         before: &PipelineSpec,
         after: Option<&PipelineSpec>,
     ) -> Result<(), PipelineError> {
-        let is_same =
-            |a: &Part, b: &Part| (&a.name, &a.group, &a.from, &a.to) == (&b.name, &b.group, &b.from, &b.to);
+        let is_same = |a: &Part, b: &Part| {
+            (&a.name, &a.group, &a.from, &a.to, &a.tables) == (&b.name, &b.group, &b.from, &b.to, &b.tables)
+        };
         let staying = after.map(Part::all_of).unwrap_or_default();
         let mut ended = Part::all_of(before);
         ended.retain(|part| part.kind != PartKind::View && !staying.iter().any(|other| is_same(part, other)));
+        let image = self.broker.metadata().image();
+        for part in &mut ended {
+            part.ending = Some(Ending::of(part, &image, self.clock.wall_ms()));
+        }
         let add = |history: &mut History| {
             history.parts.retain(|part| !ended.iter().any(|other| is_same(part, other)));
             history.parts.splice(..0, ended);

@@ -1,0 +1,93 @@
+//! Checks whether a client may give a pipeline what it uses: topics and groups, secrets, files and hosts, and the state
+//! of earlier stages. A client with ALTER on the cluster needs only the permissions on topics and groups.
+
+use millstream_broker::security::Resource;
+use millstream_broker::security::acl::Operation;
+use millstream_runtime::batch::Position;
+use millstream_runtime::grants::Grants;
+use millstream_runtime::pipeline::PipelineSpec;
+
+use super::Refused;
+use super::gate::Caller;
+use super::pipeline_access::used_by;
+use crate::node::Parts;
+
+/// Returns the refusal if the client may not apply the file of this pipeline.
+pub(super) fn permit_file(node: &Parts, caller: &Caller, spec: &PipelineSpec) -> Result<(), Refused> {
+    let broker = &node.broker;
+    caller.require_named(broker, &[(Operation::Alter, Resource::Pipeline(&spec.name))])?;
+    // These come first: the groups of a renamed stage have the name of the pipeline that it comes from.
+    let inherited = node.pipelines.lineage().inheritance(spec);
+    let owners = inherited.pipelines.iter().map(|name| (Operation::Alter, Resource::Pipeline(name)));
+    caller.require(broker, &owners.collect::<Vec<_>>()).map_err(because_of_inheritance)?;
+
+    let (image, is_administrator) = (broker.metadata().image(), caller.is_administrator(broker));
+    // The check of a file tells whether a topic exists, and the values of the keys that the file sets.
+    let may_know = |topic: &str| {
+        let has_config =
+            spec.topics.iter().any(|defined| defined.name == topic && !defined.config.is_empty());
+        caller.may(broker, Operation::Describe, Resource::Topic(topic))
+            && (!has_config || caller.may(broker, Operation::DescribeConfigs, Resource::Topic(topic)))
+    };
+    let mut needed =
+        used_by(spec, |topic| image.listed(topic).is_some() && (is_administrator || may_know(topic)));
+    if !is_administrator {
+        needed.extend(inlines_of(spec));
+    }
+    caller.require_named(broker, &needed)?;
+    let mut grants = spec.plugins.iter().map(|plugin| &plugin.grants);
+    grants.try_for_each(|grants| permit_grants(node, caller, grants))?;
+
+    let origins = inherited.topics.iter().map(|topic| (Operation::Read, Resource::Topic(topic)));
+    caller.require(broker, &origins.collect::<Vec<_>>()).map_err(because_of_inheritance)?;
+    let orphans = inherited.orphans.iter().filter(|_| !is_administrator);
+    let orphans: Vec<_> = orphans.map(|topic| (Operation::Read, Resource::Topic(topic))).collect();
+    caller.require_named(broker, &orphans).map_err(because_of_inheritance)
+}
+
+/// Returns the refusal if the client lacks a permission that an applied pipeline uses. The handler reports it if there
+/// is no such pipeline.
+pub(super) fn permit_topics(node: &Parts, caller: &Caller, pipeline: &str) -> Result<(), Refused> {
+    let (broker, lineage) = (&node.broker, node.pipelines.lineage());
+    let Some(spec) = lineage.spec(pipeline) else { return Ok(()) };
+    let image = broker.metadata().image();
+    let mut needed = used_by(spec, |topic| image.listed(topic).is_some());
+    if !caller.is_administrator(broker) {
+        needed.extend(inlines_of(spec));
+    }
+    let inherited = lineage.inheritance(spec);
+    needed.extend(inherited.topics.iter().map(|topic| (Operation::Read, Resource::Topic(topic))));
+    caller.require(broker, &needed)
+}
+
+/// Returns the refusal if the client may not let a plugin use these secrets, files and hosts.
+pub(super) fn permit_grants(node: &Parts, caller: &Caller, grants: &Grants) -> Result<(), Refused> {
+    let files: Vec<String> = grants.files.values().map(|path| node.pipelines.file_name(path)).collect();
+    let hosts: Vec<String> = grants.http.iter().map(ToString::to_string).collect();
+    let resources = (grants.secrets.iter().map(|name| Resource::Secret(name)))
+        .chain(files.iter().map(|name| Resource::File(name)))
+        .chain(hosts.iter().map(|name| Resource::Host(name)));
+    let needed: Vec<_> = resources.map(|resource| (Operation::Read, resource)).collect();
+    caller.require_named(&node.broker, &needed)
+}
+
+/// Returns the permissions for ingests and views, which affect the other users of their topics. An ingest can change
+/// and refuse the records of all producers, and a topic with a view can't be deleted.
+fn inlines_of(spec: &PipelineSpec) -> Vec<(Operation, Resource<'_>)> {
+    let mut needed = Vec::new();
+    for inline in spec.stages.iter().filter(|stage| stage.position != Position::Stream) {
+        needed.extend(inline.from.iter().map(|(topic, _)| (Operation::Alter, Resource::Topic(topic))));
+        if inline.position == Position::View {
+            needed.push((Operation::Create, Resource::Topic(&inline.name)));
+        }
+    }
+    needed
+}
+
+fn because_of_inheritance(Refused(status, why): Refused) -> Refused {
+    let why = format!(
+        "a stage of this file would continue with the offsets and state of an earlier one, so {why}; to begin without \
+         them, give the stage a new name, and no \"was\""
+    );
+    Refused(status, why)
+}

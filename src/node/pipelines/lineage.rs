@@ -1,0 +1,160 @@
+//! The topics from which the state and the messages of a stage were made. These can be topics that it no longer reads:
+//! state and log lines outlast a change of the pipeline's file.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use millstream_broker::metadata::MetadataImage;
+use millstream_runtime::pipeline::PipelineSpec;
+use millstream_runtime::stage::{StoredName, repartition_topic};
+
+use super::Pipelines;
+use super::flow::{Ending, Part, PartKind};
+use super::history::History;
+
+/// How long a part may still run on some broker after its pipeline has changed.
+const STOP_TIME_MS: i64 = 60_000;
+
+/// The applied parts of all pipelines, and the former ones.
+pub(crate) struct Lineage {
+    image: Arc<MetadataImage>,
+    specs: Arc<[PipelineSpec]>,
+    applied: Vec<Part>,
+    former: Vec<Part>,
+}
+
+/// The work of earlier parts that a pipeline file would continue.
+#[derive(Debug, Default)]
+pub(crate) struct Inheritance {
+    /// The pipelines whose offsets, state or positions it would take over.
+    pub(crate) pipelines: BTreeSet<String>,
+    /// The topics from which that state was made.
+    pub(crate) topics: BTreeSet<String>,
+    /// Changelogs and repartition topics whose origin is not known.
+    pub(crate) orphans: BTreeSet<String>,
+}
+
+/// The topics whose records the messages of a part may quote.
+#[derive(Debug, Default)]
+pub(crate) struct Quoted {
+    pub(crate) inputs: BTreeSet<String>,
+    /// The outputs of a source, which has no inputs.
+    pub(crate) outputs: BTreeSet<String>,
+}
+
+/// The names that belong to a part.
+pub(crate) struct PartNames<'a> {
+    pub(crate) pipeline: &'a str,
+    pub(crate) part: &'a str,
+    /// Its topics and its group.
+    pub(crate) resources: Vec<String>,
+}
+
+impl Pipelines {
+    pub(crate) fn lineage(&self) -> Lineage {
+        let image = self.broker.metadata().image();
+        let specs = self.flows.pipelines(&image);
+        let applied = specs.iter().flat_map(Part::all_of).collect();
+        Lineage { former: History::of_all(&image).parts, applied, specs, image }
+    }
+}
+
+impl Lineage {
+    /// Returns the definition of an applied pipeline.
+    pub(crate) fn spec(&self, pipeline: &str) -> Option<&PipelineSpec> {
+        self.specs.iter().find(|spec| spec.name == pipeline)
+    }
+
+    /// Returns what the pipeline of a file would inherit if the file was applied.
+    pub(crate) fn inheritance(&self, spec: &PipelineSpec) -> Inheritance {
+        let mut found = Inheritance::default();
+        for part in Part::all_of(spec).into_iter().filter(Part::has_progress) {
+            let stored = &part.stored_as;
+            found.topics.extend(self.state_origins(stored));
+            if self.applied.iter().any(|own| own.pipeline == spec.name && own.stored_as == *stored) {
+                continue;
+            }
+            found.pipelines.insert(stored.pipeline.clone());
+            found.pipelines.extend(part.was.iter().map(|was| was.pipeline.clone()));
+            found.pipelines.extend(self.users_of(stored).map(|user| user.pipeline.clone()));
+            if self.users_of(stored).next().is_none() {
+                found
+                    .orphans
+                    .extend(stores(stored).into_iter().filter(|name| self.image.topic(name).is_some()));
+            }
+        }
+        found
+    }
+
+    /// Returns the topics whose records a part may quote in its state, and in its messages from `time_ms` on. None if
+    /// there is no such part.
+    pub(crate) fn quoted(&self, pipeline: &str, stage: &str, time_ms: i64) -> Option<Quoted> {
+        let applied = self.spec(pipeline).and_then(|spec| spec.stages.iter().find(|of| of.name == stage));
+        let name = applied.map_or(stage, |of| of.name_in_file());
+        let has_run = |part: &&Part| {
+            part.ending.as_ref().is_some_and(|ending| ending.time_ms.saturating_add(STOP_TIME_MS) >= time_ms)
+        };
+        let parts = self.applied.iter().chain(self.former.iter().filter(has_run));
+        let mut found: Option<Quoted> = None;
+        for part in parts.filter(|part| part.pipeline == pipeline && part.name == name) {
+            let quoted = found.get_or_insert_default();
+            quoted.inputs.extend(inputs(part).cloned());
+            quoted.inputs.extend(self.state_origins(&part.stored_as));
+            if part.kind == PartKind::Source {
+                quoted.outputs.extend(part.to.iter().cloned());
+            }
+        }
+        found
+    }
+
+    /// Returns the names of all applied and former parts.
+    pub(crate) fn names(&self) -> impl Iterator<Item = PartNames<'_>> {
+        self.applied.iter().chain(&self.former).map(|part| {
+            let named = part.from.iter().chain(part.outputs()).chain(&part.tables).chain([&part.group]);
+            let resources = named.cloned().chain(stores(&part.stored_as)).collect();
+            PartNames { pipeline: &part.pipeline, part: &part.name, resources }
+        })
+    }
+
+    /// Returns the topics from which the records in a changelog and a repartition topic were made.
+    fn state_origins(&self, stored: &StoredName) -> Vec<String> {
+        let ids = store_ids(&self.image, stored);
+        if ids.is_empty() {
+            return Vec::new();
+        }
+        let has_written = |part: &&Part| {
+            part.ending.as_ref().is_none_or(|ending| ending.stores.iter().any(|id| ids.contains(id)))
+        };
+        self.users_of(stored).filter(has_written).flat_map(inputs).cloned().collect()
+    }
+
+    /// Returns the parts that store something under this name. Stage `c` of `a.b` and stage `b.c` of `a` have the same
+    /// changelog.
+    fn users_of(&self, stored: &StoredName) -> impl Iterator<Item = &Part> + use<'_> {
+        let changelog = stored.changelog();
+        let parts = self.applied.iter().chain(&self.former);
+        parts.filter(move |part| part.has_progress() && part.stored_as.changelog() == changelog)
+    }
+}
+
+impl Ending {
+    /// Describes the end of a part that is removed or changed now.
+    pub(super) fn of(part: &Part, image: &MetadataImage, time_ms: i64) -> Self {
+        Self { time_ms, stores: store_ids(image, &part.stored_as) }
+    }
+}
+
+/// Returns the topics that a part reads, with its tables.
+fn inputs(part: &Part) -> impl Iterator<Item = &String> {
+    let topics = if part.kind == PartKind::Source { &[][..] } else { &part.from[..] };
+    topics.iter().chain(&part.tables)
+}
+
+/// Returns the names of the topics in which a stage may store records.
+fn stores(stored: &StoredName) -> [String; 2] {
+    [stored.changelog(), repartition_topic(&stored.pipeline, &stored.stage)]
+}
+
+fn store_ids(image: &MetadataImage, stored: &StoredName) -> Vec<String> {
+    stores(stored).iter().filter_map(|name| Some(image.topic(name)?.id.to_string())).collect()
+}

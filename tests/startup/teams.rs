@@ -1,0 +1,230 @@
+//! Teams that share a node: each has permissions on its own prefix, and none on the cluster.
+
+use std::net::TcpStream;
+use std::time::{Duration, Instant};
+
+use millstream_wire::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
+use millstream_wire::describe_acls_request::DescribeAclsRequest;
+use tempfile::TempDir;
+
+use crate::admin_access::{User, secured};
+use crate::node::{Node, PATIENCE};
+use crate::wire_client::{WireClient, batch_of};
+
+const SHOP: &str = "pipeline: shop.p
+topics: {shop.in: {partitions: 1}, shop.out: {partitions: 1}}
+plugins: {f: {file: builtin:filter, config: {field: shop-field, exists: true}}}
+stages: {s: {from: shop.in, to: shop.out, plugin: f, on_error: skip}}
+";
+const COUNT: &str = "plugin: builtin:aggregate, config: {window: 1m, values: {n: count}}";
+
+/// A node on which alice has the prefix `shop.`, and on which admin has applied the pipeline `bank.p`.
+struct Shared {
+    node: Node,
+    admin: User,
+    alice: User,
+    _grants: TempDir,
+}
+
+impl Shared {
+    fn start() -> Self {
+        let grants = TempDir::new().unwrap();
+        for name in ["shop.key", "bank.key"] {
+            std::fs::write(grants.path().join(name), "value").unwrap();
+        }
+        let dir = grants.path().to_str().unwrap();
+        let settings = [
+            ("super.users", "User:admin;User:ANONYMOUS"),
+            ("plugin.secrets.dir", dir),
+            ("plugin.files.dirs", dir),
+        ];
+        let node = secured("SASL_PLAINTEXT", &settings);
+        let [admin, alice] = [(); 2].map(|()| User::at(node.admin().to_string()));
+        admin.log_in("admin", "password-of-admin");
+        alice.log_in("alice", "password-of-alice");
+        let shared = Self { node, admin, alice, _grants: grants };
+        shared.allow("--resource-pattern-type prefixed --pipeline shop. --topic shop. --group shop.");
+        shared.admin.write("bank.yaml", &SHOP.replace("shop", "bank"));
+        shared.admin.succeeds("apply bank.yaml");
+        shared
+    }
+
+    fn allow(&self, options: &str) {
+        self.admin.succeeds(&format!("acl add --allow-principal User:alice {options}"));
+    }
+
+    fn client(&self) -> WireClient {
+        WireClient::new(TcpStream::connect(self.node.bootstrap()).unwrap())
+    }
+
+    /// Checks that alice can't apply a file, and returns the error.
+    #[track_caller]
+    fn refuses(&self, text: &str, words: &str) -> String {
+        self.alice.write("p.yaml", text);
+        self.alice.fails("validate p.yaml", words);
+        self.alice.fails("apply p.yaml", words)
+    }
+
+    #[track_caller]
+    fn accepts(&self, text: &str) {
+        self.alice.write("p.yaml", text);
+        self.alice.succeeds("apply p.yaml");
+    }
+}
+
+#[test]
+fn a_team_operates_its_own_pipelines_and_sees_no_others() {
+    let shared = Shared::start();
+    let alice = &shared.alice;
+    shared.accepts(SHOP);
+    for command in [
+        r#"plugin deploy shop.p/f builtin:filter --config {"field":"b","exists":true}"#,
+        "plugin rollback shop.p/f",
+        "plugin logs shop.p",
+        "pipeline flush shop.p",
+        "pipeline pause shop.p",
+        "pipeline reset shop.p --to beginning",
+        "pipeline resume shop.p",
+        "state list",
+    ] {
+        alice.succeeds(command);
+    }
+    for command in ["status --json", "pipeline list", "plugin list --json"] {
+        let shown = alice.succeeds(command);
+        assert!(shown.contains("shop.p") && !shown.contains("bank"), "{command}: {shown}");
+    }
+    for command in [
+        "pipeline reset NAME --to beginning",
+        "pipeline flush NAME",
+        "pipeline pause NAME",
+        "pipeline delete NAME",
+        "plugin rollback NAME/f",
+        "plugin logs NAME",
+        "tap NAME/s",
+        "state get NAME/s/store key",
+    ] {
+        let [applied, missing] = ["bank.p", "none.p"]
+            .map(|name| alice.fails(&command.replace("NAME", name), "on pipeline").replace(name, "NAME"));
+        assert_eq!(applied, missing, "the refusal tells whether the pipeline exists");
+    }
+    alice.fails("cluster status", "DESCRIBE on the cluster");
+    alice.succeeds("pipeline delete shop.p");
+}
+
+#[test]
+fn a_file_reaches_nothing_of_another_team() {
+    let shared = Shared::start();
+    shared.refuses(&SHOP.replace("shop.p", "bank.p"), "ALTER on pipeline bank.p");
+    for (setting, words) in [
+        ("was: bank.p/s", "ALTER on a pipeline that it may not describe"),
+        ("group: bank.p.s", "READ on group bank.p.s"),
+        ("tables: {t: bank.in}", "READ on topic bank.in"),
+        ("on_error: {dead_letter: bank.in}", "WRITE on topic bank.in"),
+    ] {
+        shared.refuses(&SHOP.replace("on_error: skip", setting), words);
+    }
+    shared.allow("--operation read --operation write --topic bank.in --topic bank.out");
+    for inline in ["ingests: {i: {topic: bank.in, plugin: f}}", "views: {shop.v: {from: bank.in, plugin: f}}"]
+    {
+        shared.refuses(&format!("{SHOP}{inline}"), "ALTER on topic bank.in");
+    }
+    let cycle = "pipeline: shop.p\nstages: {s: {from: bank.out, to: bank.in}}";
+    let error = shared.refuses(cycle, "is in a cycle");
+    assert!(!error.contains("bank.p"), "{error}");
+}
+
+#[test]
+fn a_plugin_gets_only_the_grants_that_its_author_has() {
+    let shared = Shared::start();
+    let granting =
+        |grants: &str| SHOP.replace("builtin:filter,", &format!("builtin:filter, grants: {grants},"));
+    shared.allow("--resource-pattern-type prefixed --secret shop. --file shop. --host https://shop.example");
+    for (grants, words) in [
+        ("{secrets: [bank.key]}", "READ on secret bank.key"),
+        ("{files: {f: ./bank.key}}", "READ on file bank.key"),
+        (
+            "{http: [\"https://shop.example.other.example\"]}",
+            "READ on host https://shop.example.other.example",
+        ),
+    ] {
+        shared.refuses(&granting(grants), words);
+    }
+    shared.accepts(&granting("{secrets: [shop.key]}"));
+    shared.alice.fails("plugin approve shop.p/f --version 2 --secret bank.key", "READ on secret bank.key");
+    // New code would inherit the secret that an administrator has granted.
+    shared.admin.write("p.yaml", &granting("{secrets: [bank.key]}"));
+    shared.admin.succeeds("apply p.yaml");
+    shared.alice.fails("plugin deploy shop.p/f builtin:filter", "READ on secret bank.key");
+}
+
+#[test]
+fn state_stays_behind_the_topics_that_it_was_made_from() {
+    let shared = Shared::start();
+    let counting = |name: &str, input: &str| {
+        let topics = "topics: {shop.in: {partitions: 1}, shop.out: {partitions: 1}}";
+        format!("pipeline: shop.p\n{topics}\nstages: {{{name}: {{from: {input}, to: shop.out, {COUNT}}}}}")
+    };
+    let hidden = "READ on a topic that it may not describe";
+    shared.admin.write("p.yaml", &counting("s", "bank.in"));
+    shared.admin.succeeds("apply p.yaml");
+    shared.refuses(&counting("s", "shop.in"), hidden);
+    shared.admin.write("p.yaml", &counting("s", "shop.in"));
+    shared.admin.succeeds("apply p.yaml");
+    shared.alice.fails("state get shop.p/s/windows key", hidden);
+    shared.alice.fails("plugin deploy shop.p/aggregate builtin:aggregate", hidden);
+    shared.alice.succeeds("pipeline delete shop.p");
+    shared.refuses(&counting("s", "shop.in"), hidden);
+    shared.refuses(&counting("t", "shop.in, was: s"), hidden);
+    shared.accepts(&counting("t", "shop.in"));
+}
+
+#[test]
+fn describing_the_cluster_shows_no_records_and_no_configurations() {
+    let shared = Shared::start();
+    let Shared { admin, alice, .. } = &shared;
+    shared.allow("--operation describe --cluster");
+    shared.client().produce("bank.in", batch_of(b"not JSON"));
+    let deadline = Instant::now() + PATIENCE;
+    while !admin.succeeds("status").contains("last rejected record") {
+        assert!(Instant::now() < deadline, "the record is not rejected");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    assert!(alice.succeeds("status").contains("last rejected record: (hidden"));
+    assert!(!alice.succeeds("plugin versions bank.p/f").contains("bank-field"));
+    alice.fails("plugin logs bank.p", "READ on a topic that it may not describe");
+    shared.allow("--operation read --topic bank.in --pipeline bank.p");
+    assert!(!alice.succeeds("status").contains("(hidden"));
+    assert!(alice.succeeds("plugin versions bank.p/f").contains("bank-field"));
+    alice.succeeds("plugin logs bank.p");
+}
+
+#[test]
+fn kafkas_clients_neither_see_nor_delete_entries_of_pipelines() {
+    const ANY: i8 = 1;
+    let shared = Shared::start();
+    let describe = DescribeAclsRequest {
+        resource_type_filter: ANY,
+        resource_name_filter: None,
+        pattern_type_filter: ANY,
+        principal_filter: None,
+        host_filter: None,
+        operation: ANY,
+        permission_type: ANY,
+    };
+    let described = shared.client().call(&describe, 3).resources;
+    assert_eq!(described.iter().map(|resource| resource.resource_type).collect::<Vec<_>>(), [2, 3]);
+    let filter = DeleteAclsFilter {
+        resource_type_filter: ANY,
+        resource_name_filter: None,
+        pattern_type_filter: ANY,
+        principal_filter: None,
+        host_filter: None,
+        operation: ANY,
+        permission_type: ANY,
+    };
+    let deleted = shared.client().call(&DeleteAclsRequest { filters: vec![filter] }, 3);
+    assert_eq!(deleted.filter_results[0].matching_acls.len(), 2);
+    assert!(shared.admin.succeeds("acl list").contains("PIPELINE"));
+    shared.admin.succeeds("acl remove --allow-principal User:alice");
+    shared.alice.fails("status", "needs DESCRIBE");
+}
