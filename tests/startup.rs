@@ -10,6 +10,8 @@ mod local_cluster;
 mod node;
 #[path = "startup/secured.rs"]
 mod secured;
+#[path = "startup/settings.rs"]
+mod settings;
 #[path = "startup/teams.rs"]
 mod teams;
 #[path = "support/wire_client.rs"]

@@ -8,11 +8,13 @@
 //!
 //! Flags override the environment, the environment overrides the file, and the file overrides the defaults. An unknown
 //! key is an error that names the nearest known one. A key that only Kafka's brokers know (`kafka_keys.rs`) is a
-//! warning. A test writes `docs/CONFIG.md` from the same table.
+//! warning, unless it is about security (`unhonoured.rs`). A test writes `docs/CONFIG.md` from the same table.
 
 #[macro_use]
 mod table;
 mod broker;
+mod cipher_suites;
+mod conflicts;
 mod definition;
 mod describe;
 mod dynamic;
@@ -22,12 +24,14 @@ mod listener;
 mod listener_settings;
 mod load;
 mod properties;
+mod providers;
 #[cfg(test)]
 pub(crate) mod reference;
 mod security;
 #[cfg(test)]
 mod tests;
 mod topic;
+mod unhonoured;
 mod value;
 
 pub use broker::{BROKER_CONFIGS, BrokerConfig, INTER_BROKER};
@@ -42,6 +46,7 @@ pub use load::{ENVIRONMENT_PREFIX, LoadError, Loaded, Origin, Sources};
 pub use properties::{PropertiesError, Property, parse as parse_properties};
 pub use security::{SaslMechanism, SecurityProtocol};
 pub use topic::{TOPIC_CONFIGS, TopicConfig, TopicConfigs, topic_config, validate_topic_config};
+pub use unhonoured::Unhonoured;
 pub use value::{
     CleanupPolicy, CompressionType, ConfigValue, ReplicaSelector, SignaturePolicy, TimestampType,
 };

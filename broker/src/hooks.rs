@@ -27,6 +27,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use tokio_rustls::rustls::pki_types::CertificateDer;
 
 pub(crate) use self::ingest::{Appending, IngestError, Lanes, Sender};
 pub use self::rewrite::{Rewrite, RewriteError};
@@ -71,8 +72,13 @@ pub trait Hooks: Send + Sync + 'static {
         false
     }
 
-    /// Returns the content of an `https:` or `http:` address that the configuration names.
-    fn fetch_url(&self, _url: String) -> BoxFuture<'_, Result<Vec<u8>, String>> {
+    /// Returns the content of an `https:` or `http:` address that the configuration names. Public authorities are
+    /// trusted, and the given ones. The error must not show the address.
+    fn fetch_url(
+        &self,
+        _url: String,
+        _authorities: Vec<CertificateDer<'static>>,
+    ) -> BoxFuture<'_, Result<Vec<u8>, String>> {
         Box::pin(async { Err("this broker fetches no URLs".to_owned()) })
     }
 

@@ -20,6 +20,7 @@ mod queries;
 mod starting;
 #[cfg(test)]
 mod tests;
+mod token_keys;
 mod topics;
 
 use std::net::SocketAddr;

@@ -31,6 +31,7 @@ mod scram_client;
 mod session;
 mod tls;
 mod token;
+mod token_keys;
 mod users;
 
 pub use self::access::Resource;
@@ -43,7 +44,9 @@ pub use self::invitations::InviteError;
 pub(crate) use self::invitations::{has_authority, invite, own_authority, publish_authority};
 pub use self::join::{JoinError, JoinSettings, join_with_names, join_with_token};
 pub use self::join_token::InvalidToken;
-pub(crate) use self::listener::{Accepted, ListenerSecurity, TokenKeysError, TokenKeysPlace, Unsecured};
+pub(crate) use self::listener::{
+    Accepted, ListenerSecurity, TokenKeysError, TokenKeysPlace, Unsecured, token_issuer_authorities,
+};
 pub use self::listener::{ListenerError, Socket};
 pub(crate) use self::peer_acceptor::PeerAcceptor;
 pub(crate) use self::peer_tls::PeerTls;

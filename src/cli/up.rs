@@ -3,6 +3,7 @@
 mod configuration;
 mod local_cluster;
 mod secure;
+mod tolerated;
 
 use std::io;
 use std::time::Duration;
@@ -37,7 +38,7 @@ struct ReadyDocument<'a> {
 
 pub(crate) fn run(args: &UpArgs, output: &mut Output) -> Result<(), Failure> {
     let runtime = runtime()?;
-    let (config, security) = runtime.block_on(configuration::read(args, output))?;
+    let (config, security, tolerated) = runtime.block_on(configuration::read(args, output))?;
     runtime.block_on(async {
         // The signal handlers are set before the node reports that it is ready: the reader of that line may stop it at
         // once.
@@ -52,9 +53,11 @@ pub(crate) fn run(args: &UpArgs, output: &mut Output) -> Result<(), Failure> {
                 format!("{dir} is that of a cluster: start it with --brokers, or name another --data-dir");
             return Err(Failure::Usage(why));
         }
+        tolerated.before_start();
         let started = signals.unless_stopped(Node::start(config)).await;
         let Some(started) = started else { return Ok(()) };
         let node = started.map_err(|error| start_failure(&error))?;
+        tolerated.after_start(node.parts.broker.problems());
         let stopped = match report(&node, security.as_ref(), args, output).await {
             Ok(()) => signals.wait(&node).await,
             Err(failure) => Err(failure),

@@ -2,17 +2,28 @@
 
 use std::time::Duration;
 
+use tokio_rustls::rustls::pki_types::CertificateDer;
 use ureq::Agent;
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 const TIME_MAX: Duration = Duration::from_secs(10);
 const BYTES_MAX: u64 = 1024 * 1024;
 
-/// Blocks until the whole content is there.
-pub(super) fn fetch_url(url: &str) -> Result<Vec<u8>, String> {
-    let agent: Agent = Agent::config_builder().timeout_global(Some(TIME_MAX)).build().into();
-    let response = agent.get(url).call().map_err(|error| error.to_string())?;
-    let read = response.into_body().with_config().limit(BYTES_MAX).read_to_vec();
-    read.map_err(|error| error.to_string())
+/// Blocks until the whole content is there. A server's certificate must be of one of `authorities`, or of a public one.
+pub(super) fn fetch_url(url: &str, authorities: Vec<CertificateDer<'static>>) -> Result<Vec<u8>, String> {
+    // A redirect must not leave HTTPS.
+    let is_https = url.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https:"));
+    let fetch = |roots: RootCerts| {
+        let config = Agent::config_builder().timeout_global(Some(TIME_MAX)).https_only(is_https);
+        let agent: Agent = config.tls_config(TlsConfig::builder().root_certs(roots).build()).build().into();
+        agent.get(url).call()?.into_body().with_config().limit(BYTES_MAX).read_to_vec()
+    };
+    let own = authorities.into_iter().map(|authority| Certificate::from_der(&authority).to_owned());
+    let fetched = fetch(own.into()).or_else(|error| match is_https {
+        true => fetch(RootCerts::WebPki).map_err(|_| error),
+        false => Err(error),
+    });
+    fetched.map_err(|error| error.to_string().replace(url, "the URL"))
 }
 
 #[cfg(test)]
@@ -33,7 +44,7 @@ mod tests {
                 assert!(client.read(&mut [0; 4096]).unwrap() > 0);
                 write!(client, "HTTP/1.1 {status}\r\nContent-Length: 2\r\n\r\n{{}}").unwrap();
             });
-            assert_eq!(fetch_url(&url).map_err(drop), expected, "{status}");
+            assert_eq!(fetch_url(&url, Vec::new()).map_err(drop), expected, "{status}");
             server.join().unwrap();
         }
     }

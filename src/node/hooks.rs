@@ -10,6 +10,7 @@ use millstream_runtime::pipeline::{PipelineSpec, StageDefinition};
 use millstream_runtime::runner::POSITIONS_TOPIC;
 use millstream_runtime::stage::REPARTITION_PREFIX;
 use millstream_runtime::state::CHANGELOG_PREFIX;
+use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use super::bindings::Bindings;
 use super::cluster_queries::{BrokerQuery, ClusterQueries};
@@ -70,9 +71,13 @@ impl Hooks for NodeHooks {
         topic.starts_with(CHANGELOG_PREFIX)
     }
 
-    fn fetch_url(&self, url: String) -> BoxFuture<'_, Result<Vec<u8>, String>> {
+    fn fetch_url(
+        &self,
+        url: String,
+        authorities: Vec<CertificateDer<'static>>,
+    ) -> BoxFuture<'_, Result<Vec<u8>, String>> {
         Box::pin(async move {
-            let fetched = tokio::task::spawn_blocking(move || fetch_url(&url)).await;
+            let fetched = tokio::task::spawn_blocking(move || fetch_url(&url, authorities)).await;
             fetched.unwrap_or_else(|error| Err(error.to_string()))
         })
     }

@@ -41,6 +41,10 @@ config_table! {
         "The highest cluster level that this broker allows. Set it to the current level before an upgrade, to keep a way back. If unset, the level is raised as soon as all brokers support it. It is never lowered.";
     admin_listener: HostPort, "admin.listener" = "127.0.0.1:9644", Valid::Any, Served, [],
         "Address of the HTTP listener for pipelines, plugins, health and metrics.";
+    admin_allowed_hosts: Option<Vec<String>>, "admin.allowed.hosts" = null, Valid::Any, Served, [],
+        "Host names under which browsers may use admin.listener, such as that of a proxy; *.example.org stands for a whole domain. The names of the machine, of its listeners and in its certificate are always allowed.";
+    config_providers: String, "config.providers" = "", Valid::Any, Served, [],
+        "Names of providers, separated by commas, whose variables are replaced in all values. config.providers.NAME.class is Kafka's FileConfigProvider, DirectoryConfigProvider or EnvVarConfigProvider.";
     insecure_listeners: bool, "insecure.listeners" = "false", Valid::Any, Served, [],
         "If true, clients may reach listeners without authentication from other machines. Everyone on the network can then read and delete records, and run plugins.";
     data_dir: PathBuf, "data.dir" = "./millstream-data", Valid::Any, Served, [],
@@ -116,6 +120,8 @@ config_table! {
         "The certificates that clients of SSL listeners show: none, requested or required. A client's certificate names its principal. SASL_SSL listeners take only a key of their own, such as listener.name.sasl_ssl.ssl.client.auth.";
     ssl_enabled_protocols: Vec<String>, "ssl.enabled.protocols" = "TLSv1.2,TLSv1.3", Valid::Any, Served, [],
         "The versions of TLS. Older ones than TLSv1.2 are not served.";
+    ssl_cipher_suites: String, "ssl.cipher.suites" = "", Valid::Any, Served, [],
+        "The cipher suites of TLS, separated by commas. Served are those of TLS 1.3, and those with ECDHE and GCM or ChaCha20. If empty, all of these are offered.";
     ssl_principal_mapping_rules: String, "ssl.principal.mapping.rules" = "DEFAULT", Valid::Any, Served, [],
         "Rules that make a principal's name from the subject of a certificate. DEFAULT takes the whole subject. RULE:pattern/replacement/ takes a part; L or U at its end stands for lower or upper case.";
     sasl_enabled_mechanisms: Vec<String>, "sasl.enabled.mechanisms" = "SCRAM-SHA-512,SCRAM-SHA-256", Valid::Any, Served, [],
@@ -127,9 +133,13 @@ config_table! {
     sasl_oauthbearer_jwks_endpoint_refresh_ms: i64, "sasl.oauthbearer.jwks.endpoint.refresh.ms" = "3600000", Valid::AtLeast(1000), Served, [],
         "How often these keys are read again.";
     sasl_oauthbearer_expected_audience: Option<Vec<String>>, "sasl.oauthbearer.expected.audience" = null, Valid::Any, Served, [],
-        "Audiences of which a token must name one. If unset, every token of the issuer is valid.";
+        "Audiences of which a token must name one. OAUTHBEARER needs it, or sasl.oauthbearer.allow.unverified.audience.";
     sasl_oauthbearer_expected_issuer: Option<String>, "sasl.oauthbearer.expected.issuer" = null, Valid::Any, Served, [],
-        "The issuer that a token must name.";
+        "The issuer that a token must name. OAUTHBEARER needs it, or sasl.oauthbearer.allow.unverified.issuer.";
+    sasl_oauthbearer_allow_unverified_audience: bool, "sasl.oauthbearer.allow.unverified.audience" = "false", Valid::Any, Served, [],
+        "If true, sasl.oauthbearer.expected.audience may be unset. Tokens for other applications can then log in.";
+    sasl_oauthbearer_allow_unverified_issuer: bool, "sasl.oauthbearer.allow.unverified.issuer" = "false", Valid::Any, Served, [],
+        "If true, sasl.oauthbearer.expected.issuer may be unset. Tokens of all issuers that use the same keys can then log in.";
     sasl_oauthbearer_sub_claim_name: String, "sasl.oauthbearer.sub.claim.name" = "sub", Valid::Any, Served, [],
         "The claim of a token that names the principal.";
     sasl_oauthbearer_clock_skew_seconds: i32, "sasl.oauthbearer.clock.skew.seconds" = "30", Valid::Between(0, 86_400), Served, [],
@@ -317,7 +327,7 @@ impl BrokerConfig {
         for (name, value) in flags {
             let def = broker_config(name)?;
             def.validate(value)?;
-            explicit.insert(def.name, Setting { value: (*value).to_owned(), origin: Origin::Flag });
+            explicit.insert(def.name, Setting::new(value, Origin::Flag));
         }
         Self::from_settings(explicit, ListenerSettings::default())
     }
@@ -360,7 +370,7 @@ impl BrokerConfig {
     }
 
     /// Returns the security protocol of the inter-broker listener; none if it has one that brokers don't speak.
-    fn inter_broker_protocol(&self) -> Option<SecurityProtocol> {
+    pub(super) fn inter_broker_protocol(&self) -> Option<SecurityProtocol> {
         let mut mapped = self.listener_security_protocol_map.iter().flatten();
         match mapped.any(|mapped| mapped.name == INTER_BROKER) {
             true => self.listener_names().protocol(INTER_BROKER).filter(|protocol| !protocol.has_sasl()),
@@ -377,6 +387,14 @@ impl BrokerConfig {
     /// its name another one.
     pub fn admin_protocol(&self) -> SecurityProtocol {
         self.listener_names().protocol(Self::ADMIN_LISTENER).unwrap_or(SecurityProtocol::Plaintext)
+    }
+
+    /// Returns the names of the listeners with TLS, with those for administrators and for other brokers.
+    pub(crate) fn listeners_with_tls(&self) -> impl Iterator<Item = &str> {
+        let clients = self.listeners.iter().map(|listener| listener.name.as_str());
+        let admin = self.admin_protocol().has_tls().then_some(Self::ADMIN_LISTENER);
+        let brokers = self.inter_broker_has_tls().then_some(INTER_BROKER);
+        clients.filter(|listener| self.protocol(listener).has_tls()).chain(admin).chain(brokers)
     }
 
     /// Returns the address that clients of a listener are told to connect to.
@@ -449,90 +467,6 @@ impl BrokerConfig {
     /// Returns a key's value, if it is set and not a default.
     pub fn explicit_value(&self, name: &str) -> Option<&str> {
         self.explicit.get(name).map(|setting| setting.value.as_str())
-    }
-
-    /// Removes the listeners of a Kafka controller. Moves the advertised address of the first listener to the front.
-    fn keep_listeners_for_clients(&mut self) -> Result<(), ConfigError> {
-        let names = self.listener_names();
-        let for_clients = |name: &'static str, listeners: &[Listener]| {
-            let value = || self.explicit_value(name).unwrap_or_default().to_owned();
-            let found = names.for_clients(listeners);
-            found.map_err(|reason| ConfigError::Invalid { name, value: value(), reason })
-        };
-        let listeners = for_clients("listeners", &self.listeners)?;
-        let mut advertised = None;
-        if let Some(all) = &self.advertised_listeners {
-            let mut found = for_clients("advertised.listeners", all)?;
-            let served = listeners.first().map(|listener| &listener.name);
-            found.sort_by_key(|listener| Some(&listener.name) != served);
-            // If only controllers are advertised, clients use the addresses of `listeners`.
-            advertised = (all.is_empty() || !found.is_empty()).then_some(found);
-        }
-        (self.listeners, self.advertised_listeners) = (listeners, advertised);
-        Ok(())
-    }
-
-    /// Checks the rules that the range of a single key can't express.
-    fn validate(&self) -> Result<(), ConfigError> {
-        let conflict = |name, conflict| {
-            let value = self.explicit_value(name).unwrap_or_default().to_owned();
-            Err(ConfigError::Conflict { name, value, conflict })
-        };
-        if self.broker_id.is_some_and(|id| id != self.node_id) {
-            return conflict("broker.id", "differs from node.id");
-        }
-        if self.listeners.is_empty() {
-            return conflict("listeners", "leaves the broker without a listener for clients");
-        }
-        if self.inter_broker_protocol().is_none() {
-            return conflict(
-                "listener.security.protocol.map",
-                "gives INTER_BROKER a protocol that brokers don't speak with each other: valid are PLAINTEXT and SSL",
-            );
-        }
-        if self.inter_broker_ssl_migration_enable && !self.inter_broker_has_tls() {
-            return conflict(
-                "inter.broker.ssl.migration.enable",
-                "needs INTER_BROKER:SSL in listener.security.protocol.map",
-            );
-        }
-        let is_unknown = |pair: &ListenerProtocol| SecurityProtocol::from_name(&pair.protocol).is_none();
-        let mut mapped = self.listener_security_protocol_map.iter().flatten();
-        if mapped.any(|pair| pair.name == Self::ADMIN_LISTENER && is_unknown(pair)) {
-            return conflict(
-                "listener.security.protocol.map",
-                "gives ADMIN none of PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL",
-            );
-        }
-        if self.super_users().any(|principal| !principal.contains(':')) {
-            return conflict("super.users", "needs the type of each principal, as in User:alice");
-        }
-        if self.advertised_listeners.as_ref().is_some_and(Vec::is_empty) {
-            return conflict("advertised.listeners", "leaves clients without an address");
-        }
-        // An empty list would start a new cluster, which is hard to tell from the one that was to be joined.
-        if self.cluster_join.as_ref().is_some_and(Vec::is_empty) {
-            return conflict("cluster.join", "names no broker: leave it out to begin a cluster");
-        }
-        if self.cluster_join.iter().flatten().any(|member| member.host.is_empty() || member.port == 0) {
-            return conflict("cluster.join", "needs the host and the port of each broker");
-        }
-        if self.log_dirs.as_ref().is_some_and(Vec::is_empty) {
-            return conflict("log.dirs", "leaves the broker without a log dir");
-        }
-        if self.plugin_signature_policy == SignaturePolicy::Required && self.plugin_signature_keys.is_none() {
-            return conflict(
-                "plugin.signature.policy",
-                "leaves nobody to trust without plugin.signature.keys",
-            );
-        }
-        if self.broker_heartbeat_interval_ms >= self.broker_session_timeout_ms {
-            return conflict("broker.heartbeat.interval.ms", "is not less than broker.session.timeout.ms");
-        }
-        if self.group_min_session_timeout_ms > self.group_max_session_timeout_ms {
-            return conflict("group.min.session.timeout.ms", "is more than group.max.session.timeout.ms");
-        }
-        Ok(())
     }
 }
 

@@ -32,7 +32,7 @@ pub struct DescribedConfig {
     pub documentation: &'static str,
     /// Fixed while the broker runs.
     pub is_read_only: bool,
-    /// A value that must not be shown; no key has one.
+    /// A value that must not be shown.
     pub is_sensitive: bool,
 }
 
@@ -89,6 +89,15 @@ fn default_of(def: &ConfigDef) -> Option<ConfigSynonym> {
 /// Keys whose values are secret: they are reported without.
 const SECRET: [&str; 1] = ["ssl.keystore.key"];
 
+/// Returns true if a provider has given the key a text, which may be a secret. Numbers and defaults of topics are none.
+fn is_provided_text(def: &ConfigDef, broker: &BrokerConfig) -> bool {
+    let is_of_topics =
+        || TOPIC_CONFIGS.iter().flat_map(|topic| topic.synonyms).any(|key| key.name == def.name);
+    broker.explicit.get(def.name).is_some_and(|setting| setting.written.is_some())
+        && matches!(def.config_type, ConfigType::String | ConfigType::List)
+        && !is_of_topics()
+}
+
 /// Describes every configuration of this broker.
 pub fn describe_broker(broker: &BrokerConfig) -> Vec<DescribedConfig> {
     let describe = |def: &ConfigDef| {
@@ -97,7 +106,7 @@ pub fn describe_broker(broker: &BrokerConfig) -> Vec<DescribedConfig> {
             .filter_map(|name| Some((name, broker.explicit_value(name)?)))
             .map(|(name, value)| (name, value, ConfigSource::StaticBroker));
         let default = def.default.map(|value| (def.name, value, ConfigSource::Default));
-        let is_sensitive = SECRET.contains(&def.name);
+        let is_sensitive = SECRET.contains(&def.name) || is_provided_text(def, broker);
         let synonyms: Vec<_> = set
             .chain(default)
             .map(|(name, value, source)| {

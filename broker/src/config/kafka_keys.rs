@@ -1,5 +1,5 @@
 //! Keys of Apache Kafka's brokers that Millstream does not use. A Kafka broker's own file starts a broker here, with a
-//! warning.
+//! warning. `unhonoured.rs` has the exceptions.
 
 /// One key on each line, sorted: those of Kafka 4.4, those that were removed since 1.1, and those of its authorizer and
 /// its metrics.

@@ -1,4 +1,5 @@
-//! Settings of one listener: `listener.name.NAME.KEY` outranks `KEY` there.
+//! Settings of one listener: `listener.name.NAME.KEY` outranks `KEY` there, and `listener.name.NAME.MECHANISM.KEY`
+//! outranks both for one mechanism of SASL.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -6,13 +7,16 @@ use super::broker::{BrokerConfig, broker_config};
 use super::definition::ConfigError;
 use super::jaas::{self, JaasConfig};
 use super::load::Setting;
-use super::security::SecurityProtocol;
+use super::security::{SaslMechanism, SecurityProtocol};
 
 const PREFIX: &str = "listener.name.";
-/// Kafka's users of the mechanism PLAIN, with their passwords, follow this key.
-const PLAIN_USERS: &str = "plain.sasl.jaas.config";
+/// The login module of a mechanism. That of PLAIN has Kafka's users, with their passwords.
+const JAAS: &str = "sasl.jaas.config";
+const REAUTH: &str = "connections.max.reauth.ms";
 const CLIENT_AUTH: &str = "ssl.client.auth";
 const PLAIN_LOGIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
+
+type Keys = BTreeMap<&'static str, Setting>;
 
 /// The settings of listeners, by their names in lower case.
 #[derive(Clone, Default, PartialEq)]
@@ -20,8 +24,35 @@ pub(super) struct ListenerSettings(BTreeMap<String, OwnSettings>);
 
 #[derive(Clone, Default, PartialEq)]
 struct OwnSettings {
-    keys: BTreeMap<&'static str, Setting>,
+    keys: Keys,
+    /// The keys of each mechanism, by its name.
+    of_mechanisms: BTreeMap<&'static str, Keys>,
     plain_users: HashMap<String, String>,
+    /// The truststore among the options of OAUTHBEARER's login module.
+    token_issuer_trust: Keys,
+}
+
+/// A key, and the prefixes that it had.
+pub(super) struct KeyParts<'a> {
+    /// In lower case.
+    pub(super) listener: Option<String>,
+    pub(super) mechanism: Option<SaslMechanism>,
+    pub(super) name: &'a str,
+}
+
+impl<'a> KeyParts<'a> {
+    pub(super) fn of(key: &'a str) -> Self {
+        let Some((listener, name)) = key.strip_prefix(PREFIX).and_then(|rest| rest.split_once('.')) else {
+            return Self { listener: None, mechanism: None, name: key };
+        };
+        let (mechanism, name) = name
+            .split_once('.')
+            .and_then(|(first, rest)| {
+                Some((Some(SaslMechanism::from_name(&first.to_ascii_uppercase())?), rest))
+            })
+            .unwrap_or((None, name));
+        Self { listener: Some(listener.to_ascii_lowercase()), mechanism, name }
+    }
 }
 
 /// Why the users of PLAIN can't be read. It shows nothing of the value, which has passwords.
@@ -35,22 +66,64 @@ impl ListenerSettings {
         self.0.keys().map(String::as_str)
     }
 
-    /// Takes a setting; false if its key is not one that a listener can have.
+    /// Takes a setting; false if it is not one that a listener can have.
     pub(super) fn set(&mut self, key: &str, setting: Setting) -> Result<bool, ConfigError> {
-        let Some((listener, key)) = key.strip_prefix(PREFIX).and_then(|rest| rest.split_once('.')) else {
+        let KeyParts { listener: Some(listener), mechanism, name } = KeyParts::of(key) else {
             return Ok(false);
         };
-        let own = self.0.entry(listener.to_ascii_lowercase());
-        if key == PLAIN_USERS {
-            own.or_default().plain_users = plain_users(&setting.value).map_err(ConfigError::PlainUsers)?;
-            return Ok(true);
+        let own = self.0.entry(listener);
+        if let Some(mechanism) = mechanism.filter(|_| name == JAAS) {
+            return own.or_default().set_login_module(mechanism, &setting);
         }
-        let is_own =
-            key.starts_with("ssl.") || key.starts_with("sasl.") || key == "connections.max.reauth.ms";
-        let Some(def) = broker_config(key).ok().filter(|_| is_own) else { return Ok(false) };
-        def.validate(&setting.value)?;
-        own.or_default().keys.insert(def.name, setting);
+        let is_own = match mechanism {
+            _ if name == REAUTH => true,
+            None => name.starts_with("ssl.") || name.starts_with("sasl."),
+            Some(mechanism) => {
+                mechanism == SaslMechanism::OauthBearer && name.starts_with("sasl.oauthbearer.")
+            }
+        };
+        let Some(def) = broker_config(name).ok().filter(|_| is_own) else { return Ok(false) };
+        let keys = match (def.validate(&setting.value), mechanism) {
+            (Ok(()), None) => &mut own.or_default().keys,
+            (Ok(()), Some(mechanism)) => {
+                own.or_default().of_mechanisms.entry(mechanism.as_str()).or_default()
+            }
+            (Err(error), None) => return Err(error),
+            // Earlier releases ignored the key. `unhonoured.rs` reports its value, so that their nodes still start.
+            (Err(_), Some(_)) => return Ok(false),
+        };
+        keys.insert(def.name, setting);
         Ok(true)
+    }
+
+    /// Removes the users of PLAIN whose password has a variable. Everyone who reads the file would know it.
+    pub(super) fn remove_unresolved_users(&mut self, key: &str) {
+        if let Some(own) = KeyParts::of(key).listener.and_then(|listener| self.0.get_mut(&listener)) {
+            own.plain_users.retain(|_, password| !password.contains("${"));
+        }
+    }
+}
+
+impl OwnSettings {
+    /// Takes the JAAS configuration of a mechanism; false if it checks logins in a way that is not served.
+    fn set_login_module(&mut self, mechanism: SaslMechanism, setting: &Setting) -> Result<bool, ConfigError> {
+        let expected = match mechanism {
+            SaslMechanism::Plain => {
+                self.plain_users = plain_users(&setting.value).map_err(ConfigError::PlainUsers)?;
+                return Ok(true);
+            }
+            SaslMechanism::ScramSha256 | SaslMechanism::ScramSha512 => "ScramLoginModule",
+            SaslMechanism::OauthBearer => "OAuthBearerLoginModule",
+        };
+        let Ok(JaasConfig { module, options }) = jaas::parse(&setting.value) else { return Ok(false) };
+        for (name, value) in options.iter().filter(|(name, _)| name.starts_with("ssl.truststore.")) {
+            if let Ok(def) = broker_config(name)
+                && def.validate(value).is_ok()
+            {
+                self.token_issuer_trust.insert(def.name, Setting::new(value, setting.origin.clone()));
+            }
+        }
+        Ok(module == expected && !options.keys().any(|name| name.starts_with("unsecuredValidator")))
     }
 }
 
@@ -69,6 +142,26 @@ impl BrokerConfig {
             seen.ssl_client_auth = "none".to_owned();
         }
         seen
+    }
+
+    /// The configuration as one mechanism of a listener sees it.
+    pub(crate) fn of_mechanism(&self, listener: &str, mechanism: SaslMechanism) -> Self {
+        let own = self.listener_settings.0.get(&listener.to_ascii_lowercase());
+        let seen = self.of_listener(listener);
+        match own.and_then(|own| own.of_mechanisms.get(mechanism.as_str())) {
+            Some(keys) => seen.with(keys),
+            None => seen,
+        }
+    }
+
+    /// Returns the configurations whose truststores may have the authority of the server with the keys of tokens: that
+    /// in the options of the login module, as in Kafka, or else those of the listener and of the broker.
+    pub(crate) fn token_issuer_trust(&self, listener: &str) -> Vec<Self> {
+        let own = self.listener_settings.0.get(&listener.to_ascii_lowercase());
+        match own.map(|own| &own.token_issuer_trust).filter(|keys| !keys.is_empty()) {
+            Some(keys) => vec![Self::default().with(keys)],
+            None => vec![self.of_listener(listener), self.clone()],
+        }
     }
 
     /// Users of the mechanism PLAIN on this listener, with their passwords.

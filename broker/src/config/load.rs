@@ -1,7 +1,7 @@
 //! Loads the configuration: defaults < file that secures the node < file < environment < flags. An error names the
 //! place of the mistake.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -10,9 +10,11 @@ use super::definition::ConfigError;
 use super::kafka_keys::{consequence, is_kafka_key, names_other_nodes};
 use super::listener_settings::ListenerSettings;
 use super::properties::{self, PropertiesError};
+use super::providers::{Providers, is_provider_key};
+use super::unhonoured::{self, Unhonoured};
 
 /// `log.retention.ms` is `MILLSTREAM_CONFIG_LOG_RETENTION_MS` in the environment. Only Millstream uses this prefix, so
-/// an unknown key after it is a mistake.
+/// an unknown key after it is a mistake. As in Kafka's Docker image, `__` stands for `_`, and `___` for `-`.
 pub const ENVIRONMENT_PREFIX: &str = "MILLSTREAM_CONFIG_";
 
 /// The sources of settings, besides the defaults. They have secrets, so they can't be printed.
@@ -22,7 +24,7 @@ pub struct Sources<'a> {
     pub security: Option<(&'a Path, &'a str)>,
     /// A file's path, for messages, and its text.
     pub file: Option<(&'a Path, &'a str)>,
-    /// Variables of the process. Names without the prefix are skipped.
+    /// Variables of the process. Those without the prefix are for providers only.
     pub environment: Vec<(String, String)>,
     /// Keys that the command line sets.
     pub flags: Vec<(&'a str, String)>,
@@ -31,6 +33,17 @@ pub struct Sources<'a> {
 /// Keys whose values are files beside the one that secures the node, so that its directory can be moved.
 const FILES_OF_SECURITY: [&str; 3] =
     ["ssl.keystore.location", "ssl.truststore.location", "ssl.authority.location"];
+/// Earlier releases ignored the keys that begin like this, so their nodes may have them twice. The last one wins.
+const REPEATABLE: [&str; 8] = [
+    "config.providers",
+    "sasl.oauthbearer.allow.",
+    "ssl.cipher.suites",
+    "ssl.key.password",
+    "ssl.keystore.password",
+    "ssl.keystore.type",
+    "ssl.truststore.password",
+    "ssl.truststore.type",
+];
 const PROTOCOLS: &str = "listener.security.protocol.map";
 
 /// An explicit value. It may be a secret.
@@ -38,6 +51,24 @@ const PROTOCOLS: &str = "listener.security.protocol.map";
 pub(super) struct Setting {
     pub value: String,
     pub origin: Origin,
+    /// The text with its variables, if a provider has replaced some. Messages show it in place of the value.
+    pub written: Option<String>,
+}
+
+impl Setting {
+    pub(super) fn new(value: &str, origin: Origin) -> Self {
+        Self { value: value.to_owned(), origin, written: None }
+    }
+
+    /// Returns an error of this setting with its place, and without the values of providers.
+    fn failed(self, mut error: ConfigError) -> LoadError {
+        if let (ConfigError::Invalid { value, .. } | ConfigError::Conflict { value, .. }, Some(written)) =
+            (&mut error, self.written)
+        {
+            *value = written;
+        }
+        LoadError::Setting { origin: self.origin, error }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,6 +97,8 @@ pub enum LoadError {
     #[error("{origin}: {error}")]
     Setting { origin: Origin, error: ConfigError },
     #[error("{0}")]
+    Variable(String),
+    #[error("{0}")]
     Whole(ConfigError),
 }
 
@@ -75,13 +108,18 @@ pub struct Loaded {
     pub config: BrokerConfig,
     /// Settings that do less than they would in a Kafka broker.
     pub warnings: Vec<String>,
+    /// Security settings that do not take effect. A node must not start with them unnoticed.
+    pub unhonoured: Vec<Unhonoured>,
 }
 
 impl BrokerConfig {
     pub fn load(sources: &Sources<'_>) -> Result<Loaded, LoadError> {
-        let settings = Settings::read(sources)?;
+        let mut settings = Settings::read(sources)?;
         match Self::from_settings(settings.explicit.clone(), settings.of_listeners.clone()) {
-            Ok(config) => Ok(Loaded { warnings: settings.warnings(&config), config }),
+            Ok(config) => {
+                let unhonoured = settings.take_unhonoured(&config);
+                Ok(Loaded { warnings: settings.warnings(&config), unhonoured, config })
+            }
             Err(error) => Err(settings.located(error)),
         }
     }
@@ -102,27 +140,59 @@ struct Settings {
     of_listeners: ListenerSettings,
     /// Keys that only Kafka's brokers know, in the order in which they were read.
     ignored: Vec<(String, Setting)>,
+    /// Providers that are not served, and variables that can't be resolved.
+    unresolved: Vec<Unhonoured>,
+}
+
+/// Returns the settings of a file, in their order.
+fn read_file(file: Option<(&Path, &str)>) -> Result<Vec<(String, Setting)>, LoadError> {
+    let Some((path, text)) = file else { return Ok(Vec::new()) };
+    let properties =
+        properties::parse(text).map_err(|error| LoadError::Syntax { path: path.to_owned(), error })?;
+    let setting = |property: properties::Property| {
+        let origin = Origin::File { path: path.to_owned(), line: property.line };
+        (property.key, Setting::new(&property.value, origin))
+    };
+    Ok(properties.into_iter().map(setting).collect())
+}
+
+/// Returns the settings of the file, the environment and the command line, the strongest last.
+fn read_operators(sources: &Sources<'_>) -> Result<Vec<(String, Setting)>, LoadError> {
+    let mut all = read_file(sources.file)?;
+    for (variable, value) in &sources.environment {
+        if let Some(suffix) = variable.strip_prefix(ENVIRONMENT_PREFIX) {
+            let key = suffix.to_ascii_lowercase().replace("___", "-").replace('_', ".").replace("..", "_");
+            all.push((key, Setting::new(value, Origin::Environment { variable: variable.clone() })));
+        }
+    }
+    all.extend(
+        sources.flags.iter().map(|(key, value)| ((*key).to_owned(), Setting::new(value, Origin::Flag))),
+    );
+    Ok(all)
 }
 
 impl Settings {
     fn read(sources: &Sources<'_>) -> Result<Self, LoadError> {
+        let secured = read_file(sources.security)?;
+        let of_operator = read_operators(sources)?;
+        let all =
+            secured.iter().chain(&of_operator).map(|(key, setting)| (key.as_str(), setting.value.as_str()));
+        let providers = Providers::new(all, &sources.environment);
         let mut settings = Self::default();
-        if let Some((path, text)) = sources.security {
-            settings.read_file(path, text)?;
+        for key in providers.unserved() {
+            let remedy = "set it to FileConfigProvider, DirectoryConfigProvider or EnvVarConfigProvider of the package \
+                          org.apache.kafka.common.config.provider, or remove the name from config.providers";
+            settings.unresolved.push(Unhonoured::new(&key, None, "names no provider that is served", remedy));
+        }
+        for (key, setting) in secured {
+            settings.resolve_and_set(&key, setting, &providers)?;
+        }
+        if let Some((path, _)) = sources.security {
             settings.find_files_in(path.parent().unwrap_or(Path::new("")));
         }
         let secured_protocols = settings.explicit.get(PROTOCOLS).map(|setting| setting.value.clone());
-        if let Some((path, text)) = sources.file {
-            settings.read_file(path, text)?;
-        }
-        for (variable, value) in &sources.environment {
-            if let Some(suffix) = variable.strip_prefix(ENVIRONMENT_PREFIX) {
-                let key = suffix.to_ascii_lowercase().replace('_', ".");
-                settings.set(&key, value, Origin::Environment { variable: variable.clone() })?;
-            }
-        }
-        for (key, value) in &sources.flags {
-            settings.set(key, value, Origin::Flag)?;
+        for (key, setting) in of_operator {
+            settings.resolve_and_set(&key, setting, &providers)?;
         }
         if let Some(secured) = secured_protocols {
             settings.keep_protocols(&secured);
@@ -153,46 +223,84 @@ impl Settings {
         }
     }
 
-    fn read_file(&mut self, path: &Path, text: &str) -> Result<(), LoadError> {
-        let properties =
-            properties::parse(text).map_err(|error| LoadError::Syntax { path: path.to_owned(), error })?;
-        for property in properties {
-            let line = property.line;
-            let origin = Origin::File { path: path.to_owned(), line };
-            if let Some(earlier) = self.set(&property.key, &property.value, origin)?
-                && let Origin::File { path: of_earlier, line: first } = earlier.setting.origin
-                && of_earlier == path
-            {
-                return Err(LoadError::Repeated {
-                    path: of_earlier,
-                    line,
-                    name: earlier.name,
-                    earlier: first,
-                });
-            }
+    fn resolve_and_set(
+        &mut self,
+        key: &str,
+        mut setting: Setting,
+        providers: &Providers<'_>,
+    ) -> Result<(), LoadError> {
+        let (value, error) = providers.resolve(&setting.value);
+        if value != setting.value {
+            setting.written = Some(std::mem::replace(&mut setting.value, value));
         }
+        let Some(error) = error else { return self.set(key, setting) };
+        let remedy = "correct the variable, or the settings of its provider";
+        let unresolved =
+            Unhonoured::new(key, Some(&setting.origin), &format!("has no value: {error}"), remedy);
+        // Earlier releases took the variable literally. If that is a valid value, their nodes may still start.
+        self.set(key, setting).map_err(|_| LoadError::Variable(unresolved.what.clone()))?;
+        self.of_listeners.remove_unresolved_users(key);
+        self.unresolved.push(unresolved);
         Ok(())
     }
 
-    /// Checks and sets one key. Returns the setting that it replaced.
-    fn set(&mut self, key: &str, value: &str, origin: Origin) -> Result<Option<Replaced>, LoadError> {
-        let setting = Setting { value: value.to_owned(), origin };
+    /// Checks and sets one key.
+    fn set(&mut self, key: &str, setting: Setting) -> Result<(), LoadError> {
         match self.of_listeners.set(key, setting.clone()) {
-            Ok(true) => return Ok(None),
-            Ok(false) => {}
-            Err(error) => return Err(LoadError::Setting { origin: setting.origin, error }),
+            Ok(is_taken) if is_taken || is_provider_key(key) => return Ok(()),
+            Ok(_) => {}
+            Err(error) => return Err(setting.failed(error)),
         }
         if is_kafka_key(key) && !BROKER_CONFIGS.iter().any(|def| def.name == key) {
+            self.ignored.retain(|(earlier, _)| earlier != key);
             self.ignored.push((key.to_owned(), setting));
-            return Ok(None);
+            return Ok(());
         }
-        match broker_config(key).and_then(|def| def.validate(value).map(|()| def.name)) {
-            Ok(name) => {
-                let replaced = self.explicit.insert(name, setting);
-                Ok(replaced.map(|setting| Replaced { name, setting }))
+        let name = match broker_config(key).and_then(|def| def.validate(&setting.value).map(|()| def.name)) {
+            Ok(name) => name,
+            Err(error) => return Err(setting.failed(error)),
+        };
+        let origin = setting.origin.clone();
+        match (self.explicit.insert(name, setting).map(|replaced| replaced.origin), origin) {
+            (Some(Origin::File { path: first, line: earlier }), Origin::File { path, line })
+                if first == path && !REPEATABLE.iter().any(|start| name.starts_with(start)) =>
+            {
+                Err(LoadError::Repeated { path, line, name, earlier })
             }
-            Err(error) => Err(LoadError::Setting { origin: setting.origin, error }),
+            _ => Ok(()),
         }
+    }
+
+    /// Returns the security settings that do not take effect. They get no warning besides.
+    fn take_unhonoured(&mut self, config: &BrokerConfig) -> Vec<Unhonoured> {
+        let mut found = std::mem::take(&mut self.unresolved);
+        let is_exposed = unhonoured::exposes_inter_broker(config);
+        self.ignored.retain(|(key, setting)| {
+            let of_brokers = unhonoured::inter_broker_security(key, setting, config).filter(|_| is_exposed);
+            let count = found.len();
+            found.extend(of_brokers.or_else(|| unhonoured::of_ignored(key, setting, config)));
+            found.len() == count
+        });
+        found.extend(unhonoured::of_served(config));
+        for name in self.of_listeners.names().filter(|name| self.is_misspelt(name, config)) {
+            let what = format!("has no effect: listeners has no {}", name.to_ascii_uppercase());
+            let remedy = "correct the listener's name, or remove these keys";
+            found.push(Unhonoured::new(&format!("listener.name.{name}.*"), None, &what, remedy));
+        }
+        // Several listeners may have the same setting.
+        let mut seen = BTreeSet::new();
+        found.retain(|found| seen.insert(found.what.clone()));
+        found
+    }
+
+    /// Returns true if nothing but its own settings names a listener. A file may be for several brokers, of which only
+    /// some have a listener of its map, and the command line or the environment may have replaced its listeners.
+    fn is_misspelt(&self, listener: &str, config: &BrokerConfig) -> bool {
+        let origin = self.explicit.get("listeners").map(|setting| &setting.origin);
+        let mut mapped = config.listener_names().protocols.iter();
+        !is_served(listener, config)
+            && matches!(origin, None | Some(Origin::File { .. }))
+            && !mapped.any(|mapped| mapped.name.eq_ignore_ascii_case(listener))
     }
 
     /// Adds the place of the setting that causes the error.
@@ -202,7 +310,7 @@ impl Settings {
             _ => return LoadError::Whole(error),
         };
         match self.explicit.remove(name) {
-            Some(setting) => LoadError::Setting { origin: setting.origin, error },
+            Some(setting) => setting.failed(error),
             None => LoadError::Whole(error),
         }
     }
@@ -213,11 +321,17 @@ impl Settings {
         let values: Vec<(&str, &str)> =
             self.ignored.iter().map(|(name, setting)| (name.as_str(), setting.value.as_str())).collect();
         let other_nodes = names_other_nodes(&values).filter(|_| config.cluster_join.is_none());
-        for (name, Setting { origin, .. }) in &self.ignored {
+        for (name, setting) in &self.ignored {
+            if let Some(Unhonoured { what, remedy, .. }) =
+                unhonoured::inter_broker_security(name, setting, config)
+            {
+                warnings.push(format!("{what}: {remedy}"));
+                continue;
+            }
+            let origin = &setting.origin;
             let own_cluster = "a new broker begins a cluster of its own unless cluster.join names a broker";
             match consequence(name).or((other_nodes == Some(name.as_str())).then_some(own_cluster)) {
                 Some(consequence) => warnings.push(format!("{origin}: {name} is ignored: {consequence}")),
-                None if names.contains(&name.as_str()) => {}
                 None => names.push(name),
             }
         }
@@ -225,6 +339,7 @@ impl Settings {
             let names = names.join(", ");
             warnings.push(format!("Millstream ignores these keys of Apache Kafka: {names}"));
         }
+        warnings.extend(unserved_cipher_suites(config));
         warnings.extend(self.quoted_values());
         warnings.extend(self.joined_super_users(config));
         warnings.extend(self.advertised_elsewhere(config));
@@ -260,13 +375,7 @@ impl Settings {
 
     /// Returns a warning for each listener that has settings, but is not served.
     fn unknown_listeners(&self, config: &BrokerConfig) -> Vec<String> {
-        let is_known = |name: &str| {
-            let of_clients = config.listeners.iter().map(|listener| listener.name.as_str());
-            let of_controllers = config.listener_names().controllers.iter().map(String::as_str);
-            let mut known =
-                of_clients.chain(of_controllers).chain([BrokerConfig::ADMIN_LISTENER, INTER_BROKER]);
-            known.any(|known| known.eq_ignore_ascii_case(name))
-        };
+        let is_known = |name: &str| is_served(name, config);
         let advertised = config.advertised().iter().filter(|listener| !is_known(&listener.name));
         let advertised = advertised.map(|listener| {
             let name = &listener.name;
@@ -274,7 +383,7 @@ impl Settings {
                 "clients are not told to connect to {listener} (advertised.listeners): listeners has no {name}"
             )
         });
-        let own = self.of_listeners.names().filter(|name| !is_known(name));
+        let own = self.of_listeners.names().filter(|name| !is_known(name) && !self.is_misspelt(name, config));
         let own = own.map(|name| {
             format!("listener.name.{name}.* has no effect: listeners has no {}", name.to_ascii_uppercase())
         });
@@ -296,7 +405,22 @@ impl Settings {
     }
 }
 
-struct Replaced {
-    name: &'static str,
-    setting: Setting,
+/// Returns true if the broker has this listener, or if it is that of a Kafka controller.
+fn is_served(name: &str, config: &BrokerConfig) -> bool {
+    let of_clients = config.listeners.iter().map(|listener| listener.name.as_str());
+    let of_controllers = config.listener_names().controllers.iter().map(String::as_str);
+    let mut known = of_clients.chain(of_controllers).chain([BrokerConfig::ADMIN_LISTENER, INTER_BROKER]);
+    known.any(|known| known.eq_ignore_ascii_case(name))
+}
+
+/// Returns a warning if clients can't use some of the cipher suites that the configuration allows.
+fn unserved_cipher_suites(config: &BrokerConfig) -> Option<String> {
+    let mut names = BTreeSet::new();
+    for own in config.listeners_with_tls().map(|listener| config.of_listener(listener)) {
+        if own.cipher_suites_error().is_none() {
+            names.extend(own.unserved_cipher_suites().map(str::to_owned));
+        }
+    }
+    let names = Vec::from_iter(names).join(", ");
+    (!names.is_empty()).then(|| format!("these suites of ssl.cipher.suites are not served: {names}"))
 }

@@ -30,7 +30,8 @@ impl PropertiesError {
 /// Reads a whole file.
 pub fn parse(text: &str) -> Result<Vec<Property>, PropertiesError> {
     let mut properties = Vec::new();
-    let mut lines = text.lines().enumerate();
+    // A line ends with LF, CR LF or CR.
+    let mut lines = text.lines().flat_map(|line| line.split('\r')).enumerate();
     while let Some((number, line)) = lines.next() {
         let first = line.trim_start();
         if first.is_empty() || first.starts_with(['#', '!']) {
@@ -96,12 +97,23 @@ fn unescape(
     Ok(text)
 }
 
+/// Reads the digits after `\u`. Java writes a character beyond U+FFFF as two such escapes.
 fn unicode(chars: &mut Peekable<Chars<'_>>) -> Option<char> {
+    let mut units = vec![code_unit(chars)?];
+    if (0xd800..0xdc00).contains(&units[0]) {
+        chars.next_if_eq(&'\\')?;
+        chars.next_if_eq(&'u')?;
+        units.push(code_unit(chars)?);
+    }
+    char::decode_utf16(units).next()?.ok()
+}
+
+fn code_unit(chars: &mut Peekable<Chars<'_>>) -> Option<u16> {
     let mut code = 0;
     for _ in 0..4 {
         code = code * 16 + chars.next()?.to_digit(16)?;
     }
-    char::from_u32(code)
+    u16::try_from(code).ok()
 }
 
 #[cfg(test)]
@@ -125,11 +137,17 @@ mod tests {
         check("dirs=/a,\\\n   /b\nnext=1", &[("dirs", "/a,/b", 1), ("next", "1", 3)]);
         check("p=C:\\\\x\\u0041 = b\nq=1\\\\", &[("p", "C:\\xA = b", 1), ("q", "1\\", 2)]);
         check("a\\=b=c\nend=\\", &[("a=b", "c", 1), ("end", "", 2)]);
+        check(
+            "a=1\rb=2\\\r  3\r# c\\\rd=\\uD83D\\ude00",
+            &[("a", "1", 1), ("b", "23", 2), ("d", "\u{1f600}", 5)],
+        );
+        check("pem=A \\\r\n  #B\\n\\\r\n\tC\\\n\nnext=", &[("pem", "A #B\nC", 1), ("next", "", 5)]);
     }
 
     #[test]
     fn errors_name_the_line() {
         assert_eq!(parse("a=1\nb=\\u00g1"), Err(PropertiesError::UnicodeEscape { line: 2 }));
+        assert_eq!(parse("a=\\ud83d!"), Err(PropertiesError::UnicodeEscape { line: 1 }));
         assert_eq!(parse("\n=1"), Err(PropertiesError::NoKey { line: 2 }));
     }
 }

@@ -34,7 +34,9 @@ fn reference() -> String {
          3. a file of `key=value` lines, the format of Kafka's `server.properties` (`--config FILE`)\n\
          4. the environment: `log.retention.ms` is `{ENVIRONMENT_PREFIX}LOG_RETENTION_MS`\n\
          5. the command line\n\n\
-         A key that only Kafka's brokers use is ignored with a warning. Any other unknown key is an error.\n\n\
+         A key that only Kafka's brokers use is ignored with a warning, unless it is about security \
+         ([SECURITY.md](SECURITY.md#settings-that-stop-the-start)). Any other unknown key is an error. In the name of a \
+         variable, `__` stands for `_`, and `___` for `-`.\n\n\
          `listener.name.NAME.KEY` sets an `ssl.…` or `sasl.…` key for one listener \
          ([SECURITY.md](SECURITY.md#listeners)).\n\n\
          ## The keys that people set\n\n\

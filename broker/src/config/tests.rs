@@ -208,7 +208,7 @@ fn errors_name_the_place_of_the_mistake() {
 #[test]
 fn settings_of_unknown_listeners_have_a_warning() {
     let file = "listeners=INSIDE://:9092,CONTROLLER://:9093\nadvertised.listeners=INSIDES://a:9092\n\
-        listener.security.protocol.map=INSIDE:SSL,INSIDES:SSL\ncontroller.listener.names=CONTROLLER\n\
+        listener.security.protocol.map=INSIDE:SSL,INSIDES:SSL,INSID:SSL\ncontroller.listener.names=CONTROLLER\n\
         listener.name.insid.ssl.client.auth=required\nlistener.name.inside.ssl.client.auth=required\n\
         listener.name.controller.ssl.client.auth=required\nlistener.name.admin.ssl.client.auth=required\n\
         listener.name.inter_broker.ssl.keystore.location=a.pem\n";
@@ -228,7 +228,7 @@ fn a_kafka_brokers_file_is_loaded() {
         controller.listener.names=CONTROLLER\nlistener.security.protocol.map=CONTROLLER:SSL,PLAINTEXT:PLAINTEXT\n\
         num.io.threads=8\nlog.dir=/d\nnum.partitions=2\nlog.retention.hours=1\nqueued.max.request.bytes=-1\n\
         connections.max.idle.ms=-1\n";
-    let Loaded { config, warnings } = load_with_warnings(file, &[], &[]).unwrap();
+    let Loaded { config, warnings, .. } = load_with_warnings(file, &[], &[]).unwrap();
     assert_eq!((config.node_id, config.num_partitions, config.log_retention_hours), (3, 2, 1));
     let texts = |listeners: &[Listener]| listeners.iter().map(ToString::to_string).collect::<Vec<_>>();
     assert_eq!(texts(&config.listeners), ["PLAINTEXT://:9092"]);

@@ -1,4 +1,4 @@
-//! The listeners for clients: their security, their addresses in the metadata, and certificates and keys that change
+//! The listeners for clients: their security, their addresses in the metadata, and certificates that change
 //! while the broker runs.
 
 use std::collections::BTreeMap;
@@ -11,21 +11,17 @@ use prometheus_client::registry::Registry;
 use tokio::net::{TcpListener, lookup_host};
 
 use super::joining::until_confirmed;
-use super::{StartError, certificates};
+use super::{StartError, certificates, token_keys};
 use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::clock::SharedClock;
 use crate::config::{BrokerConfig, HostPort, Listener, SecurityProtocol};
 use crate::metadata::{Endpoint, Metadata};
-use crate::security::{
-    Address, BrokerListeners, LISTENERS, ListenerSecurity, TokenKeysError, TokenKeysPlace,
-};
+use crate::security::{Address, BrokerListeners, LISTENERS, ListenerSecurity};
 use crate::server::{self, ConnectionLimits};
 
 /// How often certificates are checked for changes.
 pub(super) const CERTIFICATES_INTERVAL: Duration = Duration::from_secs(5);
-/// Shortest time between two attempts to read the keys of tokens, and the time until the next one after an error.
-const TOKEN_KEYS_RETRY: Duration = Duration::from_secs(10);
 
 /// A listener for clients that is bound.
 pub(super) struct BoundListener {
@@ -121,7 +117,7 @@ pub(super) fn serve(
         vec![Box::pin(refresh_certificates(Arc::clone(broker), all)), certificates::watch(broker, registry)];
     for BoundListener { listener, security, .. } in listeners {
         let (clients, limits) = (Arc::clone(broker), limits.clone());
-        tasks.push(Box::pin(refresh_token_keys(Arc::clone(broker), Arc::clone(&security))));
+        tasks.push(Box::pin(token_keys::refresh(Arc::clone(broker), Arc::clone(&security))));
         let stopping = broker.stopping.clone();
         tasks.push(Box::pin(server::run(listener, security, limits, clients, stopping)));
     }
@@ -133,50 +129,5 @@ async fn refresh_certificates(broker: Arc<Broker>, listeners: Vec<Arc<ListenerSe
     while broker.sleep(CERTIFICATES_INTERVAL).await {
         let listeners = listeners.clone();
         blocking(move || listeners.iter().for_each(|listener| listener.refresh_certificates())).await;
-    }
-}
-
-/// Reads the keys of tokens, and again from time to time. Until that has succeeded once, no token is valid.
-async fn refresh_token_keys(broker: Arc<Broker>, listener: Arc<ListenerSecurity>) {
-    let Some(place) = listener.token_keys_place() else { return };
-    let refresh = broker.config.of_listener(&listener.name).sasl_oauthbearer_jwks_endpoint_refresh_ms;
-    loop {
-        let pause =
-            match read_token_keys(&broker, &place).await.and_then(|text| listener.set_token_keys(&text)) {
-                Ok(()) => Duration::from_millis(refresh.unsigned_abs()),
-                Err(error) => {
-                    let error = &error as &dyn std::error::Error;
-                    tracing::error!(
-                        listener = listener.name,
-                        error,
-                        "can't read the keys that tokens are checked with"
-                    );
-                    TOKEN_KEYS_RETRY
-                }
-            };
-        // Clients with unknown keys can't cause more than one attempt in this time.
-        if !broker.sleep(pause.min(TOKEN_KEYS_RETRY)).await {
-            return;
-        }
-        tokio::select! {
-            is_running = broker.sleep(pause.saturating_sub(TOKEN_KEYS_RETRY)) => if !is_running {
-                return;
-            },
-            () = listener.unknown_token_key() => {}
-        }
-    }
-}
-
-async fn read_token_keys(broker: &Broker, place: &TokenKeysPlace) -> Result<Vec<u8>, TokenKeysError> {
-    match place {
-        TokenKeysPlace::File(path) => {
-            let (read, path) = (path.clone(), path.display().to_string());
-            let read = blocking(move || std::fs::read(read)).await;
-            read.map_err(|error| TokenKeysError::Fetch(format!("{path}: {error}")))
-        }
-        TokenKeysPlace::Url(url) => {
-            let fetched = broker.hooks.fetch_url(url.clone()).await;
-            fetched.map_err(|error| TokenKeysError::Fetch(format!("{url}: {error}")))
-        }
     }
 }

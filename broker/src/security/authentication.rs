@@ -10,7 +10,8 @@ use tokio::sync::{Notify, Semaphore};
 
 use super::scram::{Challenge, ClientFirst, ITERATIONS_MIN, ScramCredential, ScramMechanism};
 use super::session::{Authenticated, AuthenticationError, Progress, Session, Step};
-use super::token::{TokenError, TokenKeys, TokenRules};
+use super::token::{TokenError, TokenRules};
+use super::token_keys::TokenKeys;
 use super::users::User;
 use crate::blocking::blocking;
 use crate::clock::SharedClock;
@@ -30,7 +31,8 @@ pub(crate) struct Authentication {
     secret: [u8; 32],
     /// Users of the mechanism PLAIN that the configuration names, with their passwords.
     plain_users: HashMap<String, String>,
-    session_time_max: Option<Duration>,
+    /// The mechanisms whose clients have to log in again after some time.
+    session_times_max: Vec<(SaslMechanism, Duration)>,
     token_rules: TokenRules,
     token_keys: RwLock<Option<Arc<TokenKeys>>>,
     /// Notified when a client sends a token that was signed with an unknown key. The issuer may have a new key.
@@ -38,25 +40,24 @@ pub(crate) struct Authentication {
 }
 
 impl Authentication {
-    /// `config` is the configuration as the listener sees it.
-    pub(crate) fn new(
-        config: &BrokerConfig,
-        plain_users: HashMap<String, String>,
-        clock: SharedClock,
-    ) -> Self {
+    pub(crate) fn new(config: &BrokerConfig, listener: &str, clock: SharedClock) -> Self {
         let mut secret = [0; 32];
         SystemRandom::new().fill(&mut secret).expect("the system has random numbers");
-        let time_max = Duration::from_millis(config.connections_max_reauth_ms.unsigned_abs());
+        let time_max = |mechanism: SaslMechanism| {
+            let ms = config.of_mechanism(listener, mechanism).connections_max_reauth_ms;
+            (ms > 0).then(|| (mechanism, Duration::from_millis(ms.unsigned_abs())))
+        };
+        let tokens = config.of_mechanism(listener, SaslMechanism::OauthBearer);
         Self {
             clock,
             secret,
-            plain_users,
-            session_time_max: (!time_max.is_zero()).then_some(time_max),
+            plain_users: config.plain_users(listener),
+            session_times_max: SaslMechanism::ALL.into_iter().filter_map(time_max).collect(),
             token_rules: TokenRules {
-                audiences: config.sasl_oauthbearer_expected_audience.clone().unwrap_or_default(),
-                issuer: config.sasl_oauthbearer_expected_issuer.clone(),
-                subject_claim: config.sasl_oauthbearer_sub_claim_name.clone(),
-                clock_skew_seconds: config.sasl_oauthbearer_clock_skew_seconds.unsigned_abs().into(),
+                audiences: tokens.sasl_oauthbearer_expected_audience.unwrap_or_default(),
+                issuer: tokens.sasl_oauthbearer_expected_issuer.filter(|issuer| !issuer.is_empty()),
+                subject_claim: tokens.sasl_oauthbearer_sub_claim_name,
+                clock_skew_seconds: tokens.sasl_oauthbearer_clock_skew_seconds.unsigned_abs(),
             },
             token_keys: RwLock::default(),
             unknown_token_key: Notify::new(),
@@ -75,13 +76,15 @@ impl Authentication {
         image: &MetadataImage,
         message: &[u8],
     ) -> Result<Step, AuthenticationError> {
-        let (answer, user, expires_at_ms) = match session.take()? {
+        let (mechanism, answer, user, expires_at_ms) = match session.take()? {
             Progress::Idle => return Err(AuthenticationError::NoHandshake),
             Progress::Chosen(SaslMechanism::Plain) => {
-                (Vec::new(), self.check_plain(image, message).await?, None)
+                (SaslMechanism::Plain, Vec::new(), self.check_plain(image, message).await?, None)
             }
             Progress::Chosen(SaslMechanism::OauthBearer) => match self.check_token(message) {
-                Ok((user, expires_at_ms)) => (Vec::new(), user, Some(expires_at_ms)),
+                Ok((user, expires_at_ms)) => {
+                    (SaslMechanism::OauthBearer, Vec::new(), user, Some(expires_at_ms))
+                }
                 Err(error) => {
                     // RFC 7628: the client acknowledges the refusal before the exchange fails.
                     session.put(Progress::TokenRefused(error.to_string()));
@@ -96,11 +99,15 @@ impl Authentication {
                 return self.challenge(session, ScramMechanism::Sha512, image, message);
             }
             Progress::Challenged(challenge) => {
+                let mechanism = match challenge.mechanism {
+                    ScramMechanism::Sha256 => SaslMechanism::ScramSha256,
+                    ScramMechanism::Sha512 => SaslMechanism::ScramSha512,
+                };
                 let (user, last) = challenge.finish(message)?;
-                (last, user, None)
+                (mechanism, last, user, None)
             }
         };
-        let lifetime = self.lifetime(expires_at_ms);
+        let lifetime = self.lifetime(mechanism, expires_at_ms);
         let until = lifetime.map(|lifetime| self.clock.monotonic() + lifetime);
         session.finish(Authenticated { principal: Principal::user(&user), until })?;
         Ok(Step { message: answer, lifetime: Some(lifetime.unwrap_or_default()) })
@@ -163,7 +170,8 @@ impl Authentication {
             return Err(malformed());
         }
         let keys = self.token_keys.read().expect("no code panics while it holds this lock").clone();
-        let checked = keys.ok_or(TokenError::NoKeys)?.check(token.trim(), &self.token_rules);
+        let keys = keys.ok_or(TokenError::NoKeys)?;
+        let checked = self.token_rules.check(token.trim(), &keys, self.clock.wall_ms());
         if matches!(checked, Err(TokenError::UnknownKey)) {
             self.unknown_token_key.notify_one();
         }
@@ -175,10 +183,11 @@ impl Authentication {
     }
 
     /// Returns how long an authentication is valid, or `None` if it never expires.
-    fn lifetime(&self, expires_at_ms: Option<i64>) -> Option<Duration> {
+    fn lifetime(&self, mechanism: SaslMechanism, expires_at_ms: Option<i64>) -> Option<Duration> {
         let left_ms = |end: i64| u64::try_from(end.saturating_sub(self.clock.wall_ms())).unwrap_or(0);
         let of_token = expires_at_ms.map(|end| Duration::from_millis(left_ms(end).max(1)));
-        self.session_time_max.into_iter().chain(of_token).min()
+        let of_mechanism = self.session_times_max.iter().filter(|(of, _)| *of == mechanism);
+        of_mechanism.map(|(_, time)| *time).chain(of_token).min()
     }
 }
 
@@ -225,11 +234,12 @@ mod tests {
     use super::super::token::issuer::Issuer;
     use super::*;
     use crate::clock::SystemClock;
+    use crate::config::Sources;
 
     /// Regression: after its issuer had changed the key, no token was valid for up to an hour.
     #[test]
     fn a_token_with_a_new_key_causes_a_look_at_the_keys() {
-        let checks = Authentication::new(&BrokerConfig::default(), HashMap::new(), SystemClock::shared());
+        let checks = Authentication::new(&BrokerConfig::default(), "PLAINTEXT", SystemClock::shared());
         let (old, new) = (Issuer::new("old"), Issuer::new("new"));
         checks.set_token_keys(TokenKeys::parse(&old.keys()).unwrap());
         let log_in = |issuer: &Issuer| {
@@ -241,6 +251,27 @@ mod tests {
         };
         assert_eq!(log_in(&old), (Some("alice".to_owned()), false));
         assert_eq!(log_in(&new), (None, true));
+    }
+
+    /// Symptom: a token for another application logged in. Cause: keys with the prefix of a mechanism were ignored.
+    #[test]
+    fn the_keys_of_a_mechanism_take_effect() {
+        let file = "listener.name.a.oauthbearer.sasl.oauthbearer.expected.audience=kafka\n\
+            listener.name.a.scram-sha-512.connections.max.reauth.ms=1000";
+        let sources = Sources { file: Some((std::path::Path::new("f"), file)), ..Sources::default() };
+        let checks =
+            Authentication::new(&BrokerConfig::load(&sources).unwrap().config, "A", SystemClock::shared());
+        let issuer = Issuer::new("one");
+        checks.set_token_keys(TokenKeys::parse(&issuer.keys()).unwrap());
+        for (audience, is_valid) in [("kafka", true), ("other", false)] {
+            let claims =
+                json!({"sub": "alice", "aud": audience, "exp": SystemClock::shared().wall_ms() / 1000 + 60});
+            let token = issuer.token(&issuer.header(), &claims);
+            let checked = checks.check_token(format!("n,,\u{1}auth=Bearer {token}\u{1}\u{1}").as_bytes());
+            assert_eq!(checked.is_ok(), is_valid, "{audience}");
+        }
+        assert_eq!(checks.lifetime(SaslMechanism::ScramSha512, None), Some(Duration::from_secs(1)));
+        assert_eq!(checks.lifetime(SaslMechanism::Plain, None), None);
     }
 
     #[tokio::test]

@@ -17,7 +17,7 @@ use super::distinguished_name;
 use super::principal_rules::{InvalidRules, PrincipalRules};
 use super::session::Session;
 use super::tls::{ListenerTls, TlsError};
-use super::token::{KeysError, TokenKeys};
+use super::token_keys::{KeysError, TokenKeys};
 use crate::clock::SharedClock;
 use crate::config::{BrokerConfig, Listener, SaslMechanism, SecurityProtocol};
 use crate::ids::Principal;
@@ -106,6 +106,22 @@ impl TokenKeysPlace {
             None => Self::Url(url.to_owned()),
         }
     }
+}
+
+/// Returns the authorities in the truststores of these configurations, and why one of them can't be read. The server
+/// with the keys of tokens may not need that one.
+pub(crate) fn token_issuer_authorities(
+    stores: &[BrokerConfig],
+) -> (Vec<CertificateDer<'static>>, Option<TlsError>) {
+    let mut all = Vec::new();
+    let mut unreadable = None;
+    for store in stores {
+        match super::tls::authorities(store) {
+            Ok(found) => all.extend(found.into_iter().flat_map(|(certificates, _)| certificates)),
+            Err(error) => unreadable = Some(error),
+        }
+    }
+    (all, unreadable)
 }
 
 /// Why a connection was refused before its first request.
@@ -203,11 +219,15 @@ impl ListenerSecurity {
             false => None,
         };
         let token_keys_url = match mechanisms.contains(&SaslMechanism::OauthBearer) {
-            true => Some(own.sasl_oauthbearer_jwks_endpoint_url.clone().ok_or(ListenerError::NoTokenKeys)?),
+            true => {
+                let url =
+                    config.of_mechanism(&name, SaslMechanism::OauthBearer).sasl_oauthbearer_jwks_endpoint_url;
+                Some(url.ok_or(ListenerError::NoTokenKeys)?)
+            }
             false => None,
         };
         let rules = PrincipalRules::parse(&own.ssl_principal_mapping_rules)?;
-        let authentication = Authentication::new(&own, config.plain_users(&name), clock);
+        let authentication = Authentication::new(config, &name, clock);
         Ok(Self { name, protocol, mechanisms, rules, tls, token_keys_url, authentication })
     }
 

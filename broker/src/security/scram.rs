@@ -253,7 +253,7 @@ fn name(escaped: &str) -> Result<String, ScramError> {
 
 /// An exchange after the first message: the client has to prove that it knows the password.
 pub(super) struct Challenge {
-    mechanism: ScramMechanism,
+    pub(super) mechanism: ScramMechanism,
     credential: ScramCredential,
     /// False if the user has no credential. A made-up one is used then, so that clients can't find out which users
     /// exist.

@@ -1,30 +1,11 @@
-//! Tokens of OAuth 2.0 (SASL OAUTHBEARER): signed JSON that names a principal. Every token must have a valid signature,
-//! so without keys no token is accepted.
+//! Tokens of OAuth 2.0 (SASL OAUTHBEARER): signed JSON that names a principal (RFC 7519). Every token must have a valid
+//! signature, so without keys no token is accepted.
 
-use std::str::FromStr as _;
-use std::sync::Once;
-
-use jsonwebtoken::crypto::{CryptoProvider, JwtVerifier, KeyUtils};
-use jsonwebtoken::errors::{Error, ErrorKind, Result as TokenResult, new_error};
-use jsonwebtoken::jwk::{Jwk, JwkSet};
-use jsonwebtoken::{
-    Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind, Validation, decode, decode_header,
-};
-use ring::signature as ring_signature;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Map, Value};
-use signature::Verifier;
 
-/// The most keys in a set. Issuers publish a few.
-const KEYS_MAX: usize = 100;
-
-/// Why keys can't be used.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum KeysError {
-    #[error(transparent)]
-    Json(#[from] serde_json::Error),
-    #[error("it has {0} keys: 1 to {KEYS_MAX} are allowed")]
-    Count(usize),
-}
+use super::token_keys::TokenKeys;
 
 /// The claims that a token must have.
 #[derive(Debug, Clone, Default)]
@@ -33,39 +14,36 @@ pub(super) struct TokenRules {
     pub(super) issuer: Option<String>,
     /// The claim with the principal's name.
     pub(super) subject_claim: String,
-    pub(super) clock_skew_seconds: u64,
+    pub(super) clock_skew_seconds: u32,
 }
 
 /// Why a token is refused.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum TokenError {
-    #[error("{}", explain(.0))]
-    Invalid(#[from] Error),
+    #[error("it is no JSON Web Token")]
+    Malformed,
+    #[error("the token's header has extensions (crit) that are not served")]
+    Extensions,
     #[error("no key has the token's key id")]
     UnknownKey,
-    #[error("the token has no claim {0}")]
-    Subject(String),
+    #[error(
+        "the token's header names no algorithm of its key; served are RS256 to PS512, ES256 to ES512, and EdDSA"
+    )]
+    Algorithm,
+    #[error("the token is not signed with the key that it names")]
+    Signature,
+    #[error("the token has no valid claim {0}")]
+    Claim(String),
+    #[error("the token has expired")]
+    Expired,
+    #[error("the token is not valid yet")]
+    Early,
+    #[error("the token is for another audience than sasl.oauthbearer.expected.audience")]
+    Audience,
+    #[error("the token is from another issuer than sasl.oauthbearer.expected.issuer")]
+    Issuer,
     #[error("there are no keys to check tokens with")]
     NoKeys,
-}
-
-/// Says in plain words why a token is invalid: the library has only names, such as `ImmatureSignature`.
-fn explain(error: &Error) -> String {
-    let reason = match error.kind() {
-        ErrorKind::ExpiredSignature => "the token has expired",
-        ErrorKind::ImmatureSignature => "the token is not valid yet",
-        ErrorKind::InvalidSignature => "the token is not signed with the key that it names",
-        ErrorKind::InvalidAlgorithm => "the token's algorithm is not that of the key",
-        ErrorKind::InvalidAudience => {
-            "the token is for another audience than sasl.oauthbearer.expected.audience"
-        }
-        ErrorKind::InvalidIssuer => "the token is from another issuer than sasl.oauthbearer.expected.issuer",
-        ErrorKind::MissingRequiredClaim(claim) => return format!("the token has no valid claim {claim}"),
-        ErrorKind::Json(_) => "the token is malformed, or its header names no algorithm that is served",
-        ErrorKind::InvalidToken | ErrorKind::Base64(_) | ErrorKind::Utf8(_) => "it is no JSON Web Token",
-        _ => return format!("the token is invalid: {error}"),
-    };
-    reason.to_owned()
 }
 
 /// The principal that a valid token names.
@@ -76,125 +54,60 @@ pub(super) struct Token {
     pub(super) expires_at_ms: i64,
 }
 
-/// The public keys of the tokens' issuer.
-#[derive(Debug, Clone)]
-pub(super) struct TokenKeys(JwkSet);
-
-impl TokenKeys {
-    pub(super) fn parse(text: &[u8]) -> Result<Self, KeysError> {
-        let set: JwkSet = serde_json::from_slice(text)?;
-        match set.keys.len() {
-            1..=KEYS_MAX => Ok(Self(set)),
-            count => Err(KeysError::Count(count)),
+impl TokenRules {
+    /// Checks the signature of a token, and then its claims.
+    pub(super) fn check(&self, token: &str, keys: &TokenKeys, now_ms: i64) -> Result<Token, TokenError> {
+        let (signed, signature) = token.rsplit_once('.').ok_or(TokenError::Malformed)?;
+        let (header, claims) = signed.split_once('.').ok_or(TokenError::Malformed)?;
+        let header = object(header)?;
+        if header.get("crit").is_some() {
+            return Err(TokenError::Extensions);
         }
+        let algorithm = header["alg"].as_str().unwrap_or_default();
+        keys.verify(header["kid"].as_str(), algorithm, signed.as_bytes(), &decoded(signature)?)?;
+        self.check_claims(&object(claims)?, now_ms)
     }
 
-    /// Checks a token against the keys and the rules.
-    pub(super) fn check(&self, token: &str, rules: &TokenRules) -> Result<Token, TokenError> {
-        install_provider();
-        let header = decode_header(token)?;
-        let key = match &header.kid {
-            Some(id) => self.0.find(id).ok_or(TokenError::UnknownKey)?,
-            None if self.0.keys.len() == 1 => &self.0.keys[0],
-            None => return Err(TokenError::UnknownKey),
+    fn check_claims(&self, claims: &Value, now_ms: i64) -> Result<Token, TokenError> {
+        let invalid = |name: &str| TokenError::Claim(name.to_owned());
+        let time_ms = |name: &str| {
+            claims[name].as_f64().map(|seconds| (seconds * 1000.0) as i64).ok_or_else(|| invalid(name))
         };
-        let decoding = DecodingKey::from_jwk(key)?;
-        if !is_meant(key, header.alg) || decoding.family() == AlgorithmFamily::Hmac {
-            // A public key must not serve as a shared secret.
-            return Err(new_error(ErrorKind::InvalidAlgorithm).into());
+        let skew_ms = i64::from(self.clock_skew_seconds) * 1000;
+        let expires_at_ms = time_ms("exp")?;
+        if expires_at_ms < now_ms.saturating_sub(skew_ms) {
+            return Err(TokenError::Expired);
         }
-        let mut validation = Validation::new(header.alg);
-        validation.leeway = rules.clock_skew_seconds;
-        validation.validate_nbf = true;
-        let mut required = vec!["exp"];
-        validation.validate_aud = !rules.audiences.is_empty();
-        if validation.validate_aud {
-            validation.set_audience(&rules.audiences);
-            required.push("aud");
+        if !claims["nbf"].is_null() && time_ms("nbf")? > now_ms.saturating_add(skew_ms) {
+            return Err(TokenError::Early);
         }
-        if let Some(issuer) = &rules.issuer {
-            validation.set_issuer(std::slice::from_ref(issuer));
-            required.push("iss");
-        }
-        validation.set_required_spec_claims(&required);
-        let claims = decode::<Map<String, Value>>(token, &decoding, &validation)?.claims;
-        let subject =
-            claims.get(&rules.subject_claim).and_then(Value::as_str).filter(|name| !name.is_empty());
-        let subject = subject.ok_or_else(|| TokenError::Subject(rules.subject_claim.clone()))?;
-        let seconds = claims.get("exp").and_then(Value::as_f64).unwrap_or_default();
-        Ok(Token { subject: subject.to_owned(), expires_at_ms: (seconds * 1000.0) as i64 })
-    }
-}
-
-/// Returns true if the key is for this algorithm. A key that names no algorithm is for all algorithms of its family.
-fn is_meant(key: &Jwk, algorithm: Algorithm) -> bool {
-    key.common.key_algorithm.is_none_or(|meant| Algorithm::from_str(&meant.to_string()) == Ok(algorithm))
-}
-
-/// ring checks the signatures, as it does for TLS.
-static PROVIDER: CryptoProvider = CryptoProvider {
-    signer_factory: |_, _| Err(new_error(ErrorKind::UnsupportedAlgorithm)),
-    verifier_factory,
-    key_utils: KeyUtils::new_unimplemented(),
-};
-
-fn install_provider() {
-    static INSTALLED: Once = Once::new();
-    INSTALLED.call_once(|| PROVIDER.install_default().expect("nothing else in this process checks tokens"));
-}
-
-struct RingVerifier {
-    algorithm: Algorithm,
-    key: DecodingKey,
-}
-
-fn verifier_factory(algorithm: &Algorithm, key: &DecodingKey) -> TokenResult<Box<dyn JwtVerifier>> {
-    match algorithm.family() == key.family() {
-        true => Ok(Box::new(RingVerifier { algorithm: *algorithm, key: key.clone() })),
-        false => Err(new_error(ErrorKind::InvalidAlgorithm)),
-    }
-}
-
-impl JwtVerifier for RingVerifier {
-    fn algorithm(&self) -> Algorithm {
-        self.algorithm
-    }
-}
-
-impl Verifier<Vec<u8>> for RingVerifier {
-    fn verify(&self, message: &[u8], signature: &Vec<u8>) -> Result<(), signature::Error> {
-        let verified = match self.key.kind() {
-            DecodingKeyKind::RsaModulusExponent { n, e } => {
-                let parameters = match self.algorithm {
-                    Algorithm::RS256 => &ring_signature::RSA_PKCS1_2048_8192_SHA256,
-                    Algorithm::RS384 => &ring_signature::RSA_PKCS1_2048_8192_SHA384,
-                    Algorithm::RS512 => &ring_signature::RSA_PKCS1_2048_8192_SHA512,
-                    Algorithm::PS256 => &ring_signature::RSA_PSS_2048_8192_SHA256,
-                    Algorithm::PS384 => &ring_signature::RSA_PSS_2048_8192_SHA384,
-                    Algorithm::PS512 => &ring_signature::RSA_PSS_2048_8192_SHA512,
-                    _ => return Err(signature::Error::new()),
-                };
-                let key = ring_signature::RsaPublicKeyComponents { n: number(n), e: number(e) };
-                key.verify(parameters, message, signature)
+        for (name, expected, error) in [
+            ("aud", self.audiences.as_slice(), TokenError::Audience),
+            ("iss", self.issuer.as_slice(), TokenError::Issuer),
+        ] {
+            let named = match &claims[name] {
+                _ if expected.is_empty() => continue,
+                Value::Array(several) => several.as_slice(),
+                one @ Value::String(_) => std::slice::from_ref(one),
+                _ => return Err(invalid(name)),
+            };
+            if !named.iter().filter_map(Value::as_str).any(|named| expected.iter().any(|own| own == named)) {
+                return Err(error);
             }
-            DecodingKeyKind::SecretOrDer(bytes) => {
-                let algorithm: &dyn ring_signature::VerificationAlgorithm = match self.algorithm {
-                    Algorithm::ES256 => &ring_signature::ECDSA_P256_SHA256_FIXED,
-                    Algorithm::ES384 => &ring_signature::ECDSA_P384_SHA384_FIXED,
-                    Algorithm::EdDSA => &ring_signature::ED25519,
-                    _ => return Err(signature::Error::new()),
-                };
-                ring_signature::UnparsedPublicKey::new(algorithm, bytes).verify(message, signature)
-            }
-        };
-        verified.map_err(|_| signature::Error::new())
+        }
+        let subject = claims[&self.subject_claim].as_str().filter(|name| !name.is_empty());
+        let subject = subject.ok_or_else(|| invalid(&self.subject_claim))?;
+        Ok(Token { subject: subject.to_owned(), expires_at_ms })
     }
 }
 
-/// Removes leading zeros. Some issuers write them, and ring refuses them.
-fn number(bytes: &[u8]) -> &[u8] {
-    let zeros = bytes.iter().take_while(|byte| **byte == 0).count();
-    &bytes[zeros..]
+fn decoded(part: &str) -> Result<Vec<u8>, TokenError> {
+    URL_SAFE_NO_PAD.decode(part).map_err(|_| TokenError::Malformed)
+}
+
+fn object(part: &str) -> Result<Value, TokenError> {
+    let parsed = serde_json::from_slice::<Map<String, Value>>(&decoded(part)?);
+    parsed.map(Value::Object).map_err(|_| TokenError::Malformed)
 }
 
 #[cfg(test)]
@@ -244,7 +157,9 @@ mod tests {
 
     use super::issuer::Issuer;
     use super::*;
-    use crate::clock::SystemClock;
+
+    /// In seconds since 1970.
+    const NOW: i64 = 1_800_000_000;
 
     fn with(mut object: Value, key: &str, value: Value) -> Value {
         object[key] = value;
@@ -262,9 +177,9 @@ mod tests {
             clock_skew_seconds: 30,
         };
         let subject = |issuer: &Issuer, header: &Value, claims: &Value| {
-            keys.check(&issuer.token(header, claims), &rules).map(|token| token.subject).ok()
+            rules.check(&issuer.token(header, claims), &keys, NOW * 1000).map(|token| token.subject).ok()
         };
-        let (header, now) = (issuer.header(), SystemClock::shared().wall_ms() / 1000);
+        let (header, now) = (issuer.header(), NOW);
         let claims =
             json!({"sub": "alice", "aud": ["kafka", "other"], "iss": "https://issuer", "exp": now + 60});
         assert_eq!(subject(&issuer, &header, &claims).as_deref(), Some("alice"));
@@ -283,6 +198,9 @@ mod tests {
             ("exp", Value::Null),
             ("nbf", json!(now + 60)),
             ("aud", json!("other")),
+            ("aud", json!([])),
+            ("aud", json!(["other", 7])),
+            ("nbf", json!("soon")),
             ("aud", Value::Null),
             ("iss", json!("https://other")),
             ("iss", Value::Null),
@@ -306,10 +224,10 @@ mod tests {
             subject_claim: "sub".to_owned(),
             clock_skew_seconds: 30,
         };
-        let now = SystemClock::shared().wall_ms() / 1000;
+        let now = NOW;
         let claims = json!({"sub": "alice", "aud": "kafka", "iss": "https://issuer", "exp": now + 60});
         let check = |token: &str, expected: &str| {
-            let refused = keys.check(token, &rules).unwrap_err().to_string();
+            let refused = rules.check(token, &keys, NOW * 1000).unwrap_err().to_string();
             assert!(refused.contains(expected), "{refused}");
         };
         for (key, value, expected) in [
@@ -324,23 +242,5 @@ mod tests {
         check(&Issuer::new("one").token(&issuer.header(), &claims), "not signed with the key");
         check(&issuer.token(&with(issuer.header(), "alg", json!("none")), &claims), "no algorithm");
         check("no token", "no JSON Web Token");
-    }
-
-    #[test]
-    fn a_shared_secret_is_no_key() {
-        let keys = br#"{"keys": [{"kty": "oct", "kid": "one", "k": "c2VjcmV0"}]}"#;
-        let keys = TokenKeys::parse(keys).unwrap();
-        let token = Issuer::new("one").token(&json!({"alg": "HS256", "kid": "one"}), &json!({"exp": 1}));
-        let refused = keys.check(&token, &TokenRules::default()).unwrap_err();
-        assert!(refused.to_string().contains("lgorithm"), "{refused}");
-        assert!(TokenKeys::parse(br#"{"keys": []}"#).is_err());
-    }
-
-    /// Symptom: the log said that a key set is invalid, but not why. Cause: the parser's error was left out. Fix: it is
-    /// the message.
-    #[test]
-    fn the_error_says_where_keys_are_malformed() {
-        let refused = TokenKeys::parse(br#"{"keys": ["#).unwrap_err().to_string();
-        assert!(refused.contains("line 1"), "{refused}");
     }
 }

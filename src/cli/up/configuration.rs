@@ -8,7 +8,9 @@ use std::path::PathBuf;
 use millstream_broker::config::{BrokerConfig, LoadError, Loaded, Sources};
 
 use super::chain;
+use super::local_cluster::first_broker_dir;
 use super::secure::{Security, SecuritySettings, with_protocol};
+use super::tolerated::Tolerated;
 use crate::cli::failure::Failure;
 use crate::cli::node_args::UpArgs;
 use crate::cli::output::{Output, remark};
@@ -21,7 +23,7 @@ const TOKEN_BYTES_MIN: usize = 90;
 pub(super) async fn read(
     args: &UpArgs,
     output: &Output,
-) -> Result<(BrokerConfig, Option<Security>), Failure> {
+) -> Result<(BrokerConfig, Option<Security>, Tolerated), Failure> {
     let inputs = Inputs::read(args)?;
     let wrong = |error: LoadError| Failure::Usage(chain(&error));
     let data_dir = BrokerConfig::data_dir_of(&inputs.sources(None)).map_err(wrong)?;
@@ -33,6 +35,8 @@ pub(super) async fn read(
         return Err(Failure::Usage(why.to_owned()));
     }
     let mut loaded = BrokerConfig::load(&inputs.sources(settings.as_ref())).map_err(wrong)?;
+    let own_dir = if args.brokers.is_some() { first_broker_dir(&data_dir) } else { data_dir };
+    let tolerated = Tolerated::check(&own_dir, std::mem::take(&mut loaded.unhonoured))?;
     let mut security = None;
     if let Some(mut settings) = settings {
         // The certificate needs host names from the configuration. Afterwards the configuration is read again, because
@@ -40,12 +44,12 @@ pub(super) async fn read(
         security = Some(settings.complete(&loaded.config, args, output.json()).await?);
         loaded = BrokerConfig::load(&inputs.sources(Some(&settings))).map_err(wrong)?;
     }
-    let Loaded { config, warnings } = loaded;
+    let Loaded { config, warnings, .. } = loaded;
     // The brokers of a local cluster read the same file. The command that starts them has already printed the warnings.
     if !args.while_stdin_is_open {
         warnings.iter().for_each(|warning| remark(format_args!("warning: {warning}")));
     }
-    Ok((config, security))
+    Ok((config, security, tolerated))
 }
 
 /// Returns true if a value of `--join` is a token of `millstream cluster invite`.

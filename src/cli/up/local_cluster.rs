@@ -37,7 +37,11 @@ const FIRST: u16 = 1;
 
 /// Returns true if the directory contains a cluster that `--brokers` has created.
 pub(super) fn is_cluster_dir(data_dir: &Path) -> bool {
-    is_member_dir(&broker_dir(data_dir, FIRST))
+    is_member_dir(&first_broker_dir(data_dir))
+}
+
+pub(super) fn first_broker_dir(data_dir: &Path) -> PathBuf {
+    broker_dir(data_dir, FIRST)
 }
 
 fn broker_dir(data_dir: &Path, id: u16) -> PathBuf {

@@ -12,7 +12,7 @@
 //! | `new-admin-password` | empty; if it exists, the next start sets and shows a new password of the user admin |
 
 mod first_login;
-mod private_files;
+pub(super) mod private_files;
 
 use std::fs;
 use std::io::{self, IsTerminal as _};

@@ -33,7 +33,7 @@ def signed_token(subject, expires):
     def encoded(part):
         return base64.urlsafe_b64encode(part).rstrip(b"=")
 
-    claims = {"sub": subject, "iss": os.environ["TOKEN_ISSUER"], "exp": expires}
+    claims = {"sub": subject, "iss": os.environ["TOKEN_ISSUER"], "aud": "millstream", "exp": expires}
     text = b".".join(encoded(json.dumps(part).encode()) for part in ({"alg": "RS256", "kid": "key"}, claims))
     command = ["openssl", "dgst", "-sha256", "-sign", os.environ["TOKEN_KEY"]]
     signature = subprocess.run(command, input=text, capture_output=True, check=True).stdout

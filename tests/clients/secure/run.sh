@@ -31,6 +31,7 @@ listener.name.ssl.ssl.client.auth=required
 sasl.enabled.mechanisms=SCRAM-SHA-512,SCRAM-SHA-256,PLAIN,OAUTHBEARER
 sasl.oauthbearer.jwks.endpoint.url=file:$work/jwks.json
 sasl.oauthbearer.expected.issuer=$TOKEN_ISSUER
+listener.name.sasl_ssl.oauthbearer.sasl.oauthbearer.expected.audience=millstream
 P
 : > "$work/out"
 "$millstream" up --secure --config "$work/server.properties" --data-dir "$work/data" --password-file "$work/admin" \

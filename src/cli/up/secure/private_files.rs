@@ -23,7 +23,7 @@ pub(super) fn create_dir(data_dir: &Path, dir: &Path) -> Result<(), Failure> {
 }
 
 /// Replaces a file atomically.
-pub(super) fn write(path: &Path, text: &str) -> Result<(), Failure> {
+pub(in crate::cli::up) fn write(path: &Path, text: &str) -> Result<(), Failure> {
     let written = || {
         let dir = path.parent().unwrap_or(Path::new("."));
         // A temporary file has mode 0600.
@@ -37,7 +37,7 @@ pub(super) fn write(path: &Path, text: &str) -> Result<(), Failure> {
 }
 
 /// Reads a file; none if it does not exist.
-pub(super) fn read(path: &Path) -> Result<Option<Zeroizing<String>>, Failure> {
+pub(in crate::cli::up) fn read(path: &Path) -> Result<Option<Zeroizing<String>>, Failure> {
     match fs::read_to_string(path) {
         Ok(text) => Ok(Some(Zeroizing::new(text))),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

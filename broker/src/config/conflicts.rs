@@ -1,0 +1,93 @@
+//! Checks how the settings of a broker fit together.
+
+use super::broker::BrokerConfig;
+use super::definition::ConfigError;
+use super::listener::{Listener, ListenerProtocol};
+use super::security::SecurityProtocol;
+use super::value::SignaturePolicy;
+
+impl BrokerConfig {
+    /// Removes the listeners of a Kafka controller. Moves the advertised address of the first listener to the front.
+    pub(super) fn keep_listeners_for_clients(&mut self) -> Result<(), ConfigError> {
+        let names = self.listener_names();
+        let for_clients = |name: &'static str, listeners: &[Listener]| {
+            let value = || self.explicit_value(name).unwrap_or_default().to_owned();
+            let found = names.for_clients(listeners);
+            found.map_err(|reason| ConfigError::Invalid { name, value: value(), reason })
+        };
+        let listeners = for_clients("listeners", &self.listeners)?;
+        let mut advertised = None;
+        if let Some(all) = &self.advertised_listeners {
+            let mut found = for_clients("advertised.listeners", all)?;
+            let served = listeners.first().map(|listener| &listener.name);
+            found.sort_by_key(|listener| Some(&listener.name) != served);
+            // If only controllers are advertised, clients use the addresses of `listeners`.
+            advertised = (all.is_empty() || !found.is_empty()).then_some(found);
+        }
+        (self.listeners, self.advertised_listeners) = (listeners, advertised);
+        Ok(())
+    }
+
+    /// Checks the rules that the range of a single key can't express.
+    pub(super) fn validate(&self) -> Result<(), ConfigError> {
+        let conflict = |name, conflict| {
+            let value = self.explicit_value(name).unwrap_or_default().to_owned();
+            Err(ConfigError::Conflict { name, value, conflict })
+        };
+        if self.broker_id.is_some_and(|id| id != self.node_id) {
+            return conflict("broker.id", "differs from node.id");
+        }
+        if self.listeners.is_empty() {
+            return conflict("listeners", "leaves the broker without a listener for clients");
+        }
+        if self.inter_broker_protocol().is_none() {
+            return conflict(
+                "listener.security.protocol.map",
+                "gives INTER_BROKER a protocol that brokers don't speak with each other: valid are PLAINTEXT and SSL",
+            );
+        }
+        if self.inter_broker_ssl_migration_enable && !self.inter_broker_has_tls() {
+            return conflict(
+                "inter.broker.ssl.migration.enable",
+                "needs INTER_BROKER:SSL in listener.security.protocol.map",
+            );
+        }
+        let is_unknown = |pair: &ListenerProtocol| SecurityProtocol::from_name(&pair.protocol).is_none();
+        let mut mapped = self.listener_security_protocol_map.iter().flatten();
+        if mapped.any(|pair| pair.name == Self::ADMIN_LISTENER && is_unknown(pair)) {
+            return conflict(
+                "listener.security.protocol.map",
+                "gives ADMIN none of PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL",
+            );
+        }
+        if self.super_users().any(|principal| !principal.contains(':')) {
+            return conflict("super.users", "needs the type of each principal, as in User:alice");
+        }
+        if self.advertised_listeners.as_ref().is_some_and(Vec::is_empty) {
+            return conflict("advertised.listeners", "leaves clients without an address");
+        }
+        // An empty list would start a new cluster, which is hard to tell from the one that was to be joined.
+        if self.cluster_join.as_ref().is_some_and(Vec::is_empty) {
+            return conflict("cluster.join", "names no broker: leave it out to begin a cluster");
+        }
+        if self.cluster_join.iter().flatten().any(|member| member.host.is_empty() || member.port == 0) {
+            return conflict("cluster.join", "needs the host and the port of each broker");
+        }
+        if self.log_dirs.as_ref().is_some_and(Vec::is_empty) {
+            return conflict("log.dirs", "leaves the broker without a log dir");
+        }
+        if self.plugin_signature_policy == SignaturePolicy::Required && self.plugin_signature_keys.is_none() {
+            return conflict(
+                "plugin.signature.policy",
+                "leaves nobody to trust without plugin.signature.keys",
+            );
+        }
+        if self.broker_heartbeat_interval_ms >= self.broker_session_timeout_ms {
+            return conflict("broker.heartbeat.interval.ms", "is not less than broker.session.timeout.ms");
+        }
+        if self.group_min_session_timeout_ms > self.group_max_session_timeout_ms {
+            return conflict("group.min.session.timeout.ms", "is more than group.max.session.timeout.ms");
+        }
+        Ok(())
+    }
+}
