@@ -19,6 +19,7 @@ mod listener;
 pub(crate) mod login;
 mod logs;
 mod metrics;
+mod own_names;
 mod pauses;
 mod pipeline_access;
 mod route;
@@ -32,6 +33,7 @@ mod versions;
 mod viewer;
 
 pub(crate) use self::listener::AdminListener;
+pub(crate) use self::own_names::OwnNames;
 pub(crate) use self::versions::{ListedPlugin, ListedPlugins};
 use std::collections::BTreeMap;
 use std::sync::Arc;

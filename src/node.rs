@@ -87,7 +87,7 @@ use self::run_state::RunState;
 use self::state_stores::StateStores;
 use self::uploads::Uploads;
 pub(crate) use self::versions::{Version, VersionError, Versions};
-use crate::admin::AdminListener;
+use crate::admin::{AdminListener, OwnNames};
 use crate::compile_plugin;
 use crate::signature::SignaturePolicy;
 
@@ -306,7 +306,8 @@ async fn serve_admin(
     let address = config.admin_listener.to_string();
     let listener = bind(&address, "--admin").await?;
     let security = AdminSecurity::open(config, SystemClock::shared()).map_err(StartError::from)?;
-    let served = AdminListener::serve(listener, security, registry, starting, tasks);
+    let names = OwnNames::new(config, Vec::new());
+    let served = AdminListener::serve(listener, security, names, registry, starting, tasks);
     served.map_err(|source| NodeError::Bind { address, flag: "--admin", source })
 }
 

@@ -1,30 +1,31 @@
-//! Refuses the requests of foreign web pages: a page in a browser on this machine must not control the node.
+//! Refuses the requests of foreign web pages: a page in a browser that reaches the node must not read or control it.
 //!
-//! Requests that change the node are JSON, PUT or DELETE. A browser sends them to another origin only if that permits
-//! it first, which this listener never does. What remains is a page whose own name resolves to this machine (DNS
-//! rebinding). It is recognised by the name in the Host header.
+//! A browser shows a page no answer of another origin, and sends JSON, PUT or DELETE there only if that origin permits
+//! it first, which this listener never does. What remains is a page whose own name resolves to this node (DNS
+//! rebinding). It is recognised by the name in the Host header: a browser must name localhost, an IP address or one of
+//! the node's own names, which nobody else can rebind.
 //!
-//! On a loopback listener, the Host must be a loopback name or address. On other listeners, it may be any name that
-//! reaches this machine. But a browser sends an Origin header with each request that changes something, and then the
-//! Host must be localhost or an IP address, which nobody can rebind.
+//! Other clients may use any name that reaches the node, unless it listens on loopback.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::http::uri::Authority;
-use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::Response;
 
 use super::audit::Audit;
 use super::failed;
 use super::gate::Peer;
+use super::own_names::OwnNames;
 
 #[derive(Clone)]
 pub(super) struct Guard {
     /// The address of the listener.
     pub(super) listener: IpAddr,
+    pub(super) names: Arc<OwnNames>,
     pub(super) audit: Arc<Audit>,
 }
 
@@ -34,7 +35,9 @@ pub(super) async fn refuse_foreign_pages(
     request: Request,
     next: Next,
 ) -> Response {
-    let Err(error) = check(guard.listener, request.headers()) else { return next.run(request).await };
+    let Err(error) = check(guard.listener, &guard.names, request.headers()) else {
+        return next.run(request).await;
+    };
     if let Some(peer) = request.extensions().get::<Peer>() {
         let why = format!("{} {:?}: {error}", request.method(), request.uri().path());
         guard.audit.refused_stranger(peer.address, &why);
@@ -42,29 +45,59 @@ pub(super) async fn refuse_foreign_pages(
     failed(StatusCode::FORBIDDEN, error)
 }
 
-fn check(listener: IpAddr, headers: &HeaderMap) -> Result<(), &'static str> {
-    let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or_default());
-    let host = text(header::HOST).and_then(|host| host.parse::<Authority>().ok());
-    if listener.is_loopback() && !host.as_ref().is_some_and(|host| is_loopback(host.host())) {
-        return Err("the Host header must name localhost or a loopback address");
+fn check(listener: IpAddr, names: &OwnNames, headers: &HeaderMap) -> Result<(), &'static str> {
+    let host = text(headers, "host").and_then(|host| host.parse::<Authority>().ok());
+    let name = host.as_ref().map_or("", Authority::host);
+    let is_own = is_loopback(name) || address(name).is_none() && names.contains(name);
+    if listener.is_loopback() && !is_own {
+        return Err(
+            "the Host header must name localhost, a loopback address or a host of admin.allowed.hosts",
+        );
     }
-    let Some(origin) = text(header::ORIGIN) else { return Ok(()) };
-    let origin = origin.parse::<Uri>().ok().and_then(|origin| origin.authority().cloned());
-    if origin.is_none() || origin != host {
-        return Err("the Origin header names another site");
+    if let Some(origin) = text(headers, "origin") {
+        let origin = origin.parse::<Uri>().ok().and_then(|origin| origin.authority().cloned());
+        if origin.is_none() || origin != host {
+            return Err("the Origin header names another site");
+        }
     }
-    match host.is_some_and(|host| is_loopback(host.host()) || is_address(host.host())) {
+    // Images and scripts are loaded without an Origin. A link that the user follows is harmless.
+    let is_foreign = matches!(text(headers, "sec-fetch-site"), Some("cross-site" | "same-site"));
+    if is_foreign && text(headers, "sec-fetch-mode") != Some("navigate") {
+        return Err("a page of another site has sent the request");
+    }
+    match is_own || address(name).is_some() || !is_from_browser(headers) {
         true => Ok(()),
-        false => Err("a page must address this listener by an IP address or as localhost"),
+        false => {
+            Err("browsers may not use this host name: add it to admin.allowed.hosts, or use an IP address")
+        }
     }
+}
+
+/// Returns true if a browser may have sent the request.
+///
+/// The GET of a rebound page has no Origin, and over plain HTTP no `Sec-Fetch-…` either. The page can leave out the
+/// Referer, and can change the User-Agent and the Accept-Language. But it can't remove the Accept-Language, which curl,
+/// Prometheus and most libraries don't send.
+fn is_from_browser(headers: &HeaderMap) -> bool {
+    // `fetch` of Node.js sends these two, but no Sec-Fetch-Site. A page can't set or remove `Sec-…` headers.
+    let is_node = text(headers, "accept-language") == Some("*") && headers.contains_key("sec-fetch-mode");
+    // PowerShell and monitors only begin like a browser.
+    let agent = text(headers, "user-agent").unwrap_or_default();
+    let is_browser =
+        agent.starts_with("Mozilla/") && !agent.contains("PowerShell") && !agent.contains("compatible;");
+    is_browser
+        || headers.contains_key("accept-language") && !is_node
+        || ["origin", "referer", "sec-fetch-site", "sec-fetch-dest"]
+            .into_iter()
+            .any(|name| headers.contains_key(name))
+}
+
+fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    headers.get(name).map(|value| value.to_str().unwrap_or_default())
 }
 
 fn is_loopback(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost") || address(host).is_some_and(|ip| ip.is_loopback())
-}
-
-fn is_address(host: &str) -> bool {
-    address(host).is_some()
 }
 
 fn address(host: &str) -> Option<IpAddr> {
@@ -73,19 +106,24 @@ fn address(host: &str) -> Option<IpAddr> {
 
 #[cfg(test)]
 mod tests {
-    use super::check;
+    use millstream_broker::config::BrokerConfig;
+
+    use super::{OwnNames, check};
     use axum::http::{HeaderMap, HeaderName, HeaderValue};
 
     fn allowed(listener: &str, headers: &[(&str, &str)]) -> bool {
         let headers = headers.iter().map(|(name, value)| {
             (name.parse::<HeaderName>().unwrap(), value.parse::<HeaderValue>().unwrap())
         });
-        check(listener.parse().unwrap(), &headers.collect::<HeaderMap>()).is_ok()
+        let names = OwnNames::new(&BrokerConfig::default(), vec!["own.example".to_owned()]);
+        check(listener.parse().unwrap(), &names, &headers.collect::<HeaderMap>()).is_ok()
     }
 
     #[test]
     fn a_loopback_listener_answers_to_loopback_names_only() {
-        for host in ["localhost:9644", "LOCALHOST", "127.0.0.1:9644", "127.8.0.1", "[::1]:9644"] {
+        for host in
+            ["localhost:9644", "LOCALHOST", "127.0.0.1:9644", "127.8.0.1", "[::1]:9644", "own.example"]
+        {
             assert!(allowed("127.0.0.1", &[("host", host)]), "{host}");
         }
         for host in ["evil.example:9644", "127.0.0.1.evil.example", "10.0.0.1", "", "a b"] {
@@ -110,8 +148,8 @@ mod tests {
     }
 
     /// Symptom: a page could change a node that listens on more than loopback, if the page's own name resolved to the
-    /// node. Cause: its Host and Origin agree then. Fix: a request with an Origin must name localhost or an IP
-    /// address as its Host.
+    /// node. Cause: its Host and Origin agree then. Fix: a request with an Origin must name localhost, an IP
+    /// address or one of the node's names as its Host.
     #[test]
     fn a_page_whose_name_resolves_to_this_machine_is_refused() {
         for (host, accepted) in [
@@ -120,10 +158,45 @@ mod tests {
             ("192.168.1.5:9644", true),
             ("[fd00::5]:9644", true),
             ("localhost:9644", true),
+            ("own.example:9644", true),
         ] {
             let origin = format!("http://{host}");
             assert_eq!(allowed("0.0.0.0", &[("host", host), ("origin", &origin)]), accepted, "{host}");
             assert!(allowed("0.0.0.0", &[("host", host)]), "{host}: only browsers send an Origin");
+        }
+    }
+
+    /// Symptom: a page whose name resolved to the node could read taps and state. Cause: its GET has no Origin.
+    #[test]
+    fn only_browsers_need_one_of_the_nodes_names() {
+        let firefox = "Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0";
+        let powershell =
+            "Mozilla/5.0 (Windows NT 10.0; Microsoft Windows 10.0.19045; en-US) PowerShell/7.4.0";
+        for (headers, is_page) in [
+            (&[("user-agent", firefox), ("accept-language", "en")][..], true),
+            (&[("user-agent", firefox)], true),
+            (&[("user-agent", "curl/8.5.0"), ("accept-language", "")], true),
+            (&[("user-agent", "node"), ("accept-language", "*")], true),
+            (
+                &[("accept-language", "*"), ("sec-fetch-mode", "cors"), ("sec-fetch-site", "same-origin")],
+                true,
+            ),
+            (&[("referer", "http://rebound.example/")], true),
+            (&[("user-agent", "Prometheus/3.5.0"), ("accept-encoding", "gzip")], false),
+            (&[("user-agent", "node"), ("accept-language", "*"), ("sec-fetch-mode", "cors")], false),
+            (&[("user-agent", powershell)], false),
+        ] {
+            let with_host = |host| allowed("0.0.0.0", &[headers, &[("host", host)]].concat());
+            assert_eq!(with_host("rebound.example:9644"), !is_page, "{headers:?}");
+            assert!(with_host("own.example:9644") && with_host("10.0.0.1:9644"), "{headers:?}");
+        }
+    }
+
+    #[test]
+    fn another_site_may_link_to_the_node_but_not_load_from_it() {
+        for (mode, accepted) in [("navigate", true), ("no-cors", false)] {
+            let headers = [("host", "localhost"), ("sec-fetch-site", "cross-site"), ("sec-fetch-mode", mode)];
+            assert_eq!(allowed("127.0.0.1", &headers), accepted);
         }
     }
 }

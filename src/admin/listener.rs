@@ -22,7 +22,7 @@ use super::audit::Audit;
 use super::gate::Gate;
 use super::guard::{Guard, refuse_foreign_pages};
 use super::server::{self, Serving};
-use super::{failed, is_alive, router};
+use super::{OwnNames, failed, is_alive, router};
 use crate::node::Parts;
 
 /// Stops when it is dropped. Open requests have a moment to end.
@@ -38,13 +38,14 @@ impl AdminListener {
     pub(crate) fn serve(
         listener: TcpListener,
         security: AdminSecurity,
+        names: OwnNames,
         registry: &mut Registry,
         starting: Starting,
         tasks: &TaskTracker,
     ) -> io::Result<Self> {
         let address = listener.local_addr()?;
         let (security, audit) = (Arc::new(security), Arc::new(Audit::new(registry)));
-        let guard = Guard { listener: address.ip(), audit: Arc::clone(&audit) };
+        let guard = Guard { listener: address.ip(), names: Arc::new(names), audit: Arc::clone(&audit) };
         let starting = (security.protocol() == SecurityProtocol::Plaintext).then_some(starting);
         let (router, current) = watch::channel(while_starting(starting, guard.clone()));
         let stop = CancellationToken::new();
