@@ -15,10 +15,10 @@ BINARY = os.environ.get("MILLSTREAM") or os.path.join(ROOT, "target/release/mill
 
 
 class Node:
-    def __init__(self, binary, kafka, admin):
+    def __init__(self, binary, kafka, admin, *options):
         self.directory = tempfile.mkdtemp(prefix="millstream-bench-")
         self.binary, self.kafka = binary, kafka
-        self.command = [binary, "up", "--data-dir", self.directory, "--listen", kafka, "--admin", admin]
+        self.command = [binary, "up", "--data-dir", self.directory, "--listen", kafka, "--admin", admin, *options]
         self.admin = f"http://{admin}"
         self.start()
 
