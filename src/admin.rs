@@ -15,6 +15,7 @@ mod credentials;
 mod gate;
 mod guard;
 mod hidden_names;
+mod limits;
 mod listener;
 pub(crate) mod login;
 mod logs;
@@ -115,6 +116,7 @@ fn routes() -> Routes {
         .merge(state::routes())
         .merge(versions::routes())
         .merge(pauses::routes())
+        .merge(limits::routes())
         .merge(cluster::routes())
         .merge(login::routes())
         .merge(users::routes())

@@ -24,6 +24,7 @@ mod group;
 mod headers;
 mod interrupt;
 mod kafka_request;
+mod limits;
 mod log_lines;
 mod login;
 mod node_args;
@@ -125,6 +126,9 @@ enum Command {
     /// Add, remove and list access control entries: what principals may do
     #[command(subcommand)]
     Acl(acl::AclCommand),
+    /// Set, list and delete limits on CPU, memory and state for all pipelines with a prefix
+    #[command(subcommand)]
+    Limits(limits::LimitsCommand),
     /// Inspect and verify the log dirs of a stopped node
     #[command(subcommand)]
     Storage(node_args::StorageCommand),
@@ -162,6 +166,7 @@ impl Command {
             | Self::Logout(_)
             | Self::User(_)
             | Self::Acl(_)
+            | Self::Limits(_)
             | Self::Storage(_)
             | Self::Completions(_)
             | Self::CompilePlugin
@@ -216,6 +221,7 @@ fn dispatch(command: Command, output: &mut Output) -> Result<(), Failure> {
         Command::Logout(args) => login::logout(&args, output),
         Command::User(command) => user::run(command, output),
         Command::Acl(command) => acl::run(command, output),
+        Command::Limits(command) => limits::run(command, output),
         Command::Storage(command) => storage::run(command, output),
         Command::Completions(args) => completions::run(&args, output),
         Command::CompilePlugin => unreachable!("it was run before there was an output"),

@@ -11,6 +11,7 @@
 //!
 //! Each of these parts owns its state. Other parts change it only through the part's methods.
 
+mod allocator;
 mod bindings;
 mod checks;
 mod cluster_queries;
@@ -27,6 +28,7 @@ mod pipelines;
 mod plugin_store;
 mod plugins;
 mod ports;
+pub(crate) mod prefix_limits;
 mod run_state;
 mod state_stores;
 #[cfg(test)]
@@ -150,7 +152,8 @@ struct Shared {
 impl Node {
     /// Opens the data directory, serves clients and the admin listener, and starts the pipelines that were applied.
     pub(crate) async fn start(mut config: BrokerConfig) -> Result<Self, NodeError> {
-        config.max_connections = open_files::connections_max(config.max_connections);
+        let open_files = open_files::divide(config.max_connections);
+        config.max_connections = open_files.connections_max;
         let path = config.data_dir.clone();
         create_data_dir(&path)?;
         let mut clients = Vec::with_capacity(config.listeners.len());
@@ -165,6 +168,7 @@ impl Node {
         let runtime_clock = millstream_runtime::clock::SystemClock::shared();
         let signatures = signature_policy(&config);
         let plugins = Arc::new(Plugins::open(&path.join("plugins"), signatures, Arc::clone(&runtime_clock))?);
+        let state_stores = state_stores(&config, open_files.stores_max, &runtime_clock, &mut registry);
         let node_id = config.id();
         let engine = Arc::new(PluginEngine::new(engine_config(&config)?));
         let watch_dir = config.plugin_watch_dir.clone();
@@ -179,7 +183,6 @@ impl Node {
         let broker = Arc::new(broker.await?);
         bindings.expect(&applied_specs(&broker.metadata().image()));
         let connector = Arc::new(NodeConnector::new(Arc::clone(&broker), node_id, tasks.clone()));
-        let state_stores = Arc::new(StateStores::new(&path, Arc::clone(&runtime_clock)));
         let (stop, stop_reading) = (CancellationToken::new(), CancellationToken::new());
         let state = state_backend(&connector, Arc::clone(&state_stores), stop_reading.clone());
         let flows = Arc::new(NodeFlows::new(Arc::clone(&broker), node_id, Arc::clone(&runtime_clock)));
@@ -272,6 +275,9 @@ impl Parts {
     fn spawn_tasks(&self, shared: &Shared, watch_dir: Option<PathBuf>) {
         let Self { pipelines, deployments, queries, .. } = self;
         let tasks = &shared.tasks;
+        let Shared { broker, runtime, stop, .. } = shared;
+        tasks.spawn(prefix_limits::follow(broker.metadata(), Arc::clone(runtime), stop.clone()));
+        tasks.spawn(Arc::clone(&shared.state_stores).keep(broker.problems().clone(), stop.clone()));
         tasks.spawn(Arc::clone(pipelines).resume_all());
         tasks.spawn(Arc::clone(pipelines).follow_documents());
         tasks.spawn(Arc::clone(pipelines).follow_stops());
@@ -309,6 +315,18 @@ async fn serve_admin(
     let names = OwnNames::new(config, Vec::new());
     let served = AdminListener::serve(listener, security, names, registry, starting, tasks);
     served.map_err(|source| NodeError::Bind { address, flag: "--admin", source })
+}
+
+fn state_stores(
+    config: &BrokerConfig,
+    open_max: usize,
+    clock: &SharedClock,
+    registry: &mut Registry,
+) -> Arc<StateStores> {
+    let bytes_max = config.state_memory_bytes_max.map_or_else(memory::state_bytes_default, i64::unsigned_abs);
+    let stores = Arc::new(StateStores::new(&config.data_dir, bytes_max, open_max, Arc::clone(clock)));
+    stores.register_metrics(registry);
+    stores
 }
 
 fn engine_config(config: &BrokerConfig) -> Result<EngineConfig, NodeError> {

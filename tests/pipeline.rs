@@ -29,6 +29,8 @@ mod http;
 mod inlines;
 #[path = "pipeline/keys.rs"]
 mod keys;
+#[path = "pipeline/limits.rs"]
+mod limits;
 #[path = "support/node.rs"]
 mod node;
 #[path = "pipeline/operations.rs"]

@@ -107,6 +107,26 @@ impl Default for PluginLimits {
     }
 }
 
+/// The limits of all pipelines whose names begin with a prefix, together, on each node. `None` is no limit.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct PrefixLimits {
+    /// CPU time of their plugins in percent of one core, averaged over time.
+    pub cpu_percent_max: Option<u32>,
+    /// Linear memory of their plugins.
+    pub memory_bytes_max: Option<u64>,
+    /// Bytes of the keys and values in their state and their tables.
+    pub state_bytes_max: Option<u64>,
+}
+
+/// Returns the message for pipelines that have reached a limit of their prefix. `flag` raises the limit.
+pub(crate) fn prefix_limit_reached(prefix: &str, limit: &str, flag: &str) -> String {
+    format!(
+        "the pipelines {prefix}* have reached their limit of {limit} on this broker: delete one of them, or ask an \
+         administrator to raise the limit with `millstream limits set {prefix} {flag}`"
+    )
+}
+
 /// A limit outside the supported range.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{name} is {value}, but must be between {min} and {max}")]

@@ -28,8 +28,9 @@ pub use self::state::StateQueryError;
 use crate::clock::SharedClock;
 use crate::environment::Environment;
 use crate::inline::{DeadLetterSender, Inline, InlineSpec, RunningInline};
+use crate::limits::PrefixLimits;
 use crate::pipeline::{Pipeline, PipelineSpec, PluginSource, Problem};
-use crate::plugin::PluginLogs;
+use crate::plugin::{PluginLogs, Prefixes};
 use crate::runner::run_runner;
 use crate::stage::{
     AnyFactory, EventTime, PortFactory, RuntimeMetrics, StageEvent, StageShared, StageSpec, StageStatus, Tap,
@@ -57,6 +58,7 @@ pub struct Runtime {
     changes: tokio::sync::Mutex<()>,
     events: mpsc::Sender<StageEvent>,
     logs: Arc<PluginLogs>,
+    prefixes: Prefixes,
     /// None if plugins can't keep state.
     state: Option<StateBackend>,
     /// None if stages have no event time.
@@ -116,6 +118,7 @@ impl Runtime {
             inlines: Inlines::default(),
             changes: tokio::sync::Mutex::default(),
             events,
+            prefixes: Prefixes::default(),
             state: None,
             flows: None,
             event_receiver: Mutex::new(Some(event_receiver)),
@@ -132,6 +135,16 @@ impl Runtime {
     #[must_use]
     pub fn with_flows(self, flows: Arc<dyn Flows>) -> Self {
         Self { flows: Some(flows), ..self }
+    }
+
+    /// Replaces the limits of all prefixes of pipeline names. They take effect in running stages, too.
+    pub fn set_prefix_limits(&self, limits: &BTreeMap<String, PrefixLimits>) {
+        self.prefixes.set_limits(limits);
+        if let Some(backend) = &self.state {
+            let of_state =
+                limits.iter().filter_map(|(prefix, of)| Some((prefix.clone(), of.state_bytes_max?)));
+            backend.stores.budget().set_limits(of_state.collect());
+        }
     }
 
     /// Returns the events of the stages. There is one receiver: the second call returns none.
@@ -318,6 +331,7 @@ impl Runtime {
         let (clock, events, logs) = (Arc::clone(&self.clock), self.events.clone(), Arc::clone(&self.logs));
         let environment = self.environment.clone();
         let mut shared = StageShared::new(spec, &self.metrics, clock, events, logs, environment);
+        shared.prefixes = self.prefixes.of(&shared.spec.pipeline);
         shared.event_time = self.flows.clone().map(EventTime::new);
         Arc::new(match &self.state {
             Some(backend) => shared.with_state(backend),

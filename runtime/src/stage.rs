@@ -38,6 +38,7 @@ mod repartition;
 mod skipped;
 mod spec;
 mod stamps;
+mod state_limit;
 mod status;
 mod stored_name;
 mod tap;

@@ -10,6 +10,7 @@
 //! other nodes follow the changelog into local stores of their own.
 
 mod blocking;
+mod budget;
 mod call;
 mod changelog;
 mod changes;
@@ -24,7 +25,9 @@ mod key_survey;
 mod lookup;
 mod memory;
 mod partition;
+mod pool;
 mod port;
+mod prefix_limit;
 mod scan;
 mod size;
 mod stage_states;
@@ -34,8 +37,10 @@ mod table_part;
 mod table_rows;
 mod timer;
 
+pub use budget::StateBudget;
 pub use call::UsedFormats;
 pub use memory::MemoryStores;
+pub use pool::{MemoryLease, MemoryPool};
 pub use port::{
     Changelog, ChangelogBounds, ChangelogPart, Changelogs, EachEntry, EachValue, LocalStore, LocalStores,
     Placement, Saved, StateBackend, StateError, StoreChange, StoreSize, TopicEnds,

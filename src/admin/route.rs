@@ -57,6 +57,10 @@ pub(super) const APPROVE: Route =
     Route::post("/v1/pipelines/{pipeline}/plugins/{plugin}/approve", Needs::PipelineAndTopics);
 pub(super) const REJECT: Route = Route::post("/v1/pipelines/{pipeline}/plugins/{plugin}/reject", CHANGE);
 
+pub(super) const LIMITS: Route = Route::get("/v1/limits", DESCRIBE);
+pub(super) const SET_LIMITS: Route = Route::put("/v1/limits/{prefix}", ALTER);
+pub(super) const DELETE_LIMITS: Route = Route::delete("/v1/limits/{prefix}", ALTER);
+
 pub(super) const CLUSTER: Route = Route::get("/v1/cluster", DESCRIBE);
 pub(super) const START_MOVES: Route = Route::post("/v1/cluster/moves", ALTER);
 pub(super) const CANCEL_MOVES: Route = Route::delete("/v1/cluster/moves", ALTER);

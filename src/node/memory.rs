@@ -1,4 +1,4 @@
-//! The memory limit of this process.
+//! The memory of this process, and its limit.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,6 +12,17 @@ pub(super) fn of_process() -> Option<u64> {
     let limits = groups.lines().flat_map(limit_files).filter_map(of_group);
     let machine = fs::read_to_string("/proc/meminfo").unwrap_or_default();
     limits.chain(entry(&machine, "MemTotal:")).min()
+}
+
+/// Returns the memory that this process has, without what is swapped out.
+pub(super) fn resident() -> Option<u64> {
+    entry(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
+}
+
+/// Returns the default of `state.memory.bytes.max`.
+pub(super) fn state_bytes_default() -> u64 {
+    const BYTES_MAX: u64 = 1 << 30;
+    of_process().map_or(BYTES_MAX, |bytes| (bytes / 4).min(BYTES_MAX))
 }
 
 /// Returns the files with the memory limits of a group in `/proc/self/cgroup` and of the groups that contain it.

@@ -1,24 +1,32 @@
-//! The limit of open files. Each connection is an open file. A node that runs out of open files can't create a new
-//! segment, which takes its log dir offline.
+//! The limit of open files. Each connection is an open file, and so is each local store of state. A node that runs out of open
+//! files can't create a new segment, which takes its log dir offline.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Open files that are reserved for segments, plugins and the process that compiles a plugin.
 const RESERVED: u64 = 256;
+/// If files are short, local stores get this fraction (1/3) of those that are not reserved.
+const STORES_DIVISOR: u64 = 3;
 
-/// Raises the limit of this process as far as possible. Returns how many connections leave room for everything else,
-/// at most `wanted`.
-pub(super) fn connections_max(wanted: i32) -> i32 {
+/// The numbers of connections and of open local stores that leave room for everything else.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct OpenFiles {
+    pub(super) connections_max: i32,
+    pub(super) stores_max: usize,
+}
+
+/// Raises the limit of this process as far as possible, and divides it. `wanted` is the most connections.
+pub(super) fn divide(wanted: i32) -> OpenFiles {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, ..limit };
     // If this fails, the limit stays as it is.
     let _ = setrlimit(Resource::Nofile, raised);
     let files = getrlimit(Resource::Nofile).current;
-    let possible = possible(files, wanted);
-    if possible < wanted {
+    let possible = possible(files.unwrap_or(u64::MAX), wanted);
+    if possible.connections_max < wanted {
         tracing::warn!(
             open_files = files,
-            max_connections = possible,
+            max_connections = possible.connections_max,
             "the limit of open files is too low for max.connections = {wanted}: raise it, or fewer \
              connections are accepted"
         );
@@ -26,24 +34,29 @@ pub(super) fn connections_max(wanted: i32) -> i32 {
     possible
 }
 
-fn possible(files: Option<u64>, wanted: i32) -> i32 {
-    let Some(files) = files else { return wanted };
-    // At least one client can connect, however low the limit is.
-    let room = files.saturating_sub(RESERVED).max(files / 2).max(1);
-    i32::try_from(room).map_or(wanted, |room| room.min(wanted))
+fn possible(files: u64, wanted: i32) -> OpenFiles {
+    // At least one client can connect, and one store can be open, however low the limit is.
+    let room = files.saturating_sub(RESERVED).max(files / 2).max(2);
+    let connections = (room - (room / STORES_DIVISOR).max(1)).min(wanted.unsigned_abs().into());
+    OpenFiles {
+        connections_max: i32::try_from(connections).unwrap_or(wanted),
+        stores_max: usize::try_from(room - connections).unwrap_or(usize::MAX),
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{connections_max, possible};
+    use super::{OpenFiles, divide, possible};
 
     #[test]
-    fn connections_leave_files_for_the_rest() {
-        assert_eq!(possible(None, 10_000), 10_000);
-        assert_eq!(possible(Some(1 << 40), 10_000), 10_000);
-        assert_eq!(possible(Some(1024), 10_000), 768);
-        assert_eq!(possible(Some(100), 10_000), 50);
-        assert_eq!(possible(Some(0), 10_000), 1);
-        assert!(connections_max(10) <= 10);
+    fn connections_and_stores_leave_files_for_the_rest() {
+        let both = |connections_max, stores_max| OpenFiles { connections_max, stores_max };
+        assert_eq!(possible(u64::MAX, 10_000).connections_max, 10_000);
+        assert_eq!(possible(65_536, 10_000), both(10_000, 55_280));
+        assert_eq!(possible(1024, 10_000), both(512, 256));
+        assert_eq!(possible(1024, 100), both(100, 668));
+        assert_eq!(possible(100, 10_000), both(34, 16));
+        assert_eq!(possible(0, 10_000), both(1, 1));
+        assert!(divide(10).connections_max <= 10);
     }
 }

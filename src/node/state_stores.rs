@@ -5,20 +5,28 @@
 //! topic is deleted, and the runtime reads the changelog from its beginning.
 
 mod file;
+mod files;
+mod metrics;
 mod store;
 #[cfg(test)]
 mod tests;
+mod upkeep;
 
 use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Once};
 
 use millstream_runtime::clock::SharedClock;
-use millstream_runtime::state::{Changelog, LocalStore, LocalStores, StateError, TABLE_SEPARATOR};
+use millstream_runtime::state::{
+    Changelog, LocalStore, LocalStores, StateBudget, StateError, TABLE_SEPARATOR,
+};
 
 use self::file::CopyOf;
+use self::files::Files;
 use self::store::Store;
+use super::allocator;
 
 /// Compaction keeps the tombstones of a changelog for this time: `delete.retention.ms`.
 pub(super) const TOMBSTONES_KEPT_MS: i64 = 7 * 24 * 60 * 60 * 1000;
@@ -27,19 +35,29 @@ pub(super) const TOMBSTONES_KEPT_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 const SEPARATOR: char = '+';
 const EXTENSION: &str = ".redb";
 
+const FULL_DISK_REMEDY: &str = "free space on that disk, or enlarge it";
+
 pub(super) struct StateStores {
     dir: PathBuf,
     clock: SharedClock,
+    budget: Arc<StateBudget>,
+    files: Arc<Files>,
+    /// A node without state leaves the allocator as it is.
+    first_open: Once,
 }
 
 impl StateStores {
-    pub(super) fn new(data_dir: &Path, clock: SharedClock) -> Self {
-        Self { dir: data_dir.join("state"), clock }
+    /// The stores share `memory_bytes_max` of memory, and no more than `open_max` of their files stay open.
+    pub(super) fn new(data_dir: &Path, memory_bytes_max: u64, open_max: usize, clock: SharedClock) -> Self {
+        let budget = Arc::new(StateBudget::new(memory_bytes_max));
+        let files = Arc::new(Files::new(Arc::clone(budget.caches()), open_max));
+        Self { dir: data_dir.join("state"), clock, budget, files, first_open: Once::new() }
     }
 
     /// Deletes the files of all stages but those for which `is_needed` returns true. It gets the names of the pipeline
     /// and of the stage. None of the deleted stores may be open.
     pub(super) fn retain(&self, is_needed: impl Fn(&str, &str) -> bool) {
+        self.budget.forget_stages(|pipeline, stage| !is_needed(pipeline, stage));
         if let Err(error) = self.try_retain(is_needed) {
             tracing::warn!(dir = %self.dir.display(), %error, "can't delete the state of stages that are gone");
         }
@@ -69,16 +87,21 @@ impl StateStores {
 
 impl LocalStores for StateStores {
     fn open(&self, of: &Changelog, topic_id: &str) -> Result<Box<dyn LocalStore>, StateError> {
+        self.first_open.call_once(allocator::limit_kept_memory);
         let created = DirBuilder::new().recursive(true).mode(0o700).create(&self.dir);
         created.map_err(|error| {
             StateError::Unavailable(format!("can't create {}: {error}", self.dir.display()))
         })?;
         let copy_of = CopyOf { topic_id: topic_id.to_owned(), partition: of.partition };
-        Ok(Box::new(Store::open(self.path(of), copy_of, self.clock.wall_ms())?))
+        Ok(Box::new(Store::open(self.path(of), copy_of, &self.files, self.clock.wall_ms())?))
     }
 
     fn remove(&self, of: &Changelog) -> Result<(), StateError> {
         store::delete(&self.path(of))
+    }
+
+    fn budget(&self) -> &Arc<StateBudget> {
+        &self.budget
     }
 }
 

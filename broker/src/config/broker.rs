@@ -77,6 +77,8 @@ config_table! {
         "A directory whose files PIPELINE/PLUGIN.wasm are deployed when they change. By default, there is none.";
 
     // Connections and requests.
+    state_memory_bytes_max: Option<i64>, "state.memory.bytes.max" = null, Valid::AtLeast(1_048_576), Served, [],
+        "The most memory for the state and tables of all stages together: caches, changes that are not yet on disk, and Bloom filters. By default, this is a quarter of the memory that this process may have, and at most 1 GiB.";
     socket_request_max_bytes: i32, "socket.request.max.bytes" = "104857600", Valid::AtLeast(1), Served, [],
         "The largest request that is read from a connection.";
     queued_max_request_bytes: i64, "queued.max.request.bytes" = "50331648", Valid::AtLeast(-1), Served, [],

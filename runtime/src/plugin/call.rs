@@ -84,7 +84,7 @@ pub(super) fn classify(
     let stderr_tail = stderr_tail.map(|words| state.mask(&words));
     match (failure, denied) {
         (Some(error), denied) => crash(&error, stderr_tail, denied, budget),
-        (None, Some(Denied::ByNode { limit_bytes })) => PluginError::NodeMemory { limit_bytes },
+        (None, Some(Denied::Shared(limit))) => PluginError::NodeMemory { limit },
         (None, _) => PluginError::Timeout { budget },
     }
 }
@@ -98,7 +98,7 @@ pub(crate) fn crash(
 ) -> PluginError {
     match denied {
         // This also applies if the call timed out: a garbage collector that finds nothing to free uses up the time.
-        Some(Denied::ByNode { limit_bytes }) => return PluginError::NodeMemory { limit_bytes },
+        Some(Denied::Shared(limit)) => return PluginError::NodeMemory { limit },
         _ if matches!(error.downcast_ref::<Trap>(), Some(Trap::Interrupt)) => {
             return PluginError::Timeout { budget };
         }

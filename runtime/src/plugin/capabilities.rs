@@ -10,6 +10,7 @@ use super::bindings::imports::{config, metrics, secrets};
 use super::expected::Expected;
 use super::host::HostState;
 use super::metrics::{MetricError, PluginMetrics};
+use super::prefixes::PipelinePrefixes;
 use crate::environment::Environment;
 use crate::grants::Grants;
 
@@ -20,12 +21,14 @@ pub struct Capabilities {
     pub(crate) environment: Environment,
     pub(crate) metrics: Arc<PluginMetrics>,
     pub(crate) expected: Arc<Expected>,
+    pub(crate) prefixes: PipelinePrefixes,
 }
 
 impl Capabilities {
     /// Creates capabilities whose metrics are not exported, for the trial of a plugin.
     pub fn for_trial(grants: Grants, environment: Environment) -> Self {
-        Self { grants, environment, metrics: Arc::new(PluginMetrics::unexported()), expected: Arc::default() }
+        let metrics = Arc::new(PluginMetrics::unexported());
+        Self { grants, environment, metrics, expected: Arc::default(), prefixes: PipelinePrefixes::default() }
     }
 }
 

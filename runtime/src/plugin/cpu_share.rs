@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use super::prefixes::PipelinePrefixes;
+
 /// Maximum credit that an idle plugin accumulates.
 const SAVED_MAX: Duration = Duration::from_secs(1);
 /// Additional wait of a plugin in debt: a few long waits are better than a short one for every batch.
@@ -17,57 +19,74 @@ const SLICE: Duration = Duration::from_millis(50);
 #[derive(Default)]
 pub(crate) struct CpuAccounts(Mutex<BTreeMap<(String, u32), Arc<CpuAccount>>>);
 
-/// The processor account that all instances of one version share.
-pub(crate) struct CpuAccount(Mutex<CpuShare>);
+/// The processor account that all instances of one version share. The prefixes of its pipeline pay, too.
+pub(crate) struct CpuAccount {
+    share: Mutex<CpuShare>,
+    prefixes: PipelinePrefixes,
+}
 
 impl CpuAccounts {
     /// Returns the account of `version`, which may use `percent` percent of a core.
-    pub(crate) fn of(&self, version: String, percent: u32, now: Duration) -> Arc<CpuAccount> {
+    pub(crate) fn of(
+        &self,
+        version: String,
+        percent: u32,
+        prefixes: &PipelinePrefixes,
+        now: Duration,
+    ) -> Arc<CpuAccount> {
         let mut accounts = self.0.lock().expect("no code panics while it holds this lock");
         // An account with full credit is the same as a new one, so it can be dropped.
         accounts.retain(|_, account| Arc::strong_count(account) > 1 || !account.is_as_new(now));
         let account = accounts.entry((version, percent));
-        Arc::clone(account.or_insert_with(|| Arc::new(CpuAccount::new(percent))))
+        Arc::clone(account.or_insert_with(|| {
+            Arc::new(CpuAccount { prefixes: prefixes.clone(), ..CpuAccount::new(percent) })
+        }))
     }
 }
 
 impl CpuAccount {
     pub(super) fn new(percent: u32) -> Self {
-        Self(Mutex::new(CpuShare { percent, paid: Duration::ZERO }))
+        Self { share: Mutex::new(CpuShare::new(percent)), prefixes: PipelinePrefixes::default() }
     }
 
     /// Adds `cpu` of processor time, computed since `began`, to the debt.
     pub(crate) fn charge(&self, began: Duration, cpu: Duration) {
-        self.0.lock().expect("no code panics while it holds this lock").charge(began, cpu);
+        self.share.lock().expect("no code panics while it holds this lock").charge(began, cpu);
+        self.prefixes.charge(began, cpu);
     }
 
     /// Returns the time until which the next call must wait, or `None` if the plugin has no debt.
     pub(crate) fn owed_until(&self, now: Duration) -> Option<Duration> {
-        self.0.lock().expect("no code panics while it holds this lock").owed_until(now)
+        let own = self.share.lock().expect("no code panics while it holds this lock").owed_until(now);
+        own.max(self.prefixes.owed_until(now))
     }
 
     fn is_as_new(&self, now: Duration) -> bool {
-        let share = self.0.lock().expect("no code panics while it holds this lock");
+        let share = self.share.lock().expect("no code panics while it holds this lock");
         share.paid.saturating_add(SAVED_MAX) <= now
     }
 }
 
 /// The accounting itself, without a lock or a clock.
 #[derive(Debug)]
-struct CpuShare {
+pub(super) struct CpuShare {
     /// Percent of one core.
-    percent: u32,
+    pub(super) percent: u32,
     /// Time at which everything computed so far is paid off.
     paid: Duration,
 }
 
 impl CpuShare {
-    fn charge(&mut self, began: Duration, cpu: Duration) {
+    pub(super) fn new(percent: u32) -> Self {
+        Self { percent, paid: Duration::ZERO }
+    }
+
+    pub(super) fn charge(&mut self, began: Duration, cpu: Duration) {
         let price = cpu.saturating_mul(100) / self.percent.max(1);
         self.paid = self.paid.max(began.saturating_sub(SAVED_MAX)).saturating_add(price);
     }
 
-    fn owed_until(&self, now: Duration) -> Option<Duration> {
+    pub(super) fn owed_until(&self, now: Duration) -> Option<Duration> {
         (self.paid > now).then(|| self.paid.saturating_add(SLICE))
     }
 }
@@ -80,15 +99,11 @@ mod tests {
         Duration::from_millis(ms)
     }
 
-    fn share(percent: u32) -> CpuShare {
-        CpuShare { percent, paid: Duration::ZERO }
-    }
-
     /// A plugin that computes whenever it is allowed to gets its share and no more, however long its calls are.
     #[test]
     fn a_plugin_gets_its_share_of_the_processor_and_no_more() {
         for (percent, call) in [(20, 10), (20, 3000), (1, 5), (50, 400), (100, 100)] {
-            let mut share = share(percent);
+            let mut share = CpuShare::new(percent);
             // The last use was long ago.
             let begun = ms(1_000_000);
             let (mut now, mut computed) = (begun, Duration::ZERO);
@@ -114,7 +129,7 @@ mod tests {
     /// Several instances cannot get more than the share of one account.
     #[test]
     fn instances_share_one_account() {
-        let mut share = share(200);
+        let mut share = CpuShare::new(200);
         (0..4).for_each(|_| share.charge(ms(10_000), ms(1000)));
         // 4 s at two cores are 2 s, of which 1 s was saved.
         assert_eq!(share.owed_until(ms(10_999)), Some(ms(11_000) + SLICE));
@@ -125,7 +140,9 @@ mod tests {
     #[test]
     fn each_version_has_its_account_and_keeps_its_debts() {
         let accounts = CpuAccounts::default();
-        let of = |version: &str, percent, now| accounts.of(version.to_owned(), percent, now);
+        let of = |version: &str, percent, now| {
+            accounts.of(version.to_owned(), percent, &PipelinePrefixes::default(), now)
+        };
         let stable = of("a@1", 1, ms(5000));
         stable.charge(ms(5000), ms(600));
         assert_eq!(of("a@2", 1, ms(5001)).owed_until(ms(5001)), None);

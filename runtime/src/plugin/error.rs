@@ -5,6 +5,7 @@ use std::time::Duration;
 use rustix::io::Errno;
 use wasmtime::PoolConcurrencyLimitError;
 
+use crate::limits::prefix_limit_reached;
 use crate::outputs::OutputError;
 
 /// The reason why a batch was not transformed. After any error except `Retry` and `Stop` the instance is gone.
@@ -23,9 +24,9 @@ pub enum PluginError {
     StartTimeout { budget: Duration },
     #[error("the plugin wanted more than its {limit_bytes} bytes of memory (memory_bytes_max)")]
     MemoryLimit { limit_bytes: u64 },
-    /// The plugin is not to blame: it works again as soon as the node has free memory.
-    #[error("the plugins of this node have used up the {limit_bytes} bytes of plugin.memory.bytes.max")]
-    NodeMemory { limit_bytes: u64 },
+    /// The plugin is not to blame: it works again as soon as the node has free memory for it.
+    #[error("{limit}")]
+    NodeMemory { limit: SharedMemory },
     /// The plugin is not to blame: its state can't be read now.
     #[error("the plugin's state can't be read: {reason}")]
     State { reason: String },
@@ -35,6 +36,19 @@ pub enum PluginError {
     Retry(String),
     #[error("the plugin stopped the stage: {0}")]
     Stop(String),
+}
+
+/// A limit on the memory of several plugins together, which they have reached.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum SharedMemory {
+    #[error("the plugins of this node have used up the {bytes_max} bytes of plugin.memory.bytes.max")]
+    Node { bytes_max: u64 },
+    #[error("{}", prefix_limit_reached(.prefix, &memory_limit(.bytes_max), "--memory SIZE"))]
+    Prefix { prefix: String, bytes_max: u64 },
+}
+
+fn memory_limit(bytes_max: &impl std::fmt::Display) -> String {
+    format!("{bytes_max} bytes of memory")
 }
 
 impl PluginError {

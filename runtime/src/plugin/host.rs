@@ -8,8 +8,10 @@ use wasmtime_wasi::{WasiCtx, WasiCtxBuilder, WasiCtxView, WasiView};
 
 use super::bindings;
 use super::capabilities::Capabilities;
+use super::error::SharedMemory;
 use super::instance::InstanceConfig;
 use super::log::{GuardedLog, LogLevel};
+use super::prefixes::PipelinePrefixes;
 use super::state::{self, InstanceState};
 use super::stdio::PluginStdio;
 use super::store::StoreData;
@@ -41,7 +43,7 @@ pub(crate) struct HostState {
 impl HostState {
     pub(crate) fn new(memory: &Arc<MemoryBudget>, config: InstanceConfig, ticks: Ticks) -> Self {
         let InstanceConfig { config, limits, log, clock, names: _, capabilities } = config;
-        let limiter = Limiter::new(&limits, memory);
+        let limiter = Limiter::new(&limits, memory, capabilities.prefixes.clone());
         let wall_clock = WallClock(Arc::clone(&clock));
         let log = Arc::new(Mutex::new(GuardedLog::new(log, clock, limits.log_lines_per_second_max)));
         let stdout = PluginStdio::new(Arc::clone(&log), LogLevel::Info);
@@ -132,24 +134,20 @@ pub(crate) struct Limiter {
     memory_bytes: u64,
     table_elements_max: usize,
     node: Arc<MemoryBudget>,
+    prefixes: PipelinePrefixes,
     is_starting: bool,
     denied: Option<Denied>,
 }
 
 /// The limit that refused an instance's memory request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Denied {
-    ByPlugin {
-        limit_bytes: u64,
-    },
-    /// The limit of all plugins of the node together.
-    ByNode {
-        limit_bytes: u64,
-    },
+    ByPlugin { limit_bytes: u64 },
+    Shared(SharedMemory),
 }
 
 impl Limiter {
-    pub(super) fn new(limits: &PluginLimits, node: &Arc<MemoryBudget>) -> Self {
+    pub(super) fn new(limits: &PluginLimits, node: &Arc<MemoryBudget>, prefixes: PipelinePrefixes) -> Self {
         // Waiting cannot help if a plugin needs more than the node's whole budget, so the plugin's own limit is
         // lowered to it.
         let memory_bytes_max = limits.memory_bytes_max.min(node.bytes_max());
@@ -158,6 +156,7 @@ impl Limiter {
             memory_bytes: 0,
             table_elements_max: limits.table_elements_max as usize,
             node: Arc::clone(node),
+            prefixes,
             is_starting: true,
             denied: None,
         }
@@ -191,6 +190,7 @@ impl Limiter {
 impl Drop for Limiter {
     fn drop(&mut self) {
         self.node.give_back(self.memory_bytes);
+        self.prefixes.give_back_memory(self.memory_bytes);
     }
 }
 
@@ -206,8 +206,15 @@ impl ResourceLimiter for Limiter {
             self.denied = Some(Denied::ByPlugin { limit_bytes: self.memory_bytes_max });
             return Ok(false);
         }
+        if let Err(limit) = self.prefixes.take_memory(grown) {
+            // The call ends here, so that the plugin can't answer the refusal by dropping a record.
+            let error = wasmtime::Error::msg(limit.to_string());
+            self.denied = Some(Denied::Shared(limit));
+            return Err(error);
+        }
         if !self.node.take(grown, self.is_starting) {
-            self.denied = Some(Denied::ByNode { limit_bytes: self.node.bytes_max() });
+            self.prefixes.give_back_memory(grown);
+            self.denied = Some(Denied::Shared(SharedMemory::Node { bytes_max: self.node.bytes_max() }));
             return Ok(false);
         }
         self.memory_bytes = total;
@@ -236,7 +243,11 @@ mod tests {
     use super::*;
 
     fn limiter(memory_bytes_max: u64, node: &Arc<MemoryBudget>) -> Limiter {
-        Limiter::new(&PluginLimits { memory_bytes_max, ..PluginLimits::default() }, node)
+        Limiter::new(
+            &PluginLimits { memory_bytes_max, ..PluginLimits::default() },
+            node,
+            PipelinePrefixes::default(),
+        )
     }
 
     #[test]
@@ -257,7 +268,7 @@ mod tests {
         second.started();
         assert!(first.memory_growing(0, 100, None).unwrap());
         assert!(!second.memory_growing(0, 60, None).unwrap());
-        assert_eq!(second.take_denied(), Some(Denied::ByNode { limit_bytes: 150 }));
+        assert_eq!(second.take_denied(), Some(Denied::Shared(SharedMemory::Node { bytes_max: 150 })));
         assert!(second.memory_growing(0, 50, None).unwrap());
         drop(first);
         assert_eq!(node.bytes(), 50);
@@ -279,7 +290,7 @@ mod tests {
         assert!(!starting.memory_growing(20, 21, None).unwrap());
         starting.started();
         assert!(!starting.memory_growing(20, 21, None).unwrap());
-        assert_eq!(starting.take_denied(), Some(Denied::ByNode { limit_bytes: 160 }));
+        assert_eq!(starting.take_denied(), Some(Denied::Shared(SharedMemory::Node { bytes_max: 160 })));
     }
 
     #[test]

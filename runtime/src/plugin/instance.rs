@@ -302,9 +302,9 @@ fn returned_answer(
     // A plugin that survives a refused memory request reports the failure in one of these ways.
     if let Call::Returned(answer) = &returned
         && !answer.as_ref().is_ok_and(|answer| answer.rejected().is_empty())
-        && let Some(Denied::ByNode { limit_bytes }) = store.data_mut().host_mut().limiter.take_denied()
+        && let Some(Denied::Shared(limit)) = store.data_mut().host_mut().limiter.take_denied()
     {
-        return Err(PluginError::NodeMemory { limit_bytes });
+        return Err(PluginError::NodeMemory { limit });
     }
     let shown = |message: &str| cut(&store.data().host().mask(message));
     match returned {

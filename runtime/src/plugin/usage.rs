@@ -43,7 +43,7 @@ pub struct UsageStatus {
     pub records_out: u64,
     /// Processor time of the calls.
     pub cpu_us: u64,
-    /// Total time that instances have waited because of `cpu_percent_max`.
+    /// Total time that instances have waited because of `cpu_percent_max`, their own or that of a prefix.
     pub throttled_us: u64,
     /// Present number of instances, and their memory.
     pub instances: u64,
@@ -150,7 +150,8 @@ impl InstanceUsage {
     pub(crate) async fn pay(&self, clock: &SharedClock) {
         let mut now = clock.monotonic();
         while let Some(until) = self.owed_until(now) {
-            while now < until {
+            // A changed limit of a prefix ends the debt early.
+            while now < until && self.owed_until(now).is_some() {
                 let before = now;
                 tokio::time::sleep(until.saturating_sub(now).min(CLOCK_CHECK_INTERVAL)).await;
                 now = clock.monotonic();

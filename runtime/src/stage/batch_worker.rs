@@ -310,7 +310,7 @@ impl BatchWorker {
         if retries + crashes + memory_waits > 0 {
             self.shared.set_state(StageState::Running);
         }
-        Ok(())
+        self.wait_for_state_room(input.partition).await.map_err(Unmapped::Halt)
     }
 
     /// Waits while a plugin of the partition's chain has used up its share of the processor. Another version ends the
@@ -330,13 +330,13 @@ impl BatchWorker {
     }
 
     /// Waits before another attempt. The results of earlier batches are sent first.
-    async fn wait(&mut self, reason: String, time: Duration) -> Result<(), Halt> {
+    pub(super) async fn wait(&mut self, reason: String, time: Duration) -> Result<(), Halt> {
         self.send_unit(None).await;
         self.shared.set_state(StageState::Waiting { reason });
         self.finish.run_until_cancelled(tokio::time::sleep(time)).await.ok_or(Halt::Asked)
     }
 
-    /// Waits because other plugins use all of the node's plugin memory. Neither this plugin nor its records are to
+    /// Waits because the plugins of the node, or of a prefix, use all of their memory. Neither this plugin nor its records are to
     /// blame.
     pub(super) async fn wait_for_memory(
         &mut self,

@@ -150,6 +150,11 @@ impl Chain {
         }
     }
 
+    /// Returns the changes of state of the last batch.
+    pub(super) fn changes(&self) -> Option<&StateChanges> {
+        self.changes.as_ref()
+    }
+
     pub(crate) fn last_name(&self) -> Option<String> {
         self.links.last().map(|link| link.name.clone())
     }
@@ -210,6 +215,10 @@ impl Chain {
                 break;
             }
             let link = &mut self.links[index];
+            // Memory never shrinks, so only a new instance can keep to a limit that was lowered.
+            if let Err(limit) = link.config.capabilities.prefixes.check_memory() {
+                return Err((index, PluginError::NodeMemory { limit }));
+            }
             let current = self.derived.as_ref().unwrap_or(input);
             link.lines.begin(current);
             let states = self.states.as_ref().filter(|(with_state, _)| *with_state == index);

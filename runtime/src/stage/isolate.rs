@@ -30,6 +30,7 @@ impl BatchWorker {
             let chain = self.chains.of_mut(input.partition);
             let (plugin, error) = match chain.transform(&part).await {
                 Ok(()) => {
+                    self.wait_for_state_room(input.partition).await?;
                     let rejected =
                         self.append(topology, &part).map_err(|failure| at(failure.into(), &part))?;
                     self.end_part(input, &range, &part, rejected).await;

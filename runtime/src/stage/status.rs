@@ -21,8 +21,8 @@ use crate::environment::Environment;
 use crate::grants::RunnerKind;
 use crate::outputs::cut;
 use crate::plugin::{
-    Capabilities, CpuAccount, CpuAccounts, InstanceConfig, LineOrigin, PluginLog, PluginLogs, PluginMetrics,
-    PluginUsage, UsageStatus,
+    Capabilities, CpuAccount, CpuAccounts, InstanceConfig, LineOrigin, PipelinePrefixes, PluginLog,
+    PluginLogs, PluginMetrics, PluginUsage, UsageStatus,
 };
 use crate::state::{KeyCheck, StageStates, StateBackend};
 
@@ -208,6 +208,8 @@ pub(crate) struct StageShared {
     /// Usage counters, by the plugin's index in the chain.
     usages: Vec<Arc<PluginUsage>>,
     cpu_accounts: CpuAccounts,
+    /// The limits that its plugins share with those of other pipelines.
+    pub(crate) prefixes: PipelinePrefixes,
     /// The state of its partitions, if a plugin keeps any.
     pub(crate) states: Option<Arc<StageStates>>,
     /// None if the stage commits no notes about time.
@@ -264,6 +266,7 @@ impl StageShared {
             taps: Arc::default(),
             usages,
             cpu_accounts: CpuAccounts::default(),
+            prefixes: PipelinePrefixes::default(),
             states: None,
             event_time: None,
             key_check: None,
@@ -387,7 +390,7 @@ impl StageShared {
     /// Returns the processor account of a plugin version.
     pub(crate) fn cpu_account(&self, plugin: &StagePlugin) -> Arc<CpuAccount> {
         let percent = plugin.limits.cpu_percent_max;
-        self.cpu_accounts.of(plugin.label(), percent, self.clock.monotonic())
+        self.cpu_accounts.of(plugin.label(), percent, &self.prefixes, self.clock.monotonic())
     }
 
     pub(crate) fn forget_rollback(&self) {
@@ -402,6 +405,7 @@ impl StageShared {
             environment: self.environment.clone(),
             metrics: Arc::clone(&self.plugin_metrics[index]),
             expected: self.warnings.expected_by(index, plugin),
+            prefixes: self.prefixes.clone(),
         };
         let mut config = plugin.instance_config(&self.spec, &self.clock, capabilities);
         config.log = self.keep_lines(plugin, config.log);
@@ -476,6 +480,9 @@ impl StageShared {
             self.event_time.as_ref().map(EventTime::status).unwrap_or_default();
         let (mut warnings, refuted_warnings) = self.warnings.list(&deployment.plugins);
         warnings.extend(self.key_check.as_ref().and_then(|check| check.warning()));
+        warnings.extend(self.states.as_ref().and_then(|states| states.warning()));
+        warnings
+            .extend(self.prefixes.cpu_warning(self.clock.monotonic()).filter(|_| !self.usages.is_empty()));
         StageStatus {
             pipeline: spec.pipeline.clone(),
             stage: spec.name.clone(),

@@ -145,6 +145,8 @@ impl BatchWorker {
         self.checked = self.moment();
         for partition in self.owned.partitions() {
             let Some(state) = self.state_of(partition) else { continue };
+            // The node's budget counts changes from here on, even if the partition gets no more records.
+            state.settle();
             state.advance(self.checked.time);
             if let Some(flush) = self.checked.flush {
                 self.flush(&topology, &state, flush).await?;

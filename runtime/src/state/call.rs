@@ -87,6 +87,11 @@ impl StateChanges {
         self.state.changelog()
     }
 
+    /// Returns the reason why the changes have to wait, if a prefix of the pipeline has no room for them. Blocks.
+    pub(crate) fn lack_of_room(&self) -> Result<Option<String>, StateError> {
+        self.state.lack_of_room(&self.changes)
+    }
+
     /// Returns the keys that the call has looked up in a table that [`StateCall::noting`] has named.
     pub(super) fn looked_up(&self, table: &str) -> &[Vec<u8>] {
         self.looked_up.get(table).map_or(&[][..], |(keys, _)| keys)

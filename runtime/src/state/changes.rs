@@ -193,6 +193,11 @@ impl Changes {
     pub(crate) fn bytes(&self) -> usize {
         self.used + self.len() * OVERHEAD_BYTES
     }
+
+    /// Returns about the memory that the changes take, with the values that they have replaced.
+    pub(super) fn held_bytes(&self) -> u64 {
+        (self.buffer.len() + self.len() * OVERHEAD_BYTES) as u64
+    }
 }
 
 /// The table uses both the lowest and the highest bits of a hash.

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use super::blocking::blocking;
+use super::budget::StateBudget;
 use super::changelog::Form;
 use super::copy::{LocalCopy, Progress};
 use super::port::{Changelog, ChangelogBounds, Changelogs, StateBackend, StateError};
@@ -43,6 +44,10 @@ impl Copies {
         &self.backend.changelogs
     }
 
+    pub(super) fn budget(&self) -> &StateBudget {
+        self.backend.stores.budget()
+    }
+
     /// Returns a copy with all records that were committed when this was called. Waits for open transactions to end.
     pub(super) async fn open(
         &self,
@@ -73,7 +78,9 @@ impl Copies {
                         copy.fail(StateError::Damaged(format!("the copy of {} is out of date", of.topic)));
                         stores.remove(&of)?;
                     }
-                    Arc::new(LocalCopy::open(&*stores, &of, form, &bounds, &clock)?)
+                    let copy = Arc::new(LocalCopy::open(&*stores, &of, form, &bounds, &clock)?);
+                    copy.account.set_copy(&copy);
+                    copy
                 }
             };
             *place = Some(OpenCopy { copy: Arc::clone(&copy), used_at: clock.monotonic() });
@@ -98,7 +105,14 @@ impl Copies {
     /// Deletes the local store of a partition, unless it is open.
     pub(super) async fn remove(&self, of: Changelog) -> Result<(), StateError> {
         let (place, stores) = (self.place(&of).lock_owned().await, Arc::clone(&self.backend.stores));
-        blocking(move || if place.is_none() { stores.remove(&of) } else { Ok(()) }).await
+        blocking(move || {
+            if place.is_none() {
+                stores.remove(&of)?;
+                stores.budget().forget(&of);
+            }
+            Ok(())
+        })
+        .await
     }
 
     fn place(&self, of: &Changelog) -> Place {

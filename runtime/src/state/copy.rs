@@ -4,12 +4,16 @@
 //! All functions but the async ones may block.
 
 use std::ops::{ControlFlow, Range};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use millstream_record::RecordBatch;
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::blocking::blocking;
+use super::budget::{OpenAccount, StateBudget};
 use super::changelog::{Form, decode};
 use super::changes::Changes;
 use super::entry::Entry;
@@ -20,12 +24,16 @@ use super::port::{
     Changelog, ChangelogBounds, ChangelogPart, Changelogs, LocalStore, LocalStores, Saved, StateError,
     StoreSize,
 };
+use super::prefix_limit::{growth, lack_of_room};
 use super::scan::scan;
 use crate::clock::SharedClock;
 
-/// Memory of changes after which they are written to the local store, and their largest age.
-const UNSAVED_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// The age of changes after which they are written to the local store.
 const UNSAVED_MS_MAX: i64 = 10_000;
+/// A part of a topic with this many bytes is a sign of a backlog.
+const BACKLOG_BYTES: usize = 256 * 1024;
+/// A read that takes longer waits for new records, and lets another reader have its turn.
+const BACKLOG_READ_TIME_MAX: Duration = Duration::from_millis(100);
 /// The number of unsaved changes up to which the reported size includes them. Each costs a look-up.
 const MEASURED_CHANGES_MAX: usize = 4096;
 /// A local store is written at this interval even without changes, because an old one is not continued.
@@ -44,8 +52,11 @@ pub(super) struct LocalCopy {
     clock: SharedClock,
     /// Also locked while a scan reads the disk.
     memory: Mutex<Memory>,
-    /// The size of the local store.
-    size: Mutex<StoreSize>,
+    pub(super) account: OpenAccount,
+    /// True if the last part that was read was large.
+    has_backlog: AtomicBool,
+    /// The reason why the last part of a table was not added.
+    held_back: Mutex<Option<String>>,
     /// The size of the plugin's keys in the local store; none until it is asked for. Changes only while `writing` is held.
     plugin_size: Mutex<Option<StoreSize>>,
     filter: KeyFilter,
@@ -92,7 +103,7 @@ impl LocalCopy {
     ) -> Result<Self, StateError> {
         // Earlier releases have stored tables without timestamps. Neither they nor this one continue the other's stores.
         let id = format!("{}{}", bounds.topic_id, if form == Form::Table { "/rows" } else { "" });
-        let open = || Self::new(of.clone(), form, bounds, stores.open(of, &id)?, clock);
+        let open = || Self::new(of.clone(), form, bounds, stores.open(of, &id)?, stores.budget(), clock);
         match open() {
             Ok(copy) if copy.can_continue(bounds) => return Ok(copy),
             Ok(_) | Err(StateError::Damaged(_)) => {}
@@ -107,9 +118,11 @@ impl LocalCopy {
         form: Form,
         bounds: &ChangelogBounds,
         store: Box<dyn LocalStore>,
+        budget: &Arc<StateBudget>,
         clock: &SharedClock,
     ) -> Result<Self, StateError> {
-        let (saved, size) = (store.saved()?, Mutex::new(store.size()?));
+        let saved = store.saved()?;
+        let account = budget.open_account(&of, store.size()?);
         let next_offset = saved.map_or(bounds.start_offset, |saved| saved.next_offset);
         let (recent, saving) = (Changes::default(), Arc::default());
         let memory = Mutex::new(Memory { recent, saving, saved, next_offset, failure: None });
@@ -121,7 +134,9 @@ impl LocalCopy {
             store,
             clock,
             memory,
-            size,
+            account,
+            has_backlog: AtomicBool::new(false),
+            held_back: Mutex::default(),
             plugin_size: Mutex::default(),
             filter: KeyFilter::default(),
             writing: Mutex::default(),
@@ -150,7 +165,10 @@ impl LocalCopy {
     /// Makes all later reads fail with this error, and keeps the copy from being written. An earlier failure stays.
     /// Returns the failure that reads get.
     pub(super) fn fail(&self, error: StateError) -> StateError {
-        self.lock().failure.get_or_insert(error).clone()
+        let mut memory = self.lock();
+        let failure = memory.failure.get_or_insert(error).clone();
+        self.count_unsaved(&memory);
+        failure
     }
 
     /// Returns the reason why the copy must be built again.
@@ -214,22 +232,82 @@ impl LocalCopy {
         changelogs: &dyn Changelogs,
         from: i64,
     ) -> Result<i64, StateError> {
-        let (part, copy) = (changelogs.read(&self.of, from).await, Arc::clone(self));
+        let (part, turn) = self.read_in_turn(changelogs, from).await;
+        let copy = Arc::clone(self);
         blocking(move || {
+            let _turn = turn;
             if let Err(damaged @ StateError::Damaged(_)) = &part {
                 copy.fail(damaged.clone());
             }
-            if copy.unsaved_bytes() >= UNSAVED_BYTES_MAX {
+            let part = part?;
+            if !part.batches.is_empty() {
                 // Plugins must not go on with a table that has stopped.
-                copy.save_if_due().inspect_err(|error| {
+                copy.make_room(1).inspect_err(|error| {
                     if copy.form == Form::Table {
                         copy.fail(error.clone());
                     }
                 })?;
             }
-            copy.add(&part?, from)
+            copy.add(&part, from)
         })
         .await
+    }
+
+    /// Reads the next part. Hundreds of copies may have a backlog, so they take turns: each part waits in memory until there is
+    /// room for its changes.
+    async fn read_in_turn(
+        &self,
+        changelogs: &dyn Changelogs,
+        from: i64,
+    ) -> (Result<ChangelogPart, StateError>, Option<OwnedSemaphorePermit>) {
+        let budget = &self.account.budget;
+        let mut turn =
+            if self.has_backlog.load(Ordering::Relaxed) { budget.reader_turn().await } else { None };
+        let mut read = pin!(changelogs.read(&self.of, from));
+        let part = tokio::select! {
+            biased;
+            part = &mut read => part,
+            () = tokio::time::sleep(BACKLOG_READ_TIME_MAX), if turn.is_some() => {
+                turn = None;
+                read.await
+            }
+        };
+        let is_large = part.as_ref().is_ok_and(|part| part.batches.len() >= BACKLOG_BYTES);
+        self.has_backlog.store(is_large, Ordering::Relaxed);
+        turn = turn.or_else(|| is_large.then(|| budget.free_reader_turn()).flatten());
+        if turn.is_some() || !is_large {
+            return (part, turn);
+        }
+        // All partitions of a table may get large parts at once. They are read again, so that they don't wait in memory.
+        drop(part);
+        let turn = budget.reader_turn().await;
+        (changelogs.read(&self.of, from).await, turn)
+    }
+
+    /// Writes local stores until more changes fit into memory, so that a slow disk slows their writer down. This copy may keep
+    /// `saves` times the changes after which it is written.
+    pub(super) fn make_room(&self, saves: u64) -> Result<(), StateError> {
+        let budget = &self.account.budget;
+        let unsaved = self.lock().recent.held_bytes();
+        if unsaved >= saves * budget.copy_unsaved_bytes_max() {
+            self.save_if_due()?;
+        }
+        while budget.is_full()
+            && let Some(fullest) = budget.fullest()
+        {
+            match fullest.save_if(|_| budget.is_full()) {
+                Ok(()) => {}
+                Err(damaged @ StateError::Damaged(_)) => drop(fullest.fail(damaged)),
+                // The error may be that of another stage.
+                Err(_) => return self.save(),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the reason why a table does not get the next records of its topic. Never blocks.
+    pub(super) fn held_back(&self) -> MutexGuard<'_, Option<String>> {
+        self.held_back.lock().expect("no code panics while it holds this lock")
     }
 
     fn add(&self, part: &ChangelogPart, from: i64) -> Result<i64, StateError> {
@@ -238,18 +316,36 @@ impl LocalCopy {
             let unreadable = |error| StateError::Fatal(format!("the changelog can't be read: {error}"));
             decode(&batch.map_err(unreadable)?, from, self.form, &mut changes)?;
         }
+        // A changelog has only state that its stage was allowed to write.
+        if self.form == Form::Table {
+            let added = || self.with_layers(&[], |layers, store| growth(&changes, layers, store));
+            let lack = lack_of_room(self, &changes, added)?;
+            self.held_back().clone_from(&lack);
+            if let Some(reason) = lack {
+                return Err(StateError::Unavailable(reason));
+            }
+        }
         let mut memory = self.usable()?;
         // A reader that was cancelled may add its last part after the next reader has begun.
         if memory.next_offset == from {
             memory.recent.extend(changes);
             memory.next_offset = part.next_offset.max(from);
+            self.count_unsaved(&memory);
         }
         Ok(memory.next_offset)
     }
 
     /// Adds changes that this node has committed.
     pub(super) fn extend(&self, changes: Changes) {
-        self.lock().recent.extend(changes);
+        let mut memory = self.lock();
+        memory.recent.extend(changes);
+        self.count_unsaved(&memory);
+    }
+
+    /// A copy that has failed counts for nothing: no write can free its memory, and it is dropped soon.
+    fn count_unsaved(&self, memory: &Memory) {
+        let bytes = memory.layers().iter().map(|layer| layer.held_bytes()).sum();
+        self.account.set_unsaved(if memory.failure.is_some() { 0 } else { bytes });
     }
 
     /// Notes that this node has written all records from the copy's offset up to this one, and added their changes.
@@ -293,7 +389,7 @@ impl LocalCopy {
 
     /// Returns the size of the local store. Never blocks.
     pub(super) fn saved_size(&self) -> StoreSize {
-        *self.size.lock().expect("no code panics while it holds this lock")
+        self.account.stored()
     }
 
     /// Returns the size of the plugin's keys, without the host's own. If many changes wait for the local store, they are
@@ -322,17 +418,12 @@ impl LocalCopy {
         self.plugin_size.lock().expect("no code panics while it holds this lock")
     }
 
-    /// Returns the memory of the changes that wait for the next write of the local store.
-    pub(super) fn unsaved_bytes(&self) -> usize {
-        self.lock().recent.bytes()
-    }
-
     /// Writes the local store if there are many changes, or old ones. Builds its filter if that is due.
     pub(super) fn save_if_due(&self) -> Result<(), StateError> {
         let is_due = |memory: &Memory| {
             let age = |saved: Saved| self.clock.wall_ms().saturating_sub(saved.saved_ms);
             let age_ms = memory.saved.map_or(UNSAVED_MS_MAX, age);
-            memory.recent.bytes() >= UNSAVED_BYTES_MAX
+            self.account.budget.is_worth_saving(memory.recent.held_bytes())
                 || (memory.has_news() && age_ms >= UNSAVED_MS_MAX)
                 || age_ms >= IDLE_SAVE_MS
         };
@@ -341,7 +432,7 @@ impl LocalCopy {
         if self.filter.is_due(self.saved_size())
             && let Ok(_writing) = self.writing.try_lock()
         {
-            self.filter.build(&*self.store)?;
+            self.filter.build(&*self.store, &self.account.budget)?;
         }
         if is_wanted { self.save_if(is_due) } else { Ok(()) }
     }
@@ -365,11 +456,11 @@ impl LocalCopy {
         let written = self.write(&saving, saved);
         let mut memory = self.lock();
         memory.saving = Arc::default();
-        match written {
+        match &written {
             Ok(size) => {
                 memory.saved = Some(saved);
-                *self.size.lock().expect("no code panics while it holds this lock") = size;
-                Ok(())
+                self.account.set_stored(*size);
+                self.account.set_write_error(None);
             }
             Err(error) => {
                 // The store may have the changes nevertheless.
@@ -377,9 +468,12 @@ impl LocalCopy {
                 let earlier = Arc::into_inner(saving).expect("only this function has it");
                 let later = std::mem::replace(&mut memory.recent, earlier);
                 memory.recent.extend(later);
-                Err(error)
+                let warning = format!("{error}; the stage waits when its changes no longer fit into memory");
+                self.account.set_write_error(Some(warning));
             }
         }
+        self.count_unsaved(&memory);
+        written.map(drop)
     }
 
     fn write(&self, changes: &Changes, saved: Saved) -> Result<StoreSize, StateError> {

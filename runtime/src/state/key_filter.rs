@@ -11,12 +11,16 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use fastbloom::AtomicBloomFilter;
 use foldhash::fast::RandomState;
 
+use super::budget::StateBudget;
 use super::changes::Changes;
 use super::key::behind_all;
+use super::pool::MemoryLease;
 use super::port::{LocalStore, StateError, StoreSize};
 
 /// Bits for each key that the store has. When it has three times as many keys, the filter still rules out 95 % of the others.
 const BITS_PER_KEY: u64 = 20;
+/// With fewer bits, a filter lets more than a sixth of the other keys pass, and is not built.
+const BITS_PER_KEY_MIN: u64 = 4;
 const HASHES: u32 = 3;
 /// A store with more keys gets no filter, which would take more than 40 MB.
 const KEYS_MAX: u64 = 16_000_000;
@@ -26,7 +30,10 @@ const SCANNED_BYTES: u64 = 4096;
 /// Fewer look-ups in vain are not worth a filter.
 const MISSES_MIN: u64 = 1000;
 
-type Filter = AtomicBloomFilter<RandomState>;
+struct Filter {
+    bits: AtomicBloomFilter<RandomState>,
+    _memory: MemoryLease,
+}
 
 /// See the module's documentation.
 #[derive(Default)]
@@ -41,7 +48,7 @@ impl KeyFilter {
     /// Returns a function that returns false only for keys that the store does not have.
     pub(super) fn may_have(&self) -> impl Fn(&[u8]) -> bool + use<> {
         let filter = self.lock().clone();
-        move |key| filter.as_ref().is_none_or(|filter| filter.contains(key))
+        move |key| filter.as_ref().is_none_or(|filter| filter.bits.contains(key))
     }
 
     pub(super) fn count_misses(&self, misses: usize) {
@@ -52,7 +59,7 @@ impl KeyFilter {
     pub(super) fn add(&self, changes: &Changes) {
         let Some(filter) = self.lock().clone() else { return };
         for (key, _) in changes.iter().filter(|(_, value)| value.is_some()) {
-            filter.insert(key);
+            filter.bits.insert(key);
         }
     }
 
@@ -62,10 +69,21 @@ impl KeyFilter {
         size.keys <= KEYS_MAX && self.misses.load(Ordering::Relaxed) >= cost
     }
 
-    /// Builds a new filter. Nobody may write the store meanwhile. Blocks.
-    pub(super) fn build(&self, store: &dyn LocalStore) -> Result<(), StateError> {
+    /// Builds a new filter, if the budget has room for one. Nobody may write the store meanwhile. Blocks.
+    pub(super) fn build(&self, store: &dyn LocalStore, budget: &StateBudget) -> Result<(), StateError> {
         let (keys, mut found) = (store.size()?.keys, 0);
-        let bits = usize::try_from(keys.clamp(MISSES_MIN, KEYS_MAX) * BITS_PER_KEY).expect("it is limited");
+        let planned_keys = keys.clamp(MISSES_MIN, KEYS_MAX);
+        let wanted = (planned_keys * BITS_PER_KEY / 8).min(budget.filter_share(planned_keys));
+        if budget.filters().free() < wanted {
+            *self.lock() = None;
+        }
+        let memory = budget.filters().lease(wanted, 0);
+        if memory.bytes() * 8 < planned_keys * BITS_PER_KEY_MIN {
+            *self.lock() = None;
+            self.misses.store(0, Ordering::Relaxed);
+            return Ok(());
+        }
+        let bits = usize::try_from(memory.bytes() * 8).expect("it is limited");
         let filter = AtomicBloomFilter::with_num_bits(bits).hasher(RandomState::default()).hashes(HASHES);
         let scanned = store.scan(&[], &behind_all(), &mut |key, _| {
             filter.insert(key);
@@ -73,7 +91,8 @@ impl KeyFilter {
             ControlFlow::Continue(())
         });
         // A filter that lacks a key would hide its value.
-        *self.lock() = (scanned.is_ok() && found == keys).then(|| Arc::new(filter));
+        *self.lock() =
+            (scanned.is_ok() && found == keys).then(|| Arc::new(Filter { bits: filter, _memory: memory }));
         self.misses.store(0, Ordering::Relaxed);
         scanned
     }
@@ -107,12 +126,17 @@ mod tests {
         assert!(!filter.is_due(store.size().unwrap()) && passed(2000..3000) == 1000);
         filter.count_misses(1000);
         assert!(filter.is_due(store.size().unwrap()));
-        filter.build(&*store).unwrap();
+        filter.build(&*store, &StateBudget::new(8 * 499)).unwrap();
+        assert_eq!(passed(2000..3000), 1000, "a budget with less than 4 bits for a key has no filter");
+        let budget = StateBudget::default();
+        filter.build(&*store, &budget).unwrap();
+        assert_eq!(budget.filters().taken(), 2500);
         write(&key(1000));
         assert!(!filter.is_due(store.size().unwrap()) && passed(0..1001) == 1001 && passed(2000..3000) < 100);
         // No scan reaches this key.
         write(&behind_all());
-        filter.build(&*store).unwrap();
+        filter.build(&*store, &budget).unwrap();
+        assert_eq!(budget.filters().taken(), 0);
         assert!(filter.may_have()(&behind_all()));
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use super::budget::StateBudget;
 use super::changelog::Form;
 use super::changes::Changes;
 use super::copy::LocalCopy;
@@ -18,7 +19,10 @@ use crate::clock::SystemClock;
 
 /// Local stores in memory. Clones have the same stores, which outlive their use as files do.
 #[derive(Clone, Default)]
-pub struct MemoryStores(Arc<Mutex<BTreeMap<(String, i32), Stored>>>);
+pub struct MemoryStores {
+    stores: Arc<Mutex<BTreeMap<(String, i32), Stored>>>,
+    pub(super) budget: Arc<StateBudget>,
+}
 
 /// A store, and the id of its changelog's topic.
 type Stored = (String, Arc<Mutex<Content>>);
@@ -33,7 +37,7 @@ struct MemoryStore(Arc<Mutex<Content>>);
 
 impl LocalStores for MemoryStores {
     fn open(&self, of: &Changelog, topic_id: &str) -> Result<Box<dyn LocalStore>, StateError> {
-        let mut stores = self.0.lock().expect("no code panics while it holds this lock");
+        let mut stores = self.stores.lock().expect("no code panics while it holds this lock");
         let (id, content) = stores.entry(key(of)).or_default();
         if id != topic_id {
             (*id, *content) = (topic_id.to_owned(), Arc::default());
@@ -42,9 +46,13 @@ impl LocalStores for MemoryStores {
     }
 
     fn remove(&self, of: &Changelog) -> Result<(), StateError> {
-        let mut stores = self.0.lock().expect("no code panics while it holds this lock");
+        let mut stores = self.stores.lock().expect("no code panics while it holds this lock");
         stores.remove(&key(of));
         Ok(())
+    }
+
+    fn budget(&self) -> &Arc<StateBudget> {
+        &self.budget
     }
 }
 
@@ -115,7 +123,7 @@ impl PartitionState {
         let bounds =
             ChangelogBounds { topic_id: String::new(), start_offset: 0, stable_offset: 0, end_offset: 0 };
         let store = Box::new(MemoryStore(Arc::default()));
-        LocalCopy::new(changelog, Form::Changelog, &bounds, store, &SystemClock::shared())
+        LocalCopy::new(changelog, Form::Changelog, &bounds, store, &Arc::default(), &SystemClock::shared())
             .and_then(|copy| Self::new(Arc::new(copy), BTreeMap::new(), BTreeMap::new()))
             .expect("an empty store has no errors")
     }

@@ -23,11 +23,9 @@ use super::entry::Entry;
 use super::key::{EVENT_TIME, FORMATS, behind_all, is_of_host, range_of};
 use super::lookup::Lookup;
 use super::port::{Changelog, StateError, StoreSize};
+use super::prefix_limit::{growth, lack_of_room};
 use super::table::Table;
 use super::timer::{Timer, TimerClock};
-
-/// Memory of committed changes from which the stage waits for the local store.
-const UNSAVED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// See the module's documentation.
 pub(crate) struct PartitionState {
@@ -201,6 +199,19 @@ impl PartitionState {
             (memory.event_time, memory.written_time) = (event_time, event_time);
             put_event_time(&mut memory.gathered, event_time);
         }
+        self.count_uncommitted(&memory);
+    }
+
+    fn count_uncommitted(&self, memory: &Memory) {
+        let sent: usize = memory.sent.iter().map(|(_, changes)| changes.bytes()).sum();
+        self.copy.account.set_uncommitted((sent + memory.gathered.bytes()) as u64);
+    }
+
+    /// Returns the reason why the changes of a batch have to wait, if a prefix of the pipeline has no room for them. Blocks.
+    pub(super) fn lack_of_room(&self, changes: &Changes) -> Result<Option<String>, StateError> {
+        lack_of_room(&self.copy, changes, || {
+            self.copy.with_layers(&self.lock().layers(&[]), |layers, store| growth(changes, layers, store))
+        })
     }
 
     /// Moves the event time. It never goes back.
@@ -307,10 +318,10 @@ impl PartitionState {
         self.lock().formats.clone()
     }
 
-    /// Writes the local store now if it has fallen far behind, so that a slow disk slows the stage down. Blocks.
+    /// Writes local stores now if this one has fallen far behind, or if the node has no room for more changes. Blocks.
     pub(crate) fn make_room(&self) -> Result<(), StateError> {
-        let copy = self.committed();
-        if copy.unsaved_bytes() > UNSAVED_BYTES_MAX { copy.save_if_due() } else { Ok(()) }
+        // Another thread usually writes the store meanwhile.
+        self.committed().make_room(2)
     }
 
     /// Returns the next offset of each topic of the stage's input.
@@ -364,10 +375,11 @@ impl PartitionState {
     }
 
     /// Moves the changes of confirmed units to the copy. Blocks.
-    pub(super) fn settle(&self) {
+    pub(crate) fn settle(&self) {
         let (mut memory, confirmed) = (self.lock(), self.confirmed.load(Ordering::Acquire));
         while let Some((_, changes)) = memory.sent.pop_front_if(|(number, _)| *number <= confirmed) {
             self.copy.extend(changes);
+            self.count_uncommitted(&memory);
         }
         if let Some(end) = memory.end.take_if(|end| end.sent < confirmed) {
             self.copy.advance(end.offset);
@@ -382,6 +394,12 @@ impl PartitionState {
 
     fn lock(&self) -> MutexGuard<'_, Memory> {
         self.memory.lock().expect("no code panics while it holds this lock")
+    }
+}
+
+impl Drop for PartitionState {
+    fn drop(&mut self) {
+        self.copy.account.set_uncommitted(0);
     }
 }
 

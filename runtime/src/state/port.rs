@@ -7,6 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
+use super::budget::StateBudget;
+
 /// A partition of a changelog, and the stage that it belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Changelog {
@@ -121,6 +123,9 @@ pub trait LocalStores: Send + Sync + 'static {
 
     /// Deletes the store of a changelog partition, if there is one. If it is still open, it is not written any more.
     fn remove(&self, of: &Changelog) -> Result<(), StateError>;
+
+    /// Returns the memory that all of these stores share. Never blocks.
+    fn budget(&self) -> &Arc<StateBudget>;
 }
 
 /// How much of the changelog a local store contains.

@@ -190,6 +190,11 @@ impl StageStates {
         self.tables.stall()
     }
 
+    /// Returns the reason why the local stores can't be written. Never blocks.
+    pub(crate) fn warning(&self) -> Option<String> {
+        self.copies.budget().warning(&self.changelog.pipeline, &self.changelog.stage)
+    }
+
     /// Takes the slot of a partition, unless another task has it. That ends a standby, and its copy is continued.
     fn take(&self, partition: i32, progress: &Arc<Progress>) -> bool {
         let mut slots = self.lock();

@@ -1,5 +1,6 @@
 //! The state of partitions over a changelog and local stores in memory.
 
+mod budget;
 mod standbys;
 mod tables;
 

@@ -218,7 +218,8 @@ async fn a_changelog_is_read_to_its_end_and_not_beyond() {
     let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
     let connector = Arc::new(NodeConnector::new(Arc::clone(&broker), BrokerId(1), tasks.clone()));
     let clock = millstream_runtime::clock::SystemClock::shared();
-    let backend = state_backend(&connector, Arc::new(StateStores::new(dir.path(), clock)), stop.clone());
+    let backend =
+        state_backend(&connector, Arc::new(StateStores::new(dir.path(), 1 << 30, 100, clock)), stop.clone());
     let name = millstream_runtime::state::changelog_topic("p", "s");
     let (pipeline, stage, reads_as) = ("p".to_owned(), "s".to_owned(), "User:plugin/p/f".to_owned());
     let changelog = Changelog { pipeline, stage, topic: name.as_str().into(), partition: 0, reads_as };

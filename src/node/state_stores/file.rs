@@ -12,12 +12,9 @@ use redb::{
 use serde::{Deserialize, Serialize};
 
 use super::TOMBSTONES_KEPT_MS;
+use super::files::FileLease;
 
 const FORMAT_VERSION: u32 = 1;
-
-/// The size limit of redb's page cache for one file. A node may have hundreds of them open, and the kernel caches the
-/// files as well.
-const CACHE_BYTES_MAX: usize = 32 << 20;
 
 /// A store without writes for this time is built again. Compaction may have removed tombstones that it has not read
 /// yet, and it would keep the deleted keys.
@@ -90,12 +87,18 @@ type Entries = ReadOnlyTable<&'static [u8], &'static [u8]>;
 pub(super) struct StoreFile {
     /// None only while it is dropped.
     database: Option<Database>,
+    lease: FileLease,
 }
 
 impl StoreFile {
-    pub(super) fn open(path: &Path) -> Result<Self, Error> {
-        let database = Builder::new().set_cache_size(CACHE_BYTES_MAX).create(path)?;
-        Ok(Self { database: Some(database) })
+    pub(super) fn open(path: &Path, lease: FileLease) -> Result<Self, Error> {
+        let cache_bytes = usize::try_from(lease.cache_bytes()).expect("a cache has some megabytes");
+        let database = Builder::new().set_cache_size(cache_bytes).create(path)?;
+        Ok(Self { database: Some(database), lease })
+    }
+
+    pub(super) fn cache_bytes(&self) -> u64 {
+        self.lease.cache_bytes()
     }
 
     fn database(&self) -> &Database {

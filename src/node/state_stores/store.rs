@@ -8,7 +8,7 @@ use std::any::Any;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use millstream_broker::caught_panic;
 use millstream_runtime::state::{
@@ -16,27 +16,28 @@ use millstream_runtime::state::{
 };
 use rustix::io::Errno;
 
+use super::FULL_DISK_REMEDY;
 use super::file::{CopyOf, StoreFile, verified};
+use super::files::{FileLease, Files, Slot, State};
 
 pub(super) struct Store {
     path: PathBuf,
     copy_of: CopyOf,
-    file: Mutex<State>,
-}
-
-enum State {
-    Open(Arc<StoreFile>),
-    /// Closed after an error of the disk.
-    Closed,
-    /// Deleted, for this reason.
-    Damaged(String),
+    files: Arc<Files>,
+    slot: Arc<Slot>,
 }
 
 impl Store {
     /// Opens a store. If its file can't be used, an empty one takes its place.
-    pub(super) fn open(path: PathBuf, copy_of: CopyOf, now_ms: i64) -> Result<Self, StateError> {
+    pub(super) fn open(
+        path: PathBuf,
+        copy_of: CopyOf,
+        files: &Arc<Files>,
+        now_ms: i64,
+    ) -> Result<Self, StateError> {
+        let slot = files.add();
         let open = || {
-            open_file(&path, |file| match file.header()? {
+            open_file(&path, files.lease(&slot), |file| match file.header()? {
                 Some(header) => header.check(&copy_of, now_ms).map_err(redb::Error::Corrupted),
                 None => file.begin(copy_of.clone()),
             })
@@ -52,21 +53,24 @@ impl Store {
             }
             file => file?,
         };
-        Ok(Self { path, copy_of, file: Mutex::new(State::Open(Arc::new(file))) })
+        files.count_call(&slot);
+        *slot.state() = State::Open(Arc::new(file));
+        Ok(Self { path, copy_of, files: Arc::clone(files), slot })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.file.lock().unwrap_or_else(PoisonError::into_inner)
+        self.slot.state()
     }
 
     fn file(&self) -> Result<Arc<StoreFile>, StateError> {
+        self.files.count_call(&self.slot);
         let mut state = self.state();
         match &*state {
             State::Open(file) => return Ok(Arc::clone(file)),
             State::Damaged(reason) => return Err(StateError::Damaged(reason.clone())),
             State::Closed => {}
         }
-        let file = open_file(&self.path, |file| {
+        let file = open_file(&self.path, self.files.lease(&self.slot), |file| {
             // An empty store in its place would have forgotten everything.
             let gone = || redb::Error::Corrupted("its file was deleted or replaced".to_owned());
             let header = file.header()?.ok_or_else(gone)?;
@@ -112,6 +116,13 @@ impl Store {
     }
 }
 
+impl Drop for Store {
+    /// Closes the file now, even if another thread looks at the slot: the next store may open it at once.
+    fn drop(&mut self) {
+        *self.state() = State::Closed;
+    }
+}
+
 impl LocalStore for Store {
     fn saved(&self) -> Result<Option<Saved>, StateError> {
         self.run(|file| Ok(file.header()?.and_then(|header| header.saved())))
@@ -143,21 +154,27 @@ impl LocalStore for Store {
         changes: &mut dyn Iterator<Item = StoreChange<'_>>,
         saved: Saved,
     ) -> Result<(), StateError> {
-        self.run(|file| file.write(changes, saved))
+        self.run(|file| file.write(changes, saved))?;
+        // A store that is written without a pause is idle only here.
+        self.files.resize(&self.slot);
+        Ok(())
     }
 
     fn size(&self) -> Result<StoreSize, StateError> {
-        self.run(|file| Ok(file.header()?.map(|header| header.size()).unwrap_or_default()))
+        let size = self.run(|file| Ok(file.header()?.map(|header| header.size()).unwrap_or_default()))?;
+        self.slot.set_stored_bytes(size.bytes);
+        Ok(size)
     }
 }
 
 /// Opens or creates a file, and prepares or checks it.
 fn open_file(
     path: &Path,
+    lease: FileLease,
     prepare: impl FnOnce(&StoreFile) -> Result<(), redb::Error>,
 ) -> Result<StoreFile, StateError> {
     caught(path, || {
-        let file = StoreFile::open(path)?;
+        let file = StoreFile::open(path, lease)?;
         prepare(&file)?;
         Ok(file)
     })
@@ -192,6 +209,9 @@ fn state_error(path: &Path, error: redb::Error) -> StateError {
     };
     match error {
         Error::Io(error) if is_damage(&error) => StateError::Damaged(error.to_string()),
+        Error::Io(error) if is_full_disk(&error) => {
+            unavailable(&format_args!("the disk is full: {FULL_DISK_REMEDY}"))
+        }
         Error::Io(error) => unavailable(&error),
         Error::PreviousIo | Error::DatabaseClosed => unavailable(&"it is opened again after an error"),
         Error::DatabaseAlreadyOpen => unavailable(&"it is still open"),
@@ -203,6 +223,10 @@ fn state_error(path: &Path, error: redb::Error) -> StateError {
     }
 }
 
+fn is_full_disk(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
 /// True if the file will not be readable later either: a sector is bad, or the file is cut off or no database.
 fn is_damage(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData)
@@ -211,6 +235,8 @@ fn is_damage(error: &io::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use millstream_runtime::state::StateBudget;
+
     use super::*;
 
     /// Regression: somebody deleted the file of an open store. After the next error of the disk, an empty file took its
@@ -220,7 +246,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("0.redb");
         let copy_of = CopyOf { topic_id: "one".to_owned(), partition: 0 };
-        let store = Store::open(path.clone(), copy_of, 0).unwrap();
+        let files = Arc::new(Files::new(Arc::clone(StateBudget::default().caches()), 1));
+        let store = Store::open(path.clone(), copy_of, &files, 0).unwrap();
         let mut changes = [(&b"a"[..], Some(&b"1"[..]))].into_iter();
         store.write(&mut changes, Saved { next_offset: 1, saved_ms: 0 }).unwrap();
         let full = StateError::Unavailable("the disk is full".to_owned());

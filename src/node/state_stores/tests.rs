@@ -12,6 +12,9 @@ use tempfile::TempDir;
 
 use super::*;
 
+const MEMORY_BYTES_MAX: u64 = 16 << 20;
+const OPEN_MAX: usize = 8;
+
 fn changelog(pipeline: &str, stage: &str, partition: i32) -> Changelog {
     let topic = millstream_runtime::state::changelog_topic(pipeline, stage).into();
     let (pipeline, stage) = (pipeline.to_owned(), stage.to_owned());
@@ -27,7 +30,11 @@ struct Fixture {
 impl Fixture {
     fn new() -> Self {
         let (dir, clock) = (tempfile::tempdir().unwrap(), Arc::new(ManualClock::default()));
-        Self { stores: StateStores::new(dir.path(), clock.clone()), clock, _dir: dir }
+        Self {
+            stores: StateStores::new(dir.path(), MEMORY_BYTES_MAX, OPEN_MAX, clock.clone()),
+            clock,
+            _dir: dir,
+        }
     }
 
     fn open(&self, topic_id: &str) -> Box<dyn LocalStore> {
@@ -224,6 +231,25 @@ fn each_partition_has_a_file_of_its_own() {
         files.map(|file| file.unwrap().file_name().to_string_lossy().into_owned()).collect();
     files.sort_unstable();
     assert_eq!(files, ["a+b.c+0.redb", "a+b.c+1.redb", "not ours"]);
+}
+
+#[test]
+fn many_stores_share_the_caches_and_the_open_files() {
+    let fixture = Fixture::new();
+    let StateStores { budget, files, .. } = &fixture.stores;
+    let open = |partition| fixture.stores.open(&changelog("p", "s", partition), "one").unwrap();
+    let stores: Vec<_> = (0..20).map(open).collect();
+    assert_eq!((files.divide_caches(), files.open_count() <= OPEN_MAX), (20, true));
+    for (number, store) in stores.iter().enumerate() {
+        write(&**store, &[("a", Some(&number.to_string()))], fixture.now(1));
+    }
+    for (number, store) in stores.iter().enumerate() {
+        assert_eq!(store.get(b"a"), Ok(Some(number.to_string().into_bytes())));
+    }
+    // 20 caches of 512 KiB would exceed 3/8 of the budget.
+    assert_eq!((files.open_count(), budget.caches().taken()), (OPEN_MAX, OPEN_MAX as u64 * 256 * 1024));
+    drop(stores);
+    assert_eq!((files.divide_caches(), files.open_count(), budget.caches().taken()), (0, 0, 0));
 }
 
 #[test]

@@ -66,7 +66,7 @@ impl Guest {
         pre: &RedpandaPre,
         config: InstanceConfig,
     ) -> Result<Self, StartError> {
-        let InstanceConfig { config, limits, log, clock, names, capabilities: _ } = config;
+        let InstanceConfig { config, limits, log, clock, names, capabilities } = config;
         let variables = environment::variables(&config, &names);
         let variables = variables.map_err(|reason| StartError::ConfigRefused { reason })?;
         let handoff = Arc::new(BatchHandoff::default());
@@ -79,7 +79,7 @@ impl Guest {
             log,
             stdout,
             stderr,
-            limiter: Limiter::new(&limits, &engine.memory),
+            limiter: Limiter::new(&limits, &engine.memory, capabilities.prefixes),
             handoff: Arc::clone(&handoff),
             ticks: Ticks::new(place.held(), limits.init_timeout()),
             job: None,

@@ -1,0 +1,59 @@
+//! Routes for the limits that all pipelines with a prefix share.
+
+use std::collections::BTreeMap;
+
+use axum::Json;
+use axum::extract::rejection::{JsonRejection, PathRejection};
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use millstream_broker::metadata::ProposeError;
+use millstream_runtime::limits::PrefixLimits;
+
+use super::route::{self, Routes};
+use super::{Node, Refused, read, refused};
+use crate::node::prefix_limits::{self, PrefixLimitsError};
+
+type Prefix = Result<Path<String>, PathRejection>;
+
+pub(super) fn routes() -> Routes {
+    Routes::default()
+        .serve(route::LIMITS, list)
+        .serve(route::SET_LIMITS, set)
+        .serve(route::DELETE_LIMITS, delete)
+}
+
+async fn list(State(node): Node) -> Json<BTreeMap<String, PrefixLimits>> {
+    Json(prefix_limits::all(&node.broker.metadata().image()))
+}
+
+async fn set(
+    State(node): Node,
+    prefix: Prefix,
+    request: Result<Json<PrefixLimits>, JsonRejection>,
+) -> Result<Json<PrefixLimits>, Refused> {
+    let Path(prefix) = prefix.map_err(|error| refused(error.status(), error.body_text()))?;
+    let limits = read(request)?;
+    prefix_limits::set(node.broker.metadata(), &prefix, limits).await.map_err(limits_failed)?;
+    Ok(Json(limits))
+}
+
+async fn delete(State(node): Node, prefix: Prefix) -> Result<StatusCode, Refused> {
+    let Path(prefix) = prefix.map_err(|error| refused(error.status(), error.body_text()))?;
+    prefix_limits::delete(node.broker.metadata(), &prefix).await.map_err(limits_failed)?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+fn limits_failed(error: PrefixLimitsError) -> Refused {
+    let status = match &error {
+        PrefixLimitsError::Prefix(_)
+        | PrefixLimitsError::Empty(_)
+        | PrefixLimitsError::Zero
+        | PrefixLimitsError::Propose(ProposeError::Rejected(_) | ProposeError::TooLarge(_)) => {
+            StatusCode::UNPROCESSABLE_ENTITY
+        }
+        PrefixLimitsError::Level { .. } => StatusCode::CONFLICT,
+        PrefixLimitsError::Unknown(_) => StatusCode::NOT_FOUND,
+        PrefixLimitsError::Propose(_) => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    refused(status, error)
+}

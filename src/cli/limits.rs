@@ -1,0 +1,173 @@
+//! `millstream limits`: the limits that all pipelines with a prefix share.
+
+use std::collections::BTreeMap;
+
+use clap::{ArgGroup, Args, Subcommand};
+use millstream_runtime::limits::PrefixLimits;
+use serde_json::json;
+
+use super::admin_client::{AdminClient, path_segment};
+use super::failure::Failure;
+use super::node_args::{AdminConnection, StatusArgs};
+use super::output::{Output, Table};
+
+const PATH: &str = "/v1/limits";
+/// Stands for no limit.
+const NONE: &str = "none";
+/// The units of sizes. A size is shown in the first one that divides it.
+const UNITS: [(&str, u64); 9] = [
+    ("TiB", 1 << 40),
+    ("TB", 1_000_000_000_000),
+    ("GiB", 1 << 30),
+    ("GB", 1_000_000_000),
+    ("MiB", 1 << 20),
+    ("MB", 1_000_000),
+    ("KiB", 1 << 10),
+    ("kB", 1000),
+    ("B", 1),
+];
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum LimitsCommand {
+    /// Limit all pipelines whose names begin with a prefix, together, on each broker. Limits that you don't name stay
+    Set(SetArgs),
+    /// List the prefixes that have limits
+    List(StatusArgs),
+    /// Delete all limits of a prefix
+    Delete(PrefixArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct PrefixArgs {
+    #[command(flatten)]
+    connection: AdminConnection,
+
+    /// The beginning of the pipelines' names, such as shop. or 'shop.*'
+    #[arg(value_parser = prefix)]
+    prefix: String,
+}
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("limits").required(true).multiple(true))]
+pub(crate) struct SetArgs {
+    #[command(flatten)]
+    of: PrefixArgs,
+
+    /// CPU time of their plugins in percent of one core, such as 150; or none
+    #[arg(long, group = "limits", value_name = "PERCENT", value_parser = percent)]
+    cpu: Option<Limit<u32>>,
+
+    /// Memory of their plugins, such as 512MiB; or none
+    #[arg(long, group = "limits", value_name = "SIZE", value_parser = size)]
+    memory: Option<Limit<u64>>,
+
+    /// Keys and values in their state and tables, such as 10GB; or none
+    #[arg(long, group = "limits", value_name = "SIZE", value_parser = size)]
+    state: Option<Limit<u64>>,
+}
+
+/// The value of a flag; `None` removes the limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Limit<T>(Option<T>);
+
+fn prefix(text: &str) -> Result<String, &'static str> {
+    match text.strip_suffix('*').unwrap_or(text) {
+        "" | "." | ".." => Err("write the beginning of the pipelines' names, such as shop."),
+        prefix => Ok(prefix.to_owned()),
+    }
+}
+
+fn percent(text: &str) -> Result<Limit<u32>, &'static str> {
+    if text == NONE {
+        return Ok(Limit(None));
+    }
+    let percent = text.trim_end_matches('%').trim_end().parse().ok();
+    percent
+        .map(|percent| Limit(Some(percent)))
+        .ok_or("write a whole number, such as 50 for half a core, or none")
+}
+
+fn size(text: &str) -> Result<Limit<u64>, &'static str> {
+    if text == NONE {
+        return Ok(Limit(None));
+    }
+    let number = text.trim_end_matches(char::is_alphabetic);
+    let unit = match &text[number.len()..] {
+        "" => Some(1),
+        unit => UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit)).map(|(_, bytes)| *bytes),
+    };
+    let bytes = unit.and_then(|unit| number.trim_end().parse::<u64>().ok()?.checked_mul(unit));
+    bytes
+        .map(|bytes| Limit(Some(bytes)))
+        .ok_or("write a whole number with a unit, such as 512MiB or 10GB, or none")
+}
+
+fn size_text(bytes: u64) -> String {
+    let (name, unit) = UNITS.into_iter().find(|(_, unit)| bytes.is_multiple_of(*unit)).unwrap_or(("B", 1));
+    format!("{} {name}", bytes / unit)
+}
+
+pub(super) fn run(command: LimitsCommand, output: &mut Output) -> Result<(), Failure> {
+    match command {
+        LimitsCommand::Set(args) => set(&args, output),
+        LimitsCommand::List(args) => show(&AdminClient::new(&args.connection).get(PATH)?, output),
+        LimitsCommand::Delete(args) => delete(&args, output),
+    }
+}
+
+fn set(args: &SetArgs, output: &mut Output) -> Result<(), Failure> {
+    let (client, prefix) = (AdminClient::new(&args.of.connection), &args.of.prefix);
+    let all: BTreeMap<String, PrefixLimits> = client.get(PATH)?;
+    let before = all.get(prefix).copied().unwrap_or_default();
+    let limits = PrefixLimits {
+        cpu_percent_max: args.cpu.map_or(before.cpu_percent_max, |limit| limit.0),
+        memory_bytes_max: args.memory.map_or(before.memory_bytes_max, |limit| limit.0),
+        state_bytes_max: args.state.map_or(before.state_bytes_max, |limit| limit.0),
+    };
+    if limits == PrefixLimits::default() {
+        return delete(&args.of, output);
+    }
+    let limits = client.put(&format!("{PATH}/{}", path_segment(prefix)), &limits)?;
+    show(&BTreeMap::from([(prefix.clone(), limits)]), output)
+}
+
+fn delete(args: &PrefixArgs, output: &mut Output) -> Result<(), Failure> {
+    AdminClient::new(&args.connection).delete_only(&format!("{PATH}/{}", path_segment(&args.prefix)))?;
+    match output.json() {
+        true => output.document(&json!({ "deleted": args.prefix })),
+        false => output.line(format_args!("deleted the limits of {}*", args.prefix)),
+    }
+}
+
+fn show(all: &BTreeMap<String, PrefixLimits>, output: &mut Output) -> Result<(), Failure> {
+    if output.json() {
+        return output.document(all);
+    }
+    let mut table = Table::new(["PIPELINES", "CPU", "MEMORY", "STATE"]);
+    let cell = |limit: Option<String>| limit.unwrap_or_else(|| NONE.to_owned());
+    for (prefix, limits) in all {
+        table.row([
+            format!("{prefix}*"),
+            cell(limits.cpu_percent_max.map(|percent| format!("{percent} %"))),
+            cell(limits.memory_bytes_max.map(size_text)),
+            cell(limits.state_bytes_max.map(size_text)),
+        ]);
+    }
+    output.table(&table)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_size_is_shown_as_it_was_written() {
+        for (text, bytes) in [("512 MiB", 512 << 20), ("10 GB", 10_000_000_000), ("7 B", 7)] {
+            assert_eq!((size(text), size_text(bytes).as_str()), (Ok(Limit(Some(bytes))), text));
+        }
+        assert_eq!((size("2kb"), size("9"), size("none")), (size("2000"), size("9B"), Ok(Limit(None))));
+        for wrong in ["", "GB", "1.5GB", "-1", "5G", "5 größe", "99999999999TiB"] {
+            assert!(size(wrong).is_err(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! The work on all local stores that is due each second: caches, the disk, and memory that was freed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use millstream_broker::admin::{OwnProblems, Problem};
+use tokio_util::sync::CancellationToken;
+
+use super::{FULL_DISK_REMEDY, StateStores};
+use crate::node::{allocator, memory};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// A disk with less room counts as full: a write of a store would hardly fit.
+const DISK_FREE_BYTES_MIN: u64 = 1 << 20;
+/// Freed memory is returned to the system whenever the process has grown by this fraction (1/16) of the budget.
+const GROWTH_DIVISOR: u64 = 16;
+
+/// The numbers after the last round.
+#[derive(Clone, Copy, Default)]
+struct Round {
+    stores: usize,
+    /// The least memory of the process since memory was last returned.
+    resident_bytes: u64,
+}
+
+impl StateStores {
+    /// Runs until `stop` is cancelled.
+    pub(in crate::node) async fn keep(self: Arc<Self>, problems: OwnProblems, stop: CancellationToken) {
+        let mut last = Round::default();
+        while stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_some() {
+            let (stores, problems) = (Arc::clone(&self), problems.clone());
+            last =
+                tokio::task::spawn_blocking(move || stores.keep_once(&problems, last)).await.unwrap_or(last);
+        }
+    }
+
+    fn keep_once(&self, problems: &OwnProblems, last: Round) -> Round {
+        self.check_disk(problems);
+        let stores = self.files.divide_caches();
+        if stores == 0 && last.stores == 0 {
+            return last;
+        }
+        let resident_bytes = memory::resident().unwrap_or(0);
+        let has_grown = resident_bytes > last.resident_bytes + self.budget.bytes_max() / GROWTH_DIVISOR;
+        if stores >= last.stores && !has_grown {
+            return Round { stores, resident_bytes: resident_bytes.min(last.resident_bytes) };
+        }
+        allocator::return_free_memory();
+        Round { stores, resident_bytes: memory::resident().unwrap_or(0) }
+    }
+
+    /// Reports a full disk before a write fails: stores are written only every few seconds.
+    fn check_disk(&self, problems: &OwnProblems) {
+        // Some file systems report no sizes.
+        let disk = rustix::fs::statvfs(&self.dir).ok().filter(|disk| disk.f_blocks > 0);
+        let is_full =
+            disk.is_some_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < DISK_FREE_BYTES_MIN);
+        let problem = is_full.then(|| Problem {
+            what: format!(
+                "the disk of {} is full, so stages with state wait when their changes no longer fit into memory",
+                self.dir.display()
+            ),
+            remedy: FULL_DISK_REMEDY.to_owned(),
+        });
+        self.budget
+            .set_disk_problem(problem.as_ref().map(|Problem { what, remedy }| format!("{what}: {remedy}")));
+        problems.set("disk of state", problem);
+    }
+}
