@@ -25,6 +25,8 @@ use crate::grants::Origin;
 const STOP_GRACE: Duration = Duration::from_secs(3);
 /// Error text of requests that are aborted because the plugin must stop.
 pub(crate) const STOPPING: &str = "the plugin is to stop";
+/// Sent if the plugin sets none. Some APIs refuse requests without it.
+const USER_AGENT: &str = concat!("millstream/", env!("CARGO_PKG_VERSION"));
 
 /// A request to be sent.
 pub(crate) struct Call {
@@ -160,6 +162,7 @@ fn to_origin(request: &mut Request<WasiBody>, origin: &Origin) -> Result<(), Err
     let host = HeaderValue::from_str(host).map_err(|_| Error::HttpRequestUriInvalid)?;
     *request.uri_mut() = path.parse::<Uri>().map_err(|_| Error::HttpRequestUriInvalid)?;
     request.headers_mut().insert(header::HOST, host);
+    request.headers_mut().entry(header::USER_AGENT).or_insert(HeaderValue::from_static(USER_AGENT));
     // Each connection is used for one request.
     request.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     let headers = request.headers().iter();

@@ -122,6 +122,12 @@ async fn a_request_arrives_and_its_response_comes_back() {
     for line in [format!("host: {address}"), "connection: close".into(), "content-length: 5".into()] {
         assert!(head.contains(&format!("{line}\r\n")), "{line}: {head}");
     }
+    assert!(head.contains("user-agent: millstream/"), "{head}");
+    let mut own = call(&format!("http://{address}"));
+    own.request.headers_mut().insert(header::USER_AGENT, "mine".parse().unwrap());
+    exchange(&impatient(), own).await.unwrap();
+    let head = seen.recv().unwrap();
+    assert!(head.contains("user-agent: mine\r\n") && !head.contains("millstream"), "{head}");
 }
 
 #[tokio::test]
