@@ -382,6 +382,51 @@ fn pipelines_and_versions_need_a_grant_for_http() {
 }
 
 #[test]
+fn pages_are_polled_and_a_webhook_sends_only_the_bad_record_to_on_error() {
+    let secrets = TempDir::new().unwrap();
+    fs::write(secrets.path().join("key"), "k3y-of-the-api").unwrap();
+    let settings = Settings::default().with("plugin.secrets.dir", &super::text(secrets.path()));
+    let node = Node::start_with(settings);
+    let last_page = Server::answering(ok("[4,5]"));
+    let link = last_page.url();
+    let api = Server::start(move |mut stream, number| {
+        let answer = match number {
+            1 => "HTTP/1.1 301 Moved\r\nLocation: /v2\r\nContent-Length: 0\r\n\r\n".to_owned(),
+            _ => format!("HTTP/1.1 200 OK\r\nLink: <{link}>; rel=next\r\n\r\n[1,2,\"bad\"]"),
+        };
+        let _ = stream.write_all(answer.as_bytes());
+    });
+    let hook = Server::with_requests(|mut stream, _, request| {
+        let status = if request.body.contains("bad") { 400 } else { 200 };
+        let _ = write!(stream, "HTTP/1.1 {status} X\r\nContent-Length: 0\r\n\r\n");
+    });
+    let poll = json!({
+        "file": "builtin:http-poll",
+        "config": {"url": api.url(), "interval_ms": 3_600_000, "headers": {"X-Key": {"secret": "key"}}},
+        "grants": {"http": [api.url(), last_page.url()], "secrets": ["key"]},
+    });
+    let post =
+        json!({"file": "builtin:webhook", "config": {"url": hook.url()}, "grants": {"http": [hook.url()]}});
+    let (_dir, file) = pipeline_file(&format!(
+        "pipeline: p\ntopics: {{items: {{partitions: 1}}, dead: {{}}}}\nplugins: {{poll: {poll}, hook: {post}}}\nsources: \
+         {{poll: {{plugin: poll, to: items}}}}\nsinks: {{hook: {{plugin: hook, from: items, on_error: {{dead_letter: dead}}}}}}\n"
+    ));
+    succeed(&apply(&node, &file));
+    let accepted = || -> Vec<Value> {
+        let requests = hook.requests().into_iter().filter(|request| !request.body.contains("bad"));
+        let events = requests.flat_map(|request| serde_json::from_str::<Vec<Value>>(&request.body).unwrap());
+        events.map(|event| event["value"].clone()).collect()
+    };
+    assert!(until(|| accepted().len() >= 4 && stored(&node, "dead") > 0), "{:#}", status(&node));
+    assert_eq!(accepted(), [1, 2, 4, 5]);
+    assert_eq!(read(&node, "dead"), ["\"bad\""]);
+    assert!(api.requests()[1].head.contains("x-key: k3y-of-the-api\r\n"), "{:?}", api.requests());
+    let head = &last_page.requests()[0].head;
+    assert!(head.contains("user-agent: millstream/") && !head.contains("x-key"), "{head}");
+    assert!(node.stop().status.success());
+}
+
+#[test]
 fn a_webhook_gets_every_record_and_a_poll_produces_records() {
     let secrets = TempDir::new().unwrap();
     fs::write(secrets.path().join("token"), "s3cr3t-of-the-hook").unwrap();

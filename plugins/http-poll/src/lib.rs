@@ -1,200 +1,238 @@
-//! Requests a URL at intervals, and produces the elements of a JSON array in the response, or its lines. To get only
-//! new data, it sends the server's ETag and Last-Modified back, or a cursor from the last element.
+//! Requests a URL at intervals, follows its links to further pages, and produces the elements of a JSON array in each
+//! response, or its lines. To get only new data, it sends the server's ETag and Last-Modified back, or a cursor from the
+//! last element.
 
+mod config;
+mod link;
+mod position;
 mod split;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use http_endpoint::{Answer, Backoff, is_temporary, url};
 use millstream_sdk::prelude::*;
-use millstream_sdk::run::{self, http};
-use serde::de::Error as _;
-use serde::{Deserialize, Deserializer, Serialize};
+use millstream_sdk::run::http;
 
+use config::{Config, Cursor, Pages};
+use position::Position;
 use split::{Item, Split, split};
 
-/// Longest wait between two requests, even if the server asks for a longer one.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
 /// Number of invalid responses in a row that stops the source. A server may fail for a while without an error status.
 const BAD_ANSWERS_MAX: u32 = 5;
 const FOREIGN_POSITION: &str = "the saved position is none of this plugin's: pause the source, and delete the position \
                                 with `millstream pipeline reset`";
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Config {
-    #[serde(deserialize_with = "url")]
-    url: String,
-    #[serde(default = "default_interval_ms")]
-    interval_ms: u64,
-    /// The secret that is sent as `Authorization: Bearer`.
-    #[serde(default)]
-    token: Option<String>,
-    #[serde(default = "default_timeout_ms")]
-    timeout_ms: u64,
-    /// Most bytes of a response.
-    #[serde(default = "default_max_bytes")]
-    max_bytes: usize,
-    #[serde(default)]
-    split: Split,
-    /// The position of the array in the response, as a JSON pointer.
-    #[serde(default)]
-    items: String,
-    /// The position of the record's key in an element, as a JSON pointer.
-    #[serde(default)]
-    key: Option<String>,
-    #[serde(default)]
-    cursor: Option<Cursor>,
-}
-
-/// A value of the last element that is sent with the next request.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Cursor {
-    /// The name of the parameter in the URL's query.
-    parameter: String,
-    /// The position of the value in an element, as a JSON pointer.
-    pointer: String,
-}
-
-/// Checks a URL when the pipeline is applied. The error does not show it, because a path can be a secret.
-fn url<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-    let url = String::deserialize(deserializer)?;
-    match url.starts_with("https://") || url.starts_with("http://") {
-        true => Ok(url),
-        false => Err(D::Error::custom("`url` does not begin with \"https://\" or \"http://\"")),
-    }
-}
-
-fn default_interval_ms() -> u64 {
-    60_000
-}
-
-fn default_timeout_ms() -> u64 {
-    30_000
-}
-
-fn default_max_bytes() -> usize {
-    8 * 1024 * 1024
-}
-
-/// The state after the last response, which is saved.
-#[derive(Serialize, Deserialize, Default, Debug, PartialEq)]
-struct Position {
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    etag: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    last_modified: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    cursor: Option<String>,
-}
-
 #[source]
 fn http_poll(source: &mut Source, config: &Config) -> Result<()> {
-    let token = config.token.as_deref().map(run::secret_reference).transpose()?;
     let mut position: Position = match source.load_position()? {
         Some(position) => serde_json::from_slice(&position).map_err(|_| Error::stop(FOREIGN_POSITION))?,
         None => Position::default(),
     };
-    let mut bad_answers = 0;
+    position.adopt(&config.url);
+    if config.pages == Pages::First {
+        position.forget_pages();
+    }
+    let mut poller = Poller {
+        config,
+        interval: Duration::from_millis(config.interval_ms),
+        saved: position.clone(),
+        position,
+        failures: Backoff::default(),
+        empty_pages: Backoff::default(),
+        bad_answers: 0,
+        warnings: BTreeSet::new(),
+    };
     loop {
-        let mut wait = Duration::from_millis(config.interval_ms);
-        match request(config, token.as_deref(), &position).send() {
-            Ok(response) if response.status() == 304 => {}
-            Ok(response) if response.is_retriable() => {
-                log::warn(format!("the server answers {}", response.status()));
-                wait = wait.max(response.retry_after().unwrap_or_default().min(RETRY_AFTER_MAX));
-            }
-            // An empty body is not JSON, and has no record.
-            Ok(response) if response.is_success() && response.body().is_empty() => bad_answers = 0,
-            Ok(response) => {
-                let response = response.success()?;
-                match records(config, &response) {
-                    Ok(records) => {
-                        produce(source, &mut position, &response, records)?;
-                        bad_answers = 0;
-                    }
-                    Err(reason) => {
-                        bad_answers += 1;
-                        if bad_answers == BAD_ANSWERS_MAX {
-                            return Err(Error::stop(format!("{reason}, {bad_answers} times in a row")));
-                        }
-                        log::warn(reason);
-                    }
-                }
-            }
-            // The next request may succeed.
-            Err(Error::Retry(reason)) => log::warn(reason),
-            Err(error) => return Err(error),
-        }
+        let wait = poller.poll(source)?;
         source.sleep(wait)?;
     }
 }
 
-fn request(config: &Config, token: Option<&str>, position: &Position) -> http::Request {
-    let mut url = config.url.clone();
-    if let (Some(cursor), Some(value)) = (&config.cursor, &position.cursor) {
-        url.push(if url.contains('?') { '&' } else { '?' });
-        url.push_str(&format!("{}={}", encoded(&cursor.parameter), encoded(value)));
-    }
-    let mut request = http::Request::get(url)
-        .timeout(Duration::from_millis(config.timeout_ms))
-        .body_bytes_max(config.max_bytes);
-    if let Some(token) = token {
-        request = request.header("Authorization", format!("Bearer {token}"));
-    }
-    // A cursor changes the URL, so the validators of the last response don't apply.
-    if config.cursor.is_none() {
-        if let Some(etag) = &position.etag {
-            request = request.header("If-None-Match", etag.as_str());
+struct Poller<'a> {
+    config: &'a Config,
+    interval: Duration,
+    position: Position,
+    saved: Position,
+    failures: Backoff,
+    /// Some feeds link to a next page for ever, also while they have no news.
+    empty_pages: Backoff,
+    bad_answers: u32,
+    /// The warnings that are in the log already.
+    warnings: BTreeSet<String>,
+}
+
+impl Poller<'_> {
+    /// Requests one page, and produces its records. Returns the time until the next request.
+    fn poll(&mut self, source: &mut Source) -> Result<Duration> {
+        let url = self.url();
+        let mut answer = match self.config.endpoint().send(&url, |url| self.request(url)) {
+            Ok(answer) => answer,
+            Err(Error::Retry(reason)) => return Ok(self.retry(&reason, None)),
+            Err(Error::Stop(reason)) if self.position.link().is_some() => {
+                return Err(Error::stop(format!("at the link to the next page: {reason}")));
+            }
+            Err(error) => return Err(error),
+        };
+        match answer.response.status() {
+            200..300 | 304 => self.failures = Backoff::default(),
+            _ if is_temporary(&answer.response) => {
+                return Ok(self.retry(&answer.failure(), answer.response.retry_after()));
+            }
+            // The list has become shorter, or a saved link has expired.
+            status @ (404 | 410) if self.position.link().is_some() => {
+                log::warn(format!(
+                    "the server answers {status} for a linked page: the next request is for `url`"
+                ));
+                self.position.rewind();
+                return Ok(self.interval);
+            }
+            _ => return Err(Error::stop(answer.failure())),
         }
-        if let Some(time) = &position.last_modified {
-            request = request.header("If-Modified-Since", time.as_str());
+        // `send` leaves this out if `headers` has Accept-Encoding, or if the encoding is unknown.
+        answer.response = match answer.response.decompressed(self.config.max_bytes) {
+            Ok(response) => response,
+            Err(Error::Retry(reason)) => return Ok(self.retry(&reason, None)),
+            Err(error) => return Err(error),
+        };
+        self.produce(source, &url, &answer)
+    }
+
+    fn url(&self) -> String {
+        match (self.position.link(), &self.config.cursor, &self.position.cursor) {
+            (Some(link), ..) => link.to_owned(),
+            (None, Some(cursor), Some(value)) => {
+                url::with_parameter(&self.config.url, &cursor.parameter, Some(value.as_bytes()))
+            }
+            _ => self.config.url.clone(),
         }
     }
-    request
-}
 
-fn records<'a>(config: &Config, response: &'a http::Response) -> Result<Vec<Item<'a>>, String> {
-    let pointers = split::Pointers {
-        items: &config.items,
-        key: config.key.as_deref(),
-        cursor: config.cursor.as_ref().map(|cursor| cursor.pointer.as_str()),
-    };
-    split(response.body(), config.split, &pointers)
-}
-
-/// Sends the records of a response, and saves the new position in the same commit.
-fn produce(
-    source: &mut Source,
-    position: &mut Position,
-    response: &http::Response,
-    records: Vec<Item<'_>>,
-) -> Result<()> {
-    metrics::counter("records", records.len() as u64)?;
-    let header = |name| response.header(name).map(str::to_owned);
-    let cursor = records.iter().rev().find_map(|record| record.cursor.clone());
-    let next = Position {
-        etag: header("etag"),
-        last_modified: header("last-modified"),
-        cursor: cursor.or_else(|| position.cursor.take()),
-    };
-    for record in records {
-        let message = Outgoing::new(record.value);
-        source.send(match record.key {
-            Some(key) => message.key(key),
-            None => message,
-        })?;
+    fn request(&self, url: String) -> http::Request {
+        let timeout = Duration::from_millis(self.config.timeout_ms);
+        let request = http::Request::get(url).timeout(timeout).body_bytes_max(self.config.max_bytes);
+        // A cursor changes the URL, so the validators of the last response don't apply.
+        if self.config.cursor.is_none() { self.position.conditional(request) } else { request }
     }
-    *position = next;
-    source.save_position(serde_json::to_vec(position)?)
-}
 
-fn encoded(text: &str) -> String {
-    let one = |byte: u8| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(one).collect()
+    fn retry(&mut self, reason: &str, retry_after: Option<Duration>) -> Duration {
+        log::warn(reason);
+        self.failures.wait(retry_after).max(self.interval)
+    }
+
+    /// Sends the records of a page, and saves the position after that page in the same commit.
+    fn produce(&mut self, source: &mut Source, url: &str, answer: &Answer) -> Result<Duration> {
+        let Config { items, key, cursor, .. } = self.config;
+        let response = &answer.response;
+        let pointer = cursor.as_ref().map(|cursor| cursor.pointer.as_str());
+        let pointers = split::Pointers { items, key: key.as_deref(), cursor: pointer };
+        let mut records = match split(response.body(), self.config.split, &pointers) {
+            Ok(records) => records,
+            Err(reason) => return self.count_bad_answer(&reason),
+        };
+        self.bad_answers = 0;
+        match cursor {
+            Some(cursor) => self.move_cursor(cursor, response.body(), &mut records)?,
+            None if response.body().is_empty() => {}
+            None => self.position.note_validators(response),
+        }
+        let wait = self.turn_page(url, answer, records.is_empty());
+        metrics::counter("records", records.len() as u64)?;
+        // A page without records can be requested again, so only the end of a round is worth a commit.
+        let must_save = !records.is_empty() || (!wait.is_zero() && self.position != self.saved);
+        for record in records {
+            let message = Outgoing::new(record.value);
+            source.send(match record.key {
+                Some(key) => message.key(key),
+                None => message,
+            })?;
+        }
+        if must_save {
+            source.save_position(serde_json::to_vec(&self.position)?)?;
+            self.saved.clone_from(&self.position);
+        }
+        Ok(wait)
+    }
+
+    fn count_bad_answer(&mut self, reason: &str) -> Result<Duration> {
+        self.bad_answers += 1;
+        if self.bad_answers == BAD_ANSWERS_MAX {
+            return Err(Error::stop(format!("{reason}, {BAD_ANSWERS_MAX} times in a row")));
+        }
+        log::warn(reason);
+        Ok(self.interval)
+    }
+
+    /// Takes the cursor from the last element that has one, and removes the elements that were produced already.
+    fn move_cursor(&mut self, cursor: &Cursor, body: &[u8], records: &mut Vec<Item<'_>>) -> Result<()> {
+        let Cursor { parameter, pointer } = cursor;
+        let mut values = records.iter().filter_map(|record| record.cursor.as_ref());
+        match values.next_back() {
+            Some(last) => {
+                let is_unmoved = self.position.cursor.replace(last.clone()).as_ref() == Some(last);
+                if is_unmoved && values.any(|value| value != last) {
+                    self.warn_once(format!(
+                        "the cursor does not move: check that the server knows the parameter {parameter:?}, and \
+                         that it sends the oldest element first"
+                    ));
+                }
+            }
+            None if records.is_empty() => {}
+            None => {
+                let reason =
+                    format!("no element of the answer has a cursor at {pointer:?}: check `cursor.pointer`");
+                // A pointer that has worked before is right, and a whole answer may be that of an idle server.
+                if self.position.cursor.is_none() && self.config.split != Split::None {
+                    return Err(Error::stop(reason));
+                }
+                self.warn_once(reason);
+            }
+        }
+        self.position.remove_repeated(body, records);
+        Ok(())
+    }
+
+    /// Moves from the page at `url` to the next one. Returns the time until that is requested.
+    fn turn_page(&mut self, url: &str, answer: &Answer, is_empty: bool) -> Duration {
+        let is_unchanged = answer.response.status() == 304;
+        let target = link::next(&answer.response).filter(|_| self.config.pages == Pages::All);
+        let mut next = target.map(|target| self.config.endpoint().link(answer, target));
+        if is_unchanged && next.is_none() {
+            next = self.position.known_next();
+        }
+        let is_next = |url: &str| next == Some(url::resolve(url, ""));
+        if is_next(url) && is_empty && !is_unchanged {
+            // A feed has no news. They will appear at this URL.
+            return self.interval;
+        }
+        let has_passed = next.as_ref().is_some_and(|next| self.position.has_passed(next));
+        if has_passed || is_next(url) || is_next(&self.config.url) {
+            self.warn_once(
+                "a link to the next page leads back to an earlier page, and is ignored".to_owned(),
+            );
+            next = None;
+        }
+        self.position.turn_to(next);
+        if self.position.link().is_none() {
+            if self.config.cursor.is_some() {
+                self.position.forget_pages();
+            }
+            self.empty_pages = Backoff::default();
+            return self.interval;
+        }
+        if is_empty && !is_unchanged {
+            return self.empty_pages.wait(None).min(self.interval);
+        }
+        self.empty_pages = Backoff::default();
+        Duration::ZERO
+    }
+
+    fn warn_once(&mut self, warning: String) {
+        if !self.warnings.contains(&warning) {
+            log::warn(&warning);
+            self.warnings.insert(warning);
+        }
+    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 /// The part of a response that becomes a record.
-#[derive(Deserialize, Clone, Copy, Default)]
+#[derive(Deserialize, Clone, Copy, Default, PartialEq)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Split {
     /// An element of an array.
@@ -41,6 +41,7 @@ pub(crate) fn split<'a>(
     // Some servers begin the answer with a byte order mark, which is no JSON.
     let text = body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body);
     match split {
+        _ if text.trim_ascii().is_empty() => Ok(Vec::new()),
         Split::None => Ok(vec![item(body, serde_json::from_slice(text).ok(), pointers)]),
         Split::Lines => {
             let lines = text.split(|&byte| byte == b'\n');
@@ -51,14 +52,48 @@ pub(crate) fn split<'a>(
         Split::Json => {
             let answer: &RawValue =
                 serde_json::from_slice(text).map_err(|error| format!("the answer is no JSON: {error}"))?;
-            let Some(items) = at(answer, pointers.items) else {
-                return Err(format!("the answer has nothing at \"items\": {:?}", pointers.items));
-            };
-            let items: Vec<&RawValue> = serde_json::from_str(items.get())
-                .map_err(|_| format!("the answer has no array at \"items\": {:?}", pointers.items))?;
+            let items = elements(answer, pointers.items)?;
             Ok(items.into_iter().map(|json| item(json.get().as_bytes(), Some(json), pointers)).collect())
         }
     }
+}
+
+/// Returns the elements of the array at `pointer`. An idle server may send `null` or `{}` there, or leave the array out.
+fn elements<'a>(answer: &'a RawValue, pointer: &str) -> Result<Vec<&'a RawValue>, String> {
+    let found = at(answer, pointer);
+    if let Some(elements) = found.and_then(|found| serde_json::from_str(found.get()).ok()) {
+        return Ok(elements);
+    }
+    let is_error =
+        ["error", "errors"].iter().any(|name| at(answer, name).is_some_and(|error| !is_blank(error)));
+    match found {
+        _ if is_error => Err(format!("the answer has an error, and no array at \"items\": {pointer:?}")),
+        Some(found) if is_blank(found) => Ok(Vec::new()),
+        Some(_) => Err(format!("the answer has no array at \"items\": {pointer:?}")),
+        // Elements in another place mean that the pointer is wrong.
+        None if has_elements(answer) => Err(format!("the answer has nothing at \"items\": {pointer:?}")),
+        None => Ok(Vec::new()),
+    }
+}
+
+fn is_blank(value: &RawValue) -> bool {
+    let start: Vec<u8> = value.get().bytes().filter(|byte| !byte.is_ascii_whitespace()).take(5).collect();
+    matches!(&start[..], b"null" | b"false" | b"{}" | b"[]" | b"\"\"")
+}
+
+/// Returns true if `value` contains an array that is not empty, at any depth.
+fn has_elements(value: &RawValue) -> bool {
+    let mut is_text = false;
+    let mut bytes = value.get().bytes().filter(|byte| !byte.is_ascii_whitespace());
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => is_text = !is_text,
+            b'\\' => _ = bytes.next(),
+            b'[' if !is_text && bytes.next() != Some(b']') => return true,
+            _ => {}
+        }
+    }
+    false
 }
 
 fn item<'a>(value: &'a [u8], json: Option<&RawValue>, pointers: &Pointers<'_>) -> Item<'a> {
@@ -68,7 +103,8 @@ fn item<'a>(value: &'a [u8], json: Option<&RawValue>, pointers: &Pointers<'_>) -
         // A number may have more digits than a numeric type can hold.
         other => Some(other.to_owned()),
     };
-    Item { value, key: text(pointers.key), cursor: text(pointers.cursor) }
+    // Some servers mark the last page with an empty cursor, which would request the first page.
+    Item { value, key: text(pointers.key), cursor: text(pointers.cursor).filter(|cursor| !cursor.is_empty()) }
 }
 
 /// Returns the original text at a JSON pointer (RFC 6901). Its first slash can be missing.

@@ -146,8 +146,9 @@ fn invalid_answers_are_retried_and_stop_the_source_after_five_in_a_row() {
     assert_eq!((&done.result, values(&done)), (&Ok(()), vec!["1", "2"]));
     for (items, body, reason) in [
         ("", "{", "the answer is no JSON"),
-        ("", "{}", "the answer has no array at \"items\": \"\", 5 times in a row"),
-        ("/a", "{}", "the answer has nothing at \"items\": \"/a\", 5 times in a row"),
+        ("/a", r#"{"error": "bad key"}"#, "the answer has an error, and no array"),
+        ("", r#"{"a": 1}"#, "the answer has no array at \"items\": \"\", 5 times in a row"),
+        ("/a", r#"{"b": {"c": [1]}}"#, "the answer has nothing at \"items\": \"/a\", 5 times in a row"),
     ] {
         let config = config(&format!(r#"{{"items": "{items}"}}"#));
         let (done, asked) = run_with(&config, None, (0..5).map(|_| ok(body)).collect());
@@ -168,11 +169,148 @@ fn temporary_errors_are_retried_and_others_stop_the_source() {
         Err(Error::Stop(reason)) => reason,
         other => panic!("{other:?}"),
     };
-    assert_eq!(stops(Ok(Response::new(404, ""))), "the server answers 404");
+    assert_eq!(stops(Ok(Response::new(404, ""))), "the server answers 404: check `url`");
     assert!(
-        stops(Ok(Response::new(302, ""))).starts_with("the server answers 302: redirects are not followed")
+        stops(Ok(Response::new(302, "")))
+            .starts_with("the server answers 302, a redirect that can't be followed")
     );
     assert_eq!(stops(Err(Error::stop("denied"))), "denied");
     let (done, _) = run_with(&config("{}"), Some("here"), vec![ok("[]")]);
     assert!(matches!(done.result, Err(Error::Stop(_))), "{:?}", done.result);
+}
+
+fn urls(asked: &[Request]) -> Vec<&str> {
+    asked.iter().map(|request| request.url().trim_start_matches("https://api.example.com")).collect()
+}
+
+fn page(body: &str, next: &str) -> Result<Response> {
+    Ok(Response::new(200, body).with_header("Link", format!("<{next}>; rel=\"next\"")))
+}
+
+fn saved(done: &RunDone) -> Option<&str> {
+    done.position.as_deref().map(|position| std::str::from_utf8(position).unwrap())
+}
+
+const CURSOR: &str =
+    r#"{"url": "https://api.example.com/?after=0&n=2", "cursor": {"parameter": "after", "pointer": ""}}"#;
+
+#[test]
+fn the_answers_of_an_idle_server_are_empty() {
+    for (items, body) in [
+        ("", "{ }"),
+        ("", "null"),
+        ("", "\r\n"),
+        ("/items", "{}"),
+        ("/items", "[]"),
+        ("/items", r#"{"items": null, "error": null}"#),
+        ("/items", r#"{"total": 0, "note": "\"[x]", "tags": [ ]}"#),
+        ("/data/items", r#"{"data": null}"#),
+    ] {
+        let config = config(&format!(r#"{{"items": "{items}"}}"#));
+        let (done, asked) = run_with(&config, None, (0..6).map(|_| ok(body)).collect());
+        assert_eq!((&done.result, asked.len(), done.written.len()), (&Ok(()), 6, 0), "{body}");
+    }
+}
+
+#[test]
+fn the_cursor_replaces_its_parameter_and_repeated_elements_are_left_out() {
+    let (done, asked) =
+        run_with(&config(CURSOR), None, vec![ok("[1, 2]"), ok("[2]"), ok("[]"), ok("[2, 3]")]);
+    assert_eq!(urls(&asked)[..2], ["/?after=0&n=2", "/?n=2&after=2"]);
+    assert_eq!(values(&done), ["1", "2", "3"]);
+    let (done, _) =
+        run_with(&config(CURSOR), saved(&done), vec![ok("[2, 3]"), ok("[3, null]"), ok("[null]")]);
+    assert_eq!((&done.result, values(&done)), (&Ok(()), vec!["null"]));
+}
+
+#[test]
+fn a_cursor_that_no_element_has_stops_the_source_before_it_produces() {
+    let config = config(r#"{"cursor": {"parameter": "after", "pointer": "/di"}}"#);
+    let (done, _) = run_with(&config, None, vec![ok("[]"), ok(r#"[{"id": 1}]"#)]);
+    let reason = "no element of the answer has a cursor at \"/di\": check `cursor.pointer`";
+    assert_eq!((&done.result, done.written.len()), (&Err(Error::stop(reason)), 0));
+}
+
+#[test]
+fn links_are_followed_at_once_and_a_restart_continues_at_the_next_page() {
+    let config = config(r#"{"query": {"key": {"secret": "token"}}}"#);
+    let moved = Ok(Response::new(301, "").with_header("Location", "/v2/items"));
+    let (done, asked) =
+        run_with(&config, None, vec![moved, page("[1]", "more?p=2&key=s3cret"), Err(Error::Stopping)]);
+    assert_eq!(urls(&asked), ["/items?key=s3cret", "/v2/items?key=s3cret", "/v2/more?p=2&key=s3cret"]);
+    assert_eq!((values(&done), &done.waits[..]), (vec!["1"], &[Duration::ZERO][..]));
+    assert!(!saved(&done).unwrap().contains("s3cret"));
+    let answers =
+        vec![Ok(Response::new(503, "")), page("[2]", "https://other.example/3"), ok("[3]"), ok("[]")];
+    let (again, asked) = run_with(&config, saved(&done), answers);
+    let second = "/v2/more?p=2&key=s3cret";
+    assert_eq!(urls(&asked), [second, second, "https://other.example/3", "/items?key=s3cret"]);
+    assert_eq!(values(&again), ["2", "3"]);
+    // The pages of one `url` mean nothing to another.
+    let (_, asked) = run_with(&self::config(r#"{"url": "https://a.b/c"}"#), saved(&done), vec![ok("[]")]);
+    assert_eq!(urls(&asked), ["https://a.b/c"]);
+    let (_, asked) =
+        run_with(&self::config(r#"{"pages": "first"}"#), None, vec![page("[1]", "?p=2"), ok("[]")]);
+    assert_eq!(urls(&asked), ["/items", "/items"]);
+}
+
+#[test]
+fn each_page_is_produced_again_only_if_it_has_changed() {
+    let tagged = |response: Result<Response>, etag| Ok(response.unwrap().with_header("ETag", etag));
+    let same = || Ok(Response::new(304, ""));
+    let answers =
+        vec![tagged(page("[1]", "?p=2"), "a"), tagged(ok("[2]"), "b"), same(), same(), same(), ok("[3]")];
+    let (done, asked) = run_with(&config("{}"), None, answers);
+    let etags: Vec<_> = asked.iter().map(|request| request.header_value("if-none-match")).collect();
+    assert_eq!(etags, [None, None, Some("a"), Some("b"), Some("a"), Some("b")]);
+    assert_eq!((values(&done), urls(&asked)[5]), (vec!["1", "2", "3"], "/items?p=2"));
+}
+
+#[test]
+fn after_the_last_page_or_an_expired_link_the_cursor_takes_over() {
+    let answers = vec![page("[1]", "/b"), ok("[2]"), page("[3]", "/c"), Ok(Response::new(410, "")), ok("[]")];
+    let (_, asked) = run_with(&config(CURSOR), None, answers);
+    assert_eq!(urls(&asked)[1..], ["/b", "/?n=2&after=2", "/c", "/?n=2&after=3"]);
+}
+
+#[test]
+fn links_in_a_circle_and_empty_pages_cause_no_flood_of_requests() {
+    let answers = vec![page("[1]", "/b"), page("[2]", "/c"), page("[3]", "/b"), page("[1]", "/items")];
+    let (done, _) = run_with(&config("{}"), None, answers);
+    assert_eq!(done.waits, [0, 0, 60, 60].map(Duration::from_secs));
+    let answers = vec![page("[]", "/b"), page("[]", "/c"), page("[]", "/c"), page("[1]", "/d")];
+    let (done, asked) = run_with(&config("{}"), None, answers);
+    assert_eq!(done.waits, [500, 1000, 60_000, 0].map(Duration::from_millis));
+    assert_eq!(urls(&asked), ["/items", "/b", "/c", "/c"]);
+}
+
+#[test]
+fn the_position_of_a_long_list_stays_small() {
+    let link = |number| format!("/{number}?{}", "x".repeat(2000));
+    let (done, _) = run_with(&config("{}"), None, (0..50).map(|number| page("[1]", &link(number))).collect());
+    assert!(saved(&done).unwrap().len() < 40_000);
+    let (_, asked) = run_with(&config("{}"), saved(&done), vec![ok("[]")]);
+    assert_eq!(urls(&asked), [link(49)]);
+}
+
+#[test]
+fn a_position_of_the_last_release_is_read() {
+    let old = Some(r#"{"etag":"a","last_modified":"Mon","cursor":"7"}"#);
+    assert_eq!(run_with(&config("{}"), old, vec![ok("")]).1[0].header_value("if-none-match"), Some("a"));
+    assert_eq!(urls(&run_with(&config(CURSOR), old, vec![ok("")]).1), ["/?n=2&after=7"]);
+}
+
+#[test]
+fn the_wait_is_the_longest_of_interval_backoff_and_retry_after() {
+    let busy = |wait| Ok(Response::new(429, "").with_header("Retry-After", wait));
+    let answers = vec![busy("0"), busy("0"), busy("9"), ok("[]"), Err(Error::retry("no connection"))];
+    let (done, _) = run_with(&config(r#"{"interval_ms": 600}"#), None, answers);
+    assert_eq!(done.waits, [600, 1000, 9000, 600, 600].map(Duration::from_millis));
+}
+
+#[test]
+fn an_unknown_encoding_stops_the_source() {
+    let answer = Response::new(200, [0x1b, 0x03]).with_header("Content-Encoding", "br");
+    let (done, _) = run_with(&config(r#"{"split": "lines"}"#), None, vec![Ok(answer)]);
+    assert!(done.written.is_empty() && done.result.unwrap_err().reason().contains("\"br\""));
 }

@@ -1,30 +1,34 @@
 //! Posts the records of its topics to a URL, in batches, and commits the batches that the server has accepted. If the
-//! server can't be reached or is overloaded, the plugin retries. The configuration decides what happens to a batch that
-//! the server refuses.
+//! server can't be reached or is overloaded, the plugin retries. If it refuses a batch, the plugin halves the batch until
+//! it has found the bad records.
 
 mod event;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use http_endpoint::{Backoff, BasicAuth, Endpoint, Headers, Query, is_temporary};
 use millstream_sdk::prelude::*;
-use millstream_sdk::run::{self, http};
+use millstream_sdk::run::{Partition, http};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
-const BACKOFF_MIN: Duration = Duration::from_millis(500);
-/// Must be short enough for the consumer group, which assigns the partitions to other members if this one waits longer.
-const BACKOFF_MAX: Duration = Duration::from_secs(20);
-/// Longest wait before a retry, even if the server asks for a longer one.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
+/// The largest body that the node sends.
+const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, remote = "Self")]
 struct Config {
-    #[serde(deserialize_with = "url")]
     url: String,
     /// The secret that is sent as `Authorization: Bearer`.
     #[serde(default)]
     token: Option<String>,
+    #[serde(default)]
+    basic_auth: Option<BasicAuth>,
+    #[serde(default)]
+    headers: Headers,
+    #[serde(default)]
+    query: Query,
     #[serde(default)]
     format: Format,
     /// Most records of one request.
@@ -39,12 +43,19 @@ struct Config {
     on_refused: OnRefused,
 }
 
-/// Checks a URL when the pipeline is applied. The error does not show it, because a path can be a secret.
-fn url<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-    let url = String::deserialize(deserializer)?;
-    match url.starts_with("https://") || url.starts_with("http://") {
-        true => Ok(url),
-        false => Err(D::Error::custom("`url` does not begin with \"https://\" or \"http://\"")),
+impl Config {
+    fn endpoint(&self) -> Endpoint<'_> {
+        let Self { url, token, basic_auth, headers, query, .. } = self;
+        Endpoint { url, token: token.as_deref(), basic_auth: basic_auth.as_ref(), headers, query }
+    }
+}
+
+impl<'de> Deserialize<'de> for Config {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        // `remote = "Self"` has derived this function.
+        let config = Self::deserialize(deserializer)?;
+        config.endpoint().check().map_err(D::Error::custom)?;
+        Ok(config)
     }
 }
 
@@ -67,96 +78,109 @@ enum Format {
     Ndjson,
 }
 
-/// Decides what happens to a batch that the server refuses.
-#[derive(Deserialize, Clone, Copy, Default)]
+/// Decides what happens to records that can't be delivered.
+#[derive(Deserialize, Clone, Copy, Default, PartialEq)]
 #[serde(rename_all = "lowercase")]
 enum OnRefused {
-    /// A person must solve the problem.
+    /// A bad record goes to the sink's `on_error`, which stops the sink by default.
     #[default]
     Stop,
     Skip,
 }
 
-/// The result of a request.
+/// The result of sending a batch.
 enum Outcome {
     Accepted,
+    /// The batch has a bad record, or is too large.
     Refused(String),
-    Retry { reason: String, after: Option<Duration> },
+    /// The server was not available for any of the `attempts`.
+    Unavailable(String),
 }
 
 #[sink]
 fn webhook(sink: &mut Sink, config: &Config) -> Result<()> {
-    let token = config.token.as_deref().map(run::secret_reference).transpose()?;
     loop {
         let messages = sink.poll(config.max_records, Duration::from_secs(1))?;
-        if messages.is_empty() {
-            continue;
+        if !messages.is_empty() {
+            deliver(sink, config, &messages)?;
+            sink.commit()?;
         }
-        if let Some(reason) = deliver(sink, config, token.as_deref(), &messages)? {
-            handle_refusal(config.on_refused, &messages, &reason)?;
-        }
-        sink.commit()?;
     }
 }
 
-/// Sends a batch until the server accepts it. Returns the reason if the server refuses it.
-fn deliver(
-    sink: &mut Sink,
-    config: &Config,
-    token: Option<&str>,
-    messages: &[Message],
-) -> Result<Option<String>> {
+/// Delivers records in their order, in halves if the server refuses them together.
+fn deliver(sink: &mut Sink, config: &Config, messages: &[Message]) -> Result<()> {
+    match send(sink, config, messages)? {
+        Outcome::Accepted => metrics::counter("delivered", messages.len() as u64),
+        Outcome::Refused(_) if messages.len() > 1 => {
+            let (first, second) = messages.split_at(messages.len() / 2);
+            deliver(sink, config, first)?;
+            // If the sink stops in the second half, the server must not get the first half again.
+            sink.commit_offsets(&offsets_after(first))?;
+            deliver(sink, config, second)
+        }
+        Outcome::Refused(reason) if config.on_refused == OnRefused::Stop => {
+            metrics::counter("refused", 1)?;
+            sink.reject(&messages[0], reason)
+        }
+        Outcome::Refused(reason) | Outcome::Unavailable(reason) => {
+            give_up(config.on_refused, messages, &reason)
+        }
+    }
+}
+
+fn offsets_after(messages: &[Message]) -> Vec<(Partition, i64)> {
+    let next = |Message { topic, partition, offset, .. }: &Message| {
+        (Partition { topic: topic.clone(), partition: *partition }, offset + 1)
+    };
+    messages.iter().map(next).collect::<BTreeMap<_, _>>().into_iter().collect()
+}
+
+/// Sends a batch, and retries after temporary failures. A failure that any other batch would have too, such as a wrong
+/// URL or wrong credentials, is an error.
+fn send(sink: &mut Sink, config: &Config, messages: &[Message]) -> Result<Outcome> {
     let body = event::body(messages, config.format == Format::Ndjson);
-    let mut backoff = BACKOFF_MIN;
-    for attempt in 1_u32.. {
-        match post(config, token, &body)? {
-            Outcome::Accepted => {
-                metrics::counter("delivered", messages.len() as u64)?;
-                return Ok(None);
+    if body.len() > BODY_BYTES_MAX {
+        return Ok(Outcome::Refused(format!("the request would have more than {BODY_BYTES_MAX} bytes")));
+    }
+    let mut backoff = Backoff::default();
+    let mut attempt = 0_u32;
+    loop {
+        attempt = attempt.saturating_add(1);
+        let (reason, response) = match config.endpoint().send(&config.url, |url| post(config, url, &body)) {
+            Ok(answer) if answer.response.is_success() => return Ok(Outcome::Accepted),
+            Ok(answer) if is_temporary(&answer.response) => (answer.failure(), Some(answer.response)),
+            Ok(answer) if matches!(answer.response.status(), 400 | 409 | 413 | 422) => {
+                return Ok(Outcome::Refused(answer.failure()));
             }
-            Outcome::Refused(reason) => return Ok(Some(reason)),
-            Outcome::Retry { reason, after } => {
-                metrics::counter("retries", 1)?;
-                if config.attempts.is_some_and(|attempts| attempt >= attempts) {
-                    return Ok(Some(format!("{reason}, {attempt} times")));
-                }
-                let wait = after.map_or(backoff, |after| after.min(RETRY_AFTER_MAX));
-                log::warn(format!("{reason}: once more in {wait:?}"));
-                sink.sleep(wait)?;
-                backoff = (backoff * 2).min(BACKOFF_MAX);
-            }
+            Ok(answer) => return Err(Error::stop(answer.failure())),
+            Err(Error::Retry(reason)) => (reason, None),
+            Err(error) => return Err(error),
+        };
+        metrics::counter("retries", 1)?;
+        if config.attempts.is_some_and(|attempts| attempt >= attempts) {
+            let reason = format!("{reason}, {attempt} times");
+            // Many servers answer 500 to a record that they can't process.
+            let is_refused = response.is_some_and(|response| response.status() == 500);
+            return Ok(if is_refused { Outcome::Refused(reason) } else { Outcome::Unavailable(reason) });
         }
+        let wait = backoff.wait(response.and_then(|response| response.retry_after()));
+        log::warn(format!("{reason}: once more in {wait:?}"));
+        sink.sleep(wait)?;
     }
-    Ok(Some("it was sent often enough".to_owned()))
 }
 
-fn post(config: &Config, token: Option<&str>, body: &str) -> Result<Outcome> {
-    let content_type = match config.format {
-        Format::Json => "application/json",
-        Format::Ndjson => "application/x-ndjson",
-    };
-    let mut request = http::Request::post(&config.url)
-        .header("Content-Type", content_type)
-        .timeout(Duration::from_millis(config.timeout_ms))
-        .body(body);
-    if let Some(token) = token {
-        request = request.header("Authorization", format!("Bearer {token}"));
+fn post(config: &Config, url: String, body: &str) -> http::Request {
+    let timeout = Duration::from_millis(config.timeout_ms);
+    let request = http::Request::post(url).timeout(timeout).body(body).discard_response_body();
+    match config.format {
+        _ if config.headers.has("content-type") => request,
+        Format::Json => request.header("Content-Type", "application/json"),
+        Format::Ndjson => request.header("Content-Type", "application/x-ndjson"),
     }
-    let response = match request.send() {
-        Ok(response) => response,
-        Err(Error::Retry(reason)) => return Ok(Outcome::Retry { reason, after: None }),
-        // For example, a host that is not granted. Another batch would fail too.
-        Err(error) => return Err(error),
-    };
-    let reason = format!("the server answers {}", response.status());
-    Ok(match response.status() {
-        _ if response.is_success() => Outcome::Accepted,
-        _ if response.is_retriable() => Outcome::Retry { reason, after: response.retry_after() },
-        _ => Outcome::Refused(reason),
-    })
 }
 
-fn handle_refusal(on_refused: OnRefused, messages: &[Message], reason: &str) -> Result<()> {
+fn give_up(on_refused: OnRefused, messages: &[Message], reason: &str) -> Result<()> {
     metrics::counter("refused", messages.len() as u64)?;
     let Message { topic, partition, offset, .. } = &messages[0];
     let said = format!("{} records from {topic}-{partition} at {offset} on: {reason}", messages.len());

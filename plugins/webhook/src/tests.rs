@@ -108,19 +108,93 @@ fn temporary_errors_are_retried_before_the_commit() {
     assert_eq!((&done.result, done.committed("in", 0)), (&Ok(()), None));
 }
 
+/// Runs the plugin with the records 0 to 99. `status` gets the offsets of each request. Returns the offsets that were
+/// accepted.
+fn run_hundred(config: &Config, status: fn(&[i64]) -> u16) -> (RunDone, Vec<i64>) {
+    let accepted = Rc::new(RefCell::new(Vec::new()));
+    let seen = Rc::clone(&accepted);
+    let test = (0..100).fold(RunTest::new(), |test, offset| test.message("in", 0, offset, "{}"));
+    let test = test.sleeps(100).http(move |request| {
+        let events: Vec<serde_json::Value> = serde_json::from_slice(request.sent_body()).unwrap();
+        let offsets: Vec<i64> = events.iter().map(|event| event["offset"].as_i64().unwrap()).collect();
+        let response = Response::new(status(&offsets), "");
+        if response.is_success() {
+            seen.borrow_mut().extend(offsets);
+        }
+        Ok(response)
+    });
+    (test.sink(|sink| webhook(sink, config)), accepted.take())
+}
+
 #[test]
-fn a_refused_batch_stops_the_sink_or_is_skipped() {
-    let (done, _) = run_with(&config("{}"), 0, vec![status(400)]);
-    let Err(Error::Stop(reason)) = &done.result else { panic!("{:?}", done.result) };
-    assert_eq!(reason, "2 records from in-0 at 7 on: the server answers 400");
-    assert_eq!(done.committed("in", 0), None);
-    let (done, _) = run_with(&config(r#"{"on_refused": "skip"}"#), 0, vec![status(302)]);
-    assert_eq!((&done.result, done.committed("in", 0), done.written.len()), (&Ok(()), Some(9), 0));
-    assert_eq!(done.counters["refused"], 2);
-    let answers = vec![status(500), status(500)];
-    let (done, asked) = run_with(&config(r#"{"on_refused": "skip", "attempts": 2}"#), 1, answers);
-    assert_eq!((&done.result, done.committed("in", 0), asked.len()), (&Ok(()), Some(9), 2));
+fn a_bad_record_is_rejected_and_its_neighbours_are_delivered_once_in_their_order() {
+    let others: Vec<i64> = (0..100).filter(|offset| *offset != 37).collect();
+    let bad = |offsets: &[i64]| if offsets.contains(&37) { 422 } else { 200 };
+    let (done, accepted) = run_hundred(&config("{}"), bad);
+    assert_eq!((&done.result, done.committed("in", 0), &accepted), (&Ok(()), Some(100), &others));
+    assert_eq!(done.rejected("in", 0, 37), Some("the server answers 422"));
+    assert_eq!((done.counters["delivered"], done.counters["refused"]), (99, 1));
+    let (done, accepted) = run_hundred(&config(r#"{"on_refused": "skip"}"#), bad);
+    assert_eq!((done.rejected("in", 0, 37), done.committed("in", 0), &accepted), (None, Some(100), &others));
+    let crashing = |offsets: &[i64]| if offsets.contains(&37) { 500 } else { 200 };
+    let (done, accepted) = run_hundred(&config(r#"{"attempts": 2}"#), crashing);
+    assert_eq!((done.rejected("in", 0, 37), &accepted), (Some("the server answers 500, 2 times"), &others));
+}
+
+#[test]
+fn a_batch_that_is_too_large_is_halved() {
+    let (done, accepted) = run_hundred(&config("{}"), |offsets| if offsets.len() > 10 { 413 } else { 200 });
+    assert_eq!((done.committed("in", 0), accepted), (Some(100), (0..100).collect()));
+    assert!(!done.counters.contains_key("refused"));
+}
+
+#[test]
+fn accepted_halves_are_committed_before_the_sink_stops() {
+    let (done, accepted) = run_hundred(&config("{}"), |offsets| match offsets {
+        _ if offsets.len() > 25 => 413,
+        [75, ..] => 401,
+        _ => 200,
+    });
+    assert_eq!((done.result.is_err(), done.committed("in", 0), accepted.len()), (true, Some(75), 75));
+}
+
+#[test]
+fn a_wrong_url_or_wrong_credentials_stop_the_sink_and_lose_no_record() {
+    let skipping = config(r#"{"on_refused": "skip"}"#);
+    for code in [302, 401, 403, 404, 405, 415] {
+        let (done, asked) = run_with(&skipping, 0, vec![status(code)]);
+        let Err(Error::Stop(reason)) = &done.result else { panic!("{:?}", done.result) };
+        assert!(reason.starts_with(&format!("the server answers {code}")), "{reason}");
+        assert_eq!((done.committed("in", 0), done.rejected("in", 0, 7), asked.len()), (None, None, 1));
+    }
     // For example, a host that is not granted.
-    let (done, _) = run_with(&config(r#"{"on_refused": "skip"}"#), 0, vec![Err(Error::stop("denied"))]);
+    let (done, _) = run_with(&skipping, 0, vec![Err(Error::stop("denied"))]);
     assert_eq!((&done.result, done.committed("in", 0)), (&Err(Error::stop("denied")), None));
+}
+
+#[test]
+fn after_the_last_attempt_a_batch_stops_the_sink_or_is_skipped() {
+    let (done, _) = run_with(&config(r#"{"attempts": 2}"#), 1, vec![status(503), status(503)]);
+    assert_eq!(done.result, Err(Error::stop("2 records from in-0 at 7 on: the server answers 503, 2 times")));
+    assert_eq!(done.committed("in", 0), None);
+    let answers = vec![status(503), status(503)];
+    let (done, _) = run_with(&config(r#"{"on_refused": "skip", "attempts": 2}"#), 1, answers);
+    assert_eq!((&done.result, done.committed("in", 0), done.counters["refused"]), (&Ok(()), Some(9), 2));
+}
+
+#[test]
+fn the_wait_is_the_longer_of_retry_after_and_the_backoff() {
+    let busy = |code, wait| Ok(Response::new(code, "").with_header("Retry-After", wait));
+    let answers = vec![busy(429, "0"), busy(429, "0"), busy(403, "7"), busy(503, "1"), busy(503, "9999")];
+    let (done, _) = run_with(&config("{}"), 4, answers);
+    assert_eq!(done.waits, [500, 1000, 7000, 4000, 300_000].map(Duration::from_millis));
+}
+
+#[test]
+fn headers_replace_the_content_type_but_not_the_token() {
+    let (_, asked) =
+        run_with(&config(r#"{"headers": {"Content-Type": "text/plain"}}"#), 0, vec![status(200)]);
+    assert_eq!(asked[0].header_value("content-type"), Some("text/plain"));
+    let both = serde_json::json!({"url": URL, "token": "a", "headers": {"authorization": "b"}});
+    assert!(serde_json::from_value::<Config>(both).err().unwrap().to_string().contains("keep one"));
 }

@@ -45,7 +45,9 @@ impl Deadline {
 fn exchange(request: &Request) -> Result<Response> {
     let url = Url::parse(request.url())?;
     let (timeout, body_bytes_max) = request.limits();
-    let at = format!("{} {}", request.method(), url.authority);
+    // Errors must not show a user and a password.
+    let host = url.authority.rsplit('@').next().unwrap_or_default();
+    let at = format!("{} {host}", request.method());
     let deadline = Deadline::new(timeout);
     let pending = send(request, &url, timeout, &deadline).map_err(|error| told(&at, error))?;
     let response = head(&pending, &deadline).map_err(|error| told(&at, error))?;
@@ -138,17 +140,21 @@ fn head(pending: &FutureIncomingResponse, deadline: &Deadline) -> Result<Incomin
     }
 }
 
-fn read(body: &IncomingBody, bytes_max: usize, deadline: &Deadline) -> Result<Vec<u8>> {
+/// Reads a body to its end. Without `bytes_max`, the body is discarded.
+fn read(body: &IncomingBody, bytes_max: Option<usize>, deadline: &Deadline) -> Result<Vec<u8>> {
     let stream = body.stream().map_err(|()| Error::stop("the body was taken already"))?;
     let ready = stream.subscribe();
     let mut bytes = Vec::new();
     loop {
         match stream.read(READ_BYTES) {
             Ok(piece) if piece.is_empty() => deadline.wait(&ready)?,
-            Ok(piece) if piece.len() > bytes_max - bytes.len() => {
-                return Err(Error::stop(format!("the response has more than {bytes_max} bytes")));
-            }
-            Ok(piece) => bytes.extend_from_slice(&piece),
+            Ok(piece) => match bytes_max {
+                Some(bytes_max) if piece.len() > bytes_max - bytes.len() => {
+                    return Err(Error::stop(format!("the response has more than {bytes_max} bytes")));
+                }
+                Some(_) => bytes.extend_from_slice(&piece),
+                None => {}
+            },
             Err(StreamError::Closed) => return Ok(bytes),
             Err(StreamError::LastOperationFailed(error)) => {
                 return Err(Error::retry(format!("the response: {}", error.to_debug_string())));

@@ -20,9 +20,11 @@
 //! A failure that may pass by itself (no connection, no response in time, too many requests at a time) is an
 //! [`Error::Retry`]. Any other failure (a host that is not granted, an invalid URL) is an [`Error::Stop`].
 //! [`Error::Stopping`] means that the host stops the plugin. A response is no error, whatever its status, unless you
-//! call [`success`](Response::success). The host follows no redirects.
+//! call [`success`](Response::success). Redirects are not followed.
 
-use std::time::Duration;
+mod encoding;
+
+use std::time::{Duration, SystemTime};
 
 use super::host;
 use crate::{Error, Result};
@@ -38,7 +40,8 @@ pub struct Request {
     headers: Vec<(String, Vec<u8>)>,
     body: Vec<u8>,
     timeout: Option<Duration>,
-    body_bytes_max: usize,
+    /// `None` if the response's body is discarded.
+    body_bytes_max: Option<usize>,
 }
 
 /// A response, read to its end.
@@ -59,7 +62,7 @@ impl Request {
             headers: Vec::new(),
             body: Vec::new(),
             timeout: None,
-            body_bytes_max: BODY_BYTES_MAX,
+            body_bytes_max: Some(BODY_BYTES_MAX),
         }
     }
 
@@ -92,15 +95,33 @@ impl Request {
         Self { timeout: Some(timeout), ..self }
     }
 
-    /// Limits the bytes of the response's body. The default is 1 MiB.
+    /// Limits the bytes of the response's body, before and after decompression. The default is 1 MiB.
     #[must_use]
     pub fn body_bytes_max(self, body_bytes_max: usize) -> Self {
-        Self { body_bytes_max, ..self }
+        Self { body_bytes_max: Some(body_bytes_max), ..self }
     }
 
-    /// Sends the request, and waits for the whole response.
+    /// Discards the response's body, so that its size and its encoding can't fail the request.
+    #[must_use]
+    pub fn discard_response_body(self) -> Self {
+        Self { body_bytes_max: None, ..self }
+    }
+
+    /// Sends the request, and waits for the whole response. The body of a successful response is
+    /// [decompressed](Response::decompressed) if it has gzip or deflate, unless the request has `Accept-Encoding` or
+    /// `Range`.
     pub fn send(&self) -> Result<Response> {
-        host::http(self)
+        let response = host::http(self)?;
+        let Some(bytes_max) = self.body_bytes_max else {
+            return Ok(Response { body: Vec::new(), ..response });
+        };
+        let is_raw = ["accept-encoding", "range"].iter().any(|name| self.header_value(name).is_some());
+        let is_known = response.encodings().iter().all(|name| encoding::is_known(name));
+        if response.is_success() && is_known && !is_raw {
+            response.decompressed(bytes_max)
+        } else {
+            Ok(response)
+        }
     }
 
     /// For tests: returns the method.
@@ -162,9 +183,42 @@ impl Response {
         std::str::from_utf8(&self.body).map_err(|_| Error::stop("the response is not UTF-8"))
     }
 
-    /// Returns how long the server wants clients to wait, if it says so in seconds.
+    /// Decompresses the body as `Content-Encoding` says, and removes that header. A damaged body is an
+    /// [`Error::Retry`]. More than `bytes_max` bytes, or an encoding other than gzip and deflate, is an [`Error::Stop`].
+    pub fn decompressed(mut self, bytes_max: usize) -> Result<Self> {
+        let encodings = self.encodings();
+        // The response to HEAD has the headers of a body, but no body.
+        if encodings.is_empty() || self.body.is_empty() {
+            return Ok(self);
+        }
+        self.body = encoding::decompress(self.body, &encodings, bytes_max)?;
+        let outdated = ["content-encoding", "content-length"];
+        self.headers.retain(|(name, _)| !outdated.iter().any(|other| name.eq_ignore_ascii_case(other)));
+        Ok(self)
+    }
+
+    /// Returns the encodings of the body in lower case, in the order in which the server has applied them.
+    fn encodings(&self) -> Vec<String> {
+        let lists = self.headers().filter(|(name, _)| name.eq_ignore_ascii_case("content-encoding"));
+        let names = lists.flat_map(|(_, list)| list.split(|&byte| byte == b','));
+        let names = names.map(|name| String::from_utf8_lossy(name).trim().to_ascii_lowercase());
+        // Some servers name the character set here.
+        names.filter(|name| !matches!(name.as_str(), "" | "identity" | "none" | "utf-8" | "utf8")).collect()
+    }
+
+    /// Returns how long the server wants clients to wait: `Retry-After`, as seconds or as a date. It can be zero, so
+    /// wait for the longer of it and your own backoff.
     pub fn retry_after(&self) -> Option<Duration> {
-        self.header("retry-after")?.trim().parse().ok().map(Duration::from_secs)
+        let value = self.header("retry-after")?.trim();
+        if let Ok(seconds) = value.parse::<f64>() {
+            return (seconds >= 0.0).then(|| Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX));
+        }
+        let until = httpdate::parse_http_date(value).ok()?;
+        // The server's clock may differ from the node's.
+        let sent = self.header("date").and_then(|date| httpdate::parse_http_date(date).ok());
+        #[expect(clippy::disallowed_methods, reason = "in a plugin, this is the host's clock")]
+        let now = sent.unwrap_or_else(SystemTime::now);
+        Some(until.duration_since(now).unwrap_or_default())
     }
 
     /// Returns true if the status is one of success: 200 to 299.
@@ -231,7 +285,7 @@ impl Request {
         &self.headers
     }
 
-    pub(crate) fn limits(&self) -> (Option<Duration>, usize) {
+    pub(crate) fn limits(&self) -> (Option<Duration>, Option<usize>) {
         (self.timeout, self.body_bytes_max)
     }
 }
@@ -271,8 +325,25 @@ mod tests {
         for status in [301, 400, 404, 600] {
             assert!(matches!(of(status), Err(Error::Stop(_))), "{status}");
         }
-        let wait = |value: &str| Response::new(503, "").with_header("Retry-After", value).retry_after();
-        assert_eq!(wait(" 7"), Some(Duration::from_secs(7)));
-        assert_eq!(wait("Wed, 21 Oct 2026 07:28:00 GMT"), None);
+    }
+
+    #[test]
+    fn retry_after_has_seconds_or_a_date_in_one_of_three_forms() {
+        let busy = |value: &str| Response::new(503, "").with_header("Retry-After", value);
+        let wait = |value| busy(value).with_header("Date", "Fri, 06 Nov 2026 07:28:00 GMT").retry_after();
+        for value in [
+            " 7",
+            "Fri, 06 Nov 2026 07:28:07 GMT",
+            "Friday, 06-Nov-26 07:28:07 GMT",
+            "Fri Nov  6 07:28:07 2026",
+        ] {
+            assert_eq!(wait(value), Some(Duration::from_secs(7)), "{value}");
+        }
+        assert_eq!(wait("Fri, 06 Nov 2026 07:27:00 GMT"), Some(Duration::ZERO));
+        assert_eq!(wait("99999999999999999999999"), Some(Duration::MAX));
+        assert_eq!(["-1", "NaN", "soon", ""].map(wait), [None; 4]);
+        // Without `Date`, the node's clock decides.
+        assert_eq!(busy("Thu, 01 Jan 1970 00:00:07 GMT").retry_after(), Some(Duration::ZERO));
+        assert!(busy("Fri, 31 Dec 9999 23:59:59 GMT").retry_after() > Some(Duration::from_secs(3600)));
     }
 }

@@ -52,6 +52,7 @@ pub(crate) struct Host {
     pub(crate) server: Option<Server>,
     /// The number of waits after which the plugin is stopped.
     pub(crate) sleeps_left: u32,
+    pub(crate) waits: Vec<Duration>,
 }
 
 /// Notes a report of an [`Expected`](crate::Expected). Returns false if the line is an ordinary log line.
@@ -162,8 +163,9 @@ pub(crate) fn assignment() -> Vec<Partition> {
     HOST.with_borrow(|host| host.polled.keys().cloned().collect())
 }
 
-pub(crate) fn sleep(_: Duration) -> Result<()> {
+pub(crate) fn sleep(time: Duration) -> Result<()> {
     host(|host| {
+        host.waits.push(time);
         host.write();
         host.sleeps_left = host.sleeps_left.checked_sub(1).ok_or(Error::Stopping)?;
         if let Some(change) = host.file_changes.pop_front() {

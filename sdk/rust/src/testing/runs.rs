@@ -1,6 +1,7 @@
 //! Runs a producer or consumer plugin under plain `cargo test`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::run::http::{Request, Response};
 use crate::run::memory::{self, Files, Host};
@@ -46,6 +47,8 @@ pub struct RunDone {
     pub gauges: BTreeMap<String, f64>,
     /// The histograms: all values, in their order.
     pub histograms: BTreeMap<String, Vec<f64>>,
+    /// The times for which the plugin has asked to sleep, in their order.
+    pub waits: Vec<Duration>,
     committed: BTreeMap<Partition, i64>,
     rejected: BTreeMap<(Partition, i64), String>,
 }
@@ -130,13 +133,22 @@ impl RunTest {
     fn done(self, run: impl FnOnce() -> Result<()>, writes_rest: bool) -> RunDone {
         let (result, host) = memory::with(self.0, run);
         let Host {
-            mut sent, mut written, committed, rejected, position, counters, gauges, histograms, ..
+            mut sent,
+            mut written,
+            committed,
+            rejected,
+            position,
+            counters,
+            gauges,
+            histograms,
+            waits,
+            ..
         } = host;
         if writes_rest {
             written.append(&mut sent);
         }
         let result = if result == Err(Error::Stopping) { Ok(()) } else { result };
-        RunDone { result, written, position, counters, gauges, histograms, committed, rejected }
+        RunDone { result, written, position, counters, gauges, histograms, waits, committed, rejected }
     }
 }
 
@@ -155,8 +167,6 @@ impl RunDone {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     fn picky(sink: &mut Sink) -> Result<()> {
