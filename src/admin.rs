@@ -291,9 +291,9 @@ fn pipeline_failed(error: PipelineError) -> Response {
         | PipelineError::State { .. }
         | PipelineError::Propose(_)
         | PipelineError::OwnConfig { .. }
-        | PipelineError::Version(VersionError::Limits(_) | VersionError::Grants(_)) => {
-            StatusCode::UNPROCESSABLE_ENTITY
-        }
+        | PipelineError::Version(
+            VersionError::Limits(_) | VersionError::Grants(_) | VersionError::Password,
+        ) => StatusCode::UNPROCESSABLE_ENTITY,
         PipelineError::Unknown(_) | PipelineError::UnknownPlugin { .. } => StatusCode::NOT_FOUND,
         PipelineError::Version(_)
         | PipelineError::Document(_)

@@ -68,13 +68,13 @@ const BROKER_LAYERS: [(&str, &str); 31] = [
 
 /// The layers of the runtime. A plugin is compiled, linked and started. Stages, sources and sinks run plugins, and
 /// pipelines consist of those.
-const RUNTIME_LAYERS: [(&str, &str); 21] = [
+const RUNTIME_LAYERS: [(&str, &str); 22] = [
     // Runs pipelines.
     ("runtime", "clock environment inline limits pipeline plugin runner stage state time"),
     // Makes stages, sources, sinks, ingests and views of a file. It loads and tries their plugins.
     (
         "pipeline",
-        "batch clock engine environment grants inline limits loader plugin printable runner stage state time",
+        "batch clock engine environment grants inline limits loader passwords plugin printable runner stage state time",
     ),
     // Runs a plugin without a cluster, for its developer.
     ("trial", "batch clock environment grants inline limits outputs plugin runner stage state time"),
@@ -87,7 +87,7 @@ const RUNTIME_LAYERS: [(&str, &str); 21] = [
     // Passes batches from a port through plugins to a port.
     ("stage", "batch clock engine environment grants limits outputs partitioner plugin state time"),
     // Runs on the engine, with its limits and grants. Its outputs are checked.
-    ("plugin", "batch clock engine environment grants limits outputs printable state"),
+    ("plugin", "batch clock engine environment grants limits outputs passwords printable state"),
     // Values and timers of transforms. The root crate implements what it needs from disk and cluster.
     ("state", "batch clock limits partitioner"),
     // Parts of a plugin: its code, its grants, and its outputs. None of these modules imports `plugin`.
@@ -103,6 +103,7 @@ const RUNTIME_LAYERS: [(&str, &str); 21] = [
     ("guests", ""),
     ("limits", ""),
     ("partitioner", ""),
+    ("passwords", ""),
     ("printable", ""),
 ];
 

@@ -27,6 +27,7 @@ pub mod limits;
 pub mod loader;
 pub mod outputs;
 pub mod partitioner;
+pub mod passwords;
 pub mod pipeline;
 pub mod plugin;
 pub mod printable;

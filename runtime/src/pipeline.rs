@@ -12,6 +12,7 @@ mod keys;
 mod level;
 mod load;
 mod node;
+mod passwords;
 mod patterns;
 mod problem;
 mod relations;
@@ -24,6 +25,7 @@ mod yaml;
 pub use flow::flow_to;
 pub use level::needs_of_level_2;
 pub use load::{DirPlugins, PluginSource, PluginVersion, Versions};
+pub use passwords::{PASSWORD_REMEDY, refuse_passwords};
 pub use problem::{Place, Problem, Severity};
 pub use schema::json_schema;
 pub use spec::{

@@ -49,6 +49,7 @@ async fn list(State(node): Node, Extension(caller): Extension<Caller>) -> Json<L
     let viewer = Viewer::new(&node, &caller);
     let listed = |pipeline: &str, (plugin, mut versions): (String, Versions)| {
         viewer.restrict_versions(pipeline, &plugin, &mut versions);
+        versions.hide_passwords();
         let principal = plugin_principal(pipeline, &plugin);
         (plugin, ListedPlugin { principal, versions })
     };

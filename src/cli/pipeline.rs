@@ -9,7 +9,9 @@ use std::path::Path;
 
 use millstream_runtime::engine::LoadError;
 use millstream_runtime::loader::PluginEngine;
-use millstream_runtime::pipeline::{BUILTIN, DirPlugins, PipelineSpec, PluginSource as _, PluginSpec, parse};
+use millstream_runtime::pipeline::{
+    BUILTIN, DirPlugins, PipelineSpec, PluginSource as _, PluginSpec, parse, refuse_passwords,
+};
 use serde_json::{Value, json};
 
 use super::admin_client::{AdminClient, path_segment, problem_text};
@@ -287,7 +289,8 @@ fn upload(client: &AdminClient, file: &Path) -> Result<Upload, Failure> {
     let unreadable = |source| Failure::Input { path: file.to_owned(), source };
     let text = read_text(file).map_err(unreadable)?;
     let name = file.display().to_string();
-    let spec = parse(&name, &text)
+    let spec = refuse_passwords(&name, &text)
+        .and_then(|()| parse(&name, &text))
         .map_err(|problems| Failure::Problems(problems.iter().map(ToString::to_string).collect()))?;
     let dir = file.parent().unwrap_or(Path::new("")).to_owned();
     let source = DirPlugins { dir };

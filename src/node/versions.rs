@@ -21,7 +21,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use millstream_runtime::grants::{Grants, GrantsError};
 use millstream_runtime::limits::PluginLimits;
-use millstream_runtime::pipeline::{self, PluginSpec, PluginVersion};
+use millstream_runtime::passwords::hide_passwords_in;
+use millstream_runtime::pipeline::{self, PASSWORD_REMEDY, PluginSpec, PluginVersion};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -145,6 +146,8 @@ pub(crate) enum VersionError {
     Grants(#[from] GrantsError),
     #[error("limits: {0}")]
     Limits(String),
+    #[error("a URL in the configuration contains a password: {}", PASSWORD_REMEDY)]
+    Password,
 }
 
 impl Content {
@@ -162,6 +165,14 @@ impl Content {
 }
 
 impl Versions {
+    /// Hides the passwords in URLs before the versions are shown. An older release has accepted such configurations.
+    pub(crate) fn hide_passwords(&mut self) {
+        let waiting = self.waiting.iter_mut().map(|waiting| &mut waiting.version);
+        for version in self.versions.iter_mut().chain(waiting) {
+            version.config = hide_passwords_in(&version.config);
+        }
+    }
+
     /// Returns the versions of a new plugin.
     pub(crate) fn first(content: Content, now_ms: i64) -> Self {
         let granted = Some(content.grants.clone());

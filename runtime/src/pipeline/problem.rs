@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::Serialize;
 
+use crate::passwords::hide_passwords;
 use crate::printable::printable;
 
 /// Maximum length of a message.
@@ -80,7 +81,7 @@ impl Problems {
 
     fn add(&mut self, severity: Severity, place: Place, message: String, remedy: Option<String>) {
         // Messages can quote names from untrusted components.
-        let message = printable(&message, MESSAGE_BYTES_MAX);
+        let message = printable(&hide_passwords(&message), MESSAGE_BYTES_MAX);
         self.list.push(Problem { severity, file: self.file.clone(), place, message, remedy });
     }
 

@@ -45,7 +45,8 @@ impl HostState {
         let InstanceConfig { config, limits, log, clock, names: _, capabilities } = config;
         let limiter = Limiter::new(&limits, memory, capabilities.prefixes.clone());
         let wall_clock = WallClock(Arc::clone(&clock));
-        let log = Arc::new(Mutex::new(GuardedLog::new(log, clock, limits.log_lines_per_second_max)));
+        let log = GuardedLog::new(log, clock, limits.log_lines_per_second_max);
+        let log = Arc::new(Mutex::new(log.with_passwords_of(&config)));
         let stdout = PluginStdio::new(Arc::clone(&log), LogLevel::Info);
         let stderr = PluginStdio::new(Arc::clone(&log), LogLevel::Warn);
         let mut wasi = WasiCtxBuilder::new();

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::clock::SharedClock;
+use crate::passwords::{AUTHORITY_ENDS, HIDDEN, Login, has_password, hide_passwords, logins};
 use crate::printable::printable;
 
 /// Maximum length of a line. The rest is dropped.
@@ -18,6 +19,8 @@ const BURST: u32 = 2;
 const HIDDEN_VALUES_MAX: usize = 2;
 /// Minimum length of a masked value. A shorter value could be part of any text.
 const HIDDEN_BYTES_MIN: usize = 8;
+/// Most URLs of a configuration whose passwords are also masked outside of a URL.
+const LOGINS_MAX: usize = 100;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -91,7 +94,21 @@ impl GuardedLog {
         }
     }
 
-    /// Replaces hidden values in `text`.
+    /// Masks the passwords of the URLs in a configuration, also if a plugin shows only a part of such a URL. Pipelines
+    /// that an older release has applied can have them.
+    pub(super) fn with_passwords_of(mut self, config: &str) -> Self {
+        for Login { user, password } in logins(config).take(LOGINS_MAX) {
+            let login = &config[user.start..password.end];
+            let authority = login.split(AUTHORITY_ENDS).next().unwrap_or(login);
+            let password = Some(&config[password]).filter(|password| password.len() >= HIDDEN_BYTES_MIN);
+            // No secret has an empty name.
+            let values = self.hidden.entry(String::new()).or_default();
+            values.extend([login, authority].into_iter().chain(password).map(str::to_owned));
+        }
+        self
+    }
+
+    /// Replaces hidden values and the passwords of URLs in `text`.
     pub(super) fn mask<'a>(&self, text: &'a str) -> Cow<'a, str> {
         let mut text = Cow::Borrowed(text);
         // Longest first: replacing a value that is part of a longer one would leave the rest of the longer one
@@ -100,10 +117,10 @@ impl GuardedLog {
         values.sort_unstable_by_key(|value| std::cmp::Reverse(value.len()));
         for hidden in values {
             if text.contains(hidden.as_str()) {
-                text = Cow::Owned(text.replace(hidden.as_str(), "[secret]"));
+                text = Cow::Owned(text.replace(hidden.as_str(), HIDDEN));
             }
         }
-        text
+        if has_password(&text) { Cow::Owned(hide_passwords(&text).into_owned()) } else { text }
     }
 
     pub(crate) fn line(&mut self, level: LogLevel, line: &str) {
@@ -181,6 +198,14 @@ pub(super) mod tests {
         );
         let expected = "Info [secret] [secret] changing-3 [secret] [secret] [secret]";
         assert_eq!(*lines.0.lock().unwrap(), [expected]);
+    }
+
+    #[test]
+    fn the_passwords_of_urls_are_masked() {
+        let log = GuardedLog::new(Arc::new(Lines::default()), Arc::new(ManualClock::default()), 100);
+        let log = log.with_passwords_of(r#"{"a":"http://me:pw@host/","b":"http://you:long/password@host"}"#);
+        assert_eq!(log.mask("GET me:pw@host, GET you:long"), "GET [secret]@host, GET [secret]");
+        assert_eq!(log.mask("long/password ftp://other:one@host"), "[secret] ftp://other:[secret]@host");
     }
 
     #[test]

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use millstream_broker::ids::BrokerId;
 use millstream_runtime::grants::Grants;
+use millstream_runtime::passwords::has_password;
 use millstream_runtime::pipeline::PipelineSpec;
 use millstream_runtime::runtime::Applied;
 use millstream_runtime::stage::{RolledBack, StageEvent};
@@ -129,6 +130,9 @@ impl DeployRequest {
             content.sha256.clone_from(sha256);
         }
         if let Some(config) = &self.config {
+            if has_password(&config.to_string()) {
+                return Err(VersionError::Password);
+            }
             content.config.clone_from(config);
         }
         match &self.limits {

@@ -15,7 +15,8 @@ use millstream_broker::metadata::{MetadataImage, ProposeError, is_internal_topic
 use millstream_broker::run::RunningBroker;
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{
-    Pipeline, PipelineSpec, Problem, Severity, TopicCatalogue, TopicSpec, Validated, World, parse, validate,
+    Pipeline, PipelineSpec, Problem, Severity, TopicCatalogue, TopicSpec, Validated, World, parse,
+    refuse_passwords, validate,
 };
 use millstream_runtime::runner::POSITIONS_TOPIC;
 use millstream_runtime::runtime::Applied;
@@ -444,6 +445,9 @@ impl Wanted {
     }
 
     fn spec(&self, below: Option<&BelowLevel2>) -> Result<PipelineSpec, Vec<Problem>> {
+        if let Self::File(request) = self {
+            refuse_passwords(&request.file, &request.text)?;
+        }
         match (self, below) {
             (Self::File(request), None) => parse(&request.file, &request.text),
             (Self::File(request), Some(below)) => below.parse(&request.file, &request.text),

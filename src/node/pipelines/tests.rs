@@ -539,6 +539,30 @@ async fn a_builtin_plugin_still_runs_after_an_upgrade() {
     node.node.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_password_in_a_url_is_refused_but_a_stored_pipeline_with_one_starts() {
+    let node = TestNode::start(&[]).await;
+    let request = |url: &str| {
+        let plugin =
+            format!("plugins: {{f: {{file: builtin:filter, config: {{field: a, equals: '{url}'}}}}}}");
+        let text = format!("pipeline: p\n{TOPICS}\n{plugin}\n{STAGE}\n");
+        ApplyRequest { file: "p.yaml".to_owned(), text, plugins: BTreeMap::new() }
+    };
+    let refused = node.apply(request("http://me:hunter2@host")).await.unwrap_err().to_text();
+    assert!(refused.contains("a URL contains a password") && !refused.contains("hunter2"), "{refused}");
+
+    node.apply(request("http://host")).await.unwrap();
+    let (document, read) = node.document();
+    let older = String::from_utf8(document.to_bytes()).unwrap().replace("//host", "//me:hunter2@host");
+    let metadata = node.broker.metadata();
+    let read = metadata.put_document(PIPELINE, "p", older.into_bytes(), Some(read)).await.unwrap();
+    until(|| node.run_state.progress("p").runs == read).await;
+    let mut versions = node.document().0.versions["f"].clone();
+    versions.hide_passwords();
+    assert_eq!(versions.active().config["equals"], "http://me:[secret]@host");
+    node.node.stop().await;
+}
+
 fn stage_with_state(pipeline: &str, name: &str, from: &[&str]) -> StageSpec {
     StageSpec {
         pipeline: pipeline.to_owned(),

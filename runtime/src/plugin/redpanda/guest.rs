@@ -70,8 +70,8 @@ impl Guest {
         let variables = environment::variables(&config, &names);
         let variables = variables.map_err(|reason| StartError::ConfigRefused { reason })?;
         let handoff = Arc::new(BatchHandoff::default());
-        let log =
-            Arc::new(Mutex::new(GuardedLog::new(log, Arc::clone(&clock), limits.log_lines_per_second_max)));
+        let log = GuardedLog::new(log, Arc::clone(&clock), limits.log_lines_per_second_max);
+        let log = Arc::new(Mutex::new(log.with_passwords_of(&config)));
         let stdout = PluginStdio::new(Arc::clone(&log), LogLevel::Info);
         let stderr = PluginStdio::new(Arc::clone(&log), LogLevel::Warn);
         let state = State {

@@ -1,0 +1,62 @@
+//! Refuses a file that has a password in a URL. The file is stored as it is, so its comments count too.
+
+use super::node::{self, Node, Value};
+use super::problem::{Place, Problem, Problems};
+use super::yaml::yaml_options;
+use crate::passwords::has_password;
+
+/// Tells the user what to write instead of a password in a URL.
+pub const PASSWORD_REMEDY: &str = "remove USER:PASSWORD@ from the URL, store the password in a file NAME in the node's \
+    plugin.secrets.dir, and add \"grants: {secrets: [NAME]}\" to the plugin; http-poll and webhook then take \
+    \"basic_auth: {user: USER, password: {secret: NAME}}\"";
+
+/// Returns an error for each line with a password in a URL. This is only for files that are applied: a stored pipeline
+/// must still start. Other mistakes are left to the parser.
+pub fn refuse_passwords(file: &str, text: &str) -> Result<(), Vec<Problem>> {
+    let mut places = Vec::new();
+    if let Some(root) = node::parse(text, yaml_options(), &mut Problems::new("")) {
+        collect(&root, &mut places);
+    }
+    if places.is_empty() {
+        let lines = (1..).zip(text.lines()).filter(|(_, line)| has_password(line));
+        places.extend(lines.map(|(line, _)| Place { line, column: 1 }));
+    }
+    places.sort_unstable();
+    places.dedup_by_key(|place| place.line);
+    let mut problems = Problems::new(file);
+    for place in places {
+        problems.error(place, "a URL contains a password", Some(PASSWORD_REMEDY.to_owned()));
+    }
+    if problems.list.is_empty() { Ok(()) } else { Err(problems.list) }
+}
+
+fn collect(node: &Node, places: &mut Vec<Place>) {
+    match &node.value {
+        Value::String(text) if has_password(text) => places.push(node.place),
+        Value::List(nodes) => nodes.iter().for_each(|node| collect(node, places)),
+        Value::Map(entries) => entries.iter().for_each(|(_, node)| collect(node, places)),
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_is_refused_anywhere_in_a_file_and_is_not_shown() {
+        for line in [
+            "plugins: {a: {config: {urls: [{to: 'postgres://me:hunter2@db'}]}}}",
+            "plugins: {a: {grants: {http: ['https://me:hunter2@host']}}}",
+            r#"sinks: {a: {config: {url: "http:\/\/me:hunter2\x40host"}}}"#,
+            "# http://me:hunter2@host",
+        ] {
+            let problems = refuse_passwords("p.yaml", &format!("pipeline: p\n{line}\n")).unwrap_err();
+            let [problem] = &problems[..] else { panic!("{problems:?}") };
+            let shown = problem.to_string();
+            assert!(shown.starts_with("p.yaml:2:") && shown.contains("{secret: NAME}"), "{shown}");
+            assert!(!shown.contains("hunter2"), "{shown}");
+        }
+        assert_eq!(refuse_passwords("p.yaml", "url: http://host:80/me@mail.org"), Ok(()));
+    }
+}
