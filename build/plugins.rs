@@ -14,9 +14,10 @@ use std::process::{self, Command};
 const PROFILE: &str = "guest";
 
 /// The sources of every plugin that uses the SDK. `Cargo.lock` represents the crates from the registry.
-const SDK_SOURCES: [&str; 8] = [
+const SDK_SOURCES: [&str; 9] = [
     "Cargo.lock",
     "Cargo.toml",
+    "sdk/csv",
     "sdk/record/Cargo.toml",
     "sdk/record/src",
     "sdk/rust/Cargo.toml",

@@ -4,6 +4,7 @@
 //! file is read at the speed of the disk. The main thread sends the lines, and stops in an orderly way if it is
 //! interrupted.
 
+mod csv;
 mod full_disk;
 mod lines;
 mod summary;
@@ -54,6 +55,11 @@ pub(crate) struct ProduceArgs {
     /// Read lines from this file instead of stdin. Text in UTF-16 with a byte order mark is decoded
     #[arg(long, short, value_name = "FILE")]
     file: Option<PathBuf>,
+
+    /// The input is a CSV file: a line break in quotes does not end a record, and each record gets the file's header
+    /// line as the header csv-header, for builtin:csv-lines [default: true for --file *.csv and *.tsv]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    csv: Option<bool>,
 
     /// The text that separates key and value in a line, such as '\t'. Lines without it have no key
     #[arg(long, short, value_name = "TEXT")]
@@ -128,7 +134,8 @@ impl Codec {
 
 pub(crate) fn run(args: &ProduceArgs, output: &mut Output) -> Result<(), Failure> {
     let interrupt = Interrupt::watch().map_err(Failure::Signals)?;
-    let lines = LineSource::open(args.file.as_deref(), args.key_separator.as_deref())?;
+    let is_csv = args.csv.unwrap_or_else(|| args.file.as_deref().is_some_and(csv::has_extension));
+    let lines = LineSource::open(args.file.as_deref(), args.key_separator.as_deref(), is_csv)?;
     let deliveries = Arc::new(Deliveries::default());
     let producer = connect(args, Arc::clone(&deliveries))?;
     check_partition(args)?;
@@ -309,6 +316,13 @@ impl Sending<'_> {
         record.key = line.key;
         record.payload = Some(line.value);
         record.headers.clone_from(&self.headers);
+        let title = line.is_title.then_some((millstream_csv::TITLE, &b""[..]));
+        for (key, value) in
+            line.header.map(|header| (millstream_csv::HEADER, header)).into_iter().chain(title)
+        {
+            let headers = record.headers.take().unwrap_or_default();
+            record.headers = Some(headers.insert(Header { key, value: Some(value) }));
+        }
         loop {
             match self.producer.send(record) {
                 Ok(()) => {

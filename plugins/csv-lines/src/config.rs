@@ -1,27 +1,35 @@
 //! The pipeline's `config:`.
 
+use millstream_csv::SEPARATORS;
 use serde::Deserialize;
 
 /// The fields are described on the crate's page.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
-    columns: Option<Vec<String>>,
+    pub(crate) columns: Option<Vec<String>>,
     #[serde(default)]
-    numbers: Vec<String>,
-    #[serde(default = "comma")]
-    pub(crate) separator: char,
+    pub(crate) numbers: Vec<String>,
+    pub(crate) separator: Option<char>,
     /// If it is set, digits may be in groups of three.
     pub(crate) decimal: Option<char>,
     #[serde(default)]
     pub(crate) output: Form,
-    key: Option<String>,
+    pub(crate) key: Option<String>,
     #[serde(default)]
     routes: Vec<RouteConfig>,
+    #[serde(default)]
+    pub(crate) totals: Totals,
 }
 
-fn comma() -> char {
-    ','
+/// Decides what happens to a row that sums up others.
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Totals {
+    #[default]
+    Reject,
+    Drop,
+    Keep,
 }
 
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
@@ -42,8 +50,8 @@ struct RouteConfig {
 
 /// The columns by position, with their settings.
 pub(crate) struct Table {
-    /// The name of each column, and true if it has numbers.
-    pub(crate) columns: Vec<(String, bool)>,
+    pub(crate) names: Vec<String>,
+    pub(crate) are_numbers: Vec<bool>,
     pub(crate) key: Option<usize>,
     pub(crate) routes: Vec<Route>,
 }
@@ -55,12 +63,15 @@ pub(crate) struct Route {
 }
 
 impl Config {
+    pub(crate) fn separator(&self) -> char {
+        self.separator.unwrap_or(SEPARATORS[0])
+    }
+
     /// Returns the table if the configuration names its columns. Otherwise the records name them.
     pub(crate) fn check(&self) -> Result<Option<Table>, String> {
-        if matches!(self.separator, '"' | '\n' | '\r') {
+        if let Some(separator @ ('"' | '\n' | '\r')) = self.separator {
             return Err(format!(
-                "`separator` is {:?}: use a character like \",\", \";\" or \"\\t\"",
-                self.separator
+                "`separator` is {separator:?}: use a character like \",\", \";\" or \"\\t\""
             ));
         }
         if let Some(decimal) = self.decimal.filter(|decimal| !matches!(decimal, '.' | ',')) {
@@ -92,7 +103,7 @@ impl Config {
             Ok(Route { column: place("routes", column)?, gte: *gte, to: to.clone() })
         };
         let routes = self.routes.iter().map(route).collect::<Result<_, String>>()?;
-        let columns = columns.iter().map(|name| (name.clone(), self.numbers.contains(name))).collect();
-        Ok(Table { columns, key, routes })
+        let are_numbers = columns.iter().map(|name| self.numbers.contains(name)).collect();
+        Ok(Table { names: columns.to_vec(), are_numbers, key, routes })
     }
 }

@@ -8,13 +8,16 @@
 //!   decimal: ","          # for numbers like 1.234,50; by default, a number is like 1234.50
 //!   output: json          # the default; or `line`, which checks and routes each line, but does not change it
 //!   key: DateTime         # the column that becomes the record's key; by default, the key is unchanged
+//!   totals: drop          # rows like `Total,12`: `reject` (the default), `drop` or `keep`
 //!   routes:               # the first match decides; a line without a match goes to the first topic of the stage's `to:`
 //!     - {column: Magnitude, gte: 5, to: quakes.strong}
 //! ```
 //!
-//! Without `columns`, each record must have the names in its header `columns`, as `file-lines` with `header: true`
-//! sends it. A line that repeats the names of two or more columns is the file's header line, which is dropped. A line
-//! whose fields are all empty is dropped too.
+//! A record may have its file's header line in a record header: in `columns`, which `file-lines` sends with `header:
+//! true`, or in [`HEADER`]. Then the columns are found by their names, and without `columns` the header line names them.
+//! The fields of other records are the columns in their order. So no line depends on an earlier record, which may be in
+//! another partition. A header line that comes as a record is dropped if it agrees, and otherwise stops the stage. Titles
+//! and lines whose fields are all empty are dropped.
 //!
 //! A field may be in double quotes. Then it may contain separators and line breaks, and two double quotes stand for
 //! one. A line is rejected if it is not UTF-8, if its number of fields differs from the number of columns, if a quote
@@ -22,26 +25,32 @@
 
 mod cell;
 mod config;
-mod line;
+mod layout;
+mod row;
 
 use std::borrow::Cow;
 
-use cell::Cell;
-use config::{Config, Form, Table};
+use config::{Config, Form, Totals};
+use layout::{Layout, places, shown, used};
+use millstream_csv::{HEADER, TITLE, fields};
+use millstream_sdk::Position;
 use millstream_sdk::prelude::*;
-use serde::{Serialize, Serializer};
-
-/// The usual separators. An error names the one that fits a line better than the configured one.
-const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
-/// Characters of a header line that an error shows.
-const HEADER_SHOWN: usize = 100;
+use row::{Row, check_width, total_label};
 
 struct CsvLines {
     config: Config,
-    /// `None` until a record names its columns.
-    table: Option<Table>,
+    /// For records without a header line. `None` without `columns`.
+    in_order: Option<Layout>,
     /// The last header line that came with a record.
-    header: Option<Vec<u8>>,
+    last: Option<LastHeader>,
+    /// The number of fields of the last header line that was a record, if it ended with separators.
+    width_max: usize,
+}
+
+struct LastHeader {
+    text: Vec<u8>,
+    is_guess: bool,
+    layout: Layout,
 }
 
 #[transform]
@@ -50,102 +59,131 @@ impl Transform for CsvLines {
 
     fn new(config: Config) -> Result<Self> {
         let table = config.check().map_err(Error::stop)?;
-        Ok(Self { config, table, header: None })
+        let in_order = table.map(|table| Layout::in_order(table, config.separator()));
+        Ok(Self { config, in_order, last: None, width_max: 0 })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
-        self.read_header(&record)?;
-        let Self { config, table: Some(Table { columns, key, routes }), .. } = &*self else {
+        let has_header = self.read_header(&record)?;
+        let last =
+            self.last.as_ref().filter(|last| has_header || (self.in_order.is_none() && !last.is_guess));
+        let Some(layout) = last.map(|last| &last.layout).or(self.in_order.as_ref()) else {
             return Err("the columns have no names: state `columns`, or `header: true` for file-lines".into());
         };
-        let text = record.text()?;
-        let fields = fields(text, config.separator)?;
-        let is_header = || fields.iter().eq(columns.iter().map(|(name, _)| name));
-        if columns.len() > 1 && (is_header() || fields.iter().all(|field| field.is_empty())) {
+        let is_guessed_header = last.is_some_and(|last| last.is_guess && record.value() == Some(&last.text));
+        if layout.has_header && (is_guessed_header || record.header(TITLE).is_some()) {
             return Ok(());
         }
-        if fields.len() != columns.len() {
-            let fits = |other: &char| columns.len() > 1 && count(text, *other) == columns.len();
-            let remedy = SEPARATORS.into_iter().find(fits).map(remedy).unwrap_or_default();
-            return Err(Error::reject(format!("{} fields, not {}{remedy}", fields.len(), columns.len())));
+        let text = record.text()?;
+        let fields = fields(text, layout.separator).map_err(|reason| quote_remedy(&record, reason))?;
+        if layout.width > 1 && used(&fields) == 0 {
+            return Ok(());
         }
-        let mut cells = Vec::with_capacity(fields.len());
-        for ((name, is_number), field) in columns.iter().zip(&fields) {
-            cells.push(match is_number {
-                true => Cell::number(field, config.decimal)
-                    .ok_or_else(|| Error::reject(format!("{name} is {field:?}, no number")))?,
-                false => Cell::Text(field),
-            });
+        if layout.is_header(&fields) {
+            check_header(layout, &fields, &record)?;
+            self.width_max = fields.len();
+            return Ok(());
         }
-        let route = routes.iter().find(|route| cells[route.column].is_at_least(route.gte));
-        let mut made = out.record(&record);
-        if let Form::Json = config.output {
-            made = made.json(&Row { columns, cells });
+        let width_max = if layout.has_header { layout.width_max } else { self.width_max.max(layout.width) };
+        match (self.config.totals, total_label(&fields)) {
+            (Totals::Drop, Some(_)) => return Ok(()),
+            (Totals::Reject, Some(label)) => {
+                return Err(Error::reject(format!(
+                    "the line looks like a total row, because of {label:?}: set `totals` to `drop`, or to `keep` if it is data"
+                )));
+            }
+            (Totals::Keep, _) | (_, None) => check_width(text, &fields, layout.width, width_max)?,
         }
-        if let Some(key) = key {
-            made = made.key(fields[*key].as_bytes());
+        self.write(&record, layout, &fields, out)
+    }
+}
+
+impl CsvLines {
+    /// Reads the header line that came with the record. Returns false if there is none.
+    fn read_header(&mut self, record: &Record<'_>) -> Result<bool> {
+        let header = |name, is_guess| Some((record.header(name)?.value?, is_guess));
+        let Some((text, is_guess)) = header("columns", false).or_else(|| header(HEADER, true)) else {
+            return Ok(false);
+        };
+        if self.last.as_ref().is_some_and(|last| last.text == text && last.is_guess == is_guess) {
+            return Ok(true);
         }
-        if let Some(route) = route {
+        if self.in_order.is_none() && str::from_utf8(text).is_err() {
+            return Err("the header line is not UTF-8: save the file as UTF-8".into());
+        }
+        let row = if record.header(TITLE).is_some() { text } else { record.bytes()? };
+        let (header, row) = (String::from_utf8_lossy(text), String::from_utf8_lossy(row));
+        let layout = Layout::of(&self.config, &header, is_guess, &row)?;
+        self.last = Some(LastHeader { text: text.to_owned(), is_guess, layout });
+        Ok(true)
+    }
+
+    fn write(
+        &self,
+        record: &Record<'_>,
+        layout: &Layout,
+        fields: &[Cow<'_, str>],
+        out: &mut Output<'_>,
+    ) -> Result<()> {
+        let row = Row::new(layout, fields, self.config.decimal)?;
+        let mut made = out.record(record);
+        if let Form::Json = self.config.output {
+            made = made.json(&row);
+            // JSON needs no header line, and a wrong guess has the values of another row.
+            if record.header(HEADER).is_some() {
+                made = made.clear_headers();
+                for header in record.headers().filter(|header| header.key != HEADER.as_bytes()) {
+                    let key = String::from_utf8_lossy(header.key);
+                    made = match header.value {
+                        Some(value) => made.header(key, value),
+                        None => made.null_header(key),
+                    };
+                }
+            }
+        }
+        if let Some(key) = layout.table.key {
+            made = made.key(layout.field(fields, layout.places[key]));
+        }
+        let mut routes = layout.table.routes.iter();
+        if let Some(route) = routes.find(|route| row.cells[route.column].is_at_least(route.gte)) {
             made = made.topic(&route.to);
         }
         made.emit()
     }
 }
 
-impl CsvLines {
-    /// Reads the columns from the record's header, unless the configuration names them.
-    fn read_header(&mut self, record: &Record<'_>) -> Result<()> {
-        let is_configured = self.table.is_some() && self.header.is_none();
-        if is_configured {
-            return Ok(());
+/// Checks a header line that came as a record. If it has another order, the stage stops whatever its `on_error` is,
+/// because the lines after it would get wrong names.
+fn check_header(layout: &Layout, names: &[Cow<'_, str>], record: &Record<'_>) -> Result<()> {
+    let header = shown(record.text()?);
+    let remedy = "send the file with `millstream produce --csv` or file-lines, which add the header line to each record, or \
+                  change `columns`";
+    let found = places(&layout.table.names, names);
+    let reason = match &found {
+        Ok(places) if *places != layout.places => {
+            format!(
+                "the header line {header:?} has another order than the columns {:?}: {remedy}",
+                layout.table.names
+            )
         }
-        let Some(header) = record.header("columns").and_then(|header| header.value) else { return Ok(()) };
-        if self.header.as_deref() == Some(header) {
-            return Ok(());
-        }
-        let text = str::from_utf8(header).map_err(|_| "the header `columns` is not UTF-8")?;
-        let names: Vec<String> =
-            fields(text, self.config.separator)?.into_iter().map(Cow::into_owned).collect();
-        let line = record.text()?;
-        let fits = |other: &char| count(text, *other) > 1 && count(text, *other) == count(line, *other);
-        // With another separator than the default one, somebody has looked at the table.
-        let is_doubtful = names.len() == 1 && self.config.separator == SEPARATORS[0];
-        let table = match SEPARATORS.into_iter().find(fits).filter(|_| is_doubtful) {
-            Some(other) => Err(format!("there is one column{}", remedy(other))),
-            None => self.config.table(&names),
-        };
-        self.table = Some(table.map_err(|reason| {
-            let shown: String = text.chars().take(HEADER_SHOWN).collect();
-            format!("{reason}; the header line is {shown:?}")
-        })?);
-        self.header = Some(header.to_owned());
-        Ok(())
-    }
+        Ok(_) if used(names) <= layout.width => return Ok(()),
+        Ok(_) => format!("the header line {header:?} has more names than there are columns: {remedy}"),
+        Err(reason) => format!("{reason}; the header line is {header:?}"),
+    };
+    // Lines with another number of fields are rejected one by one.
+    let is_harmful =
+        (used(names)..=names.len()).contains(&layout.width) && record.position() == Position::Stream;
+    Err(if is_harmful { Error::stop(reason) } else { Error::reject(reason) })
 }
 
-fn fields(line: &str, separator: char) -> Result<Vec<Cow<'_, str>>> {
-    let line = line.strip_prefix('\u{feff}').unwrap_or(line);
-    line::fields(line.strip_suffix('\r').unwrap_or(line), separator).map_err(Error::reject)
-}
-
-/// Returns the number of fields that a line has with this separator.
-fn count(line: &str, separator: char) -> usize {
-    fields(line, separator).map_or(0, |fields| fields.len())
-}
-
-fn remedy(separator: char) -> String {
-    format!(": set `separator` to {:?}", separator.to_string())
-}
-
-/// A line as JSON, in the order of its columns.
-struct Row<'a> {
-    columns: &'a [(String, bool)],
-    cells: Vec<Cell<'a>>,
-}
-
-impl Serialize for Row<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(self.columns.iter().map(|(name, _)| name).zip(&self.cells))
+/// Adds a remedy for a line that has ended inside of quotes.
+fn quote_remedy(record: &Record<'_>, reason: String) -> String {
+    let quotes = record.value().unwrap_or_default().iter().filter(|byte| **byte == b'"').count();
+    match quotes % 2 {
+        0 => reason,
+        _ => format!(
+            "{reason}: if it has a line break, send the file with `millstream produce --csv`, or file-lines with `quotes: true`"
+        ),
     }
 }
 

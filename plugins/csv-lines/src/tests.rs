@@ -3,23 +3,9 @@
 use millstream_sdk::testing::{Harness, Input};
 
 use crate::CsvLines;
-use crate::line::fields;
 
 const CONFIG: &str = r#"{"columns": ["id", "name", "size"], "numbers": ["size"], "key": "id",
                          "routes": [{"column": "size", "gte": 5, "to": "large"}]}"#;
-
-#[test]
-fn fields_are_split_at_separators_outside_of_quotes() {
-    let split =
-        |line| fields(line, ',').map(|fields| fields.iter().map(ToString::to_string).collect::<Vec<_>>());
-    for (line, expected) in [("", vec![""]), ("a,,c", vec!["a", "", "c"]), (r#""a,b",c"#, vec!["a,b", "c"])] {
-        assert_eq!(split(line), Ok(expected.into_iter().map(str::to_owned).collect()), "{line}");
-    }
-    assert_eq!(split(r#""say ""hi""",b"#), Ok(vec![r#"say "hi""#.to_owned(), "b".to_owned()]));
-    for bad in [r#""a"#, r#"x,"a"b"#, r#"""""#] {
-        assert!(split(bad).is_err(), "{bad}");
-    }
-}
 
 #[test]
 fn lines_become_json_and_are_routed_by_their_numbers() {
@@ -119,7 +105,111 @@ fn another_separator_is_recognized() {
     );
     let columns = r#"{"columns": ["id", "name"]}"#;
     assert_eq!(rejected(columns, Input::value("1\ta")), "1 fields, not 2: set `separator` to \"\\t\"");
-    assert_eq!(rejected(columns, Input::value("1")), "1 fields, not 2");
+    assert_eq!(
+        rejected(columns, Input::value("1")),
+        "1 fields, not 2: if the line is a title or a note, remove it"
+    );
     assert_eq!(rejected("{}", with("a remark", "notes; remarks")), "");
     assert_eq!(rejected(r#"{"separator": ";"}"#, with("Doe, Jane", "name, first name")), "");
+}
+
+const PLACES: &str = r#"{"columns": ["lat", "lon"], "numbers": ["lat", "lon"]}"#;
+const KYOTO: &str = r#"{"lat":35.01,"lon":135.77}"#;
+
+/// Returns the outputs, and the reasons of the rejections.
+fn parsed(config: &str, inputs: impl IntoIterator<Item = Input>) -> Vec<String> {
+    let outcome = Harness::<CsvLines>::new(config).unwrap().run(inputs).unwrap();
+    let reasons = outcome.rejected.iter().map(|rejected| rejected.reason.clone());
+    outcome.outputs.iter().map(|output| output.text()).chain(reasons).collect()
+}
+
+fn below(header: &str, line: &str) -> Input {
+    Input::value(line).header("csv-header", header)
+}
+
+/// Symptom: latitude and longitude were swapped. Cause: fields were taken by their position, whatever the header line said.
+#[test]
+fn columns_are_found_by_their_names() {
+    let files = [
+        ("lon,lat", "135.77,35.01"),
+        ("lat,lon", "35.01,135.77"),
+        ("Lat , LON ,", "35.01,135.77,"),
+        ("lat,lon,", "35.01,135.77"),
+        ("name;lon;lat", "Kyoto;135.77;35.01"),
+        ("Latitude,lon", "35.01,135.77"),
+    ];
+    for (header, line) in files {
+        // An instance may get a row without the header line: in another partition, or after a restart.
+        assert_eq!(parsed(PLACES, [below(header, line)]), [KYOTO], "{header}");
+        assert_eq!(parsed(PLACES, [Input::value(line).header("columns", header)]), [KYOTO], "{header}");
+    }
+    let all = files.into_iter().flat_map(|(header, line)| [below(header, header), below(header, line)]);
+    assert_eq!(parsed(PLACES, all.chain([Input::value("35.01,135.77")])), [KYOTO; 7]);
+}
+
+#[test]
+fn other_names_are_taken_in_order_unless_they_contradict_it() {
+    assert_eq!(parsed(PLACES, [Input::value("35.01,135.77").header("columns", "y,x")]), [KYOTO]);
+    for header in ["x,lat", "longitude,latitude", "lat,x,y"] {
+        let reason = &parsed(PLACES, [below(header, "135.77,35.01")])[0];
+        assert!(reason.starts_with("the file has no column") && reason.contains(header), "{reason}");
+    }
+    assert!(parsed(PLACES, [below("lat,lon,lat", "1,2,3")])[0].contains("twice"));
+    // This file has no header line.
+    let rows = parsed(r#"{"columns": ["kind", "user"]}"#, [below("user,eve", "user,eve")]);
+    assert_eq!(rows, [r#"{"kind":"user","user":"eve"}"#]);
+}
+
+#[test]
+fn a_header_line_in_another_order_stops_the_stage_if_the_rows_do_not_have_it() {
+    for header in ["lon,lat", " LON,Lat,"] {
+        let lines = ["lat,lon", "35.01,135.77", header, "135.77,35.01"];
+        let error = Harness::<CsvLines>::new(PLACES).unwrap().run(lines).unwrap_err();
+        let millstream_sdk::Error::Stop(reason) = error else { panic!("{error:?}") };
+        assert!(reason.starts_with(&format!("the header line {header:?} has another order")), "{reason}");
+    }
+    assert_eq!(parsed(PLACES, ["Lat , LON ,", "35.01,135.77,", "  "].map(Input::value)), [KYOTO]);
+}
+
+#[test]
+fn titles_and_totals_are_not_data() {
+    let title = below("Lat , LON ,", "Stations, March").header("csv-title", "");
+    let rows = parsed(r#"{"columns": ["lat", "lon"]}"#, [title, below("Lat , LON ,", "35.01,135.77,")]);
+    assert_eq!(rows, [r#"{"lat":"35.01","lon":"135.77"}"#]);
+    let sales =
+        |totals: &str| parsed(&format!(r#"{{"columns": ["shop", "n"]{totals}}}"#), [Input::value("Total,5")]);
+    assert!(sales("")[0].starts_with("the line looks like a total row"));
+    assert_eq!(sales(r#", "totals": "drop""#), [""; 0]);
+    assert_eq!(sales(r#", "totals": "keep""#), [r#"{"shop":"Total","n":"5"}"#]);
+}
+
+#[test]
+fn names_of_a_header_line_are_trimmed_and_spelt_as_configured() {
+    let rows = parsed(r#"{"numbers": ["lat"]}"#, [below("LAT, name, ", "35.01, Kyoto, ")]);
+    assert_eq!(rows, [r#"{"lat":35.01,"name":"Kyoto"}"#]);
+}
+
+#[test]
+fn a_line_that_does_not_fit_is_rejected_with_the_cause() {
+    for (line, cause) in [
+        ("lat,lon\r1,2\r", "carriage return"),
+        ("1,2,", "ends with a separator"),
+        ("1,5,2,5", "double quotes"),
+        ("\"1,5\",2", "set `decimal`"),
+        ("deg,deg", "a row of units"),
+        ("1,\"2", "line break"),
+        ("lat,lon,height", "more names than there are columns"),
+    ] {
+        let reason = &parsed(PLACES, [Input::value(line)])[0];
+        assert!(reason.contains(cause), "{line}: {reason}");
+    }
+}
+
+#[test]
+fn only_an_unchanged_line_keeps_its_header_line() {
+    let headers = |config: &str| {
+        let input = below("lon,lat", "1,2").header("line", "1");
+        Harness::<CsvLines>::new(config).unwrap().run([input]).unwrap().outputs[0].headers.len()
+    };
+    assert_eq!((headers(PLACES), headers(r#"{"output": "line"}"#)), (1, 2));
 }

@@ -18,9 +18,9 @@ pub(crate) struct Config {
     #[serde(default)]
     pub(crate) skip_lines: u64,
     #[serde(default)]
-    pub(crate) header: bool,
+    pub(crate) header: Option<bool>,
     #[serde(default)]
-    pub(crate) quotes: bool,
+    pub(crate) quotes: Option<bool>,
     #[serde(default = "max_line_bytes")]
     pub(crate) max_line_bytes: usize,
     #[serde(default)]

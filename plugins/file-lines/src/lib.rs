@@ -15,8 +15,8 @@
 //! | `follow` | `false` | at the end of the file, wait for more lines, and continue with the file that replaces it |
 //! | `rotated` | none | the granted name of the file that has the older lines after a rotation. Its remaining lines are read first |
 //! | `skip_lines` | 0 | the number of lines at the beginning that are not data |
-//! | `header` | `false` | the next line has the names of the columns. It is not sent as a record, but each record has it as the header `columns` |
-//! | `quotes` | `false` | a line break in a field in double quotes is part of the line, as in CSV |
+//! | `header` | none | `true`: the next line below any titles has the names of the columns. It is not sent as a record, but each record has it as the header `columns`. Without the key, all lines are sent, and those of a table have its header line as the header `csv-header`. `false`: they don't |
+//! | `quotes` | `true` for a table that is not followed | a line break in a field in double quotes is part of the line, as in CSV |
 //! | `max_line_bytes` | 1000000 | the longest line, up to 8 MiB |
 //! | `long_lines` | `cut` | what happens to a longer line: `cut` sends its beginning, with the header `cut-from-bytes`; `reject` drops it. Both write a line to the log, and add to the counter `long_lines` |
 //!
@@ -44,9 +44,14 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 #[source]
 fn file_lines(source: &mut Source, config: &Config) -> Result<()> {
     config.check()?;
-    let position =
-        source.load_position()?.map_or(Ok(Position::default()), |saved| Position::parse(&saved))?;
+    let saved = source.load_position()?;
+    // A header line may follow the position.
+    let mut parts = saved.iter().flat_map(|saved| saved.splitn(2, |byte| *byte == b'\n'));
+    let position = parts.next().map_or(Ok(Position::default()), Position::parse)?;
     let mut reading = Reading::resume(config, position)?;
+    if let Some(header) = parts.next() {
+        reading.replace_header(header);
+    }
     loop {
         if reading.send_new(source)? {
             continue;

@@ -1,5 +1,7 @@
 //! Joins the pieces in which a file is read into lines.
 
+use millstream_csv::Quote;
+
 /// A line without its line break.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Line {
@@ -13,28 +15,19 @@ pub(crate) struct Line {
 pub(crate) struct Lines {
     bytes_max: usize,
     /// If true, a line break in double quotes is part of the line.
-    quotes: bool,
+    pub(crate) quotes: bool,
+    /// If true, a carriage return ends a line, too.
+    pub(crate) at_returns: bool,
     /// The beginning of the line. It has up to one byte more than the limit, which shows that the line is too long.
     text: Vec<u8>,
     bytes: u64,
-    quote: Quote,
-    previous: u8,
-}
-
-/// The state after the last byte.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Quote {
-    Outside,
-    Inside,
-    /// After a quote that closes the field, unless another quote follows.
-    Closed,
-    /// In a line with a quote that is never closed.
-    Ignored,
+    /// The state after the last byte. `None` in a line with a quote that is never closed.
+    quote: Option<Quote>,
 }
 
 impl Lines {
     pub(crate) fn new(bytes_max: usize, quotes: bool) -> Self {
-        Self { bytes_max, quotes, text: Vec::new(), bytes: 0, quote: Quote::Outside, previous: b'\n' }
+        Self { bytes_max, quotes, at_returns: false, text: Vec::new(), bytes: 0, quote: Some(Quote::Start) }
     }
 
     /// Returns the number of bytes of the line that has not ended.
@@ -44,13 +37,13 @@ impl Lines {
 
     /// Returns true if a quote was probably never closed: it is open, and the line is too long or the file ends.
     pub(crate) fn has_stray_quote(&self, is_at_end: bool) -> bool {
-        self.quote == Quote::Inside && (is_at_end || self.text.len() > self.bytes_max)
+        self.quote == Some(Quote::Inside) && (is_at_end || self.text.len() > self.bytes_max)
     }
 
     /// Drops the line. The caller reads it again from its beginning, with its quotes as ordinary characters.
     pub(crate) fn ignore_quotes(&mut self) {
         self.end();
-        self.quote = Quote::Ignored;
+        self.quote = None;
     }
 
     /// Adds bytes that were read, and returns the lines that end in them.
@@ -67,9 +60,9 @@ impl Lines {
 
     /// Ends the line here, and returns it.
     pub(crate) fn end(&mut self) -> Line {
-        let Self { bytes_max, quotes, bytes, .. } = *self;
+        let Self { bytes_max, quotes, at_returns, bytes, .. } = *self;
         let mut text = std::mem::take(&mut self.text);
-        *self = Self::new(bytes_max, quotes);
+        *self = Self { at_returns, ..Self::new(bytes_max, quotes) };
         let is_whole = text.len() as u64 == bytes;
         if is_whole && text.last() == Some(&b'\r') {
             text.pop();
@@ -91,19 +84,14 @@ impl Lines {
     }
 
     fn find_end(&mut self, read: &[u8]) -> Option<usize> {
-        if !self.quotes || self.quote == Quote::Ignored {
-            return read.iter().position(|&byte| byte == b'\n');
-        }
+        let at_returns = self.at_returns;
+        let is_end = |byte: u8| byte == b'\n' || (at_returns && byte == b'\r');
+        let Some(quote) = self.quote.as_mut().filter(|_| self.quotes) else {
+            return read.iter().position(|&byte| is_end(byte));
+        };
         read.iter().position(|&byte| {
-            let begins_field = matches!(self.previous, b'\n' | b',' | b';' | b'\t' | b'|');
-            self.previous = byte;
-            self.quote = match (self.quote, byte) {
-                (Quote::Inside, b'"') => Quote::Closed,
-                (Quote::Inside, _) | (Quote::Closed, b'"') => Quote::Inside,
-                (Quote::Outside, b'"') if begins_field => Quote::Inside,
-                _ => Quote::Outside,
-            };
-            byte == b'\n' && self.quote == Quote::Outside
+            *quote = quote.after(byte);
+            is_end(byte) && *quote != Quote::Inside
         })
     }
 }

@@ -1,5 +1,6 @@
 //! Reads a file line by line, and continues with the file that replaces it.
 
+use millstream_csv::{HEAD_BYTES, HEAD_LINES, HEADER, Head, Header, TITLE};
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::File;
 
@@ -8,6 +9,8 @@ use crate::lines::{Line, Lines};
 use crate::position::{Position, mark_at};
 
 const READ_BYTES: u32 = 256 * 1024;
+/// The longest header line that a saved position has room for.
+const SAVED_HEADER_BYTES_MAX: usize = 60 * 1024;
 /// After a rotation, a program may still write to the old file. The plugin leaves the old file after this number of
 /// checks without new bytes. Checks count only once the new file has bytes.
 const QUIET_CHECKS: u32 = 5;
@@ -25,7 +28,11 @@ pub(crate) struct Reading<'c> {
     read_to: Position,
     lines: Lines,
     /// The line with the names of the columns.
-    header: Option<Vec<u8>>,
+    header: Option<Header>,
+    /// The number of that line, or of the first such line.
+    header_line: u64,
+    /// True if a later line has replaced it, as where two files were joined. The saved position has it then.
+    is_header_replaced: bool,
     quiet_checks: u32,
 }
 
@@ -50,7 +57,7 @@ impl<'c> Reading<'c> {
     }
 
     fn new(config: &'c Config, file: File, next_line: Position) -> Result<Self> {
-        let lines = Lines::new(config.max_line_bytes, config.quotes);
+        let lines = Lines::new(config.max_line_bytes, false);
         let mark = Some(mark_at(&file, next_line.offset)?);
         let read_to = Position { mark, ..next_line };
         let mut reading = Self {
@@ -62,12 +69,46 @@ impl<'c> Reading<'c> {
             read_to,
             lines,
             header: None,
+            header_line: 0,
+            is_header_replaced: false,
             quiet_checks: 0,
         };
-        if config.header && next_line.line > config.skip_lines {
-            reading.header = reading.find_header()?;
-        }
+        reading.read_head()?;
         Ok(reading)
+    }
+
+    /// Continues with the header line that was saved with the position, unless the file is read from its beginning.
+    pub(crate) fn replace_header(&mut self, text: &[u8]) {
+        if self.next_line.line > 0 && self.config.header != Some(false) {
+            self.header = Some(Header::new(text.to_vec()));
+            self.is_header_replaced = true;
+        }
+    }
+
+    /// Finds out from the beginning of the file how its lines end, and which of them is the header line.
+    fn read_head(&mut self) -> Result<()> {
+        let Config { follow, skip_lines, header, quotes, max_line_bytes, .. } = *self.config;
+        let bytes = self.file.read(0, HEAD_BYTES)?;
+        let head = Head::of(&bytes);
+        let guess = head.header.filter(|_| header != Some(false));
+        let is_table = guess.is_some() || header == Some(true);
+        // In a file that grows, carriage returns may belong to a progress bar, and a stray quote would hold lines back.
+        self.lines.at_returns = head.ends_at_returns && (is_table || !follow);
+        self.lines.quotes = quotes.unwrap_or(is_table && !follow);
+        self.header_line = guess.as_ref().map_or(0, |(number, _)| *number as u64);
+        let mut text = guess.map(|(_, text)| text);
+        if header == Some(true) {
+            self.header_line = self.header_line.max(skip_lines);
+            let mut lines = Lines::new(max_line_bytes, self.lines.quotes);
+            lines.at_returns = self.lines.at_returns;
+            let number = usize::try_from(self.header_line).unwrap_or(usize::MAX);
+            text = lines.take(&bytes).into_iter().nth(number).map(|line| line.text);
+            text = text.map(without_byte_order_mark).transpose()?;
+        }
+        if !self.is_header_replaced {
+            self.header = text.map(Header::new).or(self.header.take().filter(|_| header == Some(true)));
+        }
+        Ok(())
     }
 
     /// Sends the lines that were added. Returns false if there is nothing new.
@@ -78,6 +119,9 @@ impl<'c> Reading<'c> {
             return Ok(false);
         }
         self.quiet_checks = 0;
+        if self.next_line.line < HEAD_LINES as u64 && self.read_to.offset < HEAD_BYTES.into() {
+            self.read_head()?;
+        }
         let lines = self.lines.take(&read);
         let has_lines = !lines.is_empty();
         for line in lines {
@@ -104,7 +148,6 @@ impl<'c> Reading<'c> {
         }
         if self.lines.pending_bytes() > 0 {
             let line = self.lines.end();
-            self.check_line_ends(&line)?;
             self.send(source, line)?;
             self.next_line.offset = self.read_to.offset;
             self.save(source)?;
@@ -120,7 +163,11 @@ impl<'c> Reading<'c> {
     pub(crate) fn find_next_file(&mut self, source: &mut Source) -> Result<()> {
         if !self.read_to.is_in(&self.file)? {
             // The file was emptied. A copy may have the lines that were written just before.
+            let replaced = self.header.take().filter(|_| self.is_header_replaced);
             *self = Self::resume(self.config, self.next_line)?;
+            if let Some(header) = replaced {
+                self.replace_header(header.text());
+            }
             return self.save(source);
         }
         let Some(newest) = open_if_there(&self.config.file)? else { return Ok(()) };
@@ -151,21 +198,6 @@ impl<'c> Reading<'c> {
         self.save(source)
     }
 
-    /// Called with the last line of a file. Returns an error if the whole file would count as a line that is not sent,
-    /// because its lines end with a carriage return alone.
-    fn check_line_ends(&self, last: &Line) -> Result<()> {
-        let is_whole_file = self.next_line.line == 0;
-        let is_sent = self.config.skip_lines == 0 && !self.config.header;
-        if is_whole_file && !is_sent && last.text.windows(2).any(|pair| pair[0] == b'\r' && pair[1] != b'\n')
-        {
-            return Err(Error::stop(
-                "the file's lines end with a carriage return alone: save it with line feeds, or convert it with \
-                 `tr '\\r' '\\n'`",
-            ));
-        }
-        Ok(())
-    }
-
     /// Reads the line again, because its quote is never closed.
     fn ignore_quotes(&mut self) -> Result<()> {
         log::warn(format!(
@@ -182,7 +214,12 @@ impl<'c> Reading<'c> {
         // A file must be identified again only if another one can replace it.
         let is_replaced = self.config.follow || self.config.rotated.is_some();
         self.next_line.mark = is_replaced.then(|| mark_at(&self.file, self.next_line.offset)).transpose()?;
-        source.save_position(self.next_line.to_text())
+        let mut position = self.next_line.to_text().into_bytes();
+        if let Some(header) = self.header.as_ref().filter(|_| self.is_header_replaced) {
+            position.push(b'\n');
+            position.extend_from_slice(header.text());
+        }
+        source.save_position(position)
     }
 
     fn send(&mut self, source: &mut Source, mut line: Line) -> Result<()> {
@@ -195,9 +232,19 @@ impl<'c> Reading<'c> {
         if number < *skip_lines {
             return Ok(());
         }
-        if *header && number == *skip_lines {
-            self.header = Some(line.text);
+        let is_declared = *header == Some(true);
+        if is_declared && number <= self.header_line {
+            self.header = Some(Header::new(line.text)).filter(|_| number == self.header_line);
             return Ok(());
+        }
+        if number > self.header_line
+            && line.text.len() <= SAVED_HEADER_BYTES_MAX
+            && self.header.as_mut().is_some_and(|header| header.follow(&line.text))
+        {
+            self.is_header_replaced = true;
+            if is_declared {
+                return Ok(());
+            }
         }
         let mut message = Outgoing::new(line.text).header("line", number.to_string());
         if let Some(bytes) = line.cut_from {
@@ -210,18 +257,12 @@ impl<'c> Reading<'c> {
             message = message.header("cut-from-bytes", bytes.to_string());
         }
         if let Some(header) = &self.header {
-            message = message.header("columns", header.clone());
+            message = message.header(if is_declared { "columns" } else { HEADER }, header.text().to_vec());
+            if number < self.header_line {
+                message = message.header(TITLE, "");
+            }
         }
         source.send(message)
-    }
-
-    /// Returns the line with the names of the columns, when reading begins after it.
-    fn find_header(&self) -> Result<Option<Vec<u8>>> {
-        let mut lines = Lines::new(self.config.max_line_bytes, self.config.quotes);
-        let lines = lines.take(&self.file.read(0, READ_BYTES)?);
-        let number = usize::try_from(self.config.skip_lines).unwrap_or(usize::MAX);
-        let header = lines.into_iter().nth(number).map(|line| line.text);
-        header.map(|text| if number == 0 { without_byte_order_mark(text) } else { Ok(text) }).transpose()
     }
 }
 

@@ -135,12 +135,53 @@ fn an_unreadable_file_or_position_is_reported() {
     for packed in [&b"\x1f\x8b\x08\0\n"[..], b"PK\x03\x04\x14\0"] {
         assert!(reason(RunTest::new().file("f", packed), r#"{"file": "f"}"#).contains("compressed"));
     }
-    let table = r#"{"file": "f", "header": true}"#;
-    assert!(reason(RunTest::new().file("f", "a,b\r1,2\r"), table).contains("carriage return"));
     let other = run(RunTest::new().file("f", "a\n10%\r20%"), r#"{"file": "f", "skip_lines": 2}"#);
     assert_eq!(other.result, Ok(()), "the file has line feeds");
     let foreign = RunTest::new().file("f", "a\n").position("here");
     assert!(reason(foreign, r#"{"file": "f"}"#).contains("none of this plugin's"));
     let none = r#"{"file": "f", "max_line_bytes": 0}"#;
     assert!(reason(RunTest::new().file("f", ""), none).contains("`max_line_bytes` is 0"));
+}
+
+#[test]
+fn lines_may_end_with_a_carriage_return_alone() {
+    let done = run(RunTest::new().file("f", "a,b\r1,\"2\n3\"\r4,5\r"), r#"{"file": "f", "header": true}"#);
+    assert_eq!(lines(&done), ["1,\"2\n3\"", "4,5"]);
+    assert_eq!(done.written[1], Outgoing::new("4,5").header("line", "2").header("columns", "a,b"));
+    assert_eq!(lines(&run(RunTest::new().file("f", "a\rb\r"), r#"{"file": "f"}"#)), ["a", "b"]);
+}
+
+#[test]
+fn each_line_of_a_table_has_the_header_line_below_its_title() {
+    let report = || RunTest::new().file("f", "Stations, March\n\nLat , LON ,\n35.01,135.77,\n");
+    let row = || Outgoing::new("35.01,135.77,").header("line", "3");
+    let done = run(report(), r#"{"file": "f"}"#);
+    let title = Outgoing::new("Stations, March").header("line", "0").header("csv-header", "Lat , LON ,");
+    assert_eq!(done.written[0], title.header("csv-title", ""));
+    assert_eq!(done.written[3], row().header("csv-header", "Lat , LON ,"));
+    assert_eq!(run(report(), r#"{"file": "f", "skip_lines": 3}"#).written, done.written[3..]);
+    assert_eq!(
+        run(report(), r#"{"file": "f", "header": true}"#).written,
+        [row().header("columns", "Lat , LON ,")]
+    );
+    assert_eq!(run(report(), r#"{"file": "f", "header": false}"#).written[3], row());
+}
+
+#[test]
+fn a_second_header_line_counts_from_there_on_and_after_a_restart() {
+    let (config, text) = (r#"{"file": "f", "header": true}"#, "lat,lon\n1,2\nlon,lat\n2,1\n");
+    let row = |text: &str, line: &str, header: &str| {
+        Outgoing::new(text).header("line", line).header("columns", header)
+    };
+    let done = run(RunTest::new().file("f", text), config);
+    assert_eq!(done.written, [row("1,2", "1", "lat,lon"), row("2,1", "3", "lon,lat")]);
+    let test = RunTest::new().file("f", format!("{text}4,3\n")).position(done.position.unwrap());
+    assert_eq!(run(test, config).written, [row("4,3", "4", "lon,lat")]);
+}
+
+#[test]
+fn the_header_line_of_a_file_that_grows_is_found() {
+    let test = RunTest::new().file("f", "").then(|files| files.append("f", "lon,lat\n"));
+    let done = run(test.then(|files| files.append("f", "2,1\n")).sleeps(3), FOLLOW);
+    assert_eq!(done.written[1], Outgoing::new("2,1").header("line", "1").header("csv-header", "lon,lat"));
 }

@@ -9,8 +9,9 @@ use super::yaml::yaml_options;
 const NEW_KEYS: [&str; 3] = ["time", "idle", "was"];
 
 /// The settings at level 1 of the built-in plugins that have more of them now.
-const OLD_SETTINGS: [(&str, &str); 5] = [
+const OLD_SETTINGS: [(&str, &str); 6] = [
     ("aggregate", "by window grace late emit values"),
+    ("csv-lines", "columns numbers separator decimal output key routes"),
     ("enrich", "table by as missing"),
     ("filter", "field header action equals not_equals in matches exists gt gte lt lte"),
     ("join", "topics within grace unmatched"),

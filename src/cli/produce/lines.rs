@@ -7,6 +7,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
+use super::csv::{Row, Rows};
 use crate::cli::escapes::unescape;
 use crate::cli::failure::Failure;
 use crate::cli::text_input::Utf8Reader;
@@ -21,6 +22,8 @@ const LINE_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// One or more whole lines.
 pub(super) struct Chunk {
     bytes: Vec<u8>,
+    /// Only set for a CSV file. Otherwise each line feed ends a line.
+    rows: Option<Vec<Row>>,
     key_separator: Option<Vec<u8>>,
 }
 
@@ -29,12 +32,21 @@ pub(super) struct Chunk {
 pub(super) struct Line<'a> {
     pub(super) key: Option<&'a [u8]>,
     pub(super) value: &'a [u8],
+    /// The header line of a CSV file, without a key.
+    pub(super) header: Option<&'a [u8]>,
+    /// True above the header line.
+    pub(super) is_title: bool,
 }
 
 impl Chunk {
     pub(super) fn lines(&self) -> impl Iterator<Item = Line<'_>> {
-        let mut rest = self.bytes.as_slice();
-        std::iter::from_fn(move || {
+        let rows = self.rows.iter().flatten().map(|row| Line {
+            header: row.header.as_deref().map(|header| self.split(header).value),
+            is_title: row.is_title,
+            ..self.split(&self.bytes[row.place.clone()])
+        });
+        let mut rest: &[u8] = if self.rows.is_some() { &[] } else { &self.bytes };
+        rows.chain(std::iter::from_fn(move || {
             if rest.is_empty() {
                 return None;
             }
@@ -44,14 +56,15 @@ impl Chunk {
             };
             rest = after;
             Some(self.split(line.strip_suffix(b"\r").unwrap_or(line)))
-        })
+        }))
     }
 
     fn split<'a>(&self, line: &'a [u8]) -> Line<'a> {
-        let Some(separator) = &self.key_separator else { return Line { key: None, value: line } };
+        let whole = Line { key: None, value: line, header: None, is_title: false };
+        let Some(separator) = &self.key_separator else { return whole };
         match line.windows(separator.len()).position(|window| window == separator) {
-            Some(at) => Line { key: Some(&line[..at]), value: &line[at + separator.len()..] },
-            None => Line { key: None, value: line },
+            Some(at) => Line { key: Some(&line[..at]), value: &line[at + separator.len()..], ..whole },
+            None => whole,
         }
     }
 }
@@ -61,7 +74,11 @@ pub(super) struct LineSource {
 }
 
 impl LineSource {
-    pub(super) fn open(file: Option<&Path>, key_separator: Option<&str>) -> Result<Self, Failure> {
+    pub(super) fn open(
+        file: Option<&Path>,
+        key_separator: Option<&str>,
+        is_csv: bool,
+    ) -> Result<Self, Failure> {
         if key_separator == Some("") {
             return Err(Failure::Usage("--key-separator must not be empty".to_owned()));
         }
@@ -73,15 +90,20 @@ impl LineSource {
                 Err(source) => return Err(Failure::Input { path: path.into(), source }),
             },
         };
-        Ok(Self::read_from(Box::new(Utf8Reader::new(source)), name, separator))
+        Ok(Self::read_from(Box::new(Utf8Reader::new(source)), name, separator, is_csv))
     }
 
-    fn read_from(mut source: Box<dyn Read + Send>, path: PathBuf, key_separator: Option<Vec<u8>>) -> Self {
+    fn read_from(
+        mut source: Box<dyn Read + Send>,
+        path: PathBuf,
+        key_separator: Option<Vec<u8>>,
+        is_csv: bool,
+    ) -> Self {
         let (sender, chunks) = mpsc::sync_channel(CHUNKS_WAITING_MAX);
         // The thread is not joined, because a read from a terminal ends only with the process.
         thread::spawn(move || {
-            let outcome = read_chunks(&mut *source, |bytes| {
-                let chunk = Chunk { bytes, key_separator: key_separator.clone() };
+            let outcome = read_chunks(&mut *source, is_csv, |bytes, rows| {
+                let chunk = Chunk { bytes, rows, key_separator: key_separator.clone() };
                 sender.send(Ok(chunk)).is_ok()
             });
             if let Err(source) = outcome {
@@ -99,9 +121,14 @@ impl LineSource {
 }
 
 /// Calls `deliver` with whole lines until the source ends or `deliver` returns false.
-fn read_chunks(source: &mut dyn Read, mut deliver: impl FnMut(Vec<u8>) -> bool) -> io::Result<()> {
+fn read_chunks(
+    source: &mut dyn Read,
+    is_csv: bool,
+    mut deliver: impl FnMut(Vec<u8>, Option<Vec<Row>>) -> bool,
+) -> io::Result<()> {
+    let (mut table, head) = is_csv.then(|| Rows::start(source)).transpose()?.unzip();
     // The beginning of a line whose end is not read yet.
-    let mut partial = Vec::new();
+    let mut partial = head.unwrap_or_default();
     loop {
         let mut bytes = std::mem::take(&mut partial);
         let kept = bytes.len();
@@ -119,20 +146,26 @@ fn read_chunks(source: &mut dyn Read, mut deliver: impl FnMut(Vec<u8>) -> bool) 
             Err(error) => return Err(error),
         };
         bytes.truncate(kept + read);
-        if read == 0 {
-            if !bytes.is_empty() {
-                deliver(bytes);
+        let (rows, end) = match &mut table {
+            Some(table) => {
+                let (rows, end) = table.split(&bytes, read == 0);
+                (Some(rows), end)
             }
-            return Ok(());
+            None if read == 0 => (None, kept),
+            None => {
+                (None, bytes[kept..].iter().rposition(|&byte| byte == b'\n').map_or(0, |end| kept + end + 1))
+            }
+        };
+        if end == 0 {
+            partial = bytes;
+        } else {
+            partial = bytes.split_off(end);
+            if !deliver(bytes, rows) {
+                return Ok(());
+            }
         }
-        match bytes[kept..].iter().rposition(|&byte| byte == b'\n') {
-            None => partial = bytes,
-            Some(end) => {
-                partial = bytes.split_off(kept + end + 1);
-                if !deliver(bytes) {
-                    return Ok(());
-                }
-            }
+        if read == 0 {
+            return Ok(());
         }
     }
 }
@@ -162,8 +195,8 @@ mod tests {
 
     fn lines_read(text: &[u8], step: usize, separator: Option<&str>) -> Vec<(Option<Vec<u8>>, Vec<u8>)> {
         let mut lines = Vec::new();
-        read_chunks(&mut Trickle { rest: text, step }, |bytes| {
-            let chunk = Chunk { bytes, key_separator: separator.map(|text| text.as_bytes().to_vec()) };
+        read_chunks(&mut Trickle { rest: text, step }, false, |bytes, rows| {
+            let chunk = Chunk { bytes, rows, key_separator: separator.map(|text| text.as_bytes().to_vec()) };
             lines.extend(chunk.lines().map(|line| (line.key.map(<[u8]>::to_vec), line.value.to_vec())));
             true
         })
@@ -181,11 +214,47 @@ mod tests {
         }
     }
 
+    /// Returns each row as `HEADER|ROW`, and each title as `HEADER#TITLE`.
+    fn rows_read(text: &str, step: usize) -> Vec<String> {
+        let mut found = Vec::new();
+        read_chunks(&mut Trickle { rest: text.as_bytes(), step }, true, |bytes, rows| {
+            let chunk = Chunk { bytes, rows, key_separator: None };
+            for Line { value, header, is_title, .. } in chunk.lines() {
+                let sign: &[u8] = if is_title { b"#" } else { b"|" };
+                found.push(String::from_utf8([header.unwrap_or_default(), sign, value].concat()).unwrap());
+            }
+            true
+        })
+        .unwrap();
+        found
+    }
+
+    #[test]
+    fn rows_of_a_csv_file_stay_whole_and_have_its_header_line() {
+        let text = "Notes\r\nid,note\r\n1,\"two\r\nlines\"\r\nnote,id\r\n\"open,2\r\nx,3";
+        let expect = [
+            "id,note#Notes",
+            "id,note|id,note",
+            "id,note|1,\"two\r\nlines\"",
+            "note,id|note,id",
+            "note,id|\"open,2",
+            "note,id|x,3",
+        ];
+        assert_eq!(rows_read(text, 3), expect);
+        assert_eq!(rows_read("1,2\r3,4\r", 3), ["|1,2", "|3,4"]);
+        let long = rows_read(&format!("a,b\n{}", "1,\"x\ny\"\n".repeat(50_000)), 10_007);
+        assert_eq!(long[1..], vec!["a,b|1,\"x\ny\""; 50_000]);
+    }
+
     #[test]
     fn the_first_separator_splits_key_from_value() {
-        let chunk = Chunk { bytes: b"a::b::c\nplain\n::x\n".to_vec(), key_separator: Some(b"::".to_vec()) };
+        let chunk = Chunk {
+            bytes: b"a::b::c\nplain\n::x\n".to_vec(),
+            rows: None,
+            key_separator: Some(b"::".to_vec()),
+        };
         let lines: Vec<_> = chunk.lines().collect();
-        let line = |key, value| Line { key, value };
+        let line = |key, value| Line { key, value, header: None, is_title: false };
         assert_eq!(lines, [line(Some(&b"a"[..]), &b"b::c"[..]), line(None, b"plain"), line(Some(b""), b"x")]);
     }
 
@@ -196,7 +265,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let text: Vec<u8> = "\u{feff}a\t1\r\nb\t2\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         std::fs::write(file.path(), text).unwrap();
-        let source = LineSource::open(Some(file.path()), Some("\\t")).unwrap();
+        let source = LineSource::open(Some(file.path()), Some("\\t"), false).unwrap();
         let mut lines = Vec::new();
         while let Ok(chunk) = source.next_chunk(Duration::from_secs(10)) {
             let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
@@ -211,7 +280,7 @@ mod tests {
     #[test]
     fn reading_ends_when_the_receiver_is_gone() {
         let mut taken = 0;
-        read_chunks(&mut io::repeat(b'\n'), |_| {
+        read_chunks(&mut io::repeat(b'\n'), false, |_, _| {
             taken += 1;
             taken < 3
         })

@@ -2,10 +2,12 @@
 
 use std::borrow::Cow;
 
-/// Splits a line at separators outside of quotes.
-pub(crate) fn fields(line: &str, separator: char) -> Result<Vec<Cow<'_, str>>, String> {
+/// Splits a line at separators outside of quotes. A byte order mark before it and a carriage return after it are left
+/// out.
+pub fn fields(line: &str, separator: char) -> Result<Vec<Cow<'_, str>>, String> {
     let mut fields = Vec::new();
-    let mut rest = line;
+    let line = line.strip_prefix('\u{feff}').unwrap_or(line);
+    let mut rest = line.strip_suffix('\r').unwrap_or(line);
     loop {
         let (field, behind) = match rest.strip_prefix('"') {
             Some(quoted) => unquoted(quoted, separator).ok_or_else(|| {
@@ -38,5 +40,25 @@ fn unquoted(quoted: &str, separator: char) -> Option<(Cow<'_, str>, &str)> {
         let field = &quoted[..end];
         let field = if from > 0 { field.replace("\"\"", "\"").into() } else { Cow::Borrowed(field) };
         return (behind.is_empty() || behind.starts_with(separator)).then_some((field, behind));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fields_are_split_at_separators_outside_of_quotes() {
+        let split =
+            |line| fields(line, ',').map(|fields| fields.iter().map(ToString::to_string).collect::<Vec<_>>());
+        for (line, expected) in
+            [("", vec![""]), ("a,,c", vec!["a", "", "c"]), (r#""a,b",c"#, vec!["a,b", "c"])]
+        {
+            assert_eq!(split(line), Ok(expected.into_iter().map(str::to_owned).collect()), "{line}");
+        }
+        assert_eq!(split(r#""say ""hi""",b"#), Ok(vec![r#"say "hi""#.to_owned(), "b".to_owned()]));
+        for bad in [r#""a"#, r#"x,"a"b"#, r#"""""#] {
+            assert!(split(bad).is_err(), "{bad}");
+        }
     }
 }

@@ -1,0 +1,22 @@
+//! The lines, fields and header of a CSV file.
+//!
+//! The lines of a file become records in any partition, so whoever parses a line may never see the file's header line.
+//! Therefore `millstream produce` and `builtin:file-lines` find the header line, and send it with each record as the
+//! record header [`HEADER`]. `builtin:csv-lines` reads it there.
+
+mod fields;
+mod head;
+mod header;
+mod lines;
+
+pub use fields::fields;
+pub use head::{HEAD_BYTES, HEAD_LINES, Head};
+pub use header::{Header, is_same_name};
+pub use lines::{Quote, first_line};
+
+/// The record header that has the line which looks like the file's header line. It may be a row of a file that has none.
+pub const HEADER: &str = "csv-header";
+/// The record header that marks a line above the header line.
+pub const TITLE: &str = "csv-title";
+/// The usual separators.
+pub const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
