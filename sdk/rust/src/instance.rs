@@ -36,10 +36,16 @@ pub(crate) fn instantiate<T: Transform>(config: &str) -> Result<Box<dyn Instance
     Ok(Box::new(Held { transform: transform?, state }))
 }
 
-/// Reads the pipeline's configuration. If there is none, reads an empty one.
+/// Reads the pipeline's configuration. None and an empty one are the same: a struct is read from `{}`, and `()` from
+/// `null`.
 pub(crate) fn config<C: serde::de::DeserializeOwned>(text: &str) -> Result<C> {
-    let text = if text.trim() == "null" { "{}" } else { text };
-    serde_json::from_str(text).map_err(Error::stop)
+    if !matches!(text.trim(), "null" | "{}") {
+        return serde_json::from_str(text).map_err(|error| match error.to_string() {
+            reason if reason.contains("expected unit") => Error::stop("it takes no `config`: delete it"),
+            reason => Error::stop(reason),
+        });
+    }
+    serde_json::from_str("{}").or_else(|error| serde_json::from_str("null").map_err(|_| Error::stop(error)))
 }
 
 struct Held<T> {
@@ -119,5 +125,28 @@ impl<T: Transform> Held<T> {
             Err(error @ (Error::Retry(_) | Error::Stop(_) | Error::Stopping)) => return Err(error),
         }
         self.state.end_record()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::config;
+    use crate::{Error, NoConfig};
+
+    #[derive(Debug, PartialEq, serde::Deserialize)]
+    struct Required {
+        every: u8,
+    }
+
+    /// Symptom: a plugin with `type Config = ()` was refused. Cause: a missing configuration was read as `{}`.
+    #[test]
+    fn a_type_without_fields_needs_no_configuration() {
+        for text in ["null", "{}"] {
+            assert_eq!(config::<()>(text), Ok(()));
+            assert_eq!(config::<Option<Required>>(text), Ok(None));
+            assert!(config::<NoConfig>(text).is_ok());
+            assert!(config::<Required>(text).unwrap_err().reason().starts_with("missing field `every`"));
+        }
+        assert_eq!(config::<()>(r#"{"a": 1}"#), Err(Error::stop("it takes no `config`: delete it")));
     }
 }

@@ -41,8 +41,8 @@ use crate::{Output, Record, Result};
 /// when the stage stops, when it is deployed again, and when a call traps, and they are not part of the batch's commit.
 /// So keep in them only what may start again from nothing, and the rest in a [`State`](crate::State).
 pub trait Transform: Sized + 'static {
-    /// The pipeline's `config:`. If the pipeline has none, it is read from an empty object. Let serde deny unknown
-    /// fields, as [`NoConfig`] does, so that a misspelt key is an error when the pipeline is applied.
+    /// The pipeline's `config:`. If the pipeline has none, it is read from an empty object. `()` takes none. Let serde
+    /// deny unknown fields, as [`NoConfig`] does, so that a misspelt key is an error when the pipeline is applied.
     type Config: DeserializeOwned;
 
     /// Makes an instance. This also checks a pipeline before it is applied: an error refuses the configuration, and its
