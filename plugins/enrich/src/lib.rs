@@ -16,7 +16,7 @@ use std::borrow::Cow;
 
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
-use millstream_sdk::{Decimal, Expected, JsonObject};
+use millstream_sdk::{Decimal, Expected, JsonObject, check_json_nesting};
 use serde::Deserialize;
 
 /// The pipeline's `config:`.
@@ -125,6 +125,7 @@ fn key_in(object: &mut JsonObject<'_>, path: &str) -> Result<Option<String>> {
 fn set(object: &mut JsonObject<'_>, field: &str, value: &[u8]) -> Result<()> {
     let text = std::str::from_utf8(value)
         .map_err(|_| Error::reject("the value in the table is no text, so it can't be a part of JSON"))?;
+    check_json_nesting(value)?;
     object.set_json(field, text).or_else(|_| object.set(field, text))
 }
 

@@ -345,6 +345,7 @@ impl Json {
         let text = std::str::from_utf8(value)
             .map_err(|_| Error::reject("the value is no text, so it can't be a part of JSON"))?;
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        millstream_sdk::check_json_nesting(text.as_bytes())?;
         let json = serde_json::from_str::<Box<RawValue>>(text).or_else(|_| to_raw_value(text))?;
         Ok(Self(json.into()))
     }

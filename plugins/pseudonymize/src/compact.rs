@@ -2,31 +2,28 @@
 
 use std::collections::BTreeMap;
 
-use millstream_sdk::Decimal;
 use millstream_sdk::prelude::*;
+use millstream_sdk::{Decimal, check_json_nesting};
 use serde_json::value::RawValue;
-
-/// Most levels of a value. serde_json has the same limit.
-const DEPTH_MAX: u32 = 128;
 
 /// Returns compact JSON, with sorted names in objects, and with all digits of numbers.
 pub(crate) fn json(json: &str) -> Result<String> {
+    check_json_nesting(json.as_bytes())?;
     let mut compact = String::new();
-    write(json, DEPTH_MAX, &mut compact)?;
+    write(json, &mut compact)?;
     Ok(compact)
 }
 
-fn write(json: &str, depth: u32, out: &mut String) -> Result<()> {
-    let depth = depth.checked_sub(1).ok_or("a value that becomes a pseudonym is nested too deeply")?;
+fn write(json: &str, out: &mut String) -> Result<()> {
     match json.as_bytes().first() {
         Some(b'{') => {
             let fields: BTreeMap<String, &RawValue> = serde_json::from_str(json)?;
             let fields = fields.into_iter().map(|(name, value)| (Some(name), value));
-            parts(['{', '}'], fields, depth, out)
+            parts(['{', '}'], fields, out)
         }
         Some(b'[') => {
             let elements: Vec<&RawValue> = serde_json::from_str(json)?;
-            parts(['[', ']'], elements.into_iter().map(|value| (None, value)), depth, out)
+            parts(['[', ']'], elements.into_iter().map(|value| (None, value)), out)
         }
         Some(b'"') => {
             let text: String = serde_json::from_str(json)?;
@@ -47,7 +44,6 @@ fn write(json: &str, depth: u32, out: &mut String) -> Result<()> {
 fn parts<'a>(
     [begin, end]: [char; 2],
     parts: impl Iterator<Item = (Option<String>, &'a RawValue)>,
-    depth: u32,
     out: &mut String,
 ) -> Result<()> {
     out.push(begin);
@@ -59,7 +55,7 @@ fn parts<'a>(
             out.push_str(&serde_json::to_string(&name)?);
             out.push(':');
         }
-        write(value.get(), depth, out)?;
+        write(value.get(), out)?;
     }
     out.push(end);
     Ok(())

@@ -3,6 +3,7 @@
 mod decimal;
 mod fields;
 mod inner;
+mod nesting;
 
 use std::borrow::Cow;
 use std::fmt;
@@ -14,6 +15,7 @@ use serde_json::value::RawValue;
 
 pub use decimal::Decimal;
 pub use fields::JsonFields;
+pub use nesting::{JSON_LEVELS_MAX, check_json_nesting};
 
 use crate::Result;
 
@@ -59,8 +61,9 @@ enum Change {
 }
 
 impl<'a> JsonObject<'a> {
-    /// Reads an object.
+    /// Reads an object, which may be nested up to [`JSON_LEVELS_MAX`] levels deep.
     pub fn parse(text: &'a str) -> Result<Self> {
+        check_json_nesting(text.as_bytes())?;
         let mut deserializer = serde_json::Deserializer::from_str(text);
         let fields = deserializer.deserialize_map(Fields(text)).and_then(|fields| {
             deserializer.end()?;
@@ -99,6 +102,7 @@ impl<'a> JsonObject<'a> {
 
     /// Does the same as [`set`](Self::set), with a value that is JSON already.
     pub fn set_json(&mut self, name: &str, json: &str) -> Result<()> {
+        check_json_nesting(json.as_bytes())?;
         let json: &RawValue =
             serde_json::from_str(json).map_err(|error| format!("{name} would not be JSON: {error}"))?;
         self.put(name, json.get().to_owned());

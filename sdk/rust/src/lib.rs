@@ -58,7 +58,7 @@ pub mod guest;
 
 pub use error::{Error, Result};
 pub use expected::Expected;
-pub use json::{Decimal, JsonFields, JsonObject};
+pub use json::{Decimal, JSON_LEVELS_MAX, JsonFields, JsonObject, check_json_nesting};
 pub use millstream_sdk_macros::{sink, source, transform};
 pub use output::{Output, RecordBuilder};
 pub use payload::Payload;

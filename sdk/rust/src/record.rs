@@ -169,7 +169,9 @@ impl<'a> Record<'a> {
     /// Cow<str>` in any case. A byte order mark before the JSON is ignored.
     pub fn json<T: Deserialize<'a>>(&self) -> Result<T> {
         let bytes = self.bytes()?;
-        serde_json::from_slice(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes))
+        let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
+        crate::check_json_nesting(bytes)?;
+        serde_json::from_slice(bytes)
             .map_err(|error| format!("the value is not the JSON it should be: {error}").into())
     }
 

@@ -71,6 +71,7 @@ impl JsonFields {
         assert_eq!(found.len(), self.count, "each field has its place");
         let Some(json) = json.filter(|_| self.count > 0) else { return Ok(()) };
         let json = json.strip_prefix(b"\xef\xbb\xbf").unwrap_or(json);
+        super::check_json_nesting(json)?;
         let mut deserializer = serde_json::Deserializer::from_slice(json);
         let search = Search { node: &self.root, found }.deserialize(&mut deserializer);
         let searched = search.and_then(|()| deserializer.end());

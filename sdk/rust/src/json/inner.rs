@@ -5,9 +5,6 @@ use serde_json::value::RawValue;
 use super::{Change, JsonObject, place_of};
 use crate::{Error, Result};
 
-/// Most arrays inside each other. serde_json refuses more, too, when it reads them into values.
-const ARRAY_LEVELS_MAX: u32 = 128;
-
 /// Changes a field. Its arguments are the object that has the field, and the field's name there.
 type FieldChange<'f> = dyn FnMut(&mut JsonObject<'_>, &str) -> Result<()> + 'f;
 
@@ -48,12 +45,12 @@ impl JsonObject<'_> {
                     Change::Set(json) => json,
                     Change::None | Change::Remove => &text[field.value.clone()],
                 };
-                if let Some(changed) = changed(json, rest, 0, change)? {
+                if let Some(changed) = changed(json, rest, change)? {
                     field.change = Change::Set(changed);
                 }
             }
             for (_, json) in self.added.iter_mut().filter(|(added, _)| added == name) {
-                if let Some(changed) = changed(json, rest, 0, change)? {
+                if let Some(changed) = changed(json, rest, change)? {
                     *json = changed;
                 }
             }
@@ -63,9 +60,9 @@ impl JsonObject<'_> {
 }
 
 /// Returns a value after the change of the fields to which `path` leads, or `None` if it stays as it is.
-fn changed(json: &str, path: &str, level: u32, change: &mut FieldChange<'_>) -> Result<Option<String>> {
+fn changed(json: &str, path: &str, change: &mut FieldChange<'_>) -> Result<Option<String>> {
     if json.starts_with('[') {
-        return changed_array(json, path, level + 1, change);
+        return changed_array(json, path, change);
     }
     if !json.starts_with('{') {
         return Ok(None);
@@ -76,16 +73,13 @@ fn changed(json: &str, path: &str, level: u32, change: &mut FieldChange<'_>) -> 
     Ok((text != json).then_some(text))
 }
 
-fn changed_array(json: &str, path: &str, level: u32, change: &mut FieldChange<'_>) -> Result<Option<String>> {
-    if level > ARRAY_LEVELS_MAX {
-        return Err(Error::reject(format!("more than {ARRAY_LEVELS_MAX} arrays are inside each other")));
-    }
+fn changed_array(json: &str, path: &str, change: &mut FieldChange<'_>) -> Result<Option<String>> {
     let elements: Vec<&RawValue> = serde_json::from_str(json)
         .map_err(|error| Error::reject(format!("the value is not the JSON it should be: {error}")))?;
     let mut text = String::new();
     let mut copied_to = 0;
     for element in elements {
-        if let Some(changed) = changed(element.get(), path, level, change)? {
+        if let Some(changed) = changed(element.get(), path, change)? {
             let place = place_of(element.get(), json);
             text.push_str(&json[copied_to..place.start]);
             text.push_str(&changed);
@@ -152,7 +146,7 @@ mod tests {
     #[test]
     fn arrays_without_end_are_refused() {
         let text = format!(r#"{{"a": {}{}}}"#, "[".repeat(100_000), "]".repeat(100_000));
-        let mut object = JsonObject::parse(&text).unwrap();
-        assert!(object.change_path("a.b", |_, _| Ok(())).is_err());
+        assert!(JsonObject::parse(&text).is_err());
+        assert!(JsonObject::parse("{}").unwrap().set_json("a", &text).is_err());
     }
 }

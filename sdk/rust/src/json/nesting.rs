@@ -1,0 +1,71 @@
+//! The limit of arrays and objects inside each other.
+
+use crate::{Error, Result};
+
+/// Most arrays and objects inside each other in the JSON of a record.
+pub const JSON_LEVELS_MAX: usize = 128;
+
+/// Rejects JSON that is nested more than [`JSON_LEVELS_MAX`] levels deep. It reads no further than that level, and
+/// leaves other mistakes to the parser. [`JsonObject`](crate::JsonObject), [`JsonFields`](crate::JsonFields) and
+/// [`Record::json`](crate::Record::json) call it.
+pub fn check_json_nesting(json: &[u8]) -> Result<()> {
+    // Most values have too few brackets, and counting them is much faster than following the strings.
+    let brackets = |part: &[u8]| part.iter().map(|byte| u8::from(byte | 0x20 == b'{')).sum::<u8>();
+    let mut total = 0;
+    let has_enough = json.len() > JSON_LEVELS_MAX
+        && json.chunks(u8::MAX.into()).any(|part| {
+            total += usize::from(brackets(part));
+            total > JSON_LEVELS_MAX
+        });
+    if !has_enough || !matches!(json.trim_ascii_start().first(), Some(b'[' | b'{')) {
+        return Ok(());
+    }
+    let (mut level, mut is_in_string, mut bytes) = (0_usize, false, json.iter());
+    while let Some(byte) = bytes.next() {
+        match (byte, is_in_string) {
+            (b'"', _) => is_in_string = !is_in_string,
+            (b'\\', true) => _ = bytes.next(),
+            (b'[' | b'{', false) if level == JSON_LEVELS_MAX => {
+                return Err(Error::reject(format!(
+                    "the JSON is nested more than {JSON_LEVELS_MAX} levels deep: flatten it, or send the deep part as a string"
+                )));
+            }
+            (b'[' | b'{', false) => level += 1,
+            (b']' | b'}', false) => level = level.saturating_sub(1),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{JsonFields, JsonObject};
+
+    fn nested(levels: usize) -> String {
+        format!(r#"{{"id":1,"a":{}{}}}"#, "[".repeat(levels - 1), "]".repeat(levels - 1))
+    }
+
+    /// Symptom: `mask` ran into its time limit. Cause: it parsed the rest of the value again at each level.
+    #[test]
+    fn all_readers_have_the_same_limit() {
+        let mut fields = JsonFields::default();
+        fields.add("id").unwrap();
+        let read = |json: &str| [JsonObject::parse(json).err(), fields.find(Some(json.as_bytes())).err()];
+        assert_eq!(read(&nested(JSON_LEVELS_MAX)), [None, None]);
+        for error in [JSON_LEVELS_MAX + 1, 400_000].into_iter().flat_map(|levels| read(&nested(levels))) {
+            assert!(error.unwrap().reason().starts_with("the JSON is nested more than 128 levels deep"));
+        }
+    }
+
+    #[test]
+    fn brackets_in_strings_and_side_by_side_are_no_levels() {
+        let open = "[{".repeat(300);
+        for text in
+            [format!(r#"["\"{open}\\"]"#), format!("[{}1]", "{},".repeat(300)), format!("text {open}")]
+        {
+            assert_eq!(check_json_nesting(text.as_bytes()), Ok(()), "{text}");
+        }
+    }
+}
