@@ -1,11 +1,18 @@
 //! Estimates percentiles from counts of similar numbers.
 
+use std::f64::consts::LOG10_2;
 use std::fmt;
 use std::rc::Rc;
 
 /// The bits of a floating point number behind those that choose its bucket. So 64 buckets lie between a number and its
 /// double, and the middle of a bucket is within 1% of all its numbers.
 const LOW_BITS: u32 = 46;
+
+/// Buckets between a number and its double.
+const STEPS: f64 = 64.0;
+
+/// What a floating point number adds to its exponent. Numbers beyond the greatest one continue its buckets.
+const BIAS: f64 = 1023.0;
 
 /// Most buckets. A histogram that needs more gets buckets of twice the width.
 const BUCKETS_MAX: usize = 1024;
@@ -34,7 +41,18 @@ pub(crate) struct Histogram {
 impl Histogram {
     pub(crate) fn add(&mut self, number: f64) {
         let bucket = i32::try_from(number.abs().to_bits() >> (LOW_BITS + self.doublings)).unwrap_or(i32::MAX);
-        self.recent[self.recent_count] = if number < 0.0 { -bucket } else { bucket };
+        self.add_to(if number < 0.0 { -bucket } else { bucket });
+    }
+
+    /// Adds a number that is too great for a floating point number, by its logarithm.
+    pub(crate) fn add_huge(&mut self, log2: f64, is_negative: bool) {
+        #[expect(clippy::cast_possible_truncation, reason = "a bucket has the numbers up to the next one")]
+        let bucket = ((log2.floor() + BIAS + log2.fract().exp2() - 1.0) * STEPS) as i32 >> self.doublings;
+        self.add_to(if is_negative { -bucket } else { bucket });
+    }
+
+    fn add_to(&mut self, bucket: i32) {
+        self.recent[self.recent_count] = bucket;
         self.recent_count += 1;
         if self.recent_count == RECENT_MAX {
             self.count_recent();
@@ -67,8 +85,9 @@ impl Histogram {
         }
     }
 
-    /// Returns an estimate of the number below which `percent` of all numbers lie, or `None` if there are none.
-    pub(crate) fn percentile(&self, percent: f64) -> Option<f64> {
+    /// Returns an estimate of the number below which `percent` of all numbers lie, or `None` if there are none. It is
+    /// a number and a power of ten, which is 0 unless the estimate is too great for a floating point number.
+    pub(crate) fn percentile(&self, percent: f64) -> Option<(f64, f64)> {
         let complete = self.complete();
         let buckets = &complete.buckets;
         let total: u64 = buckets.iter().map(|(_, count)| count).sum();
@@ -85,16 +104,22 @@ impl Histogram {
         Some(complete.middle(*bucket))
     }
 
-    fn middle(&self, bucket: i32) -> f64 {
+    fn middle(&self, bucket: i32) -> (f64, f64) {
         if bucket == 0 {
-            return 0.0;
+            return (0.0, 0.0);
+        }
+        let exponent =
+            (f64::from(bucket.unsigned_abs()) + 0.5) * f64::from(self.doublings).exp2() / STEPS - BIAS;
+        if exponent >= f64::from(f64::MAX_EXP) {
+            let log10 = exponent.floor() * LOG10_2 + (1.0 + exponent.fract()).log10();
+            return (f64::from(bucket.signum()) * 10_f64.powf(log10.fract()), log10.floor());
         }
         let start = |bucket: u32| {
             let bits = u64::from(bucket) << (LOW_BITS + self.doublings);
             f64::from_bits(bits.min(f64::MAX.to_bits()))
         };
         let (low, high) = (start(bucket.unsigned_abs()), start(bucket.unsigned_abs() + 1));
-        f64::from(bucket.signum()) * (low + (high - low) / 2.0)
+        (f64::from(bucket.signum()) * (low + (high - low) / 2.0), 0.0)
     }
 
     fn count(&mut self, more: impl Iterator<Item = (i32, u64)>) {
@@ -172,7 +197,7 @@ mod tests {
         assert!(histogram.complete().buckets.len() <= BUCKETS_MAX);
         for percent in [0.0, 1.0, 25.0, 50.0, 99.0, 99.9, 100.0] {
             let rank = (percent / 100.0 * numbers.len() as f64).ceil().max(1.0) as usize;
-            let (exact, estimate) = (numbers[rank - 1], histogram.percentile(percent).unwrap());
+            let (exact, estimate) = (numbers[rank - 1], histogram.percentile(percent).unwrap().0);
             assert!(
                 (estimate - exact).abs() <= exact.abs() * error_max,
                 "{percent}%: {estimate}, not {exact}"
@@ -197,7 +222,7 @@ mod tests {
                 .flat_map(move |digits| [1.0, -1.0].map(|sign| sign * f64::from(digits) * 10_f64.powi(power)))
         }));
         assert!(all.complete().buckets.len() <= BUCKETS_MAX && all.to_string().len() <= BYTES_MAX, "{all}");
-        assert_eq!(all.percentile(0.0).map(f64::is_sign_negative), Some(true));
+        assert_eq!(all.percentile(0.0).map(|(number, _)| number.is_sign_negative()), Some(true));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Numbers that are added and compared by their decimal digits.
 
 use std::cmp::Ordering;
+use std::f64::consts::LOG2_10;
 use std::fmt;
 
 use millstream_sdk::Decimal;
@@ -12,6 +13,9 @@ const DIGITS_MAX: u32 = 36;
 
 /// One more than the greatest integer with [`DIGITS_MAX`] digits.
 const LIMIT: u128 = 10_u128.pow(DIGITS_MAX);
+
+/// The greatest exponent of a field. It leaves room for the exponents of sums and quotients.
+const EXPONENT_MAX: u32 = 1_000_000_000;
 
 /// Most digits of a quotient that is not exact.
 const QUOTIENT_DIGITS: u32 = 16;
@@ -76,6 +80,23 @@ impl Number {
 
     pub(crate) fn is_zero(self) -> bool {
         self.digits == 0
+    }
+
+    /// True if sums and quotients of such numbers are correct.
+    pub(crate) fn is_computable(self) -> bool {
+        self.is_zero() || self.exponent.unsigned_abs() <= EXPONENT_MAX
+    }
+
+    /// True if a histogram has a bucket for it.
+    pub(crate) fn has_bucket(self) -> bool {
+        self.is_zero() || (-307..=100_000).contains(&(i64::from(self.exponent) + i64::from(self.length())))
+    }
+
+    /// Returns the logarithm of a number that is too great for a floating point number, without its sign.
+    pub(crate) fn huge_log2(self) -> Option<f64> {
+        #[expect(clippy::cast_precision_loss, reason = "an approximation is asked for")]
+        let log2 = || (self.digits.unsigned_abs() as f64).log2() + f64::from(self.exponent) * LOG2_10;
+        (self.exponent > 0).then(log2).filter(|log2| *log2 >= f64::from(f64::MAX_EXP))
     }
 
     /// Adds two numbers. The sum is exact if it has no more than [`DIGITS_MAX`] digits.

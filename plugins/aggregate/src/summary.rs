@@ -103,13 +103,23 @@ impl Summary {
         let mut numbers = vec![None; found.len()];
         for (field, path) in &self.numeric {
             let Some(json) = found[*field].filter(|json| *json != "null") else { continue };
-            let reason = || {
-                let shown: String = json.chars().take(SHOWN_CHARS_MAX).collect();
-                format!(
-                    "{path} is {shown}, which is not a number: write a number or null, or leave the field out"
-                )
+            let is_estimated =
+                || self.measures.iter().any(|of| of.kind == Kind::Histogram && of.field == Some(*field));
+            let reason = match Number::of_field(json) {
+                Some(number) if !number.has_bucket() && is_estimated() => {
+                    "is out of range for a percentile: use 0, or numbers from 1e-308 to 1e99999 with either sign"
+                }
+                Some(number) if number.is_computable() => {
+                    numbers[*field] = Some(number);
+                    continue;
+                }
+                None if json.trim_matches('"').parse::<f64>().is_err() || !json.contains(['e', 'E']) => {
+                    "is not a number: write a number or null, or leave the field out"
+                }
+                _ => "is out of range: use an exponent from -999999999 to 999999999",
             };
-            numbers[*field] = Some(Number::of_field(json).ok_or_else(reason)?);
+            let shown: String = json.chars().take(SHOWN_CHARS_MAX).collect();
+            return Err(format!("{path} is {shown}, which {reason}").into());
         }
         Ok(numbers)
     }
@@ -150,7 +160,10 @@ impl Summary {
                 }
                 (Amount::Min(min), Some(number)) => *min = Some(min.map_or(number, |min| min.min(number))),
                 (Amount::Max(max), Some(number)) => *max = Some(max.map_or(number, |max| max.max(number))),
-                (Amount::Histogram(histogram), Some(number)) => histogram.add(number.approximate()),
+                (Amount::Histogram(histogram), Some(number)) => match number.huge_log2() {
+                    Some(log2) => histogram.add_huge(log2, number < Number::default()),
+                    None => histogram.add(number.approximate()),
+                },
                 (Amount::Unknown, _) | (_, None) => {}
             }
         }
@@ -244,7 +257,10 @@ fn percentile(percent: f64, histogram: &Amount, min: &Amount, max: &Amount) -> O
     let (Amount::Histogram(histogram), Amount::Min(min), Amount::Max(max)) = (histogram, min, max) else {
         return None;
     };
-    let estimate = format!("{:.*e}", ESTIMATE_DIGITS - 1, histogram.percentile(percent)?);
+    let estimate = match histogram.percentile(percent)? {
+        (number, 0.0) => format!("{number:.*e}", ESTIMATE_DIGITS - 1),
+        (number, power) => format!("{number:.*}e{power}", ESTIMATE_DIGITS - 1),
+    };
     let estimate = Number::parse(&estimate)?;
     let estimate = min.map_or(estimate, |min| estimate.max(min));
     Some(max.map_or(estimate, |max| estimate.min(max)))

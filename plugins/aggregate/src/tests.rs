@@ -350,3 +350,38 @@ fn an_invalid_configuration_is_refused() {
     window(r#""emit":"close""#, "there is no `window` that closes");
     window(r#""emit":"never""#, "unknown variant `never`, expected `close` or `change`");
 }
+
+/// Symptom: the median of 1, 1e400 and 1e500 was 1.79e308. Cause: histograms count floating point numbers.
+#[test]
+fn numbers_beyond_floating_point_are_right_or_rejected() {
+    let records = [r#"{"n":1e2000}"#, r#"{"n":3e2000}"#];
+    for (function, expect) in [("sum", "4e2000"), ("average", "2e2000"), ("min", "1e2000"), ("max", "3e2000")]
+    {
+        check_value(&format!(r#"{{"{function}":"n"}}"#), &records, expect);
+    }
+    let first = |function: &str, number: &str| {
+        let mut harness = harness(&format!(r#"{{"values":{{"v":{function}}}}}"#));
+        lines(&harness.run([record(0, "k", &format!(r#"{{"n":{number}}}"#))]).unwrap()).remove(0)
+    };
+    let median = r#"{"percentile":50,"of":"n"}"#;
+    for number in ["1e100000", "1e-400", "\"-1e-309\""] {
+        assert!(first(median, number).contains("out of range for a percentile"), "{number}");
+    }
+    for number in ["1.7976931348623157e308", "-1e308", "1e-308", "0e400"] {
+        assert!(first(median, number).starts_with("k "), "{number}");
+    }
+    for middle in ["1.797e308", "1.8e308", "-2e308", "3e400", "-9.99e5000", "7e99000"] {
+        let records =
+            ["-1e99999", middle, "1e99999"].map(|number| record(0, "k", &format!(r#"{{"n":{number}}}"#)));
+        let text =
+            harness(&format!(r#"{{"values":{{"v":{median}}}}}"#)).run(records).unwrap().outputs[2].text();
+        let number = |json: &str| crate::number::Number::parse(json).unwrap();
+        let found = number(&text[5..text.len() - 1]);
+        let (digits, power) = middle.split_once('e').unwrap();
+        let times = |factor: f64| number(&format!("{}e{power}", digits.parse::<f64>().unwrap() * factor));
+        assert!((found > times(0.99)) != (found > times(1.01)), "{middle}: {text}");
+    }
+    for number in ["9e2147483647", "1e99999999999", "1e-2147483640"] {
+        assert!(first(r#"{"sum":"n"}"#, number).contains("is out of range"), "{number}");
+    }
+}
