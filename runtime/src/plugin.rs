@@ -16,6 +16,7 @@ mod error;
 mod expected;
 mod host;
 mod instance;
+mod javascript;
 mod log;
 mod log_buffer;
 mod metrics;

@@ -10,6 +10,7 @@ use wasmtime::{Store, Trap, WasmBacktrace};
 use super::bindings::types::{BatchInfo, Position as WitPosition};
 use super::error::PluginError;
 use super::host::Denied;
+use super::javascript;
 use super::store::StoreData;
 use crate::batch::{InputBatch, Position};
 use crate::engine::Place;
@@ -109,7 +110,16 @@ pub(crate) fn crash(
         Some(exit) => format!("it exited with status {}", exit.0),
         None => error.root_cause().to_string(),
     };
+    // Languages end with this instruction after they have printed the real cause.
+    let is_abort = matches!(error.downcast_ref::<Trap>(), Some(Trap::UnreachableCodeReached));
+    if let Some((message, frames)) =
+        stderr_tail.as_deref().filter(|_| is_abort).and_then(javascript::exception)
+    {
+        let backtrace = frames.iter().take(FRAMES_MAX).map(|frame| cut(frame)).collect();
+        return PluginError::Trap { message: cut(&message), backtrace };
+    }
     let message = match stderr_tail {
+        Some(words) if is_abort => format!("{words} ({cause})"),
         Some(words) => format!("{cause} ({words})"),
         None => cause,
     };

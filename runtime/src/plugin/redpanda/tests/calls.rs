@@ -135,7 +135,7 @@ async fn lines_of_a_module_reach_the_log() {
     let error = call(&mut instance, 1).await.unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the plugin trapped: wasm trap: wasm `unreachable` instruction executed (wo)"
+        "the plugin trapped: wo (wasm trap: wasm `unreachable` instruction executed)"
     );
 }
 
