@@ -17,7 +17,7 @@ use super::connection::first_reachable;
 use super::credentials::{NodeAccess, PROBES, authority_of_environment, header, url_of};
 use super::failure::Failure;
 use super::node_args::AdminConnection;
-use super::progress;
+use super::{output, progress};
 use crate::signature::{SIGNATURE_HEADER, read_beside, signature_path};
 
 /// How long a node may take to answer: some answers need many look-ups.
@@ -237,10 +237,8 @@ impl AdminClient {
     fn refused(&self, response: &mut ureq::http::Response<ureq::Body>) -> Failure {
         let status = response.status();
         let body: Value = response.body_mut().read_json().unwrap_or_default();
-        let problems: Vec<String> =
-            body["problems"].as_array().into_iter().flatten().map(problem_text).collect();
-        if !problems.is_empty() {
-            return Failure::Problems(problems);
+        if let Err(failure) = report_problems(body["problems"].as_array().map_or(&[][..], Vec::as_slice)) {
+            return failure;
         }
         let reason = body["error"].as_str().map_or_else(|| status.to_string(), str::to_owned);
         let address = self.address().to_owned();
@@ -313,6 +311,20 @@ pub(super) fn path_segment(name: &str) -> String {
     })
 }
 
+/// Prints the warnings among the problems of a pipeline file, and fails with the errors.
+pub(super) fn report_problems(problems: &[Value]) -> Result<(), Failure> {
+    let warnings = problems.iter().filter(|problem| problem["severity"] == "warning");
+    warnings.for_each(|warning| output::remark(problem_text(warning)));
+    refuse_errors(problems)
+}
+
+/// Fails with the errors among the problems of a pipeline file.
+pub(super) fn refuse_errors(problems: &[Value]) -> Result<(), Failure> {
+    let errors = problems.iter().filter(|problem| problem["severity"] != "warning");
+    let errors: Vec<String> = errors.map(problem_text).collect();
+    if errors.is_empty() { Ok(()) } else { Err(Failure::Problems(errors)) }
+}
+
 /// Formats a problem of a pipeline file as a compiler would print it.
 pub(super) fn problem_text(problem: &Value) -> String {
     let text = |key: &str| problem[key].as_str().unwrap_or_default().to_owned();
@@ -336,6 +348,15 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;
+
+    /// Symptom: `apply` printed `error: p.yaml: warning: …`.
+    #[test]
+    fn a_warning_is_no_part_of_a_failure() {
+        let problem = |severity| serde_json::json!({"severity": severity, "file": "p.yaml", "message": "m"});
+        let failure = refuse_errors(&[problem("warning"), problem("error")]).unwrap_err();
+        assert_eq!(failure.to_string(), "p.yaml: error: m");
+        assert!(refuse_errors(&[problem("warning")]).is_ok());
+    }
 
     /// Starts a listener that answers `ready` to `/readyz` and `answer` to every other request. Returns its address and
     /// the number of those other requests.

@@ -14,7 +14,7 @@ use millstream_runtime::pipeline::{
 };
 use serde_json::{Value, json};
 
-use super::admin_client::{AdminClient, path_segment, problem_text};
+use super::admin_client::{AdminClient, path_segment, problem_text, refuse_errors, report_problems};
 use super::failure::Failure;
 use super::node_args::{ApplyArgs, PipelineCommand, StatusArgs, ValidateArgs};
 use super::output::{self, Output, Table};
@@ -27,7 +27,7 @@ pub(super) fn apply(args: &ApplyArgs, output: &mut Output) -> Result<(), Failure
     let Upload { request, refused } = upload(&client, &args.file)?;
     if !refused.is_empty() {
         // The pipeline can't be applied. The node may find more problems.
-        return Err(errors(&problems(&client, &request, refused)?));
+        return report_problems(&problems(&client, &request, refused)?);
     }
     let outcome: Value = client.post("/v1/pipelines", &request)?;
     for warning in outcome["warnings"].as_array().into_iter().flatten() {
@@ -66,23 +66,10 @@ pub(super) fn validate(args: &ValidateArgs, output: &mut Output) -> Result<(), F
     let problems = problems(&client, &request, refused)?;
     if output.json() {
         output.document(&problems)?;
-    } else {
-        let warnings = problems.iter().filter(|problem| !is_error(problem));
-        warnings.for_each(|warning| output::remark(problem_text(warning)));
+        return refuse_errors(&problems);
     }
-    match problems.iter().any(is_error) {
-        true => Err(errors(&problems)),
-        false if output.json() => Ok(()),
-        false => output.line(format_args!("{}: no errors", args.file.display())),
-    }
-}
-
-fn is_error(problem: &Value) -> bool {
-    problem["severity"] == "error"
-}
-
-fn errors(problems: &[Value]) -> Failure {
-    Failure::Problems(problems.iter().filter(|problem| is_error(problem)).map(problem_text).collect())
+    report_problems(&problems)?;
+    output.line(format_args!("{}: no errors", args.file.display()))
 }
 
 /// Returns the problems of a pipeline, in the order of its file. These are the problems that the node finds, and those

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
 use millstream_broker::ids::BrokerId;
-use millstream_runtime::pipeline::Problem;
+use millstream_runtime::pipeline::{Problem, Severity};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
@@ -135,7 +135,8 @@ impl RunState {
         let running = self.running().get(pipeline).copied();
         let (runs, pauses) = running.map_or((0, 0), |running| (running.version, running.pauses));
         let problems = self.lock().get(pipeline).map(|pending| pending.problems.clone()).unwrap_or_default();
-        Progress { known, runs, pauses, problems: problems.iter().map(ToString::to_string).collect() }
+        let errors = problems.iter().filter(|problem| problem.severity == Severity::Error);
+        Progress { known, runs, pauses, problems: errors.map(ToString::to_string).collect() }
     }
 
     /// Returns the pipelines that were applied and could not be started on `broker`, which is this one.
