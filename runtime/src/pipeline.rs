@@ -6,8 +6,10 @@
 //!                              the check includes the other applied pipelines
 //! ```
 
+mod enrich;
 mod fields;
 mod flow;
+mod invisible;
 mod keys;
 mod level;
 mod load;
@@ -22,6 +24,7 @@ mod topics;
 mod validate;
 mod yaml;
 
+pub use enrich::unknown_tables;
 pub use flow::flow_to;
 pub use level::needs_of_level_2;
 pub use load::{DirPlugins, PluginSource, PluginVersion, Versions};

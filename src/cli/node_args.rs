@@ -202,7 +202,7 @@ fn json(text: &str) -> Result<serde_json::Value, String> {
     let text = read_text(file.as_ref()).map_err(|error| format!("read {file}: {error}"))?;
     // Every JSON text is YAML, too.
     serde_saphyr::from_str_with_options(&text, yaml_options())
-        .map_err(|error| format!("{file}: {}", yaml_error(&error)))
+        .map_err(|error| format!("{file}: {}", yaml_error(&error, &text)))
 }
 
 /// Parses a time like 500ms, 30s or 2m. Returns milliseconds.

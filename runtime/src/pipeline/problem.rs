@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::Serialize;
 
+use super::invisible::visible;
 use crate::passwords::hide_passwords;
 use crate::printable::printable;
 
@@ -81,7 +82,7 @@ impl Problems {
 
     fn add(&mut self, severity: Severity, place: Place, message: String, remedy: Option<String>) {
         // Messages can quote names from untrusted components.
-        let message = printable(&hide_passwords(&message), MESSAGE_BYTES_MAX);
+        let message = printable(&visible(&hide_passwords(&message)), MESSAGE_BYTES_MAX);
         self.list.push(Problem { severity, file: self.file.clone(), place, message, remedy });
     }
 

@@ -3,6 +3,7 @@
 
 mod builtin;
 mod inlines;
+mod names;
 mod renames;
 mod repartition;
 mod runners;
@@ -18,11 +19,13 @@ pub(super) use self::builtin::builtin_of;
 pub use self::builtin::{BUILTIN, unknown_builtin};
 pub use self::inlines::InlineOptions;
 pub(super) use self::inlines::{BUDGET_MS_MAX, INGEST_BUDGET_MS, VIEW_BUDGET_MS};
+use self::names::{check_group, check_name, check_topic_name};
 pub use self::repartition::Repartition;
 use self::repartition::Splitter;
 pub(super) use self::repartition::changes_keys;
 pub(super) use self::time::duration;
 use super::fields::{Fields, string, strings};
+use super::invisible;
 use super::node::{self, Node, Value};
 use super::problem::{Place, Problem, Problems};
 use super::yaml::{yaml_1_1_options, yaml_options};
@@ -54,6 +57,8 @@ pub struct PipelineSpec {
     pub plugins: Vec<PluginSpec>,
     /// All parts of the pipeline: stages, sources, sinks, ingests and views.
     pub stages: Vec<StageDefinition>,
+    /// The characters of the file that can't be seen, each with a message.
+    pub(super) invisible: Vec<(Place, String)>,
 }
 
 /// A topic that the pipeline creates.
@@ -175,8 +180,10 @@ fn parse_with(file: &str, text: &str, options: Options, level: u8) -> Result<Pip
     let root = node::parse(text, options, &mut problems);
     let spec = root.and_then(|root| pipeline(file, &root, level, &mut problems));
     match spec {
-        Some(spec) if problems.error_count() == 0 => Ok(spec),
-        _ => Err(problems.into_sorted()),
+        Some(spec) if problems.error_count() == 0 => {
+            Ok(PipelineSpec { invisible: invisible::find(text), ..spec })
+        }
+        _ => Err([invisible::errors(file, text), problems.into_sorted()].concat()),
     }
 }
 
@@ -216,7 +223,15 @@ fn pipeline(file: &str, root: &Node, level: u8, problems: &mut Problems) -> Opti
     builtin::declare(&mut plugins, &mut stages, problems);
     check_unique(&stages, problems);
     fields.finish(problems);
-    Some(PipelineSpec { file: file.to_owned(), name: pipeline, level, topics, plugins, stages })
+    Some(PipelineSpec {
+        file: file.to_owned(),
+        name: pipeline,
+        level,
+        topics,
+        plugins,
+        stages,
+        invisible: Vec::new(),
+    })
 }
 
 /// Names must be unique, because metrics and the status identify a part by its name.
@@ -562,36 +577,4 @@ fn delivery(fields: &mut Fields<'_>, what: &str, problems: &mut Problems) -> Del
         problems.error(place, message, Some(format!("known: {names}")));
         Delivery::default()
     })
-}
-
-/// Names of pipelines, stages and plugins are used in group names, metrics, thread names and URLs.
-fn check_name(name: &str, what: &str, place: Place, problems: &mut Problems) {
-    if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.bytes().all(is_name_byte) {
-        let remedy = format!("use 1 to {NAME_BYTES_MAX} of a-z, A-Z, 0-9, \".\", \"_\" and \"-\"");
-        problems.error(place, format!("{name:?} is no valid name for a {what}"), Some(remedy));
-    }
-}
-
-fn check_topic_name(name: &str, place: Place, problems: &mut Problems) {
-    let valid = (1..=TOPIC_NAME_BYTES_MAX).contains(&name.len())
-        && name.bytes().all(is_name_byte)
-        && name != "."
-        && name != "..";
-    if !valid {
-        let remedy = format!("use 1 to {TOPIC_NAME_BYTES_MAX} of a-z, A-Z, 0-9, \".\", \"_\" and \"-\"");
-        problems.error(place, format!("{name:?} is no valid name for a topic"), Some(remedy));
-    }
-}
-
-/// Kafka accepts any non-empty group name. Control characters are refused because names are displayed on one line.
-fn check_group(group: &str, what: &str, place: Place, problems: &mut Problems) {
-    if group.is_empty() || group.len() > GROUP_BYTES_MAX || group.contains(char::is_control) {
-        let message = format!("{group:?} is no valid \"group\" of {what}");
-        let remedy = format!("use 1 to {GROUP_BYTES_MAX} bytes without control characters");
-        problems.error(place, message, Some(remedy));
-    }
-}
-
-fn is_name_byte(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-')
 }

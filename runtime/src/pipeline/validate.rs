@@ -74,6 +74,9 @@ pub fn validate(
 ) -> Validated {
     let World { topics, others, environment, formats } = *world;
     let mut problems = Problems::new(&spec.file);
+    for (place, message) in &spec.invisible {
+        problems.warning(*place, message.as_str(), Some(super::invisible::REMEDY.to_owned()));
+    }
     check_topics(spec, topics, &mut problems);
     check_groups(spec, others, &mut problems);
     check_repartition_topics(spec, others, &mut problems);

@@ -2,6 +2,8 @@
 
 use serde_saphyr::{Error, Options};
 
+use super::invisible;
+
 /// Words that the YAML library has for programmers, and those for the author of a file.
 const WORDS: [(&str, &str); 3] = [
     (", set DuplicateKeyPolicy in Options if acceptable", ""),
@@ -21,10 +23,14 @@ pub fn yaml_options() -> Options {
     }
 }
 
-/// Describes an error in a file that was read straight into its type.
+/// Describes an error in the text of a file that was read straight into its type.
 #[must_use]
-pub fn yaml_error(error: &Error) -> String {
-    WORDS.into_iter().fold(error.to_string(), |text, (word, plain)| text.replace(word, plain))
+pub fn yaml_error(error: &Error, text: &str) -> String {
+    let reason = WORDS.into_iter().fold(error.to_string(), |text, (word, plain)| text.replace(word, plain));
+    match invisible::find(text).first() {
+        Some((place, message)) => format!("line {}: {message}; {}. {reason}", place.line, invisible::REMEDY),
+        None => invisible::visible(&reason),
+    }
 }
 
 /// Returns the options for pipelines that an older release has applied. It read them as YAML 1.1, in which `no` means

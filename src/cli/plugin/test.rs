@@ -152,7 +152,7 @@ fn read_cases<Case: DeserializeOwned>(file: &Path, fields: &str) -> Result<Vec<C
     };
     cases.map_err(|error| Failure::Plugin {
         path: file.to_owned(),
-        reason: format!("it holds no cases, which have {fields}: {}", yaml_error(&error)),
+        reason: format!("it holds no cases, which have {fields}: {}", yaml_error(&error, &text)),
     })
 }
 

@@ -98,11 +98,12 @@ impl PipelineError {
         }
     }
 
-    /// Returns the error in one line, including all problems.
+    /// Returns the error in one line, including all problems but warnings.
     pub(in crate::node) fn to_text(&self) -> String {
         match self {
             Self::Problems(problems) => {
-                let texts: Vec<String> = problems.iter().map(ToString::to_string).collect();
+                let errors = problems.iter().filter(|problem| problem.severity == Severity::Error);
+                let texts: Vec<String> = errors.map(ToString::to_string).collect();
                 texts.join("; ")
             }
             error => error.to_string(),
@@ -366,6 +367,9 @@ impl Pipelines {
         if let (Some(pipeline), MissingTopics::Refused) = (&validated.pipeline, missing) {
             let problems = [self.check_changelogs(pipeline), self.check_growth(&spec, pipeline)].concat();
             add_problems(&mut validated, [problems, self.check_changed_by(&spec)].concat());
+        }
+        if matches!(missing, MissingTopics::Refused) {
+            add_problems(&mut validated, millstream_runtime::pipeline::unknown_tables(&spec));
         }
         validated.problems.extend(kept);
         if validated.pipeline.is_some() {
