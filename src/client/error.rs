@@ -51,7 +51,7 @@ pub(crate) enum ClientError {
     /// The answer to the last request of a transaction was lost, and the coordinator did not tell the outcome in time.
     #[error("learn whether the transaction was committed")]
     Undecided(#[source] Box<ClientError>),
-    /// After this error, the producer was fenced when it wanted to abort the transaction.
+    /// The coordinator had already ended the transaction at this error, or when the producer wanted to abort it.
     #[error("commit: the transaction has timed out, or another producer has taken over")]
     TransactionLost(#[source] Box<ClientError>),
     /// The task of the port has failed before.
@@ -143,6 +143,11 @@ impl ClientError {
                         | ErrorCode::INVALID_PRODUCER_EPOCH
                 )
             )
+    }
+
+    /// True if records or offsets came after the coordinator had ended their transaction.
+    pub(crate) fn has_old_epoch(&self) -> bool {
+        self.code() == Some(ErrorCode::INVALID_PRODUCER_EPOCH)
     }
 
     /// True if the broker does not support the request. It may be one that is upgraded last.

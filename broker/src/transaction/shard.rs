@@ -246,7 +246,7 @@ impl Shard {
         match latest.state {
             TransactionState::Ongoing => {
                 tracing::info!(%id, producer = %latest.producer, "aborting a transaction that is open for too long");
-                let aborted = latest.fenced(self.now.wall_ms);
+                let aborted = latest.given_up(self.now.wall_ms);
                 self.write(id, Some(aborted));
             }
             // The end of the transaction could not be written. To write its markers again changes nothing.

@@ -55,7 +55,7 @@ impl TransactionMetadata {
     }
 
     /// Returns the producer from before its epoch was last raised, if its client may not know about that: the answer
-    /// may have been lost. A client that has begun a transaction does know.
+    /// may have been lost, or the transaction has timed out. A client that has begun a transaction does know.
     pub(super) fn previous_producer(&self) -> Option<Producer> {
         let id = self.previous_producer_id.filter(|_| self.state != TransactionState::Ongoing)?;
         let epoch = match self.client_producer().epoch {
@@ -133,11 +133,15 @@ impl TransactionMetadata {
         if decided.partitions.is_empty() { decided.completed(now_ms) } else { decided }
     }
 
-    /// Aborts the transaction with a raised epoch, whatever version its client uses. So its client can't continue the
-    /// transaction.
+    /// Aborts the transaction with a raised epoch, whatever version its client uses. The client can't continue this
+    /// transaction. It gets the raised epoch for the next one if it aborts or initializes with its old epoch.
+    pub(super) fn given_up(&self, now_ms: i64) -> Self {
+        self.ended(false, TransactionVersion::V2, None, now_ms)
+    }
+
+    /// Aborts the transaction for a new producer. The old client never gets another epoch.
     pub(super) fn fenced(&self, now_ms: i64) -> Self {
-        let aborted = self.ended(false, TransactionVersion::V2, None, now_ms);
-        Self { previous_producer_id: None, ..aborted }
+        Self { previous_producer_id: None, ..self.given_up(now_ms) }
     }
 
     /// Completes a decided transaction.

@@ -26,7 +26,7 @@ impl<C: Connector> ClientPort<C> {
             let Err(error) = tried else { return Ok(()) };
             tracing::debug!(error = &error as &dyn std::error::Error, "the transaction was not committed");
             // At once, because the open transaction holds up the consumers of its partitions.
-            if producer.abort().await.is_err() {
+            if producer.abort().await.is_err() || error.has_old_epoch() {
                 return Err(ClientError::TransactionLost(Box::new(error)));
             }
             if !error.is_abortable() || !backoff.wait_after(&error).await {

@@ -27,6 +27,7 @@ final class TransactionCases extends CaseList {
 
     TransactionCases() {
         inEachState();
+        afterTimeout();
         whole();
         init();
         invalid();
@@ -84,6 +85,35 @@ final class TransactionCases extends CaseList {
             in(state, DESCRIBE_TRANSACTIONS, "a transaction").asks("{transactionalIds: ['own']}");
             in(state, LIST_TRANSACTIONS, "all transactions").asks("{}");
         }
+    }
+
+    /** Prepares a case whose transaction has timed out. If `isReplaced`, a new producer has started since. */
+    private Case timedOut(boolean isReplaced, ApiKeys api, String name) {
+        // One request begins the transaction, because a second one could come after the timeout.
+        Case one = add(api, "transaction that has timed out, " + name + (isReplaced ? ", after a new producer" : "")).topic()
+            .first(INIT_PRODUCER_ID, INIT.replace("60000", "100"))
+            .first(ADD_PARTITIONS_TO_TXN, 3, own(ADD_PARTITIONS).replace("shared", "own"))
+            .until(DESCRIBE_TRANSACTIONS, 0, "{transactionalIds: ['own']}", "CompleteAbort");
+        return isReplaced ? one.first(INIT_PRODUCER_ID, INIT) : one;
+    }
+
+    /** The producer still has its first epoch. */
+    private void afterTimeout() {
+        Sender late = new Sender("the late producer", "'$producerId'", "0");
+        String resume = from(late, "{" + PRODUCER + ", transactionTimeoutMs: 60000}");
+        for (boolean isReplaced : new boolean[] {false, true}) {
+            timedOut(isReplaced, ADD_PARTITIONS_TO_TXN, "another partition").asks(from(late, ADD_PARTITIONS));
+            timedOut(isReplaced, ADD_OFFSETS_TO_TXN, "a group").asks(from(late, ADD_OFFSETS));
+            timedOut(isReplaced, TXN_OFFSET_COMMIT, "offsets").asks(from(late, COMMIT_OFFSETS));
+            timedOut(isReplaced, PRODUCE, "records for its partition").asks(from(late, write("own")));
+            timedOut(isReplaced, PRODUCE, "records for another partition").asks(from(late, write("shared")));
+            timedOut(isReplaced, END_TXN, "commit").asks(from(late, COMMIT));
+            timedOut(isReplaced, END_TXN, "abort, twice").asks(from(late, ABORT)).asks(from(late, ABORT));
+            timedOut(isReplaced, INIT_PRODUCER_ID, "continue, twice").since(INIT_CURRENT).asks(resume).asks(resume);
+        }
+        timedOut(false, INIT_PRODUCER_ID, "the next transaction").since(INIT_CURRENT).asks(resume)
+            .first(ADD_PARTITIONS_TO_TXN, own(ADD_PARTITIONS).replace("shared", "own"))
+            .asks(PRODUCE, own(write("own"))).asks(END_TXN, own(COMMIT));
     }
 
     /** All answers to the requests of a client that writes to a partition and commits offsets, twice. */

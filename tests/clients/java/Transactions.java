@@ -14,14 +14,17 @@ import java.util.List;
 import java.util.Map;
 import java.util.Properties;
 import java.util.Set;
+import java.util.concurrent.ExecutionException;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.admin.TransactionState;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.errors.InvalidProducerEpochException;
 import org.apache.kafka.common.errors.ProducerFencedException;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
@@ -45,6 +48,7 @@ public class Transactions {
         test("offsets are committed with the records", Transactions::offsets);
         test("a second producer fences the first", Transactions::fenced);
         test("an open transaction holds readers up until its timeout", Transactions::vanished);
+        test("a producer aborts a transaction that has timed out, and continues", Transactions::timedOut);
     }
 
     static void committedAndAborted() throws Exception {
@@ -117,6 +121,30 @@ public class Transactions {
         expect(List.of("later"), read(topic, 1, "read_committed"));
         long tookMs = (System.nanoTime() - began) / 1_000_000;
         if (tookMs < TIMEOUT_MS) throw new AssertionError("after " + tookMs + " ms");
+    }
+
+    static void timedOut() throws Exception {
+        String topic = topic(1), id = fresh();
+        try (var producer = producer(id, TIMEOUT_MS); Admin admin = Admin.create(connection())) {
+            producer.beginTransaction();
+            producer.send(new ProducerRecord<>(topic, "aborted")).get();
+            long deadline = System.currentTimeMillis() + PATIENCE_MS;
+            while (admin.describeTransactions(List.of(id)).description(id).get().state() != TransactionState.COMPLETE_ABORT) {
+                if (System.currentTimeMillis() > deadline) throw new AssertionError("the transaction does not time out");
+                Thread.sleep(100);
+            }
+            try {
+                producer.send(new ProducerRecord<>(topic, "late")).get();
+                throw new AssertionError("a record is written after the timeout");
+            } catch (ExecutionException refused) {
+                expect(InvalidProducerEpochException.class, refused.getCause().getClass());
+            }
+            producer.abortTransaction();
+            producer.beginTransaction();
+            producer.send(new ProducerRecord<>(topic, "next"));
+            producer.commitTransaction();
+        }
+        expect(List.of("next"), read(topic, 1, "read_committed"));
     }
 
     static void open(String topic, String id, int timeoutMs) throws Exception {

@@ -13,12 +13,14 @@
 //! ```
 //! An abort without partitions raises the epoch, too: its client does not know whether the coordinator has any. Without
 //! transactions v2, a repeated request looks like the first one, and succeeds if the outcome is the same.
+//!
+//! A timeout counts as an abort whose answer was lost. So with transactions v2, the client can abort and continue.
 
 use super::super::reply::Answer;
-use super::super::transaction_metadata::CLIENT_EPOCH_MAX;
+use super::super::transaction_metadata::{CLIENT_EPOCH_MAX, TransactionMetadata};
 use super::super::{EndTransaction, TransactionError, TransactionState};
 use super::{Outcome, Shard};
-use crate::ids::ProducerId;
+use crate::ids::{Producer, ProducerEpoch, ProducerId, TransactionalId};
 
 impl Shard {
     pub(super) fn end(&mut self, request: &EndTransaction, new_id: Option<ProducerId>) -> Outcome {
@@ -32,8 +34,10 @@ impl Shard {
         }
         if latest.state != TransactionState::Ongoing {
             if is_retry || !raises_epoch {
+                let continues = latest.client_producer();
                 return match outcome == Some(*is_commit) {
-                    true => Ok(Some(Answer::Producer(latest.client_producer()))),
+                    true if is_retry && continues.epoch > CLIENT_EPOCH_MAX => self.move_to_new_id(id, new_id),
+                    true => Ok(Some(Answer::Producer(continues))),
                     false => Err(TransactionError::InvalidState),
                 };
             }
@@ -52,5 +56,18 @@ impl Shard {
         let continues = ended.client_producer();
         self.write(id, Some(ended));
         Ok(Some(Answer::Producer(continues)))
+    }
+
+    /// Gives the client a new producer id after a timeout has used up the last epoch of the old one.
+    fn move_to_new_id(&mut self, id: &TransactionalId, new_id: Option<ProducerId>) -> Outcome {
+        let latest = self.latest(id).ok_or(TransactionError::InvalidProducerIdMapping)?;
+        if latest.state.is_decided() {
+            return Ok(None);
+        }
+        let Some(new_id) = new_id else { return Ok(Some(Answer::NeedsProducerId)) };
+        let producer = Producer { id: new_id, epoch: ProducerEpoch(0) };
+        let moved = TransactionMetadata { producer, last_update_ms: self.now.wall_ms, ..latest.clone() };
+        self.write(id, Some(moved));
+        Ok(Some(Answer::Producer(producer)))
     }
 }

@@ -3,7 +3,7 @@
 use super::super::config::IDS_MAX;
 use super::super::reply::Answer;
 use super::super::transaction_metadata::{CLIENT_EPOCH_MAX, TransactionMetadata};
-use super::super::{InitProducer, TransactionError, TransactionState, TransactionVersion};
+use super::super::{InitProducer, TransactionError, TransactionState};
 use super::{Outcome, Shard};
 use crate::ids::{Producer, ProducerEpoch, ProducerId};
 
@@ -22,7 +22,7 @@ impl Shard {
             if latest.state == TransactionState::Ongoing {
                 let aborted = match request.current {
                     // The client itself gives up its transaction. It continues with the raised epoch.
-                    Some(_) => latest.ended(false, TransactionVersion::V2, None, now_ms),
+                    Some(_) => latest.given_up(now_ms),
                     None => latest.fenced(now_ms),
                 };
                 self.write(id, Some(aborted));
@@ -37,7 +37,7 @@ impl Shard {
             return Err(TransactionError::CoordinatorNotAvailable);
         }
         let producer = match (current, new_id) {
-            // The answer to the first request was lost.
+            // The answer to the first request was lost, or the transaction has timed out.
             (Some((producer, true)), _) if producer.epoch <= CLIENT_EPOCH_MAX => producer,
             (Some((Producer { id, epoch }, false)), _) if epoch < CLIENT_EPOCH_MAX => {
                 Producer { id, epoch: ProducerEpoch(epoch.0 + 1) }

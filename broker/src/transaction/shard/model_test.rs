@@ -299,6 +299,13 @@ impl Model {
                 self.seen.insert("fenced");
                 self.restart(n);
             }
+            // The transaction has timed out. The abort checks its outcome.
+            (ProducerRequest::End(end, _), Err(TransactionError::InvalidState))
+                if end.is_commit && end.version.raises_epoch() =>
+            {
+                let abort = EndTransaction { is_commit: false, ..end };
+                self.clients[n].request = Some(ProducerRequest::End(abort, None));
+            }
             (request, Ok(Answer::NeedsProducerId)) => {
                 let with_id = self.bench.with_new_id(request.clone());
                 self.clients[n].request = Some(request);

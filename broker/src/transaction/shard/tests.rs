@@ -3,6 +3,7 @@
 mod appends;
 mod ends;
 mod limits;
+mod timeouts;
 
 use super::super::record::TransactionRecord;
 use super::super::reply::{Answer, Reply};

@@ -147,13 +147,6 @@ fn an_end_without_epochs_left_moves_to_a_new_id() {
     let mut bench = bench_at(last);
     assert_eq!(bench.producer(abort(last, V2)), next_id());
     assert_eq!(bench.producer(abort(last, V2)), next_id());
-    // The markers of an abort by the coordinator have the last epoch, which no client gets.
-    let mut bench = bench_at(last);
-    assert_eq!(bench.call(add(last, &[0], V1)), DONE);
-    bench.advance_ms(TIMEOUT_MS as u64);
-    assert_eq!(bench.describe().unwrap().producer, epoch(32_767));
-    assert_eq!(bench.call(abort(last, V2)), Err(TransactionError::ProducerFenced));
-    assert_eq!(bench.producer(init(None)), next_id());
 }
 
 #[test]
@@ -188,9 +181,6 @@ fn a_transaction_is_aborted_after_its_timeout() {
         assert_eq!((markers.producer, markers.is_commit, markers.raises_epoch), (epoch(1), false, true));
         bench.markers_written();
         assert_eq!(bench.state(), Some(TransactionState::CompleteAbort));
-        for late in [add(producer, &[1], version), commit(producer, version), abort(producer, version)] {
-            assert_eq!(bench.call(late), Err(TransactionError::ProducerFenced));
-        }
         assert_eq!(bench.producer(init(None)), epoch(2));
     }
 }
