@@ -20,6 +20,8 @@ use super::position::Position;
 
 /// How long to wait for a record before checking interrupts and timeouts again.
 pub(super) const POLL: Duration = Duration::from_millis(100);
+/// The time between two updates of a group's offsets that no record causes.
+const POSITIONS_SECONDS: f64 = 1.0;
 
 #[derive(Debug, Args)]
 pub(crate) struct ConsumeArgs {
@@ -110,7 +112,12 @@ fn print_records(
 ) -> Result<u64, Failure> {
     let mut printed = 0;
     let mut quiet = Stopwatch::start();
+    let mut stored = Stopwatch::start();
     while !interrupt.requested() && args.max.is_none_or(|max| printed < max) && !source.at_end() {
+        if stored.seconds() >= POSITIONS_SECONDS {
+            source.store_positions();
+            stored = Stopwatch::start();
+        }
         // Records that have already arrived are printed together. The output is flushed before waiting for more.
         let next = match source.poll(Duration::ZERO) {
             None => {
@@ -146,6 +153,7 @@ fn print_records(
         }
     }
     output.flush()?;
+    source.skip_to_next_record();
     Ok(printed)
 }
 

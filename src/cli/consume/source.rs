@@ -12,11 +12,15 @@ use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 use rdkafka::message::BorrowedMessage;
 use rdkafka::{Offset, TopicPartitionList};
 
-use super::ConsumeArgs;
-use crate::cli::cluster::{Cluster, TopicPartition};
+use super::{ConsumeArgs, POLL};
+use crate::cli::clock::Stopwatch;
+use crate::cli::cluster::{Cluster, Topic, TopicPartition};
 use crate::cli::connection::{Connection, REQUEST_TIMEOUT, log_error, log_to_tracing};
 use crate::cli::failure::Failure;
 use crate::cli::position::Position;
+
+/// How long a member that has printed its last record looks for the ends of its partitions.
+const SKIP_SECONDS_MAX: f64 = 3.0;
 
 pub(crate) struct Source {
     consumer: BaseConsumer<Membership>,
@@ -25,6 +29,10 @@ pub(crate) struct Source {
     /// Partitions that still have records to read, with their end offsets at the start (exclusive). None if there is no
     /// end to read to.
     unread: Option<BTreeMap<i32, i64>>,
+    /// The partitions that have had no record since their end was reached. The client does not name their topics.
+    caught_up: BTreeSet<i32>,
+    /// For a member of a group with one topic: the end offsets of the partitions before it joined.
+    first_ends: BTreeMap<i32, i64>,
 }
 
 /// Records that the group has assigned partitions to the consumer. That takes seconds.
@@ -66,9 +74,15 @@ impl Source {
 
     fn join(args: &ConsumeArgs, group: &str) -> Result<Self, Failure> {
         let cluster = Cluster::connect(&args.connection)?;
-        for topic in &args.topics {
-            cluster.topic(topic)?;
-        }
+        let topics: Vec<Topic> =
+            args.topics.iter().map(|topic| cluster.topic(topic)).collect::<Result<_, _>>()?;
+        let first_ends = match &topics[..] {
+            [topic] if topic.partitions.iter().all(|partition| partition.leader >= 0) => {
+                cluster.offsets(&Vec::from_iter(topic.topic_partitions()), Position::End).unwrap_or_default()
+            }
+            _ => BTreeMap::new(),
+        };
+        let first_ends = first_ends.into_iter().map(|((_, partition), end)| (partition, end)).collect();
         let reset = match args.from {
             Some(Position::Beginning) => "earliest",
             _ => "latest",
@@ -80,13 +94,16 @@ impl Source {
             // skipped.
             ("enable.auto.offset.store", "false"),
             ("enable.auto.commit", "true"),
+            // The end of a partition is reported after a fetch without records.
+            ("enable.partition.eof", "true"),
+            ("fetch.wait.max.ms", "200"),
         ];
         let consumer = args.connection.consumer(&settings, Membership::default())?;
         let topics: Vec<&str> = args.topics.iter().map(String::as_str).collect();
         consumer
             .subscribe(&topics)
             .map_err(|error| Failure::kafka(format!("subscribe to {}", args.topics.join(", ")), &error))?;
-        Ok(Self { consumer, in_group: true, unread: None })
+        Ok(Self { consumer, in_group: true, unread: None, caught_up: BTreeSet::new(), first_ends })
     }
 
     fn assign(args: &ConsumeArgs) -> Result<Self, Failure> {
@@ -142,7 +159,13 @@ impl Source {
                 .map_err(|error| Failure::kafka(action(), &error))?;
         }
         consumer.assign(&list).map_err(|error| Failure::kafka(action(), &error))?;
-        Ok(Self { consumer, in_group: false, unread })
+        Ok(Self {
+            consumer,
+            in_group: false,
+            unread,
+            caught_up: BTreeSet::new(),
+            first_ends: BTreeMap::new(),
+        })
     }
 
     /// Returns true until a partition has been read to its end. If there is no end to read to, always returns true.
@@ -175,8 +198,58 @@ impl Source {
         }
     }
 
+    /// Moves the group's offsets past those that have no record for consumers: markers, aborted records, and records
+    /// that a plugin has dropped. All records that `poll` has returned must be printed.
+    pub(super) fn store_positions(&self) {
+        if !self.in_group {
+            return;
+        }
+        let stored = self.consumer.position().and_then(|positions| {
+            for mut position in positions.elements() {
+                let partition = position.partition();
+                // The client's position is behind the last record or marker, which may not be the end of its batch.
+                if let (Offset::Offset(offset), Some(&end)) =
+                    (position.offset(), self.first_ends.get(&partition))
+                    && offset < end
+                    && self.caught_up.contains(&partition)
+                {
+                    position.set_offset(Offset::Offset(end))?;
+                }
+            }
+            self.consumer.store_offsets(&positions)
+        });
+        // The offsets of the printed records are stored already.
+        if let Err(error) = stored {
+            tracing::debug!(%error, "can't store the positions of the consumer");
+        }
+    }
+
+    /// Stores the positions after the last record was printed. Reads on until all partitions are at their ends, or
+    /// until another record comes: that one is left to the group's next consumer.
+    pub(super) fn skip_to_next_record(&mut self) {
+        if !self.in_group {
+            return;
+        }
+        let Ok(assignment) = self.consumer.assignment() else { return };
+        let assigned: BTreeSet<i32> =
+            assignment.elements().iter().map(|element| element.partition()).collect();
+        let skipping = Stopwatch::start();
+        loop {
+            self.store_positions();
+            let is_done = assigned.is_subset(&self.caught_up) || skipping.seconds() > SKIP_SECONDS_MAX;
+            let polled = self.poll(if is_done { Duration::ZERO } else { POLL }).map(Result::err);
+            match polled {
+                Some(Some(KafkaError::PartitionEOF(partition))) => self.reached_end(partition),
+                Some(_) => return,
+                None if is_done => return self.store_positions(),
+                None => {}
+            }
+        }
+    }
+
     /// Records that the record at `offset` has been read.
     pub(crate) fn mark_read(&mut self, partition: i32, offset: i64) {
+        self.caught_up.remove(&partition);
         if let Some(unread) = &mut self.unread
             && unread.get(&partition).is_some_and(|&end| offset + 1 >= end)
         {
@@ -186,6 +259,7 @@ impl Source {
 
     /// Records that a partition has been read to its end. The last offsets may hold no record.
     pub(crate) fn reached_end(&mut self, partition: i32) {
+        self.caught_up.insert(partition);
         if let Some(unread) = &mut self.unread {
             unread.remove(&partition);
         }

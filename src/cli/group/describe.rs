@@ -31,7 +31,7 @@ struct Description {
     protocol: String,
     members: Vec<MemberRow>,
     partitions: Vec<PartitionRow>,
-    /// Number of records that the group has not read yet and still can, over all partitions with a committed offset.
+    /// Number of offsets that the group has not read yet and still can, over all partitions with a committed offset.
     lag: i64,
 }
 
