@@ -66,6 +66,7 @@ pub(crate) use self::config::PortConfig;
 pub(crate) use self::consumer_protocol::decode_assignment;
 pub(crate) use self::error::ClientError;
 pub(crate) use self::eviction::Eviction;
+pub(crate) use self::fetcher::aborted::AbortedTransactions;
 pub(crate) use self::membership::GroupClient;
 pub(crate) use self::offsets::{
     NotedOffsets, Offsets, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, high_watermarks, offsets_at,

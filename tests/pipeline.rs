@@ -31,6 +31,8 @@ mod inlines;
 mod keys;
 #[path = "pipeline/limits.rs"]
 mod limits;
+#[path = "pipeline/markers.rs"]
+mod markers;
 #[path = "support/node.rs"]
 mod node;
 #[path = "pipeline/operations.rs"]

@@ -131,6 +131,16 @@ impl Cluster {
         self.find_topic(name)?.ok_or_else(|| Failure::UnknownTopic { topic: name.to_owned() })
     }
 
+    /// Returns the addresses of the brokers by their ids. The query names a topic, or it would return all of them.
+    pub(crate) fn addresses(&self, topic: &str) -> Result<BTreeMap<i32, String>, Failure> {
+        let metadata = self
+            .consumer
+            .fetch_metadata(Some(topic), REQUEST_TIMEOUT)
+            .map_err(|error| Failure::kafka("list the brokers", &error))?;
+        let brokers = metadata.brokers().iter();
+        Ok(brokers.map(|broker| (broker.id(), format!("{}:{}", broker.host(), broker.port()))).collect())
+    }
+
     /// Waits until each of the topic's partitions has a leader. After creation, this takes a moment.
     pub(crate) fn wait_for_leaders(&self, name: &str, partitions: usize) -> Result<(), Failure> {
         let waited = Stopwatch::start();

@@ -1,6 +1,7 @@
 //! `millstream topic`: creates, lists, describes, enlarges and deletes topics of any Kafka-compatible cluster.
 
 mod alter;
+mod count;
 mod create;
 mod delete;
 mod describe;

@@ -5,7 +5,7 @@
 //! records, or one that is down, does not delay the others. The partitions of an answer go to the end of the queue,
 //! so that a busy partition does not starve the others.
 
-mod aborted;
+pub(super) mod aborted;
 mod alignment;
 mod leader_request;
 mod position;

@@ -6,6 +6,7 @@ use clap::Args;
 use rdkafka::admin::{AdminClient, ConfigEntry, ConfigSource, ResourceSpecifier};
 use serde::Serialize;
 
+use super::count::{Uncounted, count};
 use super::{admin_options, wait};
 use crate::cli::cluster::{Cluster, Partition, TopicPartition};
 use crate::cli::connection::{Connection, LogToTracing};
@@ -30,6 +31,8 @@ pub(crate) struct DescribeArgs {
 #[derive(Serialize)]
 struct Description {
     topic: String,
+    /// The number of committed records. None if they were not counted.
+    records: Option<i64>,
     partitions: Vec<PartitionRow>,
     configs: Vec<ConfigRow>,
 }
@@ -53,7 +56,8 @@ pub(super) fn run(args: &DescribeArgs, output: &mut Output) -> Result<(), Failur
     let cluster = Cluster::connect(&args.connection)?;
     let admin = args.connection.admin()?;
     for name in &args.topics {
-        let description = describe(&cluster, &admin, name, args.all_configs)?;
+        let mut description = describe(&cluster, &admin, name, args.all_configs)?;
+        description.records = records(&args.connection, &cluster, &description);
         if output.json() {
             output.document(&description)?;
         } else {
@@ -92,7 +96,20 @@ fn describe(
         .into_iter()
         .map(|entry| ConfigRow { name: entry.name, value: entry.value, source: source_name(&entry.source) })
         .collect();
-    Ok(Description { topic: topic.name, partitions, configs })
+    Ok(Description { topic: topic.name, records: None, partitions, configs })
+}
+
+fn records(connection: &Connection, cluster: &Cluster, description: &Description) -> Option<i64> {
+    let addresses = cluster.addresses(&description.topic).ok()?;
+    let partitions = description.partitions.iter().map(|row| {
+        let leader = addresses.get(&row.partition.leader)?;
+        Some(Uncounted {
+            partition: row.partition.index,
+            leader,
+            offsets: row.log_start_offset..row.log_end_offset,
+        })
+    });
+    count(connection, &description.topic, partitions.collect::<Option<_>>()?)
 }
 
 fn configs(admin: &AdminClient<LogToTracing>, topic: &str) -> Result<Vec<ConfigEntry>, Failure> {
@@ -117,8 +134,10 @@ fn source_name(source: &ConfigSource) -> &'static str {
 }
 
 fn print(description: &Description, output: &mut Output) -> Result<(), Failure> {
-    let records: i64 =
+    let offsets: i64 =
         description.partitions.iter().map(|row| row.log_end_offset - row.log_start_offset).sum();
+    let records =
+        description.records.map_or_else(|| format!("at most {offsets}"), |records| records.to_string());
     output.line(format_args!(
         "topic {}: {} partition(s), {records} record(s)",
         description.topic,

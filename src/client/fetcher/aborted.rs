@@ -7,7 +7,7 @@ use millstream_record::{ControlRecordType, RecordBatch, RecordIter};
 use millstream_wire::fetch_response::AbortedTransaction;
 
 /// The aborted transactions of a fetched partition, up to a place in its batches.
-pub(super) struct AbortedTransactions {
+pub(crate) struct AbortedTransactions {
     /// Those that begin later. The next one is the last.
     later: Vec<AbortedTransaction>,
     /// The producers of those that have begun and not ended.
@@ -15,13 +15,13 @@ pub(super) struct AbortedTransactions {
 }
 
 impl AbortedTransactions {
-    pub(super) fn new(mut transactions: Vec<AbortedTransaction>) -> Self {
+    pub(crate) fn new(mut transactions: Vec<AbortedTransaction>) -> Self {
         transactions.sort_unstable_by_key(|transaction| Reverse(transaction.first_offset));
         Self { later: transactions, producers: HashSet::new() }
     }
 
     /// Moves to the next batch. Returns true if its transaction was aborted.
-    pub(super) fn include(&mut self, batch: &RecordBatch<'_>) -> bool {
+    pub(crate) fn include(&mut self, batch: &RecordBatch<'_>) -> bool {
         while let Some(begun) = self.later.pop_if(|next| next.first_offset <= batch.last_offset()) {
             self.producers.insert(begun.producer_id);
         }
