@@ -28,7 +28,7 @@ const POLL: Duration = Duration::from_millis(200);
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
     /// Show the brokers, the problems of the cluster, and what to do about them
-    Status(StatusArgs),
+    Status(status::ClusterStatusArgs),
     /// Move replicas to other brokers and show the progress. Without arguments: show the progress of moves that are
     /// under way
     Move(moves::MoveArgs),

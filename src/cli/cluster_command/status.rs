@@ -1,22 +1,42 @@
 //! `millstream cluster status`: shows the brokers, and the problems of the cluster with their remedies.
 
+use clap::Args;
 use millstream_broker::metadata::ClusterLevel;
 use serde::Deserialize as _;
 use serde_json::Value;
 
 use crate::cli::admin_client::AdminClient;
 use crate::cli::failure::Failure;
-use crate::cli::node_args::StatusArgs;
+use crate::cli::node_args::AdminConnection;
 use crate::cli::output::{Output, Table};
 
 /// Most partitions that the text output lists for each problem.
 const SHOWN_MAX: usize = 10;
 
-pub(super) fn run(args: &StatusArgs, output: &mut Output) -> Result<(), Failure> {
+#[derive(Debug, Args)]
+pub(crate) struct ClusterStatusArgs {
+    #[command(flatten)]
+    connection: AdminConnection,
+
+    /// Exit with 1 while there are problems
+    #[arg(long)]
+    check: bool,
+}
+
+pub(super) fn run(args: &ClusterStatusArgs, output: &mut Output) -> Result<(), Failure> {
     let health: Value = AdminClient::new(&args.connection).get("/v1/cluster")?;
-    if output.json() {
-        return output.document(&health);
+    let printed = if output.json() { output.document(&health) } else { print(&health, output) };
+    let printed = printed.and_then(|()| output.flush());
+    // The exit code must not depend on whether a reader of the output has stayed to the end.
+    match list(&health["problems"]).len() {
+        count if args.check && count > 0 => {
+            Err(Failure::Incomplete(format!("the cluster has {count} problem(s)")))
+        }
+        _ => printed,
     }
+}
+
+fn print(health: &Value, output: &mut Output) -> Result<(), Failure> {
     let problems = list(&health["problems"]);
     print_problems(&health["problems"], output)?;
     if !problems.is_empty() {
@@ -33,7 +53,7 @@ pub(super) fn run(args: &StatusArgs, output: &mut Output) -> Result<(), Failure>
         health["partitions"],
         if problems.is_empty() { "; all is well" } else { "" },
     ))?;
-    output.table(&brokers(&health))?;
+    output.table(&brokers(health))?;
     // A broker of an older release reports no level.
     if let Ok(level) = ClusterLevel::deserialize(&health["level"]) {
         let next = level.remedy().map(|remedy| format!("; for level {}, {remedy}", level.supported));
