@@ -8,6 +8,7 @@ mod certificates;
 mod disks;
 mod files;
 mod gauges;
+mod isr_changes;
 mod joining;
 mod listeners;
 mod local_connection;

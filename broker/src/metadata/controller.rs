@@ -370,8 +370,10 @@ impl Metadata {
 
     async fn control_loop(&self) {
         let (mut looked_at, mut voters_at, mut leaders_at) = (self.clock().monotonic(), Duration::ZERO, None);
+        let mut known_controller = None;
         loop {
             tokio::time::sleep(TICK).await;
+            self.log_new_controller(&mut known_controller);
             let now = self.clock().monotonic();
             let has_stalled = now.saturating_sub(looked_at) > STALL;
             looked_at = now;
@@ -400,6 +402,17 @@ impl Metadata {
                 leaders_at = Some(now);
                 self.elect_preferred_leaders().await;
             }
+        }
+    }
+
+    /// Logs the controller if it is not the known one. A single node is always its own controller.
+    fn log_new_controller(&self, known: &mut Option<BrokerId>) {
+        let Some(controller) = self.controller().filter(|controller| Some(*controller) != *known) else {
+            return;
+        };
+        let previous = known.replace(controller).map(|previous| previous.0);
+        if self.image().members().count() > 1 {
+            tracing::info!(previous, "broker {controller} is the new controller");
         }
     }
 

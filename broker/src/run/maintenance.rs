@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::isr_changes::log_isr_changes;
 use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::log::compaction::{Compacted, CompactionPolicy};
@@ -62,6 +63,7 @@ pub(super) async fn follow_metadata(broker: Arc<Broker>) {
         broker.reconcile();
         let topics = image.topics_delta(&before);
         log_changes(&topics);
+        log_isr_changes(&topics);
         if !topics.deleted.is_empty() {
             broker.topics_deleted.notify_one();
             broker.metrics.topics.retain(|topic| image.listed(topic).is_some());
