@@ -87,6 +87,8 @@ pub(crate) struct Status {
     pub(crate) waiting: Vec<Waiting>,
     /// Problems of single brokers, such as with their configuration or their certificates.
     pub(crate) problems: Vec<millstream_broker::admin::Problem>,
+    /// Brokers that have not answered. Their parts of the stages, and their problems, are missing.
+    pub(crate) silent_brokers: Vec<millstream_broker::ids::BrokerId>,
 }
 
 /// The response to a request that failed.
@@ -157,8 +159,8 @@ async fn is_ready(State(node): Node, Extension(caller): Extension<Caller>) -> Re
 
 async fn status(State(node): Node, Extension(caller): Extension<Caller>) -> Json<Status> {
     let image = node.broker.metadata().image();
-    let (stages, not_running, problems) = tokio::join!(
-        node.queries.stages_everywhere(),
+    let ((stages, silent_brokers), not_running, problems) = tokio::join!(
+        node.queries.stages_and_silent_brokers(),
         node.queries.not_running_everywhere(),
         node.queries.problems_everywhere()
     );
@@ -175,6 +177,7 @@ async fn status(State(node): Node, Extension(caller): Extension<Caller>) -> Json
         not_deployed: node.deployments.not_deployed(),
         waiting: node.deployments.waiting(),
         problems,
+        silent_brokers,
     };
     Viewer::new(&node, &caller).restrict_status(&mut status);
     Json(status)

@@ -8,7 +8,7 @@ use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
-use millstream_broker::admin::{AdminError, ClusterHealth, ControllersError, Problem};
+use millstream_broker::admin::{AdminError, BrokerState, ClusterHealth, ControllersError, Problem};
 use millstream_broker::ids::{BrokerId, PartitionIndex};
 use millstream_broker::metadata::{Load, MoveGoal, PlannedMove};
 use millstream_broker::security::InviteError;
@@ -152,15 +152,30 @@ pub(crate) struct Invitation {
 type Answer<T> = Result<Json<T>, Refused>;
 
 async fn health(State(node): Node, Extension(caller): Extension<Caller>) -> Json<ClusterHealth> {
-    let (mut health, of_brokers, mut not_running) = tokio::join!(
+    let (mut health, of_brokers, mut not_running, silent) = tokio::join!(
         node.broker.cluster_health(),
         node.queries.problems_everywhere(),
-        node.queries.not_running_everywhere()
+        node.queries.not_running_everywhere(),
+        node.queries.silent_brokers()
     );
+    // Brokers in other states have a problem already.
+    let alive = health.brokers.iter().filter(|broker| broker.state == BrokerState::Alive);
+    health
+        .problems
+        .extend(alive.filter(|broker| silent.contains(&broker.id)).map(|broker| silent_problem(broker.id)));
     health.problems.extend(of_brokers);
     Viewer::new(&node, &caller).restrict_not_running(&mut not_running);
     health.problems.extend(not_running.iter().map(not_running_problem));
     Json(health)
+}
+
+/// Returns the problem for a broker that does not answer, and that the controller has not fenced yet.
+fn silent_problem(id: BrokerId) -> Problem {
+    Problem {
+        what: format!("broker {id} is silent: it does not answer, so its problems are not known"),
+        remedy: "ask again in some seconds; if it stays silent, check its log, its load, and the network between the brokers"
+            .to_owned(),
+    }
 }
 
 /// Returns the problem for a pipeline that a broker can't run, or not all of it: that broker does not take its share of

@@ -104,6 +104,9 @@ pub(super) fn status(args: &StatusArgs, output: &mut Output) -> Result<(), Failu
     ))?;
     let list = |key: &str| status[key].as_array().into_iter().flatten().collect::<Vec<_>>();
     super::cluster_command::print_problems(&status["problems"], output)?;
+    for broker in list("silent_brokers") {
+        output.line(format_args!("! {}", silent(broker)))?;
+    }
     if list("pipelines").is_empty() {
         return output.line("no pipeline is applied: `millstream apply FILE` does it");
     }
@@ -168,6 +171,13 @@ fn stage_table(stages: &[&Value], output: &mut Output) -> Result<(), Failure> {
         table = table.without("LATE");
     }
     output.table(&if are_several { table } else { table.without("BROKERS") })
+}
+
+/// Says that a broker has not answered.
+pub(super) fn silent(broker: impl Display) -> String {
+    format!(
+        "broker {broker} is silent: its stages and counts are missing here; see `millstream cluster status`"
+    )
 }
 
 /// Formats the brokers of a stage, like `1,2(waiting)`. The state is shown if the stage does not run there.

@@ -2,7 +2,7 @@
 
 use super::rows::{Row, Rows};
 use crate::cli::output::{Table, human_bytes};
-use crate::cli::pipeline::event_time;
+use crate::cli::pipeline::{event_time, silent};
 use crate::stage_state::{StateSize, restoring};
 
 /// The contents of the screen.
@@ -34,7 +34,7 @@ const NOTHING: &str = "-";
 impl Frame {
     pub(super) fn new(rows: &Rows) -> Self {
         let head = (rows.node.clone(), Style::Plain);
-        if rows.rows.is_empty() && rows.not_running.is_empty() {
+        if rows.rows.is_empty() && rows.not_running.is_empty() && rows.silent_brokers.is_empty() {
             let remedy = "no pipeline is applied: `millstream apply FILE` does it";
             let below = vec![(remedy.to_owned(), Style::Plain)];
             return Self { head, table: None, styles: Vec::new(), below };
@@ -78,7 +78,14 @@ impl Frame {
             head,
             table: Some(table),
             styles: rows.rows.iter().map(style).collect(),
-            below: not_running.map(|line| (line, Style::Bad)).chain(times).collect(),
+            below: rows
+                .silent_brokers
+                .iter()
+                .map(silent)
+                .chain(not_running)
+                .map(|line| (line, Style::Bad))
+                .chain(times)
+                .collect(),
         }
     }
 
@@ -211,6 +218,7 @@ mod tests {
             seconds: Some(1.0),
             rows: vec![stage, plugin, ingest],
             not_running: vec!["late".into()],
+            silent_brokers: Vec::new(),
         }
     }
 
@@ -262,6 +270,13 @@ mod tests {
         let lines = text(&Frame::new(&long), 80);
         assert!(lines[1].ends_with("LAG  CPU"), "{lines:#?}");
         assert!(lines[1..5].iter().all(|line| line.chars().count() <= 80), "{lines:#?}");
+    }
+
+    #[test]
+    fn a_silent_broker_is_named_even_if_it_has_all_stages() {
+        let rows = Rows { rows: Vec::new(), not_running: Vec::new(), silent_brokers: vec![2], ..rows() };
+        let lines = text(&Frame::new(&rows), WIDE);
+        assert!(lines.iter().any(|line| line.starts_with("broker 2 is silent")), "{lines:?}");
     }
 
     #[test]

@@ -17,6 +17,8 @@ pub(super) struct Rows {
     pub(super) rows: Vec<Row>,
     /// Pipelines that could not be started.
     pub(super) not_running: Vec<String>,
+    /// Brokers that have not answered.
+    pub(super) silent_brokers: Vec<i32>,
 }
 
 #[derive(Debug, Default, PartialEq, Serialize)]
@@ -77,6 +79,7 @@ impl Rows {
             seconds: before.map(|before| now.taken_at - before.taken_at),
             rows,
             not_running: not_running.into_iter().map(str::to_owned).collect(),
+            silent_brokers: now.silent_brokers.clone(),
         }
     }
 }

@@ -16,6 +16,7 @@ pub(super) struct Status {
     pub(super) kafka: String,
     pub(super) stages: Vec<Stage>,
     pub(super) not_running: Vec<NotRunning>,
+    pub(super) silent_brokers: Vec<i32>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]

@@ -146,6 +146,11 @@ impl ClusterQueries {
         (answers, unheard)
     }
 
+    /// Returns the brokers of the cluster that don't answer soon. All releases know the query.
+    pub(crate) async fn silent_brokers(&self) -> Vec<BrokerId> {
+        self.query_all::<Value>(&BrokerQuery::NotRunning).await.1
+    }
+
     /// Returns the pipelines that can't be started, with an entry for each broker.
     pub(crate) async fn not_running_everywhere(&self) -> Vec<Value> {
         let own = self.not_running().into_iter().filter_map(|own| serde_json::to_value(own).ok());

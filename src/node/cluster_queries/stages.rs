@@ -41,7 +41,12 @@ const STATES: [&str; 7] = ["failed", "waiting", "starting", "running", "paused",
 impl ClusterQueries {
     /// Returns the stages of all brokers that answer soon, as `GET /v1/status` shows them.
     pub(crate) async fn stages_everywhere(self: &Arc<Self>) -> Vec<Value> {
-        let (answers, _) = self.query_all_blocking::<Vec<Value>>(&BrokerQuery::Stages).await;
+        self.stages_and_silent_brokers().await.0
+    }
+
+    /// Returns the same, and the brokers whose stages are missing because they have not answered.
+    pub(crate) async fn stages_and_silent_brokers(self: &Arc<Self>) -> (Vec<Value>, Vec<BrokerId>) {
+        let (answers, silent) = self.query_all_blocking::<Vec<Value>>(&BrokerQuery::Stages).await;
         let mut stages: Vec<Value> = Vec::new();
         for (broker, theirs) in answers {
             for stage in theirs.into_iter().map(|stage| of_broker(broker, stage)) {
@@ -55,7 +60,7 @@ impl ClusterQueries {
             }
         }
         stages.iter_mut().for_each(settle_warnings);
-        stages
+        (stages, silent)
     }
 
     /// Returns the stages of this node, each with the partitions of its state. Blocks on the disk.
