@@ -47,7 +47,7 @@ pub use port::{
 };
 pub use stage_states::{StateEntry, StatePartition};
 pub use standby::StateStandby;
-pub use table::{StageTable, TABLE_SEPARATOR};
+pub use table::{StageTable, TABLE_SEPARATOR, TableCopy};
 pub use timer::is_event_timer;
 
 pub(crate) use call::{CallError, StateCall, StateChanges, StoreFormats, check_formats};

@@ -198,7 +198,21 @@ pub(super) fn event_time(time_ms: Option<i64>, held_back_by: Option<&str>) -> Op
     }
 }
 
-/// Prints why a stage does not run, its warnings, its trials and rollbacks, the size of its state, and the last record
+/// Describes one broker's copy of a table.
+fn table_copy(copy: &Value, names_broker: bool) -> String {
+    let text = |key: &str| copy[key].as_str().unwrap_or_default();
+    let number = |key: &str| copy[key].as_u64().unwrap_or_default();
+    let place = if names_broker { format!(" on broker {}", copy["broker"]) } else { String::new() };
+    let size = format!("{} keys, {}", number("keys"), output::human_bytes(number("bytes")));
+    let state = match (number("partitions"), number("behind")) {
+        (0, _) => "not loaded".to_owned(),
+        (_, 0) => size,
+        (_, behind) => format!("{size}, loading: {behind} offsets behind"),
+    };
+    format!("table {} (topic {}){place}: {state}", text("name"), text("topic"))
+}
+
+/// Prints why a stage does not run, its warnings, its trials and rollbacks, the sizes of its state and tables, and the last record
 /// that it rejected.
 fn stage_remarks(stage: &Value, output: &mut Output) -> Result<(), Failure> {
     let text = |key: &str| stage[key].as_str();
@@ -230,6 +244,10 @@ fn stage_remarks(stage: &Value, output: &mut Output) -> Result<(), Failure> {
     }
     if let Some(size) = size_in_status(stage) {
         output.line(format_args!("{name}: state: {size}"))?;
+    }
+    let has_several_brokers = stage["brokers"][1].is_object();
+    for copy in stage["tables"].as_array().into_iter().flatten() {
+        output.line(format_args!("{name}: {}", table_copy(copy, has_several_brokers)))?;
     }
     let late = stage["records_late"].as_u64().unwrap_or(0);
     if let Some(time) = event_time(stage["event_time_ms"].as_i64(), text("held_back_by")) {

@@ -50,6 +50,18 @@ fn customer_of(node: &Node, partition: i32, key: &str) -> Value {
 }
 
 #[test]
+fn the_status_shows_the_tables_of_a_stage() {
+    let node = start(ENRICHING);
+    for key in ["eve", "@bob", "eve"] {
+        write(&producer(&node.bootstrap()), BaseRecord::to("customers").key(key).payload("1"));
+    }
+    assert_eq!(customer_of(&node, 0, "eve"), 1);
+    assert!(until(|| stage_of(&status(&node), "add")["tables"][0]["keys"] == 2), "{:#}", status(&node));
+    let shown = admin(&node, &["status"]).stdout;
+    assert!(shown.contains("p/add: table customer (topic customers): 2 keys, "), "{shown}");
+}
+
+#[test]
 fn the_newest_value_wins_in_old_and_added_partitions() {
     let node = start(ENRICHING);
     let set = |partition, timestamp, value: Option<&str>| {

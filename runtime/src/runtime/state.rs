@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use super::{Runtime, key};
-use crate::state::{StageStates, StateEntry, StateError, StatePartition, StateStandby, UsedFormats};
+use crate::state::{
+    StageStates, StateEntry, StateError, StatePartition, StateStandby, TableCopy, UsedFormats,
+};
 
 /// The reason why state can't be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -42,6 +44,11 @@ impl Runtime {
     /// Returns the partitions whose state this node has. Blocks.
     pub fn state_partitions(&self, pipeline: &str, stage: &str) -> Vec<StatePartition> {
         self.states(pipeline, stage).map(|states| states.partitions()).unwrap_or_default()
+    }
+
+    /// Returns this node's copies of a stage's tables. Blocks.
+    pub fn table_copies(&self, pipeline: &str, stage: &str) -> Vec<TableCopy> {
+        self.states(pipeline, stage).map(|states| states.table_copies()).unwrap_or_default()
     }
 
     /// Returns this node's copies of partitions that other nodes work on.

@@ -414,6 +414,18 @@ impl LocalCopy {
         saved.after(&[&memory.recent], &*self.store, |key| !is_of_host(key))
     }
 
+    /// Returns the size of all keys. Unsaved changes are included if they are few, and if no write is under way.
+    pub(super) fn whole_size(&self) -> StoreSize {
+        let writing = self.writing.try_lock();
+        let saved = self.saved_size();
+        match self.usable() {
+            Ok(memory) if writing.is_ok() && memory.recent.len() <= MEASURED_CHANGES_MAX => {
+                saved.after(&[&memory.recent], &*self.store, |_| true).unwrap_or(saved)
+            }
+            Ok(_) | Err(_) => saved,
+        }
+    }
+
     fn saved_plugin_size(&self) -> MutexGuard<'_, Option<StoreSize>> {
         self.plugin_size.lock().expect("no code panics while it holds this lock")
     }

@@ -26,7 +26,7 @@ use super::key::{check_store, range_of, within};
 use super::partition::PartitionState;
 use super::port::{Changelog, Placement, StateBackend, StateError, StoreSize};
 use super::standby::{Standby, StateStandby};
-use super::table::{StageTable, Tables};
+use super::table::{StageTable, TableCopy, Tables};
 use crate::clock::SharedClock;
 
 /// The interval at which the local stores of partitions that have moved away are deleted.
@@ -183,6 +183,11 @@ impl StageStates {
     /// Waits until the tables of these open partitions have everything that is committed to their topics now.
     pub(crate) async fn update_tables(&self, partitions: &BTreeSet<i32>) -> Result<(), StateError> {
         self.tables.update(&self.changelog, partitions).await
+    }
+
+    /// Returns this node's copies of the stage's tables. Blocks.
+    pub(crate) fn table_copies(&self) -> Vec<TableCopy> {
+        self.tables.copies()
     }
 
     /// Returns the reason why a table that somebody waits for makes no progress.

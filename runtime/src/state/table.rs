@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
+use serde::Serialize;
 use tokio_util::task::TaskTracker;
 
 use super::blocking::blocking;
@@ -34,6 +35,20 @@ pub struct StageTable {
     pub is_partitioned: bool,
 }
 
+/// This node's copy of a table.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct TableCopy {
+    pub name: String,
+    pub topic: String,
+    /// The number of partitions that are open.
+    pub partitions: usize,
+    /// Includes deleted keys, whose tombstones the copy keeps.
+    pub keys: u64,
+    pub bytes: u64,
+    /// The number of offsets that the stage waits for.
+    pub behind: i64,
+}
+
 /// A table as the plugin sees it from one partition of the stage's input.
 pub(super) struct Table {
     parts: Arc<Parts>,
@@ -49,6 +64,8 @@ pub(super) struct Tables {
     placement: Arc<dyn Placement>,
     /// By topic and partition.
     parts: Mutex<BTreeMap<PartKey, Arc<tokio::sync::Mutex<OpenPart>>>>,
+    /// The same parts, also while they are opened and read.
+    started: Mutex<BTreeMap<PartKey, Weak<TablePart>>>,
     /// The tables in use that have all partitions of a topic. They get the partitions that are added to it.
     whole: Mutex<Vec<(Arc<str>, Weak<Parts>)>>,
     /// The reasons why copies that somebody waits for make no progress.
@@ -81,6 +98,7 @@ impl Tables {
             copies,
             placement,
             parts: Mutex::default(),
+            started: Mutex::default(),
             whole: Mutex::default(),
             stalls: Mutex::default(),
             clock,
@@ -152,6 +170,25 @@ impl Tables {
         Ok(())
     }
 
+    /// Returns the copies of all tables. Blocks.
+    pub(super) fn copies(&self) -> Vec<TableCopy> {
+        let describe = |StageTable { name, topic, .. }: &StageTable| {
+            let of_topic = (Arc::clone(topic), 0)..=(Arc::clone(topic), i32::MAX);
+            let parts: Vec<_> =
+                lock(&self.started).range(of_topic).filter_map(|(_, part)| part.upgrade()).collect();
+            let sizes: Vec<_> = parts.iter().map(|part| part.copy.whole_size()).collect();
+            TableCopy {
+                name: name.clone(),
+                topic: topic.to_string(),
+                partitions: parts.len(),
+                keys: sizes.iter().map(|size| size.keys).sum(),
+                bytes: sizes.iter().map(|size| size.bytes).sum(),
+                behind: parts.iter().map(|part| part.behind()).sum(),
+            }
+        };
+        self.declared.iter().map(describe).collect()
+    }
+
     /// Returns the reason why a copy that somebody waits for makes no progress.
     pub(super) fn stall(&self) -> Option<String> {
         lock(&self.stalls).values().next().cloned()
@@ -218,6 +255,7 @@ impl Tables {
         let (copy, bounds) =
             self.copies.open_as_it_is(&copy_of(table, partition, stage), Form::Table).await?;
         let part = Arc::new(TablePart::start(copy, self.copies.changelogs(), &self.tasks).await?);
+        lock(&self.started).insert((Arc::clone(&table.topic), partition), Arc::downgrade(&part));
         self.reach(&part, &bounds.topic_id, bounds.end_offset).await?;
         *open = OpenPart { part: Arc::downgrade(&part), complete_at: now };
         Ok(part)

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -23,6 +24,8 @@ pub(super) struct TablePart {
     changelogs: Arc<dyn Changelogs>,
     /// The copy has all records before this offset. The channel closes if the copy fails.
     next_offset: watch::Receiver<i64>,
+    /// The highest offset that somebody has waited for.
+    wanted: AtomicI64,
     _following: DropGuard,
 }
 
@@ -37,7 +40,18 @@ impl TablePart {
         let stop = CancellationToken::new();
         let following = follow(Arc::clone(changelogs), Arc::clone(&copy), reached);
         tasks.spawn(stop.clone().run_until_cancelled_owned(following));
-        Ok(Self { copy, changelogs: Arc::clone(changelogs), next_offset, _following: stop.drop_guard() })
+        Ok(Self {
+            copy,
+            changelogs: Arc::clone(changelogs),
+            next_offset,
+            wanted: AtomicI64::new(0),
+            _following: stop.drop_guard(),
+        })
+    }
+
+    /// Returns the number of offsets that somebody waits for.
+    pub(super) fn behind(&self) -> i64 {
+        (self.wanted.load(Ordering::Relaxed) - *self.next_offset.borrow()).max(0)
     }
 
     /// Waits until the copy has all committed records before `end` of the topic with this id. While it makes no progress,
@@ -52,6 +66,7 @@ impl TablePart {
         if !self.copy.is_of(topic_id) {
             return Err(self.damage(format!("topic {topic} was deleted and created again")).await);
         }
+        self.wanted.fetch_max(end, Ordering::Relaxed);
         let mut next_offset = self.next_offset.clone();
         loop {
             let at = *next_offset.borrow_and_update();

@@ -35,6 +35,8 @@ const LARGEST: [&str; 2] = ["call_us_p50", "call_us_p99"];
 /// The lists of a stage's warnings, and of those that a broker's records have refuted.
 const WARNINGS: &str = "warnings";
 const REFUTED_WARNINGS: &str = "refuted_warnings";
+/// The list of the copies of a stage's tables.
+const TABLES: &str = "tables";
 /// The states of a stage, the most urgent first. The merged stage has the most urgent state.
 const STATES: [&str; 7] = ["failed", "waiting", "starting", "running", "paused", "finished", "stopped"];
 
@@ -63,11 +65,15 @@ impl ClusterQueries {
         (stages, silent)
     }
 
-    /// Returns the stages of this node, each with the partitions of its state. Blocks on the disk.
+    /// Returns the stages of this node, each with the partitions of its state and its tables. Blocks on the disk.
     pub(super) fn stages_with_state(&self) -> Vec<Value> {
         let with_state = |stage: StageStatus| {
             let partitions = PartitionState::on_node(&self.runtime, &stage.pipeline, &stage.stage);
+            let tables = self.runtime.table_copies(&stage.pipeline, &stage.stage);
             let mut stage = serde_json::to_value(stage).ok()?;
+            if !tables.is_empty() {
+                stage[TABLES] = json!(tables);
+            }
             if !partitions.is_empty() {
                 stage[STATE_PARTITIONS] = json!(partitions);
             }
@@ -98,16 +104,18 @@ fn of_broker(broker: BrokerId, mut stage: Value) -> Value {
         ("plugins".to_owned(), counted.collect()),
     ]);
     stage["brokers"] = json!([part]);
-    let partitions = stage.get_mut(STATE_PARTITIONS).and_then(Value::as_array_mut);
-    for partition in partitions.into_iter().flatten().filter_map(Value::as_object_mut) {
-        partition.insert("broker".to_owned(), json!(broker));
+    for list in [STATE_PARTITIONS, TABLES] {
+        let items = stage.get_mut(list).and_then(Value::as_array_mut);
+        for item in items.into_iter().flatten().filter_map(Value::as_object_mut) {
+            item.insert("broker".to_owned(), json!(broker));
+        }
     }
     stage
 }
 
 fn merge_stage(known: &mut Value, mut other: Value) {
     let brokers = [known["brokers"].take(), other["brokers"].take()];
-    let lists = [STATE_PARTITIONS, WARNINGS, REFUTED_WARNINGS]
+    let lists = [STATE_PARTITIONS, TABLES, WARNINGS, REFUTED_WARNINGS]
         .map(|name| (name, [take_list(known, name), take_list(&mut other, name)].concat()));
     let rank = |stage: &Value| STATES.iter().position(|state| stage["state"] == *state);
     if rank(&other) < rank(known) {
