@@ -11,7 +11,7 @@ use std::process::{Child, Command, Stdio};
 use rustix::process::{Pid, Signal, getpgid, kill_process};
 use tempfile::TempDir;
 
-use super::node::{command, run_to_end, until, wait};
+use super::node::{Ended, command, run_to_end, until, wait};
 use super::{ANY_PORT, FAILED, USAGE, assert_refused};
 
 /// Returns a loopback address that only this process uses, because the cluster needs several consecutive ports.
@@ -80,10 +80,14 @@ impl LocalCluster {
 
     /// Runs a command with the admin addresses that the cluster has printed, and returns its output.
     fn run(&self, arguments: &[&str]) -> String {
+        let ended = self.run_to_end(arguments);
+        ended.stdout + &ended.stderr
+    }
+
+    fn run_to_end(&self, arguments: &[&str]) -> Ended {
         let (_, admin) = self.ready.rsplit_once("admin on ").unwrap();
         let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
-        let ended = run_to_end(command.args(arguments).args(["--admin", admin]));
-        ended.stdout + &ended.stderr
+        run_to_end(command.args(arguments).args(["--admin", admin]))
     }
 
     #[track_caller]
@@ -171,6 +175,35 @@ fn the_brokers_start_and_stop_together_and_continue_without_one() {
     assert!(cluster.ready.starts_with("ready: 3 brokers"), "{}", cluster.ready);
     cluster.wait_for_output(&["cluster", "status"], "all is well");
     cluster.end(Signal::KILL);
+}
+
+#[test]
+fn the_loss_of_the_controller_is_logged_and_fails_the_check() {
+    let port = 9720;
+    let cluster = LocalCluster::start(tempfile::tempdir().unwrap(), port);
+    cluster.wait_for_output(&["cluster", "controllers"], "1, 2, 3 vote");
+    let mut create = Command::new(env!("CARGO_BIN_EXE_millstream"));
+    create.args(["topic", "create", "orders", "--partitions", "3", "--replication-factor", "3"]);
+    let created = run_to_end(create.args(["--bootstrap", &format!("{}:{port}", own_host())]));
+    assert!(created.status.success(), "{}", created.stderr);
+    assert!(until(|| cluster.run_to_end(&["cluster", "status", "--check"]).status.success()));
+    let health: serde_json::Value =
+        serde_json::from_str(&cluster.run_to_end(&["cluster", "status", "--json"]).stdout).unwrap();
+    let old = u16::try_from(health["controller"].as_u64().unwrap()).unwrap();
+
+    kill_process(cluster.brokers()[&old], Signal::KILL).unwrap();
+    let names_successor =
+        |line: &str| line.contains("is the new controller") && line.contains(&format!("previous={old}"));
+    assert!(until(|| cluster.stderr().lines().any(names_successor)), "{}", cluster.stderr());
+    let shrunk = format!("shrinking ISRs: broker {old} is no longer in sync");
+    assert!(until(|| cluster.stderr().contains(&shrunk)), "{}", cluster.stderr());
+    cluster.wait_for_output(&["status"], &format!("broker {old} is silent"));
+    for (flags, code) in [(&[][..], 0), (&["--check"], 1), (&["--check", "--json"], 1)] {
+        let ended = cluster.run_to_end(&[&["cluster", "status"], flags].concat());
+        assert_eq!(ended.status.code(), Some(code), "{flags:?}: {}", ended.stderr);
+        assert!(ended.stdout.contains(&format!("broker {old} is away")), "{}", ended.stdout);
+    }
+    cluster.end(Signal::TERM);
 }
 
 #[test]
