@@ -37,6 +37,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub use self::admin_listener::{AdminConnection, AdminSecurity};
+use self::certificates::Certificates;
 use self::joining::join_cluster;
 use self::listeners::BoundListener;
 pub use self::local_connection::{LocalConnection, LocalError};
@@ -46,7 +47,7 @@ use crate::admin::OwnProblems;
 use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::clock::SharedClock;
-use crate::config::{BrokerConfig, HostPort};
+use crate::config::{BrokerConfig, HostPort, INTER_BROKER};
 use crate::coordinator::LocalLog;
 use crate::group::{GroupConfig, GroupCoordinator, OFFSETS_TOPIC};
 use crate::hooks::{Hooks, Lanes, ViewReader};
@@ -115,6 +116,7 @@ pub struct RunningBroker {
     peers: Peers,
     tasks: TaskTracker,
     address: SocketAddr,
+    certificates: Arc<Certificates>,
     /// Time of the last update of the gauges that are set on demand.
     gauges_set: tokio::sync::Mutex<Option<Instant>>,
 }
@@ -197,15 +199,34 @@ impl RunningBroker {
                 metadata,
                 topics,
             });
-            broker.reconcile();
-            // The metadata is up to date at this point, so it lists every replica that belongs here.
-            broker.topics.delete_strays();
-            peers.serve(&broker);
-            for task in background(&broker).into_iter().chain(listeners::serve(&broker, clients, registry)) {
-                tasks.spawn(task);
-            }
-            Ok(Self { broker, peers, tasks, address, gauges_set: tokio::sync::Mutex::default() })
+            Ok(Self::serve(broker, peers, clients, tasks, address, registry))
         })
+    }
+
+    fn serve(
+        broker: Arc<Broker>,
+        peers: Peers,
+        clients: Vec<BoundListener>,
+        tasks: TaskTracker,
+        address: SocketAddr,
+        registry: &mut Registry,
+    ) -> Self {
+        broker.reconcile();
+        // The metadata is up to date at this point, so it lists every replica that belongs here.
+        broker.topics.delete_strays();
+        peers.serve(&broker);
+        let certificates = Certificates::new(registry);
+        for task in background(&broker).into_iter().chain(listeners::serve(&broker, clients, &certificates)) {
+            tasks.spawn(task);
+        }
+        certificates.add(INTER_BROKER, peers.certificate.clone());
+        Self { broker, peers, tasks, address, certificates, gauges_set: tokio::sync::Mutex::default() }
+    }
+
+    /// Adds the certificate of the admin listener to the metric and to the problems.
+    pub fn watch_certificate(&self, admin: &AdminSecurity) {
+        self.certificates.add(&admin.listener.name, admin.listener.certificate());
+        self.certificates.report(&self.broker);
     }
 
     /// Returns the address on which clients are served.

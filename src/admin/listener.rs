@@ -56,6 +56,7 @@ impl AdminListener {
 
     /// Serves all routes once the node has started.
     pub(crate) fn serve_node(&self, node: Parts) {
+        node.broker.watch_certificate(&self.security);
         let gate = Gate::new(node.clone(), Arc::clone(&self.security), Arc::clone(&self.guard.audit));
         self.router.send_modify(|current| *current = router(node, gate, self.guard.clone()));
     }

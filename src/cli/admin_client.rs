@@ -1,5 +1,7 @@
 //! The client of a node's admin listener (HTTP).
 
+mod https;
+
 use std::cell::Cell;
 use std::io::{self, Read};
 use std::path::Path;
@@ -75,10 +77,9 @@ impl AdminClient {
             // Requests go directly to the given address, even if the environment names a proxy.
             .proxy(None)
             .http_status_as_error(false)
-            .tls_config(access.tls)
             .middleware(access.tokens)
             .build();
-        Self { agent: config.into(), addresses, broken, current: Cell::new(0) }
+        Self { agent: https::agent(config, access.tls), addresses, broken, current: Cell::new(0) }
     }
 
     /// Returns the URLs of all given nodes.
@@ -282,6 +283,13 @@ fn tls_remedy(error: &str) -> &'static str {
         ("CertificateUnknown", other_certificate),
         ("BadCertificate", other_certificate),
         ("UnknownCA", other_certificate),
+        (
+            "self-signed",
+            "to trust it, name the node's certificate itself with `millstream login --ca FILE` or as MILLSTREAM_ADMIN_CA",
+        ),
+        ("too weak", new_certificate),
+        ("InvalidPurpose", new_certificate),
+        ("NotValidYet", "check the clocks of this machine and of the node"),
         ("not valid for name", "use an address that the node's certificate has"),
         ("expired", new_certificate),
         ("Expired", new_certificate),

@@ -14,16 +14,17 @@ use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-use millstream_broker::security::check_identity;
+use millstream_broker::security::{ExpectedName, Identity, Passwords, TlsError, Trust, certificates};
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
+use tokio_rustls::rustls::ClientConfig;
 use ureq::http::header::AUTHORIZATION;
 use ureq::http::{HeaderValue, Request, Response, Uri};
 use ureq::middleware::{Middleware, MiddlewareNext};
-use ureq::tls::{Certificate, ClientCert, PemItem, RootCerts, TlsConfig, parse_pem};
 use ureq::{Body, SendBody};
 use zeroize::{Zeroize as _, Zeroizing};
 
+use super::connection::tls_config;
 use super::failure::Failure;
 use crate::regular_file;
 
@@ -128,7 +129,7 @@ pub(super) fn url_of(address: &str) -> String {
 
 /// The tokens and the certificate with which a client logs in, and the authorities that it trusts.
 pub(super) struct NodeAccess {
-    pub(super) tls: TlsConfig,
+    pub(super) tls: ClientConfig,
     pub(super) tokens: Tokens,
 }
 
@@ -146,11 +147,15 @@ impl NodeAccess {
         if authorities.is_empty() {
             authorities.extend(stored.values().filter_map(|known| known.authority.as_deref()));
         }
-        let mut tls = TlsConfig::builder().client_cert(client_certificate()?);
-        if !authorities.is_empty() {
-            let roots: Vec<_> = authorities.iter().flat_map(|text| certificates(text.as_bytes())).collect();
-            tls = tls.root_certs(RootCerts::new_with_certs(&roots));
-        }
+        let trust = match authorities.is_empty() {
+            true => Trust::public(webpki_roots::TLS_SERVER_ROOTS),
+            false => {
+                let (texts, place) = (authorities.iter(), "the file of the node's authority");
+                let found = texts.flat_map(|text| certificates(text.as_bytes(), place)).flatten();
+                Trust::new(found.collect(), place).map_err(unusable)?
+            }
+        };
+        let tls = tls_config(trust, ExpectedName::Host, client_certificate()?);
         let given = env::var(TOKEN).ok().filter(|token| !token.trim().is_empty());
         let mut tokens = BTreeMap::new();
         for url in addresses.iter().map(|address| url_of(address)) {
@@ -159,12 +164,12 @@ impl NodeAccess {
                 tokens.insert(url, header("Bearer", token.trim())?);
             }
         }
-        Ok(Self { tls: tls.build(), tokens: Tokens(tokens) })
+        Ok(Self { tls, tokens: Tokens(tokens) })
     }
 
-    /// Returns the access of a client that knows nothing, and trusts public authorities.
+    /// Returns the access of a client that knows nothing, and trusts nobody.
     pub(super) fn none() -> Self {
-        Self { tls: TlsConfig::default(), tokens: Tokens::default() }
+        Self { tls: tls_config(Trust::default(), ExpectedName::Host, None), tokens: Tokens::default() }
     }
 }
 
@@ -206,7 +211,7 @@ pub(super) fn read_authority(path: &Path) -> Result<String, Failure> {
     let failed = |source| Failure::Input { path: path.to_owned(), source };
     let bytes = regular_file::read(path, FILE_BYTES_MAX).map_err(failed)?;
     match String::from_utf8(bytes) {
-        Ok(text) if certificates(text.as_bytes()).next().is_some() => Ok(text),
+        Ok(text) if certificates(text.as_bytes(), "").is_ok() => Ok(text),
         _ => Err(failed(io::Error::other("it has no certificate in PEM (-----BEGIN CERTIFICATE-----)"))),
     }
 }
@@ -217,32 +222,27 @@ pub(super) fn authority_of_environment() -> Result<Option<String>, Failure> {
     path.map(|path| read_authority(Path::new(&path))).transpose()
 }
 
-fn certificates(text: &[u8]) -> impl Iterator<Item = Certificate<'static>> {
-    parse_pem(text).filter_map(|item| match item {
-        Ok(PemItem::Certificate(certificate)) => Some(certificate),
-        _ => None,
-    })
+fn unusable(error: TlsError) -> Failure {
+    Failure::Usage(error.to_string())
 }
 
 /// Reads the client's certificate and its key from the file that `MILLSTREAM_ADMIN_CERT` names.
-fn client_certificate() -> Result<Option<ClientCert>, Failure> {
+fn client_certificate() -> Result<Option<Identity>, Failure> {
     let Some(path) = env::var_os(CERTIFICATE).filter(|path| !path.is_empty()) else { return Ok(None) };
     read_identity(Path::new(&path)).map(Some)
 }
 
-fn read_identity(path: &Path) -> Result<ClientCert, Failure> {
+fn read_identity(path: &Path) -> Result<Identity, Failure> {
     let failed = |source| Failure::Input { path: path.to_owned(), source };
     let text = Zeroizing::new(regular_file::read(path, FILE_BYTES_MAX).map_err(failed)?);
-    // The HTTP client panics if the key is not that of the certificate.
-    check_identity(&text, &format!("{CERTIFICATE}={}", path.display()))
-        .map_err(|error| Failure::Usage(error.to_string()))?;
-    let chain: Vec<_> = certificates(&text).collect();
-    let key = parse_pem(&text).find_map(|item| match item {
-        Ok(PemItem::PrivateKey(key)) => Some(key),
-        _ => None,
-    });
-    let key = key.ok_or_else(|| failed(io::Error::other("it has no private key in PEM")))?;
-    Ok(ClientCert::new_with_certs(&chain, key))
+    let place = format!("{CERTIFICATE}={}", path.display());
+    Identity::from_keystore(&text, Passwords::default(), &place).map_err(|error| match error {
+        TlsError::NoPassword { .. } => Failure::Usage(format!(
+            "{place} is encrypted: decrypt its key with `openssl pkey -in OLD`, or a PKCS #12 file with `openssl pkcs12 \
+             -in OLD -nodes`"
+        )),
+        error => unusable(error),
+    })
 }
 
 #[cfg(test)]

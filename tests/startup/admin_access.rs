@@ -6,11 +6,14 @@ use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use rcgen::{CertificateParams, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
 use tempfile::TempDir;
+use ureq::tls::TlsConfig;
 
 use crate::node::{Ended, Node, PATIENCE, Settings, run_to_end};
 
@@ -221,18 +224,58 @@ fn users_with_odd_names_and_passwords_log_in() {
     assert_eq!(listed(&admin), before - 1);
 }
 
-fn write_certificate(path: &Path) {
+/// Writes a certificate as `openssl req -x509` makes it: self-signed, and marked as an authority.
+fn write_certificate(path: &Path, last_year: i32) {
     let key = KeyPair::generate().unwrap();
-    let certificate =
-        CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap().self_signed(&key).unwrap();
-    fs::write(path, certificate.pem() + &key.serialize_pem()).unwrap();
+    let mut parameters = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
+    parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    parameters.not_after = date_time_ymd(last_year, 1, 1);
+    fs::write(path, parameters.self_signed(&key).unwrap().pem() + &key.serialize_pem()).unwrap();
+}
+
+#[test]
+fn status_and_the_metric_follow_the_certificate_in_use() {
+    let home = TempDir::new().unwrap();
+    let [file, next, trusted] = ["node.pem", "next.pem", "trusted.pem"].map(|name| home.path().join(name));
+    write_certificate(&file, 2200);
+    write_certificate(&next, 2300);
+    fs::write(&trusted, [fs::read(&file).unwrap(), fs::read(&next).unwrap()].concat()).unwrap();
+    let node = secured("SASL_SSL", &[("ssl.keystore.location", file.to_str().unwrap())]);
+    let mut user = User::at(format!("https://{}", node.admin()));
+    user.authority = Some(trusted.display().to_string());
+    user.log_in("admin", "password-of-admin");
+    let wait_for = |text: &str| {
+        let began = Instant::now();
+        while !user.succeeds("cluster status").contains(text) {
+            assert!(began.elapsed() < PATIENCE, "cluster status does not say {text:?}");
+            thread::sleep(Duration::from_millis(200));
+        }
+    };
+    let valid_years = || {
+        let tls = TlsConfig::builder().disable_verification(true).build();
+        let agent: ureq::Agent = ureq::Agent::config_builder().proxy(None).tls_config(tls).build().into();
+        let login = format!("Basic {}", BASE64_STANDARD.encode("admin:password-of-admin"));
+        let request = agent.get(format!("https://{}/metrics", node.admin())).header("Authorization", login);
+        let metrics = request.call().unwrap().body_mut().read_to_string().unwrap();
+        let name = "millstream_certificate_valid_seconds{listener=\"ADMIN\"} ";
+        let seconds: f64 = metrics.lines().find_map(|line| line.strip_prefix(name)).unwrap().parse().unwrap();
+        seconds / (365.25 * 24.0 * 3600.0)
+    };
+    let first = valid_years();
+    write_certificate(&file, 2020);
+    wait_for("has expired on");
+    assert!(user.succeeds("status").contains("the old certificate stays in use on ADMIN"));
+    assert_eq!((valid_years() - first).round(), 0.0);
+    fs::rename(&next, &file).unwrap();
+    wait_for("all is well");
+    assert_eq!((valid_years() - first).round(), 100.0);
 }
 
 #[test]
 fn a_client_of_a_tls_listener_is_told_what_it_lacks() {
     let home = TempDir::new().unwrap();
     let file = home.path().join("node.pem");
-    write_certificate(&file);
+    write_certificate(&file, 2200);
     let file = file.display().to_string();
     let node = secured("SASL_SSL", &[("ssl.keystore.location", &file)]);
     User::at(node.admin().to_string()).fails("status", "https://");

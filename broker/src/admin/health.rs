@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 pub(crate) use self::problems::list;
-use self::problems::problems;
+use self::problems::{problems, warnings};
 use super::UnwritableLogDir;
 use crate::config::{BrokerConfig, DynamicBrokerConfig, TopicConfig};
 use crate::ids::{BrokerId, PartitionIndex, TopicIdPartition, TopicName};
 use crate::metadata::{ClusterLevel, ManagedTopics, MetadataImage, PartitionImage, replication_factor};
 use crate::own_problems::Problem;
-use crate::security::has_authority;
+use crate::security::{brokers_with_authority, has_authority};
 
 /// Most partitions with a problem that are listed. All of them are counted.
 const NAMED_MAX: usize = 100;
@@ -53,6 +53,8 @@ pub struct ClusterHealth {
     needs_token: bool,
     /// The problems, the worst first.
     pub problems: Vec<Problem>,
+    /// Risks that need no action now: the cluster is healthy in spite of them.
+    pub warnings: Vec<Problem>,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -166,6 +168,7 @@ impl ClusterHealth {
             has_chosen_voters: image.chosen_voters().is_some(),
             needs_token: has_authority(image),
             problems: Vec::new(),
+            warnings: Vec::new(),
         };
         let loads = health.look_at_partitions(image, config, managed);
         let members = image.members().map(|member| member.id).chain(image.brokers().map(|broker| broker.id));
@@ -198,6 +201,7 @@ impl ClusterHealth {
             })
             .collect();
         health.problems = problems(&health);
+        health.warnings = warnings(&health, &brokers_with_authority(image));
         health
     }
 

@@ -107,17 +107,29 @@ config_table! {
 
     // Security. Texts are read where a listener uses them, so that a file of Kafka's starts a broker without security.
     ssl_keystore_location: Option<PathBuf>, "ssl.keystore.location" = null, Valid::Any, Served, [],
-        "A PEM file with the certificate and the private key of TLS listeners. It is read again when it changes.";
+        "The keystore with the certificate and the private key of TLS listeners, in PEM, PKCS #12 or JKS. It is read again when it changes.";
+    ssl_keystore_type: String, "ssl.keystore.type" = "JKS", Valid::Any, Served, [],
+        "JKS, PKCS12 or PEM. The broker recognises each of them by the file's content, whatever this key says.";
+    ssl_keystore_password: Option<String>, "ssl.keystore.password" = null, Valid::Any, Served, [],
+        "The password of a keystore in PKCS #12 or JKS.";
+    ssl_key_password: Option<String>, "ssl.key.password" = null, Valid::Any, Served, [],
+        "The password of an encrypted private key, in PEM or in JKS. If unset, it is the keystore's password.";
     ssl_keystore_certificate_chain: Option<String>, "ssl.keystore.certificate.chain" = null, Valid::Any, Served, [],
         "The certificate in PEM, in place of ssl.keystore.location.";
     ssl_keystore_key: Option<String>, "ssl.keystore.key" = null, Valid::Any, Served, [],
         "The private key in PEM, in place of ssl.keystore.location.";
     ssl_truststore_location: Option<PathBuf>, "ssl.truststore.location" = null, Valid::Any, Served, [],
-        "A PEM file with the authorities that sign the certificates of clients and of other brokers. It is read again when it changes.";
+        "The truststore with the authorities that sign the certificates of clients and of other brokers, or with their self-signed certificates, in PEM, PKCS #12 or JKS. It is read again when it changes.";
+    ssl_truststore_type: String, "ssl.truststore.type" = "JKS", Valid::Any, Served, [],
+        "JKS, PKCS12 or PEM. The broker recognises each of them by the file's content, whatever this key says.";
+    ssl_truststore_password: Option<String>, "ssl.truststore.password" = null, Valid::Any, Served, [],
+        "The password of a truststore in PKCS #12 or JKS.";
     ssl_truststore_certificates: Option<String>, "ssl.truststore.certificates" = null, Valid::Any, Served, [],
         "The same authorities in PEM, in place of ssl.truststore.location.";
     ssl_authority_location: Option<PathBuf>, "ssl.authority.location" = null, Valid::Any, Served, [],
-        "A PEM file with the certificate and the private key of the cluster's authority, which only this user may read. A broker that has it signs the certificates of brokers that join with a token. One such broker is enough.";
+        "A PEM file with the certificate and the private key of the cluster's authority, which only this user may read. A broker that has it signs the certificates of brokers that join with a token. Give it to two brokers, so that it is not lost with one.";
+    inter_broker_certificate_names: Vec<String>, "inter.broker.certificate.names" = "millstream-broker", Valid::Any, Served, [],
+        "A trusted certificate is a broker's if it has one of these names: a subject alternative name (DNS name, `*.DOMAIN`, IP address or URI), or `CN=NAME` or `OU=NAME` of its subject. A broker may do everything, so no client's certificate may have such a name.";
     ssl_client_auth: String, "ssl.client.auth" = "none", Valid::Any, Served, [],
         "The certificates that clients of SSL listeners show: none, requested or required. A client's certificate names its principal. SASL_SSL listeners take only a key of their own, such as listener.name.sasl_ssl.ssl.client.auth.";
     ssl_enabled_protocols: Vec<String>, "ssl.enabled.protocols" = "TLSv1.2,TLSv1.3", Valid::Any, Served, [],

@@ -87,7 +87,8 @@ fn default_of(def: &ConfigDef) -> Option<ConfigSynonym> {
 }
 
 /// Keys whose values are secret: they are reported without.
-const SECRET: [&str; 1] = ["ssl.keystore.key"];
+const SECRET: [&str; 4] =
+    ["ssl.key.password", "ssl.keystore.key", "ssl.keystore.password", "ssl.truststore.password"];
 
 /// Returns true if a provider has given the key a text, which may be a secret. Numbers and defaults of topics are none.
 fn is_provided_text(def: &ConfigDef, broker: &BrokerConfig) -> bool {

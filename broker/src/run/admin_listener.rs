@@ -20,7 +20,7 @@ const FIRST_BYTE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The security of the admin listener, which is called ADMIN in `listener.security.protocol.map`.
 pub struct AdminSecurity {
-    listener: Arc<ListenerSecurity>,
+    pub(super) listener: Arc<ListenerSecurity>,
     failed_login_delay: Duration,
 }
 

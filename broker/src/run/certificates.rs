@@ -1,22 +1,20 @@
-//! Watches how long the certificates of the listeners are valid: shows that as a metric, and warns in time.
+//! Watches the certificates that the listeners use: shows how long they are valid as a metric, warns in time, and
+//! reports refused files and expired certificates as problems of the broker.
 
-use std::fs;
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
-use zeroize::Zeroizing;
 
-use crate::blocking::blocking;
+use crate::admin::Problem;
 use crate::broker::Broker;
-use crate::config::{BrokerConfig, INTER_BROKER};
-use crate::security::days_left;
+use crate::security::{CertificateState, WatchedCertificate};
 
-const INTERVAL: Duration = Duration::from_secs(10 * 60);
+const INTERVAL: Duration = Duration::from_secs(1);
 /// The log warns of certificates that expire within this time.
 const WARNING_DAYS: i64 = 30;
 const DAY_SECONDS: i64 = 24 * 60 * 60;
@@ -26,66 +24,111 @@ struct ListenerLabel {
     listener: String,
 }
 
-type Validity = Family<ListenerLabel, Gauge>;
-
-/// Returns the task that watches the certificates until the broker stops.
-pub(super) fn watch(broker: &Arc<Broker>, registry: &mut Registry) -> BoxFuture<'static, ()> {
-    let validity = Validity::default();
-    registry.register_with_unit(
-        "certificate_valid",
-        "Time until the certificate of a listener expires, in whole days",
-        Unit::Seconds,
-        validity.clone(),
-    );
-    Box::pin(report(Arc::clone(broker), validity))
+/// The certificates of all listeners with TLS.
+pub(super) struct Certificates {
+    valid_seconds: Family<ListenerLabel, Gauge>,
+    reported: Mutex<Reported>,
 }
 
-async fn report(broker: Arc<Broker>, validity: Validity) {
-    let mut last_warning = None;
-    loop {
-        let (config, now_ms) = (Arc::clone(&broker.config), broker.clock.wall_ms());
-        let certificates = blocking(move || read(&config, now_ms)).await;
-        for (listener, days) in &certificates {
-            validity.get_or_create(&ListenerLabel { listener: listener.clone() }).set(days * DAY_SECONDS);
+#[derive(Default)]
+struct Reported {
+    listeners: Vec<(String, WatchedCertificate)>,
+    problems: Vec<Problem>,
+    warning: Option<String>,
+}
+
+impl Certificates {
+    pub(super) fn new(registry: &mut Registry) -> Arc<Self> {
+        let valid_seconds = Family::<ListenerLabel, Gauge>::default();
+        registry.register_with_unit(
+            "certificate_valid",
+            "Time until the certificate that a listener uses expires",
+            Unit::Seconds,
+            valid_seconds.clone(),
+        );
+        Arc::new(Self { valid_seconds, reported: Mutex::default() })
+    }
+
+    /// Adds a listener's certificate. `None` stands for a listener without TLS.
+    pub(super) fn add(&self, listener: &str, certificate: Option<WatchedCertificate>) {
+        let mut reported = self.reported.lock().expect("no code panics while it holds this lock");
+        reported.listeners.extend(certificate.map(|certificate| (listener.to_owned(), certificate)));
+    }
+
+    /// Watches the certificates until the broker stops.
+    pub(super) async fn watch(self: Arc<Self>, broker: Arc<Broker>) {
+        while broker.sleep(INTERVAL).await {
+            self.report(&broker);
         }
-        let warning = warning(&certificates);
+    }
+
+    pub(super) fn report(&self, broker: &Broker) {
+        let mut reported = self.reported.lock().expect("no code panics while it holds this lock");
+        let now_ms = broker.clock.wall_ms();
+        let states: Vec<_> =
+            reported.listeners.iter().map(|(name, watched)| (name.clone(), watched.state())).collect();
+        let mut days = Vec::new();
+        for (listener, state) in &states {
+            let seconds = state.validity.not_after.saturating_sub(now_ms / 1000);
+            self.valid_seconds.get_or_create(&ListenerLabel { listener: listener.clone() }).set(seconds);
+            days.push((listener.as_str(), seconds.div_euclid(DAY_SECONDS)));
+        }
+        let warning = warning(&days);
         // The text changes once a day.
-        if let Some(text) = warning.as_ref().filter(|_| warning != last_warning) {
+        if let Some(text) = warning.as_ref().filter(|_| warning != reported.warning) {
             tracing::warn!("{text}");
         }
-        last_warning = warning;
-        if !broker.sleep(INTERVAL).await {
-            return;
+        let problems = problems(&states, now_ms);
+        for Problem { what, remedy } in problems.iter().filter(|problem| !reported.problems.contains(problem))
+        {
+            tracing::error!("{what}: {remedy}");
         }
+        for index in 0..problems.len().max(reported.problems.len()) {
+            broker.problems.set(&format!("certificate {index}"), problems.get(index).cloned());
+        }
+        reported.problems = problems;
+        reported.warning = warning;
     }
 }
 
-/// Returns the names of the listeners with TLS, each with the days until its certificate expires.
-fn read(config: &BrokerConfig, now_ms: i64) -> Vec<(String, i64)> {
-    let clients = config.listeners.iter().map(|listener| listener.name.as_str());
-    let clients = clients.filter(|listener| config.protocol(listener).has_tls());
-    let admin = config.admin_protocol().has_tls().then_some(BrokerConfig::ADMIN_LISTENER);
-    let brokers = config.inter_broker_has_tls().then_some(INTER_BROKER);
-    let days = |listener: &str| {
-        let own = config.of_listener(listener);
-        let inline = own.ssl_keystore_certificate_chain.filter(|_| own.ssl_keystore_key.is_some());
-        // The file has the key, too.
-        let text = match inline {
-            Some(text) => Zeroizing::new(text),
-            None => Zeroizing::new(fs::read_to_string(own.ssl_keystore_location?).ok()?),
-        };
-        days_left(&text, now_ms)
+/// Returns each problem once, with the listeners that have it.
+fn problems(states: &[(String, CertificateState)], now_ms: i64) -> Vec<Problem> {
+    const CORRECT: &str = "correct the file before the broker restarts: it is read again within seconds";
+    const RENEW: &str = "replace the certificate: docs/SECURITY.md says how";
+    let mut found: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+    for (listener, state) in states {
+        let invalid = state.validity.check(now_ms, &state.place).err().map(|error| error.to_string());
+        let reasons = [
+            ("clients and brokers refuse the certificate", invalid, RENEW),
+            ("other brokers may refuse the certificate", state.flaw.clone(), RENEW),
+            (
+                "the changed keystore is refused, and the old certificate stays in use",
+                state.refused_keystore.clone(),
+                CORRECT,
+            ),
+            (
+                "the changed truststore is refused, and the old one stays in use",
+                state.refused_truststore.clone(),
+                CORRECT,
+            ),
+        ];
+        for (effect, reason, remedy) in reasons {
+            if let Some(reason) = reason {
+                found.entry((effect, reason, remedy)).or_default().push(listener);
+            }
+        }
+    }
+    let problem = |((effect, reason, remedy), listeners): ((&str, String, &str), Vec<&str>)| Problem {
+        what: format!("{effect} on {}: {reason}", listeners.join(", ")),
+        remedy: remedy.to_owned(),
     };
-    let listeners = clients.chain(admin).chain(brokers);
-    listeners.filter_map(|listener| Some((listener.to_owned(), days(listener)?))).collect()
+    found.into_iter().map(problem).collect()
 }
 
-fn warning(certificates: &[(String, i64)]) -> Option<String> {
-    let (listeners, days): (Vec<&str>, Vec<i64>) = certificates
-        .iter()
-        .filter(|(_, days)| *days <= WARNING_DAYS)
-        .map(|(listener, days)| (listener.as_str(), *days))
-        .unzip();
+/// `certificates` are the names of listeners, each with the days until its certificate expires.
+fn warning(certificates: &[(&str, i64)]) -> Option<String> {
+    let (listeners, days): (Vec<&str>, Vec<i64>) =
+        certificates.iter().copied().filter(|(_, days)| *days <= WARNING_DAYS).unzip();
     let when = match days.into_iter().min()? {
         ..0 => "has expired".to_owned(),
         days => format!("expires in {days} days"),
@@ -96,34 +139,10 @@ fn warning(certificates: &[(String, i64)]) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::clock::SystemClock;
-    use crate::security::{Authority, CertificateUsage};
-
-    #[test]
-    fn the_certificates_of_all_listeners_are_watched() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("broker.pem");
-        let authority = Authority::create("ours");
-        fs::write(&path, &*authority.issue("broker", &[], CertificateUsage::Broker).unwrap()).unwrap();
-        let config = BrokerConfig::from_flags(&[
-            ("listeners", "SASL_SSL://a:1,PLAINTEXT://a:2"),
-            ("listener.security.protocol.map", "ADMIN:SASL_SSL,INTER_BROKER:SSL"),
-            ("ssl.keystore.location", path.to_str().unwrap()),
-        ]);
-        let found = read(&config.unwrap(), SystemClock::shared().wall_ms());
-        let names: Vec<&str> = found.iter().map(|(name, _)| name.as_str()).collect();
-        assert_eq!(names, ["SASL_SSL", "ADMIN", "INTER_BROKER"]);
-        assert!(found.iter().all(|(_, days)| *days > 700), "{found:?}");
-        assert_eq!(warning(&found), None);
-    }
-
     #[test]
     fn the_warning_names_the_listeners_whose_certificates_expire() {
-        let warning = |days: [i64; 2]| {
-            let certificates = [("ADMIN".to_owned(), days[0]), ("SASL_SSL".to_owned(), days[1])];
-            super::warning(&certificates).unwrap_or_default()
-        };
+        let warning =
+            |days: [i64; 2]| super::warning(&[("ADMIN", days[0]), ("SASL_SSL", days[1])]).unwrap_or_default();
         assert_eq!(warning([31, 31]), "");
         assert!(warning([30, 31]).starts_with("the certificate of ADMIN expires in 30 days"));
         assert!(warning([30, 0]).starts_with("the certificate of ADMIN, SASL_SSL expires in 0 days"));

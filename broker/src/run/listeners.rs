@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use prometheus_client::registry::Registry;
 use tokio::net::{TcpListener, lookup_host};
 
+use super::StartError;
+use super::certificates::Certificates;
 use super::joining::until_confirmed;
-use super::{StartError, certificates, token_keys};
+use super::token_keys;
 use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::clock::SharedClock;
@@ -109,13 +110,16 @@ pub(super) async fn publish(metadata: &Metadata, listeners: &[BoundListener]) ->
 pub(super) fn serve(
     broker: &Arc<Broker>,
     listeners: Vec<BoundListener>,
-    registry: &mut Registry,
+    certificates: &Arc<Certificates>,
 ) -> Vec<BoxFuture<'static, ()>> {
     let all: Vec<_> = listeners.iter().map(|listener| Arc::clone(&listener.security)).collect();
     let limits = ConnectionLimits::new(&broker.config);
-    let mut tasks: Vec<BoxFuture<'static, ()>> =
-        vec![Box::pin(refresh_certificates(Arc::clone(broker), all)), certificates::watch(broker, registry)];
+    let mut tasks: Vec<BoxFuture<'static, ()>> = vec![
+        Box::pin(refresh_certificates(Arc::clone(broker), all)),
+        Box::pin(Arc::clone(certificates).watch(Arc::clone(broker))),
+    ];
     for BoundListener { listener, security, .. } in listeners {
+        certificates.add(&security.name, security.certificate());
         let (clients, limits) = (Arc::clone(broker), limits.clone());
         tasks.push(Box::pin(token_keys::refresh(Arc::clone(broker), Arc::clone(&security))));
         let stopping = broker.stopping.clone();

@@ -28,7 +28,7 @@ use crate::peer::{
     listen, unknown_request,
 };
 use crate::replication::Replicate;
-use crate::security::{InviteError, PeerAcceptor, PeerTls, invite};
+use crate::security::{InviteError, PeerAcceptor, PeerTls, WatchedCertificate, invite};
 use crate::server::frame_limits;
 use crate::transaction_peers::is_transaction_request;
 
@@ -53,6 +53,8 @@ pub(super) struct Peers {
     tasks: TaskTracker,
     stop: CancellationToken,
     pub(super) without_queries: BrokersWithoutQueries,
+    /// `None` if brokers connect without TLS.
+    pub(super) certificate: Option<WatchedCertificate>,
 }
 
 impl Peers {
@@ -64,6 +66,7 @@ impl Peers {
         clock: &SharedClock,
     ) -> Self {
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
+        let certificate = tls.as_ref().map(|tls| tls.certificate());
         let acceptor: Arc<dyn Accept> = match tls {
             Some(tls) => {
                 tasks.spawn(refresh_certificates(Arc::clone(&tls), stop.clone()));
@@ -73,7 +76,7 @@ impl Peers {
         };
         let service = Arc::new(PeerService { metadata, broker: OnceLock::new() });
         tasks.spawn(listen(listener, acceptor, Arc::clone(&service), stop.clone()));
-        Self { service, tasks, stop, without_queries: BrokersWithoutQueries::default() }
+        Self { service, tasks, stop, without_queries: BrokersWithoutQueries::default(), certificate }
     }
 
     /// Called when the broker runs. From then on, others can replicate from it, and send it the requests of clients.

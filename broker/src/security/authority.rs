@@ -21,7 +21,7 @@ use zeroize::Zeroizing;
 
 use crate::clock::SystemClock;
 
-/// The DNS name in the certificate of every broker. Brokers require it of each other, whatever their addresses are.
+/// The DNS name in each certificate that is signed for a broker, and the default of `inter.broker.certificate.names`.
 pub const BROKER_NAME: &str = "millstream-broker";
 const AUTHORITY_DAYS: u32 = 10 * 365;
 const CERTIFICATE_DAYS: u32 = 2 * 365;
@@ -52,7 +52,7 @@ pub enum AuthorityError {
     NoCertificate,
     #[error(
         "there is no private key in PKCS #8 (-----BEGIN PRIVATE KEY-----): convert another one with `openssl pkcs8 \
-         -topk8 -nocrypt -in OLD -out new.pem`"
+         -topk8 -nocrypt -in OLD -out new.pem`. The key must be RSA, P-256, P-384 or Ed25519"
     )]
     NoKey,
     #[error("the key does not belong to the certificate")]
@@ -212,7 +212,7 @@ pub(super) fn new_key() -> Result<Zeroizing<KeyPair>, rcgen::Error> {
 }
 
 /// Writes DER in PEM.
-pub(super) fn pem(label: &str, der: &[u8]) -> String {
+pub fn pem(label: &str, der: &[u8]) -> String {
     let body = Zeroizing::new(BASE64.encode(der));
     let (begin, end) = (format!("-----BEGIN {label}-----\n"), format!("-----END {label}-----\n"));
     // The text must not grow, because that would leave a copy of a key in memory.

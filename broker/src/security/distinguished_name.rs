@@ -26,7 +26,11 @@ const NAMES: [(&[u8], &str); 9] = [
 ];
 
 /// Converts a name in DER to text, with its last part first. Returns `None` if the name is malformed.
-pub(super) fn to_text(mut name: &[u8]) -> Option<String> {
+pub(super) fn of_sequence(mut name: &[u8]) -> Option<String> {
+    to_text(element(&mut name, SEQUENCE)?)
+}
+
+fn to_text(mut name: &[u8]) -> Option<String> {
     let mut parts = Vec::new();
     while !name.is_empty() {
         let mut attributes = element(&mut name, SET)?;

@@ -13,6 +13,7 @@ use zeroize::Zeroizing;
 
 use super::authority::{Authority, AuthorityError};
 use super::join_token::{JoinToken, Secret, hash_of};
+use super::keystore::without_mark;
 use super::tls::{self, TlsError};
 use crate::blocking::blocking;
 use crate::config::{BrokerConfig, INTER_BROKER};
@@ -86,7 +87,7 @@ fn read_authority(config: &BrokerConfig) -> Result<Option<Authority>, TlsError> 
         return Err(TlsError::OpenAuthority { path });
     }
     let text = Zeroizing::new(tls::read(&path)?);
-    let authority = match std::str::from_utf8(&text) {
+    let authority = match std::str::from_utf8(without_mark(&text)) {
         Ok(text) => Authority::from_pem(text),
         Err(_) => Err(AuthorityError::NoCertificate),
     };
@@ -104,6 +105,12 @@ pub(crate) fn own_authority(config: &BrokerConfig) -> Result<Option<[u8; 32]>, T
 /// True if a broker of the cluster can sign certificates. Then new brokers need a token.
 pub(crate) fn has_authority(image: &MetadataImage) -> bool {
     image.documents(AUTHORITY).next().is_some()
+}
+
+/// Returns the members of the cluster that have the authority's key.
+pub(crate) fn brokers_with_authority(image: &MetadataImage) -> Vec<BrokerId> {
+    let ids = image.documents(AUTHORITY).filter_map(|(id, _)| id.parse().ok().map(BrokerId));
+    ids.filter(|id| image.member(*id).is_some()).collect()
 }
 
 /// Tells the other brokers that this one can sign certificates, or that it no longer can.

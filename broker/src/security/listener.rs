@@ -10,14 +10,16 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::rustls::pki_types::CertificateDer;
-use webpki::EndEntityCert;
+use x509_parser::parse_x509_certificate;
 
 use super::authentication::Authentication;
 use super::distinguished_name;
 use super::principal_rules::{InvalidRules, PrincipalRules};
+use super::reloaded::WatchedCertificate;
 use super::session::Session;
 use super::tls::{ListenerTls, TlsError};
 use super::token_keys::{KeysError, TokenKeys};
+use super::trust::explained;
 use crate::clock::SharedClock;
 use crate::config::{BrokerConfig, Listener, SaslMechanism, SecurityProtocol};
 use crate::ids::Principal;
@@ -244,7 +246,7 @@ impl ListenerSecurity {
                 _ if first[0] != TLS_HANDSHAKE => return Err(Unsecured::Plaintext),
                 _ => {}
             }
-            tls.acceptor().accept(stream).await.map_err(Unsecured::Handshake)
+            tls.acceptor().accept(stream).await.map_err(|error| Unsecured::Handshake(explained(error)))
         };
         let stream = timeout(HANDSHAKE_TIME_MAX, handshake).await.map_err(|_| Unsecured::Late)??;
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
@@ -264,8 +266,9 @@ impl ListenerSecurity {
 
     /// Returns the principal that a certificate names. The handshake has verified the certificate.
     fn principal(&self, certificate: &CertificateDer<'_>) -> Result<Principal, Unsecured> {
-        let certificate = EndEntityCert::try_from(certificate).map_err(|_| Unsecured::Subject)?;
-        let subject = distinguished_name::to_text(certificate.subject()).ok_or(Unsecured::Subject)?;
+        let (_, certificate) = parse_x509_certificate(certificate).map_err(|_| Unsecured::Subject)?;
+        let subject =
+            distinguished_name::of_sequence(certificate.subject().as_raw()).ok_or(Unsecured::Subject)?;
         match self.rules.apply(&subject) {
             Some(name) => Ok(Principal::user(&name)),
             None => Err(Unsecured::NoRule(subject)),
@@ -277,6 +280,11 @@ impl ListenerSecurity {
         if let Some(tls) = &self.tls {
             tls.refresh();
         }
+    }
+
+    /// Returns `None` if the listener has no TLS.
+    pub(crate) fn certificate(&self) -> Option<WatchedCertificate> {
+        self.tls.as_ref().map(ListenerTls::certificate)
     }
 
     /// Returns the place of the keys that check tokens, or `None` if this listener accepts no tokens.

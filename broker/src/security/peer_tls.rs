@@ -1,6 +1,6 @@
-//! TLS between brokers. Both sides show a certificate. It must be a broker's: signed by an authority of
-//! `ssl.truststore.location`, for the name [`BROKER_NAME`]. So a client's certificate of the same authority does not
-//! open the inter-broker listener.
+//! TLS between brokers. Both sides show a certificate. It must be a broker's: trusted by `ssl.truststore.location`, and
+//! with a name of `inter.broker.certificate.names`. So a client's certificate of the same authority does not open the
+//! inter-broker listener.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -12,24 +12,22 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
-use tokio_rustls::rustls::client::danger::HandshakeSignatureValid;
-use tokio_rustls::rustls::client::{Resumption, verify_server_name};
+use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::crypto::ring;
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use tokio_rustls::rustls::server::{
-    Acceptor, NoClientAuth, NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier,
-};
-use tokio_rustls::rustls::{
-    self, ClientConfig, DigitallySignedStruct, DistinguishedName, ServerConfig, SignatureScheme,
-};
+use tokio_rustls::rustls::pki_types::{ServerName, UnixTime};
+use tokio_rustls::rustls::server::danger::ClientCertVerifier;
+use tokio_rustls::rustls::server::{Acceptor, NoClientAuth, NoServerSessionStorage, ResolvesServerCert};
+use tokio_rustls::rustls::{self, CertificateError, ClientConfig, ServerConfig};
 use tokio_rustls::server::TlsStream;
 use tokio_rustls::{LazyConfigAcceptor, StartHandshake, TlsConnector};
 
 use super::authority::{BROKER_NAME, pem};
+use super::identity::Identity;
 use super::listener::{HANDSHAKE_TIME_MAX, ListenerError, TLS_HANDSHAKE};
-use super::reloaded::Reloaded;
+use super::reloaded::{Reloaded, TlsSettings, WatchedCertificate};
 use super::tls::{self, TlsError};
+use super::trust::{Role, Trust, explained, refusal_text};
+use super::verifier::{ExpectedName, Verifier, is_broker};
 use crate::config::{BrokerConfig, INTER_BROKER};
 use crate::peer::{BoxedStream, Connect, Incoming, connect_tcp};
 use crate::refusals::Refusal;
@@ -90,7 +88,7 @@ impl PeerTls {
         if !config.inter_broker_has_tls() {
             return Ok(None);
         }
-        let configs = Reloaded::open(config.of_listener(INTER_BROKER), Configs::read);
+        let configs = Reloaded::open(config.of_listener(INTER_BROKER));
         let configs =
             configs.map_err(|source| ListenerError::Tls { listener: INTER_BROKER.to_owned(), source })?;
         let is_migrating = config.inter_broker_ssl_migration_enable;
@@ -102,10 +100,14 @@ impl PeerTls {
         self.configs.refresh();
     }
 
+    pub(crate) fn certificate(&self) -> WatchedCertificate {
+        self.configs.watched.clone()
+    }
+
     /// Makes the handshake with a client of the inter-broker listener. The text of an error is a detail for the log.
     pub(super) async fn accept(&self, stream: TcpStream, from: IpAddr) -> Result<Opened, (Refusal, String)> {
         match timeout(HANDSHAKE_TIME_MAX, self.handshake(stream, from)).await {
-            Ok(opened) => opened.map_err(|error| (Refusal::TlsHandshake, error.to_string())),
+            Ok(opened) => opened.map_err(|error| (Refusal::TlsHandshake, explained(error).to_string())),
             Err(_) => Err((Refusal::TlsHandshake, format!("it took longer than {HANDSHAKE_TIME_MAX:?}"))),
         }
     }
@@ -160,7 +162,7 @@ impl PeerTls {
         let kind = error.kind();
         let source = error.get_ref().and_then(|source| source.downcast_ref::<rustls::Error>());
         let error = match source {
-            Some(rustls::Error::InvalidCertificate(_)) => ConnectError::Certificate(error),
+            Some(rustls::Error::InvalidCertificate(_)) => ConnectError::Certificate(explained(error)),
             Some(_) => ConnectError::Handshake(error),
             None => ConnectError::Closed(error),
         };
@@ -202,101 +204,73 @@ impl Connect for PeerTls {
     }
 }
 
-impl Configs {
-    fn read(config: &BrokerConfig) -> Result<Self, TlsError> {
-        let (chain, key, place) = tls::identity(config)?;
-        if !is_broker(&chain[0]) {
-            return Err(TlsError::NoBroker { place });
-        }
-        let (authorities, trusted) = tls::authorities(config)?.ok_or(TlsError::NoPeerTrust)?;
-        let roots = Arc::new(tls::roots(&authorities, &trusted)?);
-        let (provider, versions) = (Arc::new(ring::default_provider()), tls::versions(config)?);
-        let rejected = |source| TlsError::Rejected { place: place.clone(), source };
+impl TlsSettings for Configs {
+    fn needs_trust(_config: &BrokerConfig) -> bool {
+        true
+    }
 
-        let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
+    fn make(
+        config: &BrokerConfig,
+        identity: &Identity,
+        trust: Option<&Arc<Trust>>,
+    ) -> Result<Self, TlsError> {
+        let (chain, names) = (identity.chain(), &config.inter_broker_certificate_names);
+        if !is_broker(&chain[0], names) {
+            return Err(TlsError::NoBroker { place: identity.place.clone(), names: names.join(" or ") });
+        }
+        let trust = trust.ok_or(TlsError::NoPeerTrust)?;
+        let verifier = Arc::new(Verifier::new(Arc::clone(trust), ExpectedName::Broker(names.clone())));
+        let (provider, versions) = (Arc::new(ring::default_provider()), tls::versions(config)?);
+
+        let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&versions)
             .map_err(tls::invalid_versions)?
-            .with_root_certificates(Arc::clone(&roots))
-            .with_client_auth_cert(chain.clone(), key.clone_key());
-        let mut client = client.map_err(rejected)?;
+            .dangerous()
+            .with_custom_certificate_verifier(verifier.clone())
+            .with_client_cert_resolver(identity.resolver());
         client.resumption = Resumption::disabled();
 
-        let server = |verifier: Arc<dyn ClientCertVerifier>, chain| {
-            let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
+        let server = |verifier: Arc<dyn ClientCertVerifier>, shown: Arc<dyn ResolvesServerCert>| {
+            let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
                 .with_protocol_versions(&versions)
                 .map_err(tls::invalid_versions)?
                 .with_client_cert_verifier(verifier)
-                .with_single_cert(chain, key.clone_key());
-            let mut server = server.map_err(rejected)?;
+                .with_cert_resolver(shown);
             // A resumed session would not check the client's certificate again.
             server.session_storage = Arc::new(NoServerSessionStorage {});
             server.send_tls13_tickets = 0;
             Ok::<_, TlsError>(server)
         };
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider)).build();
-        let verifier = verifier.map_err(|source| TlsError::Trust { place: trusted, source })?;
-        let others = authorities.iter().filter(|authority| !chain.contains(authority));
-        let shown = chain.iter().chain(others.take(SHOWN_AUTHORITIES_MAX)).cloned().collect();
+        let others = trust.certificates.iter().filter(|authority| !chain.contains(authority));
+        let shown = identity.resolver_with(others.take(SHOWN_AUTHORITIES_MAX).cloned());
         let mut joining = server(Arc::new(NoClientAuth), shown)?;
         joining.alpn_protocols = vec![JOIN_PROTOCOL.to_vec()];
         Ok(Self {
             client: Arc::new(client),
-            server: Arc::new(server(Arc::new(BrokerVerifier(verifier)), chain.clone())?),
+            server: Arc::new(server(verifier, identity.resolver())?),
             joining: Arc::new(joining),
-            authorities: authorities.iter().map(|authority| pem("CERTIFICATE", authority)).collect(),
+            authorities: trust.certificates.iter().map(|authority| pem("CERTIFICATE", authority)).collect(),
         })
     }
-}
 
-/// Verifies that a client is a broker.
-#[derive(Debug)]
-struct BrokerVerifier(Arc<dyn ClientCertVerifier>);
-
-impl ClientCertVerifier for BrokerVerifier {
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.0.root_hint_subjects()
-    }
-
-    fn verify_client_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<ClientCertVerified, rustls::Error> {
-        let verified = self.0.verify_client_cert(end_entity, intermediates, now)?;
-        verify_server_name(&ParsedCertificate::try_from(end_entity)?, &broker_name())?;
-        Ok(verified)
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.0.verify_tls12_signature(message, certificate, signed)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.0.verify_tls13_signature(message, certificate, signed)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_verify_schemes()
+    /// Other brokers have the same truststore, as a rule.
+    fn check(identity: &Identity, trust: Option<&Arc<Trust>>) -> Result<(), TlsError> {
+        let (chain, trust) = (identity.chain(), trust.ok_or(TlsError::NoPeerTrust)?);
+        // The dates are checked elsewhere.
+        let time = UnixTime::since_unix_epoch(Duration::from_secs(
+            identity.validity.not_before.max(0).unsigned_abs(),
+        ));
+        let verify = |role| match trust.verify(&chain[0], &chain[1..], role, time) {
+            Ok(()) | Err(CertificateError::NotValidYet | CertificateError::Expired) => Ok(()),
+            Err(refusal) => {
+                Err(TlsError::Untrusted { place: identity.place.clone(), reason: refusal_text(&refusal) })
+            }
+        };
+        [Role::Server, Role::Client].into_iter().try_for_each(verify)
     }
 }
 
-/// Returns the name that every broker has, whatever its address.
+/// Returns the name by which brokers address each other in a handshake, whatever their addresses are.
 pub(super) fn broker_name() -> ServerName<'static> {
     ServerName::try_from(BROKER_NAME).expect("it is a DNS name")
-}
-
-fn is_broker(certificate: &CertificateDer<'_>) -> bool {
-    let parsed = ParsedCertificate::try_from(certificate);
-    parsed.is_ok_and(|certificate| verify_server_name(&certificate, &broker_name()).is_ok())
 }

@@ -59,6 +59,10 @@ fn print(health: &Value, output: &mut Output) -> Result<(), Failure> {
         let next = level.remedy().map(|remedy| format!("; for level {}, {remedy}", level.supported));
         output.line(format_args!("\ncluster level {}{}", level.current, next.unwrap_or_default()))?;
     }
+    for warning in list(&health["warnings"]) {
+        let text = |key: &str| warning[key].as_str().unwrap_or_default();
+        output.line(format_args!("\nwarning: {}\n  -> {}", text("what"), text("remedy")))?;
+    }
     let lacking = [
         ("without_leader", "without a leader"),
         ("under_min_in_sync", "with fewer replicas in sync than min.insync.replicas"),

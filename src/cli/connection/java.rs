@@ -3,6 +3,10 @@
 use std::path::Path;
 
 use millstream_broker::config::{JaasConfig, Property, parse_jaas};
+use millstream_broker::security::authority::pem;
+use millstream_broker::security::{Passwords, StoreFormat, in_lines, read_keystore, read_truststore};
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use zeroize::Zeroizing;
 
 use super::file::Mistake;
 use crate::regular_file;
@@ -43,7 +47,8 @@ const SHARED: [&str; 16] = [
     "ssl.keystore.password",
 ];
 
-const PEM_LINE_CHARACTERS: usize = 64;
+/// Larger files are no keystores.
+const FILE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Returns true if only files for Java programs have this setting.
 pub(super) fn is_java_only(name: &str) -> bool {
@@ -52,18 +57,23 @@ pub(super) fn is_java_only(name: &str) -> bool {
 
 pub(super) fn translate(properties: Vec<Property>) -> Result<Vec<Property>, Mistake> {
     let (mut translated, mut shared) = (Vec::new(), Vec::new());
-    for property in properties {
-        let Property { key, value, line } = &property;
+    let last =
+        |key: &str| properties.iter().rfind(|property| property.key == key).map(|found| found.value.as_str());
+    let passwords = Passwords { store: last("ssl.keystore.password"), key: last("ssl.key.password") };
+    for property in &properties {
+        let Property { key, value, line } = property;
         let mistake = |reason: String| Mistake { line: *line, reason: format!("{key}: {reason}") };
         let found = match key.as_str() {
             "sasl.jaas.config" => login(value).map_err(mistake)?,
-            "ssl.truststore.location" => authorities(value).map_err(mistake)?,
+            "ssl.truststore.location" => {
+                authorities(value, last("ssl.truststore.password")).map_err(mistake)?
+            }
             "ssl.truststore.certificates" => vec![("ssl.ca.pem", in_lines(value))],
-            "ssl.keystore.location" => identity(value).map_err(mistake)?,
+            "ssl.keystore.location" => identity(value, passwords).map_err(mistake)?,
             "ssl.keystore.certificate.chain" => vec![("ssl.certificate.pem", in_lines(value))],
             "ssl.keystore.key" => vec![("ssl.key.pem", in_lines(value))],
             key if SHARED.contains(&key) => {
-                shared.push(property);
+                shared.push(Property { key: key.to_owned(), value: value.clone(), line: *line });
                 continue;
             }
             _ => continue,
@@ -100,69 +110,45 @@ fn login(value: &str) -> Result<Translation, String> {
     Ok(settings)
 }
 
-/// Translates the file of the certificates that the client trusts.
-fn authorities(path: &str) -> Result<Translation, String> {
-    match format_of(path)? {
-        Format::Pem => Ok(vec![("ssl.ca.location", path.to_owned())]),
-        Format::Pkcs12 | Format::JavaKeystore => Err(format!(
-            "librdkafka can't read this truststore: `keytool -list -rfc -keystore {path} > ca.pem` writes its \
-             certificates to a file that Java reads, too, with ssl.truststore.type=PEM"
-        )),
+/// Translates the file of the certificates that the client trusts. librdkafka reads them only in PEM.
+fn authorities(path: &str, password: Option<&str>) -> Result<Translation, String> {
+    let file = read(path)?;
+    if StoreFormat::of(&file) == StoreFormat::Pem {
+        return Ok(vec![("ssl.ca.location", path.to_owned())]);
     }
+    let trusted = read_truststore(&file, password, path).map_err(|error| error.to_string())?;
+    Ok(vec![("ssl.ca.pem", in_pem(&trusted))])
 }
 
 /// Translates the file of the client's own certificate and key.
-fn identity(path: &str) -> Result<Translation, String> {
-    let path = path.to_owned();
-    match format_of(&path)? {
-        Format::Pem => Ok(vec![("ssl.certificate.location", path.clone()), ("ssl.key.location", path)]),
-        Format::Pkcs12 => Ok(vec![("ssl.keystore.location", path)]),
-        Format::JavaKeystore => Err(format!(
-            "librdkafka can't read this keystore: `keytool -importkeystore -srckeystore {path} -destkeystore \
-             client.p12 -deststoretype PKCS12` converts it to one that Java reads, too"
-        )),
+fn identity(path: &str, passwords: Passwords<'_>) -> Result<Translation, String> {
+    let file = read(path)?;
+    if StoreFormat::of(&file) == StoreFormat::Pem {
+        return Ok(vec![
+            ("ssl.certificate.location", path.to_owned()),
+            ("ssl.key.location", path.to_owned()),
+        ]);
     }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum Format {
-    Pem,
-    Pkcs12,
-    JavaKeystore,
-}
-
-/// Detects the format from the first bytes, because Java opens a PKCS #12 file whatever `ssl.keystore.type` says.
-fn format_of(path: &str) -> Result<Format, String> {
-    let start =
-        regular_file::read(Path::new(path), 4).map_err(|error| format!("can't read {path}: {error}"))?;
-    Ok(match start.as_slice() {
-        // JKS and JCEKS.
-        [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => Format::JavaKeystore,
-        // A DER sequence. PEM is text.
-        [0x30, 0x80..=0x84, ..] => Format::Pkcs12,
-        _ => Format::Pem,
-    })
-}
-
-/// Breaks PEM text into lines. Java also accepts it in a single line, but OpenSSL does not.
-fn in_lines(pem: &str) -> String {
-    if pem.trim().contains('\n') {
-        return format!("{}\n", pem.trim());
-    }
-    let mut lines = String::new();
-    for block in pem.split("-----BEGIN ").skip(1) {
-        let (label, rest) = block.split_once("-----").unwrap_or((block, ""));
-        let body = rest.split("-----END ").next().unwrap_or_default();
-        lines.push_str(&format!("-----BEGIN {label}-----"));
-        for (index, character) in body.chars().filter(|character| !character.is_whitespace()).enumerate() {
-            if index.is_multiple_of(PEM_LINE_CHARACTERS) {
-                lines.push('\n');
-            }
-            lines.push(character);
+    match read_keystore(&file, passwords, path) {
+        Ok((chain, key)) => Ok(vec![
+            ("ssl.certificate.pem", in_pem(&chain)),
+            ("ssl.key.pem", pem("PRIVATE KEY", key.secret_der())),
+        ]),
+        // librdkafka reads this format, too, and may get the password from the command line.
+        Err(_) if StoreFormat::of(&file) == StoreFormat::Pkcs12 => {
+            Ok(vec![("ssl.keystore.location", path.to_owned())])
         }
-        lines.push_str(&format!("\n-----END {label}-----\n"));
+        Err(error) => Err(error.to_string()),
     }
-    lines
+}
+
+fn read(path: &str) -> Result<Zeroizing<Vec<u8>>, String> {
+    let file = regular_file::read(Path::new(path), FILE_BYTES_MAX);
+    file.map(Zeroizing::new).map_err(|error| format!("can't read {path}: {error}"))
+}
+
+fn in_pem(certificates: &[CertificateDer<'_>]) -> String {
+    certificates.iter().map(|certificate| pem("CERTIFICATE", certificate)).collect()
 }
 
 #[cfg(test)]
@@ -189,22 +175,6 @@ mod tests {
     }
 
     #[test]
-    fn files_are_told_apart_by_their_beginning() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("store");
-        let path = path.to_str().unwrap();
-        let format = |bytes: &[u8]| {
-            std::fs::write(path, bytes).unwrap();
-            format_of(path).unwrap()
-        };
-        assert_eq!(format(b"\xfe\xed\xfe\xed\0\0\0\x02"), Format::JavaKeystore);
-        assert_eq!(format(b"\x30\x82\x0a\x2e"), Format::Pkcs12);
-        assert_eq!(format(b"-----BEGIN CERTIFICATE-----"), Format::Pem);
-        assert_eq!(format(b"0 is also text"), Format::Pem);
-        assert_eq!(format(b""), Format::Pem);
-    }
-
-    #[test]
     fn what_can_not_be_translated_says_what_helps() {
         let dir = tempfile::tempdir().unwrap();
         let store = dir.path().join("store.jks");
@@ -215,8 +185,8 @@ mod tests {
             translate(vec![property]).unwrap_err().to_string()
         };
         let cases = [
-            (refused("ssl.truststore.location", store), "keytool -list -rfc -keystore"),
-            (refused("ssl.keystore.location", store), "-deststoretype PKCS12"),
+            (refused("ssl.truststore.location", store), "is cut off"),
+            (refused("ssl.keystore.location", store), "is cut off"),
             (refused("ssl.keystore.location", "/no/such.pem"), "can't read /no/such.pem"),
             (
                 refused("sasl.jaas.config", "a.Krb5LoginModule required;"),

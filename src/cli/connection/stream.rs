@@ -6,6 +6,7 @@ use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_broker::security::refusal_text;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{self, ClientConfig, ClientConnection, StreamOwned};
 
@@ -85,7 +86,7 @@ fn encrypt(
 fn handshake_error(error: &io::Error) -> OpenError {
     match error.get_ref().and_then(|source| source.downcast_ref::<rustls::Error>()) {
         Some(rustls::Error::InvalidCertificate(reason)) => {
-            OpenError::Problem(Problem::InvalidCertificate(reason.to_string()))
+            OpenError::Problem(Problem::InvalidCertificate(refusal_text(reason)))
         }
         Some(other) => OpenError::Problem(Problem::Handshake(other.to_string())),
         None => OpenError::NoAnswer,
@@ -122,7 +123,7 @@ mod tests {
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()
-            .with_single_cert(certificates(text, place).unwrap(), private_key(text, place).unwrap())
+            .with_single_cert(certificates(text, place).unwrap(), private_key(text, None, place).unwrap())
             .unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();

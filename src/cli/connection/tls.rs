@@ -1,18 +1,14 @@
-//! TLS for connections that do not go through librdkafka. They take the same settings, but read only files in PEM.
+//! TLS for connections that do not go through librdkafka. They take the same settings.
 
 use std::env;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use millstream_broker::security::{TlsError, certificates, private_key};
-use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use tokio_rustls::rustls::client::verify_server_cert_signed_by_trust_anchor;
-use tokio_rustls::rustls::crypto::{
-    WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature,
+use millstream_broker::security::{
+    ExpectedName, Identity, Passwords, TlsError, Trust, Verifier, certificates, private_key,
 };
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use tokio_rustls::rustls::server::ParsedCertificate;
-use tokio_rustls::rustls::{self, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use tokio_rustls::rustls::ClientConfig;
+use tokio_rustls::rustls::crypto::ring;
 use zeroize::Zeroizing;
 
 use super::settings::ClientSettings;
@@ -36,40 +32,37 @@ const FILE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// A text in PEM, and the name of its place for errors.
 type Pem = (Zeroizing<Vec<u8>>, String);
 
-/// A certificate, with those of the authorities between it and the root, and its key.
-type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
-
 /// Returns the TLS configuration that the user's settings ask for.
 pub(super) fn client_config(settings: &ClientSettings) -> Result<ClientConfig, Failure> {
     check_supported(settings)?;
-    let provider = ring::default_provider();
-    let algorithms = provider.signature_verification_algorithms;
-    let roots = authorities(settings)?;
-    let builder = ClientConfig::builder_with_provider(Arc::new(provider));
-    let builder = builder.with_safe_default_protocol_versions().expect("ring has ciphers for every version");
     let algorithm = settings.get("ssl.endpoint.identification.algorithm");
-    let builder = match algorithm.is_some_and(|name| name.trim().eq_ignore_ascii_case("none")) {
-        true => {
-            let verifier = Arc::new(AnyHostVerifier { roots, algorithms });
-            builder.dangerous().with_custom_certificate_verifier(verifier)
-        }
-        false => builder.with_root_certificates(roots),
+    let name = match algorithm.is_some_and(|name| name.trim().eq_ignore_ascii_case("none")) {
+        true => ExpectedName::Any,
+        false => ExpectedName::Host,
     };
-    match identity(settings)? {
-        Some((chain, key)) => builder
-            .with_client_auth_cert(chain, key)
-            .map_err(|error| Failure::Usage(format!("the client's certificate can't be used: {error}"))),
-        None => Ok(builder.with_no_client_auth()),
+    Ok(config_of(authorities(settings)?, name, identity(settings)?))
+}
+
+/// Returns the TLS configuration of a client, which shows `identity` if the server asks for a certificate.
+pub(in crate::cli) fn config_of(
+    trust: Trust,
+    name: ExpectedName,
+    identity: Option<Identity>,
+) -> ClientConfig {
+    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let builder = builder.with_safe_default_protocol_versions().expect("ring has ciphers for every version");
+    let builder =
+        builder.dangerous().with_custom_certificate_verifier(Arc::new(Verifier::new(Arc::new(trust), name)));
+    match identity {
+        Some(identity) => builder.with_client_cert_resolver(identity.resolver()),
+        None => builder.with_no_client_auth(),
     }
 }
 
 /// Refuses settings that have no effect here. Without them, the connection would be less secure or fail.
 fn check_supported(settings: &ClientSettings) -> Result<(), Failure> {
     let is_false = |value: &str| ["false", "f", "0"].iter().any(|word| value.eq_ignore_ascii_case(word));
-    let reason = if settings.get("ssl.keystore.location").is_some() {
-        "reads no PKCS #12 file (ssl.keystore.location): convert it with `openssl pkcs12 -in OLD -out client.pem \
-         -nodes`, and name client.pem with ssl.certificate.location and ssl.key.location"
-    } else if settings.get("enable.ssl.certificate.verification").is_some_and(is_false) {
+    let reason = if settings.get("enable.ssl.certificate.verification").is_some_and(is_false) {
         "always verifies certificates: name the authority that signed them with ssl.ca.location, and leave out \
          enable.ssl.certificate.verification"
     } else if settings.get("ssl.crl.location").is_some() {
@@ -81,19 +74,14 @@ fn check_supported(settings: &ClientSettings) -> Result<(), Failure> {
 }
 
 /// Returns the authorities that the client trusts: those of the settings, or else the public ones.
-fn authorities(settings: &ClientSettings) -> Result<RootCertStore, Failure> {
+fn authorities(settings: &ClientSettings) -> Result<Trust, Failure> {
     let is_public = settings.get("ssl.ca.pem").is_none() && settings.get("ssl.ca.location") == Some(PROBE);
     let named = if is_public { None } else { pem(settings, "ssl.ca.pem", "ssl.ca.location")? };
     let (text, place) = match named {
         Some(pem) => pem,
         None => read(&system_authorities()?)?,
     };
-    let mut roots = RootCertStore::empty();
-    let (usable, _) = roots.add_parsable_certificates(certificates(&text, &place).map_err(unusable)?);
-    match usable {
-        0 => Err(Failure::Usage(format!("{place} has no certificate of an authority"))),
-        _ => Ok(roots),
-    }
+    certificates(&text, &place).and_then(|found| Trust::new(found, &place)).map_err(unusable)
 }
 
 fn system_authorities() -> Result<PathBuf, Failure> {
@@ -109,12 +97,19 @@ fn system_authorities() -> Result<PathBuf, Failure> {
 
 /// Returns the client's own certificate, if it has one.
 fn identity(settings: &ClientSettings) -> Result<Option<Identity>, Failure> {
+    let passwords =
+        Passwords { store: settings.get("ssl.keystore.password"), key: settings.get("ssl.key.password") };
+    if let Some(path) = settings.get("ssl.keystore.location") {
+        let (file, place) = read(Path::new(path))?;
+        return Identity::from_keystore(&file, passwords, &place).map(Some).map_err(unusable);
+    }
     let certificate = pem(settings, "ssl.certificate.pem", "ssl.certificate.location")?;
     match (certificate, pem(settings, "ssl.key.pem", "ssl.key.location")?) {
         (None, None) => Ok(None),
         (Some((chain, place)), Some((key, place_of_key))) => {
             let chain = certificates(&chain, &place).map_err(unusable)?;
-            Ok(Some((chain, private_key(&key, &place_of_key).map_err(unusable)?)))
+            let key = private_key(&key, passwords.key, &place_of_key).map_err(unusable)?;
+            Identity::new(chain, key, &place_of_key).map(Some).map_err(unusable)
         }
         _ => {
             let reason =
@@ -142,51 +137,6 @@ fn unusable(error: TlsError) -> Failure {
     Failure::Usage(error.to_string())
 }
 
-/// Trusts each server whose certificate an authority has signed, whatever its host name is.
-#[derive(Debug)]
-struct AnyHostVerifier {
-    roots: RootCertStore,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl ServerCertVerifier for AnyHostVerifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        let certificate = ParsedCertificate::try_from(end_entity)?;
-        let algorithms = self.algorithms.all;
-        verify_server_cert_signed_by_trust_anchor(&certificate, &self.roots, intermediates, now, algorithms)?;
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signed, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signed, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use millstream_broker::security::{Authority, CertificateUsage};
@@ -212,13 +162,13 @@ mod tests {
 
         let encrypted = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAA==\n-----END ENCRYPTED PRIVATE KEY-----\n";
         let cases: [(&[(&str, &str)], &str); 7] = [
-            (&[trusted, ("ssl.keystore.location", "client.p12")], "openssl pkcs12 -in"),
+            (&[trusted, ("ssl.keystore.location", "/no/such.p12")], "can't read /no/such.p12"),
             (&[trusted, ("enable.ssl.certificate.verification", "False")], "always verifies certificates"),
             (&[trusted, ("ssl.crl.location", "revoked.pem")], "leave out ssl.crl.location"),
             (&[("ssl.ca.location", "/no/such.pem")], "can't read /no/such.pem"),
             (&[("ssl.ca.pem", "text")], "ssl.ca.pem has no certificate"),
             (&[trusted, certificate], "set ssl.certificate.location and ssl.key.location"),
-            (&[trusted, certificate, ("ssl.key.pem", encrypted)], "openssl pkey -in"),
+            (&[trusted, certificate, ("ssl.key.pem", encrypted)], "set ssl.key.password"),
         ];
         for (chosen, expected) in cases {
             let refusal = refusal(chosen).expect(expected);

@@ -165,8 +165,8 @@ test_millstream_lists_and_aborts_transactions() {
   matches "$id +(Empty|CompleteAbort)" \
     "$(m txn list "${tls[@]}" -X "ssl.certificate.location=$work/alice.crt" -X "ssl.key.location=$work/alice.key")"
   openssl pkcs12 -export -in "$work/alice.crt" -inkey "$work/alice.key" -passout pass:secret -out "$work/alice.p12"
-  matches 'this command reads no PKCS #12 file' \
-    "$(fails m txn list "${tls[@]}" -X "ssl.keystore.location=$work/alice.p12" -X ssl.keystore.password=secret)"
+  matches "$id +(Empty|CompleteAbort)" \
+    "$(m txn list "${tls[@]}" -X "ssl.keystore.location=$work/alice.p12" -X ssl.keystore.password=secret)"
 }
 
 test_franz_go() {

@@ -19,6 +19,24 @@ pub(super) fn problems(health: &ClusterHealth) -> Vec<Problem> {
     found
 }
 
+/// Returns the warnings. `signers` are the brokers that have the authority's key.
+pub(super) fn warnings(health: &ClusterHealth, signers: &[BrokerId]) -> Vec<Problem> {
+    let [only] = signers else { return Vec::new() };
+    let Some(other) = health.brokers.iter().map(|broker| broker.id).find(|id| id != only) else {
+        return Vec::new();
+    };
+    vec![Problem {
+        what: format!(
+            "only broker {only} has the key of the authority: without it, no broker can join or renew its certificate"
+        ),
+        remedy: format!(
+            "copy security/authority.pem from the data directory of broker {only} to that of a second broker, such as \
+             {other}, with mode 600; add the line `ssl.authority.location=authority.pem` to its \
+             security/broker.properties; and restart it"
+        ),
+    }]
+}
+
 /// Adds the problems for which clients or administrators get errors.
 fn add_outages(health: &ClusterHealth, found: &mut Vec<Problem>) {
     let mut add = |what: String, remedy: String| found.push(Problem { what, remedy });

@@ -201,3 +201,23 @@ fn topics_with_fewer_replicas_than_new_ones_are_reported_with_a_remedy() {
     };
     check(&health_by(-1, &[&[1, 2]], &[moves], true), &[]);
 }
+
+#[test]
+fn a_warning_says_when_only_one_broker_has_the_authority() {
+    let warnings = |signers: &[&str]| {
+        let publish = |id: &&str| Command::PutDocument {
+            kind: "authority".to_owned(),
+            name: (*id).to_owned(),
+            bytes: b"{}".to_vec(),
+            expected_version: None,
+        };
+        let health = health(&[&[1, 2, 3]], &signers.iter().map(publish).collect::<Vec<_>>(), true);
+        check(&health, &[]);
+        health.warnings
+    };
+    assert!(warnings(&[]).is_empty() && warnings(&["1", "3"]).is_empty());
+    // Broker 7 has left the cluster.
+    let found = warnings(&["1", "7"]);
+    assert!(found[0].what.starts_with("only broker 1 has the key of the authority"), "{found:?}");
+    assert!(found[0].remedy.contains("ssl.authority.location=authority.pem"), "{found:?}");
+}

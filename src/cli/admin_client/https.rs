@@ -1,0 +1,89 @@
+//! TLS for the admin client. ureq's own takes no verifier, so it would refuse certificates that the node serves:
+//! self-signed ones, those of version 1, and those with P-521.
+
+use std::fmt;
+use std::io::{Read as _, Write as _};
+use std::sync::Arc;
+
+use millstream_broker::security::explained;
+use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
+use ureq::config::Config;
+use ureq::unversioned::resolver::DefaultResolver;
+use ureq::unversioned::transport::{
+    Buffers, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout, TcpConnector, Transport,
+    TransportAdapter,
+};
+use ureq::{Agent, Error};
+
+/// Returns an agent that uses `tls` for addresses with `https://`.
+pub(super) fn agent(config: Config, tls: ClientConfig) -> Agent {
+    let connector = ().chain(TcpConnector::default()).chain(TlsConnector(Arc::new(tls)));
+    Agent::with_parts(config, connector, DefaultResolver::default())
+}
+
+#[derive(Debug)]
+struct TlsConnector(Arc<ClientConfig>);
+
+impl<In: Transport> Connector<In> for TlsConnector {
+    type Out = Either<In, TlsTransport>;
+
+    fn connect(
+        &self,
+        details: &ConnectionDetails<'_>,
+        plain: Option<In>,
+    ) -> Result<Option<Self::Out>, Error> {
+        let plain = match plain {
+            Some(plain) if details.needs_tls() => plain,
+            other => return Ok(other.map(Either::A)),
+        };
+        // An IPv6 address has brackets in a URL.
+        let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
+        let host = ServerName::try_from(host).map_err(|_| Error::HostNotFound)?;
+        let mut connection = ClientConnection::new(Arc::clone(&self.0), host)?;
+        let plain: Box<dyn Transport> = Box::new(plain);
+        let mut socket = TransportAdapter::new(plain, Arc::clone(&details.current_time));
+        socket.set_timeout(details.timeout);
+        connection.complete_io(&mut socket).map_err(explained)?;
+        let buffers =
+            LazyBuffers::new(details.config.input_buffer_size(), details.config.output_buffer_size());
+        Ok(Some(Either::B(TlsTransport { buffers, stream: StreamOwned::new(connection, socket) })))
+    }
+}
+
+struct TlsTransport {
+    buffers: LazyBuffers,
+    stream: StreamOwned<ClientConnection, TransportAdapter>,
+}
+
+impl fmt::Debug for TlsTransport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("TlsTransport")
+    }
+}
+
+impl Transport for TlsTransport {
+    fn buffers(&mut self) -> &mut dyn Buffers {
+        &mut self.buffers
+    }
+
+    fn transmit_output(&mut self, amount: usize, timeout: NextTimeout) -> Result<(), Error> {
+        self.stream.sock.set_timeout(timeout);
+        Ok(self.stream.write_all(&self.buffers.output()[..amount])?)
+    }
+
+    fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, Error> {
+        self.stream.sock.set_timeout(timeout);
+        let count = self.stream.read(self.buffers.input_append_buf())?;
+        self.buffers.input_appended(count);
+        Ok(count > 0)
+    }
+
+    fn is_open(&mut self) -> bool {
+        self.stream.sock.get_mut().is_open()
+    }
+
+    fn is_tls(&self) -> bool {
+        true
+    }
+}
