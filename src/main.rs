@@ -6,6 +6,7 @@ mod cli;
 mod client;
 mod compile_plugin;
 mod hex;
+mod https;
 mod node;
 mod position;
 mod record_json;

@@ -1,7 +1,5 @@
 //! The client of a node's admin listener (HTTP).
 
-mod https;
-
 use std::cell::Cell;
 use std::io::{self, Read};
 use std::path::Path;
@@ -20,6 +18,7 @@ use super::credentials::{NodeAccess, PROBES, authority_of_environment, header, u
 use super::failure::Failure;
 use super::node_args::AdminConnection;
 use super::{output, progress};
+use crate::https;
 use crate::signature::{SIGNATURE_HEADER, read_beside, signature_path};
 
 /// How long a node may take to answer: some answers need many look-ups.

@@ -31,7 +31,6 @@ use rdkafka::producer::{BaseProducer, ProducerContext};
 
 use self::settings::{ClientSettings, DEFAULT_BOOTSTRAP, Setting};
 pub(crate) use self::stream::Stream;
-pub(super) use self::tls::config_of as tls_config;
 use super::failure::Failure;
 
 const DEFAULT_PORT: u16 = 9092;

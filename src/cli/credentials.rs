@@ -24,8 +24,8 @@ use ureq::middleware::{Middleware, MiddlewareNext};
 use ureq::{Body, SendBody};
 use zeroize::{Zeroize as _, Zeroizing};
 
-use super::connection::tls_config;
 use super::failure::Failure;
+use crate::https::tls_config;
 use crate::regular_file;
 
 const TOKEN: &str = "MILLSTREAM_TOKEN";

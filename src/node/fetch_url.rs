@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use millstream_broker::security::{ExpectedName, Trust};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use ureq::Agent;
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
+
+use crate::https;
 
 const TIME_MAX: Duration = Duration::from_secs(10);
 const BYTES_MAX: u64 = 1024 * 1024;
@@ -13,14 +15,14 @@ const BYTES_MAX: u64 = 1024 * 1024;
 pub(super) fn fetch_url(url: &str, authorities: Vec<CertificateDer<'static>>) -> Result<Vec<u8>, String> {
     // A redirect must not leave HTTPS.
     let is_https = url.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https:"));
-    let fetch = |roots: RootCerts| {
+    let fetch = |trust: Trust| {
         let config = Agent::config_builder().timeout_global(Some(TIME_MAX)).https_only(is_https);
-        let agent: Agent = config.tls_config(TlsConfig::builder().root_certs(roots).build()).build().into();
+        let agent = https::agent(config.build(), https::tls_config(trust, ExpectedName::Host, None));
         agent.get(url).call()?.into_body().with_config().limit(BYTES_MAX).read_to_vec()
     };
-    let own = authorities.into_iter().map(|authority| Certificate::from_der(&authority).to_owned());
-    let fetched = fetch(own.into()).or_else(|error| match is_https {
-        true => fetch(RootCerts::WebPki).map_err(|_| error),
+    let own = Trust::new(authorities, "the truststore").unwrap_or_default();
+    let fetched = fetch(own).or_else(|error| match is_https {
+        true => fetch(Trust::public(webpki_roots::TLS_SERVER_ROOTS)).map_err(|_| error),
         false => Err(error),
     });
     fetched.map_err(|error| error.to_string().replace(url, "the URL"))

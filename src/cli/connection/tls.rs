@@ -2,17 +2,16 @@
 
 use std::env;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use millstream_broker::security::{
-    ExpectedName, Identity, Passwords, TlsError, Trust, Verifier, certificates, private_key,
+    ExpectedName, Identity, Passwords, TlsError, Trust, certificates, private_key,
 };
 use tokio_rustls::rustls::ClientConfig;
-use tokio_rustls::rustls::crypto::ring;
 use zeroize::Zeroizing;
 
 use super::settings::ClientSettings;
 use crate::cli::failure::Failure;
+use crate::https::tls_config;
 use crate::regular_file;
 
 /// Files with the public authorities, in Debian, Red Hat, SUSE and Alpine.
@@ -40,23 +39,7 @@ pub(super) fn client_config(settings: &ClientSettings) -> Result<ClientConfig, F
         true => ExpectedName::Any,
         false => ExpectedName::Host,
     };
-    Ok(config_of(authorities(settings)?, name, identity(settings)?))
-}
-
-/// Returns the TLS configuration of a client, which shows `identity` if the server asks for a certificate.
-pub(in crate::cli) fn config_of(
-    trust: Trust,
-    name: ExpectedName,
-    identity: Option<Identity>,
-) -> ClientConfig {
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
-    let builder = builder.with_safe_default_protocol_versions().expect("ring has ciphers for every version");
-    let builder =
-        builder.dangerous().with_custom_certificate_verifier(Arc::new(Verifier::new(Arc::new(trust), name)));
-    match identity {
-        Some(identity) => builder.with_client_cert_resolver(identity.resolver()),
-        None => builder.with_no_client_auth(),
-    }
+    Ok(tls_config(authorities(settings)?, name, identity(settings)?))
 }
 
 /// Refuses settings that have no effect here. Without them, the connection would be less secure or fail.

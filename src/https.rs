@@ -1,25 +1,38 @@
-//! TLS for the admin client. ureq's own takes no verifier, so it would refuse certificates that the node serves:
+//! TLS for the HTTP client. ureq's own takes no verifier, so it would refuse certificates that Java and curl accept:
 //! self-signed ones, those of version 1, and those with P-521.
 
 use std::fmt;
 use std::io::{Read as _, Write as _};
 use std::sync::Arc;
 
-use millstream_broker::security::explained;
+use millstream_broker::security::{ExpectedName, Identity, Trust, Verifier, explained};
+use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 use ureq::config::Config;
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{
-    Buffers, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout, TcpConnector, Transport,
-    TransportAdapter,
+    Buffers, ConnectProxyConnector, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout,
+    TcpConnector, Transport, TransportAdapter,
 };
 use ureq::{Agent, Error};
 
+/// Returns the TLS configuration of a client, which shows `identity` if the server asks for a certificate.
+pub(crate) fn tls_config(trust: Trust, name: ExpectedName, identity: Option<Identity>) -> ClientConfig {
+    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let builder = builder.with_safe_default_protocol_versions().expect("ring has ciphers for every version");
+    let builder =
+        builder.dangerous().with_custom_certificate_verifier(Arc::new(Verifier::new(Arc::new(trust), name)));
+    match identity {
+        Some(identity) => builder.with_client_cert_resolver(identity.resolver()),
+        None => builder.with_no_client_auth(),
+    }
+}
+
 /// Returns an agent that uses `tls` for addresses with `https://`.
-pub(super) fn agent(config: Config, tls: ClientConfig) -> Agent {
-    let connector = ().chain(TcpConnector::default()).chain(TlsConnector(Arc::new(tls)));
-    Agent::with_parts(config, connector, DefaultResolver::default())
+pub(crate) fn agent(config: Config, tls: ClientConfig) -> Agent {
+    let connector = ().chain(ConnectProxyConnector::default()).chain(TcpConnector::default());
+    Agent::with_parts(config, connector.chain(TlsConnector(Arc::new(tls))), DefaultResolver::default())
 }
 
 #[derive(Debug)]
