@@ -15,6 +15,8 @@ mod cases;
 mod changes;
 #[path = "pipeline/conformance.rs"]
 mod conformance;
+#[path = "pipeline/csv.rs"]
+mod csv;
 #[path = "pipeline/demo.rs"]
 mod demo;
 #[path = "support/dice.rs"]
