@@ -3,6 +3,7 @@
 
 use std::fmt;
 use std::io::{Read as _, Write as _};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use millstream_broker::security::{ExpectedName, Identity, Trust, Verifier, explained};
@@ -16,6 +17,22 @@ use ureq::unversioned::transport::{
     TcpConnector, Transport, TransportAdapter,
 };
 use ureq::{Agent, Error};
+
+/// Files with the public authorities, in Debian, Red Hat, SUSE and Alpine.
+const SYSTEM_AUTHORITIES: [&str; 4] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+];
+/// The variable by which users name another file to OpenSSL.
+const AUTHORITIES_VARIABLE: &str = "SSL_CERT_FILE";
+
+/// Returns the file with the authorities that this machine trusts.
+pub(crate) fn system_authorities_file() -> Option<PathBuf> {
+    let named = std::env::var_os(AUTHORITIES_VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from);
+    named.or_else(|| SYSTEM_AUTHORITIES.into_iter().map(PathBuf::from).find(|path| path.exists()))
+}
 
 /// Returns the TLS configuration of a client, which shows `identity` if the server asks for a certificate.
 pub(crate) fn tls_config(trust: Trust, name: ExpectedName, identity: Option<Identity>) -> ClientConfig {

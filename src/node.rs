@@ -47,6 +47,7 @@ use std::time::Duration;
 use millstream_broker::clock::SystemClock;
 use millstream_broker::config::BrokerConfig;
 use millstream_broker::run::{AdminSecurity, Listeners, RunningBroker, StartError, Starting};
+use millstream_broker::security::certificate_names;
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::engine::{EngineConfig, machine_cores, register_metrics};
 use millstream_runtime::environment::Environment;
@@ -312,7 +313,8 @@ async fn serve_admin(
     let address = config.admin_listener.to_string();
     let listener = bind(&address, "--admin").await?;
     let security = AdminSecurity::open(config, SystemClock::shared()).map_err(StartError::from)?;
-    let names = OwnNames::new(config, Vec::new());
+    let certified = certificate_names(&config.of_listener(BrokerConfig::ADMIN_LISTENER));
+    let names = OwnNames::new(config, certified);
     let served = AdminListener::serve(listener, security, names, registry, starting, tasks);
     served.map_err(|source| NodeError::Bind { address, flag: "--admin", source })
 }

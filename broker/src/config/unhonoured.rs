@@ -107,7 +107,7 @@ const OF_SECURITY: [&str; 9] = [
 ];
 
 /// Keys that begin like this let nobody in if they are ignored.
-const HARMLESS: [&str; 16] = [
+const HARMLESS: [&str; 15] = [
     // Kafka's brokers log in to each other with these. `inter_broker_security` covers that.
     "sasl.client.",
     "sasl.jaas.config",
@@ -127,8 +127,6 @@ const HARMLESS: [&str; 16] = [
     // These allow changes of certificates with AlterConfigs.
     "ssl.allow.dn.changes",
     "ssl.allow.san.changes",
-    // The format of a store is recognised by its content.
-    "ssl.keystore.type",
 ];
 
 impl Restricted {

@@ -78,6 +78,10 @@ impl Identity {
         Arc::new(certified.into())
     }
 
+    pub(super) fn key_algorithm(&self) -> SignatureAlgorithm {
+        self.certified.key.algorithm()
+    }
+
     /// Returns the certificates, the own one first. There is at least one.
     pub(super) fn chain(&self) -> &[CertificateDer<'static>] {
         &self.certified.cert

@@ -13,7 +13,6 @@ use futures_util::future::BoxFuture;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::rustls::client::Resumption;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::{ServerName, UnixTime};
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::server::{Acceptor, NoClientAuth, NoServerSessionStorage, ResolvesServerCert};
@@ -220,7 +219,7 @@ impl TlsSettings for Configs {
         }
         let trust = trust.ok_or(TlsError::NoPeerTrust)?;
         let verifier = Arc::new(Verifier::new(Arc::clone(trust), ExpectedName::Broker(names.clone())));
-        let (provider, versions) = (Arc::new(ring::default_provider()), tls::versions(config)?);
+        let (provider, versions) = (super::cipher_suites::provider(config, identity), tls::versions(config)?);
 
         let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&versions)

@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{self, ServerConfig, SupportedProtocolVersion};
 use zeroize::Zeroizing;
 
 use super::authority::AuthorityError;
+use super::cipher_suites;
 use super::identity::Identity;
 use super::keystore::{Passwords, certificates, in_lines, private_key, read_truststore};
 use super::reloaded::{Reloaded, TlsSettings, WatchedCertificate};
@@ -136,8 +136,7 @@ impl TlsSettings for ServerConfig {
         identity: &Identity,
         trust: Option<&Arc<Trust>>,
     ) -> Result<Self, TlsError> {
-        let provider = Arc::new(ring::default_provider());
-        let builder = ServerConfig::builder_with_provider(provider)
+        let builder = ServerConfig::builder_with_provider(cipher_suites::provider(config, identity))
             .with_protocol_versions(&versions(config)?)
             .map_err(invalid_versions)?;
         let is_required = match config.ssl_client_auth.as_str() {
@@ -189,6 +188,15 @@ pub(super) fn identity(config: &BrokerConfig) -> Result<Identity, TlsError> {
         (None, Some(_), None) => Err(TlsError::Unset { key: CHAIN }),
         (None, None, None) => Err(TlsError::Unset { key: "ssl.keystore.location" }),
     }
+}
+
+/// Returns the DNS names in the certificate of a listener; none if it can't be read.
+pub fn certificate_names(config: &BrokerConfig) -> Vec<String> {
+    let Ok(identity) = identity(config) else { return Vec::new() };
+    let certificate = webpki::EndEntityCert::try_from(&identity.chain()[0]);
+    certificate
+        .map(|certificate| certificate.valid_dns_names().map(str::to_owned).collect())
+        .unwrap_or_default()
 }
 
 /// The certificates of the trusted authorities, and the place that they are from. `None` if none are set.

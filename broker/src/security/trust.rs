@@ -69,6 +69,13 @@ impl Trust {
         Self { roots: roots.to_vec(), ..Self::default() }
     }
 
+    /// Also trusts a list of public authorities.
+    #[must_use]
+    pub fn and_public(mut self, roots: &[TrustAnchor<'static>]) -> Self {
+        self.roots.extend_from_slice(roots);
+        self
+    }
+
     /// Checks everything but the names in the certificate.
     pub(super) fn verify(
         &self,

@@ -1,6 +1,5 @@
 //! TLS for connections that do not go through librdkafka. They take the same settings.
 
-use std::env;
 use std::path::{Path, PathBuf};
 
 use millstream_broker::security::{
@@ -11,20 +10,11 @@ use zeroize::Zeroizing;
 
 use super::settings::ClientSettings;
 use crate::cli::failure::Failure;
-use crate::https::tls_config;
+use crate::https::{system_authorities_file, tls_config};
 use crate::regular_file;
 
-/// Files with the public authorities, in Debian, Red Hat, SUSE and Alpine.
-const SYSTEM_AUTHORITIES: [&str; 4] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
-    "/etc/ssl/ca-bundle.pem",
-    "/etc/ssl/cert.pem",
-];
-/// The value of `ssl.ca.location` with which librdkafka looks for these files.
+/// The value of `ssl.ca.location` with which librdkafka looks for the system's authorities.
 const PROBE: &str = "probe";
-/// The variable by which users name another file to OpenSSL.
-const AUTHORITIES_VARIABLE: &str = "SSL_CERT_FILE";
 /// Larger files have no certificates.
 const FILE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
@@ -68,11 +58,7 @@ fn authorities(settings: &ClientSettings) -> Result<Trust, Failure> {
 }
 
 fn system_authorities() -> Result<PathBuf, Failure> {
-    if let Some(path) = env::var_os(AUTHORITIES_VARIABLE).filter(|path| !path.is_empty()) {
-        return Ok(path.into());
-    }
-    let found = SYSTEM_AUTHORITIES.into_iter().map(PathBuf::from).find(|path| path.exists());
-    found.ok_or_else(|| {
+    system_authorities_file().ok_or_else(|| {
         let advice = "name the authority that signed the brokers' certificates with ssl.ca.location";
         Failure::Usage(format!("this system has no file of public authorities: {advice}"))
     })

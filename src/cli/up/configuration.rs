@@ -6,6 +6,7 @@ use std::fs::File;
 use std::path::PathBuf;
 
 use millstream_broker::config::{BrokerConfig, LoadError, Loaded, Sources};
+use millstream_broker::security::unfit_cipher_suites;
 
 use super::chain;
 use super::local_cluster::first_broker_dir;
@@ -36,7 +37,8 @@ pub(super) async fn read(
     }
     let mut loaded = BrokerConfig::load(&inputs.sources(settings.as_ref())).map_err(wrong)?;
     let own_dir = if args.brokers.is_some() { first_broker_dir(&data_dir) } else { data_dir };
-    let tolerated = Tolerated::check(&own_dir, std::mem::take(&mut loaded.unhonoured))?;
+    // A node that can't start gets no certificate.
+    Tolerated::check(&own_dir, loaded.unhonoured.clone())?;
     let mut security = None;
     if let Some(mut settings) = settings {
         // The certificate needs host names from the configuration. Afterwards the configuration is read again, because
@@ -44,7 +46,9 @@ pub(super) async fn read(
         security = Some(settings.complete(&loaded.config, args, output.json()).await?);
         loaded = BrokerConfig::load(&inputs.sources(Some(&settings))).map_err(wrong)?;
     }
-    let Loaded { config, warnings, .. } = loaded;
+    let Loaded { config, warnings, mut unhonoured } = loaded;
+    unhonoured.extend(unfit_cipher_suites(&config));
+    let tolerated = Tolerated::check(&own_dir, unhonoured)?;
     // The brokers of a local cluster read the same file. The command that starts them has already printed the warnings.
     if !args.while_stdin_is_open {
         warnings.iter().for_each(|warning| remark(format_args!("warning: {warning}")));
