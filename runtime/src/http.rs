@@ -14,6 +14,7 @@
 mod address;
 mod body;
 mod connect;
+mod early_response;
 mod exchange;
 mod share;
 mod tls;

@@ -13,6 +13,7 @@ use tokio_rustls::rustls::{self, pki_types::ServerName};
 use wasmtime_wasi_http::Error;
 
 use super::address::AddressScope;
+use super::early_response::KeepsResponse;
 use super::{ADDRESSES_MAX, Failure, HttpClient, Share};
 use crate::grants::{Origin, OriginHost, Scheme};
 
@@ -45,13 +46,18 @@ impl HttpClient {
         let tcp = dial(&addresses).await?;
         // A request is small and should not wait for more data.
         let _ = tcp.set_nodelay(true);
+        let tcp = KeepsResponse(tcp);
         match origin.scheme {
             Scheme::Http => Ok(Box::new(tcp)),
             Scheme::Https => self.encrypt(origin, tcp).await,
         }
     }
 
-    async fn encrypt(&self, origin: &Origin, tcp: TcpStream) -> Result<Box<dyn Stream>, Failure> {
+    async fn encrypt(
+        &self,
+        origin: &Origin,
+        tcp: KeepsResponse<TcpStream>,
+    ) -> Result<Box<dyn Stream>, Failure> {
         let name = match &origin.host {
             OriginHost::Name(name) => ServerName::try_from(name.clone()),
             OriginHost::Address(address) => Ok(ServerName::from(*address)),

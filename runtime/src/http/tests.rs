@@ -131,6 +131,19 @@ async fn a_request_arrives_and_its_response_comes_back() {
 }
 
 #[tokio::test]
+async fn a_response_arrives_although_the_server_closes_before_the_end_of_the_request() {
+    let address = answers("HTTP/1.1 413 Too Large\r\nContent-Length: 3\r\n\r\nwhy");
+    // The failed write and the response race.
+    for _ in 0..20 {
+        let mut call = call(&format!("http://{address}/"));
+        let body = Full::new(Bytes::from(vec![0; 8 * 1024 * 1024]));
+        *call.request.body_mut() = body.map_err(|never| match never {}).boxed_unsync();
+        let got = exchange(&HttpClient::default(), call).await.unwrap();
+        assert_eq!((got.status, got.body.unwrap()), (413, b"why".to_vec()));
+    }
+}
+
+#[tokio::test]
 async fn a_redirect_is_returned_as_a_response() {
     let address =
         answers("HTTP/1.1 302 Found\r\nLocation: http://169.254.169.254/\r\nContent-Length: 0\r\n\r\n");
