@@ -68,7 +68,7 @@ pub(crate) use self::reloaded::{CertificateState, WatchedCertificate};
 pub use self::scram::{ITERATIONS_MIN, InvalidCredential, SALT_BYTES, ScramCredential, ScramMechanism};
 pub use self::scram_client::{ScramClient, ScramServerError, ServerProof};
 pub(crate) use self::session::{AuthenticationError, Session, Step};
-pub use self::tls::{TlsError, certificate_names};
+pub use self::tls::{TlsError, authorities, certificate_names};
 pub use self::trust::{Trust, explained, refusal_text};
 pub use self::users::{USER, User};
 pub use self::verifier::{ExpectedName, Verifier};

@@ -200,7 +200,7 @@ pub fn certificate_names(config: &BrokerConfig) -> Vec<String> {
 }
 
 /// The certificates of the trusted authorities, and the place that they are from. `None` if none are set.
-pub(super) fn authorities(
+pub fn authorities(
     config: &BrokerConfig,
 ) -> Result<Option<(Vec<CertificateDer<'static>>, String)>, TlsError> {
     let (file, place) = match (&config.ssl_truststore_certificates, &config.ssl_truststore_location) {

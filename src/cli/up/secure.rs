@@ -22,9 +22,10 @@ use std::path::{Path, PathBuf};
 use millstream_broker::clock::SystemClock;
 use millstream_broker::config::{BrokerConfig, HostPort, Listener, SecurityProtocol};
 use millstream_broker::metadata::is_member_dir;
-use millstream_broker::security::authority::BROKER_NAME;
+use millstream_broker::security::authority::{BROKER_NAME, pem};
 use millstream_broker::security::{
-    Authority, AuthorityError, CertificateUsage, JoinError, days_left, join_with_names,
+    Authority, AuthorityError, CertificateUsage, JoinError, StoreFormat, authorities, days_left,
+    join_with_names,
 };
 use zeroize::Zeroizing;
 
@@ -37,6 +38,7 @@ use crate::cli::failure::Failure;
 use crate::cli::node_args::UpArgs;
 use crate::cli::text_input::read_text;
 use crate::node::SECURITY_DIR;
+use crate::regular_file;
 
 const AUTHORITY: &str = "authority.pem";
 const AUTHORITIES: &str = "authorities.pem";
@@ -161,9 +163,8 @@ impl SecuritySettings {
         if is_own && args.brokers.is_none() {
             certify(&certificate, config, token).await?;
         }
-        let authorities = config.ssl_truststore_location.clone();
         Ok(Security {
-            authorities: authorities.unwrap_or_else(|| dir.join(AUTHORITIES)),
+            authorities: authorities_in_pem(config, &dir)?,
             address: address_for_users(config),
             dir,
         })
@@ -207,6 +208,24 @@ impl SecuritySettings {
         self.is_new = false;
         Ok(())
     }
+}
+
+/// Returns a file with the trusted authorities that all clients can read. Writes one unless the truststore is in PEM.
+fn authorities_in_pem(config: &BrokerConfig, dir: &Path) -> Result<PathBuf, Failure> {
+    let is_pem = |path: &&PathBuf| {
+        let start = regular_file::read(path, 8).unwrap_or_default();
+        StoreFormat::of(&start) == StoreFormat::Pem
+    };
+    if let Some(path) = config.ssl_truststore_location.as_ref().filter(is_pem) {
+        return Ok(path.clone());
+    }
+    let path = dir.join(AUTHORITIES);
+    // The broker reports a truststore that can't be read.
+    if let Ok(Some((trusted, _))) = authorities(config) {
+        let text: String = trusted.iter().map(|authority| pem("CERTIFICATE", authority)).collect();
+        private_files::write(&path, &text)?;
+    }
+    Ok(path)
 }
 
 /// Adds the protocol of secured nodes to the addresses of `--listen` that have none.

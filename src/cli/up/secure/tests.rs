@@ -102,6 +102,19 @@ fn own_certificates_are_used_as_they_are() {
     assert!(!dir.join(AUTHORITY).exists() && !dir.join(CERTIFICATE).exists());
 }
 
+#[test]
+fn clients_get_the_authorities_in_a_pem_file() {
+    let home = tempfile::tempdir().unwrap();
+    let trusted = Authority::create("ours").certificate_pem();
+    let in_one_line = trusted.replace('\n', " ");
+    let config = BrokerConfig::load(&Sources {
+        flags: vec![("ssl.truststore.certificates", in_one_line)],
+        ..Default::default()
+    });
+    let path = authorities_in_pem(&config.unwrap().config, home.path()).unwrap();
+    assert_eq!(fs::read_to_string(path).unwrap(), trusted);
+}
+
 /// Symptom: a broker with certificates of its own joined a cluster, whose user admin then had another password. Cause:
 /// only a token showed that a new broker joins. Fix: `cluster.join` shows it, too.
 #[test]
