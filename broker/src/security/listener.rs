@@ -216,7 +216,10 @@ impl ListenerSecurity {
         let tls = match protocol.has_tls() {
             true => {
                 let failed = |source| ListenerError::Tls { listener: name.clone(), source };
-                Some(ListenerTls::open(own.clone()).map_err(failed)?)
+                let listener = config.listeners.iter().find(|listener| listener.name == name);
+                let address =
+                    listener.map_or(&config.admin_listener, |listener| config.advertised_address(listener));
+                Some(ListenerTls::open(own.clone()).map_err(failed)?.for_host(&address.host))
             }
             false => None,
         };

@@ -8,9 +8,12 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, RwLock};
 
+use tokio_rustls::rustls::pki_types::ServerName;
+
 use super::identity::{Identity, Validity};
 use super::tls::{self, TlsError};
 use super::trust::Trust;
+use super::verifier::check_host;
 use crate::clock::SystemClock;
 use crate::config::BrokerConfig;
 
@@ -56,6 +59,8 @@ pub(super) struct Reloaded<T> {
     value: RwLock<Arc<T>>,
     in_use: Mutex<InUse>,
     pub(super) watched: WatchedCertificate,
+    /// The host that clients connect to. `None` if they check no host name.
+    pub(super) host: Option<ServerName<'static>>,
 }
 
 struct InUse {
@@ -75,7 +80,13 @@ impl<T: TlsSettings> Reloaded<T> {
         let in_use = InUse { identity: tls::identity(&config)?, trust: Self::read_trust(&config)?, files };
         let value = T::make(&config, &in_use.identity, in_use.trust.as_ref())?;
         let watched = WatchedCertificate(Arc::new(Mutex::new(Self::state(&in_use))));
-        Ok(Self { config, value: RwLock::new(Arc::new(value)), in_use: Mutex::new(in_use), watched })
+        Ok(Self {
+            config,
+            value: RwLock::new(Arc::new(value)),
+            in_use: Mutex::new(in_use),
+            watched,
+            host: None,
+        })
     }
 
     /// Returns the value for a new connection. Open connections keep the one that they began with.
@@ -120,6 +131,7 @@ impl<T: TlsSettings> Reloaded<T> {
         if identity.chain() != in_use.identity.chain() {
             if in_use.identity.validity.check(now_ms, "").is_ok() {
                 identity.validity.check(now_ms, &identity.place)?;
+                self.check_host(&in_use.identity, &identity)?;
                 if was_accepted {
                     T::check(&identity, in_use.trust.as_ref())?;
                 }
@@ -129,6 +141,15 @@ impl<T: TlsSettings> Reloaded<T> {
             in_use.identity = identity;
         }
         Ok(())
+    }
+
+    fn check_host(&self, old: &Identity, new: &Identity) -> Result<(), TlsError> {
+        let Some(host) = &self.host else { return Ok(()) };
+        let has_host = |identity: &Identity| check_host(&identity.chain()[0], host).is_ok();
+        match has_host(old) && !has_host(new) {
+            true => Err(TlsError::OtherHost { place: new.place.clone(), host: host.to_str().into_owned() }),
+            false => Ok(()),
+        }
     }
 
     fn install(&self, identity: &Identity, trust: Option<&Arc<Trust>>) -> Result<(), TlsError> {

@@ -73,6 +73,8 @@ pub enum TlsError {
     Expired { place: String, date: String },
     #[error("a certificate in {place} is not valid before {date}")]
     NotYetValid { place: String, date: String },
+    #[error("the certificate in {place} is not for {host}: add that host to its subject alternative names")]
+    OtherHost { place: String, host: String },
     #[error("brokers with this truststore refuse the certificate in {place}: {reason}")]
     Untrusted { place: String, reason: String },
     #[error("{place} can't be used")]
@@ -109,6 +111,12 @@ impl ListenerTls {
     /// `config` is the configuration as the listener sees it.
     pub(crate) fn open(config: BrokerConfig) -> Result<Self, TlsError> {
         Reloaded::open(config).map(Self)
+    }
+
+    /// Refuses a changed certificate that lacks the host to which clients connect, if the old one has it.
+    pub(crate) fn for_host(mut self, host: &str) -> Self {
+        self.0.host = host.to_owned().try_into().ok();
+        self
     }
 
     /// Returns the acceptor for a new connection. Open connections keep the settings that they began with.

@@ -140,7 +140,10 @@ fn verify_ecdsa(
 }
 
 /// As in Java and OpenSSL, the common name is the host's name if a certificate has no alternative names.
-fn check_host(certificate: &CertificateDer<'_>, host: &ServerName<'_>) -> Result<(), rustls::Error> {
+pub(super) fn check_host(
+    certificate: &CertificateDer<'_>,
+    host: &ServerName<'_>,
+) -> Result<(), rustls::Error> {
     let parsed = parse(certificate)?;
     if !matches!(parsed.subject_alternative_name(), Ok(None)) {
         return verify_server_name(&ParsedCertificate::try_from(certificate)?, host);

@@ -239,7 +239,7 @@ async fn a_bad_file_never_replaces_a_good_one() {
     let valid_in = |days| Pair::with_key("node", Kind::Plain, ec_key(P256), Some(&root), days);
     let [old, new, expired, early] = [[-1, 10], [-1, 50], [-2, -1], [1, 90]].map(valid_in);
     let stores = Stores::new(old.pem(), root.certificate_pem());
-    let tls = stores.open();
+    let tls = stores.open().for_host("node");
     let rotate = |name, content: String| {
         stores.write(name, content);
         tls.refresh();
@@ -250,6 +250,7 @@ async fn a_bad_file_never_replaces_a_good_one() {
         (expired.pem(), "has expired on"),
         (early.pem(), "is not valid before"),
         (new.certificate_pem() + &old.key_pem(), "does not belong"),
+        (Pair::new("other", Kind::Plain, P256, Some(&root)).pem(), "is not for node"),
         (String::new(), "no certificate"),
     ] {
         let state = rotate("keystore", content);
