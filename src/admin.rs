@@ -260,14 +260,15 @@ async fn apply(
     request: Result<Json<ApplyRequest>, JsonRejection>,
 ) -> Result<Response, Refused> {
     let request = read(request)?;
-    // A file that can't be parsed is not applied either.
-    if caller.login != Login::Open
-        && let Some(spec) = node.pipelines.spec_of(&request)
-    {
-        permit_file(&node, &caller, &spec)?;
-    }
+    let permit = || {
+        // A file that can't be parsed is not applied either.
+        let spec = (caller.login != Login::Open).then(|| node.pipelines.spec_of(&request)).flatten();
+        spec.map_or(Ok(()), |spec| permit_file(&node, &caller, &spec))
+    };
+    // The check of the file starts its plugins. Afterwards, it may inherit from a pipeline that was applied meanwhile.
+    permit()?;
     let hidden = HiddenNames::of(&node, &caller, &request.text);
-    let response = match node.pipelines.apply(request).await {
+    let response = match node.pipelines.apply_if(&request, || permit().map_err(|refused| refused.1)).await {
         Ok(outcome) => Json(outcome).into_response(),
         Err(error) => pipeline_failed(error),
     };
@@ -297,6 +298,7 @@ fn pipeline_failed(error: PipelineError) -> Response {
         | PipelineError::Version(
             VersionError::Limits(_) | VersionError::Grants(_) | VersionError::Password,
         ) => StatusCode::UNPROCESSABLE_ENTITY,
+        PipelineError::Forbidden(_) => StatusCode::FORBIDDEN,
         PipelineError::Unknown(_) | PipelineError::UnknownPlugin { .. } => StatusCode::NOT_FOUND,
         PipelineError::Version(_)
         | PipelineError::Document(_)

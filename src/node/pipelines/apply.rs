@@ -2,8 +2,8 @@
 //! nodes.
 //!
 //! ```text
-//! millstream apply (cli/pipeline.rs) ── POST /v1/pipelines ──> apply (admin.rs) ──> Pipelines::apply
-//! Pipelines::apply ──> checked ──> run_checked: create_topics, put_document, run ──> run_everywhere
+//! millstream apply (cli/pipeline.rs) ── POST /v1/pipelines ──> apply (admin.rs) ──> Pipelines::apply_if
+//! Pipelines::apply_if ──> checked ──> run_checked: create_topics, put_document, run ──> run_everywhere
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,6 +57,9 @@ pub(crate) enum PipelineError {
          and apply the file again"
     )]
     Changed(String),
+    /// The client lacks a permission.
+    #[error("{0}")]
+    Forbidden(String),
     #[error("no pipeline is called {0:?}")]
     Unknown(String),
     #[error("the document of pipeline {0:?} can't be read: apply its file again")]
@@ -166,9 +169,20 @@ impl Pipelines {
         self: &Arc<Self>,
         request: ApplyRequest,
     ) -> Result<ApplyOutcome, PipelineError> {
+        self.apply_if(&request, || Ok(())).await
+    }
+
+    /// The same, unless `permit` refuses it. No other change of a pipeline comes between `permit` and this one.
+    pub(crate) async fn apply_if(
+        self: &Arc<Self>,
+        request: &ApplyRequest,
+        permit: impl Fn() -> Result<(), String> + Send + Sync,
+    ) -> Result<ApplyOutcome, PipelineError> {
         retry_overtaken(async || {
             let applying = self.lock_changes().await;
             let checked = self.checked(Wanted::File(request.clone()), MissingTopics::Refused).await?;
+            // If another broker has changed a pipeline since the check began, this attempt is overtaken.
+            permit().map_err(PipelineError::Forbidden)?;
             self.run_checked(applying, checked).await
         })
         .await
