@@ -38,7 +38,9 @@ pub(super) fn permit_file(node: &Parts, caller: &Caller, spec: &PipelineSpec) ->
     let mut grants = spec.plugins.iter().map(|plugin| &plugin.grants);
     grants.try_for_each(|grants| permit_grants(node, caller, grants))?;
 
-    let origins = inherited.topics.iter().map(|topic| (Operation::Read, Resource::Topic(topic)));
+    let former = inherited.former_inputs.iter().filter(|_| !is_administrator);
+    let origins =
+        inherited.topics.iter().chain(former).map(|topic| (Operation::Read, Resource::Topic(topic)));
     caller.require(broker, &origins.collect::<Vec<_>>()).map_err(because_of_inheritance)?;
     let orphans = inherited.orphans.iter().filter(|_| !is_administrator);
     let orphans: Vec<_> = orphans.map(|topic| (Operation::Read, Resource::Topic(topic))).collect();
@@ -51,12 +53,12 @@ pub(super) fn permit_topics(node: &Parts, caller: &Caller, pipeline: &str) -> Re
     let (broker, lineage) = (&node.broker, node.pipelines.lineage());
     let Some(spec) = lineage.spec(pipeline) else { return Ok(()) };
     let image = broker.metadata().image();
+    let former = lineage.inheritance(spec).former_inputs;
     let mut needed = used_by(spec, |topic| image.listed(topic).is_some());
     if !caller.is_administrator(broker) {
         needed.extend(inlines_of(spec));
+        needed.extend(former.iter().map(|topic| (Operation::Read, Resource::Topic(topic))));
     }
-    let inherited = lineage.inheritance(spec);
-    needed.extend(inherited.topics.iter().map(|topic| (Operation::Read, Resource::Topic(topic))));
     caller.require(broker, &needed)
 }
 

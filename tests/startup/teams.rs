@@ -157,13 +157,29 @@ fn a_plugin_gets_only_the_grants_that_its_author_has() {
     shared.alice.fails("plugin deploy shop.p/f builtin:filter", "READ on secret bank.key");
 }
 
+fn counting(name: &str, input: &str) -> String {
+    let topics = "topics: {shop.in: {partitions: 1}, shop.out: {partitions: 1}}";
+    format!("pipeline: shop.p\n{topics}\nstages: {{{name}: {{from: {input}, to: shop.out, {COUNT}}}}}")
+}
+
+#[test]
+fn altering_the_cluster_is_enough_to_change_a_stage_that_had_other_inputs() {
+    let shared = Shared::start();
+    shared.allow("--operation alter --cluster");
+    shared.admin.write("p.yaml", &counting("s", "bank.in"));
+    shared.admin.succeeds("apply p.yaml");
+    shared.alice.write("p.yaml", &counting("s", "shop.in"));
+    shared.alice.fails("apply p.yaml", "READ on a topic");
+    shared.admin.write("p.yaml", &counting("s", "shop.in"));
+    shared.admin.succeeds("apply p.yaml");
+    shared.accepts(&counting("s", "shop.in"));
+    shared.alice.succeeds("pipeline flush shop.p");
+    shared.alice.fails("state get shop.p/s/windows key", "READ on a topic");
+}
+
 #[test]
 fn state_stays_behind_the_topics_that_it_was_made_from() {
     let shared = Shared::start();
-    let counting = |name: &str, input: &str| {
-        let topics = "topics: {shop.in: {partitions: 1}, shop.out: {partitions: 1}}";
-        format!("pipeline: shop.p\n{topics}\nstages: {{{name}: {{from: {input}, to: shop.out, {COUNT}}}}}")
-    };
     let hidden = "READ on a topic that it may not describe";
     shared.admin.write("p.yaml", &counting("s", "bank.in"));
     shared.admin.succeeds("apply p.yaml");

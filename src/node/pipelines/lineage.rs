@@ -28,8 +28,10 @@ pub(crate) struct Lineage {
 pub(crate) struct Inheritance {
     /// The pipelines whose offsets, state or positions it would take over.
     pub(crate) pipelines: BTreeSet<String>,
-    /// The topics from which that state was made.
+    /// The topics from which that state was made, except for `former_inputs`.
     pub(crate) topics: BTreeSet<String>,
+    /// The topics from which an applied stage of this pipeline has state, and which it no longer reads.
+    pub(crate) former_inputs: BTreeSet<String>,
     /// Changelogs and repartition topics whose origin is not known.
     pub(crate) orphans: BTreeSet<String>,
 }
@@ -70,10 +72,17 @@ impl Lineage {
         let mut found = Inheritance::default();
         for part in Part::all_of(spec).into_iter().filter(Part::has_progress) {
             let stored = &part.stored_as;
-            found.topics.extend(self.state_origins(stored));
-            if self.applied.iter().any(|own| own.pipeline == spec.name && own.stored_as == *stored) {
+            let origins = self.state_origins(stored);
+            if let Some(own) =
+                self.applied.iter().find(|own| own.pipeline == spec.name && own.stored_as == *stored)
+            {
+                let (read, former): (Vec<_>, Vec<_>) =
+                    origins.into_iter().partition(|topic| inputs(own).any(|input| input == topic));
+                found.topics.extend(read);
+                found.former_inputs.extend(former);
                 continue;
             }
+            found.topics.extend(origins);
             found.pipelines.insert(stored.pipeline.clone());
             found.pipelines.extend(part.was.iter().map(|was| was.pipeline.clone()));
             found.pipelines.extend(self.users_of(stored).map(|user| user.pipeline.clone()));
