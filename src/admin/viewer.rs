@@ -19,6 +19,8 @@ const NEEDS_PIPELINE: &str = "(hidden: needs READ on the pipeline)";
 const NEEDS_CLUSTER: &str = "(hidden: needs ALTER on the cluster)";
 /// The fields of a stage's status that may quote a record.
 const REASONS: [&str; 4] = ["reason", "last_rejection", "last_rollback", "last_failure"];
+/// The beginning of the warnings that a plugin has written. They quote its configuration.
+const OF_PLUGIN: &str = "plugin ";
 /// The time of a message about a stage as it runs now.
 pub(super) const NOW: i64 = i64::MAX;
 
@@ -96,8 +98,15 @@ impl<'a> Viewer<'a> {
         if self.reads(text(stage, "pipeline"), text(stage, "stage"), NOW) {
             return;
         }
+        let sees_config = self.may(Operation::Read, Resource::Pipeline(text(stage, "pipeline")));
         let Some(fields) = stage.as_object_mut() else { return };
         fields.remove("backtrace");
+        let warnings = fields.get_mut("warnings").and_then(Value::as_array_mut).into_iter().flatten();
+        for warning in warnings.filter(|_| !sees_config) {
+            if warning.as_str().is_some_and(|warning| warning.starts_with(OF_PLUGIN)) {
+                *warning = NEEDS_PIPELINE.into();
+            }
+        }
         for (field, value) in fields {
             if REASONS.contains(&field.as_str()) && !value.is_null() {
                 *value = NEEDS_INPUTS.into();

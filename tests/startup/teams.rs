@@ -200,11 +200,15 @@ fn describing_the_cluster_shows_no_records_and_no_configurations() {
     let Shared { admin, alice, .. } = &shared;
     shared.allow("--operation describe --cluster");
     shared.client().produce("bank.in", batch_of(b"not JSON"));
+    shared.client().produce("bank.in", batch_of(b"{}"));
     let deadline = Instant::now() + PATIENCE;
-    while !admin.succeeds("status").contains("last rejected record") {
-        assert!(Instant::now() < deadline, "the record is not rejected");
-        std::thread::sleep(Duration::from_millis(50));
+    for words in ["last rejected record", "bank-field"] {
+        while !admin.succeeds("status").contains(words) {
+            assert!(Instant::now() < deadline, "the status does not show {words}");
+            std::thread::sleep(Duration::from_millis(50));
+        }
     }
+    assert!(!alice.succeeds("status --json").contains("bank-field"));
     assert!(alice.succeeds("status").contains("last rejected record: (hidden"));
     assert!(!alice.succeeds("plugin versions bank.p/f").contains("bank-field"));
     alice.fails("plugin logs bank.p", "READ on a topic that it may not describe");
