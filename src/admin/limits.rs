@@ -2,13 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use axum::Json;
 use axum::extract::rejection::{JsonRejection, PathRejection};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 use millstream_broker::metadata::ProposeError;
+use millstream_broker::security::Resource;
+use millstream_broker::security::acl::Operation;
 use millstream_runtime::limits::PrefixLimits;
 
+use super::gate::Caller;
 use super::route::{self, Routes};
 use super::{Node, Refused, read, refused};
 use crate::node::prefix_limits::{self, PrefixLimitsError};
@@ -22,8 +25,17 @@ pub(super) fn routes() -> Routes {
         .serve(route::DELETE_LIMITS, delete)
 }
 
-async fn list(State(node): Node) -> Json<BTreeMap<String, PrefixLimits>> {
-    Json(prefix_limits::all(&node.broker.metadata().image()))
+/// Returns the limits that concern pipelines which the client may describe.
+async fn list(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+) -> Json<BTreeMap<String, PrefixLimits>> {
+    let sees = |name: &str| caller.may(&node.broker, Operation::Describe, Resource::Pipeline(name));
+    let (mut all, pipelines) = (prefix_limits::all(&node.broker.metadata().image()), node.pipelines.names());
+    all.retain(|prefix, _| {
+        sees(prefix) || pipelines.iter().any(|name| name.starts_with(prefix.as_str()) && sees(name))
+    });
+    Json(all)
 }
 
 async fn set(

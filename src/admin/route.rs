@@ -57,7 +57,7 @@ pub(super) const APPROVE: Route =
     Route::post("/v1/pipelines/{pipeline}/plugins/{plugin}/approve", Needs::PipelineAndTopics);
 pub(super) const REJECT: Route = Route::post("/v1/pipelines/{pipeline}/plugins/{plugin}/reject", CHANGE);
 
-pub(super) const LIMITS: Route = Route::get("/v1/limits", DESCRIBE);
+pub(super) const LIMITS: Route = Route::get("/v1/limits", WATCH);
 pub(super) const SET_LIMITS: Route = Route::put("/v1/limits/{prefix}", ALTER);
 pub(super) const DELETE_LIMITS: Route = Route::delete("/v1/limits/{prefix}", ALTER);
 

@@ -112,6 +112,17 @@ fn a_team_operates_its_own_pipelines_and_sees_no_others() {
 }
 
 #[test]
+fn a_team_sees_its_own_limits_and_can_not_change_them() {
+    let Shared { admin, alice, .. } = &Shared::start();
+    admin.succeeds("limits set shop. --cpu 50");
+    admin.succeeds("limits set bank. --cpu 70");
+    let shown = alice.succeeds("limits list");
+    assert!(shown.contains("shop.*") && !shown.contains("bank"), "{shown}");
+    alice.fails("limits set shop. --cpu 90", "ALTER on the cluster");
+    alice.fails("limits delete shop.", "ALTER on the cluster");
+}
+
+#[test]
 fn a_file_reaches_nothing_of_another_team() {
     let shared = Shared::start();
     shared.refuses(&SHOP.replace("shop.p", "bank.p"), "ALTER on pipeline bank.p");
