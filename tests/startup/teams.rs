@@ -8,7 +8,7 @@ use millstream_wire::describe_acls_request::DescribeAclsRequest;
 use tempfile::TempDir;
 
 use crate::admin_access::{User, secured};
-use crate::node::{Node, PATIENCE};
+use crate::node::{Node, PATIENCE, Settings};
 use crate::wire_client::{WireClient, batch_of};
 
 const SHOP: &str = "pipeline: shop.p
@@ -80,6 +80,8 @@ fn a_team_operates_its_own_pipelines_and_sees_no_others() {
     for command in [
         r#"plugin deploy shop.p/f builtin:filter --config {"field":"b","exists":true}"#,
         "plugin rollback shop.p/f",
+        r#"plugin deploy shop.p/f builtin:filter --config {"field":"c","exists":true} --partitions 0"#,
+        "plugin promote shop.p/f",
         "plugin logs shop.p",
         "pipeline flush shop.p",
         "pipeline pause shop.p",
@@ -99,6 +101,7 @@ fn a_team_operates_its_own_pipelines_and_sees_no_others() {
         "pipeline pause NAME",
         "pipeline delete NAME",
         "plugin rollback NAME/f",
+        "plugin promote NAME/f",
         "plugin logs NAME",
         "tap NAME/s",
         "state get NAME/s/store key",
@@ -160,6 +163,8 @@ fn a_plugin_gets_only_the_grants_that_its_author_has() {
     ] {
         shared.refuses(&granting(grants), words);
     }
+    shared.allow("--resource-pattern-type prefixed --file shop/");
+    shared.refuses(&granting("{files: {f: shop/../bank.key}}"), "contains \"..\"");
     shared.accepts(&granting("{secrets: [shop.key]}"));
     shared.alice.fails("plugin approve shop.p/f --version 2 --secret bank.key", "READ on secret bank.key");
     // New code would inherit the secret that an administrator has granted.
@@ -227,6 +232,14 @@ fn describing_the_cluster_shows_no_records_and_no_configurations() {
     assert!(!alice.succeeds("status").contains("(hidden"));
     assert!(alice.succeeds("plugin versions bank.p/f").contains("bank-field"));
     alice.succeeds("plugin logs bank.p");
+}
+
+#[test]
+fn entries_and_limits_that_older_brokers_would_ignore_need_level_3() {
+    let node = Node::start_with(Settings::default().with("cluster.level.max", "2"));
+    let operator = User::at(node.admin().to_string());
+    operator.fails("acl add --allow-principal User:alice --pipeline p", "cluster level 3");
+    operator.fails("limits set shop. --cpu 50", "cluster level 3");
 }
 
 #[test]
