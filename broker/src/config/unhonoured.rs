@@ -259,17 +259,17 @@ pub(super) fn inter_broker_security(
         "asks for {protocol}, but brokers connect to each other at {} without TLS and without a login",
         config.inter_broker()
     );
-    let remedy =
-        format!("add {INTER_BROKER}:SSL to listener.security.protocol.map, as docs/SECURITY.md describes");
+    let remedy = format!(
+        "add {INTER_BROKER}:SSL to listener.security.protocol.map, as docs/SECURITY.md describes, or remove the key"
+    );
     let is_weaker = protocol != SecurityProtocol::Plaintext && !config.inter_broker_has_tls();
     is_weaker.then(|| Unhonoured::new(key, Some(&setting.origin), &what, &remedy))
 }
 
-/// Returns true if other machines can reach the inter-broker listener, and the operator has not allowed that.
+/// Returns true if other machines can reach the inter-broker listener.
 pub(super) fn exposes_inter_broker(config: &BrokerConfig) -> bool {
     let host = config.inter_broker().host;
-    let is_local = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
-    !is_local && !config.insecure_listeners
+    !host.eq_ignore_ascii_case("localhost") && !host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
 #[cfg(test)]

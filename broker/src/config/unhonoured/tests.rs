@@ -120,10 +120,9 @@ fn brokers_on_a_network_are_as_secure_as_kafkas_file_says() {
     let file = |host: &str, more: &str| format!("listeners=SSL://{host}:9092\n{key}=SSL\n{more}");
     assert_eq!(keys(&file("host1", "")), [key]);
     assert!(keys(&file("host1", "listener.security.protocol.map=INTER_BROKER:SSL")).is_empty());
-    for allowed in [file("host1", "insecure.listeners=true"), file("127.0.0.1", "")] {
-        let Loaded { warnings, unhonoured, .. } = load(&allowed);
-        assert!(unhonoured.is_empty() && warnings[0].contains("without TLS"), "{warnings:?}");
-    }
+    assert_eq!(keys(&file("host1", "insecure.listeners=true")), [key]);
+    let Loaded { warnings, unhonoured, .. } = load(&file("127.0.0.1", ""));
+    assert!(unhonoured.is_empty() && warnings[0].contains("without TLS"), "{warnings:?}");
 }
 
 /// Symptom: the password of a user was the text `${env:SECRET}`. Cause: providers were ignored.
