@@ -8,6 +8,7 @@ mod tolerated;
 use std::io;
 use std::time::Duration;
 
+use millstream_broker::config::BrokerConfig;
 use millstream_broker::run::StartError;
 use serde::Serialize;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -54,9 +55,9 @@ pub(crate) fn run(args: &UpArgs, output: &mut Output) -> Result<(), Failure> {
             return Err(Failure::Usage(why));
         }
         tolerated.before_start();
-        let started = signals.unless_stopped(Node::start(config)).await;
+        let started = signals.unless_stopped(Node::start(config.clone())).await;
         let Some(started) = started else { return Ok(()) };
-        let node = started.map_err(|error| start_failure(&error))?;
+        let node = started.map_err(|error| start_failure(&error, &config))?;
         tolerated.after_start(node.parts.broker.problems());
         let stopped = match report(&node, security.as_ref(), args, output).await {
             Ok(()) => signals.wait(&node).await,
@@ -68,13 +69,13 @@ pub(crate) fn run(args: &UpArgs, output: &mut Output) -> Result<(), Failure> {
 }
 
 /// Returns the failure of a start. Its exit code tells systemd whether another start may succeed.
-fn start_failure(error: &NodeError) -> Failure {
+fn start_failure(error: &NodeError, config: &BrokerConfig) -> Failure {
     let needs_other_configuration = match error {
         NodeError::OpenListener(_) | NodeError::Broker(StartError::Advertised) => true,
         NodeError::Broker(StartError::Security(error)) => error.needs_other_configuration(),
         _ => false,
     };
-    let why = chain(error);
+    let why = config.without_provided_values(chain(error));
     if needs_other_configuration { Failure::Usage(why) } else { Failure::Node(why) }
 }
 
@@ -211,13 +212,17 @@ mod tests {
     fn a_start_that_needs_another_configuration_is_not_tried_again() {
         let exit_code = |source: TlsError| {
             let error = ListenerError::Tls { listener: "SSL".to_owned(), source };
-            start_failure(&NodeError::Broker(StartError::Security(error))).exit_code()
+            start_failure(&NodeError::Broker(StartError::Security(error)), &BrokerConfig::default())
+                .exit_code()
         };
         assert_eq!(exit_code(TlsError::Unset { key: "ssl.keystore.location" }), 2);
         // The file may be there later.
         let source = io::Error::from(io::ErrorKind::NotFound);
         assert_eq!(exit_code(TlsError::Read { path: PathBuf::from("/broker.pem"), source }), 1);
         // So may the DNS server that knows this machine's name.
-        assert_eq!(start_failure(&NodeError::Broker(StartError::HostName)).exit_code(), 1);
+        assert_eq!(
+            start_failure(&NodeError::Broker(StartError::HostName), &BrokerConfig::default()).exit_code(),
+            1
+        );
     }
 }

@@ -15,6 +15,8 @@ const JAAS: &str = "sasl.jaas.config";
 const REAUTH: &str = "connections.max.reauth.ms";
 const CLIENT_AUTH: &str = "ssl.client.auth";
 const PLAIN_LOGIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
+/// A shorter value, such as a port, would also be found in other words of an error.
+const HIDDEN_BYTES_MIN: usize = 6;
 
 type Keys = BTreeMap<&'static str, Setting>;
 
@@ -162,6 +164,19 @@ impl BrokerConfig {
             Some(keys) => vec![Self::default().with(keys)],
             None => vec![self.of_listener(listener), self.clone()],
         }
+    }
+
+    /// Replaces the values that providers have given by their variables, in the text of an error. A provider may give a
+    /// private key where a path belongs.
+    pub fn without_provided_values(&self, mut text: String) -> String {
+        let of_listeners = self.listener_settings.0.values().flat_map(|own| own.keys.values());
+        for Setting { value, written, .. } in self.explicit.values().chain(of_listeners) {
+            let value = value.trim();
+            if let Some(written) = written.as_deref().filter(|_| value.len() >= HIDDEN_BYTES_MIN) {
+                text = text.replace(value, written).replace(&format!("{value:?}"), written);
+            }
+        }
+        text
     }
 
     /// Users of the mechanism PLAIN on this listener, with their passwords.

@@ -6,7 +6,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use super::broker::{BROKER_CONFIGS, BrokerConfig, INTER_BROKER, broker_config};
-use super::definition::ConfigError;
+use super::definition::{ConfigError, InvalidValue};
 use super::kafka_keys::{consequence, is_kafka_key, names_other_nodes};
 use super::listener_settings::ListenerSettings;
 use super::properties::{self, PropertiesError};
@@ -62,10 +62,13 @@ impl Setting {
 
     /// Returns an error of this setting with its place, and without the values of providers.
     fn failed(self, mut error: ConfigError) -> LoadError {
-        if let (ConfigError::Invalid { value, .. } | ConfigError::Conflict { value, .. }, Some(written)) =
-            (&mut error, self.written)
-        {
-            *value = written;
+        if let Some(written) = self.written {
+            if let ConfigError::Invalid { reason: InvalidValue::Duplicate(entry), .. } = &mut error {
+                "(hidden)".clone_into(entry);
+            }
+            if let ConfigError::Invalid { value, .. } | ConfigError::Conflict { value, .. } = &mut error {
+                *value = written;
+            }
         }
         LoadError::Setting { origin: self.origin, error }
     }

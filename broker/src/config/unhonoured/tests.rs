@@ -142,6 +142,11 @@ fn the_values_of_providers_are_not_shown() {
     assert!(
         loaded.warnings.is_empty() && !format!("{:?}", describe_broker(&loaded.config)).contains("s3cret")
     );
+    let config =
+        load(&format!("{ENV_PROVIDER}listener.name.ssl.ssl.keystore.location=${{env:SECRET}}")).config;
+    assert_eq!(config.without_provided_values("can't read s3cret".to_owned()), "can't read ${env:SECRET}");
+    let twice = format!("{ENV_PROVIDER}log.dirs=${{env:SECRET}},${{env:SECRET}}");
+    assert!(!try_load(&twice, &[("SECRET", "s3cret")]).unwrap_err().contains("s3cret"));
     for key in ["num.partitions", "super.users"] {
         let error =
             try_load(&format!("{ENV_PROVIDER}{key}=${{env:SECRET}}"), &[("SECRET", "s3cret")]).unwrap_err();
