@@ -48,7 +48,7 @@ pub(super) async fn refuse_foreign_pages(
 fn check(listener: IpAddr, names: &OwnNames, headers: &HeaderMap) -> Result<(), &'static str> {
     let host = text(headers, "host").and_then(|host| host.parse::<Authority>().ok());
     let name = host.as_ref().map_or("", Authority::host);
-    let is_own = is_loopback(name) || address(name).is_none() && names.contains(name);
+    let is_own = is_loopback(name) || names.contains(name);
     if listener.is_loopback() && !is_own {
         return Err(
             "the Host header must name localhost, a loopback address or a host of admin.allowed.hosts",
