@@ -77,7 +77,7 @@ fn check(listener: IpAddr, names: &OwnNames, headers: &HeaderMap) -> Result<(), 
 ///
 /// The GET of a rebound page has no Origin, and over plain HTTP no `Sec-Fetch-…` either. The page can leave out the
 /// Referer, and can change the User-Agent and the Accept-Language. But it can't remove the Accept-Language, which curl,
-/// Prometheus and most libraries don't send.
+/// Prometheus and most libraries don't send. Nor can it remove the Priority of a browser that has no language set.
 fn is_from_browser(headers: &HeaderMap) -> bool {
     // `fetch` of Node.js sends these two, but no Sec-Fetch-Site. A page can't set or remove `Sec-…` headers.
     let is_node = text(headers, "accept-language") == Some("*") && headers.contains_key("sec-fetch-mode");
@@ -87,7 +87,7 @@ fn is_from_browser(headers: &HeaderMap) -> bool {
         agent.starts_with("Mozilla/") && !agent.contains("PowerShell") && !agent.contains("compatible;");
     is_browser
         || headers.contains_key("accept-language") && !is_node
-        || ["origin", "referer", "sec-fetch-site", "sec-fetch-dest"]
+        || ["origin", "referer", "sec-fetch-site", "sec-fetch-dest", "priority", "upgrade-insecure-requests"]
             .into_iter()
             .any(|name| headers.contains_key(name))
 }
@@ -182,6 +182,7 @@ mod tests {
                 true,
             ),
             (&[("referer", "http://rebound.example/")], true),
+            (&[("user-agent", "curl/8.5.0"), ("priority", "u=4")], true),
             (&[("user-agent", "Prometheus/3.5.0"), ("accept-encoding", "gzip")], false),
             (&[("user-agent", "node"), ("accept-language", "*"), ("sec-fetch-mode", "cors")], false),
             (&[("user-agent", powershell)], false),
