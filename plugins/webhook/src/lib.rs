@@ -93,8 +93,8 @@ enum Outcome {
     Accepted,
     /// The batch has a bad record, or is too large.
     Refused(String),
-    /// The server was not available for any of the `attempts`.
-    Unavailable(String),
+    /// The failure does not depend on the records: the server is not available, or the URL or the credentials are wrong.
+    Failed(String),
 }
 
 #[sink]
@@ -123,9 +123,7 @@ fn deliver(sink: &mut Sink, config: &Config, messages: &[Message]) -> Result<()>
             metrics::counter("refused", 1)?;
             sink.reject(&messages[0], reason)
         }
-        Outcome::Refused(reason) | Outcome::Unavailable(reason) => {
-            give_up(config.on_refused, messages, &reason)
-        }
+        Outcome::Refused(reason) | Outcome::Failed(reason) => give_up(config.on_refused, messages, &reason),
     }
 }
 
@@ -136,8 +134,8 @@ fn offsets_after(messages: &[Message]) -> Vec<(Partition, i64)> {
     messages.iter().map(next).collect::<BTreeMap<_, _>>().into_iter().collect()
 }
 
-/// Sends a batch, and retries after temporary failures. A failure that any other batch would have too, such as a wrong
-/// URL or wrong credentials, is an error.
+/// Sends a batch, and retries after temporary failures. A request that the node does not send, as to a host that is not
+/// granted, is an error.
 fn send(sink: &mut Sink, config: &Config, messages: &[Message]) -> Result<Outcome> {
     let body = event::body(messages, config.format == Format::Ndjson);
     if body.len() > BODY_BYTES_MAX {
@@ -153,7 +151,7 @@ fn send(sink: &mut Sink, config: &Config, messages: &[Message]) -> Result<Outcom
             Ok(answer) if matches!(answer.response.status(), 400 | 409 | 413 | 422) => {
                 return Ok(Outcome::Refused(answer.failure()));
             }
-            Ok(answer) => return Err(Error::stop(answer.failure())),
+            Ok(answer) => return Ok(Outcome::Failed(answer.failure())),
             Err(Error::Retry(reason)) => (reason, None),
             Err(error) => return Err(error),
         };
@@ -162,7 +160,7 @@ fn send(sink: &mut Sink, config: &Config, messages: &[Message]) -> Result<Outcom
             let reason = format!("{reason}, {attempt} times");
             // Many servers answer 500 to a record that they can't process.
             let is_refused = response.is_some_and(|response| response.status() == 500);
-            return Ok(if is_refused { Outcome::Refused(reason) } else { Outcome::Unavailable(reason) });
+            return Ok(if is_refused { Outcome::Refused(reason) } else { Outcome::Failed(reason) });
         }
         let wait = backoff.wait(response.and_then(|response| response.retry_after()));
         log::warn(format!("{reason}: once more in {wait:?}"));

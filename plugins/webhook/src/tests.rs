@@ -159,12 +159,14 @@ fn accepted_halves_are_committed_before_the_sink_stops() {
 }
 
 #[test]
-fn a_wrong_url_or_wrong_credentials_stop_the_sink_and_lose_no_record() {
+fn a_wrong_url_or_wrong_credentials_stop_the_sink_unless_it_skips() {
     let skipping = config(r#"{"on_refused": "skip"}"#);
     for code in [302, 401, 403, 404, 405, 415] {
-        let (done, asked) = run_with(&skipping, 0, vec![status(code)]);
+        let (done, _) = run_with(&skipping, 0, vec![status(code)]);
+        assert_eq!((&done.result, done.committed("in", 0), done.counters["refused"]), (&Ok(()), Some(9), 2));
+        let (done, asked) = run_with(&config("{}"), 0, vec![status(code)]);
         let Err(Error::Stop(reason)) = &done.result else { panic!("{:?}", done.result) };
-        assert!(reason.starts_with(&format!("the server answers {code}")), "{reason}");
+        assert!(reason.contains(&format!("the server answers {code}")), "{reason}");
         assert_eq!((done.committed("in", 0), done.rejected("in", 0, 7), asked.len()), (None, None, 1));
     }
     // For example, a host that is not granted.
