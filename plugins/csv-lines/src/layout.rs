@@ -77,7 +77,15 @@ impl Layout {
             return Ok(in_order);
         }
         let names = fields(header, separator)?;
+        // A row like `user1,login` resembles the columns `user` and `action`, and must not be dropped as their header.
+        let is_row = |places: &[usize]| {
+            let mut named = columns.iter().zip(places).map(|(column, place)| (column, names[*place].trim()));
+            !named.any(|(column, name)| {
+                is_same_name(column, name) || (config.numbers.contains(column) && !name.is_empty())
+            })
+        };
         match places(columns, &names) {
+            Ok(places) if is_guess && is_row(&places) => Ok(in_order),
             Ok(places) => Ok(Self { separator, places, ..in_order }.below(&names)),
             // One value of a row may equal the name of a column.
             Err(_) if is_guess && related(&separator) == 1 && config.numbers.is_empty() => Ok(in_order),
@@ -91,13 +99,20 @@ impl Layout {
         Self { width, width_max: names.len().max(width), has_header: true, has_spaces, ..self }
     }
 
-    /// Returns true if a line has the names of more than half of the columns, and of two or more.
+    /// Returns true if a line has the names of more than half of the columns, and of two or more, and no other
+    /// field that is a number.
     pub(crate) fn is_header(&self, fields: &[Cow<'_, str>]) -> bool {
         let columns = &self.table.names;
         let is_there = |column: &&String| fields.iter().any(|field| is_same_name(column, field));
+        let is_number = |field: &Cow<'_, str>| {
+            field.contains(char::is_numeric)
+                && !field.contains(char::is_alphabetic)
+                && !columns.iter().any(|column| is_same_name(column, field))
+        };
         // Two columns tell most rows from a header.
         columns.iter().take(2).any(|column| is_there(&column))
             && columns.iter().filter(is_there).count() > (columns.len() / 2).max(1)
+            && !fields.iter().any(is_number)
     }
 }
 

@@ -172,6 +172,14 @@ fn a_header_line_in_another_order_stops_the_stage_if_the_rows_do_not_have_it() {
 }
 
 #[test]
+fn a_row_that_resembles_the_columns_is_data() {
+    let rows = parsed(r#"{"columns": ["user", "action"]}"#, [below("user1,login", "user1,login")]);
+    assert_eq!(rows, [r#"{"user":"user1","action":"login"}"#]);
+    let rows = parsed(r#"{"columns": ["a", "b", "c"]}"#, ["a,b,1", "b,a,2"].map(Input::value));
+    assert_eq!(rows, [r#"{"a":"a","b":"b","c":"1"}"#, r#"{"a":"b","b":"a","c":"2"}"#]);
+}
+
+#[test]
 fn titles_and_totals_are_not_data() {
     let title = below("Lat , LON ,", "Stations, March").header("csv-title", "");
     let rows = parsed(r#"{"columns": ["lat", "lon"]}"#, [title, below("Lat , LON ,", "35.01,135.77,")]);
