@@ -26,7 +26,9 @@ pub(crate) struct Config {
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Totals {
+    /// Keeps it with a warning if it can be data, and otherwise rejects it.
     #[default]
+    Auto,
     Reject,
     Drop,
     Keep,

@@ -8,7 +8,7 @@
 //!   decimal: ","          # for numbers like 1.234,50; by default, a number is like 1234.50
 //!   output: json          # the default; or `line`, which checks and routes each line, but does not change it
 //!   key: DateTime         # the column that becomes the record's key; by default, the key is unchanged
-//!   totals: drop          # rows like `Total,12`: `reject` (the default), `drop` or `keep`
+//!   totals: drop          # rows like `Total,12`: `auto` (the default), `reject`, `drop` or `keep`
 //!   routes:               # the first match decides; a line without a match goes to the first topic of the stage's `to:`
 //!     - {column: Magnitude, gte: 5, to: quakes.strong}
 //! ```
@@ -85,15 +85,20 @@ impl Transform for CsvLines {
             return Ok(());
         }
         let width_max = if layout.has_header { layout.width_max } else { self.width_max.max(layout.width) };
-        match (self.config.totals, total_label(&fields)) {
-            (Totals::Drop, Some(_)) => return Ok(()),
-            (Totals::Reject, Some(label)) => {
-                return Err(Error::reject(format!(
-                    "the line looks like a total row, because of {label:?}: set `totals` to `drop`, or to `keep` if it is data"
-                )));
+        if let Some(label) = total_label(&fields) {
+            let reason = format!(
+                "the line looks like a total row, because of {label:?}: set `totals` to `drop`, or to `keep` if it is data"
+            );
+            match self.config.totals {
+                Totals::Keep => {}
+                Totals::Drop => return Ok(()),
+                Totals::Auto if layout.can_be_data(label, &fields) => {
+                    log::warn(format!("kept as data: {reason}"))
+                }
+                Totals::Auto | Totals::Reject => return Err(Error::reject(reason)),
             }
-            (Totals::Keep, _) | (_, None) => check_width(text, &fields, layout.width, width_max)?,
         }
+        check_width(text, &fields, layout.width, width_max)?;
         self.write(&record, layout, &fields, out)
     }
 }

@@ -186,9 +186,20 @@ fn titles_and_totals_are_not_data() {
     assert_eq!(rows, [r#"{"lat":"35.01","lon":"135.77"}"#]);
     let sales =
         |totals: &str| parsed(&format!(r#"{{"columns": ["shop", "n"]{totals}}}"#), [Input::value("Total,5")]);
-    assert!(sales("")[0].starts_with("the line looks like a total row"));
+    assert!(sales(r#", "totals": "reject""#)[0].starts_with("the line looks like a total row"));
     assert_eq!(sales(r#", "totals": "drop""#), [""; 0]);
     assert_eq!(sales(r#", "totals": "keep""#), [r#"{"shop":"Total","n":"5"}"#]);
+}
+
+#[test]
+fn by_default_a_complete_row_with_the_label_of_a_total_passes() {
+    let config = r#"{"columns": ["company", "city", "n", "m"], "numbers": ["n", "m"]}"#;
+    for line in ["Total,75,5,6", "Total,75,,6", "Total,Paris,5,", "Elf,,,", "Total,,,"] {
+        assert!(parsed(config, [Input::value(line)])[0].starts_with(r#"{"company":"#), "{line}");
+    }
+    for line in ["Total,,5,6", ",Sum,5,6", "Total,5", "Subtotal,75,5,6", "Total:,75,5,6"] {
+        assert!(parsed(config, [Input::value(line)])[0].contains("looks like a total row"), "{line}");
+    }
 }
 
 #[test]
