@@ -6,6 +6,7 @@
 //! | --- | --- |
 //! | `authority.pem` | the authority of the cluster with its key; only on the broker that began the cluster |
 //! | `authorities.pem` | the certificates that clients and brokers trust |
+//! | `truststore.pem` | a copy for clients of the operator's own truststore, if that is not a PEM file |
 //! | `broker.pem` | the certificate of this broker with its key |
 //! | `broker.properties` | the settings that secure the node; written last: if it exists, the files above are complete |
 //! | `client.properties`, `kcat.conf` | settings for clients |
@@ -42,6 +43,7 @@ use crate::regular_file;
 
 const AUTHORITY: &str = "authority.pem";
 const AUTHORITIES: &str = "authorities.pem";
+const TRUSTSTORE_COPY: &str = "truststore.pem";
 const CERTIFICATE: &str = "broker.pem";
 const SETTINGS: &str = "broker.properties";
 const NEW_PASSWORD: &str = "new-admin-password";
@@ -219,10 +221,12 @@ fn authorities_in_pem(config: &BrokerConfig, dir: &Path) -> Result<PathBuf, Fail
     if let Some(path) = config.ssl_truststore_location.as_ref().filter(is_pem) {
         return Ok(path.clone());
     }
-    let path = dir.join(AUTHORITIES);
     // The broker reports a truststore that can't be read.
-    if let Ok(Some((trusted, _))) = authorities(config) {
-        let text: String = trusted.iter().map(|authority| pem("CERTIFICATE", authority)).collect();
+    let Ok(Some((trusted, _))) = authorities(config) else { return Ok(dir.join(AUTHORITIES)) };
+    let text: String = trusted.iter().map(|authority| pem("CERTIFICATE", authority)).collect();
+    // Brokers may still trust each other by `authorities.pem`.
+    let path = dir.join(TRUSTSTORE_COPY);
+    if fs::read_to_string(&path).ok().as_ref() != Some(&text) {
         private_files::write(&path, &text)?;
     }
     Ok(path)

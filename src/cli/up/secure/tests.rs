@@ -111,7 +111,9 @@ fn clients_get_the_authorities_in_a_pem_file() {
         flags: vec![("ssl.truststore.certificates", in_one_line)],
         ..Default::default()
     });
+    fs::write(home.path().join(AUTHORITIES), "of the cluster").unwrap();
     let path = authorities_in_pem(&config.unwrap().config, home.path()).unwrap();
+    assert_eq!(fs::read_to_string(home.path().join(AUTHORITIES)).unwrap(), "of the cluster");
     assert_eq!(fs::read_to_string(path).unwrap(), trusted);
 }
 
