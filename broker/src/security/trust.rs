@@ -117,8 +117,19 @@ impl Trust {
             CertificateError::UnknownIssuer if is_self_issued(&parsed) => {
                 because("the certificate is self-signed, and must itself be among the trusted certificates")
             }
+            CertificateError::UnknownIssuer if self.has_issuer_that_may_not_sign(&parsed) => because(
+                "the certificate's issuer is trusted, but is not marked as an authority: make the issuer's certificate \
+                 again from the same key, with basicConstraints=CA:TRUE",
+            ),
             refusal => refusal,
         })
+    }
+
+    fn has_issuer_that_may_not_sign(&self, own: &X509Certificate<'_>) -> bool {
+        let issuer = own.issuer().as_raw();
+        let mut trusted = self.certificates.iter().filter_map(|der| parse_x509_certificate(der).ok());
+        self.subjects.iter().any(|subject| subject.as_ref() == issuer)
+            && !trusted.any(|(_, trusted)| trusted.subject().as_raw() == issuer && may_sign(&trusted))
     }
 
     fn verify_with_openssl(

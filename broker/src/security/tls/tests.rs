@@ -212,6 +212,7 @@ async fn only_authorities_sign_and_only_valid_certificates_pass() {
         assert_has(&refusal(valid_in([-2, -1])).await, "Expired");
         assert_has(&refusal(valid_in([1, 2])).await, "NotValidYet");
     }
+    assert_has(&refusal(Pair::new("alice", Kind::Plain, P256, Some(&bob)).pem()).await, "CA:TRUE");
     assert_has(&refusal(Pair::new("alice", Kind::ServerOnly, P256, Some(&root)).pem()).await, "clientAuth");
     for kind in [Kind::Plain, Kind::Version1] {
         let tls =
