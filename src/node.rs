@@ -166,10 +166,10 @@ impl Node {
         let (mut registry, process) = (metrics::registry(), ProcessMetrics::new());
         let admin = serve_admin(&config, &mut registry, starting.clone(), &tasks).await?;
         exposure::check(&config, &clients, &brokers, admin.address)?;
-        let runtime_clock = millstream_runtime::clock::SystemClock::shared();
+        let clock = millstream_runtime::clock::SystemClock::shared();
         let signatures = signature_policy(&config);
-        let plugins = Arc::new(Plugins::open(&path.join("plugins"), signatures, Arc::clone(&runtime_clock))?);
-        let state_stores = state_stores(&config, open_files.stores_max, &runtime_clock, &mut registry);
+        let plugins = Arc::new(Plugins::open(&path.join("plugins"), signatures, Arc::clone(&clock))?);
+        let state_stores = state_stores(&config, open_files.stores_max, &clock, &mut registry);
         let node_id = config.id();
         let engine = Arc::new(PluginEngine::new(engine_config(&config)?));
         let watch_dir = config.plugin_watch_dir.clone();
@@ -178,20 +178,19 @@ impl Node {
         let bindings = Bindings::default();
         let (plugins_of_hooks, queries) = (Arc::clone(&plugins), OnceLock::new());
         let hooks = Arc::new(NodeHooks { bindings: bindings.clone(), plugins: plugins_of_hooks, queries });
-        let listeners = Listeners { clients, brokers };
-        let clock = SystemClock::shared();
-        let broker = RunningBroker::start(config, clock, hooks.clone(), &mut registry, listeners, &starting);
+        let (listeners, time) = (Listeners { clients, brokers }, SystemClock::shared());
+        let broker = RunningBroker::start(config, time, hooks.clone(), &mut registry, listeners, &starting);
         let broker = Arc::new(broker.await?);
         bindings.expect(&applied_specs(&broker.metadata().image()));
         let connector = Arc::new(NodeConnector::new(Arc::clone(&broker), node_id, tasks.clone()));
         let (stop, stop_reading) = (CancellationToken::new(), CancellationToken::new());
         let state = state_backend(&connector, Arc::clone(&state_stores), stop_reading.clone());
-        let flows = Arc::new(NodeFlows::new(Arc::clone(&broker), node_id, Arc::clone(&runtime_clock)));
+        let flows = Arc::new(NodeFlows::new(Arc::clone(&broker), node_id, Arc::clone(&clock)));
         let runtime = Arc::new(
             Runtime::new(
                 LocalPorts::new(Arc::clone(&connector)),
                 RuntimeMetrics::register(&mut registry),
-                Arc::clone(&runtime_clock),
+                Arc::clone(&clock),
                 environment.clone(),
                 tokio::runtime::Handle::current(),
             )
@@ -199,7 +198,6 @@ impl Node {
             .with_flows(Arc::clone(&flows) as _),
         );
         register_metrics(&engine, &mut registry);
-        let clock = runtime_clock;
         let shared = Shared {
             broker,
             runtime,

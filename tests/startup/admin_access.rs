@@ -6,8 +6,6 @@ use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
-use std::thread;
-use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -15,7 +13,7 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
 use tempfile::TempDir;
 use ureq::tls::TlsConfig;
 
-use crate::node::{Ended, Node, PATIENCE, Settings, run_to_end};
+use crate::node::{Ended, Node, PATIENCE, Settings, run_to_end, until};
 
 const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
@@ -245,11 +243,10 @@ fn status_and_the_metric_follow_the_certificate_in_use() {
     user.authority = Some(trusted.display().to_string());
     user.log_in("admin", "password-of-admin");
     let wait_for = |text: &str| {
-        let began = Instant::now();
-        while !user.succeeds("cluster status").contains(text) {
-            assert!(began.elapsed() < PATIENCE, "cluster status does not say {text:?}");
-            thread::sleep(Duration::from_millis(200));
-        }
+        assert!(
+            until(|| user.succeeds("cluster status").contains(text)),
+            "cluster status does not say {text:?}"
+        );
     };
     let valid_years = || {
         let tls = TlsConfig::builder().disable_verification(true).build();

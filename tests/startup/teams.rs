@@ -1,14 +1,13 @@
 //! Teams that share a node: each has permissions on its own prefix, and none on the cluster.
 
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
 
 use millstream_wire::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
 use millstream_wire::describe_acls_request::DescribeAclsRequest;
 use tempfile::TempDir;
 
 use crate::admin_access::{User, secured};
-use crate::node::{Node, PATIENCE, Settings};
+use crate::node::{Node, Settings, until};
 use crate::wire_client::{WireClient, batch_of};
 
 const SHOP: &str = "pipeline: shop.p
@@ -217,12 +216,8 @@ fn describing_the_cluster_shows_no_records_and_no_configurations() {
     shared.allow("--operation describe --cluster");
     shared.client().produce("bank.in", batch_of(b"not JSON"));
     shared.client().produce("bank.in", batch_of(b"{}"));
-    let deadline = Instant::now() + PATIENCE;
     for words in ["last rejected record", "bank-field"] {
-        while !admin.succeeds("status").contains(words) {
-            assert!(Instant::now() < deadline, "the status does not show {words}");
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        assert!(until(|| admin.succeeds("status").contains(words)), "the status does not show {words}");
     }
     assert!(!alice.succeeds("status --json").contains("bank-field"));
     assert!(alice.succeeds("status").contains("last rejected record: (hidden"));
