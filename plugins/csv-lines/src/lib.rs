@@ -32,7 +32,7 @@ use std::borrow::Cow;
 
 use config::{Config, Form, Totals};
 use layout::{Layout, places, shown, used};
-use millstream_csv::{HEADER, TITLE, fields};
+use millstream_csv::{HEADER, TITLE, candidates, fields};
 use millstream_sdk::Position;
 use millstream_sdk::prelude::*;
 use row::{Row, check_width, total_label};
@@ -50,6 +50,8 @@ struct CsvLines {
 struct LastHeader {
     text: Vec<u8>,
     is_guess: bool,
+    /// The lines of a guess that are no rows: the header line, and the titles above it.
+    dropped: Vec<Vec<u8>>,
     layout: Layout,
 }
 
@@ -70,7 +72,8 @@ impl Transform for CsvLines {
         let Some(layout) = last.map(|last| &last.layout).or(self.in_order.as_ref()) else {
             return Err("the columns have no names: state `columns`, or `header: true` for file-lines".into());
         };
-        let is_guessed_header = last.is_some_and(|last| last.is_guess && record.value() == Some(&last.text));
+        let is_guessed_header =
+            last.is_some_and(|last| last.dropped.iter().any(|line| record.value() == Some(line)));
         if layout.has_header && (is_guessed_header || record.header(TITLE).is_some()) {
             return Ok(());
         }
@@ -117,9 +120,15 @@ impl CsvLines {
             return Err("the header line is not UTF-8: save the file as UTF-8".into());
         }
         let row = if record.header(TITLE).is_some() { text } else { record.bytes()? };
-        let (header, row) = (String::from_utf8_lossy(text), String::from_utf8_lossy(row));
-        let layout = Layout::of(&self.config, &header, is_guess, &row)?;
-        self.last = Some(LastHeader { text: text.to_owned(), is_guess, layout });
+        let row = String::from_utf8_lossy(row);
+        let layout_of = |line| Layout::of(&self.config, &String::from_utf8_lossy(line), is_guess, &row);
+        // A guess can have several lines. The first one that has the names of the columns is the header line.
+        let lines: Vec<&[u8]> = if is_guess { candidates(text).collect() } else { Vec::new() };
+        let at =
+            lines.iter().position(|line| layout_of(line).is_ok_and(|layout| layout.has_header)).unwrap_or(0);
+        let layout = layout_of(lines.get(at).copied().unwrap_or(text))?;
+        let dropped = lines.iter().take(at + 1).map(|line| line.to_vec()).collect();
+        self.last = Some(LastHeader { text: text.to_owned(), is_guess, dropped, layout });
         Ok(true)
     }
 

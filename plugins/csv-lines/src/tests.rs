@@ -232,3 +232,22 @@ fn only_an_unchanged_line_keeps_its_header_line() {
     };
     assert_eq!((headers(PLACES), headers(r#"{"output": "line"}"#)), (1, 2));
 }
+
+/// Symptom: latitude and longitude were swapped. Cause: a title as wide as a row was taken for the header line.
+#[test]
+fn the_columns_tell_a_title_from_the_header_line() {
+    let config = r#"{"columns": ["lat", "lon"], "numbers": ["lat", "lon"]}"#;
+    for file in [
+        "Report,March\nlon,lat\n2,1\n",
+        "Exported by,Ann,\nlon,lat,name\n2,1,a\n",
+        "lon,lat\neast,north\n2,1\n",
+        "lon,lat,2024\n2,1,3\n",
+    ] {
+        let (_, header) = millstream_csv::Head::of(file.as_bytes()).header.unwrap();
+        let lines = file.lines().rev().map(|line| Input::value(line).header("csv-header", header.clone()));
+        let outcome = Harness::<CsvLines>::new(config).unwrap().run(lines).unwrap();
+        let texts: Vec<_> = outcome.outputs.iter().map(|output| output.text()).collect();
+        assert_eq!(texts, [r#"{"lat":1,"lon":2}"#], "{file:?}");
+        assert_eq!(outcome.rejected.len(), usize::from(file.contains("east")), "{file:?}");
+    }
+}

@@ -18,7 +18,8 @@ const WIDE_TITLES_MAX: usize = 8;
 pub struct Head {
     /// True if lines end with a carriage return alone.
     pub ends_at_returns: bool,
-    /// The number, from 0, and the text of the line that looks like the header line of a table.
+    /// The number, from 0, and the text of the line that looks like the header line of a table. If the next lines could
+    /// be the header line as well, the text has them all, with line feeds between them.
     pub header: Option<(usize, Vec<u8>)>,
 }
 
@@ -35,8 +36,11 @@ impl Head {
         let texts: Vec<_> = lines.iter().map(|line| String::from_utf8_lossy(line)).collect();
         let tables = SEPARATORS.into_iter().rev().filter_map(|separator| Table::of(&texts, separator));
         let table = tables.max_by_key(|table| (table.rows, table.width));
-        let at = table.and_then(|table| table.header()).filter(|at| lines[*at].len() <= HEADER_BYTES_MAX);
-        Self { ends_at_returns, header: at.map(|at| (at, lines[at].to_vec())) }
+        let header = table.and_then(|table| {
+            let at = table.header()?;
+            Some((at, lines[at..=table.last_with_names(at)].join(&b'\n')))
+        });
+        Self { ends_at_returns, header: header.filter(|(_, text)| text.len() <= HEADER_BYTES_MAX) }
     }
 }
 
@@ -92,7 +96,24 @@ impl<'a> Table<'a> {
                 return Some(pair[0]);
             }
         }
-        wide.first().copied().filter(|at| has_names(&lines[*at]))
+        // A header line may have a name like 2024.
+        let names_numbers = |at: usize| {
+            let columns = lines[at].iter().zip(lines.get(at + 1).into_iter().flatten());
+            columns.filter(|(name, field)| name.starts_with(char::is_alphabetic) && is_number(field)).count()
+                > 1
+        };
+        wide.first().copied().filter(|at| has_names(&lines[*at]) || names_numbers(*at))
+    }
+
+    /// Returns the last line above the first row with a number, if all lines from `first` to it have names, and if it has one
+    /// above a number. Otherwise returns `first`. Only the reader knows which of these lines is a title, or a row of units.
+    fn last_with_names(&self, first: usize) -> usize {
+        let names =
+            self.lines[first..].iter().take(WIDE_TITLES_MAX).take_while(|line| has_names(line)).count();
+        let last = first + names.saturating_sub(1);
+        let columns = self.lines[last].iter().zip(self.lines.get(last + 1).into_iter().flatten());
+        let mut above_numbers = columns.filter(|(_, field)| is_number(field));
+        if above_numbers.any(|(name, _)| name.contains(char::is_alphabetic)) { last } else { first }
     }
 }
 
@@ -101,8 +122,11 @@ fn used(line: &[Cow<'_, str>]) -> usize {
     line.iter().rposition(|field| !field.trim().is_empty()).map_or(0, |last| last + 1)
 }
 
+fn is_number(field: &str) -> bool {
+    field.contains(char::is_numeric) && !field.contains(char::is_alphabetic)
+}
+
 fn has_number(line: &[Cow<'_, str>]) -> bool {
-    let is_number = |field: &str| field.contains(char::is_numeric) && !field.contains(char::is_alphabetic);
     line.iter().any(|field| is_number(field))
 }
 
@@ -136,7 +160,9 @@ mod tests {
         check("lon,lat", Some((0, "lon,lat")));
         check("name;price\n\"a\nb\";1,5\nc;2,5\n", Some((0, "name;price")));
         check("name,city\n\nAl,Rome\nBo,Oslo\n", Some((0, "name,city")));
-        check("lat,lon\nnorth,east\n1,2\n", Some((0, "lat,lon")));
+        check("lat,lon\nnorth,east\n1,2\n", Some((0, "lat,lon\nnorth,east")));
+        check("Report,March\nlon,lat\n1,2\n", Some((0, "Report,March\nlon,lat")));
+        check("lon,lat,2024\n1,2,3\n", Some((0, "lon,lat,2024")));
         check("a,b\n1,2,\n3,4,\n", Some((0, "a,b")));
         check("a,b\n1,2\n\nc,d\n3,4\n", Some((0, "a,b")));
         check("Stations, March\n\nLat , LON ,\n35.01,135.77,\n34.69,135.80,\n", Some((2, "Lat , LON ,")));

@@ -1,6 +1,6 @@
 //! The line that names the columns.
 
-use crate::{SEPARATORS, fields};
+use crate::{SEPARATORS, fields, first_line};
 
 /// The header line of a file, while its other lines are read.
 #[derive(Clone, Debug)]
@@ -14,7 +14,8 @@ pub struct Header {
 impl Header {
     #[must_use]
     pub fn new(text: Vec<u8>) -> Self {
-        let splits = SEPARATORS.into_iter().map(|separator| (separator, names(&text, separator)));
+        let first = candidates(&text).next().unwrap_or_default();
+        let splits = SEPARATORS.into_iter().map(|separator| (separator, names(first, separator)));
         let (separator, names) = splits.max_by_key(|(_, names)| names.len()).unwrap_or_default();
         Self { text, separator, names }
     }
@@ -27,19 +28,26 @@ impl Header {
     /// Makes `line` the header line if it has the same names, as where two files were joined. Returns true if the text
     /// has changed.
     pub fn follow(&mut self, line: &[u8]) -> bool {
-        if self.names.len() < 2 || line == self.text {
+        if self.names.len() < 2 {
             return false;
         }
         // The first field tells most rows from a header.
         let first = line.split(|byte| char::from(*byte) == self.separator).next().unwrap_or_default();
         let first: String = folded(String::from_utf8_lossy(first).trim_matches(['"', '\u{feff}'])).collect();
         let is_header = self.names.iter().any(|name| name.starts_with(&first))
-            && names(line, self.separator) == self.names;
+            && names(line, self.separator) == self.names
+            && candidates(&self.text).next() != Some(line);
         if is_header {
             line.clone_into(&mut self.text);
         }
         is_header
     }
+}
+
+/// Returns the lines of a guessed header. Usually there is one.
+pub fn candidates(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let first = first_line(text, false, true);
+    std::iter::successors(first, |(_, rest)| first_line(rest, false, true)).map(|(line, _)| line)
 }
 
 /// Returns true if two names differ only in case, spaces, underscores and hyphens.

@@ -11,7 +11,7 @@ mod lines;
 
 pub use fields::fields;
 pub use head::{HEAD_BYTES, HEAD_LINES, Head};
-pub use header::{Header, is_same_name};
+pub use header::{Header, candidates, is_same_name};
 pub use lines::{Quote, first_line};
 
 /// The record header that has the line which looks like the file's header line. It may be a row of a file that has none.
