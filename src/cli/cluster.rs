@@ -24,6 +24,9 @@ const METADATA_POLL: Duration = Duration::from_millis(50);
 /// How long a query is retried while a leader or a coordinator moves.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// The time for the first attempt to get committed offsets.
+const FIRST_ATTEMPT: Duration = Duration::from_secs(3);
+
 /// A partition, by its topic's name and its index. Sorts in the order in which people list partitions.
 pub(crate) type TopicPartition = (String, i32);
 
@@ -84,11 +87,13 @@ pub(crate) struct Committed {
 /// A client for queries.
 pub(crate) struct Cluster {
     consumer: BaseConsumer<LogToTracing>,
+    /// Empty unless it was made by [`Cluster::connect_for_group`].
+    group: String,
 }
 
 impl Cluster {
     pub(crate) fn connect(connection: &Connection) -> Result<Self, Failure> {
-        Ok(Self { consumer: connection.consumer(&[], LogToTracing)? })
+        Ok(Self { consumer: connection.consumer(&[], LogToTracing)?, group: String::new() })
     }
 
     /// Connects a client that can read and commit the offsets of `group` without joining it. It does not wait for open
@@ -96,7 +101,7 @@ impl Cluster {
     pub(crate) fn connect_for_group(connection: &Connection, group: &str) -> Result<Self, Failure> {
         let settings =
             [("group.id", group), ("enable.auto.commit", "false"), ("isolation.level", "read_uncommitted")];
-        Ok(Self { consumer: connection.consumer(&settings, LogToTracing)? })
+        Ok(Self { consumer: connection.consumer(&settings, LogToTracing)?, group: group.to_owned() })
     }
 
     /// Returns all topics, sorted by name.
@@ -237,10 +242,7 @@ impl Cluster {
     ) -> Result<BTreeMap<TopicPartition, Committed>, Failure> {
         let mut committed = BTreeMap::new();
         for chunk in partitions.chunks(PARTITIONS_PER_QUESTION) {
-            let answer = self
-                .consumer
-                .committed_offsets(list_of(chunk, Offset::Invalid)?, REQUEST_TIMEOUT)
-                .map_err(|error| Failure::kafka("ask for the committed offsets", &error))?;
+            let answer = self.ask_coordinator(chunk)?;
             for element in answer.elements() {
                 let partition = (element.topic().to_owned(), element.partition());
                 element.error().map_err(|error| {
@@ -253,6 +255,27 @@ impl Cluster {
             }
         }
         Ok(committed)
+    }
+
+    /// Asks for committed offsets. If the user has no right to the group, librdkafka waits for a coordinator until the time is
+    /// over, and reports the refusal only to a poll. So the first attempt is short.
+    fn ask_coordinator(&self, partitions: &[TopicPartition]) -> Result<TopicPartitionList, Failure> {
+        let failed =
+            |error| Failure::kafka(format!("ask for the committed offsets of group {}", self.group), &error);
+        if let Ok(answer) =
+            self.consumer.committed_offsets(list_of(partitions, Offset::Invalid)?, FIRST_ATTEMPT)
+        {
+            return Ok(answer);
+        }
+        let mut errors = std::iter::from_fn(|| self.consumer.poll(METADATA_POLL)?.err());
+        let refused = Some(RDKafkaErrorCode::GroupAuthorizationFailed);
+        match errors.find(|error| error.rdkafka_error_code() == refused) {
+            Some(error) => Err(failed(error)),
+            None => self
+                .consumer
+                .committed_offsets(list_of(partitions, Offset::Invalid)?, REQUEST_TIMEOUT)
+                .map_err(failed),
+        }
     }
 
     /// Commits offsets for the group of [`Cluster::connect_for_group`], which must have no members.

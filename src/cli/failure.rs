@@ -177,8 +177,10 @@ pub(crate) fn explain(code: RDKafkaErrorCode) -> String {
         Code::KafkaStorageError => {
             "the disk of the broker is full or has failed: `millstream cluster status` names it"
         }
+        Code::GroupAuthorizationFailed => {
+            "this user is not authorized to use the group: let an administrator allow it with `millstream acl add --group`"
+        }
         Code::TopicAuthorizationFailed
-        | Code::GroupAuthorizationFailed
         | Code::ClusterAuthorizationFailed
         | Code::TransactionalIdAuthorizationFailed => {
             "this user is not authorized: log in as another one with --client-config, or let an administrator allow it \
@@ -188,15 +190,17 @@ pub(crate) fn explain(code: RDKafkaErrorCode) -> String {
             "the login failed: check sasl.mechanism, sasl.username and sasl.password"
         }
         Code::SSL => "the TLS handshake failed: check security.protocol and ssl.ca.location",
-        _ => {
-            // The text is "Name (Broker: Description)". Only the description is readable.
-            let description = code.to_string();
-            let inside = description.split_once('(').and_then(|(_, rest)| rest.strip_suffix(')'));
-            let words = inside.unwrap_or(&description);
-            return words.trim_start_matches("Broker: ").trim_start_matches("Local: ").to_lowercase();
-        }
+        _ => return description_of(code),
     };
     words.to_owned()
+}
+
+fn description_of(code: RDKafkaErrorCode) -> String {
+    // The text is "Name (Broker: Description)". Only the description is readable.
+    let description = code.to_string();
+    let inside = description.split_once('(').and_then(|(_, rest)| rest.strip_suffix(')'));
+    let words = inside.unwrap_or(&description);
+    words.trim_start_matches("Broker: ").trim_start_matches("Local: ").to_lowercase()
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use millstream_wire::describe_acls_request::DescribeAclsRequest;
 use tempfile::TempDir;
 
 use crate::admin_access::{User, secured};
-use crate::node::{Node, Settings, until};
+use crate::node::{Node, Settings, run_to_end, until};
 use crate::wire_client::{WireClient, batch_of};
 
 const SHOP: &str = "pipeline: shop.p
@@ -266,4 +266,26 @@ fn kafkas_clients_neither_see_nor_delete_entries_of_pipelines() {
     assert!(shared.admin.succeeds("acl list").contains("PIPELINE"));
     shared.admin.succeeds("acl remove --allow-principal User:alice");
     shared.alice.fails("status", "needs DESCRIBE");
+}
+
+#[test]
+fn a_replay_of_dead_letters_names_the_group_that_the_user_may_not_use() {
+    let node = secured("SASL_PLAINTEXT", &[]);
+    let admin = User::at(node.admin().to_string());
+    admin.log_in("admin", "password-of-admin");
+    admin.succeeds("acl add --allow-principal User:ANONYMOUS --topic shop.dead");
+    let run = |arguments: &str| {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_millstream"));
+        run_to_end(command.args(arguments.split(' ')).args(["--bootstrap", &node.bootstrap()]))
+    };
+    assert!(run("topic create shop.dead").status.success());
+    let refused = run("dlq replay shop.dead").stderr;
+    assert!(
+        refused.contains("group millstream-dlq-replay.shop.dead: this user is not authorized"),
+        "{refused}"
+    );
+    admin.succeeds(
+        "acl add --allow-principal User:ANONYMOUS --resource-pattern-type prefixed --group millstream-dlq-replay.shop.",
+    );
+    assert!(run("dlq replay shop.dead").status.success());
 }
