@@ -218,7 +218,7 @@ async fn upload(
     let Path(sha256) = sha256.map_err(|error| failed(error.status(), error.body_text()))?;
     let signature = headers.get(SIGNATURE_HEADER).map(|header| BASE64_STANDARD.decode(header)).transpose();
     let signature = signature.map_err(|error| {
-        failed(StatusCode::UNPROCESSABLE_ENTITY, format!("header {SIGNATURE_HEADER} is no base64: {error}"))
+        failed(StatusCode::UNPROCESSABLE_ENTITY, format!("header {SIGNATURE_HEADER} is not base64: {error}"))
     })?;
     let put = move || node.uploads.put(&sha256, &body, signature.as_deref());
     let stored = tokio::task::spawn_blocking(put).await;

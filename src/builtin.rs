@@ -131,7 +131,7 @@ pub(crate) static BUILTINS: [Builtin; 13] = [
             setting("file", "the file's name among the plugin's grants"),
             setting("follow", "true waits for more at the end of the file"),
             setting("rotated", "the granted name of the file that has the older lines after a rotation"),
-            setting("skip_lines", "lines at the beginning that are no data"),
+            setting("skip_lines", "lines at the beginning that are not data"),
             setting("header", "true takes the names of the columns from the next line below any titles"),
             setting(
                 "quotes",

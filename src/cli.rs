@@ -73,7 +73,7 @@ pub(crate) struct Cli {
 enum Command {
     /// Run a node, until SIGTERM or Ctrl-C
     Up(node_args::UpArgs),
-    /// Try it out: start a node with a pipeline of two plugins that reads a web server's access log
+    /// Try it out: start a node with a pipeline that reads a web server's access log
     Demo(node_args::DemoArgs),
     /// Operate a cluster: show its state, move replicas, elect leaders, remove brokers
     #[command(subcommand)]
@@ -100,11 +100,11 @@ enum Command {
     Apply(node_args::ApplyArgs),
     /// Show the status of a node and of the stages of its pipelines
     Status(node_args::StatusArgs),
-    /// Watch pipelines, stages and plugins: rates, errors, lag, processor time and memory
+    /// Watch pipelines, stages and plugins: rates, errors, lag, CPU time and memory
     Top(top::TopArgs),
     /// Show live records of a stage, an ingest or a view: its input, its output, and what happened to each record
     Tap(tap::TapArgs),
-    /// Read the state of stages: what their plugins remember
+    /// Read the state of stages: the values that their plugins store
     #[command(subcommand)]
     State(state::StateCommand),
     /// List, pause, resume, reset, flush and delete pipelines
@@ -118,7 +118,7 @@ enum Command {
     Dlq(dlq::DlqCommand),
     /// Log in at a node's admin interface. Other commands use the login
     Login(login::LoginArgs),
-    /// End the login at a node
+    /// Log out of a node
     Logout(login::LogoutArgs),
     /// Create, list and delete users, and set their passwords
     #[command(subcommand)]

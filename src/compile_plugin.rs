@@ -16,7 +16,7 @@ pub(crate) const COMMAND: &str = "compile-plugin";
 #[cfg(not(test))]
 const THIS_BINARY: &str = "/proc/self/exe";
 
-/// Returns the compiler for an engine. Each plugin may use at most `cpu_time_max` of processor time.
+/// Returns the compiler for an engine. Each plugin may use at most `cpu_time_max` of CPU time.
 #[cfg(not(test))]
 pub(crate) fn compiler(cpu_time_max: Duration) -> millstream_runtime::engine::ChildCompiler {
     millstream_runtime::engine::ChildCompiler::new(THIS_BINARY, [COMMAND.into()], cpu_time_max)

@@ -96,7 +96,7 @@ impl Fixture {
         }
     }
 
-    /// Returns a sink that may use one percent of a processor.
+    /// Returns a sink that may use one percent of a CPU core.
     fn slow_sink(&self, mode: &str) -> StageSpec {
         let mut sink = self.sink(mode, OnError::Stop);
         sink.plugins[0].limits =
@@ -314,7 +314,7 @@ async fn a_plugin_subscribes_to_some_of_its_topics_and_the_next_one_has_them_all
     assert_eq!(fixture.values("out"), ["a", "b", "not asked for"]);
     fixture.apply(fixture.sink("subscribe-foreign", OnError::Stop)).await;
     let failure = fixture.until_failed().await;
-    assert!(failure.reason.contains("\"no-such-topic\" is none of the \"from\""), "{failure:?}");
+    assert!(failure.reason.contains("\"no-such-topic\" is not in \"from\""), "{failure:?}");
 }
 
 #[tokio::test]

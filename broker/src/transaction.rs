@@ -17,7 +17,7 @@
 //! such a request waits in the core, and continues as soon as the markers are written. Each change starts from the
 //! latest state, which may still be on its way to disk. So the end of a transaction and the begin of the next one often
 //! share an append. Clients see a state only after it is on disk. If an append fails, the states that depend on it are
-//! taken back, and the requests that wait for them are refused.
+//! rolled back, and the requests that wait for them are refused.
 
 mod config;
 mod error;

@@ -13,7 +13,7 @@ pub trait Clock: Send + Sync + 'static {
     }
     /// Returns the time since the clock was created. Never goes back.
     fn monotonic(&self) -> Duration;
-    /// Returns the processor time that the calling thread has used.
+    /// Returns the CPU time that the calling thread has used.
     fn thread_cpu(&self) -> Duration;
 }
 

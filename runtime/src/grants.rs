@@ -161,11 +161,11 @@ impl Capability {
             Self::Consumer => "use the plugin in \"sinks\", which read topics",
             Self::Producer => "add \"to: TOPIC\"",
             Self::Positions => {
-                "use the plugin in \"sources\": what a sink has done, its committed offsets say"
+                "use the plugin in \"sources\": the position of a sink is its committed offsets"
             }
-            Self::Secrets => "if it may, add \"grants: {secrets: [NAME]}\" to the plugin",
-            Self::Files => "if it may, add \"grants: {files: {NAME: PATH}}\" to the plugin",
-            Self::Http => "if it may, add \"grants: {http: [\"https://HOST\"]}\" to the plugin",
+            Self::Secrets => "to allow it, add \"grants: {secrets: [NAME]}\" to the plugin",
+            Self::Files => "to allow it, add \"grants: {files: {NAME: PATH}}\" to the plugin",
+            Self::Http => "to allow it, add \"grants: {http: [\"https://HOST\"]}\" to the plugin",
         }
     }
 

@@ -66,7 +66,7 @@ pub struct PluginLimits {
     pub output_bytes_max: u32,
     /// Maximum number of outputs of one call per input record, in addition to [`OUTPUTS_BASE`].
     pub outputs_per_record_max: u32,
-    /// Share of the processor in percent of one core, averaged over time. Applies on each node to all instances of a
+    /// CPU share in percent of one core, averaged over time. Applies on each node to all instances of a
     /// version in one stage, source, sink, ingest or view. A call may exceed it, but then the plugin waits before its
     /// next call.
     pub cpu_percent_max: u32,

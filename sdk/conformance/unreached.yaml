@@ -1,4 +1,4 @@
-# What no case can make a host answer, and why.
+# The answers that no case can get from a host, and why.
 - {function: files.open, error: unavailable, why: a granted file has to be there when the pipeline is applied}
 - {function: files.file.size, error: unavailable, why: only a failing disk makes it}
 - {function: secrets.get, error: unavailable, why: a granted secret has to be there when the pipeline is applied}

@@ -39,7 +39,7 @@ pub(super) async fn limit_uploads(
         }
         Err(_) => failed(
             StatusCode::SERVICE_UNAVAILABLE,
-            "others are uploading plugins all the time: try again later",
+            "too many other uploads of plugins are in progress: try again later",
         ),
     }
 }
@@ -69,8 +69,8 @@ async fn read(body: Body, bytes_max: usize) -> Result<Bytes, Response> {
     let mut chunks = body.into_data_stream();
     let mut whole = Vec::new();
     while let Some(chunk) = chunks.next().await {
-        let chunk =
-            chunk.map_err(|error| failed(StatusCode::BAD_REQUEST, format!("the body is cut: {error}")))?;
+        let chunk = chunk
+            .map_err(|error| failed(StatusCode::BAD_REQUEST, format!("the body is truncated: {error}")))?;
         if chunk.len() > bytes_max - whole.len() {
             return Err(too_large());
         }

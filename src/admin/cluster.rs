@@ -186,7 +186,7 @@ fn not_running_problem(not_running: &Value) -> Problem {
     let first = &not_running["problems"][0];
     let message = text(&first["message"]);
     let what = format!("pipeline {pipeline} does not run as applied on broker {broker}: {message}");
-    let again = "it is tried again by itself; `millstream status` says all that is wrong";
+    let again = "the broker retries by itself; `millstream status` lists all problems";
     let remedy = match text(&first["remedy"]) {
         remedy if remedy.is_empty() => again.to_owned(),
         remedy => format!("{remedy}; {again}"),

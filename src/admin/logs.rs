@@ -55,7 +55,10 @@ async fn logs(
     let Parameters { pipeline, stage, plugin, after, newest, wait_ms } = parameters;
     let after = after.map_or(Ok(Vec::new()), |after| serde_json::from_str::<Vec<LogsPosition>>(&after));
     let after = after.map_err(|error| {
-        failed(StatusCode::BAD_REQUEST, format!("after is not what an answer had as `after`: {error}"))
+        failed(
+            StatusCode::BAD_REQUEST,
+            format!("after is not the `after` value of an earlier answer: {error}"),
+        )
     })?;
     if let Some(pipeline) = &pipeline {
         Viewer::new(&node, &caller).require_any(pipeline, stage.as_deref())?;
@@ -68,7 +71,7 @@ async fn logs(
     }
     let Ok(_permit) = waiters.try_acquire() else {
         let message =
-            format!("{WAITERS_MAX} others wait for lines already: try again later, or without wait_ms");
+            format!("{WAITERS_MAX} requests wait for lines already: try again later, or without wait_ms");
         return Err(failed(StatusCode::SERVICE_UNAVAILABLE, message));
     };
     let waited = tokio::time::sleep(Duration::from_millis(wait_ms).min(WAIT_MAX));

@@ -59,7 +59,7 @@ struct Parameters {
     after: Option<String>,
 }
 
-/// What a request reads.
+/// The part of the state that a request reads.
 #[derive(Debug, PartialEq)]
 enum Wanted {
     Key(Vec<u8>),
@@ -194,7 +194,8 @@ fn check_found(read: &StateEntries) -> Result<(), Refused> {
     }
     let missing = read.missing.iter().map(|of| format!("partition {} ({})", of.partition, of.reason));
     let missing = missing.collect::<Vec<_>>().join(", ");
-    let why = format!("the key was not found, but it may be in what can't be read now: {missing}");
+    let why =
+        format!("the key was not found, but it may be in a partition that can't be read now: {missing}");
     Err(refused(StatusCode::SERVICE_UNAVAILABLE, why))
 }
 
@@ -233,8 +234,9 @@ impl Parameters {
             return Err(invalid(format!("limit is from 1 to {ENTRIES_MAX}")));
         }
         let after = after.map(|after| serde_json::from_str(&after)).transpose();
-        let after =
-            after.map_err(|error| invalid(format!("after is not what an answer had as `after`: {error}")))?;
+        let after = after.map_err(|error| {
+            invalid(format!("after is not the `after` value of an earlier answer: {error}"))
+        })?;
         Ok(Wanted::Entries { prefix: prefix.unwrap_or_default(), after, at_most })
     }
 }
@@ -246,7 +248,7 @@ fn bytes(name: &str, text: Option<String>, base64: Option<String>) -> Result<Opt
         (Some(text), None) => Ok(Some(text.into_bytes())),
         (None, Some(base64)) => {
             let bytes = BASE64_STANDARD.decode(base64);
-            bytes.map(Some).map_err(|error| invalid(format!("{name}_base64 is no base64: {error}")))
+            bytes.map(Some).map_err(|error| invalid(format!("{name}_base64 is not base64: {error}")))
         }
         (None, None) => Ok(None),
     }

@@ -75,7 +75,7 @@ pub(crate) struct ControllersArgs {
     #[command(flatten)]
     connection: AdminConnection,
 
-    /// The brokers that shall vote, like 1,2,3
+    /// The brokers that should vote, like 1,2,3
     #[arg(value_name = "BROKERS", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
     ids: Vec<i32>,
 

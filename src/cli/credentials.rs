@@ -176,8 +176,9 @@ impl NodeAccess {
 /// Returns the value of an Authorization header.
 pub(super) fn header(scheme: &str, value: &str) -> Result<HeaderValue, Failure> {
     let header = HeaderValue::from_str(&Zeroizing::new(format!("{scheme} {value}")));
-    let mut header = header
-        .map_err(|_| Failure::Usage(format!("{TOKEN} is no token: `millstream login --print` shows one")))?;
+    let mut header = header.map_err(|_| {
+        Failure::Usage(format!("{TOKEN} is not a token: `millstream login --print` shows one"))
+    })?;
     header.set_sensitive(true);
     Ok(header)
 }

@@ -161,7 +161,7 @@ pub(crate) fn explain(code: RDKafkaErrorCode) -> String {
             "fewer replicas are in sync than min.insync.replicas asks for: bring brokers back first"
         }
         Code::OffsetOutOfRange | Code::AutoOffsetReset => {
-            "the offset is not in the partition: `millstream topic describe` shows what is"
+            "the offset is not in the partition: `millstream topic describe` shows its offsets"
         }
         Code::BrokerTransportFailure | Code::AllBrokersDown => {
             "the connection to the cluster was lost: try again"
@@ -170,8 +170,8 @@ pub(crate) fn explain(code: RDKafkaErrorCode) -> String {
             "no answer in time: the cluster is overloaded or unreachable; try again"
         }
         Code::MessageTimedOut => {
-            "the cluster has not taken it in time: it is overloaded or unreachable, or a disk is full: `millstream cluster status` \
-             says which"
+            "the cluster did not acknowledge the record in time: it is overloaded or unreachable, or a \
+             disk is full: `millstream cluster status` says which"
         }
         Code::Resolve => "a broker's advertised host name can't be resolved from here",
         Code::KafkaStorageError => {

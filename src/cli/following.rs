@@ -29,7 +29,7 @@ fn retry_every<T>(
         match query() {
             Err(failure @ (Failure::Unreachable { .. } | Failure::Busy { .. })) => {
                 if !is_reported {
-                    remark(format_args!("{failure}; asks again until there is an answer"));
+                    remark(format_args!("{failure}; retrying until there is an answer"));
                     is_reported = true;
                 }
                 std::thread::sleep(pause);
@@ -48,7 +48,7 @@ impl SilentBrokers {
     /// Reports the brokers that have become silent since the last call.
     pub(super) fn report(&mut self, now: impl IntoIterator<Item = i32>) {
         for broker in self.new_among(now.into_iter().collect()) {
-            remark(format_args!("broker {broker} does not answer: what happens there is not shown"));
+            remark(format_args!("broker {broker} does not answer: its data is not shown"));
         }
     }
 

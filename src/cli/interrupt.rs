@@ -36,7 +36,7 @@ impl Interrupt {
                 either(&mut int, &mut term).await;
                 requested.store(true, Ordering::Relaxed);
                 if tokio::time::timeout(GRACE, either(&mut int, &mut term)).await.is_err() {
-                    remark(format_args!("interrupted, and not done after {GRACE:?}: gives up"));
+                    remark(format_args!("interrupted, and not done after {GRACE:?}: giving up"));
                 }
                 std::process::exit(EXIT_INTERRUPTED);
             });

@@ -155,9 +155,9 @@ pub(crate) enum PluginCommand {
     /// crashes. A version that needs more than the plugin is granted waits for approval (exit code 3). Without
     /// arguments, in the directory of a project: apply the project's pipeline
     Deploy(PluginDeployArgs),
-    /// Run a version that is tried on some partitions on all of them
+    /// Promote a canary: run the version that is tried on some partitions on all partitions
     Promote(PluginVersionsArgs),
-    /// Go back to the previous version, or end a trial
+    /// Roll back to the previous version, or end a canary
     Rollback(PluginRollbackArgs),
     /// Approve the waiting version of a plugin: grant what it needs, and run it
     // `--version` is the version of the plugin here.
@@ -315,7 +315,7 @@ pub(crate) struct PluginRollbackArgs {
     #[arg(value_name = "PIPELINE/PLUGIN")]
     pub(crate) name: PluginName,
 
-    /// The number of the version to go back to [default: the previous one]
+    /// The number of the version to roll back to [default: the previous one]
     #[arg(long, value_name = "NUMBER")]
     pub(crate) to: Option<u32>,
 }

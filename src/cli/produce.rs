@@ -305,7 +305,7 @@ impl Sending<'_> {
         if !self.deliveries.timed_out() && !self.has_full_disk() {
             return Ok(());
         }
-        let reason = "gave up: the cluster did not take a record in time, and no more lines were read";
+        let reason = "gave up: the cluster did not acknowledge a record in time, and no more lines were read";
         Err(Failure::Incomplete(reason.to_owned()))
     }
 

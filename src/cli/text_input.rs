@@ -110,7 +110,10 @@ impl<R: Read> Utf8Reader<R> {
 }
 
 fn not_utf16() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "it begins like text in UTF-16, and is none: save it as UTF-8")
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        "it begins like UTF-16, but is not valid UTF-16: save it as UTF-8",
+    )
 }
 
 impl<R: Read> Read for Utf8Reader<R> {

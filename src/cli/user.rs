@@ -19,9 +19,9 @@ const PATH: &str = "/v1/users";
 pub(crate) enum UserCommand {
     /// Create a user with a password
     Create(PasswordOfArgs),
-    /// Set another password of a user. The user's tokens end
+    /// Change the password of a user, and revoke the user's tokens
     Passwd(PasswordOfArgs),
-    /// Delete a user. The user's tokens end, and the access control entries stay
+    /// Delete a user, and revoke the user's tokens. The access control entries stay
     Delete(DeleteArgs),
     /// List the users
     List(StatusArgs),

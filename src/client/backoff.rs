@@ -52,7 +52,7 @@ where
         match request().await {
             // A member that was fenced has to join its group again first.
             Err(error) if error.is_retriable() && !error.is_fenced() && backoff.wait_after(&error).await => {
-                tracing::debug!(%error, "the request is sent again");
+                tracing::debug!(%error, "retrying the request");
             }
             answer => return answer,
         }

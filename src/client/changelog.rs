@@ -219,7 +219,7 @@ impl<C: Connector> Reader<C> {
         }
     }
 
-    /// Looks the topic up. The next read begins anew if it is another one.
+    /// Looks the topic up. The next read starts over if it is another one.
     async fn find_topic(&mut self) -> Result<Arc<TopicIds>, StateError> {
         let found = TopicIds::find(&self.cluster, std::slice::from_ref(&self.partition)).await;
         let found = found.map_err(|error| state_error(&error))?;
@@ -294,7 +294,7 @@ impl<C: Connector> Reader<C> {
         let mut part = ChangelogPart::empty(from);
         // Only one partition is fetched.
         for FetchedPartition { position, batches, .. } in fetched {
-            // The fetcher begins anew if the offset is out of range. It may be before the start, which is right.
+            // The fetcher starts over if the offset is out of range. It may be before the start, which is right.
             if position < from {
                 let topic = &self.partition.topic;
                 let reason = format!("topic {topic} ends before offset {from}: a broker has lost records");

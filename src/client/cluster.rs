@@ -175,7 +175,7 @@ async fn unless_replaced<O>(
         biased;
         answer = answer => Ok(answer?),
         () = replaced => {
-            let reason = "another one has taken its place";
+            let reason = "another topic of the same name has replaced it";
             Err(CallError::from(TransportError::Unreachable(reason.into())).into())
         }
     }

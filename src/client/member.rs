@@ -199,7 +199,7 @@ impl<C: Connector> Member<C> {
                 Ok(membership) => return Ok(membership),
                 Err(error) => error,
             };
-            tracing::debug!(group_id = self.config.group_id, %error, "joining the group is tried again");
+            tracing::debug!(group_id = self.config.group_id, %error, "retrying to join the group");
             match AfterError::of(&error) {
                 AfterError::Fail => return Err(error),
                 AfterError::Retry => {}
@@ -254,7 +254,7 @@ impl<C: Connector> Member<C> {
                 Ok(false) => {}
                 Ok(true) => return Ok(Ended::Rebalance),
                 Err(error) if error.is_retriable() => {
-                    tracing::debug!(%error, "the topics can't be looked at")
+                    tracing::debug!(%error, "can't read the metadata of the topics")
                 }
                 Err(error) => return Err(error),
             }
@@ -293,7 +293,7 @@ impl<C: Connector> Member<C> {
                     backoff = Backoff::new(RETRY_TIMEOUT);
                 }
                 Err(error) if error.is_retriable() => {
-                    tracing::debug!(group_id = self.config.group_id, %error, "the fetch is tried again");
+                    tracing::debug!(group_id = self.config.group_id, %error, "retrying the fetch");
                     if !backoff.wait_after(&error).await {
                         return Err(error);
                     }

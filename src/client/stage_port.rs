@@ -313,7 +313,7 @@ impl<C: Connector> ClientPort<C> {
                 self.heartbeat_now.notify_one();
                 return Err(error);
             }
-            tracing::debug!(%error, "the offsets are committed again");
+            tracing::debug!(%error, "retrying the offset commit");
             let again = error.is_retriable() && backoff.wait_after(&error).await;
             if !again || !self.ownership.borrow().is_valid(owned.serial) {
                 return Err(error);

@@ -140,7 +140,7 @@ async fn exchange<S: AsyncRead + AsyncWrite>(
         loop {
             let frame = read_frame(&mut reader).await?;
             let answer: oneshot::Sender<Answer> =
-                answered.try_recv().map_err(|_| invalid("an answer that nobody asked for"))?;
+                answered.try_recv().map_err(|_| invalid("an answer without a request"))?;
             // This fails if the caller has given up.
             let _ = answer.send(Ok(frame));
         }

@@ -55,7 +55,7 @@ impl Hooks for NodeHooks {
             };
             let stage = &stages.iter().find(needs)?.name;
             Some(format!(
-                "stage {name}/{stage} needs it; to begin anew, pause the stage and run `millstream pipeline reset \
+                "stage {name}/{stage} needs it; to start over, pause the stage and run `millstream pipeline reset \
                  {name}/{stage} --to beginning`, or else delete the pipeline first"
             ))
         })

@@ -74,7 +74,7 @@ impl NodeMetrics {
     }
 }
 
-/// Memory, processor time and files of this process, under the names that all Prometheus clients use.
+/// Memory, CPU time and files of this process, under the names that all Prometheus clients use.
 pub(super) struct ProcessMetrics(Registry);
 
 impl ProcessMetrics {
@@ -101,7 +101,7 @@ impl prometheus_client::collector::Collector for Process {
         };
         let cpu = clock_gettime(ClockId::ProcessCPUTime);
         let cpu_seconds = cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9;
-        let help = "Processor time that the process has used, in user and system mode.";
+        let help = "CPU time that the process has used, in user and system mode.";
         show("process_cpu", help, Some(&Unit::Seconds), &ConstCounter::new(cpu_seconds))?;
         let help = "Start time of the process since the Unix epoch.";
         show("process_start_time", help, Some(&Unit::Seconds), &ConstGauge::new(self.start_seconds))?;

@@ -138,7 +138,7 @@ pub(crate) enum VersionError {
          and apply it"
     )]
     NoneWaits,
-    #[error("version {asked} does not wait for approval, version {waits} does: look at that one first")]
+    #[error("version {asked} does not wait for approval, version {waits} does: review that version first")]
     AnotherWaits { asked: u32, waits: u32 },
     #[error("version {0} waits for approval: `millstream plugin approve` runs it")]
     Waits(u32),

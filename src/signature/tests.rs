@@ -96,7 +96,7 @@ fn an_invalid_line_makes_a_list_of_keys_unusable() {
     refused("\nname", 2, "write NAME KEY");
     refused("a/b AAAA", 1, "a name has");
     refused("a AAAA", 1, "base64 of 32 bytes");
-    refused(&format!("a {}", BASE64_STANDARD.encode([2; 32])), 1, "no Ed25519 public key");
+    refused(&format!("a {}", BASE64_STANDARD.encode([2; 32])), 1, "not an Ed25519 public key");
     // For the neutral element as key, every signature is valid.
     let mut neutral = [0; 32];
     neutral[0] = 1;

@@ -64,7 +64,7 @@ impl TrustedKeys {
         let bytes = BASE64_STANDARD.decode(key.trim()).ok();
         let bytes: Option<[u8; PUBLIC_KEY_LENGTH]> = bytes.and_then(|bytes| bytes.try_into().ok());
         let bytes = bytes.ok_or("the key is not the base64 of 32 bytes")?;
-        let key = VerifyingKey::from_bytes(&bytes).map_err(|_| "the key is no Ed25519 public key")?;
+        let key = VerifyingKey::from_bytes(&bytes).map_err(|_| "the key is not an Ed25519 public key")?;
         // Anybody could forge a signature for a weak key.
         if key.is_weak() {
             return Err("the key is weak: make another with `millstream plugin keygen`");

@@ -109,7 +109,7 @@ def main():
         node.bench(*load)
         found = {"without": [], "another process": [], "with": []}
         for turn in range(1, options.rounds + 1):
-            # What is still queued would be at work for minutes.
+            # The queued work would take minutes.
             node.request("DELETE", "/v1/pipelines/hostile")
             found["without"].append(node.bench(*load)["end_to_end_ms"])
             found["another process"].append(beside_another_process(node, load)["end_to_end_ms"])

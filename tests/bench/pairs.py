@@ -7,7 +7,7 @@ What follows `--` is for `millstream bench`, which measures both. A machine's sp
 runs next to each other says more than a figure. `--warm-up` runs the same once before, uncounted: a JVM needs
 it. `--disk DIR` also measures, before each pair, how fast a file there takes 300 synced writes of 1 MiB.
 
-`--processor` also reports the processor time that each system's servers take for each GB of values that a run moves.
+`--processor` also reports the CPU time that each system's servers take for each GB of values that a run moves.
 They must run on this machine, as this user unless that is root. Of a cluster, name all brokers, separated by commas.
 What a server does after a run does not count. `consume` fills a new topic first, which does: give it a --topic.
 """
@@ -26,7 +26,7 @@ from processor import Servers
 
 from node import BINARY
 
-# What `millstream bench` prints, and `processor_s_per_gb`.
+# The output of `millstream bench`, and `processor_s_per_gb`.
 Report = dict[str, Any]
 
 
@@ -70,7 +70,7 @@ def row(report: Report) -> str:
 
 
 def bench_with_processor(binary: str, bootstrap: str, arguments: list[str], servers: Servers) -> Report:
-    """One run; its report, with the processor time of the servers."""
+    """One run; its report, with the CPU time of the servers."""
     before = servers.seconds()
     report = bench(binary, bootstrap, arguments)
     taken = servers.seconds() - before
@@ -113,7 +113,7 @@ def compare(options: argparse.Namespace, sides: list[tuple[str, str]], arguments
     if len(sides) == 2:
         print_ratio("ratio", runs, "megabytes_per_second")
         if options.processor:
-            print_ratio("ratio of processor time for each GB", runs, "processor_s_per_gb")
+            print_ratio("ratio of CPU time for each GB", runs, "processor_s_per_gb")
 
 
 def main() -> None:
@@ -123,7 +123,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--warm-up", action="store_true")
     parser.add_argument("--disk", metavar="DIR")
-    parser.add_argument("--processor", action="store_true", help="report the processor time of the servers")
+    parser.add_argument("--processor", action="store_true", help="report the CPU time of the servers")
     parser.add_argument("--binary", default=BINARY, help="whose `bench` measures")
     parser.add_argument("arguments", nargs=argparse.REMAINDER)
     options = parser.parse_args()

@@ -1,4 +1,4 @@
-"""The processor time and the memory of the servers at an address of this machine."""
+"""The CPU time and the memory of the servers at an address of this machine."""
 
 import contextlib
 import os
@@ -16,7 +16,7 @@ class Servers:
         self.processes = {listener(int(address.rpartition(":")[2])) for address in bootstrap.split(",")}
 
     def seconds(self) -> float:
-        """The processor time since they started, with that of their children that have ended."""
+        """The CPU time since they started, with that of their children that have ended."""
         return sum(map(processor_seconds, self.processes))
 
 

@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
-"""Swaps a stage's plugin again and again under load, and counts what is lost, doubled or late.
+"""Swaps a stage's plugin again and again under load, and counts what is lost, duplicated or late.
 
     PYTHON tests/bench/swaps.py [--swaps 100] [--rate 50000] [--kills 0]
 
 PYTHON needs confluent-kafka: tests/clients/python/run.sh makes a virtual environment that has it. A node of its own
 runs over an empty directory. An idempotent producer numbers its records; a stage of two tasks copies them with an
 identity plugin, whose versions are deployed in turn over HTTP, while the copies are read. With --kills the node is
-killed (SIGKILL) so many times meanwhile, and started again. No copy may be lost or doubled.
+killed (SIGKILL) so many times meanwhile, and started again. No copy may be lost or duplicated.
 
 What a swap costs is told by the node: stage_plugin_swap_seconds, from one batch to the next. What it costs a reader is
 the longest time without a copy around it, beside the same without a swap.
@@ -169,17 +169,17 @@ def main():
     node.stop()
 
     lost = load.acknowledged - copies.times.keys()
-    doubled = sum(times - 1 for times in copies.times.values())
+    duplicated = sum(times - 1 for times in copies.times.values())
     seconds = swaps[-1] - swaps[0]
     print(f"{options.swaps} swaps in {seconds:.0f} s, {options.kills} kills; ", end="")
     print(f"{len(load.acknowledged)} records acknowledged, {load.failed} not")
-    print(f"lost {len(lost)}, doubled {doubled}")
+    print(f"lost {len(lost)}, duplicated {duplicated}")
     parts = [f"p{part * 100:g} <= {quantile(buckets, part) * 1000:.2f} ms" for part in (0.5, 0.99, 1.0)]
     print(f"a task between two batches, {buckets[-1][1]} times: {', '.join(parts)}")
     with_swap = sorted(gap_around(copies.arrivals, moment, 0.05) for moment in swaps)
     without = sorted(gap_around(copies.arrivals, copies.arrivals[0] + 0.5 + 0.02 * step, 0.05) for step in range(100))
     print(f"longest wait of a reader within 50 ms: at a swap {percentiles(with_swap)}; without {percentiles(without)}")
-    assert not lost and doubled == 0
+    assert not lost and duplicated == 0
 
 
 main()

@@ -199,7 +199,7 @@ impl<'a> Cluster<'a> {
     pub(crate) fn stop(&mut self) {
         for broker in &mut self.brokers {
             broker.stop();
-            // What a plugin writes is in a line of the log.
+            // A plugin's output is part of a log line.
             let stderr = broker.stderr();
             let mut lines = stderr.lines();
             let has_panicked = lines.any(|line| line.starts_with("thread ") && line.contains("panicked"));

@@ -176,11 +176,11 @@ fn violations(copies: &[(i32, u64)], sent: u64) -> Vec<String> {
         let here = copies.iter().filter(|copy| copy.0 == partition);
         let numbers: Vec<u64> = here.map(|copy| copy.1).collect();
         let mut found = BTreeSet::new();
-        let doubled: Vec<u64> = numbers.iter().copied().filter(|number| !found.insert(*number)).collect();
+        let duplicated: Vec<u64> = numbers.iter().copied().filter(|number| !found.insert(*number)).collect();
         let lost: Vec<u64> = (0..sent).filter(|number| !found.contains(number)).collect();
         let late: Vec<u64> =
             numbers.windows(2).filter(|pair| pair[0] > pair[1]).map(|pair| pair[1]).collect();
-        for (problem, numbers) in [("lost", lost), ("doubled", doubled), ("out of order", late)] {
+        for (problem, numbers) in [("lost", lost), ("duplicated", duplicated), ("out of order", late)] {
             if !numbers.is_empty() {
                 let shown = &numbers[..numbers.len().min(SHOWN_MAX)];
                 violations.push(format!("partition {partition}: {} {problem}: {shown:?}", numbers.len()));
@@ -208,7 +208,7 @@ fn each_copy_must_be_there_once_and_in_order() {
     };
     check(&[0, 1, 2], &[]);
     check(&[0, 2], &["partition 0: 1 lost: [1]"]);
-    check(&[0, 1, 1, 2], &["partition 0: 1 doubled: [1]"]);
+    check(&[0, 1, 1, 2], &["partition 0: 1 duplicated: [1]"]);
     check(&[0, 2, 1], &["partition 0: 1 out of order: [1]"]);
     check(&[], &["partition 0: 3 lost: [0, 1, 2]"]);
 }

@@ -34,7 +34,7 @@ trap 'rm -rf "$work"' EXIT
 # The catalogue of earthquakes where it is at hand, and the example's log otherwise.
 input=$root/../shared/data/earthquakes.csv contains=,ML, mask=,NN,
 if [ ! -f "$input" ]; then input=$root/examples/access-log/access.log contains=' 404 ' mask=Mozilla; fi
-# What a plugin of the templates makes of it, computed without one.
+# The expected output of a template's plugin, computed without the plugin.
 grep -F -e "$contains" "$input" | sed "s/$mask/***/g" > "$work/expected"
 [ -s "$work/expected" ] || { echo "nothing in $input contains $contains" >&2; exit 2; }
 
@@ -67,7 +67,7 @@ keep() {
   if [ -n "$fetched" ] && [ ! -d "$shared/$fetched" ]; then cp -a "$fetched" "$shared/"; fi
 }
 
-# What each role's plugin has done when it is live. The plugin's name is `name`.
+# Checks the output of each role's plugin once it runs. The plugin's name is `name`.
 does_transform() {
   sed -i "s/contains: error .*/contains: '$contains'/; s/mask: hunter2 .*/mask: '$mask'/" pipeline.yaml
   "$MILLSTREAM" plugin deploy

@@ -84,7 +84,7 @@ fn a_version_that_needs_a_grant_waits_until_it_is_approved() {
     refused(
         &plugin(&node, &["approve", "p/f", "--version", "9"]),
         REFUSED,
-        "version 2 does: look at that one",
+        "version 2 does: review that version",
     );
     refused(&plugin(&node, &["approve", "p/f"]), REFUSED, "imports secrets, which is not granted");
     let absent = plugin(&node, &["approve", "p/f", "--secret", "absent"]);
@@ -149,7 +149,7 @@ fn a_view_whose_new_version_needs_a_secret_waits_too() {
         .replace("hide", "fields");
     let (_other_dir, file) = pipeline_file(&granted);
     assert_eq!(succeed(&apply(&node, &file))["swapped"], json!(["masked"]));
-    let pseudonym = read(&node, "masked").pop().expect("it is read anew");
+    let pseudonym = read(&node, "masked").pop().expect("it is read again");
     let pseudonym: Value = serde_json::from_str(&pseudonym).expect("an object");
     assert_eq!(pseudonym["user"].as_str().map(str::len), Some(32), "{pseudonym}");
     let counted = "millstream_plugin_counter_total{pipeline=\"p\",plugin=\"f\",name=\"pseudonyms\"}";
@@ -219,7 +219,7 @@ fn a_watched_file_does_not_replace_an_approved_version() {
     let reported = until(|| status(&node)["not_deployed"][0]["error"].is_string());
     assert!(reported, "{:#}\n{}", status(&node), node.stderr());
     let error = status(&node)["not_deployed"][0]["error"].to_string();
-    assert!(error.contains("it was here before what runs now"), "{error}");
+    assert!(error.contains("a later version has replaced this file"), "{error}");
     assert_eq!(versions(&node)["active"], 3);
     passes(&node, "one", "s3cret one");
 }

@@ -166,7 +166,10 @@ fn reports_are_checked(node: &Node, strong: usize) {
     // it.
     for (line, reason) in [
         ("the house shook\n", "1 fields, not 12"),
-        ("2026/11/26 00:00:00,north,-67.1,19.9,6.5,Mw,,,,,me,r1\n", "Latitude is \"north\", no number"),
+        (
+            "2026/11/26 00:00:00,north,-67.1,19.9,6.5,Mw,,,,,me,r1\n",
+            "Latitude is \"north\", which is not a number",
+        ),
     ] {
         assert!(!report(line).status.success(), "{line}");
         let status = status(node);

@@ -252,7 +252,7 @@ fn misbehaving_servers_fail_the_call_and_do_not_affect_the_node() {
     assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
     assert!(node.rss_bytes() < before + 200 * 1024 * 1024, "{} from {before}", node.rss_bytes());
     assert!(node.is_running());
-    // Waiting for a server does not count as processor time.
+    // Waiting for a server does not count as CPU time.
     let usage = stage_of(&status(&node), "call")["plugins"][0]["usage"].clone();
     assert!(usage["cpu_us"].as_u64().unwrap_or_default() < 5_000_000, "{usage}");
     assert!(node.stop().status.success());

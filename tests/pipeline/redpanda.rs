@@ -62,7 +62,7 @@ fn modules_of_redpandas_sdk_run_unchanged() {
 fn mistakes_with_a_module_are_reported_before_it_runs() {
     let node = Node::start();
     for (config, expected) in [
-        ("{SEPARATOR: {is: \";\"}}", "\"SEPARATOR\" is no text, number or boolean"),
+        ("{SEPARATOR: {is: \";\"}}", "\"SEPARATOR\" is not text, a number or a boolean"),
         ("{REDPANDA_INPUT_TOPIC: mine}", "these environment variables are set by the node"),
         // With this configuration, `main` of the module panics.
         ("{}", "SEPARATOR: environment variable not found"),

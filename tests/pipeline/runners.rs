@@ -229,7 +229,7 @@ impl ConsumerContext for RebalanceCounter {
 }
 
 #[test]
-fn versions_are_swapped_without_a_rebalance_and_nothing_is_lost_or_doubled() {
+fn versions_are_swapped_without_a_rebalance_and_nothing_is_lost_or_duplicated() {
     let node = Node::start();
     let (_dir, file) = sink("{mode: copy, max: 7}");
     succeed(&apply(&node, &file));
@@ -290,7 +290,7 @@ fn the_status_shows_how_a_run_has_ended() {
         ("done", ("finished", "")),
         ("retry", ("waiting", "not now")),
         ("stop", ("failed", "a person should look")),
-        ("foreign-topic", ("failed", "none of the \\\"to\\\"")),
+        ("foreign-topic", ("failed", "not in \\\"to\\\"")),
     ] {
         let (_dir, file) = sink(&format!("{{mode: {mode}}}"));
         succeed(&apply(&node, &file));

@@ -4,7 +4,7 @@ use rdkafka::message::{Header, OwnedHeaders};
 
 use super::*;
 
-/// `top` shows rates, errors, processor time and memory, as text and as JSON, for a stage, an ingest and their plugin.
+/// `top` shows rates, errors, CPU time and memory, as text and as JSON, for a stage, an ingest and their plugin.
 #[test]
 fn top_shows_stages_and_plugins_at_work() {
     let node = Node::start();

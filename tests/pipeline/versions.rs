@@ -23,7 +23,7 @@ fn config(version: u32) -> String {
 }
 
 #[test]
-fn versions_are_swapped_under_load_and_nothing_is_lost_or_doubled() {
+fn versions_are_swapped_under_load_and_nothing_is_lost_or_duplicated() {
     const RECORDS: usize = 20_000;
     const VERSIONS: u32 = 12;
     let node = Node::start();

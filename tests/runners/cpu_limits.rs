@@ -1,4 +1,4 @@
-//! Sinks with a limit on their processor time.
+//! Sinks with a limit on their CPU time.
 
 use super::*;
 

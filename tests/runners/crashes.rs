@@ -77,7 +77,7 @@ async fn records_before_a_seek_are_not_committed_for_the_plugin() {
     fixture.apply(fixture.sink("seek-away", OnError::Skip)).await;
     let failure = fixture.until_failed().await;
     assert_eq!((failure.kind, failure.partition, failure.offset), ("rejected", Some(0), Some(2)));
-    assert!(failure.reason.contains("sought it away from what is committed"), "{failure:?}");
+    assert!(failure.reason.contains("reached it by a seek"), "{failure:?}");
     assert_eq!((fixture.committed(0), fixture.status().records_rejected), (None, 0));
     fixture.runtime.shutdown().await;
 }

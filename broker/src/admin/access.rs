@@ -27,11 +27,11 @@ pub enum AccessError {
     UserName,
     #[error("there is no credential of this mechanism")]
     UnknownCredential,
-    #[error("a later release has written the entries of this resource: upgrade this broker")]
+    #[error("a newer release has written the entries of this resource: upgrade this broker")]
     Unreadable,
     #[error("entries for pipelines, secrets, files and hosts need cluster level {OWN_TYPES_LEVEL}: {0}")]
     Level(String),
-    #[error("other changes came in between: try again")]
+    #[error("the entries were changed concurrently: try again")]
     Contended,
     #[error(transparent)]
     Propose(#[from] ProposeError),

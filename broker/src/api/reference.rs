@@ -173,7 +173,7 @@ fn case(api: ApiKey, operation: Operation, resource_type: ResourceType) -> &'sta
 
 const NOTES: &str = "\n## Notes\n\n\
     - **Produce** is answered after the records are synced, with acks=1 as with acks=all. The timeout of the request \
-      counts for the other replicas only, as in Kafka. With acks=0 there is no response, and an error closes the \
+      applies to the other replicas only, as in Kafka. With acks=0 there is no response, and an error closes the \
       connection.\n\
     - **Fetch** sessions (KIP-227) belong to a connection, and end with it. A client that connects again begins a new \
       one.\n\

@@ -186,7 +186,7 @@ impl RequestContext {
             Ok(_) => Ok(()),
             Err(_) => {
                 let key = QuotaKey::ControllerMutationRate.as_str();
-                let message = format!("the quota {key} is used up: try again in {} ms", wait.as_millis());
+                let message = format!("the quota {key} is exceeded: try again in {} ms", wait.as_millis());
                 Err((ErrorCode::THROTTLING_QUOTA_EXCEEDED, message))
             }
         }

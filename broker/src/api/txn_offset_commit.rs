@@ -1,4 +1,4 @@
-//! TxnOffsetCommit: stores offsets of a group that count when a transaction commits.
+//! TxnOffsetCommit: stores offsets of a group that take effect when a transaction commits.
 
 use millstream_wire::ErrorCode;
 use millstream_wire::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};

@@ -56,7 +56,7 @@ config_table! {
     plugin_cache_dir: Option<PathBuf>, "plugin.cache.dir" = null, Valid::Any, Served, [],
         "Directory of compiled plugins. The nodes of one user on one machine can share it, so that each plugin is compiled once. No other user may write to it, because the node runs the files in it. By default, it is in data.dir.";
     plugin_compile_cpu_ms_max: i64, "plugin.compile.cpu.ms.max" = "120000", Valid::AtLeast(1), Served, [],
-        "The most processor time that the compilation of a plugin may take. On a busy machine, this is a longer time by the clock.";
+        "The most CPU time that the compilation of a plugin may take. On a busy machine, this is a longer time by the clock.";
     plugin_cores_max: Option<i32>, "plugin.cores.max" = null, Valid::AtLeast(1), Served, [],
         "The most plugins that compute at the same time, each on one core. By default, this is one less than the machine's cores, so that clients are served in the meantime.";
     plugin_files_dirs: Option<Vec<PathBuf>>, "plugin.files.dirs" = null, Valid::Any, Served, [],

@@ -77,10 +77,7 @@ impl BrokerConfig {
             return conflict("log.dirs", "leaves the broker without a log dir");
         }
         if self.plugin_signature_policy == SignaturePolicy::Required && self.plugin_signature_keys.is_none() {
-            return conflict(
-                "plugin.signature.policy",
-                "leaves nobody to trust without plugin.signature.keys",
-            );
+            return conflict("plugin.signature.policy", "trusts no key without plugin.signature.keys");
         }
         if self.broker_heartbeat_interval_ms >= self.broker_session_timeout_ms {
             return conflict("broker.heartbeat.interval.ms", "is not less than broker.session.timeout.ms");

@@ -33,7 +33,7 @@ struct Restricted {
     key: &'static str,
     /// The values that ask for what Millstream does anyway, beside the empty one. Kafka's classes have no package here.
     honoured: &'static [&'static str],
-    /// What Millstream does instead.
+    /// The behaviour of Millstream in place of the setting.
     instead: &'static str,
 }
 

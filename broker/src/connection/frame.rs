@@ -49,7 +49,7 @@ pub(crate) enum FrameError {
     TooLargeRequest { declared: usize },
     #[error("frame stalled: no byte came for {0:?}")]
     Stalled(Duration),
-    #[error("frame comes too slowly: {received} of {declared} bytes in {waited:?}")]
+    #[error("frame arrives too slowly: {received} of {declared} bytes in {waited:?}")]
     TooSlow { received: usize, declared: usize, waited: Duration },
     #[error("idle for longer than connections.max.idle.ms")]
     Idle,

@@ -58,7 +58,7 @@ impl ClassicGroup {
             }
             GroupState::Stable => self.prepare_rebalance("a static member changes the protocol", step),
             // The leader may be creating an assignment for the old id, so the rebalance starts again.
-            GroupState::CompletingRebalance => self.prepare_rebalance("a static member comes back", step),
+            GroupState::CompletingRebalance => self.prepare_rebalance("a static member rejoins", step),
             _ => self.maybe_complete_join(step),
         };
         self.write_if_emptied(emptied, step);

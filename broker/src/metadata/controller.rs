@@ -314,7 +314,7 @@ impl Metadata {
             return;
         }
         let ended = others.into_iter().zip(found).filter(|(_, found)| *found == Probe::Refused);
-        self.fence(ended.map(|(broker, _)| broker), "nobody listens at its address").await;
+        self.fence(ended.map(|(broker, _)| broker), "nothing listens at its address").await;
     }
 
     /// Returns the members that this broker can't connect to. This works without a controller.

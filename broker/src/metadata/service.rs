@@ -26,11 +26,11 @@ impl Metadata {
             return Err(format!("this is broker {}, not {other}", own.id));
         }
         if from.id.0 < 0 {
-            return Err(format!("{} is no node id", from.id));
+            return Err(format!("{} is not a node id", from.id));
         }
         if from.id == own.id {
             return Err(format!(
-                "node id {} is this broker's own: give the other one another (node.id)",
+                "node id {} belongs to this broker: give the new broker another node.id",
                 own.id
             ));
         }
@@ -48,7 +48,7 @@ impl Metadata {
         body: &[u8],
     ) -> Option<Result<Vec<u8>, String>> {
         if peer.cluster_id.is_none() {
-            let why = "a broker of no cluster can ask for nothing but who is there";
+            let why = "a broker without a cluster can only ask for this broker's identity";
             return Some(Err(why.to_owned()));
         }
         if is_raft_request(api_key) {

@@ -149,9 +149,7 @@ impl Store {
         match opened.await {
             Ok(result) => result.map(|identity| (Self { jobs }, identity, closed)),
             // redb panics on some files that another program has modified.
-            Err(_) => {
-                Err(OpenError::Damaged { path: shown, reason: "redb can't make sense of it".to_owned() })
-            }
+            Err(_) => Err(OpenError::Damaged { path: shown, reason: "redb can't parse it".to_owned() }),
         }
     }
 
@@ -300,7 +298,7 @@ fn check(db: &Database, path: &str, expected: Expected) -> Result<Identity, Open
         return Err(OpenError::NewerFormat { path: path(), found });
     }
     let Some(found) = get::<Identity>(db, IDENTITY).map_err(unreadable)? else {
-        return Err(OpenError::Damaged { path: path(), reason: "it does not say whose it is".to_owned() });
+        return Err(OpenError::Damaged { path: path(), reason: "it has no node id".to_owned() });
     };
     if found.node_id != expected.node_id {
         let (expected, found) = (expected.node_id.0, found.node_id.0);

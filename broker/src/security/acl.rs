@@ -17,7 +17,7 @@ pub const EVERYONE: &str = "User:*";
 
 /// The error for a name that no value of an enum has.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{name:?} is no {kind}; valid are {valid}")]
+#[error("{name:?} is not a known {kind}; valid are {valid}")]
 pub struct UnknownName {
     kind: &'static str,
     name: String,
@@ -211,7 +211,7 @@ pub enum InvalidAcl {
     Principal(String),
     #[error("the host is empty: write an IP address, a network like 10.0.0.0/8, or * for every host")]
     EmptyHost,
-    #[error("{0:?} is no network: write it like 10.0.0.0/8")]
+    #[error("{0:?} is not a network: write it like 10.0.0.0/8")]
     Network(String),
 }
 
@@ -322,8 +322,8 @@ mod tests {
         let error = "table".parse::<ResourceType>().unwrap_err().to_string();
         assert_eq!(
             error,
-            "\"table\" is no resource type; valid are TOPIC, GROUP, CLUSTER, TRANSACTIONAL_ID, DELEGATION_TOKEN, USER, \
-             PIPELINE, SECRET, FILE, HOST"
+            "\"table\" is not a known resource type; valid are TOPIC, GROUP, CLUSTER, TRANSACTIONAL_ID, \
+             DELEGATION_TOKEN, USER, PIPELINE, SECRET, FILE, HOST"
         );
         assert_eq!(Operation::from_code(12), Some(Operation::IdempotentWrite));
         assert_eq!(

@@ -8,7 +8,7 @@ use regex_lite::Regex;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidRules {
     #[error(
-        "{0:?} is no rule: write DEFAULT or RULE:pattern/replacement/, with L or U behind it if you like"
+        "{0:?} is not a rule: write DEFAULT or RULE:pattern/replacement/, with L or U behind it if you like"
     )]
     Syntax(String),
     #[error("the pattern {pattern:?} is malformed: {reason}")]

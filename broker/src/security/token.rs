@@ -20,7 +20,7 @@ pub(super) struct TokenRules {
 /// Why a token is refused.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum TokenError {
-    #[error("it is no JSON Web Token")]
+    #[error("it is not a JSON Web Token")]
     Malformed,
     #[error("the token's header has extensions (crit) that are not served")]
     Extensions,
@@ -241,6 +241,6 @@ mod tests {
         }
         check(&Issuer::new("one").token(&issuer.header(), &claims), "not signed with the key");
         check(&issuer.token(&with(issuer.header(), "alg", json!("none")), &claims), "no algorithm");
-        check("no token", "no JSON Web Token");
+        check("no token", "not a JSON Web Token");
     }
 }

@@ -97,7 +97,7 @@ fn put_canonical(key: &mut String, value: Option<&str>, path: &str) -> Result<()
     let json = value.unwrap_or("null");
     match json.as_bytes() {
         [b'{' | b'[', ..] => {
-            return Err(format!("{path} is an array or an object, which is no group").into());
+            return Err(format!("{path} is an array or an object, which can't be a group").into());
         }
         [b'"', ..] if json.contains('\\') => {
             let text: String = serde_json::from_str(json).map_err(|error| format!("{path}: {error}"))?;

@@ -11,7 +11,7 @@ const LOW_BITS: u32 = 46;
 /// Buckets between a number and its double.
 const STEPS: f64 = 64.0;
 
-/// What a floating point number adds to its exponent. Numbers beyond the greatest one continue its buckets.
+/// The bias of a floating point number's exponent. Numbers beyond the greatest one continue its buckets.
 const BIAS: f64 = 1023.0;
 
 /// Most buckets. A histogram that needs more gets buckets of twice the width.

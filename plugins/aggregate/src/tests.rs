@@ -82,7 +82,7 @@ fn records_are_grouped_by_fields() {
             r#"null {"status":null,"n":2}"#,
             r#"404 {"status":"404","n":1}"#,
             r#"null {"status":null,"n":3}"#,
-            "rejected: status is an array or an object, which is no group",
+            "rejected: status is an array or an object, which can't be a group",
             "rejected: the value is not JSON: trailing characters at line 1 column 5",
         ],
     );
@@ -323,7 +323,7 @@ fn an_invalid_configuration_is_refused() {
     check_refused(r#"{"values":{"n":{"sum":"x","min":"x"}}}"#, "use count, or one of");
     check_refused(r#"{"values":{"n":{"percentile":99}}}"#, "a percentile needs a field");
     check_refused(r#"{"values":{"n":{"percentile":101,"of":"x"}}}"#, "`percentile` is 101: use 0 to 100");
-    check_refused(r#"{"values":{"n":{"sum":"a..b"}}}"#, r#""a..b" is no field"#);
+    check_refused(r#"{"values":{"n":{"sum":"a..b"}}}"#, r#""a..b" is not a field"#);
     check_refused(r#"{"by":7,"values":{"n":"count"}}"#, "`by` is 7: use a list of fields");
     check_refused(r#"{"by":[{"first":0,"of":"x"}],"values":{"n":"count"}}"#, "use a list of fields");
     for names in [r#""by":["n"]"#, r#""by":["a","a"]"#, r#""by":["end"],"window":"1s""#] {

@@ -80,7 +80,7 @@ impl Config {
             return Err(format!("`decimal` is {decimal:?}: use \".\" or \",\""));
         }
         if let Some(route) = self.routes.iter().find(|route| !self.numbers.contains(&route.column)) {
-            return Err(format!("`routes` compares {:?}, which is none of the `numbers`", route.column));
+            return Err(format!("`routes` compares {:?}, which is not in `numbers`", route.column));
         }
         self.columns.as_ref().map(|columns| self.table(columns)).transpose()
     }
@@ -95,7 +95,7 @@ impl Config {
         }
         let place = |of: &str, name: &str| {
             let place = columns.iter().position(|column| column == name);
-            place.ok_or_else(|| format!("`{of}` names {name:?}, which is none of the `columns`"))
+            place.ok_or_else(|| format!("`{of}` names {name:?}, which is not in `columns`"))
         };
         for name in &self.numbers {
             place("numbers", name)?;

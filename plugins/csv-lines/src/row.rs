@@ -53,7 +53,7 @@ impl<'a> Row<'a> {
                 } else {
                     ""
                 };
-                format!("{name} is {field:?}, no number{remedy}")
+                format!("{name} is {field:?}, which is not a number{remedy}")
             })?);
         }
         Ok(Self { names: &layout.table.names, cells })

@@ -24,7 +24,7 @@ fn lines_become_json_and_are_routed_by_their_numbers() {
     let topics: Vec<_> = outcome.outputs.iter().map(|output| output.topic.as_deref()).collect();
     assert_eq!(topics, [None, Some("large"), None]);
     let reasons: Vec<_> = outcome.rejected.iter().map(|rejected| &*rejected.reason).collect();
-    assert_eq!(reasons, ["2 fields, not 3", "size is \"many\", no number"]);
+    assert_eq!(reasons, ["2 fields, not 3", "size is \"many\", which is not a number"]);
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn an_invalid_configuration_is_refused() {
         (r#"{"columns": ["a"], "key": "b"}"#, "`key` names"),
         (r#"{"columns": ["a"], "separator": "\""}"#, "`separator` is"),
         (r#"{"columns": ["a"], "decimal": ";"}"#, "`decimal` is"),
-        (r#"{"columns": ["a"], "routes": [{"column": "a", "gte": 1, "to": "t"}]}"#, "none of the `numbers`"),
+        (r#"{"columns": ["a"], "routes": [{"column": "a", "gte": 1, "to": "t"}]}"#, "not in `numbers`"),
     ] {
         let refused =
             Harness::<CsvLines>::new(config).err().map(|error| format!("{error:?}")).unwrap_or_default();
@@ -73,7 +73,7 @@ fn a_table_of_a_spreadsheet_is_parsed() {
         r#"{"id":"2","name":"two\r\nlines","price":0.99}"#,
     ];
     assert_eq!(texts, expect);
-    assert_eq!(outcome.rejected[0].reason, "price is \"1.5\", no number");
+    assert_eq!(outcome.rejected[0].reason, "price is \"1.5\", which is not a number");
 }
 
 #[test]

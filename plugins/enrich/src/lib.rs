@@ -114,7 +114,7 @@ fn key_in(object: &mut JsonObject<'_>, path: &str) -> Result<Option<String>> {
     match found {
         Some(json) if json.starts_with('"') => Ok(Some(serde_json::from_str(&json)?)),
         Some(json) if json.starts_with(['{', '[']) => {
-            Err(Error::reject(format!("{path} is no text or number, so it is no key")))
+            Err(Error::reject(format!("{path} is neither text nor a number, so it can't be a key")))
         }
         Some(json) if json == "null" => Ok(None),
         found => Ok(found.map(|json| Decimal::parse(&json).map_or(json, |number| number.to_string()))),
@@ -124,7 +124,7 @@ fn key_in(object: &mut JsonObject<'_>, path: &str) -> Result<Option<String>> {
 /// Sets a field to JSON, or to a string of other text.
 fn set(object: &mut JsonObject<'_>, field: &str, value: &[u8]) -> Result<()> {
     let text = std::str::from_utf8(value)
-        .map_err(|_| Error::reject("the value in the table is no text, so it can't be a part of JSON"))?;
+        .map_err(|_| Error::reject("the value in the table is not text, so it can't be a part of JSON"))?;
     check_json_nesting(value)?;
     object.set_json(field, text).or_else(|_| object.set(field, text))
 }

@@ -24,8 +24,8 @@ impl Position {
         match (numbers, parts.next()) {
             ((Some(offset), Some(line), Some(mark)), None) => Ok(Self { offset, line, mark }),
             _ => Err(Error::stop(
-                "the saved position is none of this plugin's: pause the source, and delete the position with \
-                 `millstream pipeline reset`",
+                "the saved position was not written by this plugin: pause the source, and delete the \
+                 position with `millstream pipeline reset`",
             )),
         }
     }

@@ -138,7 +138,7 @@ fn an_unreadable_file_or_position_is_reported() {
     let other = run(RunTest::new().file("f", "a\n10%\r20%"), r#"{"file": "f", "skip_lines": 2}"#);
     assert_eq!(other.result, Ok(()), "the file has line feeds");
     let foreign = RunTest::new().file("f", "a\n").position("here");
-    assert!(reason(foreign, r#"{"file": "f"}"#).contains("none of this plugin's"));
+    assert!(reason(foreign, r#"{"file": "f"}"#).contains("not written by this plugin"));
     let none = r#"{"file": "f", "max_line_bytes": 0}"#;
     assert!(reason(RunTest::new().file("f", ""), none).contains("`max_line_bytes` is 0"));
 }

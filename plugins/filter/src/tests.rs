@@ -155,7 +155,7 @@ fn an_invalid_configuration_is_refused() {
     check_refused("null", "neither `header` nor `field` is given");
     check_refused(r#"{"header":"h","field":"f","exists":true}"#, "both `header` and `field` are given");
     check_refused(r#"{"header":"h"}"#, "there is no condition");
-    check_refused(r#"{"field":"a..b","exists":true}"#, "`field`: \"a..b\" is no field");
+    check_refused(r#"{"field":"a..b","exists":true}"#, "`field`: \"a..b\" is not a field");
     check_refused(r#"{"field":"a","equals":{}}"#, "can't compare with {}");
     check_refused(r#"{"field":"a","in":[[1]]}"#, "can't compare with [1]");
     check_refused(r#"{"field":"a","greater":1}"#, "unknown field `greater`");

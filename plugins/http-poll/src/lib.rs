@@ -20,8 +20,8 @@ use split::{Item, Split, split};
 
 /// Number of invalid responses in a row that stops the source. A server may fail for a while without an error status.
 const BAD_ANSWERS_MAX: u32 = 5;
-const FOREIGN_POSITION: &str = "the saved position is none of this plugin's: pause the source, and delete the position \
-                                with `millstream pipeline reset`";
+const FOREIGN_POSITION: &str = "the saved position was not written by this plugin: pause the source, and \
+    delete the position with `millstream pipeline reset`";
 
 #[source]
 fn http_poll(source: &mut Source, config: &Config) -> Result<()> {

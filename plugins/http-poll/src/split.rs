@@ -38,7 +38,7 @@ pub(crate) fn split<'a>(
     split: Split,
     pointers: &Pointers<'_>,
 ) -> Result<Vec<Item<'a>>, String> {
-    // Some servers begin the answer with a byte order mark, which is no JSON.
+    // Some servers begin the answer with a byte order mark, which is not JSON.
     let text = body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body);
     match split {
         _ if text.trim_ascii().is_empty() => Ok(Vec::new()),
@@ -51,7 +51,7 @@ pub(crate) fn split<'a>(
         }
         Split::Json => {
             let answer: &RawValue =
-                serde_json::from_slice(text).map_err(|error| format!("the answer is no JSON: {error}"))?;
+                serde_json::from_slice(text).map_err(|error| format!("the answer is not JSON: {error}"))?;
             let items = elements(answer, pointers.items)?;
             Ok(items.into_iter().map(|json| item(json.get().as_bytes(), Some(json), pointers)).collect())
         }

@@ -145,7 +145,7 @@ fn invalid_answers_are_retried_and_stop_the_source_after_five_in_a_row() {
     let (done, _) = run_with(&config("{}"), None, answers);
     assert_eq!((&done.result, values(&done)), (&Ok(()), vec!["1", "2"]));
     for (items, body, reason) in [
-        ("", "{", "the answer is no JSON"),
+        ("", "{", "the answer is not JSON"),
         ("/a", r#"{"error": "bad key"}"#, "the answer has an error, and no array"),
         ("", r#"{"a": 1}"#, "the answer has no array at \"items\": \"\", 5 times in a row"),
         ("/a", r#"{"b": {"c": [1]}}"#, "the answer has nothing at \"items\": \"/a\", 5 times in a row"),

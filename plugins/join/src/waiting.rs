@@ -343,7 +343,7 @@ impl Json {
     /// Returns JSON unchanged, and other text as a string.
     pub(crate) fn new(value: &[u8]) -> Result<Self> {
         let text = std::str::from_utf8(value)
-            .map_err(|_| Error::reject("the value is no text, so it can't be a part of JSON"))?;
+            .map_err(|_| Error::reject("the value is not text, so it can't be a part of JSON"))?;
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         millstream_sdk::check_json_nesting(text.as_bytes())?;
         let json = serde_json::from_str::<Box<RawValue>>(text).or_else(|_| to_raw_value(text))?;

@@ -91,7 +91,7 @@ impl Transform for Mask {
 
 fn round(object: &mut JsonObject<'_>, name: &str, places: u32) -> Result<()> {
     let Some(json) = object.get(name).filter(|json| *json != "null") else { return Ok(()) };
-    let number = Decimal::parse(json).ok_or_else(|| Error::reject(format!("{name} is no number")))?;
+    let number = Decimal::parse(json).ok_or_else(|| Error::reject(format!("{name} is not a number")))?;
     let rounded = number.rounded(places);
     let mut text = if rounded == number { json.to_owned() } else { rounded.to_string() };
     // Readers may distinguish whole numbers from others by the point.
@@ -124,7 +124,7 @@ mod tests {
             [r#"{"a": "***", "c": -3.1, "d": 3, "e": "stays"}"#, r#"{"c": null}"#].map(str::as_bytes);
         assert_eq!(texts, [Some(expected[0]), Some(expected[1]), None]);
         assert_eq!(outcome.rejected.len(), 2);
-        assert_eq!(outcome.rejected[1].reason, "c is no number");
+        assert_eq!(outcome.rejected[1].reason, "c is not a number");
         assert_eq!(harness.missing(), [r#"the field "absent""#]);
     }
 

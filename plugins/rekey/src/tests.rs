@@ -103,7 +103,7 @@ fn an_invalid_configuration_is_refused() {
         ("null", "missing field `by`"),
         (r#"{"by":7}"#, "`by` is neither a field nor a list of fields"),
         (r#"{"by":[]}"#, "`by` names no field"),
-        (r#"{"by":"a..b"}"#, "`by`: \"a..b\" is no field"),
+        (r#"{"by":"a..b"}"#, "`by`: \"a..b\" is not a field"),
         (r#"{"by":"a","to":"b"}"#, "unknown field `to`"),
     ] {
         let refused = Harness::<Rekey>::new(config).err().expect("the configuration is refused");

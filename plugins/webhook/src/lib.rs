@@ -163,7 +163,7 @@ fn send(sink: &mut Sink, config: &Config, messages: &[Message]) -> Result<Outcom
             return Ok(if is_refused { Outcome::Refused(reason) } else { Outcome::Failed(reason) });
         }
         let wait = backoff.wait(response.and_then(|response| response.retry_after()));
-        log::warn(format!("{reason}: once more in {wait:?}"));
+        log::warn(format!("{reason}: retrying in {wait:?}"));
         sink.sleep(wait)?;
     }
 }

@@ -22,7 +22,7 @@ pub use in_child::compile_in_child;
 /// Maximum address space of a compilation, including the binary itself. Measured: a plugin built with the SDK takes
 /// tens of megabytes, and a plugin of 30 MB with thousands of functions takes a few hundred.
 const MEMORY_BYTES_MAX: u64 = 1024 * 1024 * 1024;
-/// Maximum ratio of wall time to processor time on a busy machine. A child that exceeds it hangs.
+/// Maximum ratio of wall time to CPU time on a busy machine. A child that exceeds it hangs.
 const WALL_TIME_PER_CPU_TIME: u32 = 10;
 /// Machine code is a few times the size of its component.
 const CODE_BYTES_MAX: u64 = 256 * 1024 * 1024;
@@ -32,9 +32,7 @@ const CODE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 pub enum CompileError {
     #[error("can't compile the plugin: {message}")]
     Refused { message: String },
-    #[error(
-        "compiling the plugin took more than {limit:?} of processor time (a node's plugin.compile.cpu.ms.max)"
-    )]
+    #[error("compiling the plugin took more than {limit:?} of CPU time (a node's plugin.compile.cpu.ms.max)")]
     TooMuchCpuTime { limit: Duration },
     #[error("the process that compiles the plugin was still running after {limit:?}")]
     Hangs { limit: Duration },

@@ -62,14 +62,14 @@ pub(crate) struct HeldTime {
     began: AtomicU64,
     /// Total time for which the instance held cores before, in nanoseconds.
     nanos: AtomicU64,
-    /// The thread's processor time at which the instance got the core that it holds, in nanoseconds.
+    /// The thread's CPU time at which the instance got the core that it holds, in nanoseconds.
     cpu_began: AtomicU64,
-    /// Total processor time that the instance took before, in nanoseconds. It is less than `nanos` if the operating
+    /// Total CPU time that the instance took before, in nanoseconds. It is less than `nanos` if the operating
     /// system runs other threads meanwhile.
     cpu_nanos: AtomicU64,
 }
 
-/// How long an instance has held a core, and the processor time that it took meanwhile.
+/// How long an instance has held a core, and the CPU time that it took meanwhile.
 struct Held {
     time: Duration,
     cpu: Duration,
@@ -234,7 +234,7 @@ impl HeldTime {
         Duration::from_nanos(self.nanos.load(Ordering::Relaxed)).saturating_add(self.current())
     }
 
-    /// Returns the total processor time that the instance has taken, until now.
+    /// Returns the total CPU time that the instance has taken, until now.
     pub(crate) fn total_cpu(&self) -> Duration {
         let current = match self.began.load(Ordering::Relaxed) {
             NOT_HELD => Duration::ZERO,
@@ -260,7 +260,7 @@ impl HeldTime {
         }
     }
 
-    /// Returns the processor time that the instance has taken since it got its present core.
+    /// Returns the CPU time that the instance has taken since it got its present core.
     fn current_cpu(&self) -> Duration {
         let began = Duration::from_nanos(self.cpu_began.load(Ordering::Relaxed));
         self.clock.thread_cpu().saturating_sub(began)

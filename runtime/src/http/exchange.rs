@@ -24,7 +24,7 @@ use crate::grants::Origin;
 /// for processing the response.
 const STOP_GRACE: Duration = Duration::from_secs(3);
 /// Error text of requests that are aborted because the plugin must stop.
-pub(crate) const STOPPING: &str = "the plugin is to stop";
+pub(crate) const STOPPING: &str = "the plugin must stop";
 /// Sent if the plugin sets none. Some APIs refuse requests without it.
 const USER_AGENT: &str = concat!("millstream/", env!("CARGO_PKG_VERSION"));
 

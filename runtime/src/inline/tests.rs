@@ -385,7 +385,7 @@ async fn a_later_version_replaces_one_that_does_not_start() {
     assert_eq!(fixture.map(&["a"]).await, Ok(InlineAnswer::Unchanged));
 }
 
-/// A plugin that waits for its share of the processor times out, and is not called for a batch whose requester no
+/// A plugin that waits for its CPU share times out, and is not called for a batch whose requester no
 /// longer waits.
 #[tokio::test]
 async fn a_throttled_plugin_times_out() {

@@ -97,7 +97,7 @@ impl Worker {
         self.chains.as_ref().is_some_and(|chains| chains.of(partition).is_in_debt())
     }
 
-    /// Waits until the plugins' shares of the processor allow another call, or another version is deployed. Returns
+    /// Waits until the plugins' CPU shares allow another call, or another version is deployed. Returns
     /// false if the requester no longer waits, or the binding stops.
     async fn pay(
         &self,
@@ -138,7 +138,7 @@ impl Worker {
         if self.chains.as_ref().is_some_and(|chains| deployments.is_current(chains.generation())) {
             return Ok(());
         }
-        // A failed start is not repeated while the plugin is throttled, because it costs as much processor time as a
+        // A failed start is not repeated while the plugin is throttled, because it costs as much CPU time as a
         // call.
         if let Some((generation, reason)) = &self.failed
             && deployments.is_current(*generation)
@@ -168,7 +168,7 @@ impl Worker {
         InlineError::NotStarted(reason)
     }
 
-    /// True if one of the current versions has used up its share of the processor.
+    /// True if one of the current versions has used up its CPU share.
     fn is_throttled(&self) -> bool {
         let deployment = self.context.shared.deployments.current();
         let canary = deployment.canary.as_ref().map(|canary| &canary.plugin);

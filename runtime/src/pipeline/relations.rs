@@ -66,7 +66,7 @@ pub(super) fn check_inlines(spec: &PipelineSpec, others: &[PipelineSpec], proble
         let Some(place) = topic_of(stage) else { continue };
         let topic = place.1.clone();
         if let Some(other) = taken.insert(key(place), format!("{:?}", stage.name)) {
-            let message = format!("{other} stands at topic {topic:?} already");
+            let message = format!("{other} is attached to topic {topic:?} already");
             let remedy = "put the plugins into one list: \"plugins: [A, B]\"".to_owned();
             problems.error(stage.place, message, Some(remedy));
         }
@@ -93,10 +93,10 @@ pub(super) fn check_dead_letters(spec: &PipelineSpec, others: &[PipelineSpec], p
             (false, false) => continue,
         };
         let message = format!(
-            "ingest {:?} stands in front of {topic:?}, where the dead letters of ingest {:?} go",
+            "ingest {:?} is attached to {topic:?}, where the dead letters of ingest {:?} go",
             reader.name, writer.name
         );
-        let remedy = "give dead letters a topic that no ingest stands at".to_owned();
+        let remedy = "give dead letters a topic without an ingest".to_owned();
         problems.error(place, message, Some(remedy));
     }
 }

@@ -161,7 +161,7 @@ fn limits() -> Value {
             "output_bytes_max": { "type": "integer", "minimum": 1024, "default": output_bytes_max },
             "outputs_per_record_max": { "type": "integer", "minimum": 1, "default": outputs_per_record_max },
             "cpu_percent_max": { "type": "integer", "minimum": 1, "maximum": cpu_percent_max, "default": cpu_percent_max,
-                "description": "Processor time in percent of one core, for all instances of the plugin in one part of the pipeline on a node" },
+                "description": "CPU time in percent of one core, for all instances of the plugin in one part of the pipeline on a node" },
             "handles_max": { "type": "integer", "minimum": 1, "default": handles_max },
             "table_elements_max": { "type": "integer", "minimum": 1, "maximum": table_elements_max, "default": table_elements_max },
             "log_lines_per_second_max": { "type": "integer", "minimum": 1, "default": log_lines_per_second_max },

@@ -549,7 +549,7 @@ fn on_error(node: &Node, what: &str, problems: &mut Problems) -> Option<OnErrorS
             Some(OnErrorSpec::DeadLetter { topic, place })
         }
         _ => {
-            let message = format!("\"on_error\" of {what} is none of the policies");
+            let message = format!("\"on_error\" of {what} is not a known policy");
             problems.error(node.place, message, Some(REMEDY.to_owned()));
             None
         }

@@ -226,7 +226,8 @@ fn values_of_the_wrong_kind_are_named() {
     check(
         "on_error: skip",
         "on_error: ignore",
-        "p.yaml:27:15: error: \"on_error\" of stage \"copy\" is none of the policies; write \"stop\", \"skip\" or \"{dead_letter: TOPIC}\"",
+        "p.yaml:27:15: error: \"on_error\" of stage \"copy\" is not a known policy; write \"stop\", \
+         \"skip\" or \"{dead_letter: TOPIC}\"",
     );
     check(
         "compression: zstd",

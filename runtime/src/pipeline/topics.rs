@@ -80,7 +80,7 @@ fn check_view(
         if catalogue.is_view(source)
             || spec.stages.iter().any(|stage| stage.position == Position::View && stage.name == *source)
         {
-            let message = format!("view {:?} would look at view {source:?}", view.name);
+            let message = format!("view {:?} would read view {source:?}", view.name);
             let remedy = "name the topic behind it, and put both plugins into one list".to_owned();
             problems.error(*place, message, Some(remedy));
         }

@@ -189,7 +189,7 @@ fn resolve(
     check_state(stage, &plugins, problems);
     let runner = stage.runner.map(|kind| RunnerSpec { kind });
     if stage.runner.is_some() && canary.is_some() {
-        let message = format!("{:?} can't try a version on some partitions: it is no stage", stage.name);
+        let message = format!("{:?} can't try a version on some partitions: it is not a stage", stage.name);
         problems.error(stage.place, message, Some("deploy the version without --partitions".to_owned()));
     }
     let names = |topics: &[(String, Place)]| topics.iter().map(|(topic, _)| topic.as_str().into()).collect();

@@ -1,4 +1,4 @@
-//! Limits the share of the processor that a plugin uses over time. Computed time creates a debt, which is paid off as
+//! Limits the CPU share that a plugin uses over time. Computed time creates a debt, which is paid off as
 //! time passes. A plugin in debt waits before its next call. So a single call may use its whole time limit, and is
 //! paid for afterwards.
 
@@ -13,13 +13,13 @@ const SAVED_MAX: Duration = Duration::from_secs(1);
 /// Additional wait of a plugin in debt: a few long waits are better than a short one for every batch.
 const SLICE: Duration = Duration::from_millis(50);
 
-/// The processor accounts of a stage's plugins. Each version has its own account, so no version pays for another. A
+/// The CPU accounts of a stage's plugins. Each version has its own account, so no version pays for another. A
 /// version keeps its account when it is replaced and comes back, and has a single account even if it occurs in the
 /// chain several times.
 #[derive(Default)]
 pub(crate) struct CpuAccounts(Mutex<BTreeMap<(String, u32), Arc<CpuAccount>>>);
 
-/// The processor account that all instances of one version share. The prefixes of its pipeline pay, too.
+/// The CPU account that all instances of one version share. The prefixes of its pipeline pay, too.
 pub(crate) struct CpuAccount {
     share: Mutex<CpuShare>,
     prefixes: PipelinePrefixes,
@@ -49,7 +49,7 @@ impl CpuAccount {
         Self { share: Mutex::new(CpuShare::new(percent)), prefixes: PipelinePrefixes::default() }
     }
 
-    /// Adds `cpu` of processor time, computed since `began`, to the debt.
+    /// Adds `cpu` of CPU time, computed since `began`, to the debt.
     pub(crate) fn charge(&self, began: Duration, cpu: Duration) {
         self.share.lock().expect("no code panics while it holds this lock").charge(began, cpu);
         self.prefixes.charge(began, cpu);

@@ -22,7 +22,7 @@ pub enum PluginError {
     Timeout { budget: Duration },
     #[error("the plugin was not ready within {} ms (init_timeout_ms)", .budget.as_millis())]
     StartTimeout { budget: Duration },
-    #[error("the plugin wanted more than its {limit_bytes} bytes of memory (memory_bytes_max)")]
+    #[error("the plugin needed more than its {limit_bytes} bytes of memory (memory_bytes_max)")]
     MemoryLimit { limit_bytes: u64 },
     /// The plugin is not to blame: it works again as soon as the node has free memory for it.
     #[error("{limit}")]

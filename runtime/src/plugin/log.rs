@@ -134,7 +134,7 @@ impl GuardedLog {
             let dropped = std::mem::take(&mut self.dropped);
             self.log.line(
                 LogLevel::Warn,
-                &format!("{dropped} lines of this plugin were dropped: too many a second"),
+                &format!("{dropped} lines of this plugin were dropped: too many per second"),
             );
         }
         let line = self.mask(line.trim_end());
@@ -236,7 +236,7 @@ pub(super) mod tests {
             log.line(LogLevel::Info, "later");
             let lines = lines.0.lock().unwrap();
             let dropped = 1000 - at_once;
-            let told = format!("Warn {dropped} lines of this plugin were dropped: too many a second");
+            let told = format!("Warn {dropped} lines of this plugin were dropped: too many per second");
             assert_eq!(lines[lines.len() - 2..], [told, "Info later".to_owned()]);
         }
     }

@@ -1,4 +1,4 @@
-//! The processor time that a guest may take. Waiting for the host, a core or the operating system does not count.
+//! The CPU time that a guest may take. Waiting for the host, a core or the operating system does not count.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ pub(crate) struct Ticks {
     held: Arc<HeldTime>,
     /// Total time on a core when the present budget started.
     since: Duration,
-    /// Total processor time when the present budget started.
+    /// Total CPU time when the present budget started.
     cpu_since: Duration,
     budget: Duration,
 }
@@ -53,7 +53,7 @@ impl Ticks {
         self.held.total_cpu().saturating_sub(self.cpu_since)
     }
 
-    /// Returns at least the processor time. This clock is much cheaper to read.
+    /// Returns at least the CPU time. This clock is much cheaper to read.
     fn on_core(&self) -> Duration {
         self.held.total().saturating_sub(self.since)
     }

@@ -13,7 +13,7 @@ pub(crate) struct Turn {
     cpu_began: Duration,
     records_in: usize,
     pub(crate) records_out: usize,
-    /// Processor time up to which the plugin's share has been charged.
+    /// CPU time up to which the plugin's share has been charged.
     cpu_charged: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! The usage of a plugin: its calls, their times, its processor time and its memory. Counts all instances in a stage
+//! The usage of a plugin: its calls, their times, its CPU time and its memory. Counts all instances in a stage
 //! and all versions.
 
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -12,7 +12,7 @@ use crate::clock::SharedClock;
 
 /// Number of recent calls from which the percentiles are computed.
 const RECENT_CALLS: usize = 1024;
-/// Maximum time between two checks of the clock while a plugin waits for its share of the processor.
+/// Maximum time between two checks of the clock while a plugin waits for its CPU share.
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The usage of one plugin in a stage's chain. All instances share it.
@@ -41,7 +41,7 @@ pub struct UsageStatus {
     /// Records of the calls that returned. A batch that is transformed again counts again.
     pub records_in: u64,
     pub records_out: u64,
-    /// Processor time of the calls.
+    /// CPU time of the calls.
     pub cpu_us: u64,
     /// Total time that instances have waited because of `cpu_percent_max`, their own or that of a prefix.
     pub throttled_us: u64,
@@ -136,7 +136,7 @@ impl InstanceUsage {
         self.memory_bytes = memory_bytes;
     }
 
-    /// Charges processor time that was computed since `began`, in a call or outside of one.
+    /// Charges CPU time that was computed since `began`, in a call or outside of one.
     pub(crate) fn charge(&self, began: Duration, cpu: Duration) {
         self.account.charge(began, cpu);
     }
@@ -146,7 +146,7 @@ impl InstanceUsage {
         self.owed_until(clock.monotonic()).is_some()
     }
 
-    /// Waits until the plugin's share of the processor allows another call. Cancel safe.
+    /// Waits until the plugin's CPU share allows another call. Cancel safe.
     pub(crate) async fn pay(&self, clock: &SharedClock) {
         let mut now = clock.monotonic();
         while let Some(until) = self.owed_until(now) {

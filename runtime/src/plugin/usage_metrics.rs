@@ -65,7 +65,7 @@ impl UsageFamilies {
             "Records that a plugin's calls returned",
             self.records_out.clone(),
         );
-        let help = "Processor time of a plugin's calls";
+        let help = "CPU time of a plugin's calls";
         registry.register_with_unit("plugin_cpu", help, Unit::Seconds, self.cpu.clone());
         let help = "How long a plugin has waited because of cpu_percent_max";
         registry.register_with_unit("plugin_throttled", help, Unit::Seconds, self.throttled.clone());

@@ -115,7 +115,7 @@ impl RunnerInstance {
         let state = state_mut(self.store.data_mut());
         state.http.begin();
         state.is_running = true;
-        // Processor time of earlier instances and of this one's start is paid for first.
+        // CPU time of earlier instances and of this one's start is paid for first.
         state.turn.charge();
         state.pay_cpu_debt().await;
         let run = self.exports.millstream_plugin_run();
@@ -205,8 +205,8 @@ impl RunnerState {
         self.turn.charge();
     }
 
-    /// Starts a new time slice for the guest, because it called the host. A plugin that has used up its share of the
-    /// processor waits first. If it has polled records to commit, that wait starts only after half of its time is used.
+    /// Starts a new time slice for the guest, because it called the host. A plugin that has used up its CPU
+    /// share waits first. If it has polled records to commit, that wait starts only after half of its time is used.
     async fn begin_call(&mut self) {
         self.count_long_turn();
         self.turn.charge();
@@ -243,7 +243,7 @@ impl RunnerState {
         }
     }
 
-    /// Waits until the plugin's share of the processor allows more work, or until the plugin is told to stop.
+    /// Waits until the plugin's CPU share allows more work, or until the plugin is told to stop.
     async fn pay_cpu_debt(&mut self) {
         if !self.is_running || !self.turn.is_in_debt() {
             return;

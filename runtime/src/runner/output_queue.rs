@@ -105,9 +105,7 @@ impl OutputQueue {
                 Some(name) => match self.names[..self.to_count].iter().position(|known| **known == *name) {
                     Some(topic) => topic,
                     None => {
-                        return Err(NotQueued::NotGranted(format!(
-                            "{at}: topic {name:?} is none of the \"to\""
-                        )));
+                        return Err(NotQueued::NotGranted(format!("{at}: topic {name:?} is not in \"to\"")));
                     }
                 },
             };
@@ -142,8 +140,8 @@ impl OutputQueue {
         }
     }
 
-    /// Queues a dead letter. The topics must be known. The error is the reason why the dead letter topic takes no
-    /// letter.
+    /// Queues a dead letter. The topics must be known. The error is the reason why the dead letter topic refuses the
+    /// dead letter.
     pub(super) fn put_letter(
         &mut self,
         original: &Original<'_>,

@@ -313,7 +313,7 @@ impl BatchWorker {
         self.wait_for_state_room(input.partition).await.map_err(Unmapped::Halt)
     }
 
-    /// Waits while a plugin of the partition's chain has used up its share of the processor. Another version ends the
+    /// Waits while a plugin of the partition's chain has used up its CPU share. Another version ends the
     /// wait.
     pub(super) async fn pay(&mut self, partition: i32) -> Result<(), Halt> {
         while self.chains.of(partition).is_in_debt() {

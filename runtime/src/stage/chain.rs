@@ -143,7 +143,7 @@ impl Chain {
         self.links.iter().any(|link| link.usage.is_in_debt(&self.clock))
     }
 
-    /// Waits until each plugin's share of the processor allows another batch. This future may be dropped at any time.
+    /// Waits until each plugin's CPU share allows another batch. This future may be dropped at any time.
     pub(crate) async fn pay(&self) {
         for link in &self.links {
             link.usage.pay(&self.clock).await;

@@ -98,7 +98,7 @@ impl Letter {
         let fits = |body: &[u8]| assembler.takes(at, timestamp, body, now_ms).is_ok();
         let body = dead_letter::body(original, cause, assembler.body_bytes_max(at), fits);
         // A shorter value does not help if the limit is too small for any dead letter, or if a key is missing.
-        let body = body.ok_or_else(|| format!("topic {:?} takes no letter", topic.name))?;
+        let body = body.ok_or_else(|| format!("topic {:?} refuses the dead letter", topic.name))?;
         assembler.takes(at, timestamp, &body, now_ms).map_err(|refusal| refusal.to_string())?;
         Ok(Self { topic: at, partition: original.partition.rem_euclid(topic.partitions), timestamp, body })
     }

@@ -332,7 +332,8 @@ impl StageShared {
         let StageSpec { pipeline, plugins, .. } = &self.spec;
         let (reason, plugin) = (&failure.reason, &plugins[index].name);
         let reason = format!(
-            "{reason}; version {number} does not take over by itself, as it has let through {records} records here and \
+            "{reason}; version {number} is not restored automatically, because it has passed {records} \
+             records here and \
              {PROVEN_RECORDS_MIN} prove a version: `millstream plugin rollback {pipeline}/{plugin}` runs it"
         );
         Box::new(StageFailure { reason, ..*failure })
@@ -387,7 +388,7 @@ impl StageShared {
         Arc::clone(&self.usages[index])
     }
 
-    /// Returns the processor account of a plugin version.
+    /// Returns the CPU account of a plugin version.
     pub(crate) fn cpu_account(&self, plugin: &StagePlugin) -> Arc<CpuAccount> {
         let percent = plugin.limits.cpu_percent_max;
         self.cpu_accounts.of(plugin.label(), percent, &self.prefixes, self.clock.monotonic())

@@ -20,7 +20,8 @@ pub(crate) fn check_store(store: &str) -> Result<(), String> {
     }
     let store: String = store.chars().take(STORE_BYTES_MAX).collect();
     Err(format!(
-        "{store:?} is no name for a store: use 1 to {STORE_BYTES_MAX} letters, digits, \"_\", \"-\" and \".\""
+        "{store:?} is not a valid name for a store: use 1 to {STORE_BYTES_MAX} letters, digits, \"_\", \
+         \"-\" and \".\""
     ))
 }
 

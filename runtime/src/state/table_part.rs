@@ -81,7 +81,9 @@ impl TablePart {
             let ChangelogBounds { start_offset, stable_offset, end_offset, .. } =
                 self.changelogs.bounds(self.copy.of()).await?;
             if at < start_offset || end_offset < end {
-                return Err(self.damage(format!("topic {topic} has lost records that it lacks")).await);
+                return Err(self
+                    .damage(format!("topic {topic} no longer has records that the copy lacks"))
+                    .await);
             }
             stalled(match stable_offset <= at {
                 true => format!(

@@ -217,7 +217,7 @@ async fn a_store_does_not_claim_the_changes_of_another_owner() {
 }
 
 /// Symptom: records were counted twice after the group's offsets had expired. Cause: the stage read them again, and the state
-/// stayed. Fix: a stage that begins anew deletes its state with its first commit.
+/// stayed. Fix: a stage that starts over deletes its state with its first commit.
 #[tokio::test]
 async fn a_new_group_begins_with_an_empty_state() {
     let mut fixture = Fixture::new().await;

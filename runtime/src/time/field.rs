@@ -40,11 +40,11 @@ impl TimeField {
             None => path.split('.').map(str::to_owned).collect(),
         };
         if !path.starts_with('/') && steps.iter().any(String::is_empty) {
-            return Err((format!("{path:?} is no field"), "use names with dots between them".to_owned()));
+            return Err((format!("{path:?} is not a field"), "use names with dots between them".to_owned()));
         }
         let zone = zone.map(|name| {
             let remedy = "use a name like Asia/Tokyo or UTC, or an offset like \"+09:00\"";
-            zone_of(name).ok_or_else(|| (format!("{name:?} is no time zone"), remedy.to_owned()))
+            zone_of(name).ok_or_else(|| (format!("{name:?} is not a time zone"), remedy.to_owned()))
         });
         let field =
             Self { path: path.to_owned(), steps, format: format.map(str::to_owned), zone: zone.transpose()? };
@@ -85,7 +85,7 @@ impl TimeField {
                     .map(|list| list.get(step.parse::<usize>().ok()?).copied()),
                 Some(b'{') => serde_json::from_slice::<HashMap<String, &RawValue>>(json)
                     .map(|fields| fields.get(step).copied()),
-                _ if depth == 0 => return Err("the value is no JSON object".to_owned()),
+                _ if depth == 0 => return Err("the value is not a JSON object".to_owned()),
                 _ => Ok(None),
             };
             found =
@@ -99,7 +99,7 @@ impl TimeField {
         if let Some(format) = &self.format {
             return match UNITS.iter().find(|(unit, _)| unit == format) {
                 Some((unit, nanoseconds)) => {
-                    number(text, *nanoseconds).ok_or_else(|| format!("no number of {unit}"))
+                    number(text, *nanoseconds).ok_or_else(|| format!("not a number of {unit}"))
                 }
                 None => self.with_format(format, text).map_err(|_| format!("it does not match {format:?}")),
             };

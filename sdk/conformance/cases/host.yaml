@@ -1,4 +1,4 @@
-# What any source or sink finds, what is granted by name, and how a run ends. README.md describes the fields.
+# The host calls of every source and sink, grants by name, and the ends of a run. README.md describes the fields.
 - name: reads its configuration at any time
   component: source
   as: source

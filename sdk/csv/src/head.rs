@@ -13,7 +13,7 @@ const HEADER_BYTES_MAX: usize = 16 * 1024;
 /// Most lines above the header line that are as wide as a row.
 const WIDE_TITLES_MAX: usize = 8;
 
-/// What the beginning of a file tells about all its lines.
+/// The properties of all lines of a file, read from its beginning.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Head {
     /// True if lines end with a carriage return alone.

@@ -37,7 +37,7 @@ pub enum ControlRecordError {
     #[error("invalid control record value")]
     InvalidValue,
     /// The record is of a type that ends no transaction.
-    #[error("control record of type {0} is no end of a transaction")]
+    #[error("control record of type {0} is not a transaction marker")]
     NotAMarker(i16),
 }
 

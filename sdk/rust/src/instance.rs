@@ -103,7 +103,7 @@ impl<T: Transform> Held<T> {
     }
 
     /// Processes one record, which has this position in the batch. If it is rejected, its outputs are discarded, and
-    /// its changes of state are taken back.
+    /// its changes of state are rolled back.
     #[inline]
     fn step(
         &mut self,

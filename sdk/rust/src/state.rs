@@ -1,4 +1,4 @@
-//! What a transform remembers: values by key, and timers.
+//! The state of a transform: values by key, and timers.
 //!
 //! ```
 //! use millstream_sdk::prelude::*;
@@ -45,7 +45,7 @@
 //! - State belongs to a partition of the stage's input: records of another partition don't see it. So records that
 //!   share state must have the same key in the topic.
 //! - The changes count together with the outputs and the offsets of the batch, or not at all. The changes of a rejected
-//!   record are taken back.
+//!   record are rolled back.
 //! - Values are JSON text. With [`Bytes`], they are bytes as they are.
 //! - Only stages have state: on an ingest or a view, `open` fails.
 

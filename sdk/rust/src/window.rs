@@ -88,7 +88,7 @@ pub struct Window<T> {
     pub start: i64,
     /// The first time that no longer belongs to it.
     pub end: i64,
-    /// What [`Windows::update`] has made of its records.
+    /// The value that [`Windows::update`] has computed from the window's records.
     pub value: T,
 }
 

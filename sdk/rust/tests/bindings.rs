@@ -48,6 +48,6 @@ fn generate(contract: &Path, world: &str, export_macro: &str, module: &str) -> S
     let (_, made) = files.iter().next().expect("the generator makes one file");
     let made = str::from_utf8(made).expect("source code is text");
     format!(
-        "//! Bindings of the contract's world `{world}`, generated: `tests/bindings.rs` of the SDK says how to make them anew.\n\n{made}"
+        "//! Bindings of the contract's world `{world}`, generated: `tests/bindings.rs` of the SDK says how to generate them.\n\n{made}"
     )
 }

@@ -30,7 +30,7 @@ pub(crate) struct MoveArgs {
     #[arg(value_name = "TOPIC[:PARTITION]", requires = "aim")]
     partitions: Vec<PartitionsOf>,
 
-    /// The brokers that shall have the replicas of these partitions, like 1,2,3
+    /// The brokers that should have the replicas of these partitions, like 1,2,3
     #[arg(long, value_name = "BROKERS", value_delimiter = ',', group = "aim", requires = "partitions", value_parser = clap::value_parser!(i32).range(0..))]
     to: Vec<i32>,
 
@@ -172,7 +172,7 @@ fn cancel(client: &AdminClient, output: &mut Output) -> Result<(), Failure> {
     client.delete_only("/v1/cluster/throttle")?;
     match output.json() {
         true => output.document(&outcomes)?,
-        false => output.line(format_args!("{} moves were taken back", outcomes.done))?,
+        false => output.line(format_args!("{} moves were cancelled", outcomes.done))?,
     }
     complete(&outcomes)
 }

@@ -74,7 +74,7 @@ fn print(health: &Value, output: &mut Output) -> Result<(), Failure> {
     }
     if let Some(rate) = health["throttle"].as_u64() {
         let rate = crate::cli::output::human_bytes(rate);
-        output.line(format_args!("\nreplicas that are not in sync are throttled to {rate}/s a broker"))?;
+        output.line(format_args!("\nreplicas that are not in sync are throttled to {rate}/s per broker"))?;
     }
     Ok(())
 }

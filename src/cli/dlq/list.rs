@@ -82,7 +82,7 @@ pub(super) fn run(args: &ListArgs, output: &mut Output) -> Result<(), Failure> {
     let status: Value = AdminClient::new(&args.admin).get("/v1/status")?;
     for pipeline in status["not_running"].as_array().into_iter().flatten() {
         let name = pipeline["pipeline"].as_str().unwrap_or_default();
-        remark(format_args!("pipeline {name} does not run: which dead letter topics it has is not known"));
+        remark(format_args!("pipeline {name} does not run: its dead letter topics are not known"));
     }
     let cluster = Cluster::connect(&args.connection)?;
     let mut topics = Vec::new();

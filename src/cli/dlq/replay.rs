@@ -348,9 +348,9 @@ fn remedy(Refused { reason, code, .. }: &Refused) -> String {
             "the topic does not take the records' original timestamps: pass --new-timestamps, or raise the topic's \
              message.timestamp.before.max.ms and message.timestamp.after.max.ms, and replay again"
         }
-        _ => "replay again when that is mended, or to another topic with --to",
+        _ => "replay again when that is fixed, or to another topic with --to",
     };
-    format!("it was not taken ({reason}): {remedy}")
+    format!("the cluster refused the record ({reason}): {remedy}")
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use crate::cli::failure::Failure;
 use crate::cli::up::chain;
 use crate::compile_plugin;
 
-/// Most processor time for compiling a plugin. It is far more than a node allows by default, because a slow laptop is
+/// Most CPU time for compiling a plugin. It is far more than a node allows by default, because a slow laptop is
 /// no reason to refuse a plugin here.
 const CPU_TIME_MAX: Duration = Duration::from_secs(10 * 60);
 /// Most compiled plugins in the cache. Each has between a few megabytes and 100 MB.

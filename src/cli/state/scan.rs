@@ -27,7 +27,7 @@ pub(crate) struct ScanArgs {
     #[arg(value_name = "PIPELINE/STAGE/STORE")]
     store: StoreName,
 
-    /// Show only keys that begin with this
+    /// Show only keys that begin with this prefix
     #[arg(long, value_name = "P")]
     prefix: Option<String>,
 

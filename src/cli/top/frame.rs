@@ -89,7 +89,7 @@ impl Frame {
         }
     }
 
-    /// Formats the frame for a terminal with `columns` columns. Rates, lag and processor time are always shown.
+    /// Formats the frame for a terminal with `columns` columns. Rates, lag and CPU time are always shown.
     pub(super) fn lines(&self, columns: usize) -> Vec<(String, Style)> {
         let mut lines = vec![self.head.clone()];
         if let Some(table) = &self.table {
@@ -252,7 +252,7 @@ mod tests {
         assert_eq!(styles, [Style::Plain, Style::Head, Style::Plain, Style::Plain, Style::Bad, Style::Bad]);
     }
 
-    /// Symptom: on a terminal with 80 columns, lag and processor time were cut off.
+    /// Symptom: on a terminal with 80 columns, lag and CPU time were cut off.
     #[test]
     fn a_narrow_terminal_shows_rates_lag_and_processor_time() {
         let frame = Frame::new(&rows());

@@ -48,7 +48,7 @@ pub(super) struct Row {
     pub(super) errors: u64,
     /// None for ingests and views, which have no lag.
     pub(super) lag: Option<u64>,
-    /// Share of one processor.
+    /// Share of one CPU core.
     pub(super) cpu_share: Option<f64>,
     /// True if the plugin had to wait because of its `cpu_percent_max`.
     pub(super) is_throttled: bool,
@@ -158,7 +158,7 @@ impl Rates<'_> {
     }
 }
 
-/// Converts microseconds per second to the share of a processor.
+/// Converts microseconds per second to the share of a CPU core.
 fn share(us_per_s: f64) -> f64 {
     us_per_s / 1e6
 }
@@ -169,7 +169,7 @@ mod tests {
 
     use super::*;
 
-    /// Creates a status. `brokers` has the id, the records and the processor time of each broker.
+    /// Creates a status. `brokers` has the id, the records and the CPU time of each broker.
     fn status(taken_at: f64, brokers: &[(i32, u64, u64)]) -> Status {
         let usage = json!({
             "calls": 4, "failed_calls": 1, "memory_bytes": 65_536, "call_us_p50": 20, "call_us_p99": 90,

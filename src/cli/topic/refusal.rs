@@ -1,5 +1,5 @@
 //! Finds out why a broker refuses to create, change or delete a topic. librdkafka's binding for Rust keeps only the error code
-//! and not the broker's message, so the request is sent again without it.
+//! and not the broker's message, so retrying the request without it.
 
 use millstream_wire::ErrorCode;
 use millstream_wire::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};

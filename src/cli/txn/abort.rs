@@ -109,7 +109,7 @@ fn abort_at(brokers: &Brokers<'_>, topic: &str, partition: i32, start_offset: i6
     };
     // An epoch of a producer has 16 bits. Only in this answer it has 32.
     let producer_epoch = i16::try_from(found.producer_epoch).map_err(|_| {
-        let reason = format!("{} is no epoch of a producer", found.producer_epoch);
+        let reason = format!("{} is not a producer epoch", found.producer_epoch);
         Failure::Client { action: action.clone(), reason }
     })?;
     let topics = vec![WritableTxnMarkerTopic { name: topic.into(), partition_indexes: vec![partition] }];

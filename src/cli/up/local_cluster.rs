@@ -256,7 +256,7 @@ impl LocalCluster<'_> {
                     }
                     Event::Ended(id, _) if old.is_empty() => {
                         let dir = self.broker(id).data_dir.display();
-                        let why = format!("broker {id} in {dir} did not start: it says why above");
+                        let why = format!("broker {id} in {dir} did not start: see its messages above");
                         return Err(Failure::Node(why));
                     }
                     Event::Ended(id, status) => {

@@ -152,7 +152,7 @@ impl<C: Connector> TransactionalProducer<C> {
                 Err(error) => error,
             };
             if error.is_retriable() {
-                tracing::debug!(%error, "the end of the transaction is requested again");
+                tracing::debug!(%error, "retrying to end the transaction");
                 is_repeated = true;
                 if backoff.wait_after(&error).await {
                     continue;

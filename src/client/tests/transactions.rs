@@ -229,7 +229,7 @@ async fn a_port_works_without_transactions_while_a_broker_may_be_outdated() {
     assert_eq!((broker.committed_records("out", 0), broker.committed("in", 0)), (vec![3], Some(3)));
 }
 
-/// Symptom: a stage doubled its outputs after most brokers had been away for a minute. Cause: the coordinator could not
+/// Symptom: a stage duplicated its outputs after most brokers had been away for a minute. Cause: the coordinator could not
 /// write, which the port took for an upgrade, so it went on without transactions. Fix: a cluster that has had
 /// transactions is not in that upgrade, and the port waits.
 #[tokio::test(start_paused = true)]

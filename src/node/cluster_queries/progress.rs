@@ -131,16 +131,18 @@ impl Behind {
             let message = format!(
                 "broker(s) {brokers} don't answer, and may not know of this change yet: until then records pass there as before"
             );
-            warnings.push(warning(message, "`millstream cluster status` says how they are"));
+            warnings.push(warning(message, "`millstream cluster status` shows their state"));
         }
         if !self.starting.is_empty() {
             let brokers = names(&self.starting);
-            let message =
-                format!("broker(s) {brokers} still start it: until then stages go on there as before");
+            let message = format!(
+                "broker(s) {brokers} are still starting the pipeline: until then, their stages run as before"
+            );
             warnings.push(warning(message, "`millstream status` says which versions run"));
         }
         for (broker, problems) in self.failed {
-            let message = format!("broker {broker} can't run it, and goes on as before: {problems}");
+            let message =
+                format!("broker {broker} can't run the pipeline, and continues as before: {problems}");
             warnings.push(warning(message, "correct this problem: the broker tries again by itself"));
         }
         warnings

@@ -9,7 +9,7 @@
 //! Only the content of a file counts. A component that runs already, or that was deployed from here before, is not
 //! deployed again, even after a restart.
 //!
-//! A file that is no plugin, or that its pipeline can't run, changes nothing. The status shows the reason until the
+//! A file that is not a plugin, or that its pipeline can't run, changes nothing. The status shows the reason until the
 //! file or its pipeline changes. Then the file is tried again, unless another version of the plugin has been deployed
 //! in the meantime.
 

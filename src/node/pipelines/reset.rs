@@ -4,7 +4,7 @@
 //! move, so that a reset that was interrupted can be repeated: the stage still has to go back then.
 //!
 //! A stage with `by` is two stages, with a topic between them. If the writer is reset, that topic is emptied, and the
-//! reader begins anew with what the writer sends.
+//! reader starts over with what the writer sends.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,7 +75,7 @@ pub(crate) struct ResetStage {
     /// None for a source, whose position was deleted.
     pub(crate) group: Option<String>,
     pub(crate) partitions: Vec<ResetOffset>,
-    /// True if the stage had state, and begins anew without it.
+    /// True if the stage had state, and starts over without it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) state_deleted: bool,
 }
@@ -118,7 +118,7 @@ pub(crate) enum ResetError {
     /// A source that still runs would save its old position over the reset one.
     #[error(
         "pipeline {pipeline:?} can't be reset now: broker(s) {} did not report in time that its stages are \
-         paused there; `millstream cluster status` says how these brokers are",
+         paused there; `millstream cluster status` shows the state of these brokers",
         list(.brokers)
     )]
     NotPausedEverywhere { pipeline: String, brokers: Vec<String> },
@@ -169,7 +169,7 @@ pub(super) struct Planned {
     pub(super) offsets: Vec<ResetOffset>,
     /// True if it loses its state because a stage in front of it goes back.
     pub(super) begins_anew: bool,
-    /// The stage that reads the repartition topic of this one, if it has to begin anew.
+    /// The stage that reads the repartition topic of this one, if it has to start over.
     reader: Option<StageDefinition>,
 }
 

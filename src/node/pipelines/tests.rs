@@ -249,7 +249,7 @@ async fn all_brokers_run_an_applied_pipeline_and_replace_damaged_plugins() {
     first.node.stop().await;
 }
 
-/// Symptom: a source ran on two brokers, and its records were doubled. Cause: the broker that should stop it had to
+/// Symptom: a source ran on two brokers, and its records were duplicated. Cause: the broker that should stop it had to
 /// check the pipeline first, was busy for minutes with the check of another change, or waited to apply pauses until a
 /// reset was done. Fix: the source waits for none of these.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -641,7 +641,7 @@ async fn a_repartition_topic_is_like_the_input() {
     let own = node.apply(read).await.unwrap_err().to_text();
     assert!(own.contains("is the broker's own"), "{own}");
 
-    // What the writer sends again replaces what it has sent.
+    // The records that the writer sends again replace its earlier ones.
     node.pause("p", Some("s.by"), true).await.unwrap();
     let request = ResetRequest { to: Position::Beginning, topics: Vec::new(), partitions: Vec::new() };
     let running = node.reset("p", Some("s.by"), &request).await.unwrap_err().to_string();

@@ -35,7 +35,7 @@ pub(super) struct CopyOf {
     pub(super) partition: i32,
 }
 
-/// What the file contains.
+/// The contents of the file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Header {
     format: u32,

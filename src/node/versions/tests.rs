@@ -254,7 +254,7 @@ fn a_component_in_the_watched_directory_is_deployed_once() {
         ComponentState::Ignored(reason) => reason,
         other => panic!("{other:?}"),
     };
-    assert!(done(&versions, "x").contains("before what runs now"));
+    assert!(done(&versions, "x").contains("a later version has replaced"));
     assert_eq!(
         (versions.component_state(ONE, "y"), versions.component_state(ONE, "z")),
         (ComponentState::Current, ComponentState::New)

@@ -35,7 +35,7 @@ impl Versions {
         let has_crashed = versions.any(|version| version.sha256 == sha256 && version.taken_back.is_some());
         ComponentState::Ignored(match has_crashed {
             true => "it crashed and was rolled back: `millstream plugin deploy` runs it again",
-            false => "it was here before what runs now: `millstream plugin deploy` runs it",
+            false => "a later version has replaced this file: `millstream plugin deploy` runs it",
         })
     }
 

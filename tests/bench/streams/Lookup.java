@@ -38,7 +38,7 @@ public class Lookup {
     private static void checkObject(byte[] json) {
         try (var parser = JSON.createParser(json)) {
             if (parser.nextToken() != JsonToken.START_OBJECT) {
-                throw new IOException("the value is no JSON object");
+                throw new IOException("the value is not a JSON object");
             }
             parser.skipChildren();
         } catch (IOException error) {

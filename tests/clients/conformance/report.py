@@ -70,7 +70,7 @@ def read_go(log: str) -> Iterator[Test]:
         elif ended := re.match(r"\s*--- (PASS|FAIL|SKIP): (\S+)", line):
             result = {"PASS": "passed", "FAIL": "failed", "SKIP": "skipped"}[ended[1]]
             results[ended[2]] = Test(ended[2], result, messages.get(ended[2], ""))
-        # What a test logs as it ends is not why it failed.
+        # The last log lines of a test are not the reason for its failure.
         elif message := re.match(r"\s+\w+\.go:\d+: (?!deleting (?:topic|group) |\S+ completed in )(.*)", line):
             messages[current] = message[1]
     parents = {name.rpartition("/")[0] for name in results}

@@ -33,7 +33,7 @@ final class ConfigCases extends CaseList {
             "configurationKeys: ['num.partitions', 'log.retention.ms', 'log.cleanup.policy', 'min.insync.replicas', 'node.id']"));
         add(DESCRIBE_CONFIGS, "what is set for all brokers").asks(resource(BROKER, "", allKeys));
         add(DESCRIBE_CONFIGS, "an unknown broker").asks(resource(BROKER, "9", allKeys));
-        add(DESCRIBE_CONFIGS, "a broker that is no number").asks(resource(BROKER, "one", allKeys));
+        add(DESCRIBE_CONFIGS, "a broker that is not a number").asks(resource(BROKER, "one", allKeys));
         add(DESCRIBE_CONFIGS, "a group").asks(resource(GROUP, "any", allKeys));
         add(DESCRIBE_CONFIGS, "an unknown type").asks(resource(99, "log", allKeys));
         add(DESCRIBE_CONFIGS, "a topic and an unknown one").asks("""
@@ -48,7 +48,7 @@ final class ConfigCases extends CaseList {
             "a valid value", "{name: 'retention.ms', value: '5000'}",
             "nothing", "",
             "an unknown key", "{name: 'no.such.key', value: '1'}",
-            "a value that is no number", "{name: 'retention.ms', value: 'long'}",
+            "a value that is not a number", "{name: 'retention.ms', value: 'long'}",
             "a value that is too small", "{name: 'retention.ms', value: '-2'}",
             "a key without a value", "{name: 'retention.ms', value: null}",
             "an empty value", "{name: 'retention.ms', value: ''}",
@@ -65,7 +65,7 @@ final class ConfigCases extends CaseList {
     private void incremental() {
         changed("a valid value", SET, "retention.ms", "'5000'");
         changed("an unknown key", SET, "no.such.key", "'1'");
-        changed("a value that is no number", SET, "retention.ms", "'long'");
+        changed("a value that is not a number", SET, "retention.ms", "'long'");
         changed("a value that is too small", SET, "retention.ms", "'-2'");
         changed("a key without a value", SET, "retention.ms", "null");
         changed("an unknown cleanup.policy", SET, "cleanup.policy", "'forget'");

@@ -88,7 +88,7 @@ final class TopicCases extends CaseList {
         Map<String, String> configs = new TreeMap<>(Map.of(
             "a configuration", "{name: 'retention.ms', value: '1000'}",
             "an unknown configuration", "{name: 'no.such.key', value: '1'}",
-            "a configuration that is no number", "{name: 'retention.ms', value: 'long'}",
+            "a configuration that is not a number", "{name: 'retention.ms', value: 'long'}",
             "a configuration that is too small", "{name: 'retention.ms', value: '-2'}",
             "a configuration without a value", "{name: 'retention.ms', value: null}",
             "a configuration twice", "{name: 'retention.ms', value: '1'}, {name: 'retention.ms', value: '2'}",

@@ -82,7 +82,7 @@ test_partitions_are_moved() {
   arrived() { reassign --verify --reassignment-json-file "$work/$topic.json" | grep -c 'is completed' | grep -qx 2; }
   eventually arrived
   equal '3,2 2,3' "$(replicas "$topic")"
-  # What the tool said to keep takes the move back, and names log dirs.
+  # The assignment that the tool said to keep reverts the move, and names log dirs.
   grep '^{' "$work/said" > "$work/$topic.json"
   matches 'Successfully started moving log directory' "$(reassign --execute --reassignment-json-file "$work/$topic.json")"
   eventually arrived
@@ -102,7 +102,7 @@ test_a_throttled_move_is_slow_listed_and_cancelled() {
   matches 'follower.replication.throttled.replicas=0:3' "$(configs --describe --entity-type topics --entity-name "$topic")"
   matches "$topic-0: replicas: [0-9,]+. adding: 3. removing: 1." "$(reassign --list)"
   matches 'still in progress' "$(reassign --verify --reassignment-json-file "$work/$topic.json")"
-  # What is in sync is not throttled: producers that wait for all replicas get on.
+  # Replicas in sync are not throttled, so producers with acks=all make progress.
   m bench produce -t "$topic" -n 8000 -s 1000 --acks all > /dev/null
   matches 'is still in progress|Successfully cancelled' "$(reassign --cancel --reassignment-json-file "$work/$topic.json")"
   equal '1,2' "$(replicas "$topic")"
@@ -185,7 +185,7 @@ test_offsets_are_found_and_records_deleted_at_each_leader() {
   equal 3 "$(delete_records --offset-json-file "$work/$topic-delete.json" | grep -c 'low_watermark: [345]')"
   equal '0:3 1:4 2:5' "$(offsets earliest)"
   equal 21 "$(m group describe "$topic" --json | field '["lag"]')" "nobody can read what was deleted"
-  # What was deleted stays so when others lead.
+  # Deleted records stay deleted when other brokers lead.
   plan "$topic" 2,1 3,2 1,3
   reassign --execute --reassignment-json-file "$work/$topic.json" > /dev/null
   # They may lead already: then the tool says so.

@@ -1,4 +1,4 @@
-// What the tests share: the broker's address, the codecs, names of their own, and patience.
+// Shared by the tests: the broker's address, the codecs, unique names, and timeouts.
 'use strict'
 
 const { randomBytes } = require('node:crypto')

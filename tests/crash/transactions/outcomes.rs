@@ -85,7 +85,7 @@ fn broken(transactions: &[Transaction], stored: &[Stored]) -> Vec<String> {
             Outcome::Committed if read.is_empty() => "committed and lost",
             Outcome::Aborted if !read.is_empty() => "aborted and read",
             _ if read.is_empty() || read == sent => continue,
-            _ if read.windows(2).any(|pair| pair[0] == pair[1]) => "doubled",
+            _ if read.windows(2).any(|pair| pair[0] == pair[1]) => "duplicated",
             _ => "torn",
         };
         violations.push(format!("{problem}: {id}; (record, partition) read: {read:?}, sent: {sent:?}"));
@@ -166,7 +166,7 @@ fn a_transaction_must_be_whole_or_not_there() {
     check(Outcome::Committed, &[0, 1, 2], &[]);
     check(Outcome::Committed, &[], &["committed and lost"]);
     check(Outcome::Committed, &[0, 2], &["torn"]);
-    check(Outcome::Committed, &[0, 1, 1, 2], &["doubled"]);
+    check(Outcome::Committed, &[0, 1, 1, 2], &["duplicated"]);
     check(Outcome::Committed, &[1, 2, 0], &["out of order"]);
     check(Outcome::Aborted, &[], &[]);
     check(Outcome::Aborted, &[0, 1, 2], &["aborted and read"]);

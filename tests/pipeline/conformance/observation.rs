@@ -207,7 +207,7 @@ fn matches(expected: &Value, found: &Value) -> Check {
             matches(expected, found).map_err(|problem| format!("{key}: {problem}"))
         }),
         (Value::Object(_), Value::String(text)) => {
-            let parsed = serde_json::from_str(text).map_err(|_| format!("{text:?} is no JSON"))?;
+            let parsed = serde_json::from_str(text).map_err(|_| format!("{text:?} is not JSON"))?;
             matches(expected, &parsed)
         }
         (Value::Array(expected), Value::Array(found)) if expected.len() == found.len() => {

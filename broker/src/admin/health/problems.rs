@@ -45,8 +45,8 @@ fn add_outages(health: &ClusterHealth, found: &mut Vec<Problem>) {
     if health.controller.is_none() {
         add(
             format!(
-                "there is no controller: topics can't be changed, and nobody takes over from a broker that fails; {} on the \
-                 metadata, and most of them must run",
+                "there is no controller: topics can't be changed, and no other broker takes over from one \
+                 that fails; {} on the metadata, and most of them must run",
                 brokers(&voters, "votes", "vote")
             ),
             match voters.iter().filter(|id| fenced.contains(id)).copied().collect::<Vec<_>>() {
@@ -79,7 +79,7 @@ fn add_outages(health: &ClusterHealth, found: &mut Vec<Problem>) {
                 "{} fewer replicas in sync than min.insync.replicas: producers with acks=all are refused",
                 partitions(&health.under_min_in_sync, "has", "have")
             ),
-            "start the brokers that are away, or wait until replicas have caught up".to_owned(),
+            "start the brokers that are down, or wait until replicas have caught up".to_owned(),
         );
     }
 }
@@ -103,7 +103,8 @@ fn add_unwritable_disks(health: &ClusterHealth, found: &mut Vec<Problem>) {
             found.push(Problem {
                 what: format!("broker {id} refuses records: {}", described(&failed)),
                 remedy: format!(
-                    "check the disk, and restart broker {id}: it reads the disk again, and gets from other brokers what is lost"
+                    "check the disk, and restart broker {id}: it reads the disk again, and copies lost \
+                     records from other brokers"
                 ),
             });
         }
@@ -117,12 +118,14 @@ fn last_resort(health: &ClusterHealth) -> String {
     let (others, none): (Vec<_>, Vec<_>) = health.without_leader.partitions.iter().partition(has_other);
     let mut ways = Vec::new();
     if !others.is_empty() {
-        let elect = "`millstream cluster elect --unclean TOPIC:PARTITION` lets another replica lead, and what that lacks is lost";
+        let elect = "`millstream cluster elect --unclean TOPIC:PARTITION` lets another replica lead, and \
+            the records that this replica lacks are lost";
         ways.push(elect.to_owned());
     }
     if let (Some(PartitionHealth { topic, partition, .. }), Some(broker)) = (none.first(), alive.first()) {
         ways.push(format!(
-            "{topic}:{partition} has no other replica: delete the topic, or begin it anew with `millstream cluster move \
+            "{topic}:{partition} has no other replica: delete the topic, or restart it empty with \
+             `millstream cluster move \
              {topic}:{partition} --to {broker} --no-wait` and `millstream cluster elect --unclean {topic}:{partition}`"
         ));
     }
@@ -138,8 +141,8 @@ fn add_missing_replicas(health: &ClusterHealth, found: &mut Vec<Problem>) {
             format!("broker {id} is away: it does not run, or can't be reached"),
             format!(
                 "start it, and it catches up by itself; if its disk is lost, run `millstream cluster remove {id} --replaced` and {}; if \
-                 nobody is to replace it, `millstream cluster move --from {id}` gives its replicas to others, and `millstream \
-                 cluster remove {id}` forgets it",
+                 no broker will replace it, `millstream cluster move --from {id}` gives its replicas to \
+                 others, and `millstream cluster remove {id}` forgets it",
                 replacement(health, *id)
             ),
         );
@@ -158,7 +161,7 @@ fn add_missing_replicas(health: &ClusterHealth, found: &mut Vec<Problem>) {
         let BrokerHealth { id, replicas, .. } = broker;
         add(
             format!(
-                "broker {id} is not part of the cluster any more, and {replicas} replicas are still meant for it"
+                "broker {id} is not part of the cluster any more, and {replicas} replicas are still assigned to it"
             ),
             format!(
                 "{}, or give them to others with `millstream cluster move --from {id}`",

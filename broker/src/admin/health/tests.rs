@@ -141,7 +141,7 @@ fn replicas_of_removed_brokers_and_unused_throttles_are_reported() {
         &found,
         &[
             "2 partitions (a:0, a:1) have fewer replicas in sync than min.insync.replicas: producers with acks=all are refused",
-            "broker 2 is not part of the cluster any more, and 2 replicas are still meant for it",
+            "broker 2 is not part of the cluster any more, and 2 replicas are still assigned to it",
             "replication is throttled, and nothing moves: a broker that comes back may be slow to catch up",
             "broker 3 has no replicas",
         ],

@@ -277,7 +277,7 @@ async fn a_cluster_refuses_replaced_disks_and_brokers_of_other_clusters() {
     let refused =
         async |id: i32, dir: &TempDir| Broker::try_start(id, dir.path(), &[&first]).await.err().unwrap();
     let own = refused(1, &dirs[2]).await;
-    assert!(own.contains("node id 1 is this broker's own"), "{own}");
+    assert!(own.contains("node id 1 belongs to this broker"), "{own}");
     second.stop().await;
     // The same node id with an empty disk.
     let wiped = refused(2, &dirs[2]).await;
@@ -290,7 +290,7 @@ async fn a_cluster_refuses_replaced_disks_and_brokers_of_other_clusters() {
     // The broker ran on its own, and its operator believed that it had joined.
     Broker::start(1, &dirs[2], &[]).await.stop().await;
     let taken = refused(1, &dirs[2]).await;
-    assert!(taken.contains("node id 1 is this broker's own"), "{taken}");
+    assert!(taken.contains("node id 1 belongs to this broker"), "{taken}");
     // Nothing listens at this address.
     let nowhere = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
     let config = MetadataConfig {
@@ -413,11 +413,11 @@ async fn requests_of_strangers_are_refused() {
     let unknown = Hello { cluster_id: None, from, to: None };
     let mut connection = Connection::open(&connector, &broker.address, &unknown).await.unwrap();
     let refused = connection.call(&Commands(vec![put("p", b"", None)])).await.unwrap_err().to_string();
-    assert!(refused.contains("can ask for nothing"), "{refused}");
+    assert!(refused.contains("can only ask"), "{refused}");
     let negative = Member { id: BrokerId(-1), ..from };
     let refused =
         Connection::open(&connector, &broker.address, &Hello { from: negative, ..unknown.clone() }).await;
-    assert!(refused.err().unwrap().to_string().contains("-1 is no node id"));
+    assert!(refused.err().unwrap().to_string().contains("-1 is not a node id"));
     let wrong = Hello { to: Some(BrokerId(2)), ..unknown };
     let refused = Connection::open(&connector, &broker.address, &wrong).await.err().unwrap().to_string();
     assert!(refused.contains("this is broker 1, not 2"), "{refused}");

@@ -118,7 +118,7 @@ fn a_producer_that_recovers_gives_up_its_own_transaction() {
         assert_eq!(bench.decided[0].producer, epoch(from + 1));
         bench.auto_markers = true;
         bench.markers_written();
-        // Without an epoch left, the request is sent again with a new id.
+        // Without an epoch left, retrying the request with a new id.
         let answer = bench.take(recovered);
         assert!(
             answer == Some(Ok(Answer::Producer(expected))) || answer == Some(Ok(Answer::NeedsProducerId))

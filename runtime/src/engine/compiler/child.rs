@@ -158,7 +158,7 @@ impl ChildCompiler {
     }
 }
 
-/// Limits the child's processor time. At the limit the kernel ends the process with SIGXCPU, which identifies the
+/// Limits the child's CPU time. At the limit the kernel ends the process with SIGXCPU, which identifies the
 /// cause. One second later it sends SIGKILL, which a process cannot ignore.
 fn limit_cpu_time(child: &Child, limit: Duration) -> rustix::io::Result<()> {
     // The kernel counts whole seconds.

@@ -50,7 +50,7 @@ fn ingest_on_error(node: &Node, what: &str, problems: &mut Problems) -> Option<O
         Value::String(word) if word == "skip" => Some(OnErrorSpec::Skip),
         Value::Map(_) => on_error(node, what, problems),
         _ => {
-            let message = format!("\"on_error\" of {what} is none of the policies");
+            let message = format!("\"on_error\" of {what} is not a known policy");
             let remedy = "write \"refuse\", \"skip\" or \"{dead_letter: TOPIC}\"".to_owned();
             problems.error(node.place, message, Some(remedy));
             None
@@ -144,7 +144,7 @@ fn word<'w>(
     };
     if found.is_none() {
         let known: Vec<String> = words.iter().map(|word| format!("{word:?}")).collect();
-        let message = format!("{key:?} is none of the policies");
+        let message = format!("{key:?} is not a known policy");
         problems.error(node.place, message, Some(format!("write {}", known.join(" or "))));
     }
     found.copied()

@@ -7,7 +7,7 @@ use super::{GROUP_BYTES_MAX, NAME_BYTES_MAX, TOPIC_NAME_BYTES_MAX};
 pub(super) fn check_name(name: &str, what: &str, place: Place, problems: &mut Problems) {
     if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.bytes().all(is_name_byte) {
         let remedy = format!("use 1 to {NAME_BYTES_MAX} of a-z, A-Z, 0-9, \".\", \"_\" and \"-\"");
-        problems.error(place, format!("{name:?} is no valid name for a {what}"), Some(remedy));
+        problems.error(place, format!("{name:?} is not a valid name for a {what}"), Some(remedy));
     }
 }
 
@@ -18,14 +18,14 @@ pub(super) fn check_topic_name(name: &str, place: Place, problems: &mut Problems
         && name != "..";
     if !valid {
         let remedy = format!("use 1 to {TOPIC_NAME_BYTES_MAX} of a-z, A-Z, 0-9, \".\", \"_\" and \"-\"");
-        problems.error(place, format!("{name:?} is no valid name for a topic"), Some(remedy));
+        problems.error(place, format!("{name:?} is not a valid name for a topic"), Some(remedy));
     }
 }
 
 /// Kafka accepts any non-empty group name. Control characters are refused because names are displayed on one line.
 pub(super) fn check_group(group: &str, what: &str, place: Place, problems: &mut Problems) {
     if group.is_empty() || group.len() > GROUP_BYTES_MAX || group.contains(char::is_control) {
-        let message = format!("{group:?} is no valid \"group\" of {what}");
+        let message = format!("{group:?} is not a valid \"group\" of {what}");
         let remedy = format!("use 1 to {GROUP_BYTES_MAX} bytes without control characters");
         problems.error(place, message, Some(remedy));
     }

@@ -66,7 +66,7 @@ fn dead_letters_of_an_ingest_cannot_go_to_another_ingest() {
     assert_eq!(messages(&validated_beside(&[], &writer)), ["topic \"rejected\" does not exist"]);
     let reader = ingest("reader", "rejected", "");
     let expect =
-        "ingest \"reader\" stands in front of \"rejected\", where the dead letters of ingest \"writer\" go";
+        "ingest \"reader\" is attached to \"rejected\", where the dead letters of ingest \"writer\" go";
     for (other, own) in [(&reader, &writer), (&writer, &reader)] {
         let found = validated_beside(&[other], own);
         assert!(messages(&found).contains(&expect), "{:?}", messages(&found));
@@ -79,7 +79,7 @@ fn dead_letters_of_an_ingest_cannot_go_to_another_ingest() {
     let itself = ingest("itself", "rejected", letters);
     let found = validated_beside(&[], &itself);
     assert!(
-        messages(&found).iter().any(|message| message.contains("stands in front of")),
+        messages(&found).iter().any(|message| message.contains("is attached to")),
         "{:?}",
         found.problems
     );
@@ -134,7 +134,11 @@ fn an_invalid_group_name_is_refused() {
         let validated = validated(&GOOD.replacen("my-group", name, 1));
         let [problem] = &validated.problems[..] else { panic!("{:?}", validated.problems) };
         assert_eq!((problem.place.line, problem.place.column), (26, 12));
-        assert!(problem.message.ends_with("is no valid \"group\" of stage \"copy\""), "{}", problem.message);
+        assert!(
+            problem.message.ends_with("is not a valid \"group\" of stage \"copy\""),
+            "{}",
+            problem.message
+        );
     }
 }
 

@@ -65,7 +65,7 @@ fn mistakes_are_reported_as_those_of_the_stage_in_the_file() {
     );
     let long = "x".repeat(98);
     let problems = validated(&BY.replacen("count", &long, 1));
-    assert_eq!(messages(&problems), [format!("\"{long}.by\" is no valid name for a stage")]);
+    assert_eq!(messages(&problems), [format!("\"{long}.by\" is not a valid name for a stage")]);
     let taken = validated(&format!("{BY}  count.by: {{from: raw, to: sink}}\n"));
     assert_eq!(messages(&taken), ["two parts of the pipeline have the name \"count.by\""]);
 }

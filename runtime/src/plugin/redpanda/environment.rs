@@ -41,8 +41,8 @@ fn variable((name, value): (String, Value)) -> Result<(String, String), String> 
         Value::Bool(flag) => flag.to_string(),
         Value::Null | Value::Array(_) | Value::Object(_) => {
             return Err(format!(
-                "{name:?} is no text, number or boolean: the modules of Redpanda's data transforms are configured with \
-                 environment variables"
+                "{name:?} is not text, a number or a boolean: the modules of Redpanda's data transforms \
+                 are configured with environment variables"
             ));
         }
     };
@@ -88,9 +88,9 @@ mod tests {
     #[test]
     fn a_value_that_no_variable_can_hold_is_refused() {
         for (config, expect) in [
-            (r#"{"LIMITS": {"low": 1}}"#, r#""LIMITS" is no text, number or boolean"#),
-            (r#"{"LIST": [1]}"#, r#""LIST" is no text"#),
-            (r#"{"NOTHING": null}"#, r#""NOTHING" is no text"#),
+            (r#"{"LIMITS": {"low": 1}}"#, r#""LIMITS" is not text, a number or a boolean"#),
+            (r#"{"LIST": [1]}"#, r#""LIST" is not text"#),
+            (r#"{"NOTHING": null}"#, r#""NOTHING" is not text"#),
             (r#"["A=B"]"#, "it is not an object"),
             (r#"{"A=B": "c"}"#, r#""A=B" cannot be the name"#),
             (r#"{"": "c"}"#, r#""" cannot be the name"#),

@@ -123,7 +123,7 @@ fn converted(request: http::Request) -> Result<Request<WasiBody>, String> {
     }
     let method =
         Method::from_bytes(method.as_bytes()).map_err(|_| format!("{:?} is no method", cut(&method)))?;
-    let uri: Uri = url.parse().map_err(|error| format!("{:?} is no URL: {error}", cut(&url)))?;
+    let uri: Uri = url.parse().map_err(|error| format!("{:?} is not a URL: {error}", cut(&url)))?;
     if !matches!(uri.scheme_str(), Some("http" | "https")) {
         return Err(format!("{:?} begins with neither https:// nor http://", cut(&url)));
     }
@@ -138,9 +138,10 @@ fn converted(request: http::Request) -> Result<Request<WasiBody>, String> {
     let mut request = Request::new(body);
     (*request.method_mut(), *request.uri_mut()) = (method, uri);
     for http::Header { name, value } in headers {
-        let key: HeaderName = name.parse().map_err(|_| format!("{:?} is no name of a header", cut(&name)))?;
+        let key: HeaderName =
+            name.parse().map_err(|_| format!("{:?} is not a valid header name", cut(&name)))?;
         if OWN_HEADERS.contains(&key.as_str()) {
-            return Err(format!("the header {key} is the host's"));
+            return Err(format!("only the host can set the header {key}"));
         }
         // The value may contain a secret, so the error does not show it.
         let value =
@@ -213,7 +214,7 @@ mod tests {
             assert!(why.contains("at most"), "{why}");
         }
         // An error shows only the beginning of a guest's text.
-        let why = converted(request(&"\u{1}".repeat(60_000), Vec::new())).expect_err("it is no URL");
+        let why = converted(request(&"\u{1}".repeat(60_000), Vec::new())).expect_err("it is not a URL");
         assert!(why.len() < 10_000, "{} bytes", why.len());
         let fits = (0..HEADERS_MAX).map(|number| header(&format!("a{number}"), "v")).collect();
         assert_eq!(converted(request("http://host/", fits)).unwrap().headers().len(), HEADERS_MAX);

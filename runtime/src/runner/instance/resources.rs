@@ -95,7 +95,8 @@ impl StoreData {
         });
         if held.count() >= RESOURCES_MAX {
             bail!(
-                "the plugin holds {RESOURCES_MAX} requests, responses, headers and bodies of HTTP: drop those that are done with"
+                "the plugin holds {RESOURCES_MAX} requests, responses, headers and bodies of HTTP: drop \
+                 those that it no longer needs"
             );
         }
         Ok(())

@@ -22,7 +22,7 @@ impl Session {
         for topic in topics.iter().take(from.len() + 1) {
             match from.iter().find(|known| ***known == **topic) {
                 None => {
-                    return Err(SessionError::NotGranted(format!("topic {topic:?} is none of the \"from\"")));
+                    return Err(SessionError::NotGranted(format!("topic {topic:?} is not in \"from\"")));
                 }
                 Some(known) if chosen.contains(known) => {
                     return Err(SessionError::Invalid(format!("topic {topic:?} is named twice")));
@@ -281,7 +281,7 @@ impl Session {
         match partitions.iter().find(|partition| !self.shared.spec.from.contains(&partition.topic)) {
             None => Ok(()),
             Some(TopicPartition { topic, .. }) => {
-                Err(SessionError::NotGranted(format!("topic {topic:?} is none of the \"from\"")))
+                Err(SessionError::NotGranted(format!("topic {topic:?} is not in \"from\"")))
             }
         }
     }
@@ -289,5 +289,5 @@ impl Session {
 
 fn not_owned(partition: &TopicPartition) -> SessionError {
     let TopicPartition { topic, partition } = partition;
-    SessionError::NotOwned(format!("{topic}-{partition} is not this member's"))
+    SessionError::NotOwned(format!("{topic}-{partition} is not assigned to this member"))
 }

@@ -121,7 +121,7 @@ impl Session {
         if self.rejections_in_a_row >= REJECTIONS_MAX {
             return Ok(Some(format!(
                 "the plugin crashes at this record, too. {REJECTIONS_MAX} rejections came before it, and no commit in \
-                 between: the plugin may be to blame, not the records"
+                 between: the cause may be the plugin, not the records"
             )));
         }
         let partition = partition_of(batch);
@@ -131,8 +131,8 @@ impl Session {
         }
         let committed = self.ask_committed(vec![partition]).await?.into_iter().next().flatten();
         Ok((committed != first_offset(batch)).then(|| {
-            "the plugin crashes at this record, and has sought it away from what is committed: to commit it would leave out \
-             what lies between"
+            "the plugin crashes at this record, and has reached it by a seek: a commit would skip the \
+             records between the committed offset and this record"
                 .to_owned()
         }))
     }

@@ -71,7 +71,7 @@ async fn a_version_is_swapped_between_two_batches_without_leaving_the_group() {
     fixture.append(0, &["last"]);
     fixture.until_committed(0, sent + 1).await;
     let expect: Vec<String> = (0..sent).map(|n| n.to_string()).chain(["last".to_owned()]).collect();
-    assert_eq!(values(&fixture.cluster, "out", 0), expect, "nothing is lost, doubled or out of order");
+    assert_eq!(values(&fixture.cluster, "out", 0), expect, "nothing is lost, duplicated or out of order");
     assert_eq!(fixture.cluster.opened(), 1, "it is the same member of the group");
     assert!(fixture.metadata(0).starts_with("plugin0@v29:"), "{}", fixture.metadata(0));
 }
@@ -137,7 +137,7 @@ async fn an_unproven_version_does_not_take_over() {
         fixture.append(0, &["b"]);
         let failure = fixture.until_failed().await;
         assert_eq!((failure.kind, failure.offset), ("trap", Some(records as i64)));
-        assert!(failure.reason.contains("version 1 does not take over by itself"), "{}", failure.reason);
+        assert!(failure.reason.contains("version 1 is not restored automatically"), "{}", failure.reason);
         assert!(failure.reason.contains("plugin rollback test/plugin0`"), "{}", failure.reason);
         assert_eq!(fixture.running_version(), 2);
         assert_eq!(fixture.cluster.committed("test.stage", "in", 0).unwrap().next_offset, records as i64);

@@ -39,7 +39,7 @@ async fn a_resumed_stage_continues_at_its_committed_offset() {
 
     fixture.pause(false).await;
     fixture.until_committed(0, 3).await;
-    assert_eq!(values(&fixture.cluster, "out", 0), ["a", "b", "c"], "nothing is lost or doubled");
+    assert_eq!(values(&fixture.cluster, "out", 0), ["a", "b", "c"], "nothing is lost or duplicated");
     assert_eq!(fixture.apply(vec![changed]).await.unchanged, ["stage"], "it runs as it was applied last");
 }
 

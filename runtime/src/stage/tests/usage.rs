@@ -1,4 +1,4 @@
-//! The plugins' usage in the status, and their share of the processor.
+//! The plugins' usage in the status, and their CPU share.
 
 use super::*;
 use crate::plugin::UsageStatus;
@@ -102,7 +102,7 @@ async fn the_lag_is_that_of_the_own_partitions_also_while_a_plugin_works() {
     fixture.runtime.shutdown().await;
 }
 
-/// The processor time of a plugin is within its share of the elapsed time, even on a busy machine.
+/// The CPU time of a plugin is within its share of the elapsed time, even on a busy machine.
 #[tokio::test]
 async fn a_busy_plugin_takes_its_share_of_a_core() {
     const PERCENT: u32 = 5;
@@ -145,7 +145,7 @@ async fn a_plugin_that_waits_for_its_share_is_stopped_and_replaced_at_once() {
 
     fixture.append(0, &["d"]);
     fixture.until_committed(0, 4).await;
-    // The old processor account still applies to this version. So the plugin waits before it processes a batch.
+    // The old CPU account still applies to this version. So the plugin waits before it processes a batch.
     fixture.apply(vec![fixture.busy(LONG, 1)]).await;
     (0..2).for_each(|_| fixture.append(0, &["e"]));
     let throttled = fixture.usage().throttled_us;

@@ -45,7 +45,7 @@ impl JsonFields {
             None => path.split('.').map(str::to_owned).collect(),
         };
         if !path.starts_with('/') && steps.iter().any(String::is_empty) {
-            return Err(format!("{path:?} is no field: use names with dots between them, like user.name"));
+            return Err(format!("{path:?} is not a field: use names with dots between them, like user.name"));
         }
         if steps.len() > STEPS_MAX {
             return Err(format!("a field has {} names: use up to {STEPS_MAX}", steps.len()));

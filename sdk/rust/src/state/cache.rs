@@ -92,7 +92,7 @@ impl<T> Cache<T> {
         self.before.push((slot, mem::replace(&mut self.entries[slot], changed)));
     }
 
-    /// Takes back the changes of the record that made the last ones.
+    /// Rolls back the changes of the record that made the last ones.
     pub(super) fn undo(&mut self) {
         for (slot, entry) in self.before.drain(..).rev() {
             self.entries[slot] = entry;

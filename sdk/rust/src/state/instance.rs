@@ -12,7 +12,7 @@ use crate::{Error, Result};
 const CACHED_BYTES_MAX: usize = 8 << 20;
 
 thread_local! {
-    /// What the transform opens whose `new` is running.
+    /// The stores and timers that the running `new` of a transform opens.
     static OPENING: RefCell<Option<InstanceState>> = const { RefCell::new(None) };
 }
 
@@ -27,7 +27,7 @@ pub(super) trait Part {
     /// Clears the cache and the changes.
     fn clear(&self);
 
-    /// Takes back the changes of the current record.
+    /// Rolls back the changes of the current record.
     fn undo(&self);
 }
 
@@ -99,7 +99,7 @@ impl InstanceState {
         }
     }
 
-    /// Takes back the changes of the current record.
+    /// Rolls back the changes of the current record.
     pub(crate) fn undo_record(&self) {
         for part in &self.parts {
             part.undo();

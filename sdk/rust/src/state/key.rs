@@ -7,7 +7,7 @@ use crate::{Error, Result};
 /// Bytes that are the key of a value or a timer. [`Record::key`](crate::Record::key) returns one, too: if it is null,
 /// the record is rejected.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` is no key",
+    message = "`{Self}` is not a key",
     note = "a key is text or bytes: `record.key()`, `number.to_string()` or `format!(\"{{user}}/{{day}}\")`"
 )]
 pub trait Key {

@@ -31,7 +31,7 @@ impl Clock {
 /// A due timer: see [`Record::timer`](crate::Record::timer).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timer {
-    /// What it has waited for.
+    /// The clock that the timer has waited for.
     pub clock: Clock,
     /// Its time, in milliseconds since the Unix epoch.
     pub at: i64,

@@ -22,7 +22,7 @@ static void *allocate(size_t size) {
   return memory;
 }
 
-// Whether that is what comes next, behind space; if so, it goes on behind it.
+// Returns true if the text comes next, after white space, and then moves past it.
 static bool json_take(json_t *json, char wanted) {
   while (json->at < json->end && strchr(" \t\r\n", *json->at)) json->at++;
   return json->at < json->end && *json->at == wanted ? json->at++, true : false;

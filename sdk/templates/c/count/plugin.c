@@ -78,7 +78,7 @@ static bool read_counts(counts_t *all, batch_error_t *err) {
   }
   millstream_state_stores_list_option_value_free(&values);
   if (are_numbers) return true;
-  plugin_string_dup(&reason.val.invalid, "a count is no number");
+  plugin_string_dup(&reason.val.invalid, "a count is not a number");
   return stop(err, reason);
 }
 

@@ -97,7 +97,7 @@ bool exports_millstream_plugin_run_run(run_error_t *err) {
     json_t json = {digits, digits + position.val.len};
     if (!json_number(&json, &number)) {
       plugin_string_t reason;
-      plugin_string_dup(&reason, "the saved position is no number");
+      plugin_string_dup(&reason, "the saved position is not a number");
       return stop_for_good(err, reason);
     }
     plugin_option_list_u8_free(&position);

@@ -24,7 +24,7 @@ function runUntilStopped() {
     try {
       sumUp();
     } catch (error) {
-      // What a call of the host has answered.
+      // The error of a host call.
       const { tag, val } = error.payload ?? error;
       if (tag === "stopping") return;
       // The group has given the partitions to another member, which gets these records again.

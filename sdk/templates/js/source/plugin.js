@@ -23,7 +23,7 @@ function runUntilDone() {
   try {
     tick();
   } catch (error) {
-    // What a call of the host has answered.
+    // The error of a host call.
     const { tag, val } = error.payload ?? error;
     if (tag === "stopping") return;
     throw tag === "unavailable" ? { tag: "retry", val } : { tag: "stop", val: val ?? String(error) };

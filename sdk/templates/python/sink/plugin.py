@@ -33,7 +33,7 @@ class Run(exports.Run):
             except Err as error:
                 if isinstance(error.value, (RunError_Retry, RunError_Stop)):
                     raise
-                # What a call of the host has answered.
+                # The error of a host call.
                 if isinstance(error.value, (consumer.Error_Stopping, producer.Error_Stopping)):
                     return
                 # The group has given the partitions to another member, which gets these records again.

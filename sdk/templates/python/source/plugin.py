@@ -34,7 +34,7 @@ class Run(exports.Run):
         try:
             self.tick()
         except Err as error:
-            # What a call of the host has answered.
+            # The error of a host call.
             if isinstance(error.value, (producer.Error_Stopping, positions.Error_Stopping, timers.Error_Stopping)):
                 return
             if isinstance(error.value, (producer.Error_Unavailable, positions.Error_Unavailable)):

@@ -1,4 +1,4 @@
-# What `millstream plugin deploy` applies: from my-plugin.in, the count of each record's key to my-plugin.out.
+# `millstream plugin deploy` applies this pipeline: from my-plugin.in, the count of each record's key to my-plugin.out.
 pipeline: my-plugin
 
 topics:

@@ -1,4 +1,4 @@
-# What `millstream plugin deploy` applies: numbered records, to my-plugin.out.
+# `millstream plugin deploy` applies this pipeline: numbered records, to my-plugin.out.
 pipeline: my-plugin
 
 topics:

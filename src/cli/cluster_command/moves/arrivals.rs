@@ -35,7 +35,7 @@ pub(super) fn watch(connection: &AdminConnection, output: &mut Output) -> Result
         Ok(None) => {
             remark(
                 "the moves go on without this command: `millstream cluster move` shows them again; `millstream cluster move \
-                 --cancel` takes them back",
+                 --cancel` cancels them",
             );
             report_throttle(&health);
             return Ok(());
@@ -118,8 +118,8 @@ fn report_problems(health: &Value) {
 fn report_throttle(health: &Value) {
     if let Some(rate) = health["throttle"].as_u64() {
         remark(format_args!(
-            "replication stays throttled to {}/s a broker: `millstream cluster move` without arguments waits for what still moves, \
-             and lifts that",
+            "replication stays throttled to {}/s per broker: `millstream cluster move` without arguments \
+             waits for the remaining moves, and removes the throttle",
             human_bytes(rate)
         ));
     }

@@ -84,7 +84,7 @@ impl Report {
         let group = self.group.as_ref()?;
         Some(match self.left {
             Some(left) => format!("{left} letters are left for the next replay (group {group})"),
-            None => format!("how many letters are left is not known (group {group})"),
+            None => format!("the number of remaining letters is not known (group {group})"),
         })
     }
 
@@ -122,8 +122,8 @@ impl Report {
 
     fn interrupted_remark(&self) -> &'static str {
         match (&self.group, self.dry_run) {
-            (Some(_), false) => "interrupted: the next replay goes on behind what was confirmed",
-            _ => "interrupted: nothing is remembered of this, the next replay begins where this one did",
+            (Some(_), false) => "interrupted: the next replay continues after the last acknowledged letter",
+            _ => "interrupted: no offset was committed, so the next replay begins where this one did",
         }
     }
 }
@@ -136,19 +136,19 @@ mod tests {
     fn an_interrupted_replay_says_where_the_next_one_begins() {
         let group = || Some("g".to_owned());
         let remark = |group, dry_run| Report::new("dead", group, dry_run).interrupted_remark();
-        assert!(remark(group(), false).contains("goes on"));
+        assert!(remark(group(), false).contains("continues after"));
         for other in [remark(None, false), remark(group(), true)] {
-            assert!(other.contains("nothing is remembered"), "{other}");
+            assert!(other.contains("no offset was committed"), "{other}");
         }
     }
 
     #[test]
     fn a_report_says_if_the_number_of_letters_left_is_unknown() {
         let mut report = Report::new("dead", Some("g".to_owned()), false);
-        assert_eq!(report.left_line().unwrap(), "how many letters are left is not known (group g)");
+        assert_eq!(report.left_line().unwrap(), "the number of remaining letters is not known (group g)");
         report.left = Some(1);
         assert_eq!(report.left_line().unwrap(), "1 letters are left for the next replay (group g)");
         report.group = None;
-        assert_eq!(report.left_line(), None, "nothing is remembered");
+        assert_eq!(report.left_line(), None, "no offset was committed");
     }
 }

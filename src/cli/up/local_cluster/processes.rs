@@ -101,7 +101,7 @@ fn supervise(id: u16, mut child: Child, events: &mpsc::Sender<Event>) {
         drop(printer);
     };
     if let Err(error) = thread::Builder::new().name(format!("stderr-{id}")).spawn(print) {
-        remark(format_args!("what broker {id} says can't be printed: {error}"));
+        remark(format_args!("can't print the output of broker {id}: {error}"));
     }
     let first_line = stdout.and_then(|stdout| BufReader::new(stdout).lines().next());
     if let Some(Ok(line)) = first_line

@@ -50,7 +50,7 @@ pub(super) fn list(dir: &Path) -> Listing {
     }
     if listing.found.len() > FILES_MAX {
         listing.found.truncate(FILES_MAX);
-        listing.problem(dir, format!("it has more than {FILES_MAX} plugins: the others are not looked at"));
+        listing.problem(dir, format!("it has more than {FILES_MAX} plugins: the others are ignored"));
     }
     listing.found.sort_by(|a, b| a.path.cmp(&b.path));
     listing

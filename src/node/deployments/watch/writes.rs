@@ -39,7 +39,7 @@ impl WriteWatcher {
         for folder in folders {
             // Repeated each time, because a link may have another target by now.
             if let Err(error) = watcher.watch(folder, RecursiveMode::NonRecursive) {
-                tracing::debug!(folder = %folder.display(), %error, "changes in it are looked for every {CHECK_INTERVAL:?}");
+                tracing::debug!(folder = %folder.display(), %error, "the directory is checked for changes every {CHECK_INTERVAL:?}");
             }
         }
         if !folders.is_subset(&self.folders) {

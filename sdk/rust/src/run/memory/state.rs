@@ -90,7 +90,7 @@ impl Partitions {
         Before(self.partition().clone())
     }
 
-    /// Takes back the changes of a failed call.
+    /// Rolls back the changes of a failed call.
     pub(crate) fn undo_call(&mut self, before: Before) {
         *self.partition() = before.0;
     }
@@ -132,7 +132,7 @@ pub(crate) fn open(store: &str, format: u32, older: &[u32]) -> Result<()> {
     let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
     if !(1..=100).contains(&store.len()) || !store.bytes().all(is_valid) {
         let advice = "use 1 to 100 letters, digits, `_`, `-` and `.`";
-        return Err(Error::stop(format!("{store:?} is no name for a store: {advice}")));
+        return Err(Error::stop(format!("{store:?} is not a valid name for a store: {advice}")));
     }
     host(|host| {
         let stores = host.state.partitions.values().filter_map(|partition| partition.stores.get(store));

@@ -160,7 +160,7 @@ typedef struct millstream_plugin_consumer_error_t {
 #define MILLSTREAM_PLUGIN_CONSUMER_ERROR_STOPPING 0
 // A topic is none of the `from:`.
 #define MILLSTREAM_PLUGIN_CONSUMER_ERROR_NOT_GRANTED 1
-// What was asked for makes no sense: a negative offset, a partition named twice.
+// The arguments are invalid: a negative offset, a partition named twice.
 #define MILLSTREAM_PLUGIN_CONSUMER_ERROR_INVALID 2
 // It cannot be done now, but later.
 #define MILLSTREAM_PLUGIN_CONSUMER_ERROR_UNAVAILABLE 3
@@ -240,7 +240,7 @@ typedef struct millstream_plugin_consumer_seek_to_t {
 #define MILLSTREAM_PLUGIN_CONSUMER_SEEK_TO_TIMESTAMP 1
 #define MILLSTREAM_PLUGIN_CONSUMER_SEEK_TO_BEGINNING 2
 #define MILLSTREAM_PLUGIN_CONSUMER_SEEK_TO_END 3
-// What is committed; the beginning, if nothing is.
+// The committed offset; the beginning, if there is none.
 #define MILLSTREAM_PLUGIN_CONSUMER_SEEK_TO_COMMITTED 4
 
 typedef struct {
@@ -360,7 +360,7 @@ extern void millstream_plugin_config_get(plugin_string_t *ret);
 // Imported Functions from `millstream:plugin/timers@0.2.0`
 // Waits. What was sent and is not written yet is written before, if it can be.
 extern bool millstream_plugin_timers_sleep(uint64_t milliseconds, millstream_plugin_timers_error_t *err);
-// Whether the plugin is to stop: for one whose waits are not those of this package's interfaces.
+// Returns true if the plugin must stop. Call it if the plugin waits outside this package's interfaces.
 extern bool millstream_plugin_timers_stopping(void);
 
 // Imported Functions from `millstream:plugin/metrics@0.2.0`
@@ -373,7 +373,7 @@ extern bool millstream_plugin_metrics_histogram(plugin_string_t *name, double va
 
 // Imported Functions from `millstream:plugin/consumer@0.2.0`
 // Reads these topics, some or all of the `from:`, which are read without being asked for. Other topics than before
-// mean to join the group anew: what was polled and not committed is delivered again.
+// mean to rejoin the group: what was polled and not committed is delivered again.
 extern bool millstream_plugin_consumer_subscribe(plugin_list_string_t *topics, millstream_plugin_consumer_error_t *err);
 // Hands over at most so many records, and at most 4 MiB of them beyond the first. Waits for the first ones as long
 // as `timeout-ms` says; an empty list says that there were none.
@@ -389,13 +389,13 @@ extern bool millstream_plugin_consumer_commit_offsets(millstream_plugin_consumer
 // stopped, and nothing from this record on is committed. Of what was polled before the last poll, 16 MiB are kept for
 // this; an older record is `invalid`.
 extern bool millstream_plugin_consumer_reject(millstream_plugin_consumer_topic_partition_t *partition, int64_t offset, plugin_string_t *reason, millstream_plugin_consumer_error_t *err);
-// What the group has committed of these partitions, in their order: the next offset to be read; none, if nothing.
+// Returns the group's committed offsets (the next to be read) of these partitions, in their order; none if there is none.
 extern bool millstream_plugin_consumer_committed(millstream_plugin_consumer_list_topic_partition_t *partitions, plugin_list_option_s64_t *ret, millstream_plugin_consumer_error_t *err);
 // Goes on reading a partition there. What is polled next of it comes from there.
 extern bool millstream_plugin_consumer_seek(millstream_plugin_consumer_topic_partition_t *partition, millstream_plugin_consumer_seek_to_t *to, millstream_plugin_consumer_error_t *err);
 // The offset that is polled next of a partition; none until it is known.
 extern bool millstream_plugin_consumer_position(millstream_plugin_consumer_topic_partition_t *partition, plugin_option_s64_t *ret, millstream_plugin_consumer_error_t *err);
-// Polls no records of these partitions until they are resumed, or come anew.
+// Polls no records of these partitions until they are resumed, or are assigned again.
 extern bool millstream_plugin_consumer_pause(millstream_plugin_consumer_list_topic_partition_t *partitions, millstream_plugin_consumer_error_t *err);
 // Goes on with partitions where they were paused.
 extern bool millstream_plugin_consumer_resume(millstream_plugin_consumer_list_topic_partition_t *partitions, millstream_plugin_consumer_error_t *err);

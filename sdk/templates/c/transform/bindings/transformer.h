@@ -143,7 +143,7 @@ typedef struct exports_millstream_plugin_transform_message_t {
   exports_millstream_plugin_transform_list_header_t   headers;
 } exports_millstream_plugin_transform_message_t;
 
-// What an output holds instead of its input's key, value and headers.
+// The key, value and headers that replace those of the input.
 typedef struct exports_millstream_plugin_transform_message_body_t {
   transformer_option_list_u8_t   key;
   transformer_option_list_u8_t   value;
@@ -189,7 +189,7 @@ typedef struct {
   size_t len;
 } exports_millstream_plugin_transform_list_rejected_record_t;
 
-// What became of a batch.
+// The result of a batch.
 typedef struct exports_millstream_plugin_transform_batch_output_t {
   // In the order in which they are to be written.
   exports_millstream_plugin_transform_list_output_t   outputs;

@@ -35,7 +35,7 @@ func Transform(batch BatchInfo, messages []Message) witTypes.Result[BatchOutput,
 		if value.IsSome() {
 			count, err := strconv.ParseUint(string(value.Some().Bytes), 10, 64)
 			if err != nil {
-				return stop(stores.MakeErrorInvalid("a count is no number: " + err.Error()))
+				return stop(stores.MakeErrorInvalid("a count is not a number: " + err.Error()))
 			}
 			counts[string(keys[i])] = count
 		}

@@ -37,7 +37,7 @@ Value witTypes.Option[[]uint8]
 Headers []Header
 }
 
-// What an output holds instead of its input's key, value and headers.
+// The key, value and headers that replace those of the input.
 type MessageBody struct {
         Key witTypes.Option[[]uint8]
 Value witTypes.Option[[]uint8]
@@ -58,7 +58,7 @@ Timestamp witTypes.Option[int64]
 Body witTypes.Option[MessageBody]
 }
 
-// What became of a batch.
+// The result of a batch.
 type BatchOutput struct {
         // In the order in which they are to be written.
 Outputs []Output

@@ -18,7 +18,7 @@ const (
 ErrorStopping uint8 = 0
 // A topic is none of the `from:`.
 ErrorNotGranted uint8 = 1
-// What was asked for makes no sense: a negative offset, a partition named twice.
+// The arguments are invalid: a negative offset, a partition named twice.
 ErrorInvalid uint8 = 2
 // It cannot be done now, but later.
 ErrorUnavailable uint8 = 3
@@ -139,7 +139,7 @@ SeekToOffset uint8 = 0
 SeekToTimestamp uint8 = 1
 SeekToBeginning uint8 = 2
 SeekToEnd uint8 = 3
-// What is committed; the beginning, if nothing is.
+// The committed offset; the beginning, if there is none.
 SeekToCommitted uint8 = 4
 )
 

@@ -54,7 +54,7 @@ func Run() witTypes.Result[witTypes.Unit, RunError] {
 	if position := loaded.Ok(); position.IsSome() {
 		parsed, err := strconv.ParseUint(string(position.Some()), 10, 64)
 		if err != nil {
-			return failed(MakeRunErrorStop("the saved position is no number: " + err.Error()))
+			return failed(MakeRunErrorStop("the saved position is not a number: " + err.Error()))
 		}
 		number = parsed
 	}

@@ -16,7 +16,7 @@
     - {key: a, value: "error: *** is not the password, is ***", timestamp: 7, headers: {host: h1}}
     - {key: b, value: "error: no password"}
 
-- name: rejects what is no text
+- name: rejects a value that is not text
   config: {contains: error}
   input:
     - {key: a, value: null}

@@ -36,7 +36,7 @@ fn ticks(source: &mut Source, config: &Config) -> Result<()> {
 
 fn number_of(position: &[u8]) -> Result<u64> {
     let number = std::str::from_utf8(position).ok().and_then(|text| text.parse().ok());
-    number.ok_or_else(|| Error::stop("the saved position is no number"))
+    number.ok_or_else(|| Error::stop("the saved position is not a number"))
 }
 
 #[cfg(test)]
