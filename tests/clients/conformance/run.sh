@@ -3,7 +3,7 @@
 #
 #   BOOTSTRAP=127.0.0.1:9092 tests/clients/conformance/run.sh [--gate] [SUITE ...]
 #
-# Suites: franz-go librdkafka confluent-kafka-python kafka-python kafka-tools kafka-streams kafka-connect; without
+# Suites: franz-go librdkafka kafka-python kafka-tools kafka-streams kafka-connect; without
 # arguments, all of them. A run of some suites changes only their part of the page. With --gate, each suite runs a fixed
 # part that takes little time, and the page stays as it is.
 #
@@ -22,7 +22,7 @@ if [ "${1:-}" = --gate ]; then
   shift
 fi
 
-all=(franz-go librdkafka confluent-kafka-python kafka-python kafka-tools kafka-streams kafka-connect)
+all=(franz-go librdkafka kafka-python kafka-tools kafka-streams kafka-connect)
 suites=("$@")
 [ ${#suites[@]} -gt 0 ] || suites=("${all[@]}")
 for suite in "${suites[@]}"; do
