@@ -18,16 +18,13 @@ mod conflicts;
 mod definition;
 mod describe;
 mod dynamic;
-mod jaas;
 mod kafka_keys;
 mod listener;
 mod listener_settings;
 mod load;
-mod properties;
 mod providers;
 #[cfg(test)]
 pub(crate) mod reference;
-mod security;
 #[cfg(test)]
 mod tests;
 mod topic;
@@ -40,11 +37,12 @@ pub use describe::{ConfigSource, ConfigSynonym, DescribedConfig, describe_broker
 pub use dynamic::{
     DYNAMIC_BROKER_CONFIGS, DynamicBrokerConfig, describe_dynamic, dynamic_config, validate_dynamic_config,
 };
-pub use jaas::{InvalidJaas, JaasConfig, parse as parse_jaas};
 pub use listener::{HostPort, Listener, ListenerProtocol};
 pub use load::{ENVIRONMENT_PREFIX, LoadError, Loaded, Origin, Sources};
-pub use properties::{PropertiesError, Property, parse as parse_properties};
-pub use security::{SaslMechanism, SecurityProtocol};
+pub use millstream_auth::{
+    InvalidJaas, JaasConfig, PropertiesError, Property, SaslMechanism, SecurityProtocol, parse_jaas,
+    parse_properties,
+};
 pub use topic::{TOPIC_CONFIGS, TopicConfig, TopicConfigs, topic_config, validate_topic_config};
 pub use unhonoured::Unhonoured;
 pub use value::{

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
+use super::SecurityProtocol;
 use super::definition::{ConfigDef, ConfigError, Valid, nearest};
 use super::kafka_keys::kafka_keys;
 use super::listener::{HostPort, Listener, ListenerNames, ListenerProtocol};
 use super::listener_settings::ListenerSettings;
 use super::load::{Origin, Setting};
-use super::security::SecurityProtocol;
 use super::value::{CleanupPolicy, CompressionType, ReplicaSelector, SignaturePolicy, TimestampType};
 use crate::ids::BrokerId;
 

@@ -1,9 +1,9 @@
 //! Checks how the settings of a broker fit together.
 
+use super::SecurityProtocol;
 use super::broker::BrokerConfig;
 use super::definition::ConfigError;
 use super::listener::{Listener, ListenerProtocol};
-use super::security::SecurityProtocol;
 use super::value::SignaturePolicy;
 
 impl BrokerConfig {

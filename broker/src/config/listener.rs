@@ -2,8 +2,8 @@
 
 use std::fmt;
 
+use super::SecurityProtocol;
 use super::definition::{ConfigType, InvalidValue};
-use super::security::SecurityProtocol;
 use super::value::ConfigValue;
 
 /// `host:port`, with IPv6 hosts in brackets; an empty host is every interface.

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::broker::{BrokerConfig, broker_config};
 use super::definition::ConfigError;
-use super::jaas::{self, JaasConfig};
 use super::load::Setting;
-use super::security::{SaslMechanism, SecurityProtocol};
+use super::{JaasConfig, parse_jaas};
+use super::{SaslMechanism, SecurityProtocol};
 
 const PREFIX: &str = "listener.name.";
 /// The login module of a mechanism. That of PLAIN has Kafka's users, with their passwords.
@@ -117,7 +117,7 @@ impl OwnSettings {
             SaslMechanism::ScramSha256 | SaslMechanism::ScramSha512 => "ScramLoginModule",
             SaslMechanism::OauthBearer => "OAuthBearerLoginModule",
         };
-        let Ok(JaasConfig { module, options }) = jaas::parse(&setting.value) else { return Ok(false) };
+        let Ok(JaasConfig { module, options }) = parse_jaas(&setting.value) else { return Ok(false) };
         for (name, value) in options.iter().filter(|(name, _)| name.starts_with("ssl.truststore.")) {
             if let Ok(def) = broker_config(name)
                 && def.validate(value).is_ok()
@@ -189,7 +189,7 @@ impl BrokerConfig {
 /// Reads the users from a JAAS configuration. The options `username` and `password` are those of this broker as a
 /// client.
 fn plain_users(text: &str) -> Result<HashMap<String, String>, InvalidPlainUsers> {
-    let JaasConfig { module, options } = jaas::parse(text).map_err(|_| InvalidPlainUsers)?;
+    let JaasConfig { module, options } = parse_jaas(text).map_err(|_| InvalidPlainUsers)?;
     if PLAIN_LOGIN_MODULE.rsplit('.').next() != Some(&module) {
         return Err(InvalidPlainUsers);
     }

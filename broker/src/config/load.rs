@@ -9,9 +9,9 @@ use super::broker::{BROKER_CONFIGS, BrokerConfig, INTER_BROKER, broker_config};
 use super::definition::{ConfigError, InvalidValue};
 use super::kafka_keys::{consequence, is_kafka_key, names_other_nodes};
 use super::listener_settings::ListenerSettings;
-use super::properties::{self, PropertiesError};
 use super::providers::{Providers, is_provider_key};
 use super::unhonoured::{self, Unhonoured};
+use super::{PropertiesError, Property, parse_properties};
 
 /// `log.retention.ms` is `MILLSTREAM_CONFIG_LOG_RETENTION_MS` in the environment. Only Millstream uses this prefix, so
 /// an unknown key after it is a mistake. As in Kafka's Docker image, `__` stands for `_`, and `___` for `-`.
@@ -151,8 +151,8 @@ struct Settings {
 fn read_file(file: Option<(&Path, &str)>) -> Result<Vec<(String, Setting)>, LoadError> {
     let Some((path, text)) = file else { return Ok(Vec::new()) };
     let properties =
-        properties::parse(text).map_err(|error| LoadError::Syntax { path: path.to_owned(), error })?;
-    let setting = |property: properties::Property| {
+        parse_properties(text).map_err(|error| LoadError::Syntax { path: path.to_owned(), error })?;
+    let setting = |property: Property| {
         let origin = Origin::File { path: path.to_owned(), line: property.line };
         (property.key, Setting::new(&property.value, origin))
     };

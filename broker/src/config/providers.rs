@@ -8,7 +8,7 @@ use std::path::Path;
 
 use regex_lite::Regex;
 
-use super::properties;
+use super::parse_properties;
 
 /// The key with the names of the providers. Their own settings begin with it.
 const PROVIDERS: &str = "config.providers";
@@ -83,7 +83,7 @@ impl<'a> Providers<'a> {
             Some(Class::Environment) => return Err("a variable of the environment has no path".to_owned()),
             Some(_) if path.is_empty() => return Err(format!("write it as ${{{name}:PATH:KEY}}")),
             Some(Class::File) => {
-                let parsed = properties::parse(&self.read(name, Path::new(path))?);
+                let parsed = parse_properties(&self.read(name, Path::new(path))?);
                 let all = parsed.map_err(|error| format!("{path}:{}: {error}", error.line()))?;
                 let found = all.into_iter().rfind(|property| property.key == key);
                 found.ok_or_else(|| format!("{path} has no key {key}"))?.value

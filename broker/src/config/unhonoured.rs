@@ -9,7 +9,7 @@ use super::definition::ConfigError;
 use super::kafka_keys::kafka_keys;
 use super::listener_settings::KeyParts;
 use super::load::{Origin, Setting};
-use super::security::{SaslMechanism, SecurityProtocol};
+use super::{SaslMechanism, SecurityProtocol};
 
 /// A security setting that does not take effect, or one that is missing.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::ids::text_id;
+use millstream_base::text_id;
 
 text_id! {
     /// A group's id, chosen by its clients (`group.id`).

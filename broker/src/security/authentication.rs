@@ -8,7 +8,7 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 use subtle::ConstantTimeEq as _;
 use tokio::sync::{Notify, Semaphore};
 
-use super::scram::{Challenge, ClientFirst, ITERATIONS_MIN, ScramCredential, ScramMechanism};
+use super::scram::{Challenge, ClientFirst, ScramCredential, ScramMechanism};
 use super::session::{Authenticated, AuthenticationError, Progress, Session, Step};
 use super::token::{TokenError, TokenRules};
 use super::token_keys::TokenKeys;
@@ -206,7 +206,7 @@ async fn is_password(user: User, password: &str) -> bool {
         let _turn = turn;
         // If the user lacks a credential, a made-up one is checked instead. Otherwise, the time would reveal which
         // users exist.
-        let nobodys = nobodys_credential();
+        let nobodys = ScramCredential::of_nobody();
         ScramMechanism::ALL.into_iter().any(|mechanism| {
             let stored = user.scram.get(&mechanism);
             let is_known = stored.is_some();
@@ -214,16 +214,6 @@ async fn is_password(user: User, password: &str) -> bool {
         })
     };
     blocking(check).await
-}
-
-fn nobodys_credential() -> ScramCredential {
-    let length = 32;
-    ScramCredential {
-        salt: vec![0; length],
-        stored_key: vec![0; length],
-        server_key: vec![0; length],
-        iterations: ITERATIONS_MIN,
-    }
 }
 
 #[cfg(test)]
@@ -235,6 +225,7 @@ mod tests {
     use super::*;
     use crate::clock::SystemClock;
     use crate::config::Sources;
+    use crate::security::ITERATIONS_MIN;
 
     /// Regression: after its issuer had changed the key, no token was valid for up to an hour.
     #[test]

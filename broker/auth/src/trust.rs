@@ -21,7 +21,7 @@ use x509_parser::parse_x509_certificate;
 use x509_parser::public_key::PublicKey;
 use x509_parser::x509::X509Version;
 
-use super::tls::TlsError;
+use crate::tls_error::TlsError;
 
 /// OpenSSL's level of 112 bits: no SHA-1, and RSA from 2048 bits on, as in webpki.
 const SECURITY_LEVEL: i32 = 2;
@@ -29,7 +29,7 @@ const RSA_BYTES_MIN: usize = 2048 / 8;
 
 /// The side of a connection that shows a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Role {
+pub enum Role {
     Client,
     Server,
 }
@@ -37,9 +37,9 @@ pub(super) enum Role {
 /// The certificates of a truststore.
 #[derive(Debug, Default)]
 pub struct Trust {
-    pub(super) certificates: Vec<CertificateDer<'static>>,
+    pub certificates: Vec<CertificateDer<'static>>,
     /// Clients choose their certificate by these names.
-    pub(super) subjects: Vec<DistinguishedName>,
+    pub(crate) subjects: Vec<DistinguishedName>,
     /// The certificates that may sign others.
     roots: Vec<TrustAnchor<'static>>,
     /// The same certificates for OpenSSL, which reads them slowly and is seldom asked.
@@ -77,7 +77,7 @@ impl Trust {
     }
 
     /// Checks everything but the names in the certificate.
-    pub(super) fn verify(
+    pub fn verify(
         &self,
         own: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
@@ -219,7 +219,7 @@ impl fmt::Debug for Reason {
     }
 }
 
-pub(super) fn because(reason: impl Into<String>) -> CertificateError {
+pub(crate) fn because(reason: impl Into<String>) -> CertificateError {
     CertificateError::Other(OtherError(Arc::new(Reason(reason.into()))))
 }
 

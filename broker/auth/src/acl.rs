@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use super::hosts::Hosts;
+use crate::hosts::Hosts;
 
 /// The only name of a resource of the type CLUSTER.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
@@ -92,7 +92,7 @@ protocol_enum! {
 
 impl ResourceType {
     /// Returns false for the types that only the admin listener knows. Kafka's clients fail on entries of such a type.
-    pub(crate) fn is_in_kafka(self) -> bool {
+    pub fn is_in_kafka(self) -> bool {
         !matches!(self, Self::Pipeline | Self::Secret | Self::File | Self::Host)
     }
 }
@@ -132,7 +132,7 @@ protocol_enum! {
 
 impl Operation {
     /// Returns true if the permission for `self` includes the permission for `other`.
-    pub(super) fn implies(self, other: Self) -> bool {
+    pub fn implies(self, other: Self) -> bool {
         match other {
             _ if self == other || self == Self::All => true,
             Self::Describe => matches!(self, Self::Read | Self::Write | Self::Delete | Self::Alter),

@@ -116,6 +116,7 @@ impl fmt::Display for Principal {
 }
 
 /// Defines an id that is any text: clients choose it, or a coordinator does.
+#[macro_export]
 macro_rules! text_id {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
@@ -155,8 +156,6 @@ macro_rules! text_id {
         }
     };
 }
-
-pub(crate) use text_id;
 
 /// A topic's identity. A topic that is deleted and created again gets another one (KIP-516).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -31,7 +31,7 @@ fn log_caught_panics() {
         panic::set_hook(Box::new(move |panicked| {
             if IS_CAUGHT.get() {
                 let place = panicked.location().map(ToString::to_string).unwrap_or_default();
-                tracing::warn!(place, "redb has failed: its file may be damaged");
+                tracing::warn!(target: "millstream_broker::caught_panic", place, "redb has failed: its file may be damaged");
             } else {
                 report(panicked);
             }

@@ -58,11 +58,11 @@ impl ScramMechanism {
         }
     }
 
-    pub(super) fn digest(self) -> &'static digest::Algorithm {
+    pub(crate) fn digest(self) -> &'static digest::Algorithm {
         self.hmac().digest_algorithm()
     }
 
-    pub(super) fn sign(self, key: &[u8], data: &[u8]) -> hmac::Tag {
+    pub(crate) fn sign(self, key: &[u8], data: &[u8]) -> hmac::Tag {
         hmac::sign(&hmac::Key::new(self.hmac(), key), data)
     }
 }
@@ -72,12 +72,12 @@ impl ScramMechanism {
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScramCredential {
     #[serde(with = "in_base64")]
-    pub(super) salt: Vec<u8>,
+    salt: Vec<u8>,
     #[serde(with = "in_base64")]
-    pub(super) stored_key: Vec<u8>,
+    stored_key: Vec<u8>,
     #[serde(with = "in_base64")]
-    pub(super) server_key: Vec<u8>,
-    pub(super) iterations: u32,
+    server_key: Vec<u8>,
+    iterations: u32,
 }
 
 impl std::fmt::Debug for ScramCredential {
@@ -141,12 +141,18 @@ impl ScramCredential {
         Self::from_salted_password(mechanism, salt, &salted, iterations)
     }
 
+    /// Returns a credential that no password matches. It stands in for a user that does not exist.
+    pub fn of_nobody() -> Self {
+        let zeros = vec![0; 32];
+        Self { salt: zeros.clone(), stored_key: zeros.clone(), server_key: zeros, iterations: ITERATIONS_MIN }
+    }
+
     pub fn iterations(&self) -> u32 {
         self.iterations
     }
 
     /// Returns true if this is the password. Takes milliseconds: the more `iterations`, the longer.
-    pub(super) fn is_password(&self, mechanism: ScramMechanism, password: &str) -> bool {
+    pub fn is_password(&self, mechanism: ScramMechanism, password: &str) -> bool {
         let Some(iterations) = NonZeroU32::new(self.iterations) else { return false };
         let salted = salted_password(mechanism, password, &self.salt, iterations);
         let client_key = mechanism.sign(&salted, b"Client Key");
@@ -155,7 +161,7 @@ impl ScramCredential {
     }
 }
 
-pub(super) fn salted_password(
+pub(crate) fn salted_password(
     mechanism: ScramMechanism,
     password: &str,
     salt: &[u8],
@@ -184,7 +190,7 @@ mod in_base64 {
 
 /// Why an exchange ended without a user.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ScramError {
+pub enum ScramError {
     #[error("the SCRAM message is malformed: {0}")]
     Malformed(&'static str),
     #[error("user {0:?} is unknown, or the password is wrong")]
@@ -193,17 +199,17 @@ pub(crate) enum ScramError {
 
 /// The first message of a client, taken apart.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct ClientFirst<'a> {
+pub struct ClientFirst<'a> {
     /// The channel binding that the client supports, and the user for whom it wants to act.
     gs2_header: &'a str,
-    pub(super) user: String,
+    pub user: String,
     nonce: &'a str,
     /// The part of the message that is signed.
     bare: &'a str,
 }
 
 impl<'a> ClientFirst<'a> {
-    pub(super) fn parse(message: &'a [u8]) -> Result<Self, ScramError> {
+    pub fn parse(message: &'a [u8]) -> Result<Self, ScramError> {
         let malformed = ScramError::Malformed;
         let text = std::str::from_utf8(message).map_err(|_| malformed("it is not UTF-8"))?;
         let (binding, rest) = text.split_once(',').ok_or(malformed("it has no header"))?;
@@ -252,8 +258,8 @@ fn name(escaped: &str) -> Result<String, ScramError> {
 }
 
 /// An exchange after the first message: the client has to prove that it knows the password.
-pub(super) struct Challenge {
-    pub(super) mechanism: ScramMechanism,
+pub struct Challenge {
+    pub mechanism: ScramMechanism,
     credential: ScramCredential,
     /// False if the user has no credential. A made-up one is used then, so that clients can't find out which users
     /// exist.
@@ -268,7 +274,7 @@ pub(super) struct Challenge {
 impl Challenge {
     /// Answers the client's first message. The salt of an unknown user is derived from `secret`, so it is the same each
     /// time.
-    pub(super) fn new(
+    pub fn new(
         mechanism: ScramMechanism,
         first: &ClientFirst<'_>,
         credential: Option<&ScramCredential>,
@@ -294,7 +300,7 @@ impl Challenge {
 
     /// Checks the client's proof. Returns the user, and the server's last message, which proves to the client that the
     /// server has its credential.
-    pub(super) fn finish(self, message: &[u8]) -> Result<(String, Vec<u8>), ScramError> {
+    pub fn finish(self, message: &[u8]) -> Result<(String, Vec<u8>), ScramError> {
         let malformed = ScramError::Malformed;
         let text = std::str::from_utf8(message).map_err(|_| malformed("it is not UTF-8"))?;
         let (unproven, proof) = text.rsplit_once(",p=").ok_or(malformed("it has no proof"))?;

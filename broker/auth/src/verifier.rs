@@ -20,8 +20,8 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 use x509_parser::x509::AttributeTypeAndValue;
 
-use super::identity::{ecdsa_digest, ecdsa_scheme};
-use super::trust::{Role, Trust, because};
+use crate::identity::{ecdsa_digest, ecdsa_scheme};
+use crate::trust::{Role, Trust, because};
 
 /// The name that a certificate must have.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ pub struct Verifier {
     trust: Arc<Trust>,
     name: ExpectedName,
     /// False if clients may connect without a certificate.
-    pub(super) is_required: bool,
+    pub is_required: bool,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -140,10 +140,7 @@ fn verify_ecdsa(
 }
 
 /// As in Java and OpenSSL, the common name is the host's name if a certificate has no alternative names.
-pub(super) fn check_host(
-    certificate: &CertificateDer<'_>,
-    host: &ServerName<'_>,
-) -> Result<(), rustls::Error> {
+pub fn check_host(certificate: &CertificateDer<'_>, host: &ServerName<'_>) -> Result<(), rustls::Error> {
     let parsed = parse(certificate)?;
     if !matches!(parsed.subject_alternative_name(), Ok(None)) {
         return verify_server_name(&ParsedCertificate::try_from(certificate)?, host);
@@ -162,7 +159,7 @@ pub(super) fn check_host(
 }
 
 /// Returns true if a certificate has one of the names of `inter.broker.certificate.names`.
-pub(super) fn is_broker(certificate: &CertificateDer<'_>, names: &[String]) -> bool {
+pub fn is_broker(certificate: &CertificateDer<'_>, names: &[String]) -> bool {
     let Ok(parsed) = parse(certificate) else { return false };
     let alternatives = parsed.subject_alternative_name().ok().flatten();
     let alternatives = alternatives.map_or(&[][..], |extension| &extension.value.general_names);

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use ring::{digest, hmac};
 use subtle::ConstantTimeEq as _;
 
-use super::scram::{ITERATIONS_MIN, ScramMechanism, salted_password};
+use crate::scram::{ITERATIONS_MIN, ScramMechanism, salted_password};
 
 /// The most iterations that a client computes. Kafka's brokers ask for 4,096 to 16,384. A hostile server could ask for
 /// so many that the client computes for minutes.
@@ -82,7 +82,7 @@ fn parse_challenge(challenge: &str) -> Option<(&str, Vec<u8>, u32)> {
 }
 
 /// Returns the client's proof in base64, and the server's signature.
-pub(super) fn prove(mechanism: ScramMechanism, salted: &[u8], signed: &str) -> (String, hmac::Tag) {
+pub(crate) fn prove(mechanism: ScramMechanism, salted: &[u8], signed: &str) -> (String, hmac::Tag) {
     let client_key = mechanism.sign(salted, b"Client Key");
     let stored_key = digest::digest(mechanism.digest(), client_key.as_ref());
     let signature = mechanism.sign(stored_key.as_ref(), signed.as_bytes());

@@ -13,23 +13,23 @@ use x509_parser::parse_x509_certificate;
 use x509_parser::time::ASN1Time;
 use zeroize::Zeroizing;
 
-use super::keystore::{Passwords, read_keystore};
-use super::tls::TlsError;
+use crate::keystore::{Passwords, read_keystore};
+use crate::tls_error::TlsError;
 
 /// A certificate, those of the authorities between it and the root, and its key.
 #[derive(Clone)]
 pub struct Identity {
     certified: Arc<CertifiedKey>,
-    pub(super) validity: Validity,
+    pub validity: Validity,
     /// The file or the configuration key, for errors.
-    pub(super) place: String,
+    pub place: String,
 }
 
 /// The time in which all certificates of a chain are valid, in seconds since 1970.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Validity {
-    pub(crate) not_before: i64,
-    pub(crate) not_after: i64,
+pub struct Validity {
+    pub not_before: i64,
+    pub not_after: i64,
 }
 
 impl Identity {
@@ -69,7 +69,7 @@ impl Identity {
     }
 
     /// Returns a resolver that shows further certificates behind the chain.
-    pub(super) fn resolver_with(
+    pub fn resolver_with(
         &self,
         more: impl Iterator<Item = CertificateDer<'static>>,
     ) -> Arc<SingleCertAndKey> {
@@ -78,18 +78,18 @@ impl Identity {
         Arc::new(certified.into())
     }
 
-    pub(super) fn key_algorithm(&self) -> SignatureAlgorithm {
+    pub fn key_algorithm(&self) -> SignatureAlgorithm {
         self.certified.key.algorithm()
     }
 
     /// Returns the certificates, the own one first. There is at least one.
-    pub(super) fn chain(&self) -> &[CertificateDer<'static>] {
+    pub fn chain(&self) -> &[CertificateDer<'static>] {
         &self.certified.cert
     }
 }
 
 impl Validity {
-    pub(crate) fn check(self, now_ms: i64, place: &str) -> Result<(), TlsError> {
+    pub fn check(self, now_ms: i64, place: &str) -> Result<(), TlsError> {
         let date =
             |seconds| ASN1Time::from_timestamp(seconds).map(|time| time.to_string()).unwrap_or_default();
         let place = place.to_owned();
@@ -126,7 +126,7 @@ fn signing_key(key: &PrivateKeyDer<'_>, place: &str) -> Result<Arc<dyn SigningKe
 }
 
 /// Returns the signature scheme of TLS 1.3 for a key on one of NIST's curves.
-pub(super) fn ecdsa_scheme<T: HasParams>(key: &PKeyRef<T>) -> Option<SignatureScheme> {
+pub(crate) fn ecdsa_scheme<T: HasParams>(key: &PKeyRef<T>) -> Option<SignatureScheme> {
     match key.ec_key().ok()?.group().curve_name()? {
         Nid::X9_62_PRIME256V1 => Some(SignatureScheme::ECDSA_NISTP256_SHA256),
         Nid::SECP384R1 => Some(SignatureScheme::ECDSA_NISTP384_SHA384),
@@ -135,7 +135,7 @@ pub(super) fn ecdsa_scheme<T: HasParams>(key: &PKeyRef<T>) -> Option<SignatureSc
     }
 }
 
-pub(super) fn ecdsa_digest(scheme: SignatureScheme) -> Option<MessageDigest> {
+pub(crate) fn ecdsa_digest(scheme: SignatureScheme) -> Option<MessageDigest> {
     match scheme {
         SignatureScheme::ECDSA_NISTP256_SHA256 => Some(MessageDigest::sha256()),
         SignatureScheme::ECDSA_NISTP384_SHA384 => Some(MessageDigest::sha384()),

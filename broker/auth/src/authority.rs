@@ -19,7 +19,7 @@ use tokio_rustls::rustls::pki_types::{
 use x509_parser::parse_x509_certificate;
 use zeroize::Zeroizing;
 
-use crate::clock::SystemClock;
+use millstream_base::clock::SystemClock;
 
 /// The DNS name in each certificate that is signed for a broker, and the default of `inter.broker.certificate.names`.
 pub const BROKER_NAME: &str = "millstream-broker";
@@ -128,7 +128,7 @@ impl Authority {
 
     /// Signs the request of a new broker, and returns the certificate. The subject in the request is ignored.
     /// Otherwise, the certificate could identify a user.
-    pub(super) fn sign_request(&self, request: &[u8]) -> Result<String, AuthorityError> {
+    pub fn sign_request(&self, request: &[u8]) -> Result<String, AuthorityError> {
         let request = CertificateSigningRequestDer::from(request);
         let request = CertificateSigningRequestParams::from_der(&request);
         let request = request.map_err(|_| AuthorityError::Request)?;
@@ -148,7 +148,7 @@ impl Authority {
     }
 
     /// Returns the SHA-256 of the certificate.
-    pub(super) fn fingerprint(&self) -> [u8; 32] {
+    pub fn fingerprint(&self) -> [u8; 32] {
         fingerprint(&self.certificate)
     }
 
@@ -201,13 +201,13 @@ pub fn days_left(certificate_pem: &str, now_ms: i64) -> Option<i64> {
 }
 
 /// Returns the SHA-256 of a certificate.
-pub(super) fn fingerprint(certificate: &CertificateDer<'_>) -> [u8; 32] {
+pub fn fingerprint(certificate: &CertificateDer<'_>) -> [u8; 32] {
     let hash = digest::digest(&digest::SHA256, certificate);
     hash.as_ref().try_into().expect("a SHA-256 has 32 bytes")
 }
 
 /// Makes an elliptic-curve key (P-256), which all clients support.
-pub(super) fn new_key() -> Result<Zeroizing<KeyPair>, rcgen::Error> {
+pub fn new_key() -> Result<Zeroizing<KeyPair>, rcgen::Error> {
     KeyPair::generate().map(Zeroizing::new)
 }
 
@@ -231,7 +231,7 @@ pub fn pem(label: &str, der: &[u8]) -> String {
 }
 
 /// Writes a certificate and its key in PEM.
-pub(super) fn identity_pem(certificate: &[u8], key: &KeyPair) -> Zeroizing<String> {
+pub fn identity_pem(certificate: &[u8], key: &KeyPair) -> Zeroizing<String> {
     let (certificate, key) =
         (pem("CERTIFICATE", certificate), Zeroizing::new(pem("PRIVATE KEY", key.serialized_der())));
     // `concat` allocates once.
@@ -251,7 +251,7 @@ fn parameters(subject: &str, days: u32) -> CertificateParams {
 }
 
 /// Returns true if the certificate is for this key.
-pub(super) fn is_key_of(key: &KeyPair, certificate: &CertificateDer<'_>) -> bool {
+pub fn is_key_of(key: &KeyPair, certificate: &CertificateDer<'_>) -> bool {
     let parsed = parse_x509_certificate(certificate);
     parsed.is_ok_and(|(_, parsed)| *parsed.public_key().subject_public_key.data == *key.der_bytes())
 }

@@ -14,8 +14,8 @@ use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use zeroize::Zeroizing;
 
-use super::jks::{self, Jks};
-use super::tls::TlsError;
+use crate::jks::{self, Jks};
+use crate::tls_error::TlsError;
 
 /// Programs on Windows may write this mark in front of a text. PEM readers then skip the first certificate.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
@@ -170,7 +170,7 @@ pub fn in_lines(pem: &str) -> String {
     lines
 }
 
-pub(super) fn without_mark(text: &[u8]) -> &[u8] {
+pub fn without_mark(text: &[u8]) -> &[u8] {
     text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text)
 }
 

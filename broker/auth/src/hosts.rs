@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 
-use super::acl::WILDCARD;
+use crate::acl::WILDCARD;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Hosts {
+pub enum Hosts {
     All,
     Address(IpAddr),
     /// Addresses that have their first bits in common with this one, such as `10.0.0.0/8`.
@@ -18,7 +18,7 @@ pub(super) enum Hosts {
 }
 
 impl Hosts {
-    pub(super) fn parse(text: &str) -> Self {
+    pub fn parse(text: &str) -> Self {
         match text.split_once('/') {
             _ if text == WILDCARD => Self::All,
             Some((address, bits)) => network(address, bits).unwrap_or(Self::None),
@@ -28,7 +28,7 @@ impl Hosts {
         }
     }
 
-    pub(super) fn has(self, host: IpAddr) -> bool {
+    pub fn has(self, host: IpAddr) -> bool {
         match (self, host.to_canonical()) {
             (Self::All, _) => true,
             (Self::Address(address), host) => address == host,

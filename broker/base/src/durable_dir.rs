@@ -7,7 +7,7 @@ use std::path::Path;
 
 /// Creates a directory and its missing parents. Only this process's user may read them. The parents are synced, because
 /// a directory's name is stored in its parent. This ends at the first parent that this process can't read.
-pub(crate) fn create(dir: &Path) -> io::Result<()> {
+pub fn create(dir: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     for above in dir.canonicalize()?.ancestors().skip(1) {
         match File::open(above).and_then(|above| above.sync_all()) {
