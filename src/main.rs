@@ -1,7 +1,6 @@
 //! The `millstream` binary: the command line, and the node that connects the broker with the plugin runtime.
 
 mod admin;
-mod builtin;
 mod cli;
 mod client;
 mod compile_plugin;
@@ -18,6 +17,7 @@ mod timestamp;
 use std::process::ExitCode;
 
 use clap::Parser;
+use millstream_builtin as builtin;
 
 fn main() -> ExitCode {
     cli::run(cli::Cli::parse())

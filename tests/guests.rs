@@ -1,11 +1,10 @@
 //! Checks the compiled test plugins: their format, and that they import nothing that the host does not offer.
 
+use millstream_builtin::{BUILTINS, Builtin};
 use millstream_runtime::engine::{EngineConfig, PluginForm};
 use millstream_runtime::loader::PluginEngine;
 
-const GUESTS: [(&str, &str); 9] = [
-    (env!("GUEST_ACCESS_LOG_PARSER"), "transform-batch"),
-    (env!("GUEST_ACCESS_LOG_ERRORS"), "transform-batch"),
+const GUESTS: [(&str, &str); 7] = [
     (test_plugins::FILTER, "transform-batch"),
     (test_plugins::CSV_LINES, "transform-batch"),
     (test_plugins::MASK, "transform-batch"),
@@ -24,13 +23,32 @@ const MODULE: &[u8] = b"\0asm\x01\0\0\0";
 
 #[test]
 fn guests_are_components_of_the_contract() {
-    for (path, form) in GUESTS {
-        let guest = std::fs::read(path).unwrap();
+    let files = GUESTS.map(|(path, form)| (path, std::fs::read(path).unwrap(), form));
+    let embedded = ["access-log-parser", "access-log-errors"]
+        .map(|name| (name, millstream_builtin::find(name).unwrap().component.to_vec(), "transform-batch"));
+    for (path, guest, form) in files.into_iter().chain(embedded) {
         assert!(guest.starts_with(COMPONENT), "{path}");
         assert!(contains(&guest, &format!("millstream:plugin/{form}@0.2.0#transform")), "{path}");
         for denied in ["wasi:filesystem", "wasi:sockets", "wasi:http"] {
             assert!(!contains(&guest, denied), "{path} imports {denied}");
         }
+    }
+}
+
+#[test]
+fn builtins_are_sorted_by_name_and_match_their_roles() {
+    let names = millstream_builtin::names();
+    assert!(names.is_sorted(), "{names:?}");
+    let engine = PluginEngine::new(EngineConfig { instances_max: 4, ..EngineConfig::default() });
+    for Builtin { name, role, component, .. } in &BUILTINS {
+        let plugin = engine.load(component).unwrap();
+        assert_eq!(plugin.form() == PluginForm::Run, *role != "transform", "{name}");
+        let imports = |capability: &str| plugin.needs().iter().any(|need| need.interface() == capability);
+        assert_eq!(
+            (imports("positions"), imports("consumer")),
+            (*role == "source", *role == "sink"),
+            "{name}"
+        );
     }
 }
 

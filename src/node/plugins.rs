@@ -9,7 +9,7 @@ use std::path::Path;
 
 use millstream_runtime::clock::SharedClock;
 
-use super::plugin_store::{PluginStore, PluginStoreError};
+use super::plugin_store::{self, PluginStore, PluginStoreError};
 use crate::builtin;
 use crate::signature::{Signature, SignaturePolicy};
 
@@ -30,7 +30,8 @@ impl Plugins {
         signatures: SignaturePolicy,
         clock: SharedClock,
     ) -> Result<Self, PluginStoreError> {
-        Ok(Self { store: PluginStore::open(dir)?, shipped: builtin::hashes(), signatures, clock })
+        let shipped = builtin::BUILTINS.iter().map(|builtin| plugin_store::hash(builtin.component)).collect();
+        Ok(Self { store: PluginStore::open(dir)?, shipped, signatures, clock })
     }
 
     /// Stores a plugin if its signature is accepted. `signature` is the text of the signature file.

@@ -64,7 +64,7 @@ impl Uploads {
     ) -> Result<(), Problem> {
         plugins.retain(|file, _| !file.starts_with(BUILTIN));
         for plugin in &spec.plugins {
-            let Some(Ok(builtin)) = plugin.file.strip_prefix(BUILTIN).map(builtin::find) else { continue };
+            let Some(builtin) = plugin.file.strip_prefix(BUILTIN).and_then(builtin::find) else { continue };
             let sha256 = plugin_hash(builtin.component);
             self.plugins.put(&sha256, builtin.component, None).map_err(|error| Problem {
                 severity: Severity::Error,

@@ -1,6 +1,6 @@
 //! Compiles the plugins that tests run, and writes a constant with the path of each.
 
-#[path = "../../build/plugins.rs"]
+#[path = "../../plugins/builtin/build/plugins.rs"]
 mod plugins;
 
 use std::fs;
@@ -45,8 +45,8 @@ const PLUGINS: [Plugins; 2] = [
     },
 ];
 
-const SOURCES: [&str; 11] = [
-    "plugins",
+/// The sources of the packages outside of `plugins/`.
+const SOURCES: [&str; 10] = [
     "sdk/conformance/asking",
     "sdk/conformance/batch",
     "sdk/conformance/calling",
@@ -68,13 +68,12 @@ fn main() {
 }
 
 fn build() -> Result<(), String> {
-    let home = plugins::directory("CARGO_MANIFEST_DIR")?;
-    let root = home.ancestors().nth(2).ok_or("the workspace is not two levels above this crate")?;
+    let root = plugins::workspace()?;
     let out = plugins::directory("OUT_DIR")?;
-    plugins::rerun_if_changed(root, SOURCES);
+    plugins::rerun_if_changed(&root, SOURCES);
     let mut constants = String::new();
     for of_target in &PLUGINS {
-        for (name, path) in plugins::build(root, &out, of_target)? {
+        for (name, path) in plugins::build(&root, &out, of_target)? {
             constants += &format!("pub const {name}: &str = {path:?};\n");
         }
     }

@@ -4,9 +4,9 @@ use std::borrow::Cow;
 use std::fs;
 use std::path::Path;
 
-use millstream_runtime::pipeline::BUILTIN;
+use millstream_builtin::{BUILTINS, Builtin};
+use millstream_runtime::pipeline::{BUILTIN, unknown_builtin};
 
-use crate::builtin::{self, BUILTINS, Builtin};
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, Table};
 
@@ -27,7 +27,15 @@ pub(super) fn list(output: &mut Output) -> Result<(), Failure> {
 /// Returns the plugin that `path` names as `builtin:NAME`, if it does.
 pub(super) fn named(path: &Path) -> Result<Option<&'static Builtin>, Failure> {
     let name = path.to_str().and_then(|path| path.strip_prefix(BUILTIN));
-    name.map(builtin::find).transpose().map_err(Failure::Usage)
+    name.map(find).transpose().map_err(Failure::Usage)
+}
+
+/// Returns the plugin with this name, or an error that suggests the nearest name or lists all names.
+fn find(name: &str) -> Result<&'static Builtin, String> {
+    millstream_builtin::find(name).ok_or_else(|| {
+        let (message, remedy) = unknown_builtin(name, &millstream_builtin::names());
+        format!("{message}; {remedy}")
+    })
 }
 
 /// Reads the component in a file, or of a plugin that ships with this binary.
@@ -38,5 +46,21 @@ pub(super) fn read(path: &Path) -> Result<Cow<'static, [u8]>, Failure> {
             Ok(bytes) => Ok(bytes.into()),
             Err(source) => Err(Failure::Input { path: path.to_owned(), source }),
         },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_name_is_an_error_that_suggests_names() {
+        assert_eq!(find("mask").unwrap().reference(), format!("{BUILTIN}mask"));
+        assert_eq!(
+            find("masks").unwrap_err(),
+            "there is no built-in plugin \"masks\"; did you mean \"mask\"?"
+        );
+        let all = find("avro-to-parquet").unwrap_err();
+        assert!(BUILTINS.iter().all(|builtin| all.contains(builtin.name)), "{all}");
     }
 }

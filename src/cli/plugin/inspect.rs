@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use millstream_builtin::{Builtin, Setting};
 use millstream_runtime::engine::{Contract, PluginForm};
 use millstream_runtime::grants::Capability;
 use serde::Serialize;
 
 use super::{builtin, compile};
-use crate::builtin::{Builtin, Setting};
 use crate::cli::failure::Failure;
 use crate::cli::node_args::PluginInspectArgs;
 use crate::cli::output::{Output, human_bytes};

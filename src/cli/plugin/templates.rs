@@ -3,11 +3,8 @@
 use std::fmt;
 
 use clap::ValueEnum;
+use millstream_templates::FOLDERS;
 
-/// Folders of templates. Each file is a path and a text. `build/templates.rs` collects them: for each language a folder
-/// for all roles and one for each role; `roles` with files for all languages; `worlds` of the contract; `wit` with the
-/// contract, and `state` with its package for state; and `sdk` with the Rust SDK.
-const FOLDERS: &[(&str, &[(&str, &str)])] = include!(concat!(env!("OUT_DIR"), "/templates.rs"));
 /// The name of the plugin in the templates.
 const PLACEHOLDER: &str = "my-plugin";
 /// Contains the part of the README about the language. It is not a file of the project.

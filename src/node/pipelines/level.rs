@@ -72,7 +72,7 @@ impl BelowLevel2 {
         document: &PipelineDocument,
     ) -> Result<(), Vec<Problem>> {
         let mut refusals = Vec::new();
-        for builtin in NEW_STATE.into_iter().filter_map(|name| builtin::find(name).ok()) {
+        for builtin in NEW_STATE.into_iter().filter_map(builtin::find) {
             let sha256 = plugin_hash(builtin.component);
             for plugin in &spec.plugins {
                 let versions = document.versions.get(&plugin.name);

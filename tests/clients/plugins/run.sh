@@ -16,7 +16,7 @@ work=$(mktemp -d)
 export PIPELINE=compat-$run_id CHECKED=compat-$run_id-checked MASKED=compat-$run_id-masked
 export COUNTED=compat-$run_id-counted COUNTS_TOPIC=compat-$run_id-counts COUNTERS=compat-$run_id-counters
 trap '"$millstream" pipeline delete "$PIPELINE" --admin "$MILLSTREAM_ADMIN" > /dev/null 2>&1; rm -rf "$work"' EXIT
-# build.rs compiles plugins into the same directory, so cargo finds most of their dependencies there.
+# The build scripts compile plugins into the same directory, so cargo finds most of their dependencies there.
 guests=$target/guests
 (cd "$root" && cargo build --quiet --locked --profile guest --target wasm32-wasip2 --target-dir "$guests" \
   --package filter --package mask --package counter) || exit 1

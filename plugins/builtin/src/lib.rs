@@ -1,45 +1,44 @@
 //! Plugins that ship with the binary. A pipeline names one as `builtin:NAME`, without building or uploading it.
 //!
-//! `build.rs` compiles their components from `plugins/NAME`.
+//! The build script compiles their components from `plugins/NAME`. This crate depends on no other crate of the
+//! workspace, so that its build script starts early and runs while they compile.
 
-use std::collections::BTreeSet;
-
-use millstream_runtime::pipeline::{BUILTIN, unknown_builtin};
 use serde::{Serialize, Serializer};
 
-use crate::node::plugin_hash;
+/// The prefix of a built-in plugin's name in a pipeline.
+const PREFIX: &str = "builtin:";
 
 /// A plugin that ships with the binary.
 #[derive(Debug, Serialize)]
-pub(crate) struct Builtin {
+pub struct Builtin {
     /// The name that a pipeline writes after `builtin:`.
     #[serde(serialize_with = "with_prefix")]
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     /// The plugin's role in a pipeline: transform, source or sink.
-    pub(crate) role: &'static str,
-    pub(crate) description: &'static str,
+    pub role: &'static str,
+    pub description: &'static str,
     /// The keys of its `config`.
-    pub(crate) settings: &'static [Setting],
+    pub settings: &'static [Setting],
     #[serde(skip)]
-    pub(crate) component: &'static [u8],
+    pub component: &'static [u8],
 }
 
 /// A key of a plugin's `config`.
 #[derive(Debug, Serialize)]
-pub(crate) struct Setting {
-    pub(crate) name: &'static str,
-    pub(crate) description: &'static str,
+pub struct Setting {
+    pub name: &'static str,
+    pub description: &'static str,
 }
 
 impl Builtin {
     /// Returns the name as a pipeline writes it, with the prefix `builtin:`.
-    pub(crate) fn reference(&self) -> String {
-        format!("{BUILTIN}{}", self.name)
+    pub fn reference(&self) -> String {
+        format!("{PREFIX}{}", self.name)
     }
 }
 
 fn with_prefix<S: Serializer>(name: &str, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_str(&format_args!("{BUILTIN}{name}"))
+    serializer.collect_str(&format_args!("{PREFIX}{name}"))
 }
 
 const fn setting(name: &'static str, description: &'static str) -> Setting {
@@ -47,7 +46,7 @@ const fn setting(name: &'static str, description: &'static str) -> Setting {
 }
 
 /// All built-in plugins, sorted by name. This is a static, because each use of a constant may copy the components.
-pub(crate) static BUILTINS: [Builtin; 13] = [
+pub static BUILTINS: [Builtin; 13] = [
     Builtin {
         name: "access-log-errors",
         role: "transform",
@@ -262,54 +261,12 @@ pub(crate) static BUILTINS: [Builtin; 13] = [
     },
 ];
 
-pub(crate) fn names() -> Vec<&'static str> {
+/// Returns the names of all built-in plugins, without the prefix.
+pub fn names() -> Vec<&'static str> {
     BUILTINS.iter().map(|builtin| builtin.name).collect()
 }
 
-/// Returns the plugin with this name, or an error that suggests the nearest name or lists all names.
-pub(crate) fn find(name: &str) -> Result<&'static Builtin, String> {
-    BUILTINS.iter().find(|builtin| builtin.name == name).ok_or_else(|| {
-        let (message, remedy) = unknown_builtin(name, &names());
-        format!("{message}; {remedy}")
-    })
-}
-
-/// Returns the sha-256 of each component.
-pub(crate) fn hashes() -> BTreeSet<String> {
-    BUILTINS.iter().map(|builtin| plugin_hash(builtin.component)).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use millstream_runtime::engine::{EngineConfig, PluginForm};
-    use millstream_runtime::loader::PluginEngine;
-
-    use super::*;
-
-    #[test]
-    fn builtins_are_sorted_by_name_and_match_their_roles() {
-        assert!(names().is_sorted(), "{:?}", names());
-        let engine = PluginEngine::new(EngineConfig { instances_max: 4, ..EngineConfig::default() });
-        for Builtin { name, role, component, .. } in &BUILTINS {
-            let plugin = engine.load(component).unwrap();
-            assert_eq!(plugin.form() == PluginForm::Run, *role != "transform", "{name}");
-            let imports = |capability: &str| plugin.needs().iter().any(|need| need.interface() == capability);
-            assert_eq!(
-                (imports("positions"), imports("consumer")),
-                (*role == "source", *role == "sink"),
-                "{name}"
-            );
-        }
-    }
-
-    #[test]
-    fn an_unknown_name_is_an_error_that_suggests_names() {
-        assert_eq!(find("mask").unwrap().reference(), "builtin:mask");
-        assert_eq!(
-            find("masks").unwrap_err(),
-            "there is no built-in plugin \"masks\"; did you mean \"mask\"?"
-        );
-        let all = find("avro-to-parquet").unwrap_err();
-        assert!(names().iter().all(|name| all.contains(name)), "{all}");
-    }
+/// Returns the plugin with this name, which has no prefix.
+pub fn find(name: &str) -> Option<&'static Builtin> {
+    BUILTINS.iter().find(|builtin| builtin.name == name)
 }

@@ -1,7 +1,6 @@
-//! Compiles the plugins that `src/builtin.rs` lists, which the binary embeds. Also embeds the templates of new
-//! plugins.
+//! Compiles the plugins that `src/lib.rs` embeds.
 //!
-//! `GUEST_<NAME>` is the path of each plugin, for `env!` in the binary and in its tests:
+//! `GUEST_<NAME>` is the path of each plugin, for `env!`:
 //!
 //! ```text
 //! component: include_bytes!(env!("GUEST_ACCESS_LOG_PARSER")),
@@ -11,8 +10,6 @@
 
 #[path = "build/plugins.rs"]
 mod plugins;
-#[path = "build/templates.rs"]
-mod templates;
 
 use plugins::Plugins;
 
@@ -44,10 +41,8 @@ fn main() {
 }
 
 fn build() -> Result<(), String> {
-    let root = plugins::directory("CARGO_MANIFEST_DIR")?;
+    let root = plugins::workspace()?;
     let out = plugins::directory("OUT_DIR")?;
-    plugins::rerun_if_changed(&root, ["plugins"].into_iter().chain(templates::SOURCES));
-    templates::embed(&root, &out)?;
     for (name, path) in plugins::build(&root, &out, &BUILTIN)? {
         println!("cargo::rustc-env=GUEST_{name}={}", path.display());
     }

@@ -1,5 +1,5 @@
-//! Compiles plugins to WebAssembly for two build scripts: that of the binary, which embeds them, and that of
-//! `tests/plugins`.
+//! Compiles plugins to WebAssembly for two build scripts: that of `plugins/builtin`, which embeds them, and that
+//! of `tests/plugins`.
 //!
 //! A nested cargo compiles them in `target/guests`. Debug builds, release builds, tests and clippy share that
 //! directory. The plugins share the crates in it that are compiled for the host.
@@ -13,10 +13,11 @@ use std::process::{self, Command};
 
 const PROFILE: &str = "guest";
 
-/// The sources of every plugin that uses the SDK. `Cargo.lock` represents the crates from the registry.
-const SDK_SOURCES: [&str; 9] = [
+/// The sources that plugins share. `Cargo.lock` represents the crates from the registry.
+const SHARED_SOURCES: &[&str] = &[
     "Cargo.lock",
     "Cargo.toml",
+    "plugins/http-endpoint",
     "sdk/csv",
     "sdk/record/Cargo.toml",
     "sdk/record/src",
@@ -53,16 +54,21 @@ pub(crate) fn component_file(package: &str) -> String {
     format!("{}.wasm", package.replace('-', "_"))
 }
 
-/// Tells cargo to run the build script again when the SDK or one of `sources` changes. Paths are relative to `root`.
-pub(crate) fn rerun_if_changed(root: &Path, sources: impl IntoIterator<Item = &'static str>) {
-    for source in SDK_SOURCES.into_iter().chain(sources) {
+/// Tells cargo to run the build script again when one of `sources` changes. Paths are relative to `root`.
+pub(crate) fn rerun_if_changed(root: &Path, sources: impl IntoIterator<Item = impl AsRef<Path>>) {
+    for source in sources {
         println!("cargo::rerun-if-changed={}", root.join(source).display());
     }
 }
 
 /// Compiles the plugins and copies them to `out`. Returns the name of each plugin in upper case, like `CSV_LINES`,
 /// and the path of its copy.
+///
+/// Cargo watches the sources of the packages in `plugins/`. The caller names all others with [`rerun_if_changed`].
 pub(crate) fn build(root: &Path, out: &Path, plugins: &Plugins) -> Result<Vec<(String, PathBuf)>, String> {
+    rerun_if_changed(root, SHARED_SOURCES);
+    let folders = plugins.packages.iter().map(|package| Path::new("plugins").join(package));
+    rerun_if_changed(root, folders.filter(|folder| root.join(folder).is_dir()));
     ensure_target(plugins.target)?;
     let target_directory = target_directory(root, out).join("guests");
     compile(root, &target_directory, plugins)?;
@@ -76,6 +82,13 @@ pub(crate) fn build(root: &Path, out: &Path, plugins: &Plugins) -> Result<Vec<(S
         copies.push((package.replace('-', "_").to_uppercase(), copy));
     }
     Ok(copies)
+}
+
+/// Returns the root of the workspace.
+pub(crate) fn workspace() -> Result<PathBuf, String> {
+    let home = directory("CARGO_MANIFEST_DIR")?;
+    let root = home.ancestors().nth(2).ok_or("the workspace is not two levels above this crate")?;
+    Ok(root.to_owned())
 }
 
 /// Returns the path in a variable that cargo sets for build scripts.

@@ -4,14 +4,12 @@
 //! The generated `OUT_DIR/templates.rs` is a list of (folder, files), where each file is a (path, text). The folder
 //! of a template is its path two levels below `sdk/templates`, such as `rust/any` or `roles/sink`.
 
+use std::env;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use toml::{Table, Value};
-
-/// Paths that [`embed`] reads, in addition to the sources of the SDK.
-pub(crate) const SOURCES: [&str; 3] = ["LICENSE", "rust-toolchain.toml", "sdk/templates"];
 
 /// The crates of the SDK, each with its folder in a new project.
 const CRATES: [(&str, &str); 3] =
@@ -26,9 +24,26 @@ const STATE: &str = "sdk/wit/0.3";
 /// Files of a new project: the path of each in the project, and the file that has its text.
 type Files = Vec<(String, PathBuf)>;
 
-pub(crate) fn embed(root: &Path, out: &Path) -> Result<(), String> {
+fn main() {
+    // Cargo fails and shows this line alone. If the script itself failed, cargo would show all its output.
+    if let Err(message) = build() {
+        println!("cargo::error={message}");
+    }
+}
+
+fn build() -> Result<(), String> {
+    let directory = |variable| {
+        env::var_os(variable).map(PathBuf::from).ok_or(format!("{variable} is not set: build with cargo"))
+    };
+    let home = directory("CARGO_MANIFEST_DIR")?;
+    let root = home.ancestors().nth(2).ok_or("the workspace is not two levels above this crate")?;
+    embed(root, &directory("OUT_DIR")?)
+}
+
+fn embed(root: &Path, out: &Path) -> Result<(), String> {
     let mut folders: Vec<(String, Files)> = Vec::new();
-    for group in entries(&root.join("sdk/templates"))? {
+    let groups = entries(&root.join("sdk/templates"))?;
+    for group in groups.into_iter().filter(|path| path.is_dir() && name(path) != "src") {
         for folder in entries(&group)? {
             let mut files = Files::new();
             collect(&folder, "", &mut files)?;
@@ -134,7 +149,13 @@ fn merged(dependency: Value, of_crate: &Value) -> Result<Value, String> {
     Ok(Value::Table(merged))
 }
 
+/// Tells cargo to run this script again when `path` changes. Rustc itself watches the files that it includes.
+fn watch(path: &Path) {
+    println!("cargo::rerun-if-changed={}", path.display());
+}
+
 fn read_toml(path: &Path) -> Result<Table, String> {
+    watch(path);
     let text = fs::read_to_string(path).map_err(|error| format!("can't read {}: {error}", path.display()))?;
     text.parse().map_err(|error| format!("{}: {error}", path.display()))
 }
@@ -155,6 +176,7 @@ fn collect(path: &Path, folder: &str, files: &mut Files) -> Result<(), String> {
 
 /// Returns the paths in a directory, sorted by name.
 fn entries(path: &Path) -> Result<Vec<PathBuf>, String> {
+    watch(path);
     let unreadable = |error| format!("can't read {}: {error}", path.display());
     let entries = fs::read_dir(path).map_err(unreadable)?;
     let mut paths =
