@@ -27,7 +27,6 @@ mod kafka_request;
 mod limits;
 mod log_lines;
 mod login;
-mod node_args;
 mod output;
 mod password;
 mod pipeline;
@@ -72,9 +71,9 @@ pub(crate) struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run a node, until SIGTERM or Ctrl-C
-    Up(node_args::UpArgs),
+    Up(up::UpArgs),
     /// Try it out: start a node with a pipeline that reads a web server's access log
-    Demo(node_args::DemoArgs),
+    Demo(demo::DemoArgs),
     /// Operate a cluster: show its state, move replicas, elect leaders, remove brokers
     #[command(subcommand)]
     Cluster(cluster_command::ClusterCommand),
@@ -95,11 +94,11 @@ enum Command {
     #[command(subcommand)]
     Bench(bench::BenchCommand),
     /// Check a pipeline file against the topics of a node
-    Validate(node_args::ValidateArgs),
+    Validate(pipeline::ValidateArgs),
     /// Apply a pipeline file: the node runs the pipeline as the file describes it
-    Apply(node_args::ApplyArgs),
+    Apply(pipeline::ApplyArgs),
     /// Show the status of a node and of the stages of its pipelines
-    Status(node_args::StatusArgs),
+    Status(admin_client::StatusArgs),
     /// Watch pipelines, stages and plugins: rates, errors, lag, CPU time and memory
     Top(top::TopArgs),
     /// Show live records of a stage, an ingest or a view: its input, its output, and what happened to each record
@@ -109,10 +108,10 @@ enum Command {
     State(state::StateCommand),
     /// List, pause, resume, reset, flush and delete pipelines
     #[command(subcommand)]
-    Pipeline(node_args::PipelineCommand),
+    Pipeline(pipeline::PipelineCommand),
     /// Create, build, test and deploy plugins
     #[command(subcommand)]
-    Plugin(node_args::PluginCommand),
+    Plugin(plugin::PluginCommand),
     /// List, show and replay dead letters: records that a stage could not process
     #[command(subcommand)]
     Dlq(dlq::DlqCommand),
@@ -131,7 +130,7 @@ enum Command {
     Limits(limits::LimitsCommand),
     /// Inspect and verify the log dirs of a stopped node
     #[command(subcommand)]
-    Storage(node_args::StorageCommand),
+    Storage(storage::StorageCommand),
     /// Print the completion script for a shell
     Completions(completions::CompletionsArgs),
     /// Compile a plugin from standard input to standard output. Nodes run this command in a process of its own
@@ -145,7 +144,7 @@ impl Command {
     fn default_log_filter(&self) -> &'static str {
         match self {
             // The test reports a plugin that fails, and a case may even expect it.
-            Self::Plugin(node_args::PluginCommand::Test(_)) => "off",
+            Self::Plugin(plugin::PluginCommand::Test(_)) => "off",
             Self::Cluster(_)
             | Self::Topic(_)
             | Self::Produce(_)

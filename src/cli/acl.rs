@@ -5,9 +5,8 @@ mod options;
 use clap::{Args, Subcommand};
 
 use self::options::{EntryArgs, ResourceArgs};
-use super::admin_client::AdminClient;
+use super::admin_client::{AdminClient, AdminConnection};
 use super::failure::Failure;
-use super::node_args::AdminConnection;
 use super::output::{Output, Table, remark, safe};
 use crate::admin::acls::{AclEntry, AclOutcomes};
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use clap::Args;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use ureq::http::StatusCode;
@@ -16,7 +17,6 @@ use zeroize::Zeroizing;
 use super::connection::first_reachable;
 use super::credentials::{NodeAccess, PROBES, authority_of_environment, header, url_of};
 use super::failure::Failure;
-use super::node_args::AdminConnection;
 use super::{output, progress};
 use crate::https;
 use crate::signature::{SIGNATURE_HEADER, read_beside, signature_path};
@@ -30,6 +30,24 @@ const COMPILING_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 const READY_TIME_MAX: Duration = Duration::from_secs(2);
 /// Largest answer that is read. The status of ten thousand stages is smaller.
 const ANSWER_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
+pub(crate) const DEFAULT_ADMIN: &str = "127.0.0.1:9644";
+
+/// The running node that a command sends its requests to.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct AdminConnection {
+    /// Address of the node's admin interface, with https:// before it if the node is secured. Separate the addresses of
+    /// several brokers of a cluster with commas: the first broker that is ready is used
+    #[arg(long, value_name = "HOST:PORT", default_value = DEFAULT_ADMIN, env = "MILLSTREAM_ADMIN")]
+    pub(crate) admin: String,
+}
+
+/// The arguments of a command that takes only the address of the node.
+#[derive(Debug, Args)]
+pub(crate) struct StatusArgs {
+    #[command(flatten)]
+    pub(crate) connection: AdminConnection,
+}
 
 pub(super) struct AdminClient {
     agent: ureq::Agent,

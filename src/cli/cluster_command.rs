@@ -12,10 +12,9 @@ use clap::{Args, Subcommand};
 
 use self::partitions::PartitionsOf;
 pub(super) use self::status::print_problems;
-use super::admin_client::AdminClient;
+use super::admin_client::{AdminClient, AdminConnection, StatusArgs};
 use super::clock::Stopwatch;
 use super::failure::Failure;
-use super::node_args::{AdminConnection, StatusArgs};
 use super::output::{Output, remark};
 use crate::admin::cluster::{ChooseRequest, Controllers, ElectRequest, Invitation, Outcomes, Partitions};
 use millstream_broker::ids::BrokerId;

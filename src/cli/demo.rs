@@ -9,15 +9,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use clap::Args;
 use millstream_broker::config::BrokerConfig;
 use millstream_runtime::stage::{StageState, StageStatus};
 
 use self::feed::{ErrorRecord, Follower, HourRecord, MinuteRecord, Sent, send_lines};
 use self::report::Report;
+use super::admin_client::DEFAULT_ADMIN;
 use super::clock::Stopwatch;
 use super::failure::Failure;
 use super::interrupt::Interrupt;
-use super::node_args::DemoArgs;
 use super::output::Output;
 use super::up::{chain, runtime};
 use crate::node::{ApplyRequest, Node, SECURITY_DIR};
@@ -42,6 +43,34 @@ const MINUTES_STORE: &str = "access-log/per-minute/totals";
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 /// The demo fails if the counters do not change for this long.
 const STALL_MAX: Duration = Duration::from_secs(30);
+
+/// `millstream demo`.
+#[derive(Debug, Args)]
+pub(crate) struct DemoArgs {
+    /// A web server's access log to read instead of the sample
+    #[arg(long, value_name = "FILE")]
+    pub(crate) input: Option<PathBuf>,
+
+    /// Keep the node running after the demo, until Ctrl-C
+    #[arg(long)]
+    pub(crate) keep_running: bool,
+
+    /// Keep the data in this directory [default: a temporary directory, which is deleted]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) data_dir: Option<PathBuf>,
+
+    /// Address for Kafka clients; port 0 takes a free port
+    #[arg(long, default_value = "127.0.0.1:9092", value_name = "HOST:PORT")]
+    pub(crate) listen: String,
+
+    /// Address of the admin interface (HTTP); port 0 takes a free port
+    #[arg(long, default_value = DEFAULT_ADMIN, value_name = "HOST:PORT")]
+    pub(crate) admin: String,
+
+    /// Let other machines use these addresses: everyone on the network can do everything
+    #[arg(long)]
+    pub(crate) insecure: bool,
+}
 
 pub(super) fn run(args: &DemoArgs, output: &mut Output) -> Result<(), Failure> {
     let interrupt = Interrupt::watch().map_err(Failure::Signals)?;

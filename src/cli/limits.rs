@@ -6,9 +6,8 @@ use clap::{ArgGroup, Args, Subcommand};
 use millstream_runtime::limits::PrefixLimits;
 use serde_json::json;
 
-use super::admin_client::{AdminClient, path_segment};
+use super::admin_client::{AdminClient, AdminConnection, StatusArgs, path_segment};
 use super::failure::Failure;
-use super::node_args::{AdminConnection, StatusArgs};
 use super::output::{Output, Table};
 
 const PATH: &str = "/v1/limits";

@@ -6,10 +6,9 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::json;
 
-use super::admin_client::AdminClient;
+use super::admin_client::{AdminClient, AdminConnection};
 use super::credentials::{Credential, StoredCredentials, authority_of_environment, read_authority};
 use super::failure::Failure;
-use super::node_args::AdminConnection;
 use super::output::Output;
 use super::password::PasswordArgs;
 use crate::admin::login::{LoginRequest, NewLogin};

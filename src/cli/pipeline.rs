@@ -5,8 +5,10 @@ mod pauses;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Args, Subcommand};
 use millstream_runtime::engine::LoadError;
 use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::pipeline::{
@@ -14,13 +16,63 @@ use millstream_runtime::pipeline::{
 };
 use serde_json::{Value, json};
 
-use super::admin_client::{AdminClient, path_segment, problem_text, refuse_errors, report_problems};
+use super::admin_client::{
+    AdminClient, AdminConnection, StatusArgs, path_segment, problem_text, refuse_errors, report_problems,
+};
 use super::failure::Failure;
-use super::node_args::{ApplyArgs, PipelineCommand, StatusArgs, ValidateArgs};
 use super::output::{self, Output, Table};
 use super::state::size_in_status;
 use super::text_input::read_text;
 use crate::node::{ApplyRequest, plugin_hash};
+
+pub(super) use self::pauses::StageName;
+
+/// `millstream validate`.
+#[derive(Debug, Args)]
+pub(crate) struct ValidateArgs {
+    #[command(flatten)]
+    pub(crate) connection: AdminConnection,
+
+    /// A pipeline file
+    pub(crate) file: PathBuf,
+}
+
+/// `millstream apply`.
+#[derive(Debug, Args)]
+pub(crate) struct ApplyArgs {
+    #[command(flatten)]
+    pub(crate) connection: AdminConnection,
+
+    /// A pipeline file
+    pub(crate) file: PathBuf,
+}
+
+/// `millstream pipeline`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum PipelineCommand {
+    /// List the applied pipelines
+    List(StatusArgs),
+    /// Pause a stage, a source or a sink, or a whole pipeline, until it is resumed
+    Pause(pauses::PipelinePauseArgs),
+    /// Resume a paused stage, source or sink, or a whole pipeline, at the committed offsets
+    Resume(pauses::PipelinePauseArgs),
+    /// Move the committed offsets of a paused stage or sink, or delete the stored position of a paused source
+    Reset(pauses::PipelineResetArgs),
+    /// Wait until no stage of a pipeline lags, then close its open windows and end the waits of its joins
+    Flush(flush::PipelineFlushArgs),
+    /// Delete a pipeline and stop its stages. Its topics and its committed offsets stay
+    Delete(PipelineDeleteArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct PipelineDeleteArgs {
+    #[command(flatten)]
+    pub(crate) connection: AdminConnection,
+
+    /// The pipeline's name
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) name: String,
+}
 
 pub(super) fn apply(args: &ApplyArgs, output: &mut Output) -> Result<(), Failure> {
     let client = AdminClient::new(&args.connection);

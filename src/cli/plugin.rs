@@ -14,14 +14,50 @@ mod templates;
 mod test;
 mod versions;
 
+use clap::Subcommand;
+
 use super::failure::Failure;
-use super::node_args::PluginCommand;
 use super::output::Output;
 
-pub(crate) use self::approve::{PluginApproveArgs, PluginRejectArgs};
-pub(crate) use self::keys::{PluginKeygenArgs, PluginSignArgs};
-pub(crate) use self::limits::PluginLimitsArgs;
-pub(crate) use self::templates::{Language, NewName, Role};
+/// `millstream plugin`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum PluginCommand {
+    /// Create a plugin project from a template
+    New(new::PluginNewArgs),
+    /// Build the plugin of a project
+    Build(build::PluginBuildArgs),
+    /// Show a plugin's role, and which capabilities it needs
+    Inspect(inspect::PluginInspectArgs),
+    /// Run test cases against a plugin, without a node: input records and expected output records
+    Test(test::PluginTestArgs),
+    /// List the plugins of all pipelines with their active versions, or the plugins that ship with this binary
+    List(versions::PluginListArgs),
+    /// List the deployed versions of a plugin
+    Versions(versions::PluginVersionsArgs),
+    /// Show the logs of plugins
+    Logs(logs::PluginLogsArgs),
+    /// Deploy another version of a plugin. It replaces the running one between two batches, and is rolled back if it
+    /// crashes. A version that needs more than the plugin is granted waits for approval (exit code 3). Without
+    /// arguments, in the directory of a project: apply the project's pipeline
+    Deploy(versions::PluginDeployArgs),
+    /// Promote a canary: run the version that is tried on some partitions on all partitions
+    Promote(versions::PluginVersionsArgs),
+    /// Roll back to the previous version, or end a canary
+    Rollback(versions::PluginRollbackArgs),
+    /// Approve the waiting version of a plugin: grant what it needs, and run it
+    // `--version` is the version of the plugin here.
+    #[command(disable_version_flag = true)]
+    Approve(approve::PluginApproveArgs),
+    /// Reject the waiting version of a plugin
+    #[command(disable_version_flag = true)]
+    Reject(approve::PluginRejectArgs),
+    /// Show the limits of a plugin, or change them while it runs
+    Limits(limits::PluginLimitsArgs),
+    /// Create a key to sign plugins with
+    Keygen(keys::PluginKeygenArgs),
+    /// Sign a plugin, for nodes that require signatures. Commands that upload the plugin send the signature with it
+    Sign(keys::PluginSignArgs),
+}
 
 pub(super) fn run(command: PluginCommand, output: &mut Output) -> Result<(), Failure> {
     match command {

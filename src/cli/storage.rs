@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use clap::{Args, Subcommand};
 use millstream_broker::clock::SystemClock;
 use millstream_broker::log::SegmentKind;
 use millstream_broker::log::disk::{Disk, FileDisk};
@@ -11,9 +12,23 @@ use millstream_broker::log::inspect::{inspect, verify};
 use serde_json::json;
 
 use super::failure::Failure;
-use super::node_args::StorageCommand;
 use super::output::{Output, Table, human_bytes};
 use super::up::chain;
+
+/// `millstream storage`: reads the log dirs of a stopped node.
+#[derive(Debug, Subcommand)]
+pub(crate) enum StorageCommand {
+    /// Print the segments of the log dirs, and the partitions in each
+    Dump(StorageArgs),
+    /// Check all data in the log dirs; exit code 1 if something is damaged
+    Verify(StorageArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct StorageArgs {
+    /// The node's data directory, or one of its log dirs
+    pub(crate) dir: PathBuf,
+}
 
 pub(super) fn run(command: StorageCommand, output: &mut Output) -> Result<(), Failure> {
     match command {

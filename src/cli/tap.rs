@@ -7,11 +7,10 @@ use clap::{Args, ValueEnum};
 use millstream_runtime::printable::printable;
 use serde_json::Value;
 
-use super::admin_client::{AdminClient, path_segment};
+use super::admin_client::{AdminClient, AdminConnection, path_segment};
 use super::failure::Failure;
 use super::following::{SilentBrokers, retry_until_answered};
 use super::interrupt::Interrupt;
-use super::node_args::AdminConnection;
 use super::output::{Output, remark};
 
 /// Longest part of a key, a value or a reason in the text output. JSON has more.

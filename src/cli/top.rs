@@ -16,11 +16,10 @@ use self::frame::{Frame, Style};
 use self::rows::Rows;
 use self::screen::Screen;
 use self::status::Status;
-use super::admin_client::AdminClient;
+use super::admin_client::{AdminClient, AdminConnection};
 use super::clock::Stopwatch;
 use super::failure::Failure;
 use super::interrupt::Interrupt;
-use super::node_args::AdminConnection;
 use super::output::Output;
 
 /// How long a node may take to answer. After that, the screen says that it does not answer.

@@ -6,8 +6,10 @@ mod secure;
 mod tolerated;
 
 use std::io;
+use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::Args;
 use millstream_broker::config::BrokerConfig;
 use millstream_broker::run::StartError;
 use serde::Serialize;
@@ -16,7 +18,6 @@ use tokio::sync::oneshot;
 
 use self::secure::{FirstLogin, LoginDocument, Security};
 use super::failure::Failure;
-use super::node_args::UpArgs;
 use super::output::Output;
 use crate::node::{Node, NodeError};
 
@@ -26,6 +27,61 @@ const WORKER_THREADS_MAX: usize = 8;
 const BLOCKING_THREADS_MAX: usize = 32;
 /// If a node is told to stop while it starts, it may first finish starting for this long, so that it can stop cleanly.
 const START_GRACE: Duration = Duration::from_secs(5);
+
+/// `millstream up`. The flags have no defaults here, because a configuration file takes precedence over the defaults.
+#[derive(Debug, Args)]
+pub(crate) struct UpArgs {
+    /// Directory for records and metadata [default: ./millstream-data]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) data_dir: Option<PathBuf>,
+
+    /// Address for Kafka clients [default: 127.0.0.1:9092]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) listen: Option<String>,
+
+    /// Address of the admin interface (HTTP) [default: 127.0.0.1:9644]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) admin: Option<String>,
+
+    /// Address for other brokers [default: the host of --listen, and its port + 100]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) inter_broker: Option<String>,
+
+    /// Number of this broker in its cluster [default: 1]
+    #[arg(long, value_name = "N")]
+    pub(crate) node_id: Option<u32>,
+
+    /// Run a cluster of N brokers on this machine. Broker n uses the directory broker-n, and its ports are n - 1 higher
+    /// than the given ones
+    #[arg(long, value_name = "N", conflicts_with_all = ["node_id", "join"], value_parser = clap::value_parser!(u16).range(1..=100))]
+    pub(crate) brokers: Option<u16>,
+
+    /// Stop when standard input ends, too
+    #[arg(long, hide = true)]
+    pub(crate) while_stdin_is_open: bool,
+
+    /// Join the cluster of the broker with this --inter-broker address; may be repeated. Its --listen address works,
+    /// too, if that port is 100 lower. With --secure, this is the token that `millstream cluster invite` prints
+    #[arg(long, value_name = "HOST:PORT|TOKEN")]
+    pub(crate) join: Vec<String>,
+
+    /// Secure the node: the first start creates certificates, a user with a password, and files for clients. Later
+    /// starts need no flag
+    #[arg(long)]
+    pub(crate) secure: bool,
+
+    /// Write the password of the first user to this new file, and don't show it
+    #[arg(long, value_name = "FILE")]
+    pub(crate) password_file: Option<PathBuf>,
+
+    /// Let other machines use listeners without authentication: everyone on the network can do everything
+    #[arg(long, conflicts_with = "secure")]
+    pub(crate) insecure: bool,
+
+    /// Configuration file; flags take precedence over it
+    #[arg(long, value_name = "FILE")]
+    pub(crate) config: Option<PathBuf>,
+}
 
 /// The line of JSON that says that a node serves.
 #[derive(Serialize)]

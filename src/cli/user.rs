@@ -4,9 +4,8 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::admin_client::{AdminClient, path_segment};
+use super::admin_client::{AdminClient, AdminConnection, StatusArgs, path_segment};
 use super::failure::Failure;
-use super::node_args::{AdminConnection, StatusArgs};
 use super::output::{Output, Table};
 use super::password::PasswordArgs;
 use crate::admin::login::ListedToken;

@@ -10,9 +10,8 @@ use self::arrivals::watch;
 use super::complete;
 use super::partitions::PartitionsOf;
 use crate::admin::cluster::{Goal, Move, Outcomes, Plan, StartRequest};
-use crate::cli::admin_client::AdminClient;
+use crate::cli::admin_client::{AdminClient, AdminConnection};
 use crate::cli::failure::Failure;
-use crate::cli::node_args::AdminConnection;
 use crate::cli::output::{Output, Table, remark};
 
 /// Most moves that are started with one request.

@@ -5,9 +5,8 @@ use millstream_broker::metadata::ClusterLevel;
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use crate::cli::admin_client::AdminClient;
+use crate::cli::admin_client::{AdminClient, AdminConnection};
 use crate::cli::failure::Failure;
-use crate::cli::node_args::AdminConnection;
 use crate::cli::output::{Output, Table};
 
 /// Most partitions that the text output lists for each problem.

@@ -9,12 +9,11 @@ use serde_json::Value;
 
 use super::letter::{Error, Letter};
 use super::reader::{self, Next};
-use crate::cli::admin_client::AdminClient;
+use crate::cli::admin_client::{AdminClient, AdminConnection};
 use crate::cli::cluster::Cluster;
 use crate::cli::connection::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::interrupt::Interrupt;
-use crate::cli::node_args::AdminConnection;
 use crate::cli::output::{Output, Table, remark};
 use crate::cli::timestamp;
 

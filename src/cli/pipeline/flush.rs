@@ -2,15 +2,24 @@
 
 use std::time::Duration;
 
+use clap::Args;
 use serde_json::{Value, json};
 
-use crate::cli::admin_client::{AdminClient, path_segment, problem_text};
+use crate::cli::admin_client::{AdminClient, AdminConnection, path_segment, problem_text};
 use crate::cli::failure::Failure;
-use crate::cli::node_args::PipelineFlushArgs;
 use crate::cli::output::{self, Output};
 
 /// The node gives up before this time.
 const TIMEOUT: Duration = Duration::from_secs(10 * 60);
+
+#[derive(Debug, Args)]
+pub(crate) struct PipelineFlushArgs {
+    #[command(flatten)]
+    pub(crate) connection: AdminConnection,
+
+    /// The pipeline
+    pub(crate) name: String,
+}
 
 pub(super) fn run(args: &PipelineFlushArgs, output: &mut Output) -> Result<(), Failure> {
     let (client, name) = (AdminClient::with_timeout(&args.connection, TIMEOUT), &args.name);

@@ -1,12 +1,68 @@
 //! `millstream pipeline pause|resume|reset`.
 
+use clap::Args;
 use serde_json::{Value, json};
 
-use crate::cli::admin_client::{AdminClient, path_segment, problem_text};
+use crate::cli::admin_client::{AdminClient, AdminConnection, path_segment, problem_text};
 use crate::cli::failure::Failure;
-use crate::cli::node_args::{PipelinePauseArgs, PipelineResetArgs, StageName};
 use crate::cli::output::{self, Output, Table};
 use crate::node::ResetRequest;
+use crate::position::Position;
+
+/// The name of a pipeline, or of one of its stages, sources or sinks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct StageName {
+    pub(crate) pipeline: String,
+    pub(crate) stage: Option<String>,
+}
+
+impl std::str::FromStr for StageName {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (pipeline, stage) = match text.split_once('/') {
+            Some((pipeline, stage)) => (pipeline, Some(stage)),
+            None => (text, None),
+        };
+        if pipeline.is_empty() || stage.is_some_and(|stage| stage.is_empty() || stage.contains('/')) {
+            return Err("write PIPELINE or PIPELINE/STAGE, as `millstream top` shows them");
+        }
+        Ok(Self { pipeline: pipeline.to_owned(), stage: stage.map(str::to_owned) })
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct PipelinePauseArgs {
+    #[command(flatten)]
+    pub(crate) connection: AdminConnection,
+
+    /// The pipeline, or one of its stages, sources or sinks
+    #[arg(value_name = "NAME[/STAGE]")]
+    pub(crate) name: StageName,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct PipelineResetArgs {
+    #[command(flatten)]
+    pub(crate) connection: AdminConnection,
+
+    /// The stage, source or sink, or the pipeline to reset all of them
+    #[arg(value_name = "NAME[/STAGE]")]
+    pub(crate) name: StageName,
+
+    /// The new position: beginning, end, an offset, or @TIME (like 2026-01-31T12:00, or seconds or milliseconds since
+    /// 1970). A source can only go back to the beginning
+    #[arg(long, value_name = "POSITION")]
+    pub(crate) to: Position,
+
+    /// Reset the offsets of this input topic only; may be repeated
+    #[arg(long = "topic", short, value_name = "TOPIC")]
+    pub(crate) topics: Vec<String>,
+
+    /// Reset the offsets of this partition only; may be repeated
+    #[arg(long = "partition", short, value_name = "N")]
+    pub(crate) partitions: Vec<i32>,
+}
 
 pub(super) fn pause(args: &PipelinePauseArgs, output: &mut Output) -> Result<(), Failure> {
     let outcome = change(args, "pause")?;

@@ -3,10 +3,9 @@
 use clap::Args;
 use millstream_runtime::grants::{Grants, HostGrant};
 
-use super::versions::{path_of, report};
-use crate::cli::admin_client::AdminClient;
+use super::versions::{PluginName, path_of, report};
+use crate::cli::admin_client::{AdminClient, AdminConnection};
 use crate::cli::failure::Failure;
-use crate::cli::node_args::{AdminConnection, PluginName};
 use crate::cli::output::Output;
 use crate::node::{ApproveRequest, RejectRequest};
 

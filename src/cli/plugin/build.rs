@@ -6,6 +6,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use clap::Args;
 use millstream_runtime::limits::COMPONENT_BYTES_MAX;
 use wasi_preview1_component_adapter_provider::{
     WASI_SNAPSHOT_PREVIEW1_ADAPTER_NAME, WASI_SNAPSHOT_PREVIEW1_REACTOR_ADAPTER,
@@ -16,8 +17,16 @@ use wit_parser::Resolve;
 use super::inspect::Findings;
 use super::project::Project;
 use crate::cli::failure::Failure;
-use crate::cli::node_args::PluginBuildArgs;
 use crate::cli::output::{self, Output};
+
+#[derive(Debug, Args)]
+pub(crate) struct PluginBuildArgs {
+    /// The directory of the project [default: this one]
+    pub(crate) dir: Option<PathBuf>,
+    /// Optimise fully, for production. The build takes longer
+    #[arg(long)]
+    pub(crate) release: bool,
+}
 
 pub(super) fn run(args: &PluginBuildArgs, output: &mut Output) -> Result<(), Failure> {
     let mut project = match &args.dir {

@@ -3,16 +3,31 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use clap::Args;
 use millstream_builtin::{Builtin, Setting};
 use millstream_runtime::engine::{Contract, PluginForm};
 use millstream_runtime::grants::Capability;
 use serde::Serialize;
 
 use super::{builtin, compile};
+use crate::cli::admin_client::AdminConnection;
 use crate::cli::failure::Failure;
-use crate::cli::node_args::PluginInspectArgs;
 use crate::cli::output::{Output, human_bytes};
 use crate::signature::{Signature, SignatureError, TrustedKeys, read_beside, signature_path};
+
+#[derive(Debug, Args)]
+pub(crate) struct PluginInspectArgs {
+    /// Accepted as by the other commands, but not used: the file is inspected without a node.
+    #[command(flatten)]
+    pub(crate) connection: AdminConnection,
+
+    /// A WebAssembly component, or builtin:NAME. If the file FILE.sig exists, it is read as the signature
+    pub(crate) file: PathBuf,
+
+    /// Check the signature against this list of trusted keys, which has the format of plugin.signature.keys
+    #[arg(long, value_name = "KEYS")]
+    pub(crate) keys: Option<PathBuf>,
+}
 
 /// The properties of a plugin, as a node determines them.
 #[derive(Debug, Serialize)]

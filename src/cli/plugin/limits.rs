@@ -4,10 +4,9 @@ use clap::Args;
 use millstream_runtime::limits::PluginLimits;
 use serde_json::Value;
 
-use super::versions::{find, path_of, report};
-use crate::cli::admin_client::AdminClient;
+use super::versions::{PluginName, find, path_of, report};
+use crate::cli::admin_client::{AdminClient, AdminConnection};
 use crate::cli::failure::Failure;
-use crate::cli::node_args::{AdminConnection, PluginName};
 use crate::cli::output::{Output, Table};
 use crate::node::DeployRequest;
 

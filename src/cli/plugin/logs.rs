@@ -1,18 +1,60 @@
 //! `millstream plugin logs`: prints the log lines of plugins.
 
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::cli::admin_client::{AdminClient, path_segment};
+use crate::cli::admin_client::{AdminClient, AdminConnection, path_segment};
 use crate::cli::failure::Failure;
 use crate::cli::following::{SilentBrokers, retry_until_answered};
 use crate::cli::interrupt::Interrupt;
-use crate::cli::node_args::{LogsOf, PluginLogsArgs};
 use crate::cli::output::{Output, remark};
 use crate::cli::timestamp;
 
 /// How long a request waits for a new line. Ctrl-C is checked between two requests.
 const WAIT_MS: u64 = 1000;
+
+/// The plugins whose log lines are shown: those of a pipeline, of a stage, or a single one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct LogsOf {
+    pub(crate) pipeline: String,
+    pub(crate) stage: Option<String>,
+    pub(crate) plugin: Option<String>,
+}
+
+impl std::str::FromStr for LogsOf {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let names: Vec<&str> = text.split('/').collect();
+        if names.len() > 3 || names.iter().any(|name| name.is_empty()) {
+            return Err(
+                "write PIPELINE, PIPELINE/STAGE or PIPELINE/STAGE/PLUGIN, as `millstream top` shows them",
+            );
+        }
+        let name = |at: usize| names.get(at).map(|name| (*name).to_owned());
+        Ok(Self { pipeline: name(0).unwrap_or_default(), stage: name(1), plugin: name(2) })
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct PluginLogsArgs {
+    #[command(flatten)]
+    pub(crate) connection: AdminConnection,
+
+    /// Show the logs of this pipeline; of one of its stages, ingests or views; or of a single plugin there
+    #[arg(value_name = "PIPELINE[/STAGE[/PLUGIN]]")]
+    pub(crate) of: LogsOf,
+
+    /// How many of the latest lines to show
+    #[arg(short = 'n', long = "lines", value_name = "N", default_value = "100",
+          value_parser = clap::value_parser!(u32).range(0..=1000))]
+    pub(crate) lines: u32,
+
+    /// Keep showing new lines, until Ctrl-C
+    #[arg(long, short)]
+    pub(crate) follow: bool,
+}
 
 #[derive(Debug, Deserialize)]
 struct Answer {

@@ -4,12 +4,26 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
+use clap::Args;
 use serde_json::json;
 
-use super::templates;
+use super::templates::{self, Language, NewName, Role};
 use crate::cli::failure::Failure;
-use crate::cli::node_args::PluginNewArgs;
 use crate::cli::output::Output;
+
+#[derive(Debug, Args)]
+pub(crate) struct PluginNewArgs {
+    /// The name of the plugin and of its directory, like my-filter
+    pub(crate) name: NewName,
+
+    /// The language of the plugin
+    #[arg(long, value_enum)]
+    pub(crate) lang: Language,
+
+    /// The plugin's role
+    #[arg(long, value_enum, default_value_t = Role::Transform)]
+    pub(crate) role: Role,
+}
 
 pub(super) fn run(args: &PluginNewArgs, output: &mut Output) -> Result<(), Failure> {
     let PluginNewArgs { name, lang, role } = args;

@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use clap::Args;
 use millstream_runtime::engine::PluginForm;
 use millstream_runtime::pipeline::{yaml_error, yaml_options};
 use serde::Serialize;
@@ -26,12 +27,19 @@ use self::transforms::TransformCase;
 use super::project::Project;
 use super::{builtin, compile};
 use crate::cli::failure::Failure;
-use crate::cli::node_args::PluginTestArgs;
 use crate::cli::output::{Output, human_bytes};
 use crate::cli::text_input::read_text;
 
 /// Directory of the case files, if the arguments name none.
 const CASES_DIR: &str = "cases";
+
+#[derive(Debug, Args)]
+pub(crate) struct PluginTestArgs {
+    /// A WebAssembly component or builtin:NAME [default: the component of the project in this directory], and files of
+    /// test cases in YAML or JSON [default: those in the directory `cases`]
+    #[arg(value_name = "FILE")]
+    pub(crate) files: Vec<PathBuf>,
+}
 
 /// The result of a case.
 struct CaseResult {

@@ -1,23 +1,129 @@
 //! `millstream plugin list|versions|deploy|promote|rollback`: manage versions through a node's admin interface.
 
+use std::path::PathBuf;
+
+use clap::Args;
+use millstream_runtime::pipeline::{yaml_error, yaml_options};
 use serde_json::{Value, json};
 
 use super::builtin;
 use super::project::Project;
 use crate::admin::{ListedPlugin, ListedPlugins};
-use crate::cli::admin_client::{AdminClient, path_segment, problem_text};
+use crate::cli::admin_client::{AdminClient, AdminConnection, path_segment, problem_text};
 use crate::cli::failure::Failure;
-use crate::cli::node_args::{
-    AdminConnection, ApplyArgs, PluginDeployArgs, PluginListArgs, PluginName, PluginRollbackArgs,
-    PluginVersionsArgs,
-};
 use crate::cli::output::{self, Output, Table};
 use crate::cli::pipeline;
+use crate::cli::pipeline::ApplyArgs;
+use crate::cli::text_input::read_text;
 use crate::cli::timestamp;
 use crate::node::{DeployRequest, RollbackRequest, Version, plugin_hash};
 
 /// Number of characters of a hash in the text output.
 const HASH_SHOWN: usize = 12;
+
+/// A plugin of an applied pipeline.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct PluginName {
+    pub(crate) pipeline: String,
+    pub(crate) plugin: String,
+}
+
+impl std::str::FromStr for PluginName {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text.split_once('/') {
+            Some((pipeline, plugin)) if !pipeline.is_empty() && !plugin.is_empty() => {
+                Ok(Self { pipeline: pipeline.to_owned(), plugin: plugin.to_owned() })
+            }
+            _ => Err("write PIPELINE/PLUGIN, as `millstream plugin list` shows it"),
+        }
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct PluginListArgs {
+    #[command(flatten)]
+    pub(crate) connection: AdminConnection,
+
+    /// List the plugins that ship with this binary, which pipelines name as builtin:NAME. This needs no running node
+    #[arg(long)]
+    pub(crate) builtin: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct PluginVersionsArgs {
+    #[command(flatten)]
+    pub(crate) connection: AdminConnection,
+
+    /// The plugin
+    #[arg(value_name = "PIPELINE/PLUGIN")]
+    pub(crate) name: PluginName,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct PluginDeployArgs {
+    #[command(flatten)]
+    pub(crate) connection: AdminConnection,
+
+    /// The plugin
+    #[arg(value_name = "PIPELINE/PLUGIN")]
+    pub(crate) name: Option<PluginName>,
+
+    /// A WebAssembly component, or builtin:NAME [default: the component of the project in this directory; without a
+    /// project, --config keeps the component of the active version]
+    pub(crate) file: Option<PathBuf>,
+
+    /// Configuration of the new version [default: that of the active version]; JSON, or a file of JSON or YAML
+    #[arg(long, value_name = "JSON|@FILE", value_parser = json, requires = "name")]
+    pub(crate) config: Option<serde_json::Value>,
+
+    /// First try the version on these partitions of the stages' input only, like 0,3
+    #[arg(long, value_name = "PARTITIONS", value_delimiter = ',', requires = "name")]
+    pub(crate) partitions: Option<Vec<i32>>,
+
+    /// Wait this long, like 30s, and fail if the version crashes in this time; 5m at most
+    #[arg(long, value_name = "TIME", value_parser = milliseconds, requires = "name")]
+    pub(crate) wait: Option<u32>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct PluginRollbackArgs {
+    #[command(flatten)]
+    pub(crate) connection: AdminConnection,
+
+    /// The plugin
+    #[arg(value_name = "PIPELINE/PLUGIN")]
+    pub(crate) name: PluginName,
+
+    /// The number of the version to roll back to [default: the previous one]
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) to: Option<u32>,
+}
+
+/// Parses JSON, or a file of JSON or YAML after `@`. Clap's own parser would accept any text as a JSON string.
+fn json(text: &str) -> Result<serde_json::Value, String> {
+    let Some(file) = text.strip_prefix('@') else {
+        return serde_json::from_str(text).map_err(|error| error.to_string());
+    };
+    let text = read_text(file.as_ref()).map_err(|error| format!("read {file}: {error}"))?;
+    // Every JSON text is YAML, too.
+    serde_saphyr::from_str_with_options(&text, yaml_options())
+        .map_err(|error| format!("{file}: {}", yaml_error(&error, &text)))
+}
+
+/// Parses a time like 500ms, 30s or 2m. Returns milliseconds.
+fn milliseconds(text: &str) -> Result<u32, &'static str> {
+    let number = text.trim_end_matches(|character: char| character.is_ascii_alphabetic());
+    let unit = match &text[number.len()..] {
+        "ms" => Some(1),
+        "" | "s" => Some(1000),
+        "m" => Some(60_000),
+        _ => None,
+    };
+    let time = unit.and_then(|unit| number.parse::<u32>().ok()?.checked_mul(unit));
+    time.ok_or("not a time: write it like 500ms, 30s or 2m")
+}
 
 pub(super) fn list(args: &PluginListArgs, output: &mut Output) -> Result<(), Failure> {
     let all: ListedPlugins = AdminClient::new(&args.connection).get("/v1/versions")?;

@@ -4,9 +4,8 @@ use clap::Args;
 
 use super::StoreName;
 use super::pages::Pages;
-use crate::cli::admin_client::AdminClient;
+use crate::cli::admin_client::{AdminClient, AdminConnection};
 use crate::cli::failure::Failure;
-use crate::cli::node_args::AdminConnection;
 use crate::cli::output::Output;
 
 #[derive(Debug, Args)]

@@ -5,9 +5,8 @@ use millstream_runtime::printable::printable;
 
 use super::pages::{Page, describe};
 use super::{StoreName, parameter, text_of};
-use crate::cli::admin_client::AdminClient;
+use crate::cli::admin_client::{AdminClient, AdminConnection};
 use crate::cli::failure::Failure;
-use crate::cli::node_args::AdminConnection;
 use crate::cli::output::{Output, remark};
 
 #[derive(Debug, Args)]

@@ -3,11 +3,11 @@
 use clap::Args;
 use serde::{Deserialize, Serialize};
 
-use crate::cli::admin_client::{AdminClient, path_segment};
+use crate::cli::admin_client::{AdminClient, AdminConnection, path_segment};
 use crate::cli::failure::Failure;
 use crate::cli::following::SilentBrokers;
-use crate::cli::node_args::{AdminConnection, StageName};
 use crate::cli::output::{Output, Table, human_bytes, remark};
+use crate::cli::pipeline::StageName;
 use crate::stage_state::restoring;
 
 #[derive(Debug, Args)]

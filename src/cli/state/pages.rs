@@ -86,7 +86,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::cli::node_args::AdminConnection;
+    use crate::cli::admin_client::AdminConnection;
 
     #[test]
     fn the_next_request_continues_where_the_answer_ended() {

@@ -7,9 +7,8 @@ use serde_json::Value;
 
 use super::pages::Pages;
 use super::{StoreName, parameter, text_of};
-use crate::cli::admin_client::AdminClient;
+use crate::cli::admin_client::{AdminClient, AdminConnection};
 use crate::cli::failure::Failure;
-use crate::cli::node_args::AdminConnection;
 use crate::cli::output::{Output, Table, remark};
 use crate::cli::timestamp;
 

@@ -8,11 +8,10 @@ use rdkafka::error::RDKafkaErrorCode;
 use serde::{Deserialize, Serialize};
 
 use super::{admin_options, refusal, wait};
-use crate::cli::admin_client::{AdminClient, path_segment};
+use crate::cli::admin_client::{AdminClient, AdminConnection, path_segment};
 use crate::cli::cluster::Cluster;
 use crate::cli::connection::Connection;
 use crate::cli::failure::Failure;
-use crate::cli::node_args::AdminConnection;
 use crate::cli::output::{Output, remark};
 
 /// How long the admin listener may take to name the stages. Other Kafka clusters have none.

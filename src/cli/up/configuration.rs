@@ -8,12 +8,11 @@ use std::path::PathBuf;
 use millstream_broker::config::{BrokerConfig, LoadError, Loaded, Sources};
 use millstream_broker::security::unfit_cipher_suites;
 
-use super::chain;
 use super::local_cluster::first_broker_dir;
 use super::secure::{Security, SecuritySettings, with_protocol};
 use super::tolerated::Tolerated;
+use super::{UpArgs, chain};
 use crate::cli::failure::Failure;
-use crate::cli::node_args::UpArgs;
 use crate::cli::output::{Output, remark};
 use crate::cli::text_input::read_settings;
 

@@ -17,9 +17,8 @@ use zeroize::Zeroizing;
 
 use self::processes::{Event, Processes};
 use super::secure::{FirstLogin, Security};
-use super::{ReadyDocument, StopSignals, chain};
+use super::{ReadyDocument, StopSignals, UpArgs, chain};
 use crate::cli::failure::Failure;
-use crate::cli::node_args::UpArgs;
 use crate::cli::output::{Output, remark};
 use crate::node::{self, NodeError};
 

@@ -32,11 +32,10 @@ use zeroize::Zeroizing;
 
 use self::first_login::ADMIN;
 pub(super) use self::first_login::{FirstLogin, LoginDocument};
-use super::chain;
 use super::configuration::is_token;
 use super::local_cluster::is_cluster_dir;
+use super::{UpArgs, chain};
 use crate::cli::failure::Failure;
-use crate::cli::node_args::UpArgs;
 use crate::cli::text_input::read_text;
 use crate::node::SECURITY_DIR;
 use crate::regular_file;

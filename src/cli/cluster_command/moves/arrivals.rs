@@ -6,11 +6,10 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::admin::cluster::{ElectRequest, Outcomes};
-use crate::cli::admin_client::AdminClient;
+use crate::cli::admin_client::{AdminClient, AdminConnection};
 use crate::cli::clock::Stopwatch;
 use crate::cli::failure::Failure;
 use crate::cli::interrupt::Interrupt;
-use crate::cli::node_args::AdminConnection;
 use crate::cli::output::{Output, human_bytes, remark};
 use crate::cli::progress;
 
