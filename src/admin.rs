@@ -268,10 +268,11 @@ async fn apply(
     // The check of the file starts its plugins. Afterwards, it may inherit from a pipeline that was applied meanwhile.
     permit()?;
     let hidden = HiddenNames::of(&node, &caller, &request.text);
-    let response = match node.pipelines.apply_if(&request, || permit().map_err(|refused| refused.1)).await {
-        Ok(outcome) => Json(outcome).into_response(),
-        Err(error) => pipeline_failed(error),
-    };
+    let response =
+        match node.pipelines.apply_if(&request, Box::new(|| permit().map_err(|refused| refused.1))).await {
+            Ok(outcome) => Json(outcome).into_response(),
+            Err(error) => pipeline_failed(error),
+        };
     Ok(HiddenNames::hide_in_response(hidden, response).await)
 }
 
@@ -293,7 +294,7 @@ fn pipeline_failed(error: PipelineError) -> Response {
         PipelineError::Problems(_)
         | PipelineError::Topic { .. }
         | PipelineError::State { .. }
-        | PipelineError::Propose(_)
+        | PipelineError::Write(_)
         | PipelineError::OwnConfig { .. }
         | PipelineError::Version(
             VersionError::Limits(_) | VersionError::Grants(_) | VersionError::Password,
@@ -356,10 +357,11 @@ mod tests {
     use millstream_broker::metadata::{ProposeError, Rejection};
 
     use super::*;
+    use crate::node::broker_backend::{document_error, topic_error};
 
     #[test]
     fn an_error_that_may_pass_is_answered_as_unavailable_with_its_cause() {
-        let source = TopicError::from(ProposeError::NotController { leader: None });
+        let source = topic_error(ProposeError::NotController { leader: None }.into());
         let error = PipelineError::Topic { name: "t".to_owned(), source };
         assert!(error.to_string().ends_with("no controller accepted the command"), "{error}");
         assert_eq!(pipeline_failed(error).status(), StatusCode::SERVICE_UNAVAILABLE);
@@ -367,10 +369,10 @@ mod tests {
         let no_thread = PipelineError::Check(CheckError::Thread(std::io::Error::other("no thread")));
         assert!(no_thread.may_pass());
         assert_eq!(pipeline_failed(no_thread).status(), StatusCode::SERVICE_UNAVAILABLE);
-        let source = TopicError::Unknown("t".to_owned());
+        let source = topic_error(TopicError::Unknown("t".to_owned()));
         let refused = PipelineError::Topic { name: "t".to_owned(), source };
         assert_eq!(pipeline_failed(refused).status(), StatusCode::UNPROCESSABLE_ENTITY);
-        let too_large = PipelineError::Propose(Rejection::DocumentTooLarge { bytes: 9 }.into());
+        let too_large = PipelineError::Write(document_error(Rejection::DocumentTooLarge { bytes: 9 }.into()));
         assert_eq!(pipeline_failed(too_large).status(), StatusCode::UNPROCESSABLE_ENTITY);
         let changed = pipeline_failed(PipelineError::Changed("p".to_owned()));
         assert_eq!(changed.status(), StatusCode::CONFLICT);

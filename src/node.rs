@@ -12,8 +12,11 @@
 //! Each of these parts owns its state. Other parts change it only through the part's methods.
 
 mod allocator;
+mod backend;
 mod bindings;
+pub(crate) mod broker_backend;
 mod checks;
+mod client_ids;
 mod cluster_queries;
 mod deployments;
 mod document;
@@ -21,6 +24,7 @@ mod exposure;
 mod fetch_url;
 mod flows;
 mod hooks;
+mod inline_hooks;
 mod memory;
 mod metrics;
 mod open_files;
@@ -30,7 +34,10 @@ mod plugins;
 mod ports;
 pub(crate) mod prefix_limits;
 mod run_state;
+mod services;
 mod state_stores;
+#[cfg(test)]
+mod testing;
 #[cfg(test)]
 mod tests;
 mod uploads;
@@ -62,12 +69,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::bindings::Bindings;
+use self::broker_backend::BrokerBackend;
 pub(crate) use self::checks::CheckError;
 pub(crate) use self::cluster_queries::{
     ClusterQueries, ClusterTap, EntryPosition, Logs, LogsPosition, LogsQuery, MissingPartition, StageId,
     StateEntries, StatePlaces, StateScan, StoreId, StoredEntry, TapUpdate,
 };
-use self::deployments::WatchedFiles;
 pub(crate) use self::deployments::{
     ApproveRequest, DeployOutcome, DeployRequest, Deployments, NotDeployed, RejectRequest, RollbackRequest,
     Waiting,
@@ -77,22 +84,27 @@ pub(crate) use self::exposure::{OpenListener, SECURITY_DIR};
 use self::flows::NodeFlows;
 use self::hooks::NodeHooks;
 use self::metrics::{NodeMetrics, ProcessMetrics};
-use self::pipelines::applied_specs;
-pub(crate) use self::pipelines::{
-    FlushError, FlushOutcome, Lineage, PauseError, PauseOutcome, PipelineError, Pipelines, Quoted,
-    ResetError, ResetOutcome, ResetRequest,
-};
-use self::plugin_store::Unused;
+pub(crate) use self::pipelines::Pipelines;
+pub(crate) use self::pipelines::error::PipelineError;
+pub(crate) use self::pipelines::flush::{FlushError, FlushOutcome};
+pub(crate) use self::pipelines::lineage::{Lineage, Quoted};
+pub(crate) use self::pipelines::pauses::{PauseError, PauseOutcome};
+pub(crate) use self::pipelines::reset::{ResetError, ResetOutcome, ResetRequest};
 pub(crate) use self::plugin_store::{PluginStoreError, StoredPlugin, hash as plugin_hash};
 use self::plugins::Plugins;
 use self::ports::{LocalPorts, NodeConnector, state_backend};
-use self::run_state::RunState;
+use self::prefix_limits::Limits;
+use self::services::{Dependencies, Services};
 use self::state_stores::StateStores;
 use self::uploads::Uploads;
 pub(crate) use self::versions::{Version, VersionError, Versions};
 use crate::admin::{AdminListener, OwnNames};
 use crate::compile_plugin;
 use crate::signature::SignaturePolicy;
+
+/// How long the answer to a change waits for the other brokers, which compile the plugins. Clients wait for this time
+/// in addition to that of the check.
+const PEER_WAIT_MAX: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 15 });
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NodeError {
@@ -132,22 +144,8 @@ pub(crate) struct Parts {
     pub(crate) pipelines: Arc<Pipelines>,
     pub(crate) deployments: Arc<Deployments>,
     pub(crate) queries: Arc<ClusterQueries>,
+    pub(crate) limits: Arc<Limits>,
     pub(crate) metrics: Arc<NodeMetrics>,
-}
-
-/// The dependencies that the parts share.
-struct Shared {
-    broker: Arc<RunningBroker>,
-    runtime: Arc<Runtime>,
-    connector: Arc<NodeConnector>,
-    flows: Arc<NodeFlows>,
-    engine: Arc<PluginEngine>,
-    clock: SharedClock,
-    environment: Environment,
-    bindings: Bindings,
-    state_stores: Arc<StateStores>,
-    tasks: TaskTracker,
-    stop: CancellationToken,
 }
 
 impl Node {
@@ -181,44 +179,39 @@ impl Node {
         let (listeners, time) = (Listeners { clients, brokers }, SystemClock::shared());
         let broker = RunningBroker::start(config, time, hooks.clone(), &mut registry, listeners, &starting);
         let broker = Arc::new(broker.await?);
-        bindings.expect(&applied_specs(&broker.metadata().image()));
+        let backend = Arc::new(BrokerBackend(Arc::clone(&broker)));
         let connector = Arc::new(NodeConnector::new(Arc::clone(&broker), node_id, tasks.clone()));
         let (stop, stop_reading) = (CancellationToken::new(), CancellationToken::new());
         let state = state_backend(&connector, Arc::clone(&state_stores), stop_reading.clone());
-        let flows = Arc::new(NodeFlows::new(Arc::clone(&broker), node_id, Arc::clone(&clock)));
-        let runtime = Arc::new(
-            Runtime::new(
-                LocalPorts::new(Arc::clone(&connector)),
-                RuntimeMetrics::register(&mut registry),
-                Arc::clone(&clock),
-                environment.clone(),
-                tokio::runtime::Handle::current(),
-            )
-            .with_state(state)
-            .with_flows(Arc::clone(&flows) as _),
-        );
+        // Its connections to other brokers last as long as the runtime, so a stop must not wait for their tasks.
+        let untracked = Arc::new(NodeConnector::new(Arc::clone(&broker), node_id, TaskTracker::new()));
+        let flows = Arc::new(NodeFlows::new(backend.clone(), untracked, Arc::clone(&clock)));
+        let (ports, handle) = (LocalPorts::new(Arc::clone(&connector)), tokio::runtime::Handle::current());
+        let stage_metrics = RuntimeMetrics::register(&mut registry);
+        let runtime = Runtime::new(ports, stage_metrics, Arc::clone(&clock), environment.clone(), handle);
+        let runtime = Arc::new(runtime.with_state(state).with_flows(Arc::clone(&flows) as _));
         register_metrics(&engine, &mut registry);
-        let shared = Shared {
-            broker,
-            runtime,
+        let metrics = Arc::new(NodeMetrics::new(&broker, &runtime, registry, process));
+        let dependencies = Dependencies {
+            documents: backend.clone(),
+            topics: backend.clone(),
+            peers: backend,
             connector,
+            runtime,
             flows,
             engine,
             clock,
             environment,
             bindings,
+            plugins,
             state_stores,
+            problems: broker.problems().clone(),
+            peer_wait_max: PEER_WAIT_MAX,
             tasks,
             stop,
         };
-        let metrics = NodeMetrics::new(&shared, registry, process);
-        let parts = Parts::new(&shared, plugins, metrics);
-        hooks.queries.set(Arc::downgrade(&parts.queries)).expect("it is set here");
-        parts.uploads.sweep(Unused::None);
-        parts.pipelines.sweep_state();
-        admin.serve_node(parts.clone());
-        parts.spawn_tasks(&shared, watch_dir);
-        let Shared { runtime, tasks, stop, .. } = shared;
+        let parts = Parts::start(broker, &dependencies, metrics, &hooks, &admin, watch_dir);
+        let Dependencies { runtime, tasks, stop, .. } = dependencies;
         Ok(Self { parts, runtime, admin, tasks, stop, stop_reading })
     }
 
@@ -250,44 +243,23 @@ impl Node {
 }
 
 impl Parts {
-    fn new(shared: &Shared, plugins: Arc<Plugins>, metrics: NodeMetrics) -> Self {
-        let (broker, engine) = (Arc::clone(&shared.broker), Arc::clone(&shared.engine));
-        let uploads = Arc::new(Uploads::new(plugins, Arc::clone(&broker), engine));
-        let run_state = Arc::new(RunState::default());
-        let queries = Arc::new(ClusterQueries::new(shared, Arc::clone(&run_state)));
-        let watched = Arc::new(WatchedFiles::default());
-        let retried = Arc::clone(&watched);
-        let on_run = Box::new(move |pipeline: &str| retried.retry(pipeline));
-        let pipelines = Pipelines::new(shared, Arc::clone(&uploads), Arc::clone(&queries), run_state, on_run);
-        let pipelines = Arc::new(pipelines);
-        let deployments = Arc::new(Deployments::new(
-            shared,
-            Arc::clone(&pipelines),
-            Arc::clone(&uploads),
-            Arc::clone(&queries),
-            watched,
-        ));
-        Self { broker, uploads, pipelines, deployments, queries, metrics: Arc::new(metrics) }
-    }
-
-    /// Starts the tasks that run as long as the node.
-    fn spawn_tasks(&self, shared: &Shared, watch_dir: Option<PathBuf>) {
-        let Self { pipelines, deployments, queries, .. } = self;
-        let tasks = &shared.tasks;
-        let Shared { broker, runtime, stop, .. } = shared;
-        tasks.spawn(prefix_limits::follow(broker.metadata(), Arc::clone(runtime), stop.clone()));
-        tasks.spawn(Arc::clone(&shared.state_stores).keep(broker.problems().clone(), stop.clone()));
-        tasks.spawn(Arc::clone(pipelines).resume_all());
-        tasks.spawn(Arc::clone(pipelines).follow_documents());
-        tasks.spawn(Arc::clone(pipelines).follow_stops());
-        let events = shared.runtime.events().expect("the events are taken only here");
-        tasks.spawn(Arc::clone(deployments).follow_stages(events));
-        tasks.spawn(Arc::clone(pipelines).watch_stalled());
-        tasks.spawn(Arc::clone(pipelines).grow_changelogs());
-        tasks.spawn(Arc::clone(queries).close_unread_taps());
-        if let Some(dir) = watch_dir {
-            tasks.spawn(Arc::clone(deployments).watch_plugins(dir));
-        }
+    /// Creates the services of pipelines, connects the hooks and the admin listener to them, and starts the pipelines.
+    fn start(
+        broker: Arc<RunningBroker>,
+        dependencies: &Dependencies,
+        metrics: Arc<NodeMetrics>,
+        hooks: &NodeHooks,
+        admin: &AdminListener,
+        watch_dir: Option<PathBuf>,
+    ) -> Self {
+        let services = Services::new(dependencies);
+        hooks.queries.set(Arc::downgrade(&services.queries)).expect("it is set here");
+        services.remove_unused();
+        let Services { uploads, pipelines, deployments, queries, limits } = services.clone();
+        let parts = Self { broker, uploads, pipelines, deployments, queries, limits, metrics };
+        admin.serve_node(parts.clone());
+        services.spawn_tasks(dependencies, watch_dir);
+        parts
     }
 }
 

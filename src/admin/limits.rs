@@ -6,7 +6,6 @@ use axum::extract::rejection::{JsonRejection, PathRejection};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
-use millstream_broker::metadata::ProposeError;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 use millstream_runtime::limits::PrefixLimits;
@@ -14,7 +13,7 @@ use millstream_runtime::limits::PrefixLimits;
 use super::gate::Caller;
 use super::route::{self, Routes};
 use super::{Node, Refused, read, refused};
-use crate::node::prefix_limits::{self, PrefixLimitsError};
+use crate::node::prefix_limits::PrefixLimitsError;
 
 type Prefix = Result<Path<String>, PathRejection>;
 
@@ -31,7 +30,7 @@ async fn list(
     Extension(caller): Extension<Caller>,
 ) -> Json<BTreeMap<String, PrefixLimits>> {
     let sees = |name: &str| caller.may(&node.broker, Operation::Describe, Resource::Pipeline(name));
-    let (mut all, pipelines) = (prefix_limits::all(&node.broker.metadata().image()), node.pipelines.names());
+    let (mut all, pipelines) = (node.limits.all(), node.pipelines.names());
     all.retain(|prefix, _| {
         sees(prefix) || pipelines.iter().any(|name| name.starts_with(prefix.as_str()) && sees(name))
     });
@@ -45,27 +44,25 @@ async fn set(
 ) -> Result<Json<PrefixLimits>, Refused> {
     let Path(prefix) = prefix.map_err(|error| refused(error.status(), error.body_text()))?;
     let limits = read(request)?;
-    prefix_limits::set(node.broker.metadata(), &prefix, limits).await.map_err(limits_failed)?;
+    node.limits.set(&prefix, limits).await.map_err(limits_failed)?;
     Ok(Json(limits))
 }
 
 async fn delete(State(node): Node, prefix: Prefix) -> Result<StatusCode, Refused> {
     let Path(prefix) = prefix.map_err(|error| refused(error.status(), error.body_text()))?;
-    prefix_limits::delete(node.broker.metadata(), &prefix).await.map_err(limits_failed)?;
+    node.limits.delete(&prefix).await.map_err(limits_failed)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 fn limits_failed(error: PrefixLimitsError) -> Refused {
     let status = match &error {
+        PrefixLimitsError::Write(error) if error.may_pass() => StatusCode::SERVICE_UNAVAILABLE,
         PrefixLimitsError::Prefix(_)
         | PrefixLimitsError::Empty(_)
         | PrefixLimitsError::Zero
-        | PrefixLimitsError::Propose(ProposeError::Rejected(_) | ProposeError::TooLarge(_)) => {
-            StatusCode::UNPROCESSABLE_ENTITY
-        }
+        | PrefixLimitsError::Write(_) => StatusCode::UNPROCESSABLE_ENTITY,
         PrefixLimitsError::Level { .. } => StatusCode::CONFLICT,
         PrefixLimitsError::Unknown(_) => StatusCode::NOT_FOUND,
-        PrefixLimitsError::Propose(_) => StatusCode::SERVICE_UNAVAILABLE,
     };
     refused(status, error)
 }

@@ -1,5 +1,5 @@
-//! The ingests and views that are bound to topics. They connect the broker's hooks to the plugins that the runtime
-//! runs.
+//! The ingests and views that are bound to topics. The broker's hooks look up here which plugins a batch has to
+//! pass.
 //!
 //! | a topic's ingest, a view | from | until |
 //! | --- | --- | --- |
@@ -10,23 +10,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
-use millstream_broker::hooks::{
-    Ingest, IngestBinding, IngestOutcome, IngestRequest, RecordRefusal, Rewrite, View, ViewError,
-    ViewRequest, Viewed,
-};
-use millstream_broker::metadata::{TopicImage, ViewImage};
-use millstream_record::RecordBody;
 use millstream_runtime::batch::Position;
-use millstream_runtime::inline::{
-    DeadLetterError, Inline, InlineAnswer, InlineBatch, InlineError, InlineRecords, OnFailure,
-};
+use millstream_runtime::inline::Inline;
 use millstream_runtime::pipeline::PipelineSpec;
 
 /// The ingests and views of all pipelines. Clones share their state.
 #[derive(Clone, Default)]
-pub(super) struct Bindings(Arc<RwLock<State>>);
+pub(crate) struct Bindings(Arc<RwLock<State>>);
 
 #[derive(Default)]
 struct State {
@@ -42,6 +32,15 @@ struct Bound {
     inline: Option<Inline>,
 }
 
+/// The ingest of a topic.
+pub(crate) enum IngestState {
+    /// The topic has no ingest.
+    None,
+    /// The topic has an ingest that does not run yet, or may have one. No record may pass.
+    Pending,
+    Active(Inline),
+}
+
 const INGEST: &str = "ingest";
 const VIEW: &str = "view";
 
@@ -55,13 +54,13 @@ fn key(position: Position, name: &str) -> Option<(&'static str, String)> {
 
 impl Bindings {
     /// Marks the ingests and views of the applied pipelines as pending, unless they run already.
-    pub(super) fn expect(&self, applied: &[PipelineSpec]) {
+    pub(crate) fn expect(&self, applied: &[PipelineSpec]) {
         self.write().expect(applied);
     }
 
     /// Removes the ingests and views that the pipeline no longer defines, before they are stopped. If another applied
     /// pipeline defines one of them, no record passes until that pipeline runs.
-    pub(super) fn release(&self, pipeline: &str, applied: &[PipelineSpec]) {
+    pub(crate) fn release(&self, pipeline: &str, applied: &[PipelineSpec]) {
         let spec = applied.iter().find(|spec| spec.name == pipeline);
         let kept: Vec<_> = spec.map(|spec| keys(spec).collect()).unwrap_or_default();
         let mut state = self.write();
@@ -70,20 +69,38 @@ impl Bindings {
     }
 
     /// Returns the pipelines whose ingests or views are pending.
-    pub(super) fn expected(&self) -> BTreeSet<String> {
+    pub(crate) fn expected(&self) -> BTreeSet<String> {
         let state = self.read();
         let expected = state.bound.values().filter(|bound| bound.inline.is_none());
         expected.map(|bound| bound.pipeline.clone()).collect()
     }
 
     /// Activates the ingests and views that run for a pipeline.
-    pub(super) fn bind(&self, pipeline: &str, running: Vec<Inline>) {
+    pub(crate) fn bind(&self, pipeline: &str, running: Vec<Inline>) {
         let mut state = self.write();
         for inline in running {
             let spec = inline.spec();
             let Some(key) = key(spec.stage.position, &spec.name) else { continue };
             state.bound.insert(key, Bound { pipeline: pipeline.to_owned(), inline: Some(inline) });
         }
+    }
+
+    /// Returns the ingest that the topic's batches pass.
+    pub(crate) fn ingest(&self, topic: &str) -> IngestState {
+        let state = self.read();
+        if !state.is_known {
+            return IngestState::Pending;
+        }
+        match state.bound.get(&(INGEST, topic.to_owned())) {
+            None => IngestState::None,
+            Some(Bound { inline: None, .. }) => IngestState::Pending,
+            Some(Bound { inline: Some(inline), .. }) => IngestState::Active(inline.clone()),
+        }
+    }
+
+    /// Returns the plugin chain that produces the view's batches. None if it does not run.
+    pub(crate) fn view(&self, view: &str) -> Option<Inline> {
+        self.read().bound.get(&(VIEW, view.to_owned()))?.inline.clone()
     }
 
     fn read(&self) -> RwLockReadGuard<'_, State> {
@@ -120,126 +137,8 @@ fn keys(spec: &PipelineSpec) -> impl Iterator<Item = (&'static str, String)> {
     })
 }
 
-impl Bindings {
-    /// Returns the ingest that the topic's batches pass.
-    pub(super) fn ingest(&self, topic: &TopicImage) -> IngestBinding {
-        let state = self.read();
-        if !state.is_known {
-            return IngestBinding::Pending;
-        }
-        match state.bound.get(&(INGEST, topic.name.as_str().to_owned())) {
-            None => IngestBinding::None,
-            Some(Bound { inline: None, .. }) => IngestBinding::Pending,
-            Some(Bound { inline: Some(inline), .. }) => {
-                IngestBinding::Active(Arc::new(IngestHook(inline.clone())))
-            }
-        }
-    }
-
-    /// Returns the plugin chain that produces the view's batches. None if it does not run.
-    pub(super) fn view(&self, view: &ViewImage) -> Option<Arc<dyn View>> {
-        let state = self.read();
-        let bound = state.bound.get(&(VIEW, view.name.as_str().to_owned()))?;
-        let inline = bound.inline.clone()?;
-        Some(Arc::new(ViewHook { version: inline.generation(), inline }))
-    }
-}
-
-struct IngestHook(Inline);
-
-impl Ingest for IngestHook {
-    fn transform(&self, request: IngestRequest) -> BoxFuture<'static, IngestOutcome> {
-        let inline = self.0.clone();
-        async move {
-            let IngestRequest { topic, partition, batch, rewrite, .. } = request;
-            let batch = InlineBatch { topic: topic.as_str().into(), partition: partition.0, batch };
-            match inline.map(batch).await {
-                Ok(InlineAnswer::Unchanged) => IngestOutcome::Unchanged,
-                Ok(InlineAnswer::Records(records)) => match keep(rewrite, &records) {
-                    Ok(rewrite) => IngestOutcome::Rewritten(rewrite),
-                    Err(message) => refused(message),
-                },
-                Ok(InlineAnswer::Rejected(rejected)) => {
-                    let (count, name) = (rejected.len(), &inline.spec().stage.name);
-                    let first = rejected.first().map(|(_, reason)| reason.as_str()).unwrap_or_default();
-                    let message = format!("ingest {name:?} rejects {count} record(s): {first}");
-                    let refusal = |(index, message): (u32, String)| RecordRefusal {
-                        index: i32::try_from(index).unwrap_or(i32::MAX),
-                        message,
-                    };
-                    IngestOutcome::Refused { message, records: rejected.into_iter().map(refusal).collect() }
-                }
-                Err(_) if inline.spec().on_failure == OnFailure::Pass => IngestOutcome::Unchanged,
-                Err(error) if may_pass(&error) => IngestOutcome::TryLater { message: error.to_string() },
-                Err(error) => refused(error.to_string()),
-            }
-        }
-        .boxed()
-    }
-}
-
-fn refused(message: String) -> IngestOutcome {
-    IngestOutcome::Refused { message, records: Vec::new() }
-}
-
-/// True if the same batch may succeed later. A batch that has crashed a plugin twice would crash it again, and a
-/// producer that retried it for ever would send nothing else.
-fn may_pass(error: &InlineError) -> bool {
-    match error {
-        InlineError::Stopped
-        | InlineError::Late { .. }
-        | InlineError::NotStarted(_)
-        | InlineError::Letters(DeadLetterError::Retry(_)) => true,
-        InlineError::Plugin { error, .. } => error.kind() == "retry",
-        InlineError::Input(_)
-        | InlineError::Answer { .. }
-        | InlineError::Letters(DeadLetterError::Fatal(_)) => false,
-    }
-}
-
-struct ViewHook {
-    inline: Inline,
-    version: u64,
-}
-
-impl View for ViewHook {
-    fn version(&self) -> u64 {
-        self.version
-    }
-
-    fn map(&self, request: ViewRequest) -> BoxFuture<'static, Result<Viewed, ViewError>> {
-        let inline = self.inline.clone();
-        async move {
-            let ViewRequest { source, partition, batch, rewrite, .. } = request;
-            let batch = InlineBatch { topic: source.as_str().into(), partition: partition.0, batch };
-            match inline.map(batch).await {
-                Ok(InlineAnswer::Unchanged) => Ok(Viewed::Unchanged),
-                Ok(InlineAnswer::Records(records)) => {
-                    keep(rewrite, &records).map(Viewed::Rewritten).map_err(ViewError::Failed)
-                }
-                Ok(InlineAnswer::Rejected(rejected)) => {
-                    let (index, reason) = rejected.into_iter().next().unwrap_or_default();
-                    Err(ViewError::Failed(format!("record {index} of the batch is rejected: {reason}")))
-                }
-                Err(error) if may_pass(&error) => Err(ViewError::NotReady(error.to_string())),
-                Err(error) => Err(ViewError::Failed(error.to_string())),
-            }
-        }
-        .boxed()
-    }
-}
-
-fn keep(mut rewrite: Rewrite, records: &InlineRecords) -> Result<Rewrite, String> {
-    for record in &records.records {
-        let body = RecordBody::parse(records.body(record)).map_err(|fault| fault.to_string())?;
-        rewrite.keep(record.offset_delta, record.timestamp, body).map_err(|error| error.to_string())?;
-    }
-    Ok(rewrite)
-}
-
 #[cfg(test)]
 mod tests {
-    use millstream_broker::ids::{TopicId, TopicName};
     use millstream_runtime::pipeline::parse;
 
     use super::*;
@@ -254,19 +153,13 @@ mod tests {
     fn no_record_passes_between_two_pipelines_with_the_same_ingest() {
         let ingest = "ingests: {i: {topic: t, plugin: f}}";
         let (before, after) = (pipeline("a", ingest), pipeline("a", "sinks: {s: {from: t, plugin: f}}"));
-        let topic = TopicImage {
-            id: TopicId(uuid::Uuid::nil()),
-            name: TopicName::new("t").unwrap(),
-            partitions: Vec::new(),
-            configs: Arc::default(),
-        };
         let bindings = Bindings::default();
         bindings.expect(&[before]);
         bindings.release("a", &[after, pipeline("b", ingest)]);
-        assert!(matches!(bindings.ingest(&topic), IngestBinding::Pending));
+        assert!(matches!(bindings.ingest("t"), IngestState::Pending));
         assert_eq!(bindings.expected(), ["b".to_owned()].into());
         bindings.release("b", &[]);
-        assert!(matches!(bindings.ingest(&topic), IngestBinding::None));
+        assert!(matches!(bindings.ingest("t"), IngestState::None));
     }
 
     /// Symptom: an ingest that could not start was removed from its pipeline, and still nothing could be produced to

@@ -29,7 +29,7 @@ pub(crate) enum CheckError {
     Panicked,
 }
 
-pub(super) struct Checks {
+pub(crate) struct Checks {
     queue: Semaphore,
     turn: Arc<Semaphore>,
     stop: CancellationToken,
@@ -37,13 +37,13 @@ pub(super) struct Checks {
 
 impl Checks {
     /// Creates a queue of checks. All of them are cancelled when `stop` fires.
-    pub(super) fn new(stop: CancellationToken) -> Self {
+    pub(crate) fn new(stop: CancellationToken) -> Self {
         Self { queue: Semaphore::new(CHECKS_MAX), turn: Arc::new(Semaphore::new(1)), stop }
     }
 
     /// Runs `check` when it is its turn. The token that it gets fires when the check must end: its time is over, the
     /// node stops, or this future was dropped.
-    pub(super) async fn run<T: Send + 'static>(
+    pub(crate) async fn run<T: Send + 'static>(
         &self,
         check: impl FnOnce(&CancellationToken) -> T + Send + 'static,
     ) -> Result<T, CheckError> {

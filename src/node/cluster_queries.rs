@@ -10,15 +10,17 @@ mod state;
 mod taps;
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use millstream_broker::run::RunningBroker;
+use millstream_base::own_problems::OwnProblems;
 use millstream_runtime::runtime::Runtime;
 use millstream_runtime::stage::StageStatus;
 use tokio_util::sync::CancellationToken;
 
 use self::taps::OpenTaps;
-use super::Shared;
 use super::run_state::{NotRunning, RunState};
+use crate::node::backend::{Documents, Peers};
+use crate::node::services::Dependencies;
 
 pub(super) use self::broker_query::BrokerQuery;
 pub(crate) use self::logs::{Logs, LogsPosition, LogsQuery};
@@ -29,7 +31,10 @@ pub(crate) use self::taps::{ClusterTap, TapUpdate};
 
 /// Sends queries to the other brokers, and answers theirs.
 pub(crate) struct ClusterQueries {
-    broker: Arc<RunningBroker>,
+    documents: Arc<dyn Documents>,
+    peers: Arc<dyn Peers>,
+    problems: OwnProblems,
+    peer_wait_max: Duration,
     runtime: Arc<Runtime>,
     run_state: Arc<RunState>,
     taps: OpenTaps,
@@ -38,13 +43,16 @@ pub(crate) struct ClusterQueries {
 }
 
 impl ClusterQueries {
-    pub(super) fn new(shared: &Shared, run_state: Arc<RunState>) -> Self {
+    pub(super) fn new(dependencies: &Dependencies, run_state: Arc<RunState>) -> Self {
         Self {
-            broker: Arc::clone(&shared.broker),
-            runtime: Arc::clone(&shared.runtime),
+            documents: Arc::clone(&dependencies.documents),
+            peers: Arc::clone(&dependencies.peers),
+            problems: dependencies.problems.clone(),
+            peer_wait_max: dependencies.peer_wait_max,
+            runtime: Arc::clone(&dependencies.runtime),
             run_state,
             taps: OpenTaps::default(),
-            stop: shared.stop.clone(),
+            stop: dependencies.stop.clone(),
         }
     }
 
@@ -55,7 +63,7 @@ impl ClusterQueries {
 
     /// Returns the pipelines that were applied and could not be started here.
     pub(crate) fn not_running(&self) -> Vec<NotRunning> {
-        self.run_state.not_running(self.broker.metadata().node_id())
+        self.run_state.not_running(self.peers.own_id())
     }
 
     /// Waits until the node begins to stop.

@@ -7,26 +7,30 @@ mod watch;
 
 use std::sync::Arc;
 
-use millstream_broker::run::RunningBroker;
 use millstream_runtime::clock::SharedClock;
 use tokio_util::sync::CancellationToken;
 
-use super::Shared;
 use super::cluster_queries::ClusterQueries;
 use super::pipelines::Pipelines;
 use super::uploads::Uploads;
+use crate::node::backend::{Documents, Peers};
+use crate::node::pipelines::apply::Applier;
+use crate::node::pipelines::check::Checker;
+use crate::node::services::Dependencies;
 
 pub(crate) use self::deploy::{
     ApproveRequest, DeployOutcome, DeployRequest, RejectRequest, RollbackRequest, Waiting,
 };
 pub(crate) use self::watch::NotDeployed;
-pub(super) use self::watch::WatchedFiles;
+pub(crate) use self::watch::WatchedFiles;
 
 /// Deploys plugins, and records their versions.
 pub(crate) struct Deployments {
-    broker: Arc<RunningBroker>,
+    documents: Arc<dyn Documents>,
+    peers: Arc<dyn Peers>,
     clock: SharedClock,
-    pipelines: Arc<Pipelines>,
+    checker: Arc<Checker>,
+    applier: Arc<Applier>,
     uploads: Arc<Uploads>,
     queries: Arc<ClusterQueries>,
     watched: Arc<WatchedFiles>,
@@ -35,15 +39,24 @@ pub(crate) struct Deployments {
 }
 
 impl Deployments {
-    pub(super) fn new(
-        shared: &Shared,
-        pipelines: Arc<Pipelines>,
-        uploads: Arc<Uploads>,
-        queries: Arc<ClusterQueries>,
+    pub(crate) fn new(
+        dependencies: &Dependencies,
+        pipelines: &Pipelines,
+        uploads: &Arc<Uploads>,
+        queries: &Arc<ClusterQueries>,
         watched: Arc<WatchedFiles>,
     ) -> Self {
-        let (broker, clock) = (Arc::clone(&shared.broker), Arc::clone(&shared.clock));
-        Self { broker, clock, pipelines, uploads, queries, watched, stop: shared.stop.clone() }
+        Self {
+            documents: Arc::clone(&dependencies.documents),
+            peers: Arc::clone(&dependencies.peers),
+            clock: Arc::clone(&dependencies.clock),
+            checker: Arc::clone(&pipelines.checker),
+            applier: Arc::clone(&pipelines.applier),
+            uploads: Arc::clone(uploads),
+            queries: Arc::clone(queries),
+            watched,
+            stop: dependencies.stop.clone(),
+        }
     }
 
     /// Returns the files in the watched directory that were not deployed.

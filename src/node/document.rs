@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use millstream_broker::metadata::MetadataImage;
 use millstream_runtime::grants::Grants;
 use millstream_runtime::pipeline::{
     PipelineSpec, Place, Problem, Severity, parse, parse_level_1, parse_yaml_1_1,
@@ -11,11 +10,12 @@ use millstream_runtime::stage::StoredName;
 use serde::{Deserialize, Serialize};
 
 use super::versions::{Content, PluginVersions, Versions};
+use crate::node::backend::Snapshot;
 
 /// The kind of a pipeline's document in the metadata.
-pub(super) const PIPELINE: &str = "pipeline";
+pub(crate) const PIPELINE: &str = "pipeline";
 /// The kind of the document with a pipeline's pauses. It has the name of the pipeline.
-pub(super) const PAUSES: &str = "pipeline-pauses";
+pub(crate) const PAUSES: &str = "pipeline-pauses";
 /// The first line of a text that was applied as YAML 1.2. Older releases read YAML 1.1, and stored the text without
 /// this line. It is a comment, because they refuse documents with additional fields.
 const YAML_1_2: &str = "# applied as YAML 1.2\n";
@@ -35,29 +35,29 @@ pub(crate) struct ApplyRequest {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct PipelineDocument {
+pub(crate) struct PipelineDocument {
     /// The file's name, for messages.
-    pub(super) file: String,
+    pub(crate) file: String,
     /// The text of the file, after the lines `YAML_1_2` and `LEVEL_2` if it was applied as that.
-    pub(super) text: String,
+    pub(crate) text: String,
     /// The sha-256 of each plugin as it was applied last, by the path that the file names.
-    pub(super) plugins: BTreeMap<String, String>,
+    pub(crate) plugins: BTreeMap<String, String>,
     /// The versions of each plugin. Empty in a document from before there were versions.
     #[serde(default)]
-    pub(super) versions: PluginVersions,
+    pub(crate) versions: PluginVersions,
     /// The stored names of renamed parts, by their names in the file. Older releases refuse this field, and `was`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) stored_as: BTreeMap<String, StoredName>,
+    pub(crate) stored_as: BTreeMap<String, StoredName>,
 }
 
 /// The versions of the documents from which a new document was made. If these have changed, the new one is outdated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Basis {
+pub(crate) struct Basis {
     /// The version of the document that is replaced; 0 if there was none.
-    pub(super) replaces: u64,
+    pub(crate) replaces: u64,
     /// The newest version of all pipelines' documents, if the new document was checked against the other pipelines.
     /// None if it changes only the versions of plugins, which does not affect other pipelines.
-    pub(super) newest: Option<u64>,
+    pub(crate) newest: Option<u64>,
 }
 
 /// Everything that decides what the code of one plugin can reach.
@@ -70,7 +70,7 @@ pub(crate) struct Privileges {
 }
 
 impl PipelineDocument {
-    pub(super) fn privileges(&self, plugin: &str) -> Privileges {
+    pub(crate) fn privileges(&self, plugin: &str) -> Privileges {
         let granted = self.versions.get(plugin).and_then(|versions| versions.granted.clone());
         // A document from before there were versions has only the file.
         let of_file = || Some(self.spec().ok()?.plugins.into_iter().find(|of| of.name == plugin)?.grants);
@@ -78,18 +78,16 @@ impl PipelineDocument {
     }
 
     /// Returns the document of a pipeline, and its version in the metadata; 0 if there is none.
-    pub(super) fn find(image: &MetadataImage, name: &str) -> (Result<Option<Self>, serde_json::Error>, u64) {
-        match image.document(PIPELINE, name) {
+    pub(crate) fn find(snapshot: &Snapshot, name: &str) -> (Result<Option<Self>, serde_json::Error>, u64) {
+        match snapshot.document(PIPELINE, name) {
             None => (Ok(None), 0),
-            Some(document) => (Self::read(&document.bytes).map(Some), document.version),
+            Some(document) => (Self::read(document.bytes).map(Some), document.version),
         }
     }
 
     /// Returns all documents by name, with an error for each that can't be read.
-    pub(super) fn all(
-        image: &MetadataImage,
-    ) -> impl Iterator<Item = (&str, Result<Self, serde_json::Error>)> {
-        image.documents(PIPELINE).map(|(name, document)| (name, Self::read(&document.bytes)))
+    pub(crate) fn all(snapshot: &Snapshot) -> impl Iterator<Item = (&str, Result<Self, serde_json::Error>)> {
+        snapshot.documents(PIPELINE).map(|(name, document)| (name, Self::read(document.bytes)))
     }
 
     /// Parses a document. Versions from before there were grants get those of the pipeline's file.
@@ -108,7 +106,7 @@ impl PipelineDocument {
 
     /// Returns the pipeline that a document defines. Ignores everything else in it, which a newer release may have
     /// changed. None if the pipeline can't be read.
-    pub(super) fn spec_in(bytes: &[u8]) -> Option<PipelineSpec> {
+    pub(crate) fn spec_in(bytes: &[u8]) -> Option<PipelineSpec> {
         #[derive(Deserialize)]
         struct PipelineFile {
             file: String,
@@ -120,17 +118,17 @@ impl PipelineDocument {
         Some(parse_stored(&file, &text).ok()?.with_stored_names(&stored_as))
     }
 
-    pub(super) fn to_bytes(&self) -> Vec<u8> {
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("maps of strings and numbers are JSON")
     }
 
-    pub(super) fn spec(&self) -> Result<PipelineSpec, Vec<Problem>> {
+    pub(crate) fn spec(&self) -> Result<PipelineSpec, Vec<Problem>> {
         Ok(parse_stored(&self.file, &self.text)?.with_stored_names(&self.stored_as))
     }
 
     /// Returns the document for a file that is applied in the place of `before`. A plugin gets a new version if its
     /// file, configuration, limits or grants differ from those of the active version.
-    pub(super) fn applied(
+    pub(crate) fn applied(
         request: ApplyRequest,
         spec: &PipelineSpec,
         before: Option<&Self>,
@@ -161,7 +159,7 @@ impl PipelineDocument {
     }
 
     /// Returns the hashes of all plugins that may still be needed.
-    pub(super) fn hashes(self) -> impl Iterator<Item = String> {
+    pub(crate) fn hashes(self) -> impl Iterator<Item = String> {
         let versions = self.versions.into_values().flat_map(|plugin| {
             let waiting = plugin.waiting.map(|waiting| waiting.version);
             plugin.versions.into_iter().chain(waiting)
@@ -181,15 +179,15 @@ fn parse_stored(file: &str, text: &str) -> Result<PipelineSpec, Vec<Problem>> {
 }
 
 /// Returns the changelog of a stage of an applied pipeline.
-pub(super) fn changelog_of(image: &MetadataImage, pipeline: &str, stage: &str) -> String {
+pub(crate) fn changelog_of(snapshot: &Snapshot, pipeline: &str, stage: &str) -> String {
     let spec =
-        image.document(PIPELINE, pipeline).and_then(|document| PipelineDocument::spec_in(&document.bytes));
+        snapshot.document(PIPELINE, pipeline).and_then(|document| PipelineDocument::spec_in(document.bytes));
     let stored = spec.and_then(|spec| spec.stages.into_iter().find(|other| other.name == stage)?.stored_as);
     stored.unwrap_or_else(|| StoredName::new(pipeline, stage)).changelog()
 }
 
 /// Returns a problem that has no place in the pipeline's file.
-pub(super) fn problem_of(
+pub(crate) fn problem_of(
     pipeline: &str,
     severity: Severity,
     message: String,
@@ -199,8 +197,8 @@ pub(super) fn problem_of(
 }
 
 /// Returns the version of the document with a pipeline's pauses; 0 if there is none.
-pub(super) fn pauses_version(image: &MetadataImage, pipeline: &str) -> u64 {
-    image.document(PAUSES, pipeline).map_or(0, |document| document.version)
+pub(crate) fn pauses_version(snapshot: &Snapshot, pipeline: &str) -> u64 {
+    snapshot.document(PAUSES, pipeline).map_or(0, |document| document.version)
 }
 
 #[cfg(test)]

@@ -4,66 +4,68 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join_all};
-use millstream_broker::ids::BrokerId;
-use millstream_broker::metadata::MetadataImage;
-use millstream_broker::run::RunningBroker;
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::pipeline::{PipelineSpec, flow_to};
 use millstream_runtime::stage::TopicPartition;
 use millstream_runtime::time::{Flow, Flows, Reading, Readings, TimeNote};
 use serde::{Deserialize, Serialize};
-use tokio_util::task::TaskTracker;
 
 use super::document::PIPELINE;
-use super::pipelines::{applied_specs, partitions_of, pauses_of};
 use super::ports::NodeConnector;
 use crate::client::{
     ClientError, Cluster, GroupClient, NotedOffsets, PortConfig, TIMESTAMP_EARLIEST, high_watermarks,
     offsets_at, retry,
 };
+use crate::node::backend::{Documents, Snapshot};
+use crate::node::client_ids::PRINCIPAL;
+use crate::node::pipelines::documents::applied_specs;
+use crate::node::pipelines::pauses::pauses_of;
+use crate::node::pipelines::stage_topics::partitions_of;
 
 /// The kind of the document that asks a stage to close its windows. Its name is `PIPELINE/STAGE`, and its version is the number
 /// of the flush.
-pub(super) const FLUSH: &str = "pipeline-flush";
+pub(crate) const FLUSH: &str = "pipeline-flush";
 const CLIENT_ID: &str = "millstream-event-time";
-/// The node reads the offsets: a stage may not read the groups of other pipelines.
-const PRINCIPAL: &str = "User:millstream";
 /// How long a stage that starts waits for its notes.
 const NOTES_TIME_MAX: Duration = Duration::from_secs(30);
 /// A broker that hangs must not keep a reading from being tried again.
 const READ_TIME_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct FlushDocument {
+pub(crate) struct FlushDocument {
     /// The request is void after this time, in case its broker has died before it could delete the document.
-    pub(super) until_ms: i64,
+    pub(crate) until_ms: i64,
 }
 
 /// The number of the pipelines' documents and their newest version, and the pipelines.
 type ParsedPipelines = ((usize, u64), Arc<[PipelineSpec]>);
 
-/// See the module's documentation.
-pub(super) struct NodeFlows {
-    broker: Arc<RunningBroker>,
+/// Reads the offsets and the event times of the stages of all pipelines.
+pub(crate) struct NodeFlows {
+    documents: Arc<dyn Documents>,
     cluster: Arc<Cluster<NodeConnector>>,
     clock: SharedClock,
     parsed: Mutex<ParsedPipelines>,
 }
 
 impl NodeFlows {
-    pub(super) fn new(broker: Arc<RunningBroker>, node_id: BrokerId, clock: SharedClock) -> Self {
-        // Its connections to other brokers last as long as the runtime, so a stop must not wait for their tasks.
-        let connector = NodeConnector::new(Arc::clone(&broker), node_id, TaskTracker::new());
-        let cluster = Arc::new(Cluster::new(Arc::new(connector), CLIENT_ID, PRINCIPAL));
-        Self { broker, cluster, clock, parsed: Mutex::default() }
+    /// The connections of `connector` stay open as long as the flows exist. The node reads the offsets as itself, because
+    /// a stage may not read the groups of other pipelines.
+    pub(crate) fn new(
+        documents: Arc<dyn Documents>,
+        connector: Arc<NodeConnector>,
+        clock: SharedClock,
+    ) -> Self {
+        let cluster = Arc::new(Cluster::new(connector, CLIENT_ID, PRINCIPAL));
+        Self { documents, cluster, clock, parsed: Mutex::default() }
     }
 
     /// Returns the applied pipelines. They are parsed again only if one has changed.
-    pub(super) fn pipelines(&self, image: &MetadataImage) -> Arc<[PipelineSpec]> {
-        let version = (image.documents(PIPELINE).count(), image.newest_document(PIPELINE));
+    pub(crate) fn pipelines(&self, snapshot: &Snapshot) -> Arc<[PipelineSpec]> {
+        let version = (snapshot.documents(PIPELINE).count(), snapshot.newest_document(PIPELINE));
         let mut parsed = self.parsed.lock().unwrap_or_else(PoisonError::into_inner);
         if parsed.0 != version {
-            *parsed = (version, applied_specs(image).into());
+            *parsed = (version, applied_specs(snapshot).into());
         }
         Arc::clone(&parsed.1)
     }
@@ -74,8 +76,8 @@ impl NodeFlows {
     }
 
     async fn readings(&self, flow: &Flow) -> Result<Readings, ClientError> {
-        let image = self.broker.metadata().image();
-        let partitions = |topic: &str| partitions_of(&image, std::iter::once(topic));
+        let snapshot = self.documents.snapshot();
+        let partitions = |topic: &str| partitions_of(&snapshot, std::iter::once(topic));
         let inputs: Vec<Vec<Vec<TopicPartition>>> = flow
             .stages
             .iter()
@@ -110,10 +112,10 @@ impl NodeFlows {
 
 impl Flows for NodeFlows {
     fn flow(&self, pipeline: &str, stage: &str) -> Option<Flow> {
-        let image = self.broker.metadata().image();
-        let mut flow = flow_to(&self.pipelines(&image), pipeline, stage)?;
+        let snapshot = self.documents.snapshot();
+        let mut flow = flow_to(&self.pipelines(&snapshot), pipeline, stage)?;
         for stage in &mut flow.stages {
-            let (pauses, _) = pauses_of(&image, &stage.pipeline);
+            let (pauses, _) = pauses_of(&snapshot, &stage.pipeline);
             stage.is_paused = pauses.is_ok_and(|pauses| pauses.is_paused(&stage.name));
         }
         Some(flow)
@@ -145,9 +147,9 @@ impl Flows for NodeFlows {
     }
 
     fn flush(&self, pipeline: &str, stage: &str) -> Option<u64> {
-        let image = self.broker.metadata().image();
-        let document = image.document(FLUSH, &format!("{pipeline}/{stage}"))?;
-        let FlushDocument { until_ms } = serde_json::from_slice(&document.bytes).ok()?;
+        let snapshot = self.documents.snapshot();
+        let document = snapshot.document(FLUSH, &format!("{pipeline}/{stage}"))?;
+        let FlushDocument { until_ms } = serde_json::from_slice(document.bytes).ok()?;
         (self.clock.wall_ms() < until_ms).then_some(document.version)
     }
 }

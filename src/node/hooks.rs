@@ -6,24 +6,17 @@ use std::sync::{Arc, OnceLock, Weak};
 use futures_util::future::BoxFuture;
 use millstream_broker::hooks::{Hooks, IngestBinding, View};
 use millstream_broker::metadata::{ManagedTopics, MetadataImage, TopicImage, ViewImage};
-use millstream_runtime::pipeline::{PipelineSpec, StageDefinition};
-use millstream_runtime::runner::POSITIONS_TOPIC;
-use millstream_runtime::stage::REPARTITION_PREFIX;
 use millstream_runtime::state::CHANGELOG_PREFIX;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use super::bindings::Bindings;
+use super::broker_backend::snapshot_of;
 use super::cluster_queries::{BrokerQuery, ClusterQueries};
 use super::fetch_url::fetch_url;
-use super::pipelines::{applied_specs, written_topics};
+use super::inline_hooks::{ingest_hook, view_hook};
 use super::plugins::Plugins;
-
-/// True for the names of the topics in which the node stores the positions of sources, the state of stages, and the
-/// records of stages with `by`. No pipeline may use them as topics of its own.
-pub(super) fn is_node_topic(topic: &str) -> bool {
-    let prefixes = [CHANGELOG_PREFIX, REPARTITION_PREFIX];
-    topic == POSITIONS_TOPIC || prefixes.iter().any(|prefix| topic.starts_with(prefix))
-}
+use crate::node::pipelines::history::written_topics;
+use crate::node::pipelines::stage_topics::{is_node_topic, use_of_topic};
 
 /// Implements the broker's hooks with the parts of the node.
 pub(super) struct NodeHooks {
@@ -35,35 +28,24 @@ pub(super) struct NodeHooks {
 
 impl Hooks for NodeHooks {
     fn ingest(&self, topic: &TopicImage) -> IngestBinding {
-        self.bindings.ingest(topic)
+        ingest_hook(self.bindings.ingest(topic.name.as_str()))
     }
 
     fn view(&self, view: &ViewImage) -> Option<Arc<dyn View>> {
-        self.bindings.view(view)
+        self.bindings.view(view.name.as_str()).map(view_hook)
     }
 
     fn managed_topics(&self) -> ManagedTopics {
         ManagedTopics(is_node_topic)
     }
 
-    /// Without its changelog or the topic of its `by`, a stage would go on without its state.
     fn use_of(&self, topic: &TopicImage, image: &MetadataImage) -> Option<String> {
-        let topic = Some(topic.name.as_str()).filter(|topic| is_node_topic(topic))?;
-        applied_specs(image).into_iter().find_map(|PipelineSpec { name, stages, .. }| {
-            let needs = |stage: &&StageDefinition| {
-                stage.stored_name(&name).changelog() == topic || stage.repartition_topic() == Some(topic)
-            };
-            let stage = &stages.iter().find(needs)?.name;
-            Some(format!(
-                "stage {name}/{stage} needs it; to start over, pause the stage and run `millstream pipeline reset \
-                 {name}/{stage} --to beginning`, or else delete the pipeline first"
-            ))
-        })
+        use_of_topic(&snapshot_of(Arc::new(image.clone())), topic.name.as_str())
     }
 
     /// Results have the timestamps of their data, which may be years old.
     fn retained_from_write(&self, image: &MetadataImage) -> BTreeSet<String> {
-        written_topics(image)
+        written_topics(&snapshot_of(Arc::new(image.clone())))
     }
 
     /// A stage that reads its changelog up to an old end continues with old state.

@@ -19,7 +19,6 @@ use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
 use self::state::StateMetrics;
-use super::Shared;
 use super::memory;
 
 /// Returns the registry of a node, with the version as its first metric.
@@ -41,7 +40,8 @@ pub(crate) struct NodeMetrics {
 
 impl NodeMetrics {
     pub(super) fn new(
-        Shared { broker, runtime, .. }: &Shared,
+        broker: &Arc<RunningBroker>,
+        runtime: &Arc<Runtime>,
         mut registry: Registry,
         process: ProcessMetrics,
     ) -> Self {

@@ -1,8 +1,12 @@
-//! The pipelines of this node. Clients apply, pause and reset them through this node, and the node follows the
-//! changes that were made through other brokers.
+//! The front for the pipelines of this node. It passes each request to the job that does the work.
 //!
 //! ```text
-//! apply, deploy, pause ──> a document in the metadata ──> every broker compares it with what it runs (resume)
+//! Applier ──> Checker                 checks a file, and compiles its plugins
+//!    ├──────> StageTopics             creates changelogs, repartition topics and views
+//!    ├──────> a document ──> every node's Runner compares it with what runs there
+//!    └──────> Runner ──> Pauser       starts and stops stages on this node
+//! Resets ───> Pauser, StageTopics     moves offsets, and deletes state
+//! Flushes                             closes windows
 //! ```
 //!
 //! Changes are made one at a time. Each change holds `applying` from when it reads the document until what runs
@@ -10,121 +14,207 @@
 //! lock `pausing`, which a change holds only while its checked pipeline starts. A change that needs both locks takes
 //! `applying` first.
 
-mod aggregates;
-mod apply;
-mod attempts;
-mod changelogs;
-mod documents;
-mod duplicates;
-mod flow;
-mod flush;
-mod growth;
-mod history;
-mod key_moves;
-mod level;
-mod lineage;
-mod losses;
-mod pauses;
-mod renames;
-mod repartition;
-mod replay;
-mod reset;
-mod resume;
-mod stalled;
-mod views;
+pub(crate) mod aggregates;
+pub(crate) mod apply;
+pub(crate) mod attempts;
+pub(crate) mod changelogs;
+pub(crate) mod check;
+pub(crate) mod documents;
+pub(crate) mod duplicates;
+pub(crate) mod error;
+pub(crate) mod flow;
+pub(crate) mod flush;
+pub(crate) mod growth;
+pub(crate) mod history;
+pub(crate) mod key_moves;
+pub(crate) mod level;
+pub(crate) mod lineage;
+pub(crate) mod losses;
+pub(crate) mod pauses;
+pub(crate) mod renames;
+pub(crate) mod repartition;
+pub(crate) mod replay;
+pub(crate) mod reset;
+pub(crate) mod resume;
+pub(crate) mod retire;
+pub(crate) mod stage_topics;
+pub(crate) mod stalled;
+pub(crate) mod views;
 
 use std::sync::Arc;
 
-use millstream_broker::run::RunningBroker;
-use millstream_runtime::clock::SharedClock;
+use futures_util::future::BoxFuture;
 use millstream_runtime::environment::Environment;
-use millstream_runtime::loader::PluginEngine;
-use millstream_runtime::runtime::Runtime;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use millstream_runtime::pipeline::{PipelineSpec, Problem};
 
-use super::Shared;
-use super::bindings::Bindings;
-use super::checks::Checks;
-use super::cluster_queries::ClusterQueries;
-use super::flows::NodeFlows;
-use super::ports::NodeConnector;
-use super::run_state::RunState;
-use super::state_stores::StateStores;
-use super::uploads::Uploads;
+use crate::node::backend::Documents;
+use crate::node::checks::CheckError;
+use crate::node::cluster_queries::ClusterQueries;
+use crate::node::document::{ApplyRequest, PIPELINE, Privileges};
+use crate::node::flows::NodeFlows;
+use crate::node::pipelines::apply::{Applier, ApplyOutcome, RemoveOutcome};
+use crate::node::pipelines::attempts::ChangeLock;
+use crate::node::pipelines::check::Checker;
+use crate::node::pipelines::documents::{find_spec, privileges_of};
+use crate::node::pipelines::error::PipelineError;
+use crate::node::pipelines::flush::{FlushOutcome, Flushes};
+use crate::node::pipelines::lineage::Lineage;
+use crate::node::pipelines::pauses::{PauseOutcome, Pauser};
+use crate::node::pipelines::renames::spec_of_file;
+use crate::node::pipelines::reset::{ResetOutcome, ResetRequest, Resets};
+use crate::node::pipelines::resume::{OnRun, Runner};
+use crate::node::pipelines::stage_topics::StageTopics;
+use crate::node::pipelines::stalled::StalledLag;
+use crate::node::run_state::RunState;
+use crate::node::services::Dependencies;
+use crate::node::uploads::Uploads;
 
-pub(crate) use self::apply::PipelineError;
-pub(super) use self::apply::{ApplyOutcome, Checked, applied_specs};
-pub(super) use self::attempts::{retry_overtaken, retry_until_possible};
-pub(crate) use self::flush::{FlushError, FlushOutcome};
-pub(super) use self::growth::only_reads_tables;
-pub(super) use self::history::written_topics;
-pub(crate) use self::lineage::{Lineage, Quoted};
-pub(super) use self::pauses::pauses_of;
-pub(crate) use self::pauses::{PauseError, PauseOutcome};
-pub(super) use self::reset::partitions_of;
-pub(crate) use self::reset::{ResetError, ResetOutcome, ResetRequest};
-
-/// Called with the name of each pipeline that runs something new.
-pub(super) type OnRun = Box<dyn Fn(&str) + Send + Sync>;
-
-/// Applies, pauses, resets and removes pipelines, and resumes them after a restart.
+/// Applies, pauses, resets, flushes and removes pipelines.
 pub(crate) struct Pipelines {
-    broker: Arc<RunningBroker>,
-    runtime: Arc<Runtime>,
-    connector: Arc<NodeConnector>,
+    documents: Arc<dyn Documents>,
     flows: Arc<NodeFlows>,
-    engine: Arc<PluginEngine>,
-    clock: SharedClock,
-    /// The files, secrets and HTTP client that plugins of this node can be granted.
     environment: Environment,
-    bindings: Bindings,
-    uploads: Arc<Uploads>,
-    state_stores: Arc<StateStores>,
-    queries: Arc<ClusterQueries>,
-    run_state: Arc<RunState>,
-    on_run: OnRun,
-    checks: Checks,
-    /// One change of pipelines at a time.
-    applying: Arc<tokio::sync::Mutex<()>>,
-    /// One change of pauses at a time.
-    pausing: Arc<tokio::sync::Mutex<()>>,
-    /// Changes of pipelines that have begun.
-    tasks: TaskTracker,
-    /// Fires when the node stops.
-    stop: CancellationToken,
+    pub(crate) stage_topics: Arc<StageTopics>,
+    pub(crate) checker: Arc<Checker>,
+    pub(crate) pauser: Arc<Pauser>,
+    pub(crate) runner: Arc<Runner>,
+    pub(crate) applier: Arc<Applier>,
+    pub(crate) stalled: Arc<StalledLag>,
+    resets: Arc<Resets>,
+    flushes: Arc<Flushes>,
 }
 
 impl Pipelines {
-    pub(super) fn new(
-        shared: &Shared,
-        uploads: Arc<Uploads>,
-        queries: Arc<ClusterQueries>,
-        run_state: Arc<RunState>,
+    pub(crate) fn new(
+        dependencies: &Dependencies,
+        uploads: &Arc<Uploads>,
+        queries: &Arc<ClusterQueries>,
+        run_state: &Arc<RunState>,
         on_run: OnRun,
     ) -> Self {
+        let applying = ChangeLock::default();
+        let stage_topics = Arc::new(StageTopics::new(dependencies, &applying));
+        let checker = Arc::new(Checker::new(dependencies, uploads, &stage_topics));
+        let pauser = Arc::new(Pauser::new(dependencies, queries, run_state));
+        let runner =
+            Arc::new(Runner::new(dependencies, uploads, run_state, &checker, &pauser, &applying, on_run));
+        let applier = Applier::new(dependencies, uploads, queries, &stage_topics, &checker, &pauser, &runner);
         Self {
-            broker: Arc::clone(&shared.broker),
-            runtime: Arc::clone(&shared.runtime),
-            connector: Arc::clone(&shared.connector),
-            flows: Arc::clone(&shared.flows),
-            engine: Arc::clone(&shared.engine),
-            clock: Arc::clone(&shared.clock),
-            environment: shared.environment.clone(),
-            bindings: shared.bindings.clone(),
-            uploads,
-            state_stores: Arc::clone(&shared.state_stores),
-            queries,
-            run_state,
-            on_run,
-            checks: Checks::new(shared.stop.clone()),
-            applying: Arc::default(),
-            pausing: Arc::default(),
-            tasks: shared.tasks.clone(),
-            stop: shared.stop.clone(),
+            documents: Arc::clone(&dependencies.documents),
+            flows: Arc::clone(&dependencies.flows),
+            environment: dependencies.environment.clone(),
+            applier: Arc::new(applier),
+            stalled: Arc::new(StalledLag::new(dependencies)),
+            resets: Arc::new(Resets::new(dependencies, queries, &stage_topics, &pauser, &applying)),
+            flushes: Arc::new(Flushes::new(dependencies, queries)),
+            stage_topics,
+            checker,
+            pauser,
+            runner,
         }
     }
-}
 
-#[cfg(test)]
-mod tests;
+    pub(crate) fn spawn_tasks(&self, Dependencies { tasks, stop, .. }: &Dependencies) {
+        tasks.spawn(Arc::clone(&self.runner).resume_all());
+        tasks.spawn(Arc::clone(&self.runner).follow_documents());
+        tasks.spawn(Arc::clone(&self.runner).follow_stops());
+        tasks.spawn(Arc::clone(&self.stalled).watch(stop.clone()));
+        tasks.spawn(self.stage_topics.growth.clone().grow_changelogs(stop.clone()));
+    }
+
+    /// Checks a pipeline without any change to it. Returns its errors and warnings.
+    pub(crate) fn validate(&self, request: ApplyRequest) -> BoxFuture<'_, Result<Vec<Problem>, CheckError>> {
+        Box::pin(async move { Ok(self.checker.checked_file(request).await?.validated.problems) })
+    }
+
+    /// Runs the pipeline as its file says. If that is impossible, or if this future is dropped during the check,
+    /// nothing changes. Once a change has begun, it is completed.
+    pub(crate) fn apply(&self, request: ApplyRequest) -> BoxFuture<'_, Result<ApplyOutcome, PipelineError>> {
+        Box::pin(async move { self.apply_if(&request, Box::new(|| Ok(()))).await })
+    }
+
+    /// Does the same, unless `permit` refuses it. No other change of a pipeline comes between `permit` and this one.
+    pub(crate) fn apply_if<'a>(
+        &'a self,
+        request: &'a ApplyRequest,
+        permit: Box<dyn Fn() -> Result<(), String> + Send + Sync + 'a>,
+    ) -> BoxFuture<'a, Result<ApplyOutcome, PipelineError>> {
+        Box::pin(self.applier.apply_if(request, permit))
+    }
+
+    /// Stops and deletes a pipeline. Its topics and offsets stay.
+    pub(crate) fn remove(&self, name: String) -> BoxFuture<'_, Result<RemoveOutcome, PipelineError>> {
+        Box::pin(self.applier.remove(name))
+    }
+
+    /// Pauses or resumes a stage, a source or a sink, or all of a pipeline. Returns when the paused stages have left
+    /// their groups on all live brokers. Warnings name the brokers where they have not.
+    pub(crate) fn pause<'a>(
+        &'a self,
+        pipeline: &'a str,
+        stage: Option<&'a str>,
+        is_paused: bool,
+    ) -> BoxFuture<'a, Result<PauseOutcome, PipelineError>> {
+        Box::pin(self.pauser.pause(pipeline, stage, is_paused))
+    }
+
+    /// Moves the committed offsets of a stage or a sink, or of a whole pipeline, which must be paused. Once the first
+    /// offset is moved, all are, even if this future is dropped.
+    pub(crate) fn reset<'a>(
+        &'a self,
+        pipeline: &'a str,
+        stage: Option<&'a str>,
+        request: &'a ResetRequest,
+    ) -> BoxFuture<'a, Result<ResetOutcome, PipelineError>> {
+        Box::pin(self.resets.reset(pipeline, stage, request))
+    }
+
+    /// Returns when the results of all records that were written before are in their topics.
+    pub(crate) fn flush<'a>(
+        &'a self,
+        pipeline: &'a str,
+    ) -> BoxFuture<'a, Result<FlushOutcome, PipelineError>> {
+        Box::pin(self.flushes.flush(pipeline))
+    }
+
+    /// Returns the names of the applied pipelines.
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.documents.snapshot().documents(PIPELINE).map(|(name, _)| name.to_owned()).collect()
+    }
+
+    /// Returns the definition of a pipeline; None if there is no such pipeline, or if its document can't be read.
+    pub(crate) fn spec(&self, pipeline: &str) -> Option<PipelineSpec> {
+        find_spec(&self.documents.snapshot(), pipeline)
+    }
+
+    /// Returns the pipeline that a file would become now; none if the file can't be parsed.
+    pub(crate) fn spec_of(&self, request: &ApplyRequest) -> Option<PipelineSpec> {
+        spec_of_file(&self.documents.snapshot(), request)
+    }
+
+    /// Returns the version of a pipeline's document; 0 if there is none.
+    pub(crate) fn version(&self, pipeline: &str) -> u64 {
+        self.documents.snapshot().document(PIPELINE, pipeline).map_or(0, |document| document.version)
+    }
+
+    /// Returns the privileges of a plugin. It has none if its pipeline can't be read.
+    pub(crate) fn privileges(&self, pipeline: &str, plugin: &str) -> Privileges {
+        privileges_of(&self.documents.snapshot(), pipeline, plugin)
+    }
+
+    /// Returns the name that a granted file has in access control entries.
+    pub(crate) fn file_name(&self, path: &str) -> String {
+        self.environment.file_name(path)
+    }
+
+    /// Returns the applied and the former parts of all pipelines.
+    pub(crate) fn lineage(&self) -> Lineage {
+        let snapshot = self.documents.snapshot();
+        Lineage::new(self.flows.pipelines(&snapshot), snapshot)
+    }
+
+    /// Returns a warning for each stage that more partitions of this topic would affect.
+    pub(crate) fn growth_warnings(&self, topic: &str) -> Vec<String> {
+        self.stage_topics.growth.warnings(topic)
+    }
+}

@@ -53,7 +53,7 @@ pub(crate) struct StoredPlugin {
 
 /// The unused plugins that stay when others are removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Unused {
+pub(crate) enum Unused {
     /// None of them, because nobody can be about to apply one.
     None,
     /// The latest of them, within the limits.
@@ -146,7 +146,7 @@ impl PluginStore {
 
     /// Removes plugins that are not `used`, except for those that `unused` keeps. Returns the hashes of the plugins
     /// that stay.
-    pub(super) fn sweep(
+    pub(crate) fn sweep(
         &self,
         used: &BTreeSet<String>,
         unused: Unused,

@@ -16,16 +16,16 @@ use crate::signature::{Signature, SignaturePolicy};
 /// The size of the first field of a packed plugin: the length of the signature, which follows.
 const LENGTH_BYTES: usize = 4;
 
-pub(super) struct Plugins {
-    pub(super) store: PluginStore,
+pub(crate) struct Plugins {
+    pub(crate) store: PluginStore,
     /// The sha-256 of the components that ship with this binary.
-    pub(super) shipped: BTreeSet<String>,
+    pub(crate) shipped: BTreeSet<String>,
     signatures: SignaturePolicy,
     clock: SharedClock,
 }
 
 impl Plugins {
-    pub(super) fn open(
+    pub(crate) fn open(
         dir: &Path,
         signatures: SignaturePolicy,
         clock: SharedClock,
@@ -35,7 +35,7 @@ impl Plugins {
     }
 
     /// Stores a plugin if its signature is accepted. `signature` is the text of the signature file.
-    pub(super) fn put(
+    pub(crate) fn put(
         &self,
         sha256: &str,
         bytes: &[u8],
@@ -48,7 +48,7 @@ impl Plugins {
 
     /// Returns a component that is about to be started. A component that `is_shipped` with any broker's binary needs
     /// no signature.
-    pub(super) fn get(&self, sha256: &str, is_shipped: bool) -> Result<Vec<u8>, PluginStoreError> {
+    pub(crate) fn get(&self, sha256: &str, is_shipped: bool) -> Result<Vec<u8>, PluginStoreError> {
         let bytes = self.store.get(sha256)?;
         if !is_shipped {
             self.check_signature(sha256, None)?;
@@ -66,7 +66,7 @@ impl Plugins {
     }
 
     /// Packs a plugin and its signature for another node.
-    pub(super) fn pack(&self, sha256: &str) -> Result<Vec<u8>, PluginStoreError> {
+    pub(crate) fn pack(&self, sha256: &str) -> Result<Vec<u8>, PluginStoreError> {
         let signature =
             self.store.signature(sha256)?.map(|signature| signature.to_text()).unwrap_or_default();
         let length = u32::try_from(signature.len()).expect("a signature is short").to_le_bytes();
@@ -74,14 +74,14 @@ impl Plugins {
     }
 
     /// Stores a plugin that another node has packed, if it has this hash and an accepted signature.
-    pub(super) fn unpack(&self, sha256: &str, packed: &[u8]) -> Result<(), String> {
+    pub(crate) fn unpack(&self, sha256: &str, packed: &[u8]) -> Result<(), String> {
         let (signature, bytes) = split(packed)?;
         self.put(sha256, bytes, signature).map_err(|error| error.to_string())
     }
 
     /// Stores a plugin that another node has packed and that ships with a broker's binary. It is stored without a
     /// signature.
-    pub(super) fn unpack_shipped(&self, sha256: &str, packed: &[u8]) -> Result<(), String> {
+    pub(crate) fn unpack_shipped(&self, sha256: &str, packed: &[u8]) -> Result<(), String> {
         let (_, bytes) = split(packed)?;
         self.store.put(sha256, bytes, None, self.clock.wall_ms()).map_err(|error| error.to_string())
     }

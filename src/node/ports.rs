@@ -23,6 +23,7 @@ use crate::client::{
     ClientPort, ClusterChangelogs, Connector, NODE_MARK, PortConfig, StreamTransport, Target, Transport,
     TransportError,
 };
+use crate::node::client_ids::{TRANSACTIONAL_ID_PREFIX, client_id_of};
 
 /// The size of the length field in front of each response.
 const LENGTH_BYTES: usize = 4;
@@ -64,11 +65,6 @@ impl PortFactory for LocalPorts {
     }
 }
 
-/// Returns the client id of a stage's consumers and producers.
-pub(super) fn client_id_of(pipeline: &str, stage: &str) -> String {
-    format!("millstream-{pipeline}-{stage}")
-}
-
 /// Returns the id of a static group member. After a crash, the member takes its own place again, and the group does
 /// not wait for the old session to end.
 ///
@@ -79,9 +75,6 @@ fn instance_id(client_id: &str, task: u32, node_id: BrokerId) -> String {
     let order = plugin_store::hash(format!("{client_id} {node_id}").as_bytes());
     format!("{client_id}-task-{task}-{}{NODE_MARK}{node_id}", &order[..4])
 }
-
-/// The transactional ids of all tasks begin with this.
-pub(super) const TRANSACTIONAL_ID_PREFIX: &str = "millstream/";
 
 /// Returns the transactional id of a task. Names of pipelines and stages contain no slash, so each task has an id of
 /// its own. Two tasks with the same id would fence each other without end.

@@ -4,10 +4,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millstream_broker::metadata::{Metadata, MetadataImage, ProposeError};
 use millstream_runtime::limits::PrefixLimits;
 use millstream_runtime::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
+
+use crate::node::backend::{DocumentError, Documents, Peers, Snapshot, Watch};
+use crate::node::services::Dependencies;
 
 /// The kind of the documents. The name of each is its prefix.
 const PREFIX_LIMITS: &str = "prefix-limits";
@@ -31,65 +33,75 @@ pub(crate) enum PrefixLimitsError {
     #[error("prefix {0:?} has no limits: `millstream limits list` shows those that have")]
     Unknown(String),
     #[error("can't write the limits to the metadata: {0}")]
-    Propose(#[from] ProposeError),
+    Write(#[from] DocumentError),
 }
 
-/// Returns the limits of all prefixes.
-pub(crate) fn all(image: &MetadataImage) -> BTreeMap<String, PrefixLimits> {
-    let documents = image.documents(PREFIX_LIMITS);
+/// Reads and writes the limits of prefixes.
+pub(crate) struct Limits {
+    documents: Arc<dyn Documents>,
+    peers: Arc<dyn Peers>,
+}
+
+impl Limits {
+    pub(crate) fn new(dependencies: &Dependencies) -> Self {
+        Self { documents: Arc::clone(&dependencies.documents), peers: Arc::clone(&dependencies.peers) }
+    }
+
+    /// Returns the limits of all prefixes.
+    pub(crate) fn all(&self) -> BTreeMap<String, PrefixLimits> {
+        all(&self.documents.snapshot())
+    }
+
+    /// Replaces the limits of a prefix.
+    pub(crate) async fn set(&self, prefix: &str, limits: PrefixLimits) -> Result<(), PrefixLimitsError> {
+        let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+        if !(1..=PREFIX_BYTES_MAX).contains(&prefix.len()) || !prefix.bytes().all(is_legal) {
+            return Err(PrefixLimitsError::Prefix(prefix.to_owned()));
+        }
+        if limits == PrefixLimits::default() {
+            return Err(PrefixLimitsError::Empty(prefix.to_owned()));
+        }
+        let PrefixLimits { cpu_percent_max, memory_bytes_max, state_bytes_max } = limits;
+        if [cpu_percent_max.map(u64::from), memory_bytes_max, state_bytes_max].contains(&Some(0)) {
+            return Err(PrefixLimitsError::Zero);
+        }
+        let level = self.peers.cluster_level();
+        if level.current < LEVEL {
+            return Err(PrefixLimitsError::Level { level: level.current, remedy: level.remedy });
+        }
+        let bytes = serde_json::to_vec(&limits).expect("numbers are JSON");
+        self.documents.put(PREFIX_LIMITS, prefix, bytes, None).await?;
+        Ok(())
+    }
+
+    pub(crate) async fn delete(&self, prefix: &str) -> Result<(), PrefixLimitsError> {
+        if self.documents.snapshot().document(PREFIX_LIMITS, prefix).is_none() {
+            return Err(PrefixLimitsError::Unknown(prefix.to_owned()));
+        }
+        Ok(self.documents.delete(PREFIX_LIMITS, prefix, None).await?)
+    }
+}
+
+fn all(snapshot: &Snapshot) -> BTreeMap<String, PrefixLimits> {
+    let documents = snapshot.documents(PREFIX_LIMITS);
     documents
         .filter_map(|(prefix, document)| {
-            Some((prefix.to_owned(), serde_json::from_slice(&document.bytes).ok()?))
+            Some((prefix.to_owned(), serde_json::from_slice(document.bytes).ok()?))
         })
         .collect()
-}
-
-/// Replaces the limits of a prefix.
-pub(crate) async fn set(
-    metadata: &Metadata,
-    prefix: &str,
-    limits: PrefixLimits,
-) -> Result<(), PrefixLimitsError> {
-    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    if !(1..=PREFIX_BYTES_MAX).contains(&prefix.len()) || !prefix.bytes().all(is_legal) {
-        return Err(PrefixLimitsError::Prefix(prefix.to_owned()));
-    }
-    if limits == PrefixLimits::default() {
-        return Err(PrefixLimitsError::Empty(prefix.to_owned()));
-    }
-    let PrefixLimits { cpu_percent_max, memory_bytes_max, state_bytes_max } = limits;
-    if [cpu_percent_max.map(u64::from), memory_bytes_max, state_bytes_max].contains(&Some(0)) {
-        return Err(PrefixLimitsError::Zero);
-    }
-    let level = metadata.image().cluster_level();
-    if level.current < LEVEL {
-        let remedy = level.remedy().unwrap_or_else(|| "try again in a moment".to_owned());
-        return Err(PrefixLimitsError::Level { level: level.current, remedy });
-    }
-    let bytes = serde_json::to_vec(&limits).expect("numbers are JSON");
-    metadata.put_document(PREFIX_LIMITS, prefix, bytes, None).await?;
-    Ok(())
-}
-
-pub(crate) async fn delete(metadata: &Metadata, prefix: &str) -> Result<(), PrefixLimitsError> {
-    if metadata.image().document(PREFIX_LIMITS, prefix).is_none() {
-        return Err(PrefixLimitsError::Unknown(prefix.to_owned()));
-    }
-    Ok(metadata.delete_document(PREFIX_LIMITS, prefix, None).await?)
 }
 
 /// Passes the limits to the runtime at once, so that no stage starts without them. The future passes later changes on, until
 /// `stop` is cancelled.
 pub(super) fn follow(
-    metadata: &Metadata,
+    mut watch: Box<dyn Watch>,
     runtime: Arc<Runtime>,
     stop: CancellationToken,
-) -> impl Future<Output = ()> + use<> {
-    let mut watch = metadata.watch();
-    runtime.set_prefix_limits(&all(&watch.image()));
+) -> impl Future<Output = ()> {
+    runtime.set_prefix_limits(&all(&watch.snapshot()));
     async move {
-        while let Some(image) = stop.run_until_cancelled(watch.changed()).await.flatten() {
-            runtime.set_prefix_limits(&all(&image));
+        while let Some(snapshot) = stop.run_until_cancelled(watch.changed()).await.flatten() {
+            runtime.set_prefix_limits(&all(&snapshot));
         }
     }
 }

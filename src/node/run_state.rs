@@ -3,24 +3,24 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
-use millstream_broker::ids::BrokerId;
+use millstream_base::ids::BrokerId;
 use millstream_runtime::pipeline::{Problem, Severity};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 /// The state of a pipeline on one broker, which other brokers can query.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Progress {
+pub(crate) struct Progress {
     /// The version of the newest document of any pipeline that the broker has taken into account.
-    pub(super) known: u64,
+    pub(crate) known: u64,
     /// The version of the pipeline's document that the broker runs; 0 if none.
-    pub(super) runs: u64,
+    pub(crate) runs: u64,
     /// The version of the document with the pipeline's pauses that the broker has applied; 0 from a broker of a
     /// release without pauses.
     #[serde(default)]
-    pub(super) pauses: u64,
+    pub(crate) pauses: u64,
     /// The problems that keep the broker from running the newest document that it knows.
-    pub(super) problems: Vec<String>,
+    pub(crate) problems: Vec<String>,
 }
 
 /// A pipeline that was applied and does not run on a broker.
@@ -34,14 +34,14 @@ pub(crate) struct NotRunning {
 
 /// The versions of a pipeline's documents that run on this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct RunningHere {
+pub(crate) struct RunningHere {
     /// The version of the pipeline's document.
-    pub(super) version: u64,
+    pub(crate) version: u64,
     /// The version of the document with its pauses.
-    pub(super) pauses: u64,
-    pub(super) with_sources: bool,
+    pub(crate) pauses: u64,
+    pub(crate) with_sources: bool,
     /// False if an ingest or a view could not start.
-    pub(super) is_complete: bool,
+    pub(crate) is_complete: bool,
 }
 
 /// The change of a pipeline that is still to be started or stopped.
@@ -55,7 +55,7 @@ struct PendingChange {
 
 /// The state of all pipelines on this node. The mutexes are never held across an await.
 #[derive(Debug, Default)]
-pub(super) struct RunState {
+pub(crate) struct RunState {
     pending: Mutex<BTreeMap<String, PendingChange>>,
     running: Mutex<BTreeMap<String, RunningHere>>,
     changed: Notify,
@@ -66,11 +66,11 @@ pub(super) struct RunState {
 
 /// The documents that were compared last with what runs.
 #[derive(Debug, Default)]
-pub(super) struct ComparedDocuments {
+pub(crate) struct ComparedDocuments {
     /// The version of the newest document.
-    pub(super) newest: u64,
+    pub(crate) newest: u64,
     /// The versions of the pipelines' documents, in the order of their names.
-    pub(super) pipelines: Vec<u64>,
+    pub(crate) pipelines: Vec<u64>,
 }
 
 impl RunState {
@@ -78,16 +78,16 @@ impl RunState {
         self.pending.lock().expect("no code panics while it holds this lock")
     }
 
-    pub(super) fn running(&self) -> MutexGuard<'_, BTreeMap<String, RunningHere>> {
+    pub(crate) fn running(&self) -> MutexGuard<'_, BTreeMap<String, RunningHere>> {
         self.running.lock().expect("no code panics while it holds this lock")
     }
 
-    pub(super) fn compared(&self) -> MutexGuard<'_, ComparedDocuments> {
+    pub(crate) fn compared(&self) -> MutexGuard<'_, ComparedDocuments> {
         self.compared.lock().expect("no code panics while it holds this lock")
     }
 
     /// Removes the pending change of a pipeline, and records what runs here; None if it was stopped.
-    pub(super) fn record_running(&self, pipeline: &str, running: Option<RunningHere>) {
+    pub(crate) fn record_running(&self, pipeline: &str, running: Option<RunningHere>) {
         self.lock().remove(pipeline);
         match running {
             Some(running) => self.running().insert(pipeline.to_owned(), running),
@@ -96,40 +96,40 @@ impl RunState {
     }
 
     /// Records what runs here of a pipeline that does not run completely. Its change stays pending.
-    pub(super) fn record_incomplete(&self, pipeline: &str, running: RunningHere) {
+    pub(crate) fn record_incomplete(&self, pipeline: &str, running: RunningHere) {
         self.running().insert(pipeline.to_owned(), running);
     }
 
     /// Records that the pipeline's sources have stopped here.
-    pub(super) fn sources_stopped(&self, pipeline: &str) {
+    pub(crate) fn sources_stopped(&self, pipeline: &str) {
         if let Some(running) = self.running().get_mut(pipeline) {
             running.with_sources = false;
         }
     }
 
     /// Returns the version of the pipeline's document that runs here.
-    pub(super) fn running_version(&self, pipeline: &str) -> Option<u64> {
+    pub(crate) fn running_version(&self, pipeline: &str) -> Option<u64> {
         self.running().get(pipeline).map(|running| running.version)
     }
 
     /// Records that stages were paused and resumed as this version of the document says.
-    pub(super) fn pauses_applied(&self, pipeline: &str, version: u64) {
+    pub(crate) fn pauses_applied(&self, pipeline: &str, version: u64) {
         if let Some(running) = self.running().get_mut(pipeline) {
             running.pauses = version;
         }
     }
 
     /// Returns the names of the pipelines that are still to be started or stopped.
-    pub(super) fn pending(&self) -> Vec<String> {
+    pub(crate) fn pending(&self) -> Vec<String> {
         self.lock().keys().cloned().collect()
     }
 
     /// Wakes the task that starts and stops pipelines, for a reason other than a pending pipeline.
-    pub(super) fn wake(&self) {
+    pub(crate) fn wake(&self) {
         self.changed.notify_one();
     }
 
-    pub(super) fn progress(&self, pipeline: &str) -> Progress {
+    pub(crate) fn progress(&self, pipeline: &str) -> Progress {
         // Read first: every change that came with this document is then pending or running.
         let known = self.compared().newest;
         let running = self.running().get(pipeline).copied();
@@ -140,7 +140,7 @@ impl RunState {
     }
 
     /// Returns the pipelines that were applied and could not be started on `broker`, which is this one.
-    pub(super) fn not_running(&self, broker: BrokerId) -> Vec<NotRunning> {
+    pub(crate) fn not_running(&self, broker: BrokerId) -> Vec<NotRunning> {
         let states = self.lock();
         let tried = states.iter().filter(|(_, pending)| !pending.problems.is_empty());
         let not_running = |(name, pending): (&String, &PendingChange)| NotRunning {
@@ -151,18 +151,18 @@ impl RunState {
         tried.map(not_running).collect()
     }
 
-    pub(super) fn is_pending(&self, pipeline: &str) -> bool {
+    pub(crate) fn is_pending(&self, pipeline: &str) -> bool {
         self.lock().contains_key(pipeline)
     }
 
     /// Waits until there is something to start, to stop or to check.
-    pub(super) async fn wait_for_work(&self) {
+    pub(crate) async fn wait_for_work(&self) {
         self.changed.notified().await;
     }
 
     /// Requests that a pipeline is started, or stopped if `wanted` is None. Wakes the task that does so, unless the
     /// same request is pending already.
-    pub(super) fn request(&self, pipeline: String, wanted: Option<RunningHere>) {
+    pub(crate) fn request(&self, pipeline: String, wanted: Option<RunningHere>) {
         let mut pending = self.lock();
         if pending.get(&pipeline).is_none_or(|known| known.wanted != wanted) {
             pending.insert(pipeline, PendingChange { wanted, problems: Vec::new() });
@@ -172,7 +172,7 @@ impl RunState {
 
     /// Records the problems of a failed attempt, unless another change was requested in the meantime. Returns true if
     /// they differ from those of the attempt before.
-    pub(super) fn fail(&self, pipeline: &str, tried: RunningHere, problems: Vec<Problem>) -> bool {
+    pub(crate) fn fail(&self, pipeline: &str, tried: RunningHere, problems: Vec<Problem>) -> bool {
         let mut pending = self.lock();
         let known = pending.get_mut(pipeline).filter(|known| known.wanted == Some(tried));
         let Some(known) = known.filter(|known| known.problems != problems) else { return false };

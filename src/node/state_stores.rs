@@ -29,7 +29,7 @@ use self::store::Store;
 use super::allocator;
 
 /// Compaction keeps the tombstones of a changelog for this time: `delete.retention.ms`.
-pub(super) const TOMBSTONES_KEPT_MS: i64 = 7 * 24 * 60 * 60 * 1000;
+pub(crate) const TOMBSTONES_KEPT_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 
 /// Separates the parts of a file's name. Names of pipelines and stages don't contain it.
 const SEPARATOR: char = '+';
@@ -37,7 +37,7 @@ const EXTENSION: &str = ".redb";
 
 const FULL_DISK_REMEDY: &str = "free space on that disk, or enlarge it";
 
-pub(super) struct StateStores {
+pub(crate) struct StateStores {
     dir: PathBuf,
     clock: SharedClock,
     budget: Arc<StateBudget>,
@@ -48,7 +48,7 @@ pub(super) struct StateStores {
 
 impl StateStores {
     /// The stores share `memory_bytes_max` of memory, and no more than `open_max` of their files stay open.
-    pub(super) fn new(data_dir: &Path, memory_bytes_max: u64, open_max: usize, clock: SharedClock) -> Self {
+    pub(crate) fn new(data_dir: &Path, memory_bytes_max: u64, open_max: usize, clock: SharedClock) -> Self {
         let budget = Arc::new(StateBudget::new(memory_bytes_max));
         let files = Arc::new(Files::new(Arc::clone(budget.caches()), open_max));
         Self { dir: data_dir.join("state"), clock, budget, files, first_open: Once::new() }
@@ -56,7 +56,7 @@ impl StateStores {
 
     /// Deletes the files of all stages but those for which `is_needed` returns true. It gets the names of the pipeline
     /// and of the stage. None of the deleted stores may be open.
-    pub(super) fn retain(&self, is_needed: impl Fn(&str, &str) -> bool) {
+    pub(crate) fn retain(&self, is_needed: impl Fn(&str, &str) -> bool) {
         self.budget.forget_stages(|pipeline, stage| !is_needed(pipeline, stage));
         if let Err(error) = self.try_retain(is_needed) {
             tracing::warn!(dir = %self.dir.display(), %error, "can't delete the state of stages that are gone");

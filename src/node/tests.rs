@@ -1,4 +1,11 @@
-//! Tests of how a node uses its configuration.
+//! Tests of how a node uses its configuration. The modules test pipelines on whole nodes in this process.
+
+mod changes;
+mod pauses;
+mod plugins;
+mod resets;
+mod stage_topics;
+mod test_node;
 
 use std::fs;
 use std::io;

@@ -6,7 +6,6 @@ use std::io;
 use std::panic::resume_unwind;
 use std::sync::Arc;
 
-use millstream_broker::run::RunningBroker;
 use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::pipeline::{self, BUILTIN, PipelineSpec, PluginSource, Problem, Severity};
 
@@ -16,30 +15,38 @@ use super::plugins::Plugins;
 use super::versions::Versions;
 use super::{PluginStoreError, StoredPlugin, plugin_hash};
 use crate::builtin;
+use crate::node::backend::{Documents, Peers};
+use crate::node::services::Dependencies;
 
 /// Stores and removes plugins, and exchanges them with other nodes.
 pub(crate) struct Uploads {
     plugins: Arc<Plugins>,
-    broker: Arc<RunningBroker>,
+    documents: Arc<dyn Documents>,
+    peers: Arc<dyn Peers>,
     engine: Arc<PluginEngine>,
 }
 
 /// The plugins without which a pipeline can't run, by their hashes.
-pub(super) struct Needed {
-    pub(super) hashes: BTreeSet<String>,
+pub(crate) struct Needed {
+    pub(crate) hashes: BTreeSet<String>,
     /// The hashes of the plugins that are to run now.
-    pub(super) running: BTreeSet<String>,
+    pub(crate) running: BTreeSet<String>,
     /// The hashes of the plugins that ship with a broker's binary.
-    pub(super) shipped: BTreeSet<String>,
+    pub(crate) shipped: BTreeSet<String>,
 }
 
 impl Uploads {
-    pub(super) fn new(plugins: Arc<Plugins>, broker: Arc<RunningBroker>, engine: Arc<PluginEngine>) -> Self {
-        Self { plugins, broker, engine }
+    pub(crate) fn new(dependencies: &Dependencies) -> Self {
+        Self {
+            plugins: Arc::clone(&dependencies.plugins),
+            documents: Arc::clone(&dependencies.documents),
+            peers: Arc::clone(&dependencies.peers),
+            engine: Arc::clone(&dependencies.engine),
+        }
     }
 
     /// Returns the hashes of the components that ship with this binary.
-    pub(super) fn shipped(&self) -> &BTreeSet<String> {
+    pub(crate) fn shipped(&self) -> &BTreeSet<String> {
         &self.plugins.shipped
     }
 
@@ -57,7 +64,7 @@ impl Uploads {
 
     /// Stores the plugins that a pipeline's file names as `builtin:NAME`, as if they were uploaded, and adds their
     /// hashes to `plugins`. Unknown names get no hash: the check of the pipeline reports them.
-    pub(super) fn add_builtins(
+    pub(crate) fn add_builtins(
         &self,
         spec: &PipelineSpec,
         plugins: &mut BTreeMap<String, String>,
@@ -84,10 +91,10 @@ impl Uploads {
 
     /// Removes plugins that no pipeline names, and their compiled code. A plugin that can't be removed only costs
     /// disk space.
-    pub(super) fn sweep(&self, unused: Unused) {
-        let image = self.broker.metadata().image();
+    pub(crate) fn sweep(&self, unused: Unused) {
+        let snapshot = self.documents.snapshot();
         let documents: Result<Vec<_>, _> =
-            PipelineDocument::all(&image).map(|(_, document)| document).collect();
+            PipelineDocument::all(&snapshot).map(|(_, document)| document).collect();
         // A document that can't be read may name any plugin, so nothing is removed.
         let Ok(documents) = documents else { return };
         let used: BTreeSet<String> = documents.into_iter().flat_map(PipelineDocument::hashes).collect();
@@ -99,7 +106,7 @@ impl Uploads {
 
     /// Fetches missing plugins from other nodes. Also replaces a plugin that is to run now if it is damaged or lacks
     /// its signature. If no node has a plugin, the check of the pipeline reports it.
-    pub(super) async fn fetch(&self, needed: Needed) {
+    pub(crate) async fn fetch(&self, needed: Needed) {
         let Needed { hashes, running, shipped } = needed;
         let (is_shipped, plugins) = (shipped.clone(), Arc::clone(&self.plugins));
         let is_here = move |sha256: &String| match running.contains(sha256) {
@@ -112,7 +119,7 @@ impl Uploads {
             Err(error) => resume_unwind(error.into_panic()),
         };
         for sha256 in missing {
-            let kept = match self.broker.fetch_file(&sha256).await {
+            let kept = match self.peers.fetch_file(&sha256).await {
                 Ok(packed) if shipped.contains(&sha256) => self.plugins.unpack_shipped(&sha256, &packed),
                 Ok(packed) => self.plugins.unpack(&sha256, &packed),
                 Err(reason) => Err(reason),
@@ -125,11 +132,11 @@ impl Uploads {
     }
 
     /// Sends plugins to the other live nodes, so that the plugins survive the loss of this node.
-    pub(super) async fn share(&self, hashes: BTreeSet<String>) {
+    pub(crate) async fn share(&self, hashes: BTreeSet<String>) {
         for sha256 in hashes {
             // If the plugin is not here, the check of the pipeline has reported it.
             let Ok(packed) = self.plugins.pack(&sha256) else { continue };
-            for (broker, reason) in self.broker.share_file(&sha256, &packed).await {
+            for (broker, reason) in self.peers.share_file(&sha256, &packed).await {
                 tracing::warn!(%broker, sha256, reason, "another broker has no copy of a plugin yet");
             }
         }
@@ -137,9 +144,9 @@ impl Uploads {
 }
 
 /// The plugins of a pipeline's document, by the paths that its file names or by version.
-pub(super) struct Uploaded<'a> {
-    pub(super) uploads: &'a Uploads,
-    pub(super) document: &'a PipelineDocument,
+pub(crate) struct Uploaded<'a> {
+    pub(crate) uploads: &'a Uploads,
+    pub(crate) document: &'a PipelineDocument,
 }
 
 impl PluginSource for Uploaded<'_> {

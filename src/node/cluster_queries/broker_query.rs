@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use millstream_broker::ids::BrokerId;
+use millstream_base::ids::BrokerId;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -87,7 +87,7 @@ impl ClusterQueries {
     /// Returns the answers of the other brokers that answer soon.
     pub(super) async fn query_others<T: DeserializeOwned>(&self, query: &BrokerQuery) -> Vec<(BrokerId, T)> {
         let (name, argument) = query.to_message();
-        let answers = self.broker.query_others(name, argument).await.into_iter();
+        let answers = self.peers.query_others(name, argument).await.into_iter();
         answers.filter_map(|(id, answer)| Some((id, serde_json::from_slice(&answer).ok()?))).collect()
     }
 
@@ -116,11 +116,11 @@ impl ClusterQueries {
         broker: BrokerId,
         query: &BrokerQuery,
     ) -> Option<T> {
-        if broker == self.broker.metadata().node_id() {
+        if broker == self.peers.own_id() {
             return self.answer_blocking(query).await;
         }
         let (name, argument) = query.to_message();
-        let answer = self.broker.query_broker(broker, name, argument).await?;
+        let answer = self.peers.query(broker, name, argument).await?;
         serde_json::from_slice(&answer).ok()
     }
 
@@ -137,11 +137,9 @@ impl ClusterQueries {
         own: Option<T>,
         others: Vec<(BrokerId, T)>,
     ) -> (Vec<(BrokerId, T)>, Vec<BrokerId>) {
-        let metadata = self.broker.metadata();
-        let mut answers: Vec<_> = own.map(|own| (metadata.node_id(), own)).into_iter().collect();
+        let mut answers: Vec<_> = own.map(|own| (self.peers.own_id(), own)).into_iter().collect();
         answers.extend(others);
-        let image = metadata.image();
-        let unheard = image.brokers().map(|broker| broker.id);
+        let unheard = self.peers.members().into_iter();
         let unheard = unheard.filter(|id| answers.iter().all(|(heard, _)| heard != id)).collect();
         (answers, unheard)
     }

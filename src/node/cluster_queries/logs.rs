@@ -1,7 +1,7 @@
 //! The lines that plugins have logged on all brokers. Each broker reports its own lines, and the broker that a client
 //! has queried puts them in order.
 
-use millstream_broker::ids::BrokerId;
+use millstream_base::ids::BrokerId;
 use millstream_runtime::plugin::{ANSWER_LINES_MAX, LineFilter, LogLines};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -62,7 +62,7 @@ impl ClusterQueries {
     pub(super) fn own_logs(&self, query: &LogsQuery) -> BrokerLogs<LogLines> {
         let LogsQuery { pipeline, stage, plugin, newest, after } = query.clone();
         let (filter, logs) = (LineFilter { pipeline, stage, plugin }, self.runtime.logs());
-        let (own, begun_ms) = (self.broker.metadata().node_id(), logs.begun_ms());
+        let (own, begun_ms) = (self.peers.own_id(), logs.begun_ms());
         let kept = match after.iter().find(|read| read.broker == own) {
             Some(read) if read.begun_ms == begun_ms => logs.after(read.seq, &filter),
             Some(_) => logs.after(0, &filter),

@@ -1,13 +1,13 @@
 //! Collects the problems that only each broker itself knows of, for `status` and `cluster status`.
 
-use millstream_broker::admin::Problem;
+use millstream_base::own_problems::Problem;
 
 use super::{BrokerQuery, ClusterQueries};
 
 impl ClusterQueries {
     /// Returns the problems of this node. Must not block.
     pub(super) fn own_problems(&self) -> Vec<Problem> {
-        self.broker.problems().list()
+        self.problems.list()
     }
 
     /// Returns the problems of all brokers that answer soon, each with its broker's id in front. Brokers of older

@@ -5,18 +5,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use millstream_broker::ids::BrokerId;
-use millstream_broker::metadata::MetadataImage;
+use millstream_base::ids::BrokerId;
 use millstream_runtime::pipeline::{Problem, Severity};
 
 use super::ClusterQueries;
 use super::broker_query::BrokerQuery;
+use crate::node::backend::Snapshot;
 use crate::node::document::{PIPELINE, pauses_version, problem_of};
 use crate::node::run_state::Progress;
 
-/// How long the answer to a change waits for the other brokers, which compile the plugins. Clients wait for this time
-/// in addition to that of the check.
-const WAIT_MAX: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 15 });
 const INTERVAL: Duration = Duration::from_millis(50);
 
 /// The brokers that do not run the newest version of a pipeline's document.
@@ -33,10 +30,10 @@ impl ClusterQueries {
     /// Waits until every live broker runs the newest version of the pipeline or reports why it can't. Returns
     /// warnings that name the brokers that don't run it.
     pub(in crate::node) async fn run_everywhere(&self, pipeline: &str) -> Vec<Problem> {
-        let behind = self.wait_for_others(pipeline, |image, others, answers| {
+        let behind = self.wait_for_others(pipeline, |snapshot, others, answers| {
             // The pipeline was deleted.
-            let Some(document) = image.document(PIPELINE, pipeline) else { return Behind::default() };
-            Behind::new(document.version, pauses_version(image, pipeline), others.into_iter(), answers)
+            let Some(document) = snapshot.document(PIPELINE, pipeline) else { return Behind::default() };
+            Behind::new(document.version, pauses_version(snapshot, pipeline), others.into_iter(), answers)
         });
         behind.await.warnings(pipeline)
     }
@@ -52,21 +49,20 @@ impl ClusterQueries {
     }
 
     /// Queries the state of a pipeline on all other live brokers until `compare` finds none of them behind, or until
-    /// [`WAIT_MAX`] is over.
+    /// `peer_wait_max` is over.
     async fn wait_for_others(
         &self,
         pipeline: &str,
-        compare: impl Fn(&MetadataImage, Vec<BrokerId>, &BTreeMap<BrokerId, Progress>) -> Behind,
+        compare: impl Fn(&Snapshot, Vec<BrokerId>, &BTreeMap<BrokerId, Progress>) -> Behind,
     ) -> Behind {
-        let metadata = self.broker.metadata();
-        let waited = tokio::time::sleep(WAIT_MAX);
+        let waited = tokio::time::sleep(self.peer_wait_max);
         let mut waited = std::pin::pin!(waited);
         loop {
             let answers = self.query_others(&BrokerQuery::Progress(pipeline.to_owned())).await;
-            let image = metadata.image();
+            let snapshot = self.documents.snapshot();
             // Read again each time: a broker that has died is not waited for.
-            let others = image.alive_brokers().map(|broker| broker.id).filter(|id| *id != metadata.node_id());
-            let behind = compare(&image, others.collect(), &answers.into_iter().collect());
+            let others = self.peers.live_members().into_iter().filter(|id| *id != self.peers.own_id());
+            let behind = compare(&snapshot, others.collect(), &answers.into_iter().collect());
             if behind.is_settled() {
                 return behind;
             }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use millstream_broker::ids::BrokerId;
+use millstream_base::ids::BrokerId;
 use millstream_runtime::stage::StageStatus;
 use serde_json::{Map, Value, json};
 

@@ -8,7 +8,7 @@ mod tests;
 
 use std::sync::Arc;
 
-use millstream_broker::ids::BrokerId;
+use millstream_base::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 
 use self::own::{OwnState, PartitionEntries};
@@ -141,8 +141,8 @@ struct StandbyPlace {
 impl ClusterQueries {
     /// Returns the number of partitions of a stage's state; 0 if the stage has never kept any.
     pub(crate) fn state_partition_count(&self, of: &StageId) -> i32 {
-        let image = self.broker.metadata().image();
-        image.topic(&changelog_of(&image, &of.pipeline, &of.stage)).map_or(0, |topic| topic.partition_count())
+        let snapshot = self.documents.snapshot();
+        snapshot.topic(&changelog_of(&snapshot, &of.pipeline, &of.stage)).map_or(0, |topic| topic.partitions)
     }
 
     /// Returns the partitions of these stages. Stages without state have none.

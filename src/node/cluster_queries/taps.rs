@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use millstream_broker::ids::BrokerId;
+use millstream_base::ids::BrokerId;
 use millstream_runtime::stage::{Tap, TapError, TapFilter, TapRecord};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -95,8 +95,8 @@ impl ClusterQueries {
             // The next query opens a tap of the stage that has replaced this one.
             taps.remove(id);
         }
-        let metadata = self.broker.metadata();
-        let broker = (metadata.image().brokers().count() > 1).then(|| metadata.node_id());
+
+        let broker = (self.peers.members().len() > 1).then(|| self.peers.own_id());
         let record =
             |record: &TapRecord| PassedRecord { timestamp: record.timestamp, line: line(record, broker) };
         Ok(PassedRecords { records: update.records.iter().map(record).collect(), missed: update.missed })

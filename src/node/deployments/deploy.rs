@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millstream_broker::ids::BrokerId;
+use millstream_base::ids::BrokerId;
 use millstream_runtime::grants::Grants;
 use millstream_runtime::passwords::has_password;
 use millstream_runtime::pipeline::PipelineSpec;
@@ -17,7 +17,11 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::Deployments;
 use crate::node::document::{Basis, PipelineDocument, Privileges};
-use crate::node::pipelines::{ApplyOutcome, Checked, PipelineError, retry_overtaken, retry_until_possible};
+use crate::node::pipelines::apply::ApplyOutcome;
+use crate::node::pipelines::attempts::{retry_overtaken, retry_until_possible};
+use crate::node::pipelines::check::Checked;
+use crate::node::pipelines::documents::{privileges_of, read_document};
+use crate::node::pipelines::error::PipelineError;
 use crate::node::versions::{Content, PluginVersions, Version, VersionError, Versions, WaitingVersion};
 
 /// The longest time for which a deployment waits to see whether the version crashes.
@@ -188,7 +192,7 @@ impl Deployments {
         request: &DeployRequest,
     ) -> Result<DeployOutcome, PipelineError> {
         let now_ms = self.clock.wall_ms();
-        let applying = self.pipelines.lock_changes().await;
+        let applying = self.applier.applying.lock().await;
         if request.config.is_some() {
             self.check_config_has_effect(pipeline, plugin)?;
         }
@@ -202,7 +206,7 @@ impl Deployments {
             }
         };
         // An approval or another file may have come first while this request waited for the lock.
-        request.check_privileges(&self.pipelines.privileges(pipeline, plugin))?;
+        request.check_privileges(&privileges_of(&self.documents.snapshot(), pipeline, plugin))?;
         let mut changed = self.checked_change(pipeline, plugin, change).await?;
         request.check_privileges(&changed.before.privileges(plugin))?;
         if !changed.checked.validated.needs.keys().eq([plugin]) {
@@ -215,7 +219,7 @@ impl Deployments {
         request.record_watched(versions);
         let version = versions.wait(content, needs, request.partitions.clone(), now_ms);
         let waiting = versions.waiting.as_ref().map(|waiting| Waiting::new(pipeline, plugin, waiting));
-        self.pipelines.write_document(applying, pipeline, document, changed.checked.basis).await?;
+        self.applier.write_document(applying, pipeline, document, changed.checked.basis).await?;
         tracing::warn!(
             pipeline,
             plugin,
@@ -245,10 +249,10 @@ impl Deployments {
         request: RejectRequest,
     ) -> Result<DeployOutcome, PipelineError> {
         retry_overtaken(async || {
-            let applying = self.pipelines.lock_changes().await;
-            let (mut document, basis) = self.pipelines.document(pipeline)?;
+            let applying = self.applier.applying.lock().await;
+            let (mut document, basis) = read_document(&self.documents.snapshot(), pipeline)?;
             let version = versions_of(&mut document, pipeline, plugin)?.reject(request.version)?;
-            self.pipelines.write_document(applying, pipeline, document, basis).await?;
+            self.applier.write_document(applying, pipeline, document, basis).await?;
             Ok(unchanged(pipeline, plugin, version))
         })
         .await
@@ -262,13 +266,13 @@ impl Deployments {
         plugin: &str,
         sha256: &str,
     ) -> Result<(), PipelineError> {
-        let broker = self.broker.metadata().node_id();
+        let broker = self.peers.own_id();
         // Other brokers may find the same file at the same time.
         retry_overtaken(async || {
-            let applying = self.pipelines.lock_changes().await;
-            let (mut document, basis) = self.pipelines.document(pipeline)?;
+            let applying = self.applier.applying.lock().await;
+            let (mut document, basis) = read_document(&self.documents.snapshot(), pipeline)?;
             match versions_of(&mut document, pipeline, plugin)?.record_watched(broker, sha256) {
-                true => self.pipelines.write_document(applying, pipeline, document, basis).await,
+                true => self.applier.write_document(applying, pipeline, document, basis).await,
                 false => Ok(()),
             }
         })
@@ -307,14 +311,14 @@ impl Deployments {
 
     /// Returns the active version and the canary at the time of a request, which may have to wait for other changes.
     fn seen_versions(&self, pipeline: &str, plugin: &str) -> Option<(u32, Option<u32>)> {
-        let (document, _) = self.pipelines.document(pipeline).ok()?;
+        let (document, _) = read_document(&self.documents.snapshot(), pipeline).ok()?;
         document.versions.get(plugin).map(Versions::seen)
     }
 
     /// Returns the plugins' versions of all pipelines whose documents can be read.
     pub(crate) fn versions(&self) -> Vec<(String, PluginVersions)> {
-        let image = self.broker.metadata().image();
-        let documents = PipelineDocument::all(&image);
+        let snapshot = self.documents.snapshot();
+        let documents = PipelineDocument::all(&snapshot);
         documents.filter_map(|(name, document)| Some((name.to_owned(), document.ok()?.versions))).collect()
     }
 
@@ -338,7 +342,7 @@ impl Deployments {
         change: impl Fn(&mut Versions) -> Result<u32, VersionError>,
     ) -> Result<DeployOutcome, PipelineError> {
         retry_overtaken(async || {
-            let applying = self.pipelines.lock_changes().await;
+            let applying = self.applier.applying.lock().await;
             let changed = self.checked_change(pipeline, plugin, &change).await?;
             self.finish_change(applying, plugin, changed).await
         })
@@ -351,13 +355,14 @@ impl Deployments {
         plugin: &str,
         change: impl FnOnce(&mut Versions) -> Result<u32, VersionError>,
     ) -> Result<Change, PipelineError> {
-        let (mut document, Basis { replaces: read, .. }) = self.pipelines.document(pipeline)?;
+        let (mut document, Basis { replaces: read, .. }) =
+            read_document(&self.documents.snapshot(), pipeline)?;
         self.version_all(pipeline, &mut document)?;
         let before = document.clone();
         let versions = versions_of(&mut document, pipeline, plugin)?;
         let version = change(versions)?;
         let uploaded = versions.version(version).map(|version| version.sha256.clone());
-        let mut checked = self.pipelines.checked_document(document, read).await?;
+        let mut checked = self.checker.checked_document(document, read).await?;
         checked.uploaded.extend(uploaded);
         Ok(Change { before, version, checked })
     }
@@ -365,7 +370,7 @@ impl Deployments {
     /// Returns an error if all parts that use the plugin have their own configuration, because that of a version
     /// would have no effect.
     fn check_config_has_effect(&self, pipeline: &str, plugin: &str) -> Result<(), PipelineError> {
-        let (document, _) = self.pipelines.document(pipeline)?;
+        let (document, _) = read_document(&self.documents.snapshot(), pipeline)?;
         let Ok(spec) = document.spec() else { return Ok(()) };
         let uses = spec.stages.iter().flat_map(|stage| stage.plugins.iter().map(move |used| (stage, used)));
         let uses: Vec<_> = uses.filter(|(_, used)| used.name == plugin).collect();
@@ -383,7 +388,7 @@ impl Deployments {
         changed: Change,
     ) -> Result<DeployOutcome, PipelineError> {
         let Change { version, checked, .. } = changed;
-        let applied = self.pipelines.run_checked(applying, checked).await?;
+        let applied = self.applier.run_checked(applying, checked).await?;
         Ok(DeployOutcome { plugin: plugin.to_owned(), version, waiting: None, applied })
     }
 
@@ -418,15 +423,16 @@ impl Deployments {
     /// Records an automatic rollback. It also rolls back the other stages of the pipeline with that version.
     async fn record_rollback(&self, event: &StageEvent) -> Result<(), PipelineError> {
         let StageEvent { pipeline, rolled_back, .. } = event;
-        let applying = self.pipelines.lock_changes().await;
-        let (mut document, Basis { replaces: read, .. }) = self.pipelines.document(pipeline)?;
+        let applying = self.applier.applying.lock().await;
+        let (mut document, Basis { replaces: read, .. }) =
+            read_document(&self.documents.snapshot(), pipeline)?;
         let now_ms = self.clock.wall_ms();
         let Some(versions) = document.versions.get_mut(&rolled_back.plugin) else { return Ok(()) };
         if !versions.record_rollback(rolled_back.from, rolled_back.to, &rolled_back.reason, now_ms) {
             return Ok(());
         }
-        let checked = self.pipelines.checked_document(document, read).await?;
-        self.pipelines.run_checked(applying, checked).await.map(drop)
+        let checked = self.checker.checked_document(document, read).await?;
+        self.applier.run_checked(applying, checked).await.map(drop)
     }
 }
 

@@ -6,7 +6,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::Deployments;
-use crate::node::pipelines::PipelineError;
+use crate::node::pipelines::error::PipelineError;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 

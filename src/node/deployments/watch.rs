@@ -30,7 +30,7 @@ use self::listing::{Found, Listing, Stamp, list};
 use self::writes::WriteWatcher;
 use super::Deployments;
 use super::deploy::DeployRequest;
-use crate::node::pipelines::PipelineError;
+use crate::node::pipelines::error::PipelineError;
 use crate::node::versions::Versions;
 use crate::node::{PluginStoreError, plugin_hash, versions};
 use crate::regular_file;
@@ -53,7 +53,7 @@ pub(crate) struct NotDeployed {
 
 /// The files in the watched directory, with the result of each. The mutexes are never held across an await.
 #[derive(Debug, Default)]
-pub(in crate::node) struct WatchedFiles {
+pub(crate) struct WatchedFiles {
     seen: Mutex<BTreeMap<PathBuf, FileState>>,
     /// Files in the wrong place, and files and folders that can't be read.
     problems: Mutex<Vec<NotDeployed>>,
@@ -217,7 +217,7 @@ impl Deployments {
         };
         let stored = tokio::task::spawn_blocking(stored).await.map_err(|error| error.to_string())?;
         let sha256 = stored.map_err(|error| error.to_string())?;
-        let broker = self.broker.metadata().node_id();
+        let broker = self.peers.own_id();
         if self.watched.is_overtaken(found, active) {
             self.record_watched(pipeline, plugin, &sha256).await?;
         }

@@ -6,12 +6,14 @@
 use std::collections::BTreeSet;
 
 use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity, StageDefinition};
+use millstream_runtime::runtime::Runtime;
 use millstream_runtime::state::UsedFormats;
 use serde_json::Value;
 
-use super::Pipelines;
-use super::renames::name_before;
+use crate::node::backend::Snapshot;
 use crate::node::document::{PipelineDocument, problem_of};
+use crate::node::pipelines::documents::has_changelog;
+use crate::node::pipelines::renames::name_before;
 use crate::node::versions::Versions;
 
 const AGGREGATE: &str = "builtin:aggregate";
@@ -19,44 +21,39 @@ const AGGREGATE: &str = "builtin:aggregate";
 /// The keys that the plugin must find in its state to carry out their change.
 const SETTINGS: [&str; 5] = ["window", "zone", "grace", "by", "emit"];
 
-impl Pipelines {
-    /// Returns the problems of stages with state whose aggregate gets another configuration.
-    pub(super) fn check_changed_aggregates(
-        &self,
-        spec: &PipelineSpec,
-        document: &PipelineDocument,
-    ) -> Vec<Problem> {
-        let (Ok(Some(applied)), _) = PipelineDocument::find(&self.broker.metadata().image(), &spec.name)
-        else {
-            return Vec::new();
+/// Returns the problems of stages with state whose aggregate gets another configuration.
+pub(crate) fn check_changed_aggregates(
+    snapshot: &Snapshot,
+    runtime: &Runtime,
+    spec: &PipelineSpec,
+    document: &PipelineDocument,
+) -> Vec<Problem> {
+    let (Ok(Some(applied)), _) = PipelineDocument::find(snapshot, &spec.name) else {
+        return Vec::new();
+    };
+    let Ok(before_spec) = applied.spec() else { return Vec::new() };
+    let mut problems = Vec::new();
+    for stage in &spec.stages {
+        let name = name_before(&before_spec, spec, &stage.name);
+        let Some(name) = name.filter(|name| has_changelog(snapshot, &spec.name, name)) else { continue };
+        let before = before_spec.stages.iter().find(|before| before.name == name);
+        let before = before.and_then(|before| Aggregate::of(before, &before_spec, &applied));
+        let (Some(before), Some(after)) = (before, Aggregate::of(stage, spec, document)) else {
+            continue;
         };
-        let Ok(applied_spec) = applied.spec() else { return Vec::new() };
-        let mut problems = Vec::new();
-        for stage in &spec.stages {
-            let name = name_before(&applied_spec, spec, &stage.name);
-            let Some(name) = name.filter(|name| self.has_changelog(&spec.name, name)) else { continue };
-            let before = applied_spec.stages.iter().find(|before| before.name == name);
-            let before = before.and_then(|before| Aggregate::of(before, &applied_spec, &applied));
-            let (Some(before), Some(after)) = (before, Aggregate::of(stage, spec, document)) else {
-                continue;
-            };
-            let change = Change {
-                pipeline: &spec.name,
-                stage: &stage.name,
-                before: before.config,
-                after: after.config,
-            };
-            // An automatic rollback has happened before it is recorded, so it can't be refused.
-            let is_rollback = after.version < before.version;
-            let formats = self.runtime.state_formats(&spec.name, name);
-            match change.without_settings(&formats, before.sha256 != after.sha256).filter(|_| !is_rollback) {
-                Some(problem) => problems.push(problem),
-                None => problems
-                    .extend([change.groups(), change.windows(), change.values()].into_iter().flatten()),
+        let change =
+            Change { pipeline: &spec.name, stage: &stage.name, before: before.config, after: after.config };
+        // An automatic rollback has happened before it is recorded, so it can't be refused.
+        let is_rollback = after.version < before.version;
+        let formats = runtime.state_formats(&spec.name, name);
+        match change.without_settings(&formats, before.sha256 != after.sha256).filter(|_| !is_rollback) {
+            Some(problem) => problems.push(problem),
+            None => {
+                problems.extend([change.groups(), change.windows(), change.values()].into_iter().flatten())
             }
         }
-        problems
     }
+    problems
 }
 
 /// The aggregate of a stage. If a canary runs, this is that version.

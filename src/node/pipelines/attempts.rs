@@ -1,17 +1,49 @@
-//! Retries changes of pipelines that another change has overtaken, or that the cluster can't make now.
+//! Makes changes of pipelines one at a time and to their end. Retries those that another change has overtaken, or that
+//! the cluster can't make now.
 
+use std::panic::resume_unwind;
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::apply::PipelineError;
+use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio_util::task::TaskTracker;
+
+use crate::node::pipelines::error::PipelineError;
 
 /// How often a change may be overtaken. Each time, another change has succeeded.
 const OVERTAKEN_MAX: usize = 16;
 /// The first and the longest wait between two attempts. The wait doubles after each attempt.
-pub(super) const RETRY_WAIT_MIN: Duration = Duration::from_secs(1);
-pub(super) const RETRY_WAIT_MAX: Duration = Duration::from_secs(60);
+pub(crate) const RETRY_WAIT_MIN: Duration = Duration::from_secs(1);
+pub(crate) const RETRY_WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// The lock that lets one change of pipelines run at a time on this node. Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct ChangeLock(Arc<Mutex<()>>);
+
+impl ChangeLock {
+    /// Nobody else changes pipelines through this node until the returned guard is dropped.
+    pub(crate) async fn lock(&self) -> OwnedMutexGuard<()> {
+        Arc::clone(&self.0).lock_owned().await
+    }
+
+    pub(crate) fn is_locked(&self) -> bool {
+        self.0.try_lock().is_err()
+    }
+}
+
+/// Runs a change to its end, even if its client goes away.
+pub(crate) async fn run_to_completion<T: Send + 'static>(
+    tasks: &TaskTracker,
+    change: impl Future<Output = T> + Send + 'static,
+) -> T {
+    match tasks.spawn(change).await {
+        Ok(done) => done,
+        Err(error) => resume_unwind(error.into_panic()),
+    }
+}
 
 /// Retries a change when another one has overtaken it. Each attempt must begin by reading the current document.
-pub(in crate::node) async fn retry_overtaken<T, F>(attempt: impl Fn() -> F) -> Result<T, PipelineError>
+pub(crate) async fn retry_overtaken<T, F>(attempt: impl Fn() -> F) -> Result<T, PipelineError>
 where
     F: Future<Output = Result<T, PipelineError>>,
 {
@@ -25,7 +57,7 @@ where
 }
 
 /// Retries a change until it succeeds or can never succeed. For changes that no client would request again.
-pub(in crate::node) async fn retry_until_possible<T, F>(attempt: impl Fn() -> F) -> Result<T, PipelineError>
+pub(crate) async fn retry_until_possible<T, F>(attempt: impl Fn() -> F) -> Result<T, PipelineError>
 where
     F: Future<Output = Result<T, PipelineError>>,
 {
@@ -46,16 +78,15 @@ where
 mod tests {
     use std::cell::RefCell;
 
-    use millstream_broker::metadata::{ProposeError, Rejection};
-
     use super::*;
+    use crate::node::backend::DocumentError;
 
     fn overtaken() -> PipelineError {
         PipelineError::Overtaken("p".to_owned())
     }
 
     fn without_controller() -> PipelineError {
-        PipelineError::Propose(ProposeError::NotController { leader: None })
+        PipelineError::Write(DocumentError::Unavailable("no controller".to_owned()))
     }
 
     /// Symptom: a version that had been rolled back after a crash ran again after a restart. Cause: there was no
@@ -65,8 +96,8 @@ mod tests {
         let errors = RefCell::new(vec![without_controller(), overtaken(), without_controller()]);
         let attempt = async || errors.borrow_mut().pop().map_or(Ok(1), Err);
         assert!(matches!(retry_until_possible(attempt).await, Ok(1)));
-        let refused = Rejection::DocumentTooLarge { bytes: 1 };
-        let errors = RefCell::new(vec![PipelineError::Propose(refused.into())]);
+        let refused = DocumentError::Refused("too large".to_owned());
+        let errors = RefCell::new(vec![PipelineError::Write(refused)]);
         let attempt = async || errors.borrow_mut().pop().map_or(Ok(1), Err);
         assert!(retry_until_possible(attempt).await.is_err(), "it would be refused again");
     }

@@ -4,15 +4,17 @@
 //! A changelog stays when its pipeline is deleted, like the committed offsets: they continue together when the pipeline
 //! is applied again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use millstream_broker::admin::TopicError;
 use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem, Severity, StageDefinition, TopicSpec};
 use millstream_runtime::stage::StageSpec;
 
-use super::Pipelines;
-use super::apply::{PipelineError, applied_specs};
-use crate::node::document::{PIPELINE, PipelineDocument, changelog_of, problem_of};
+use crate::node::backend::{Documents, TopicError, Topics};
+use crate::node::document::problem_of;
+use crate::node::pipelines::documents::applied_specs;
+use crate::node::pipelines::error::PipelineError;
+use crate::node::services::Dependencies;
 use crate::node::state_stores::TOMBSTONES_KEPT_MS;
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
@@ -20,10 +22,20 @@ const COMPACT: &str = "compact";
 /// The controller gives a changelog this many replicas, if there are as many brokers.
 const REPLICAS: usize = 3;
 
-impl Pipelines {
+/// Checks, creates and empties changelogs.
+pub(crate) struct ChangelogTopics {
+    documents: Arc<dyn Documents>,
+    topics: Arc<dyn Topics>,
+}
+
+impl ChangelogTopics {
+    pub(crate) fn new(dependencies: &Dependencies) -> Self {
+        Self { documents: Arc::clone(&dependencies.documents), topics: Arc::clone(&dependencies.topics) }
+    }
+
     /// Returns the problems that the changelogs of a pipeline would have. Its topics need not exist yet.
-    pub(super) fn check_changelogs(&self, pipeline: &Pipeline) -> Vec<Problem> {
-        let defined = [pipeline.topics.clone(), self.repartition_topics(pipeline)].concat();
+    pub(crate) fn check(&self, pipeline: &Pipeline, repartition: &[TopicSpec]) -> Vec<Problem> {
+        let defined = [&pipeline.topics[..], repartition].concat();
         let with_state = pipeline.stages.iter().filter(|stage| stage.has_state());
         let problem =
             |stage| self.check_changelog(stage, &defined).err().or_else(|| self.check_standby(stage));
@@ -32,10 +44,10 @@ impl Pipelines {
 
     /// Returns a warning if a stage has fewer standbys than it asks for. They are on the brokers with the replicas of its
     /// changelog.
-    pub(super) fn check_standby(&self, stage: &StageSpec) -> Option<Problem> {
-        let (image, changelog) = (self.broker.metadata().image(), stage.stored_name().changelog());
-        let brokers = image.brokers().count();
-        let replicas = image.topic(&changelog).map_or(brokers.min(REPLICAS), |topic| image.factor_of(topic));
+    pub(crate) fn check_standby(&self, stage: &StageSpec) -> Option<Problem> {
+        let (snapshot, changelog) = (self.documents.snapshot(), stage.stored_name().changelog());
+        let brokers = snapshot.brokers().len();
+        let replicas = snapshot.topic(&changelog).map_or(brokers.min(REPLICAS), |topic| topic.replicas);
         let (StageSpec { name, standby, .. }, wanted) = (stage, stage.standby as usize + 1);
         if wanted <= replicas {
             return None;
@@ -54,14 +66,14 @@ impl Pipelines {
     }
 
     /// Creates the missing changelogs of a pipeline whose topics exist.
-    pub(super) async fn ensure_changelogs(&self, pipeline: &Pipeline) -> Result<(), PipelineError> {
+    pub(crate) async fn ensure(&self, pipeline: &Pipeline) -> Result<(), PipelineError> {
         for stage in pipeline.stages.iter().filter(|stage| stage.has_state()) {
             self.ensure_changelog(stage).await?;
         }
         Ok(())
     }
 
-    pub(super) async fn ensure_changelog(&self, stage: &StageSpec) -> Result<(), PipelineError> {
+    pub(crate) async fn ensure_changelog(&self, stage: &StageSpec) -> Result<(), PipelineError> {
         let partitions =
             self.check_changelog(stage, &[]).map_err(|problem| PipelineError::Problems(vec![problem]))?;
         // Without an input, the stage waits for it.
@@ -73,16 +85,16 @@ impl Pipelines {
 
     /// Returns the number of partitions that the changelog of a stage has or needs. None if the topics that the stage
     /// reads neither exist nor are defined with a number.
-    pub(super) fn check_changelog(
+    pub(crate) fn check_changelog(
         &self,
         stage: &StageSpec,
         defined: &[TopicSpec],
     ) -> Result<Option<i32>, Problem> {
-        let (image, changelog) = (self.broker.metadata().image(), stage.stored_name().changelog());
+        let (snapshot, changelog) = (self.documents.snapshot(), stage.stored_name().changelog());
         let name = &stage.name;
         let failed =
             |message, remedy| Err(problem_of(&stage.pipeline, Severity::Error, message, Some(remedy)));
-        if let Some((pipeline, other)) = other_owner(&applied_specs(&image), &stage.pipeline, &changelog) {
+        if let Some((pipeline, other)) = other_owner(&applied_specs(&snapshot), &stage.pipeline, &changelog) {
             let message = format!(
                 "stage {name:?} and {pipeline}/{other} would both store their state in topic {changelog}"
             );
@@ -90,7 +102,7 @@ impl Pipelines {
         }
         let count = |topic: &str| {
             let definition = || defined.iter().find(|definition| definition.name == topic)?.partitions;
-            image.listed(topic).map(|listed| listed.partition_count()).or_else(definition)
+            snapshot.partition_count(topic).or_else(definition)
         };
         let mut counts = stage.from.iter().filter_map(|topic| Some((topic, count(topic)?)));
         let Some((first, partitions)) = counts.next() else { return Ok(None) };
@@ -103,12 +115,12 @@ impl Pipelines {
                 "let it read topics with the same number, or name the fields of its keys: \"by: FIELD\"";
             return failed(message, remedy.to_owned());
         }
-        let Some(existing) = image.topic(&changelog) else { return Ok(Some(partitions)) };
+        let Some(existing) = snapshot.topic(&changelog) else { return Ok(Some(partitions)) };
         let remedy = format!(
             "to compute the state again, pause the stage and reset it to the beginning; to continue without it, delete the \
              pipeline, run `millstream topic delete {changelog}`, and apply the pipeline again"
         );
-        let has = existing.partition_count();
+        let has = existing.partitions;
         // An input with more partitions has another remedy: see `check_growth`.
         if has > partitions {
             let message = format!(
@@ -117,7 +129,7 @@ impl Pipelines {
             );
             return failed(message, remedy);
         }
-        match self.broker.topic_config(&changelog, CLEANUP_POLICY) {
+        match self.topics.config(&changelog, CLEANUP_POLICY) {
             Some(policy) if policy != COMPACT => {
                 let message = format!(
                     "topic {changelog} would lose the state of stage {name:?}, because its {CLEANUP_POLICY} is \
@@ -136,45 +148,22 @@ impl Pipelines {
             // Kafka's default. The node may have a lower one, and the runtime fills batches up to this.
             ("max.message.bytes".to_owned(), "1048588".to_owned()),
         ];
-        self.broker.ensure_topic(name, Some(partitions), BTreeMap::from(configs)).await.map(drop)
-    }
-
-    pub(super) fn has_changelog(&self, pipeline: &str, stage: &str) -> bool {
-        let image = self.broker.metadata().image();
-        image.topic(&changelog_of(&image, pipeline, stage)).is_some()
+        self.topics.ensure(name, Some(partitions), BTreeMap::from(configs)).await.map(drop)
     }
 
     /// Deletes the state of a paused stage on all nodes: the changelog is created again, and local stores of a topic
     /// with another id are void.
-    pub(super) async fn delete_state(
+    pub(crate) async fn delete_state(
         &self,
         pipeline: &str,
         stage: &StageDefinition,
     ) -> Result<(), TopicError> {
-        let (image, name) = (self.broker.metadata().image(), stage.stored_name(pipeline).changelog());
-        let Some(before) = image.topic(&name) else { return Ok(()) };
-        let input = stage.from.first().and_then(|(topic, _)| image.listed(topic));
-        let partitions = input.map_or(before.partition_count(), |input| input.partition_count());
-        self.broker.delete_own_topic(&name).await?;
+        let (snapshot, name) = (self.documents.snapshot(), stage.stored_name(pipeline).changelog());
+        let Some(before) = snapshot.topic(&name) else { return Ok(()) };
+        let input = stage.from.first().and_then(|(topic, _)| snapshot.partition_count(topic));
+        let partitions = input.unwrap_or(before.partitions);
+        self.topics.delete(&name).await?;
         self.create_changelog(&name, partitions).await
-    }
-
-    /// Deletes the local stores of stages that no applied pipeline has. They must have been stopped.
-    pub(in crate::node) fn sweep_state(&self) {
-        let image = self.broker.metadata().image();
-        let stages: BTreeMap<&str, Option<BTreeSet<String>>> = image
-            .documents(PIPELINE)
-            .map(|(name, document)| {
-                let spec = PipelineDocument::spec_in(&document.bytes);
-                (name, spec.map(|spec| spec.stages.into_iter().map(|stage| stage.name).collect()))
-            })
-            .collect();
-        self.state_stores.retain(|pipeline, stage| match stages.get(pipeline) {
-            Some(Some(names)) => names.contains(stage),
-            // Its document can't be read, so it may have any stage.
-            Some(None) => true,
-            None => false,
-        });
     }
 }
 

@@ -1,94 +1,45 @@
-//! Reads and writes the documents of pipelines in the metadata. A write fails if another change came first.
+//! Reads the applied pipelines from their documents in a snapshot.
 
-use std::sync::Arc;
-
-use millstream_broker::metadata::{ProposeError, Rejection};
 use millstream_runtime::pipeline::PipelineSpec;
-use tokio::sync::OwnedMutexGuard;
 
-use super::Pipelines;
-use super::apply::PipelineError;
-use crate::node::document::{Basis, PIPELINE, PipelineDocument, Privileges};
-use crate::node::plugin_store::Unused;
+use crate::node::backend::Snapshot;
+use crate::node::document::{Basis, PIPELINE, PipelineDocument, Privileges, changelog_of};
+use crate::node::pipelines::error::PipelineError;
 
-impl Pipelines {
-    /// Writes the document of a pipeline, unless its basis is outdated.
-    pub(super) async fn put_document(
-        &self,
-        pipeline: &str,
-        document: &PipelineDocument,
-        basis: Basis,
-    ) -> Result<u64, PipelineError> {
-        let mut document = document.clone();
-        document.versions.values_mut().for_each(|versions| versions.mark_shipped(self.uploads.shipped()));
-        let (metadata, bytes, Basis { replaces, newest }) =
-            (self.broker.metadata(), document.to_bytes(), basis);
-        let put = match newest {
-            Some(newest) => metadata.put_compared_document(PIPELINE, pipeline, bytes, replaces, newest).await,
-            None => metadata.put_document(PIPELINE, pipeline, bytes, Some(replaces)).await,
-        };
-        put.map_err(|error| match error {
-            ProposeError::Rejected(Rejection::DocumentVersion { .. }) => {
-                let now =
-                    metadata.image().document(PIPELINE, pipeline).map_or(0, |document| document.version);
-                // The author of an applied file had not seen the document that it would replace.
-                match newest.is_some() && now != replaces {
-                    true => PipelineError::Changed(pipeline.to_owned()),
-                    false => PipelineError::Overtaken(pipeline.to_owned()),
-                }
-            }
-            error => PipelineError::Propose(error),
-        })
-    }
+/// Returns the applied pipelines. If the file of a pipeline can't be read, it is left out: it does not run either.
+pub(crate) fn applied_specs(snapshot: &Snapshot) -> Vec<PipelineSpec> {
+    let documents = snapshot.documents(PIPELINE);
+    documents.filter_map(|(_, document)| PipelineDocument::spec_in(document.bytes)).collect()
+}
 
-    /// Writes a document that does not change what runs.
-    pub(in crate::node) async fn write_document(
-        self: &Arc<Self>,
-        applying: OwnedMutexGuard<()>,
-        pipeline: &str,
-        document: PipelineDocument,
-        basis: Basis,
-    ) -> Result<(), PipelineError> {
-        let (state, pipeline) = (Arc::clone(self), pipeline.to_owned());
-        self.run_to_completion(async move {
-            let _applying = applying;
-            state.put_document(&pipeline, &document, basis).await?;
-            state.uploads.sweep(Unused::Recent);
-            Ok(())
-        })
-        .await
-    }
+/// Returns the document of a pipeline, and the basis for a new document that changes only versions of plugins.
+pub(crate) fn read_document(
+    snapshot: &Snapshot,
+    pipeline: &str,
+) -> Result<(PipelineDocument, Basis), PipelineError> {
+    let (document, replaces) = PipelineDocument::find(snapshot, pipeline);
+    let document = document.map_err(|_| PipelineError::Document(pipeline.to_owned()))?;
+    let document = document.ok_or_else(|| PipelineError::Unknown(pipeline.to_owned()))?;
+    Ok((document, Basis { replaces, newest: None }))
+}
 
-    /// Returns the definition of a pipeline; None if there is no such pipeline, or if its document can't be read.
-    pub(crate) fn spec(&self, pipeline: &str) -> Option<PipelineSpec> {
-        self.document(pipeline).ok()?.0.spec().ok()
-    }
+/// Returns the pipeline as its file was applied last.
+pub(crate) fn applied_spec(snapshot: &Snapshot, pipeline: &str) -> Result<PipelineSpec, PipelineError> {
+    let (document, _) = read_document(snapshot, pipeline)?;
+    document.spec().map_err(|_| PipelineError::Document(pipeline.to_owned()))
+}
 
-    /// Returns the privileges of a plugin. It has none if its pipeline can't be read.
-    pub(crate) fn privileges(&self, pipeline: &str, plugin: &str) -> Privileges {
-        self.document(pipeline).map(|(document, _)| document.privileges(plugin)).unwrap_or_default()
-    }
+/// Returns the same; None if there is no such pipeline, or if its document can't be read.
+pub(crate) fn find_spec(snapshot: &Snapshot, pipeline: &str) -> Option<PipelineSpec> {
+    applied_spec(snapshot, pipeline).ok()
+}
 
-    /// Returns the name that a granted file has in access control entries.
-    pub(crate) fn file_name(&self, path: &str) -> String {
-        self.environment.file_name(path)
-    }
+/// Returns the privileges of a plugin. It has none if its pipeline can't be read.
+pub(crate) fn privileges_of(snapshot: &Snapshot, pipeline: &str, plugin: &str) -> Privileges {
+    read_document(snapshot, pipeline).map(|(document, _)| document.privileges(plugin)).unwrap_or_default()
+}
 
-    /// Returns the version of a pipeline's document; 0 if there is none.
-    pub(crate) fn version(&self, pipeline: &str) -> u64 {
-        let image = self.broker.metadata().image();
-        image.document(PIPELINE, pipeline).map_or(0, |document| document.version)
-    }
-
-    /// Returns the document of a pipeline, and the basis for a new document that changes only versions of plugins.
-    pub(in crate::node) fn document(
-        &self,
-        pipeline: &str,
-    ) -> Result<(PipelineDocument, Basis), PipelineError> {
-        let image = self.broker.metadata().image();
-        let (document, replaces) = PipelineDocument::find(&image, pipeline);
-        let document = document.map_err(|_| PipelineError::Document(pipeline.to_owned()))?;
-        let document = document.ok_or_else(|| PipelineError::Unknown(pipeline.to_owned()))?;
-        Ok((document, Basis { replaces, newest: None }))
-    }
+/// True if a stage of an applied pipeline has a changelog.
+pub(crate) fn has_changelog(snapshot: &Snapshot, pipeline: &str, stage: &str) -> bool {
+    snapshot.topic(&changelog_of(snapshot, pipeline, stage)).is_some()
 }

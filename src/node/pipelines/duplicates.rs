@@ -7,11 +7,14 @@ use std::sync::Arc;
 
 use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity};
 
-use super::Pipelines;
-use super::flow::{Flow, Part, PartKind};
-use super::history::History;
-use super::reset::{CLIENT_ID, PRINCIPAL, partitions_of};
 use crate::client::{Cluster, GroupClient, PortConfig};
+use crate::node::backend::Snapshot;
+use crate::node::client_ids::PRINCIPAL;
+use crate::node::pipelines::flow::{Flow, Part, PartKind};
+use crate::node::pipelines::history::History;
+use crate::node::pipelines::reset::CLIENT_ID;
+use crate::node::pipelines::stage_topics::partitions_of;
+use crate::node::ports::NodeConnector;
 
 /// A part of the new file that would repeat the work of another one.
 struct Repeat<'a> {
@@ -32,34 +35,35 @@ enum Standing {
     Running,
 }
 
-impl Pipelines {
-    /// Returns a warning for each part of a file that would write outputs a second time.
-    pub(super) async fn check_duplicates(&self, spec: &PipelineSpec) -> Vec<Problem> {
-        let image = self.broker.metadata().image();
-        let (parts, applied, history) = (Part::all_of(spec), Part::applied(&image), History::of_all(&image));
-        let mut warnings: Vec<Problem> = Vec::new();
-        for part in &parts {
-            for repeat in repeats(part, &parts, &applied, &history.parts) {
-                if repeat.standing != Standing::Former || self.has_offsets(repeat.earlier).await {
-                    warnings.push(repeat.warning(spec, &parts));
-                    break;
-                }
+/// Returns a warning for each part of a file that would write outputs a second time.
+pub(crate) async fn check_duplicates(
+    snapshot: &Snapshot,
+    connector: &Arc<NodeConnector>,
+    spec: &PipelineSpec,
+) -> Vec<Problem> {
+    let (parts, applied, history) = (Part::all_of(spec), Part::applied(snapshot), History::of_all(snapshot));
+    let mut warnings: Vec<Problem> = Vec::new();
+    for part in &parts {
+        for repeat in repeats(part, &parts, &applied, &history.parts) {
+            if repeat.standing != Standing::Former || has_offsets(snapshot, connector, repeat.earlier).await {
+                warnings.push(repeat.warning(spec, &parts));
+                break;
             }
         }
-        warnings
     }
+    warnings
+}
 
-    /// False if a former part has read nothing of the topics that exist now, or if its offsets have expired.
-    async fn has_offsets(&self, part: &Part) -> bool {
-        let partitions = partitions_of(&self.broker.metadata().image(), part.from.iter().map(String::as_str));
-        if partitions.is_empty() {
-            return part.kind == PartKind::Source;
-        }
-        let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), CLIENT_ID, PRINCIPAL));
-        let group =
-            GroupClient { cluster, config: Arc::new(PortConfig::new(CLIENT_ID, &part.group, Vec::new())) };
-        !group.committed(&partitions).await.is_ok_and(|offsets| offsets.is_empty())
+/// False if a former part has read nothing of the topics that exist now, or if its offsets have expired.
+async fn has_offsets(snapshot: &Snapshot, connector: &Arc<NodeConnector>, part: &Part) -> bool {
+    let partitions = partitions_of(snapshot, part.from.iter().map(String::as_str));
+    if partitions.is_empty() {
+        return part.kind == PartKind::Source;
     }
+    let cluster = Arc::new(Cluster::new(Arc::clone(connector), CLIENT_ID, PRINCIPAL));
+    let group =
+        GroupClient { cluster, config: Arc::new(PortConfig::new(CLIENT_ID, &part.group, Vec::new())) };
+    !group.committed(&partitions).await.is_ok_and(|offsets| offsets.is_empty())
 }
 
 /// Returns the parts whose work `part` would repeat, the closest match first. `file` are all parts of its file.

@@ -2,57 +2,57 @@
 
 use std::collections::BTreeSet;
 
-use millstream_broker::metadata::MetadataImage;
 use millstream_runtime::batch::Position;
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec, Place, Repartition, StageDefinition};
 use millstream_runtime::stage::{Delivery, REPARTITION_PREFIX, StoredName};
 use serde::{Deserialize, Serialize};
 
-use super::apply::applied_specs;
+use crate::node::backend::Snapshot;
+use crate::node::pipelines::documents::applied_specs;
 
 /// A source, stage, sink, ingest or view. A stage with `by` is one part, without its repartition topics.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Part {
-    pub(super) pipeline: String,
-    pub(super) name: String,
-    pub(super) kind: PartKind,
-    pub(super) stored_as: StoredName,
+pub(crate) struct Part {
+    pub(crate) pipeline: String,
+    pub(crate) name: String,
+    pub(crate) kind: PartKind,
+    pub(crate) stored_as: StoredName,
     /// The name of its progress in its inputs: its group, or the stored name of a source. Empty for an ingest and a
     /// view.
-    pub(super) group: String,
+    pub(crate) group: String,
     /// Topics. A source reads, and a sink also writes, the outside: a name with its plugin's file that no topic has.
-    pub(super) from: Vec<String>,
-    pub(super) to: Vec<String>,
-    pub(super) dead_letter: Option<String>,
-    pub(super) was: Option<StoredName>,
-    pub(super) is_transactional: bool,
+    pub(crate) from: Vec<String>,
+    pub(crate) to: Vec<String>,
+    pub(crate) dead_letter: Option<String>,
+    pub(crate) was: Option<StoredName>,
+    pub(crate) is_transactional: bool,
     #[serde(default)]
-    pub(super) is_repartitioned: bool,
+    pub(crate) is_repartitioned: bool,
     /// The topics of its tables.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) tables: Vec<String>,
+    pub(crate) tables: Vec<String>,
     /// None for an applied part, and for a former one that an older release has recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) ending: Option<Ending>,
+    pub(crate) ending: Option<Ending>,
     #[serde(skip)]
-    pub(super) place: Place,
+    pub(crate) place: Place,
     /// Equal for parts with the same plugins and settings.
     #[serde(skip)]
-    pub(super) work: String,
+    pub(crate) work: String,
 }
 
 /// The moment at which a part was removed or changed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Ending {
-    pub(super) time_ms: i64,
+pub(crate) struct Ending {
+    pub(crate) time_ms: i64,
     /// The ids of its changelog and its repartition topic, if it had them.
-    pub(super) stores: Vec<String>,
+    pub(crate) stores: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum PartKind {
+pub(crate) enum PartKind {
     Source,
     Stage,
     Sink,
@@ -62,14 +62,14 @@ pub(super) enum PartKind {
 
 impl Part {
     /// Returns the parts of a pipeline.
-    pub(super) fn all_of(spec: &PipelineSpec) -> Vec<Self> {
+    pub(crate) fn all_of(spec: &PipelineSpec) -> Vec<Self> {
         let in_file = spec.stages.iter().filter(|stage| stage.repartition != Some(Repartition::Writer));
         in_file.map(|stage| Self::new(spec, stage)).collect()
     }
 
     /// Returns the parts of all applied pipelines.
-    pub(super) fn applied(image: &MetadataImage) -> Vec<Self> {
-        applied_specs(image).iter().flat_map(Self::all_of).collect()
+    pub(crate) fn applied(snapshot: &Snapshot) -> Vec<Self> {
+        applied_specs(snapshot).iter().flat_map(Self::all_of).collect()
     }
 
     fn new(spec: &PipelineSpec, stage: &StageDefinition) -> Self {
@@ -127,17 +127,17 @@ impl Part {
     }
 
     /// True for a source, a stage and a sink.
-    pub(super) fn has_progress(&self) -> bool {
+    pub(crate) fn has_progress(&self) -> bool {
         !self.group.is_empty()
     }
 
     /// Returns all that it writes.
-    pub(super) fn outputs(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn outputs(&self) -> impl Iterator<Item = &String> {
         self.to.iter().chain(&self.dead_letter)
     }
 
     /// Returns its name as a file of `pipeline` writes it.
-    pub(super) fn name_in(&self, pipeline: &str) -> String {
+    pub(crate) fn name_in(&self, pipeline: &str) -> String {
         match self.pipeline == pipeline {
             true => self.name.clone(),
             false => format!("{}/{}", self.pipeline, self.name),
@@ -145,7 +145,7 @@ impl Part {
     }
 
     /// Returns its kind and name, for a message about `pipeline`.
-    pub(super) fn label_in(&self, pipeline: &str) -> String {
+    pub(crate) fn label_in(&self, pipeline: &str) -> String {
         let kind = match self.kind {
             PartKind::Source => "source",
             PartKind::Stage => "stage",
@@ -158,10 +158,10 @@ impl Part {
 }
 
 /// Pairs of an input and an output of the same part.
-pub(super) struct Flow<'a>(Vec<(&'a String, &'a String)>);
+pub(crate) struct Flow<'a>(Vec<(&'a String, &'a String)>);
 
 impl<'a> Flow<'a> {
-    pub(super) fn of(parts: impl IntoIterator<Item = &'a Part>) -> Self {
+    pub(crate) fn of(parts: impl IntoIterator<Item = &'a Part>) -> Self {
         // An ingest does not read what its topic has.
         let parts = parts.into_iter().filter(|part| part.kind != PartKind::Ingest);
         let steps =
@@ -170,12 +170,12 @@ impl<'a> Flow<'a> {
     }
 
     /// Returns these topics, and all that their records reach.
-    pub(super) fn downstream(&self, topics: impl IntoIterator<Item = &'a String>) -> BTreeSet<&'a String> {
+    pub(crate) fn downstream(&self, topics: impl IntoIterator<Item = &'a String>) -> BTreeSet<&'a String> {
         reach(topics, self.0.iter().copied())
     }
 
     /// Returns these topics, and all whose records reach them.
-    pub(super) fn upstream(&self, topics: impl IntoIterator<Item = &'a String>) -> BTreeSet<&'a String> {
+    pub(crate) fn upstream(&self, topics: impl IntoIterator<Item = &'a String>) -> BTreeSet<&'a String> {
         reach(topics, self.0.iter().map(|&(from, to)| (to, from)))
     }
 }

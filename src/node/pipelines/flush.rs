@@ -4,17 +4,25 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_runtime::clock::SharedClock;
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity};
+use millstream_runtime::runtime::Runtime;
 use millstream_runtime::time::{Flow, FlowInput, FlowStage, Flows as _, Reading, Readings, TimeNote};
 use serde::Serialize;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
-use super::Pipelines;
-use super::apply::PipelineError;
-use super::level::BelowLevel2;
+use crate::node::backend::{Documents, Peers};
+use crate::node::cluster_queries::ClusterQueries;
 use crate::node::document::problem_of;
-use crate::node::flows::{FLUSH, FlushDocument};
+use crate::node::flows::{FLUSH, FlushDocument, NodeFlows};
+use crate::node::pipelines::attempts::run_to_completion;
+use crate::node::pipelines::documents::{applied_spec, has_changelog};
+use crate::node::pipelines::error::PipelineError;
+use crate::node::pipelines::level::BelowLevel2;
+use crate::node::services::Dependencies;
 
 /// The longest time of a flush. The admin listener ends a connection after ten minutes.
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(8 * 60);
@@ -56,20 +64,47 @@ pub(crate) struct FlushOutcome {
     warnings: Vec<Problem>,
 }
 
-impl Pipelines {
+/// Flushes pipelines.
+pub(crate) struct Flushes {
+    documents: Arc<dyn Documents>,
+    peers: Arc<dyn Peers>,
+    flows: Arc<NodeFlows>,
+    runtime: Arc<Runtime>,
+    clock: SharedClock,
+    tasks: TaskTracker,
+    stop: CancellationToken,
+    queries: Arc<ClusterQueries>,
+}
+
+impl Flushes {
+    pub(crate) fn new(dependencies: &Dependencies, queries: &Arc<ClusterQueries>) -> Self {
+        Self {
+            documents: Arc::clone(&dependencies.documents),
+            peers: Arc::clone(&dependencies.peers),
+            flows: Arc::clone(&dependencies.flows),
+            runtime: Arc::clone(&dependencies.runtime),
+            clock: Arc::clone(&dependencies.clock),
+            tasks: dependencies.tasks.clone(),
+            stop: dependencies.stop.clone(),
+            queries: Arc::clone(queries),
+        }
+    }
+
     /// Returns when the results of all records that were written before are in their topics.
     pub(crate) async fn flush(self: &Arc<Self>, pipeline: &str) -> Result<FlushOutcome, PipelineError> {
-        if let Some(below) = BelowLevel2::of(&self.broker.metadata().image()) {
+        if let Some(below) = BelowLevel2::of(&*self.peers) {
             return Err(FlushError::Level(below.reason("a flush")).into());
         }
-        let (spec, until) = (self.applied_spec(pipeline)?, Instant::now() + FLUSH_TIME_MAX);
+        let (spec, until) =
+            (applied_spec(&self.documents.snapshot(), pipeline)?, Instant::now() + FLUSH_TIME_MAX);
         let mut flows: Vec<Flow> =
             spec.stages.iter().filter_map(|stage| self.flows.flow(pipeline, &stage.name)).collect();
         // The flow of a stage contains those of the stages upstream.
         flows.sort_by_key(|flow| flow.stages.len());
         // The changelog stays when a stage loses its plugin with state.
         let has_state = |stage: &&FlowStage| {
-            self.has_changelog(pipeline, &stage.name) && !self.runtime.is_stateless(pipeline, &stage.name)
+            has_changelog(&self.documents.snapshot(), pipeline, &stage.name)
+                && !self.runtime.is_stateless(pipeline, &stage.name)
         };
         if let Some(stage) =
             flows.iter().filter_map(|flow| flow.stages.last()).filter(has_state).find(|stage| stage.is_paused)
@@ -83,7 +118,7 @@ impl Pipelines {
             let Some(stage) = flow.stages.last().filter(has_state) else { continue };
             warnings.extend(self.check_windows(flow, until).await?);
             let (state, flow) = (Arc::clone(self), flow.clone());
-            self.run_to_completion(async move { state.close_windows(&flow, until).await }).await?;
+            run_to_completion(&self.tasks, async move { state.close_windows(&flow, until).await }).await?;
             flushed.push(stage.name.clone());
         }
         Ok(FlushOutcome { pipeline: pipeline.to_owned(), flushed, warnings })
@@ -202,12 +237,12 @@ impl Pipelines {
 
     /// Asks the last stage of a flow to close its windows, and waits until it has committed that in all partitions.
     async fn close_windows(&self, flow: &Flow, until: Instant) -> Result<(), PipelineError> {
-        let (metadata, last) = (self.broker.metadata(), flow.stages.len() - 1);
+        let last = flow.stages.len() - 1;
         let name = name_of(&flow.stages[last]);
         let left_ms = i64::try_from(until.saturating_duration_since(Instant::now()).as_millis()).unwrap_or(0);
         let document = serde_json::to_vec(&FlushDocument { until_ms: self.clock.wall_ms() + left_ms });
-        let number = metadata.put_document(FLUSH, &name, document.expect("a number is JSON"), None).await;
-        let number = number.map_err(PipelineError::Propose)?;
+        let number = self.documents.put(FLUSH, &name, document.expect("a number is JSON"), None).await;
+        let number = number.map_err(PipelineError::Write)?;
         let is_open = |of: &Reading| {
             of.committed.is_some()
                 && of.note.as_ref().and_then(|note| note.flushed).is_none_or(|flushed| flushed < number)
@@ -215,7 +250,7 @@ impl Pipelines {
         let closed =
             self.wait_for(flow, until, |now| now[last].iter().flatten().any(is_open).then_some(last)).await;
         // This fails if another flush has replaced the document. That one deletes it then.
-        if let Err(error) = metadata.delete_document(FLUSH, &name, Some(number)).await {
+        if let Err(error) = self.documents.delete(FLUSH, &name, Some(number)).await {
             tracing::debug!(stage = name, %error, "the request to flush stays");
         }
         Ok(closed.map(drop)?)

@@ -10,31 +10,55 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millstream_broker::metadata::{MetadataImage, ProposeError};
-use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem, Severity, StageDefinition};
+use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem, Severity, StageDefinition, TopicSpec};
+use millstream_runtime::runtime::Runtime;
 use millstream_runtime::stage::{GrownInput, REPARTITION_PREFIX};
+use tokio_util::sync::CancellationToken;
 
-use super::Pipelines;
-use super::apply::applied_specs;
+use crate::node::backend::{Documents, Snapshot, TopicError, Topics};
 use crate::node::document::problem_of;
+use crate::node::pipelines::documents::{applied_specs, find_spec, has_changelog};
+use crate::node::services::Dependencies;
 
 /// The plugin that is known to have no state of its own.
 const ENRICH: &str = "builtin:enrich";
-/// The interval at which changelogs are compared with the inputs of their stages, if the metadata has changed.
+/// The time after a change of the metadata at which changelogs are compared with the inputs of their stages.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-impl Pipelines {
+/// Finds the stages that more partitions affect, and lets changelogs grow where that is safe.
+#[derive(Clone)]
+pub(crate) struct Growth {
+    documents: Arc<dyn Documents>,
+    topics: Arc<dyn Topics>,
+    runtime: Arc<Runtime>,
+}
+
+impl Growth {
+    pub(crate) fn new(dependencies: &Dependencies) -> Self {
+        Self {
+            documents: Arc::clone(&dependencies.documents),
+            topics: Arc::clone(&dependencies.topics),
+            runtime: Arc::clone(&dependencies.runtime),
+        }
+    }
+
     /// Returns an error for each stage whose input has outgrown its state, unless it has `by`. Such a stage is applied, and
     /// stops until it is reset.
-    pub(super) fn check_growth(&self, spec: &PipelineSpec, pipeline: &Pipeline) -> Vec<Problem> {
-        let image = self.broker.metadata().image();
+    pub(crate) fn check(
+        &self,
+        spec: &PipelineSpec,
+        pipeline: &Pipeline,
+        repartition: &[TopicSpec],
+    ) -> Vec<Problem> {
+        let snapshot = self.documents.snapshot();
         // The topic of a new `by` does not exist yet.
         let mut spec = spec.clone();
-        spec.topics.extend(self.repartition_topics(pipeline));
+        spec.topics.extend_from_slice(repartition);
         let has_state = |stage: &&StageDefinition| {
             pipeline.stages.iter().any(|ready| ready.name == stage.name && ready.has_state())
         };
-        let grown = spec.stages.iter().filter(has_state).filter_map(|stage| outgrown(&image, &spec, stage));
+        let grown =
+            spec.stages.iter().filter(has_state).filter_map(|stage| outgrown(&snapshot, &spec, stage));
         let problem = |grown: GrownInput| {
             let severity = if grown.is_repartitioned() { Severity::Warning } else { Severity::Error };
             problem_of(&spec.name, severity, grown.to_string(), Some(grown.remedy()))
@@ -43,24 +67,26 @@ impl Pipelines {
     }
 
     /// Returns the input of an applied stage that has more partitions than the stage's state.
-    pub(super) fn grown_input(&self, pipeline: &str, stage: &StageDefinition) -> Option<GrownInput> {
-        let grown = outgrown(&self.broker.metadata().image(), &self.spec(pipeline)?, stage);
+    pub(crate) fn grown_input(&self, pipeline: &str, stage: &StageDefinition) -> Option<GrownInput> {
+        let snapshot = self.documents.snapshot();
+        let grown = outgrown(&snapshot, &find_spec(&snapshot, pipeline)?, stage);
         grown.filter(|_| !self.runtime.is_stateless(pipeline, &stage.name))
     }
 
     /// Returns a warning for each stage that more partitions of this topic would affect.
-    pub(crate) fn growth_warnings(&self, topic: &str) -> Vec<String> {
-        let image = self.broker.metadata().image();
-        let applied = applied_specs(&image);
+    pub(crate) fn warnings(&self, topic: &str) -> Vec<String> {
+        let snapshot = self.documents.snapshot();
+        let applied = applied_specs(&snapshot);
         let stages = || applied.iter().flat_map(|spec| spec.stages.iter().map(move |stage| (spec, stage)));
         let has_own_state = |spec: &PipelineSpec, stage: &StageDefinition| {
-            self.has_changelog(&spec.name, &stage.name)
+            has_changelog(&snapshot, &spec.name, &stage.name)
                 && !self.runtime.is_stateless(&spec.name, &stage.name)
                 && !only_reads_tables(spec, stage)
         };
         // Views have the partitions of their topic.
-        let views = image.topic(topic).into_iter().flat_map(|topic| image.views_of(topic.id));
-        let grown: BTreeSet<&str> = views.map(|view| view.name.as_str()).chain([topic]).collect();
+        let id = snapshot.topic(topic).map(|topic| topic.id);
+        let views = snapshot.views().into_iter().filter(|view| Some(view.source_id) == id);
+        let grown: BTreeSet<&str> = views.map(|view| view.name).chain([topic]).collect();
         let passing = stages().filter(|(spec, stage)| !has_own_state(spec, stage)).map(|(_, stage)| stage);
         let behind = topics_behind(&grown, &passing.collect::<Vec<_>>());
         let mut warnings = Vec::new();
@@ -94,29 +120,30 @@ impl Pipelines {
     }
 
     /// Adds partitions to the changelogs of stages that only read tables, when their inputs have more, until the node stops.
-    pub(in crate::node) async fn grow_changelogs(self: Arc<Self>) {
-        let mut compared: Option<Arc<MetadataImage>> = None;
-        while self.stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_some() {
-            let image = self.broker.metadata().image();
-            if compared.as_ref().is_some_and(|compared| Arc::ptr_eq(compared, &image)) {
-                continue;
+    pub(crate) async fn grow_changelogs(self, stop: CancellationToken) {
+        let mut watch = self.documents.watch();
+        let follow = async {
+            loop {
+                tokio::time::sleep(INTERVAL).await;
+                let snapshot = watch.snapshot();
+                if let Err(error) = self.grow_changelogs_of(&snapshot).await {
+                    // All brokers try it, and another one may have been faster.
+                    tracing::debug!(%error, "can't add partitions to a changelog now");
+                } else if watch.changed().await.is_none() {
+                    return;
+                }
             }
-            match self.stop.run_until_cancelled(self.grow_changelogs_of(&image)).await {
-                // All brokers try it, and another one may have been faster.
-                Some(Err(error)) => tracing::debug!(%error, "can't add partitions to a changelog now"),
-                Some(Ok(())) | None => compared = Some(image),
-            }
-        }
+        };
+        stop.run_until_cancelled(follow).await;
     }
 
-    async fn grow_changelogs_of(&self, image: &MetadataImage) -> Result<(), ProposeError> {
-        let metadata = self.broker.metadata();
-        for spec in applied_specs(image) {
+    async fn grow_changelogs_of(&self, snapshot: &Snapshot) -> Result<(), TopicError> {
+        for spec in applied_specs(snapshot) {
             for stage in spec.stages.iter().filter(|stage| only_reads_tables(&spec, stage)) {
-                if let Some(GrownInput { partitions, .. }) = larger_input(image, &spec, stage)
-                    && let Some(changelog) = image.topic(&stage.stored_name(&spec.name).changelog())
+                if let Some(GrownInput { partitions, .. }) = larger_input(snapshot, &spec, stage)
+                    && let Some(changelog) = snapshot.topic(&stage.stored_name(&spec.name).changelog())
                 {
-                    metadata.propose(metadata.create_partitions_command(changelog.id, partitions)?).await?;
+                    self.topics.add_partitions(changelog.id, partitions).await?;
                 }
             }
         }
@@ -125,7 +152,7 @@ impl Pipelines {
 }
 
 /// True if the results of the stage don't depend on the partition that a record is in.
-pub(in crate::node) fn only_reads_tables(spec: &PipelineSpec, stage: &StageDefinition) -> bool {
+pub(crate) fn only_reads_tables(spec: &PipelineSpec, stage: &StageDefinition) -> bool {
     // Only one plugin of a stage can have state.
     let is_enrich =
         |name: &str| spec.plugins.iter().any(|plugin| plugin.name == name && plugin.file == ENRICH);
@@ -153,16 +180,16 @@ fn topics_behind<'a>(topics: &BTreeSet<&'a str>, stages: &[&'a StageDefinition])
     }
 }
 
-fn outgrown(image: &MetadataImage, spec: &PipelineSpec, stage: &StageDefinition) -> Option<GrownInput> {
-    larger_input(image, spec, stage).filter(|_| !only_reads_tables(spec, stage))
+fn outgrown(snapshot: &Snapshot, spec: &PipelineSpec, stage: &StageDefinition) -> Option<GrownInput> {
+    larger_input(snapshot, spec, stage).filter(|_| !only_reads_tables(spec, stage))
 }
 
 /// Returns an input that has more partitions than the stage's changelog, or that the pipeline creates with more.
-fn larger_input(image: &MetadataImage, spec: &PipelineSpec, stage: &StageDefinition) -> Option<GrownInput> {
-    let state_partitions = image.topic(&stage.stored_name(&spec.name).changelog())?.partition_count();
+fn larger_input(snapshot: &Snapshot, spec: &PipelineSpec, stage: &StageDefinition) -> Option<GrownInput> {
+    let state_partitions = snapshot.topic(&stage.stored_name(&spec.name).changelog())?.partitions;
     stage.from.iter().find_map(|(topic, _)| {
         let defined = || spec.topics.iter().find(|defined| defined.name == *topic)?.partitions;
-        let partitions = image.listed(topic).map(|listed| listed.partition_count()).or_else(defined)?;
+        let partitions = snapshot.partition_count(topic).or_else(defined)?;
         (partitions > state_partitions).then(|| GrownInput {
             pipeline: spec.name.clone(),
             stage: stage.name.clone(),

@@ -3,14 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use millstream_broker::metadata::{MetadataImage, ProposeError, Rejection};
 use millstream_runtime::pipeline::PipelineSpec;
 use millstream_runtime::stage::REPARTITION_PREFIX;
 use serde::{Deserialize, Serialize};
 
-use super::Pipelines;
-use super::apply::PipelineError;
-use super::flow::{Ending, Part, PartKind};
+use crate::node::backend::{DocumentError, Documents, Snapshot};
+use crate::node::pipelines::error::PipelineError;
+use crate::node::pipelines::flow::{Ending, Part, PartKind};
 
 /// The kind of the document. It has the name of the pipeline.
 const HISTORY: &str = "pipeline-history";
@@ -18,21 +17,21 @@ const HISTORY: &str = "pipeline-history";
 const HISTORY_BYTES_MAX: usize = 256 * 1024;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct History {
+pub(crate) struct History {
     /// Parts that were removed, renamed or changed, as they were before. The latest comes first.
     #[serde(default)]
-    pub(super) parts: Vec<Part>,
+    pub(crate) parts: Vec<Part>,
     /// The ids of the topics to which a reset has made a part write its outputs a second time.
     #[serde(default)]
-    pub(super) rewritten: BTreeSet<String>,
+    pub(crate) rewritten: BTreeSet<String>,
 }
 
 impl History {
     /// Returns the histories of all pipelines as one.
-    pub(super) fn of_all(image: &MetadataImage) -> Self {
+    pub(crate) fn of_all(snapshot: &Snapshot) -> Self {
         let mut all = Self::default();
-        for (_, document) in image.documents(HISTORY) {
-            let Self { parts, rewritten } = serde_json::from_slice(&document.bytes).unwrap_or_default();
+        for (_, document) in snapshot.documents(HISTORY) {
+            let Self { parts, rewritten } = serde_json::from_slice(document.bytes).unwrap_or_default();
             all.parts.extend(parts);
             all.rewritten.extend(rewritten);
         }
@@ -40,64 +39,63 @@ impl History {
     }
 }
 
-impl Pipelines {
-    /// Adds the parts of `before` that change to the history. `after` is none if the pipeline is deleted.
-    pub(super) async fn remember_parts(
-        &self,
-        before: &PipelineSpec,
-        after: Option<&PipelineSpec>,
-    ) -> Result<(), PipelineError> {
-        let is_same = |a: &Part, b: &Part| {
-            (&a.name, &a.group, &a.from, &a.to, &a.tables) == (&b.name, &b.group, &b.from, &b.to, &b.tables)
-        };
-        let staying = after.map(Part::all_of).unwrap_or_default();
-        let mut ended = Part::all_of(before);
-        ended.retain(|part| part.kind != PartKind::View && !staying.iter().any(|other| is_same(part, other)));
-        let image = self.broker.metadata().image();
-        for part in &mut ended {
-            part.ending = Some(Ending::of(part, &image, self.clock.wall_ms()));
-        }
-        let add = |history: &mut History| {
-            history.parts.retain(|part| !ended.iter().any(|other| is_same(part, other)));
-            history.parts.splice(..0, ended);
-        };
-        self.change_history(&before.name, add).await
+/// Adds the parts of `before` that change to the history. `after` is none if the pipeline is deleted.
+pub(crate) async fn remember_parts(
+    documents: &dyn Documents,
+    before: &PipelineSpec,
+    after: Option<&PipelineSpec>,
+    now_ms: i64,
+) -> Result<(), PipelineError> {
+    let is_same = |a: &Part, b: &Part| {
+        (&a.name, &a.group, &a.from, &a.to, &a.tables) == (&b.name, &b.group, &b.from, &b.to, &b.tables)
+    };
+    let staying = after.map(Part::all_of).unwrap_or_default();
+    let mut ended = Part::all_of(before);
+    ended.retain(|part| part.kind != PartKind::View && !staying.iter().any(|other| is_same(part, other)));
+    let snapshot = documents.snapshot();
+    for part in &mut ended {
+        part.ending = Some(Ending::of(part, &snapshot, now_ms));
     }
+    let add = |history: &mut History| {
+        history.parts.retain(|part| !ended.iter().any(|other| is_same(part, other)));
+        history.parts.splice(..0, ended);
+    };
+    change_history(documents, &before.name, add).await
+}
 
-    pub(super) async fn change_history(
-        &self,
-        pipeline: &str,
-        change: impl FnOnce(&mut History),
-    ) -> Result<(), PipelineError> {
-        let (metadata, image) = (self.broker.metadata(), self.broker.metadata().image());
-        let document = image.document(HISTORY, pipeline);
-        let before: History =
-            document.and_then(|of| serde_json::from_slice(&of.bytes).ok()).unwrap_or_default();
-        let mut history = before.clone();
-        change(&mut history);
-        if history == before {
-            return Ok(());
+pub(crate) async fn change_history(
+    documents: &dyn Documents,
+    pipeline: &str,
+    change: impl FnOnce(&mut History),
+) -> Result<(), PipelineError> {
+    let snapshot = documents.snapshot();
+    let document = snapshot.document(HISTORY, pipeline);
+    let before: History = document.and_then(|of| serde_json::from_slice(of.bytes).ok()).unwrap_or_default();
+    let mut history = before.clone();
+    change(&mut history);
+    if history == before {
+        return Ok(());
+    }
+    let bytes = loop {
+        let bytes = serde_json::to_vec(&history).expect("names are JSON");
+        if bytes.len() <= HISTORY_BYTES_MAX || history.parts.pop().is_none() {
+            break bytes;
         }
-        let bytes = loop {
-            let bytes = serde_json::to_vec(&history).expect("names are JSON");
-            if bytes.len() <= HISTORY_BYTES_MAX || history.parts.pop().is_none() {
-                break bytes;
-            }
-        };
-        let replaces = document.map_or(0, |document| document.version);
-        match metadata.put_document(HISTORY, pipeline, bytes, Some(replaces)).await {
-            Err(ProposeError::Rejected(Rejection::DocumentVersion { .. })) => {
-                Err(PipelineError::Overtaken(pipeline.to_owned()))
-            }
-            put => put.map(drop).map_err(PipelineError::Propose),
-        }
+    };
+    let replaces = document.map_or(0, |document| document.version);
+    match documents.put(HISTORY, pipeline, bytes, Some(replaces)).await {
+        Err(DocumentError::Conflict(_)) => Err(PipelineError::Overtaken(pipeline.to_owned())),
+        put => put.map(drop).map_err(PipelineError::Write),
     }
 }
 
 /// Returns the topics that pipelines write or have written.
-pub(in crate::node) fn written_topics(image: &MetadataImage) -> BTreeSet<String> {
-    let parts = [Part::applied(image), History::of_all(image).parts].concat();
-    let own =
-        image.topics().map(|topic| topic.name.as_str()).filter(|name| name.starts_with(REPARTITION_PREFIX));
+pub(crate) fn written_topics(snapshot: &Snapshot) -> BTreeSet<String> {
+    let parts = [Part::applied(snapshot), History::of_all(snapshot).parts].concat();
+    let own = snapshot
+        .topics()
+        .into_iter()
+        .map(|topic| topic.name)
+        .filter(|name| name.starts_with(REPARTITION_PREFIX));
     parts.iter().flat_map(Part::outputs).cloned().chain(own.map(str::to_owned)).collect()
 }

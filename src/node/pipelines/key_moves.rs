@@ -14,14 +14,22 @@ use millstream_runtime::pipeline::{BUILTIN, Pipeline, PipelineSpec, Repartition,
 use millstream_runtime::stage::{PortError, REPARTITION_PREFIX, TopicPartition};
 use millstream_runtime::state::{Changelog, Changelogs, StateError};
 use serde_json::Value;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
-use super::Pipelines;
-use super::apply::PipelineError;
-use super::history::History;
-use super::repartition::{CLIENT_ID, PRINCIPAL, group_client};
-use super::reset::{RETRY_TIME_MAX, partitions_of};
 use crate::client::{ClientError, Cluster, ClusterChangelogs, high_watermarks, retry};
+use crate::node::backend::{Documents, Snapshot};
+use crate::node::client_ids::PRINCIPAL;
 use crate::node::document::problem_of;
+use crate::node::pipelines::documents::find_spec;
+use crate::node::pipelines::error::PipelineError;
+use crate::node::pipelines::history::History;
+use crate::node::pipelines::repartition::CLIENT_ID;
+use crate::node::pipelines::repartition::group_client;
+use crate::node::pipelines::reset::RETRY_TIME_MAX;
+use crate::node::pipelines::stage_topics::partitions_of;
+use crate::node::ports::NodeConnector;
+use crate::node::services::Dependencies;
 
 /// The kind of the document with the partitioner of a repartition topic. It has the topic's name, and stays when the pipeline is
 /// deleted, like the state that needs it.
@@ -43,29 +51,27 @@ struct Evidence<'a> {
     records: usize,
 }
 
-impl Pipelines {
-    /// Gives the writers of repartition topics their partitioners.
-    pub(super) fn with_partitioners(&self, pipeline: &Pipeline) -> Pipeline {
-        let mut pipeline = pipeline.clone();
-        for stage in &mut pipeline.stages {
-            if let Some(topic) = stage.to.first().filter(|topic| topic.starts_with(REPARTITION_PREFIX)) {
-                stage.keys.partitioner = self.partitioner_of(topic);
-            }
-        }
-        pipeline
-    }
+/// Chooses the partitioners of repartition topics.
+pub(crate) struct KeyMoves {
+    documents: Arc<dyn Documents>,
+    connector: Arc<NodeConnector>,
+    tasks: TaskTracker,
+    stop: CancellationToken,
+}
 
-    fn partitioner_of(&self, topic: &str) -> Partitioner {
-        let image = self.broker.metadata().image();
-        image
-            .document(PARTITIONER, topic)
-            .and_then(|of| serde_json::from_slice(&of.bytes).ok())
-            .unwrap_or_default()
+impl KeyMoves {
+    pub(crate) fn new(dependencies: &Dependencies) -> Self {
+        Self {
+            documents: Arc::clone(&dependencies.documents),
+            connector: Arc::clone(&dependencies.connector),
+            tasks: dependencies.tasks.clone(),
+            stop: dependencies.stop.clone(),
+        }
     }
 
     /// Returns an error if a stage of the new file would not find its state. Chooses the partitioners of new writers.
-    pub(super) async fn keep_keys_with_state(&self, spec: &PipelineSpec) -> Result<(), PipelineError> {
-        let applied = self.spec(&spec.name);
+    pub(crate) async fn keep_keys_with_state(&self, spec: &PipelineSpec) -> Result<(), PipelineError> {
+        let applied = find_spec(&self.documents.snapshot(), &spec.name);
         for reader in spec.stages.iter().filter(|stage| stage.repartition == Some(Repartition::Reader)) {
             let stored = reader.stored_name(&spec.name);
             let running = applied.as_ref().and_then(|applied| {
@@ -84,10 +90,10 @@ impl Pipelines {
             else {
                 return Err(refusal(&spec.name, old, running.is_some()));
             };
-            if partitioner != self.partitioner_of(topic) {
+            if partitioner != partitioner_of(&self.documents.snapshot(), topic) {
                 let bytes = serde_json::to_vec(&partitioner).expect("a name is JSON");
-                let put = self.broker.metadata().put_document(PARTITIONER, topic, bytes, None).await;
-                put.map_err(PipelineError::Propose)?;
+                let put = self.documents.put(PARTITIONER, topic, bytes, None).await;
+                put.map_err(PipelineError::Write)?;
             }
         }
         Ok(())
@@ -96,7 +102,7 @@ impl Pipelines {
     /// Returns the stage that this one continues, if that was removed when it had no `by`. Its plugins are not known any more,
     /// so it gets the present ones.
     fn removed_without_by(&self, spec: &PipelineSpec, reader: &StageDefinition) -> Option<StageDefinition> {
-        let parts = History::of_all(&self.broker.metadata().image()).parts;
+        let parts = History::of_all(&self.documents.snapshot()).parts;
         let stored = reader.stored_name(&spec.name);
         parts.iter().find(|part| part.stored_as == stored).filter(|part| !part.is_repartitioned)?;
         let writer = spec.stages.iter().find(|writer| writer.repartitions_for(reader))?;
@@ -116,23 +122,25 @@ impl Pipelines {
         topic: &str,
     ) -> Result<Option<Partitioner>, String> {
         let groups = groups_of(spec, reader);
-        let unchanged =
-            if old.repartition.is_some() { self.partitioner_of(topic) } else { Partitioner::default() };
+        let unchanged = if old.repartition.is_some() {
+            partitioner_of(&self.documents.snapshot(), topic)
+        } else {
+            Partitioner::default()
+        };
         // State by key belongs to the same partition with any `by`. Other groups don't use the old state.
         let stays = old.repartition.is_some()
             && (groups.is_none() || key_fields(applied, old) == key_fields(spec, reader));
         if stays || groups != groups_of(applied, old) || builtin(applied, old, "enrich").is_some() {
             return Ok(Some(unchanged));
         }
-        let image = self.broker.metadata().image();
+        let snapshot = self.documents.snapshot();
         let changelog = old.stored_name(&applied.name).changelog();
-        let states = partitions_of(&image, std::iter::once(changelog.as_str()));
+        let states = partitions_of(&snapshot, std::iter::once(changelog.as_str()));
         let Some(writer) = spec.stages.iter().find(|writer| writer.repartitions_for(reader)) else {
             return Ok(None);
         };
         let first_input = writer.from.first().map_or("", |(input, _)| input);
-        let partitions =
-            image.listed(topic).or_else(|| image.listed(first_input)).map(|of| of.partition_count());
+        let partitions = snapshot.partition_count(topic).or_else(|| snapshot.partition_count(first_input));
         // With another number of partitions, the stage does not run until it is reset.
         let Some(partitions @ 2..) = partitions.filter(|count| usize::try_from(*count) == Ok(states.len()))
         else {
@@ -145,7 +153,7 @@ impl Pipelines {
             return Ok(Some(unchanged));
         }
         let ([only], None) = (&writer.plugins[..], old.repartition) else { return Ok(None) };
-        let inputs = partitions_of(&image, old.from.iter().map(|(input, _)| input.as_str()));
+        let inputs = partitions_of(&snapshot, old.from.iter().map(|(input, _)| input.as_str()));
         let group = group_client(&cluster, &old.group);
         let committed = retry(RETRY_TIME_MAX, || group.committed(&inputs)).await.map_err(failed)?;
         let evidence = Evidence {
@@ -191,6 +199,24 @@ impl Pipelines {
         }
         Ok(evidence.partitioners.first().copied().filter(|_| !has_deleted || evidence.records >= RECORDS_MIN))
     }
+}
+
+/// Gives the writers of repartition topics their partitioners.
+pub(crate) fn with_partitioners(snapshot: &Snapshot, pipeline: &Pipeline) -> Pipeline {
+    let mut pipeline = pipeline.clone();
+    for stage in &mut pipeline.stages {
+        if let Some(topic) = stage.to.first().filter(|topic| topic.starts_with(REPARTITION_PREFIX)) {
+            stage.keys.partitioner = partitioner_of(snapshot, topic);
+        }
+    }
+    pipeline
+}
+
+fn partitioner_of(snapshot: &Snapshot, topic: &str) -> Partitioner {
+    snapshot
+        .document(PARTITIONER, topic)
+        .and_then(|of| serde_json::from_slice(of.bytes).ok())
+        .unwrap_or_default()
 }
 
 impl Evidence<'_> {
@@ -239,7 +265,7 @@ fn new_key(fields: &[Value], value: Option<&[u8]>) -> Option<Vec<u8>> {
 }
 
 /// Returns the fields by which the records of a stage are repartitioned.
-pub(super) fn key_fields<'a>(spec: &'a PipelineSpec, stage: &StageDefinition) -> Option<&'a Value> {
+pub(crate) fn key_fields<'a>(spec: &'a PipelineSpec, stage: &StageDefinition) -> Option<&'a Value> {
     let writer = spec.stages.iter().find(|writer| writer.repartitions_for(stage))?;
     writer.plugins.last()?.config.as_ref().map(fields_in)
 }

@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use millstream_broker::metadata::MetadataImage;
 use millstream_runtime::pipeline::{
     BUILTIN, PipelineSpec, Place, Problem, Severity, needs_of_level_2, parse_level_1,
 };
 
 use crate::builtin;
+use crate::node::backend::{ClusterLevel, Peers};
 use crate::node::document::PipelineDocument;
 use crate::node::plugin_hash;
 
@@ -20,27 +20,26 @@ const NEW_STATE: [&str; 2] = ["aggregate", "join"];
 const NEEDS_LEVEL_2: &str = "needs cluster level 2, and the cluster has level 1";
 
 /// A cluster that is below level 2.
-pub(super) struct BelowLevel2 {
+pub(crate) struct BelowLevel2 {
     remedy: String,
 }
 
 impl BelowLevel2 {
     /// Returns none if the cluster has level 2.
-    pub(super) fn of(image: &MetadataImage) -> Option<Self> {
-        let level = image.cluster_level();
-        let remedy = || level.remedy().unwrap_or_else(|| "try again in a moment".to_owned());
-        (level.current < 2).then(|| Self { remedy: remedy() })
+    pub(crate) fn of(peers: &dyn Peers) -> Option<Self> {
+        let ClusterLevel { current, remedy } = peers.cluster_level();
+        (current < 2).then_some(Self { remedy })
     }
 
     /// Parses a file as the older brokers do. Returns an error for each part of it that needs level 2.
-    pub(super) fn parse(&self, file: &str, text: &str) -> Result<PipelineSpec, Vec<Problem>> {
+    pub(crate) fn parse(&self, file: &str, text: &str) -> Result<PipelineSpec, Vec<Problem>> {
         let needs = needs_of_level_2(text).into_iter();
         let refusals: Vec<Problem> = needs.map(|(what, place)| self.refusal(file, place, &what)).collect();
         if refusals.is_empty() { parse_level_1(file, text) } else { Err(refusals) }
     }
 
     /// Replaces the built-in plugins in `plugins` by those that the pipeline has had `before`. Returns a warning for each.
-    pub(super) fn keep_builtins(
+    pub(crate) fn keep_builtins(
         &self,
         spec: &PipelineSpec,
         before: Option<&PipelineDocument>,
@@ -66,7 +65,7 @@ impl BelowLevel2 {
     }
 
     /// Returns an error for each plugin that would run a component with new state, whether it was applied or deployed.
-    pub(super) fn check_components(
+    pub(crate) fn check_components(
         &self,
         spec: &PipelineSpec,
         document: &PipelineDocument,
@@ -86,7 +85,7 @@ impl BelowLevel2 {
     }
 
     /// Returns the reason why something is refused, with the remedy.
-    pub(super) fn reason(&self, what: &str) -> String {
+    pub(crate) fn reason(&self, what: &str) -> String {
         format!("{what} {NEEDS_LEVEL_2}; {}", self.remedy)
     }
 

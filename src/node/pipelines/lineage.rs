@@ -4,20 +4,19 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use millstream_broker::metadata::MetadataImage;
 use millstream_runtime::pipeline::PipelineSpec;
 use millstream_runtime::stage::{StoredName, repartition_topic};
 
-use super::Pipelines;
-use super::flow::{Ending, Part, PartKind};
-use super::history::History;
+use crate::node::backend::Snapshot;
+use crate::node::pipelines::flow::{Ending, Part, PartKind};
+use crate::node::pipelines::history::History;
 
 /// How long a part may still run on some broker after its pipeline has changed.
 const STOP_TIME_MS: i64 = 60_000;
 
 /// The applied parts of all pipelines, and the former ones.
 pub(crate) struct Lineage {
-    image: Arc<MetadataImage>,
+    snapshot: Snapshot,
     specs: Arc<[PipelineSpec]>,
     applied: Vec<Part>,
     former: Vec<Part>,
@@ -52,16 +51,13 @@ pub(crate) struct PartNames<'a> {
     pub(crate) resources: Vec<String>,
 }
 
-impl Pipelines {
-    pub(crate) fn lineage(&self) -> Lineage {
-        let image = self.broker.metadata().image();
-        let specs = self.flows.pipelines(&image);
-        let applied = specs.iter().flat_map(Part::all_of).collect();
-        Lineage { former: History::of_all(&image).parts, applied, specs, image }
-    }
-}
-
 impl Lineage {
+    /// `specs` are the applied pipelines of the snapshot.
+    pub(crate) fn new(specs: Arc<[PipelineSpec]>, snapshot: Snapshot) -> Self {
+        let applied = specs.iter().flat_map(Part::all_of).collect();
+        Self { former: History::of_all(&snapshot).parts, applied, specs, snapshot }
+    }
+
     /// Returns the definition of an applied pipeline.
     pub(crate) fn spec(&self, pipeline: &str) -> Option<&PipelineSpec> {
         self.specs.iter().find(|spec| spec.name == pipeline)
@@ -89,7 +85,7 @@ impl Lineage {
             if self.users_of(stored).next().is_none() {
                 found
                     .orphans
-                    .extend(stores(stored).into_iter().filter(|name| self.image.topic(name).is_some()));
+                    .extend(stores(stored).into_iter().filter(|name| self.snapshot.topic(name).is_some()));
             }
         }
         found
@@ -127,7 +123,7 @@ impl Lineage {
 
     /// Returns the topics from which the records in a changelog and a repartition topic were made.
     fn state_origins(&self, stored: &StoredName) -> Vec<String> {
-        let ids = store_ids(&self.image, stored);
+        let ids = store_ids(&self.snapshot, stored);
         if ids.is_empty() {
             return Vec::new();
         }
@@ -148,8 +144,8 @@ impl Lineage {
 
 impl Ending {
     /// Describes the end of a part that is removed or changed now.
-    pub(super) fn of(part: &Part, image: &MetadataImage, time_ms: i64) -> Self {
-        Self { time_ms, stores: store_ids(image, &part.stored_as) }
+    pub(crate) fn of(part: &Part, snapshot: &Snapshot, time_ms: i64) -> Self {
+        Self { time_ms, stores: store_ids(snapshot, &part.stored_as) }
     }
 }
 
@@ -164,6 +160,6 @@ fn stores(stored: &StoredName) -> [String; 2] {
     [stored.changelog(), repartition_topic(&stored.pipeline, &stored.stage)]
 }
 
-fn store_ids(image: &MetadataImage, stored: &StoredName) -> Vec<String> {
-    stores(stored).iter().filter_map(|name| Some(image.topic(name)?.id.to_string())).collect()
+fn store_ids(snapshot: &Snapshot, stored: &StoredName) -> Vec<String> {
+    stores(stored).iter().filter_map(|name| Some(snapshot.topic(name)?.id.to_string())).collect()
 }

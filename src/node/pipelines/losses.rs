@@ -6,24 +6,45 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_runtime::pipeline::{BUILTIN, Pipeline, PipelineSpec, Problem, Severity, StageDefinition};
+use millstream_runtime::runtime::Runtime;
 use millstream_runtime::state::is_event_timer;
 use tokio::time::{Instant, timeout_at};
 
-use super::Pipelines;
-use super::flow::Part;
-use super::reset::{CLIENT_ID, PRINCIPAL, partitions_of};
 use crate::client::{Cluster, each_keyed_record};
+use crate::node::backend::Documents;
+use crate::node::client_ids::PRINCIPAL;
 use crate::node::document::problem_of;
+use crate::node::pipelines::documents::has_changelog;
+use crate::node::pipelines::flow::Part;
+use crate::node::pipelines::reset::CLIENT_ID;
+use crate::node::pipelines::stage_topics::partitions_of;
+use crate::node::ports::NodeConnector;
+use crate::node::services::Dependencies;
 
 /// How long the changelogs of a pipeline are searched for timers.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(10);
 /// The built-in plugins with timers. No other plugin continues their work.
 const WITH_TIMERS: [&str; 2] = ["aggregate", "join"];
 
-impl Pipelines {
+/// Finds the state that a change would leave behind.
+pub(crate) struct Losses {
+    documents: Arc<dyn Documents>,
+    connector: Arc<NodeConnector>,
+    runtime: Arc<Runtime>,
+}
+
+impl Losses {
+    pub(crate) fn new(dependencies: &Dependencies) -> Self {
+        Self {
+            documents: Arc::clone(&dependencies.documents),
+            connector: Arc::clone(&dependencies.connector),
+            runtime: Arc::clone(&dependencies.runtime),
+        }
+    }
+
     /// Returns warnings about the state that the stages of `before` leave behind. `after` is the new file, or none if
     /// the pipeline is deleted.
-    pub(super) async fn check_losses(
+    pub(crate) async fn check(
         &self,
         before: &PipelineSpec,
         after: Option<(&PipelineSpec, &Pipeline)>,
@@ -35,7 +56,8 @@ impl Pipelines {
             |message, remedy| warnings.push(problem_of(pipeline, Severity::Warning, message, Some(remedy)));
         let mut with_state = Part::all_of(before);
         with_state.retain(|old| {
-            self.has_changelog(pipeline, &old.name) && !self.runtime.is_stateless(pipeline, &old.name)
+            has_changelog(&self.documents.snapshot(), pipeline, &old.name)
+                && !self.runtime.is_stateless(pipeline, &old.name)
         });
         for old in &with_state {
             let name = &old.name;
@@ -123,7 +145,7 @@ impl Pipelines {
     /// also while the stage is paused, or runs on other brokers.
     async fn has_event_timers(&self, changelog: &str) -> Option<bool> {
         let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), CLIENT_ID, PRINCIPAL));
-        let partitions = partitions_of(&self.broker.metadata().image(), std::iter::once(changelog));
+        let partitions = partitions_of(&self.documents.snapshot(), std::iter::once(changelog));
         for partition in partitions {
             let mut timers = HashSet::new();
             let note = |key: &[u8], value: Option<&[u8]>| match value {

@@ -7,22 +7,25 @@
 //! If a broker can't read the document, for example because a newer release has written it, each stage stays there as
 //! it is. The status shows why.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
-use millstream_broker::group::GroupId;
-use millstream_broker::metadata::{MetadataImage, ProposeError, Rejection};
 use millstream_runtime::batch::Position;
 use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity, StageDefinition};
 use millstream_runtime::runtime::Pauses;
-use millstream_runtime::stage::StageState;
+use millstream_runtime::runtime::Runtime;
+use millstream_runtime::stage::{StageState, StoredName};
 use serde::Serialize;
-use tokio::sync::OwnedMutexGuard;
+use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio_util::task::TaskTracker;
 
-use super::Pipelines;
-use super::apply::{PipelineError, applied_specs, list};
-use super::attempts::retry_overtaken;
+use crate::node::backend::{DocumentError, Documents, Snapshot};
+use crate::node::cluster_queries::ClusterQueries;
 use crate::node::document::{PAUSES, PIPELINE, pauses_version, problem_of};
+use crate::node::pipelines::attempts::{retry_overtaken, run_to_completion};
+use crate::node::pipelines::documents::applied_spec;
+use crate::node::pipelines::error::{PipelineError, list};
+use crate::node::run_state::RunState;
+use crate::node::services::Dependencies;
 
 /// The reason why a part of a pipeline can't be paused, resumed or reset.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -58,7 +61,33 @@ pub(crate) struct PauseOutcome {
     pub(crate) warnings: Vec<Problem>,
 }
 
-impl Pipelines {
+/// Writes the pauses of pipelines, and applies them on this node.
+pub(crate) struct Pauser {
+    documents: Arc<dyn Documents>,
+    runtime: Arc<Runtime>,
+    tasks: TaskTracker,
+    queries: Arc<ClusterQueries>,
+    run_state: Arc<RunState>,
+    /// One change of pauses at a time.
+    pausing: Arc<Mutex<()>>,
+}
+
+impl Pauser {
+    pub(crate) fn new(
+        dependencies: &Dependencies,
+        queries: &Arc<ClusterQueries>,
+        run_state: &Arc<RunState>,
+    ) -> Self {
+        Self {
+            documents: Arc::clone(&dependencies.documents),
+            runtime: Arc::clone(&dependencies.runtime),
+            tasks: dependencies.tasks.clone(),
+            queries: Arc::clone(queries),
+            run_state: Arc::clone(run_state),
+            pausing: Arc::default(),
+        }
+    }
+
     /// Pauses or resumes a stage, a source or a sink, or all of a pipeline. Returns when the paused stages have left
     /// their groups on all live brokers. Warnings name the brokers where they have not.
     pub(crate) async fn pause(
@@ -68,10 +97,10 @@ impl Pipelines {
         is_paused: bool,
     ) -> Result<PauseOutcome, PipelineError> {
         let (paused, not_paused) = retry_overtaken(async || {
-            let pausing = self.lock_pauses().await;
-            let spec = self.applied_spec(pipeline)?;
+            let pausing = self.lock().await;
+            let spec = applied_spec(&self.documents.snapshot(), pipeline)?;
             stages(&spec, stage)?;
-            let (before, replaces) = pauses_of(&self.broker.metadata().image(), pipeline);
+            let (before, replaces) = pauses_of(&self.documents.snapshot(), pipeline);
             // A change of the whole pipeline needs nothing of the document that it replaces.
             let before = if stage.is_some() { Some(before?) } else { before.ok() };
             let mut pauses = before.clone().unwrap_or_default();
@@ -81,14 +110,14 @@ impl Pipelines {
             let (paused, not_paused): (Vec<_>, Vec<_>) = spec.stages.iter().partition(paused);
             let named = (names(paused), names(not_paused));
             let (state, name) = (Arc::clone(self), pipeline.to_owned());
-            let changed = self.run_to_completion(async move {
+            let changed = run_to_completion(&self.tasks, async move {
                 let _pausing = pausing;
                 if before.as_ref() != Some(&pauses) {
                     state.put_pauses(&name, &pauses, replaces).await?;
                 }
                 // Another client may have made the same change, which this broker has not applied yet. If the document
                 // can't be read again, the status shows that.
-                let _ = state.apply_newest_pauses(&name).await;
+                let _ = state.apply_locked(&name).await;
                 Ok::<_, PipelineError>(())
             });
             changed.await?;
@@ -99,39 +128,62 @@ impl Pipelines {
         Ok(PauseOutcome { pipeline: pipeline.to_owned(), paused, not_paused, warnings })
     }
 
-    pub(super) async fn put_pauses(
-        &self,
-        pipeline: &str,
-        pauses: &Pauses,
-        replaces: u64,
-    ) -> Result<(), PipelineError> {
+    async fn put_pauses(&self, pipeline: &str, pauses: &Pauses, replaces: u64) -> Result<(), PipelineError> {
         let bytes = serde_json::to_vec(pauses).expect("names and booleans are JSON");
-        let put = self.broker.metadata().put_document(PAUSES, pipeline, bytes, Some(replaces)).await;
+        let put = self.documents.put(PAUSES, pipeline, bytes, Some(replaces)).await;
         put.map(drop).map_err(|error| match error {
-            ProposeError::Rejected(Rejection::DocumentVersion { .. }) => {
-                PipelineError::Overtaken(pipeline.to_owned())
-            }
-            error => PipelineError::Propose(error),
+            DocumentError::Conflict(_) => PipelineError::Overtaken(pipeline.to_owned()),
+            error => PipelineError::Write(error),
         })
     }
 
     /// Deletes the pauses of a deleted pipeline: a later one of the same name starts unpaused.
-    pub(super) async fn forget_pauses(&self, pipeline: &str) -> Result<(), PipelineError> {
-        let metadata = self.broker.metadata();
-        let image = metadata.image();
-        let version = pauses_version(&image, pipeline);
+    pub(crate) async fn forget(&self, pipeline: &str) -> Result<(), PipelineError> {
+        let snapshot = self.documents.snapshot();
+        let version = pauses_version(&snapshot, pipeline);
         // If the pipeline exists, somebody else has just created it again, and the pauses are its own.
-        if version == 0 || image.document(PIPELINE, pipeline).is_some() {
+        if version == 0 || snapshot.document(PIPELINE, pipeline).is_some() {
             return Ok(());
         }
-        match metadata.delete_document(PAUSES, pipeline, Some(version)).await {
-            Err(ProposeError::Rejected(Rejection::UnknownDocument { .. })) => Ok(()),
-            deleted => deleted.map_err(PipelineError::Propose),
+        match self.documents.delete(PAUSES, pipeline, Some(version)).await {
+            Err(DocumentError::Missing(_)) => Ok(()),
+            deleted => deleted.map_err(PipelineError::Write),
         }
     }
 
+    /// Pauses or resumes the new names of renamed stages like their old names.
+    pub(crate) async fn carry_to_new_names(
+        &self,
+        before: &PipelineSpec,
+        after: &PipelineSpec,
+    ) -> Result<(), PipelineError> {
+        let new_name = |stored: StoredName| {
+            after
+                .stages
+                .iter()
+                .find(|stage| stage.stored_name(&after.name) == stored)
+                .map(|stage| &stage.name)
+        };
+        let names = before
+            .stages
+            .iter()
+            .filter_map(|old| Some((&old.name, new_name(old.stored_name(&before.name))?)));
+        let renamed: Vec<_> = names.filter(|(old, new)| old != new).collect();
+        if renamed.is_empty() {
+            return Ok(());
+        }
+        let _pausing = self.lock().await;
+        let (old_pauses, replaces) = pauses_of(&self.documents.snapshot(), &after.name);
+        let old_pauses = old_pauses?;
+        let mut pauses = old_pauses.clone();
+        for (old, new) in renamed {
+            pauses.set(Some(new), old_pauses.is_paused(old));
+        }
+        if pauses == old_pauses { Ok(()) } else { self.put_pauses(&after.name, &pauses, replaces).await }
+    }
+
     /// Locks the pauses: nobody else changes or applies them through this node until the returned guard is dropped.
-    pub(super) async fn lock_pauses(&self) -> OwnedMutexGuard<()> {
+    pub(crate) async fn lock(&self) -> OwnedMutexGuard<()> {
         Arc::clone(&self.pausing).lock_owned().await
     }
 
@@ -139,16 +191,16 @@ impl Pipelines {
     /// may fail, and pausing must not. If this broker does not run the newest version of the pipeline yet, resumed
     /// stages start when it does, because people pause a stage to replace its plugin. Returns the version of the
     /// document with the pauses, or why that can't be read.
-    pub(super) async fn apply_pauses(&self, pipeline: &str) -> Result<u64, Problem> {
-        let _pausing = self.lock_pauses().await;
-        self.apply_newest_pauses(pipeline).await
+    pub(crate) async fn apply(&self, pipeline: &str) -> Result<u64, Problem> {
+        let _pausing = self.lock().await;
+        self.apply_locked(pipeline).await
     }
 
     /// Does the same for a caller that has locked the pauses.
-    pub(super) async fn apply_newest_pauses(&self, pipeline: &str) -> Result<u64, Problem> {
-        let image = self.broker.metadata().image();
-        let (pauses, version) = pauses_of(&image, pipeline);
-        let newest = image.document(PIPELINE, pipeline).map(|document| document.version);
+    pub(crate) async fn apply_locked(&self, pipeline: &str) -> Result<u64, Problem> {
+        let snapshot = self.documents.snapshot();
+        let (pauses, version) = pauses_of(&snapshot, pipeline);
+        let newest = snapshot.document(PIPELINE, pipeline).map(|document| document.version);
         let is_read = pauses.is_ok();
         let pauses = pauses.unwrap_or_else(|_| self.current_pauses(pipeline));
         match self.run_state.running_version(pipeline) == newest {
@@ -175,32 +227,17 @@ impl Pipelines {
         }
         pauses
     }
-
-    /// Returns the pipeline as its file was applied last.
-    pub(super) fn applied_spec(&self, pipeline: &str) -> Result<PipelineSpec, PipelineError> {
-        let (document, _) = self.document(pipeline)?;
-        document.spec().map_err(|_| PipelineError::Document(pipeline.to_owned()))
-    }
-
-    /// Keeps the offsets of all applied pipelines from expiring, however long a stage is paused, has failed, or waits
-    /// for its broker.
-    pub(super) fn keep_offsets(&self, image: &MetadataImage) {
-        let specs = applied_specs(image);
-        let groups = specs.iter().flat_map(|spec| &spec.stages).map(|stage| stage.group.as_str());
-        let groups: HashSet<_> = groups.filter(|group| !group.is_empty()).map(GroupId::new).collect();
-        self.broker.keep_offsets(groups);
-    }
 }
 
 /// Returns the pauses of a pipeline, and the version of their document.
-pub(in crate::node) fn pauses_of(image: &MetadataImage, pipeline: &str) -> (Result<Pauses, PauseError>, u64) {
-    let Some(document) = image.document(PAUSES, pipeline) else { return (Ok(Pauses::default()), 0) };
-    let pauses = serde_json::from_slice(&document.bytes);
+pub(crate) fn pauses_of(snapshot: &Snapshot, pipeline: &str) -> (Result<Pauses, PauseError>, u64) {
+    let Some(document) = snapshot.document(PAUSES, pipeline) else { return (Ok(Pauses::default()), 0) };
+    let pauses = serde_json::from_slice(document.bytes);
     (pauses.map_err(|_| PauseError::Unreadable(pipeline.to_owned())), document.version)
 }
 
 /// Returns the stages, sources and sinks of a pipeline, or only the one with this name.
-pub(super) fn stages<'a>(
+pub(crate) fn stages<'a>(
     spec: &'a PipelineSpec,
     name: Option<&str>,
 ) -> Result<Vec<&'a StageDefinition>, PauseError> {

@@ -3,20 +3,17 @@
 
 use std::collections::BTreeMap;
 
-use millstream_broker::metadata::MetadataImage;
 use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity, parse};
 use millstream_runtime::stage::StoredName;
 
-use super::Pipelines;
-use super::apply::PipelineError;
-use super::flow::Part;
-use super::history::History;
-use super::pauses::pauses_of;
+use crate::node::backend::Snapshot;
 use crate::node::document::ApplyRequest;
+use crate::node::pipelines::flow::Part;
+use crate::node::pipelines::history::History;
 
 /// Returns the stored names that differ from the names in a file that was just parsed.
-pub(super) fn stored_names(spec: &PipelineSpec, image: &MetadataImage) -> BTreeMap<String, StoredName> {
-    let known = [Part::applied(image), History::of_all(image).parts].concat();
+pub(crate) fn stored_names(spec: &PipelineSpec, snapshot: &Snapshot) -> BTreeMap<String, StoredName> {
+    let known = [Part::applied(snapshot), History::of_all(snapshot).parts].concat();
     resolve(&Part::all_of(spec), &known)
 }
 
@@ -40,7 +37,7 @@ fn resolve(parts: &[Part], known: &[Part]) -> BTreeMap<String, StoredName> {
 }
 
 /// Returns an error if two parts would have the same stored name. `others` are the other applied pipelines.
-pub(super) fn check_stored_names(spec: &PipelineSpec, others: &[PipelineSpec]) -> Result<(), Problem> {
+pub(crate) fn check_stored_names(spec: &PipelineSpec, others: &[PipelineSpec]) -> Result<(), Problem> {
     let mut taken: Vec<Part> = others.iter().flat_map(Part::all_of).collect();
     for part in Part::all_of(spec).into_iter().filter(Part::has_progress) {
         let Some(other) =
@@ -63,48 +60,15 @@ pub(super) fn check_stored_names(spec: &PipelineSpec, others: &[PipelineSpec]) -
     Ok(())
 }
 
-impl Pipelines {
-    /// Returns the pipeline that a file would become now; none if the file can't be parsed.
-    pub(crate) fn spec_of(&self, request: &ApplyRequest) -> Option<PipelineSpec> {
-        let spec = parse(&request.file, &request.text).ok()?;
-        let names = stored_names(&spec, &self.broker.metadata().image());
-        Some(spec.with_stored_names(&names))
-    }
-
-    /// Pauses or resumes the new names of renamed stages like their old names.
-    pub(super) async fn carry_pauses(
-        &self,
-        before: &PipelineSpec,
-        after: &PipelineSpec,
-    ) -> Result<(), PipelineError> {
-        let new_name = |stored: StoredName| {
-            after
-                .stages
-                .iter()
-                .find(|stage| stage.stored_name(&after.name) == stored)
-                .map(|stage| &stage.name)
-        };
-        let names = before
-            .stages
-            .iter()
-            .filter_map(|old| Some((&old.name, new_name(old.stored_name(&before.name))?)));
-        let renamed: Vec<_> = names.filter(|(old, new)| old != new).collect();
-        if renamed.is_empty() {
-            return Ok(());
-        }
-        let _pausing = self.lock_pauses().await;
-        let (old_pauses, replaces) = pauses_of(&self.broker.metadata().image(), &after.name);
-        let old_pauses = old_pauses?;
-        let mut pauses = old_pauses.clone();
-        for (old, new) in renamed {
-            pauses.set(Some(new), old_pauses.is_paused(old));
-        }
-        if pauses == old_pauses { Ok(()) } else { self.put_pauses(&after.name, &pauses, replaces).await }
-    }
+/// Returns the pipeline that a file would become now; none if the file can't be parsed.
+pub(crate) fn spec_of_file(snapshot: &Snapshot, request: &ApplyRequest) -> Option<PipelineSpec> {
+    let spec = parse(&request.file, &request.text).ok()?;
+    let names = stored_names(&spec, snapshot);
+    Some(spec.with_stored_names(&names))
 }
 
 /// Returns the name that a stage of `after` has in the applied pipeline `before`.
-pub(super) fn name_before<'a>(
+pub(crate) fn name_before<'a>(
     before: &'a PipelineSpec,
     after: &PipelineSpec,
     stage: &str,

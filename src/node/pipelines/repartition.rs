@@ -1,70 +1,54 @@
 //! The topics of stages with `by`. Such a stage is a writer, which gives the records a new key and writes them to a
 //! topic of the node's own, and a reader of that topic.
-//!
-//! When a pipeline no longer has the stage, its topic is deleted, but only if the reader has processed all of it. The
-//! writer has committed the offsets of these records, so it would not write them again. A topic that stays is used when
-//! the pipeline is applied again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
-use millstream_broker::admin::TopicError;
 use millstream_runtime::pipeline::{
     Pipeline, PipelineSpec, Place, Problem, Repartition, Severity, StageDefinition, TopicSpec,
 };
 use millstream_runtime::stage::{REPARTITION_PREFIX, StageSpec, TopicPartition, consumer_lag};
-use tokio::time::Instant;
 
-use super::Pipelines;
-use super::apply::{PipelineError, applied_specs};
-use super::key_moves::key_fields;
-use super::pauses::pauses_of;
-use super::renames::name_before;
-use super::reset::{RETRY_TIME_MAX, ResetOffset, commit, partitions_of};
 use crate::client::{
     ClientError, Cluster, GroupClient, PortConfig, TIMESTAMP_EARLIEST, high_watermarks, offsets_at, retry,
 };
-use crate::node::document::{PIPELINE, problem_of};
-use crate::node::ports::{NodeConnector, client_id_of};
+use crate::node::backend::{Documents, Snapshot, TopicError, Topics};
+use crate::node::client_ids::PRINCIPAL;
+use crate::node::document::problem_of;
+use crate::node::pipelines::documents::{find_spec, has_changelog};
+use crate::node::pipelines::error::PipelineError;
+use crate::node::pipelines::key_moves::key_fields;
+use crate::node::pipelines::pauses::pauses_of;
+use crate::node::pipelines::renames::name_before;
+use crate::node::pipelines::reset::commit;
+use crate::node::pipelines::reset::{RETRY_TIME_MAX, ResetOffset};
+use crate::node::pipelines::stage_topics::partitions_of;
+use crate::node::ports::NodeConnector;
+use crate::node::services::Dependencies;
 
-pub(super) const CLIENT_ID: &str = "millstream-repartition";
+pub(crate) const CLIENT_ID: &str = "millstream-repartition";
 const TIMESTAMP_AFTER_MAX: &str = "message.timestamp.after.max.ms";
 /// The retention that keeps everything.
 const UNLIMITED: i64 = -1;
-/// The principal of the node's requests.
-pub(super) const PRINCIPAL: &str = "User:millstream";
-/// How long the old stages may take to stop on all brokers. The consumers of a broker that has died count as members
-/// until their session ends.
-const STOP_TIME_MAX: Duration = Duration::from_secs(120);
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A stage with `by` that its pipeline no longer has.
-struct RetiredStage {
-    pipeline: String,
-    writer: StageDefinition,
-    reader: StageDefinition,
-    topic: String,
+/// Checks, creates and empties the topics of stages with `by`.
+pub(crate) struct RepartitionTopics {
+    documents: Arc<dyn Documents>,
+    topics: Arc<dyn Topics>,
+    connector: Arc<NodeConnector>,
 }
 
-/// The reason why a topic can't be deleted.
-#[derive(Debug, thiserror::Error)]
-enum InUse {
-    #[error("a pipeline has its stage again")]
-    Wanted,
-    #[error("stage {0:?} still runs on a broker")]
-    Running(String),
-    #[error("{0} of its records are not processed")]
-    Unprocessed(i64),
-    #[error("its use can't be checked: {}", .0.to_port_error())]
-    Unknown(#[from] ClientError),
-    #[error("can't delete it: {0}")]
-    NotDeleted(#[from] TopicError),
-}
+impl RepartitionTopics {
+    pub(crate) fn new(dependencies: &Dependencies) -> Self {
+        Self {
+            documents: Arc::clone(&dependencies.documents),
+            topics: Arc::clone(&dependencies.topics),
+            connector: Arc::clone(&dependencies.connector),
+        }
+    }
 
-impl Pipelines {
     /// Returns the definitions of a pipeline's repartition topics. The topics of the pipeline need not exist yet.
-    pub(super) fn repartition_topics(&self, pipeline: &Pipeline) -> Vec<TopicSpec> {
+    pub(crate) fn definitions(&self, pipeline: &Pipeline) -> Vec<TopicSpec> {
         let topic = |stage: &StageSpec| {
             stage.to.first().filter(|topic| topic.starts_with(REPARTITION_PREFIX)).cloned()
         };
@@ -79,13 +63,13 @@ impl Pipelines {
     /// Returns the definition of a repartition topic. It has the partitions of the writer's first input, and keeps the
     /// records as long as the inputs do, because their timestamps are the same.
     fn definition(&self, topic: &str, inputs: &[&str], defined: &[TopicSpec]) -> TopicSpec {
-        let image = self.broker.metadata().image();
+        let snapshot = self.documents.snapshot();
         let count = |input: &str| {
             let new = || defined.iter().find(|definition| definition.name == input)?.partitions;
-            image.listed(input).map(|listed| listed.partition_count()).or_else(new)
+            snapshot.partition_count(input).or_else(new)
         };
         let limit = |input: &str, key: &str| {
-            let of_input = |key: &str| self.broker.topic_config(input, key);
+            let of_input = |key: &str| self.topics.config(input, key);
             // A compacted topic keeps the last value of each key, however old that is.
             let is_compacted = of_input("cleanup.policy").is_some_and(|policy| policy == "compact");
             match is_compacted && key.starts_with("retention.") {
@@ -117,13 +101,13 @@ impl Pipelines {
     }
 
     /// Creates the missing repartition topics of a pipeline whose topics exist.
-    pub(super) async fn ensure_repartition_topics(&self, pipeline: &Pipeline) -> Result<(), PipelineError> {
-        for TopicSpec { name, partitions, config, .. } in self.repartition_topics(pipeline) {
+    pub(crate) async fn ensure(&self, pipeline: &Pipeline) -> Result<(), PipelineError> {
+        for TopicSpec { name, partitions, config, .. } in self.definitions(pipeline) {
             // Without an input, the stage waits for it.
             if partitions.is_none() {
                 continue;
             }
-            let created = self.broker.ensure_topic(&name, partitions, config).await;
+            let created = self.topics.ensure(&name, partitions, config).await;
             created.map_err(|source| PipelineError::Topic { name, source })?;
         }
         self.keep_states(pipeline).await
@@ -144,7 +128,7 @@ impl Pipelines {
 
     /// Returns the writers and readers of the stages that have state, and are not applied with `by` now.
     fn new_with_state<'a>(&self, pipeline: &'a Pipeline) -> Vec<(&'a StageSpec, &'a StageSpec)> {
-        let applied = self.spec(&pipeline.name);
+        let applied = find_spec(&self.documents.snapshot(), &pipeline.name);
         let is_applied = |topic: &str| {
             let mut stages = applied.iter().flat_map(|spec| &spec.stages);
             stages.any(|stage| stage.repartition_topic() == Some(topic))
@@ -156,7 +140,7 @@ impl Pipelines {
             if let Some(writer) = writer
                 && topic.starts_with(REPARTITION_PREFIX)
                 && !is_applied(topic)
-                && self.broker.metadata().image().topic(&reader.stored_name().changelog()).is_some()
+                && self.documents.snapshot().topic(&reader.stored_name().changelog()).is_some()
             {
                 found.push((writer, reader));
             }
@@ -165,15 +149,15 @@ impl Pipelines {
     }
 
     async fn keep_state(&self, writer: &StageSpec, reader: &StageSpec) -> Result<(), ClientError> {
-        let image = self.broker.metadata().image();
-        let inputs = partitions_of(&image, writer.from.iter().map(|topic| &**topic));
+        let snapshot = self.documents.snapshot();
+        let inputs = partitions_of(&snapshot, writer.from.iter().map(|topic| &**topic));
         if inputs.is_empty() {
             return Ok(());
         }
         let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), CLIENT_ID, PRINCIPAL));
         let writers = group_client(&cluster, &writer.group);
         let has_written = !retry(RETRY_TIME_MAX, || writers.committed(&inputs)).await?.is_empty();
-        let partitions = partitions_of(&image, reader.from.iter().map(|topic| &**topic));
+        let partitions = partitions_of(&snapshot, reader.from.iter().map(|topic| &**topic));
         let readers = group_client(&cluster, &reader.group);
         let has_read = !retry(RETRY_TIME_MAX, || readers.committed(&partitions)).await?.is_empty();
         if !has_written || has_read {
@@ -184,8 +168,8 @@ impl Pipelines {
 
     /// Commits the first offsets of a new repartition topic. Without committed offsets, its reader would delete its
     /// state, as if they had expired.
-    pub(super) async fn begin_with_state(&self, group: &str, topic: &str) -> Result<(), ClientError> {
-        let partitions = partitions_of(&self.broker.metadata().image(), std::iter::once(topic));
+    pub(crate) async fn begin_with_state(&self, group: &str, topic: &str) -> Result<(), ClientError> {
+        let partitions = partitions_of(&self.documents.snapshot(), std::iter::once(topic));
         let start = |of: &TopicPartition| ResetOffset {
             topic: of.topic.to_string(),
             partition: of.partition,
@@ -198,10 +182,10 @@ impl Pipelines {
     }
 
     /// Deletes the records between a paused writer and its paused reader.
-    pub(super) async fn empty_repartition_topic(&self, writer: &StageDefinition) -> Result<(), TopicError> {
+    pub(crate) async fn empty(&self, writer: &StageDefinition) -> Result<(), TopicError> {
         let Some(topic) = writer.repartition_topic() else { return Ok(()) };
         let inputs: Vec<&str> = writer.from.iter().map(|(input, _)| input.as_str()).collect();
-        let existing = self.broker.metadata().image().topic(topic).map(|topic| topic.partition_count());
+        let existing = self.documents.snapshot().topic(topic).map(|topic| topic.partitions);
         let TopicSpec { partitions, config, .. } = self.definition(topic, &inputs, &[]);
         // The number of partitions stays, because the reader's state has the same. The topic is missing if the last
         // attempt has failed after the deletion.
@@ -209,109 +193,13 @@ impl Pipelines {
         if partitions.is_none() {
             return Ok(());
         }
-        self.broker.delete_own_topic(topic).await?;
-        self.broker.ensure_topic(topic, partitions, config).await.map(drop)
-    }
-
-    /// Deletes the repartition topics that an earlier version of a pipeline needed, and that no pipeline needs now.
-    /// Returns at once: the old stages may still run on other brokers.
-    pub(super) fn retire_repartition_topics(self: &Arc<Self>, before: Option<PipelineSpec>) {
-        let Some(PipelineSpec { name, stages, .. }) = before else { return };
-        for reader in stages.iter().filter(|stage| stage.repartition == Some(Repartition::Reader)) {
-            let writer = stages.iter().find(|writer| writer.repartitions_for(reader));
-            let (Some(writer), Some(topic)) = (writer, reader.repartition_topic()) else { continue };
-            if self.is_wanted(topic) {
-                continue;
-            }
-            let retired = RetiredStage {
-                pipeline: name.clone(),
-                writer: writer.clone(),
-                reader: reader.clone(),
-                topic: topic.to_owned(),
-            };
-            let state = Arc::clone(self);
-            self.tasks.spawn(async move { state.stop.run_until_cancelled(state.retire(&retired)).await });
-        }
-    }
-
-    /// True if an applied pipeline needs the topic, or may need it because its document can't be read.
-    fn is_wanted(&self, topic: &str) -> bool {
-        let image = self.broker.metadata().image();
-        let applied = applied_specs(&image);
-        let mut stages = applied.iter().flat_map(|spec| &spec.stages);
-        applied.len() < image.documents(PIPELINE).count()
-            || stages.any(|stage| stage.repartition_topic() == Some(topic))
-    }
-
-    async fn retire(&self, retired: &RetiredStage) {
-        let RetiredStage { pipeline, topic, .. } = retired;
-        let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), CLIENT_ID, PRINCIPAL));
-        let began = Instant::now();
-        loop {
-            match self.delete_unused(&cluster, retired).await {
-                Ok(()) => {
-                    return tracing::info!(pipeline, topic, "deleted the topic of a stage that is gone");
-                }
-                Err(InUse::Wanted) => return,
-                Err(reason)
-                    if matches!(reason, InUse::Unprocessed(_)) || began.elapsed() >= STOP_TIME_MAX =>
-                {
-                    return tracing::warn!(
-                        pipeline, topic, %reason,
-                        "keeping the topic of a stage that is gone: the stage continues there if it is applied again"
-                    );
-                }
-                Err(_) => tokio::time::sleep(CHECK_INTERVAL).await,
-            }
-        }
-    }
-
-    /// Deletes the topic if nobody writes to it and its reader has processed all of it.
-    async fn delete_unused(
-        &self,
-        cluster: &Arc<Cluster<NodeConnector>>,
-        retired: &RetiredStage,
-    ) -> Result<(), InUse> {
-        // Keeps clients from applying the pipeline again through this broker in the meantime.
-        let _applying = self.lock_changes().await;
-        let RetiredStage { pipeline, writer, reader, topic } = retired;
-        // The writer comes first: later, there are no new records.
-        let writers = group_client(cluster, &writer.group);
-        if writers.has_member(&client_id_of(pipeline, &writer.name)).await? {
-            return Err(InUse::Running(writer.name.clone()));
-        }
-        let readers = group_client(cluster, &reader.group);
-        let is_running = readers.has_member(&client_id_of(pipeline, &reader.name)).await?;
-        if self.broker.metadata().image().topic(topic).is_none() {
-            return Ok(());
-        }
-        let lag = self.unprocessed(&readers, topic).await?;
-        match (is_running, lag) {
-            (true, _) => Err(InUse::Running(reader.name.clone())),
-            (false, 1..) => Err(InUse::Unprocessed(lag)),
-            (false, _) if self.is_wanted(topic) => Err(InUse::Wanted),
-            (false, _) => Ok(self.broker.delete_own_topic(topic).await?),
-        }
-    }
-
-    /// Returns the lag of a group in a repartition topic.
-    async fn unprocessed(
-        &self,
-        readers: &GroupClient<NodeConnector>,
-        topic: &str,
-    ) -> Result<i64, ClientError> {
-        let partitions = partitions_of(&self.broker.metadata().image(), std::iter::once(topic));
-        let committed = readers.committed(&partitions).await?;
-        let starts = offsets_at(&readers.cluster, &partitions, TIMESTAMP_EARLIEST).await?;
-        // Includes the records of open transactions, which may still be committed.
-        let ends = high_watermarks(&readers.cluster, &partitions).await?;
-        let position = |of: &TopicPartition| committed.get(of).copied().unwrap_or_default();
-        Ok(partitions.iter().map(|of| consumer_lag(position(of), starts[of], ends[of])).sum())
+        self.topics.delete(topic).await?;
+        self.topics.ensure(topic, partitions, config).await.map(drop)
     }
 
     /// Returns a warning for each stage with state whose `by` is not that of the applied pipeline.
-    pub(super) fn check_changed_by(&self, spec: &PipelineSpec) -> Vec<Problem> {
-        let Some(applied) = self.spec(&spec.name) else { return Vec::new() };
+    pub(crate) fn check_changed_by(&self, spec: &PipelineSpec) -> Vec<Problem> {
+        let Some(applied) = find_spec(&self.documents.snapshot(), &spec.name) else { return Vec::new() };
         // None if the pipeline has no such stage.
         let by = |spec: &PipelineSpec, name: &str| {
             let stage = spec.stages.iter().find(|stage| stage.name == name)?;
@@ -321,7 +209,7 @@ impl Pipelines {
             let (pipeline, name, now) = (&spec.name, &stage.name, by(spec, &stage.name)?);
             let old_name = name_before(&applied, spec, name)?;
             // A stage that gets its first `by` keeps its state, or is refused.
-            if !self.has_changelog(pipeline, old_name)
+            if !has_changelog(&self.documents.snapshot(), pipeline, old_name)
                 || by(&applied, old_name)?.is_none_or(|before| Some(before) == now)
             {
                 return None;
@@ -340,8 +228,10 @@ impl Pipelines {
 
     /// Returns an error if a stage loses its `by` while records wait in its topic, or more can come. It would continue behind them, at the
     /// offsets of its writer.
-    pub(super) async fn check_removed_by(&self, pipeline: &Pipeline) -> Result<(), PipelineError> {
-        let Some(PipelineSpec { name: applied, stages, .. }) = self.spec(&pipeline.name) else {
+    pub(crate) async fn check_removed_by(&self, pipeline: &Pipeline) -> Result<(), PipelineError> {
+        let Some(PipelineSpec { name: applied, stages, .. }) =
+            find_spec(&self.documents.snapshot(), &pipeline.name)
+        else {
             return Ok(());
         };
         for reader in stages.iter().filter(|stage| stage.repartition == Some(Repartition::Reader)) {
@@ -355,13 +245,16 @@ impl Pipelines {
             }
             let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), CLIENT_ID, PRINCIPAL));
             let readers = group_client(&cluster, &reader.group);
-            let waiting = retry(RETRY_TIME_MAX, || self.unprocessed(&readers, topic)).await;
+            let waiting = retry(RETRY_TIME_MAX, async || {
+                unprocessed(&self.documents.snapshot(), &readers, topic).await
+            })
+            .await;
             let unknown = |error: ClientError| PipelineError::State {
                 stage: name.clone(),
                 error: error.to_port_error(),
             };
             let writer = stages.iter().find(|writer| writer.repartitions_for(reader));
-            let (pauses, _) = pauses_of(&self.broker.metadata().image(), &applied);
+            let (pauses, _) = pauses_of(&self.documents.snapshot(), &applied);
             let is_writing =
                 writer.is_some_and(|writer| !pauses.is_ok_and(|pauses| pauses.is_paused(&writer.name)));
             if waiting.map_err(unknown)? > 0 || is_writing {
@@ -382,7 +275,22 @@ impl Pipelines {
     }
 }
 
-pub(super) fn group_client(cluster: &Arc<Cluster<NodeConnector>>, group: &str) -> GroupClient<NodeConnector> {
+pub(crate) fn group_client(cluster: &Arc<Cluster<NodeConnector>>, group: &str) -> GroupClient<NodeConnector> {
     let config = Arc::new(PortConfig::new(CLIENT_ID, group, Vec::new()));
     GroupClient { cluster: Arc::clone(cluster), config }
+}
+
+/// Returns the lag of a group in a repartition topic.
+pub(crate) async fn unprocessed(
+    snapshot: &Snapshot,
+    readers: &GroupClient<NodeConnector>,
+    topic: &str,
+) -> Result<i64, ClientError> {
+    let partitions = partitions_of(snapshot, std::iter::once(topic));
+    let committed = readers.committed(&partitions).await?;
+    let starts = offsets_at(&readers.cluster, &partitions, TIMESTAMP_EARLIEST).await?;
+    // Includes the records of open transactions, which may still be committed.
+    let ends = high_watermarks(&readers.cluster, &partitions).await?;
+    let position = |of: &TopicPartition| committed.get(of).copied().unwrap_or_default();
+    Ok(partitions.iter().map(|of| consumer_lag(position(of), starts[of], ends[of])).sum())
 }

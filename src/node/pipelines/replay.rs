@@ -15,14 +15,16 @@ use millstream_runtime::pipeline::{Problem, Severity, StageDefinition};
 use millstream_runtime::stage::TopicPartition;
 use tokio::time::{Instant, timeout_at};
 
-use super::Pipelines;
-use super::apply::{PipelineError, list};
-use super::flow::{Flow, Part, PartKind};
-use super::history::History;
-use super::reset::{Planned, RETRY_TIME_MAX, ResetError, ResetOffset, partitions_of};
 use crate::client::{ClientError, Cluster, each_batch, high_watermarks, retry, transactional_ids};
+use crate::node::backend::Documents;
+use crate::node::client_ids::TRANSACTIONAL_ID_PREFIX;
 use crate::node::document::problem_of;
-use crate::node::ports::{NodeConnector, TRANSACTIONAL_ID_PREFIX};
+use crate::node::pipelines::error::{PipelineError, list};
+use crate::node::pipelines::flow::{Flow, Part, PartKind};
+use crate::node::pipelines::history::{History, change_history};
+use crate::node::pipelines::reset::{Planned, RETRY_TIME_MAX, ResetError, ResetOffset};
+use crate::node::pipelines::stage_topics::partitions_of;
+use crate::node::ports::NodeConnector;
 use crate::position::Position;
 
 /// How long the topics between stages are searched for the records of producers.
@@ -36,20 +38,20 @@ enum Writers {
     Unknown,
 }
 
-pub(super) struct Replay {
+pub(crate) struct Replay {
     pipeline: String,
     /// The parts of all pipelines.
     parts: Vec<Part>,
     /// The parts that are not reset, by their names in the file.
     kept: BTreeSet<String>,
     /// The topics whose readers skip what is there.
-    pub(super) rewritten: BTreeSet<String>,
-    pub(super) warnings: Vec<Problem>,
+    pub(crate) rewritten: BTreeSet<String>,
+    pub(crate) warnings: Vec<Problem>,
 }
 
 impl Replay {
     /// Warns that a stage with `by` goes back without the stage that reads its input.
-    pub(super) fn warn_of_reader(&mut self, reader: &StageDefinition, writer: &StageDefinition) {
+    pub(crate) fn warn_of_reader(&mut self, reader: &StageDefinition, writer: &StageDefinition) {
         let (pipeline, reader, writer) = (&self.pipeline, &reader.name, &writer.name);
         let message = format!(
             "stage {reader:?} reads only what {writer} has passed on, and no records from before it had \"by\""
@@ -58,7 +60,7 @@ impl Replay {
         self.warn(message, remedy);
     }
 
-    pub(super) fn keeps(&self, stage: &StageDefinition) -> bool {
+    pub(crate) fn keeps(&self, stage: &StageDefinition) -> bool {
         self.kept.contains(stage.name_in_file())
     }
 
@@ -110,7 +112,7 @@ impl Replay {
 
     /// Moves the readers of rewritten topics to their ends, and puts them first: if the reset is interrupted, the
     /// stages in front of them still go back when it is repeated.
-    pub(super) async fn skip_rewritten(
+    pub(crate) async fn skip_rewritten(
         &self,
         planned: &mut [Planned],
         to: Position,
@@ -153,139 +155,136 @@ impl Planned {
     }
 }
 
-impl Pipelines {
-    /// Finds the parts that stay and the topics that are written again. There are none unless `is_whole`.
-    pub(super) async fn plan_replay(
-        &self,
-        cluster: &Arc<Cluster<NodeConnector>>,
-        pipeline: &str,
-        is_whole: bool,
-    ) -> Result<Replay, ResetError> {
-        let mut replay = Replay {
-            pipeline: pipeline.to_owned(),
-            parts: Part::applied(&self.broker.metadata().image()),
-            kept: BTreeSet::new(),
-            rewritten: BTreeSet::new(),
-            warnings: Vec::new(),
+/// Finds the parts that stay and the topics that are written again. There are none unless `is_whole`.
+pub(crate) async fn plan_replay(
+    documents: &dyn Documents,
+    cluster: &Arc<Cluster<NodeConnector>>,
+    pipeline: &str,
+    is_whole: bool,
+) -> Result<Replay, ResetError> {
+    let mut replay = Replay {
+        pipeline: pipeline.to_owned(),
+        parts: Part::applied(&documents.snapshot()),
+        kept: BTreeSet::new(),
+        rewritten: BTreeSet::new(),
+        warnings: Vec::new(),
+    };
+    if !is_whole {
+        return Ok(replay);
+    }
+    let deadline = Instant::now() + SEARCH_TIME_MAX;
+    for topic in replay.topics_between() {
+        match timeout_at(deadline, find_writers(documents, cluster, &replay.parts, &topic)).await {
+            Ok(Ok(Writers::OnlyParts)) => {}
+            Ok(Ok(Writers::AlsoProducers)) => replay.keep_writers(&topic),
+            Ok(Ok(Writers::Unknown)) => replay.warn(
+                format!("topic {topic} is written at least once, so records of other producers can't be found in it: they would be skipped"),
+                "if it has any, produce them again".to_owned(),
+            ),
+            Ok(Err(error)) => {
+                return Err(ResetError::Unavailable { stage: pipeline.to_owned(), error: error.to_port_error() });
+            }
+            Err(_) => replay.warn(
+                format!("topic {topic} is too large to search it for records of producers: they would be skipped"),
+                "if it has any, produce them again".to_owned(),
+            ),
+        }
+    }
+    loop {
+        let between = replay.topics_between();
+        match between.iter().find(|topic| replay.has_other_writer(topic, &between)) {
+            Some(topic) => replay.keep_writers(topic),
+            None => return Ok(Replay { rewritten: between, ..replay }),
+        }
+    }
+}
+
+/// Searches the topic for a batch that no part of a pipeline can have written. These always have a producer id, and
+/// most of them a transaction.
+async fn find_writers(
+    documents: &dyn Documents,
+    cluster: &Arc<Cluster<NodeConnector>>,
+    parts: &[Part],
+    topic: &String,
+) -> Result<Writers, ClientError> {
+    let snapshot = documents.snapshot();
+    if snapshot.topic(topic).is_none() {
+        return Ok(Writers::OnlyParts);
+    }
+    let former = History::of_all(&snapshot).parts;
+    let writes = |part: &Part| part.outputs().any(|output| output == topic);
+    let is_transactional = parts.iter().chain(&former).all(|part| part.is_transactional || !writes(part));
+    let mut producers = BTreeSet::new();
+    // The others have taken over the transactional ids of a broker that is away.
+    for broker in snapshot.brokers().into_iter().filter(|broker| broker.is_alive) {
+        let ids = retry(RETRY_TIME_MAX, || transactional_ids(cluster, broker.id.0)).await?;
+        let foreign = ids.into_iter().filter(|(id, _)| !id.starts_with(TRANSACTIONAL_ID_PREFIX));
+        producers.extend(foreign.map(|(_, producer_id)| producer_id));
+    }
+    let mut writers = Writers::OnlyParts;
+    for partition in partitions_of(&snapshot, std::iter::once(topic.as_str())) {
+        let find = |batch: &RecordBatch<'_>| {
+            let id = batch.producer_id();
+            if id < 0 || producers.contains(&id) || (is_transactional && !batch.is_transactional()) {
+                return Ok(ControlFlow::Break(()));
+            }
+            if !batch.is_transactional() {
+                writers = Writers::Unknown;
+            }
+            Ok(ControlFlow::Continue(()))
         };
-        if !is_whole {
-            return Ok(replay);
-        }
-        let deadline = Instant::now() + SEARCH_TIME_MAX;
-        for topic in replay.topics_between() {
-            match timeout_at(deadline, self.find_writers(cluster, &replay.parts, &topic)).await {
-                Ok(Ok(Writers::OnlyParts)) => {}
-                Ok(Ok(Writers::AlsoProducers)) => replay.keep_writers(&topic),
-                Ok(Ok(Writers::Unknown)) => replay.warn(
-                    format!("topic {topic} is written at least once, so records of other producers can't be found in it: they would be skipped"),
-                    "if it has any, produce them again".to_owned(),
-                ),
-                Ok(Err(error)) => {
-                    return Err(ResetError::Unavailable { stage: pipeline.to_owned(), error: error.to_port_error() });
-                }
-                Err(_) => replay.warn(
-                    format!("topic {topic} is too large to search it for records of producers: they would be skipped"),
-                    "if it has any, produce them again".to_owned(),
-                ),
-            }
-        }
-        loop {
-            let between = replay.topics_between();
-            match between.iter().find(|topic| replay.has_other_writer(topic, &between)) {
-                Some(topic) => replay.keep_writers(topic),
-                None => return Ok(Replay { rewritten: between, ..replay }),
-            }
+        if each_batch(cluster, &partition, find).await?.is_some() {
+            return Ok(Writers::AlsoProducers);
         }
     }
+    Ok(writers)
+}
 
-    /// Searches the topic for a batch that no part of a pipeline can have written. These always have a producer id, and
-    /// most of them a transaction.
-    async fn find_writers(
-        &self,
-        cluster: &Arc<Cluster<NodeConnector>>,
-        parts: &[Part],
-        topic: &String,
-    ) -> Result<Writers, ClientError> {
-        let image = self.broker.metadata().image();
-        if image.topic(topic).is_none() {
-            return Ok(Writers::OnlyParts);
-        }
-        let former = History::of_all(&image).parts;
-        let writes = |part: &Part| part.outputs().any(|output| output == topic);
-        let is_transactional = parts.iter().chain(&former).all(|part| part.is_transactional || !writes(part));
-        let mut producers = BTreeSet::new();
-        // The others have taken over the transactional ids of a broker that is away.
-        for broker in image.alive_brokers() {
-            let ids = retry(RETRY_TIME_MAX, || transactional_ids(cluster, broker.id.0)).await?;
-            let foreign = ids.into_iter().filter(|(id, _)| !id.starts_with(TRANSACTIONAL_ID_PREFIX));
-            producers.extend(foreign.map(|(_, producer_id)| producer_id));
-        }
-        let mut writers = Writers::OnlyParts;
-        for partition in partitions_of(&image, std::iter::once(topic.as_str())) {
-            let find = |batch: &RecordBatch<'_>| {
-                let id = batch.producer_id();
-                if id < 0 || producers.contains(&id) || (is_transactional && !batch.is_transactional()) {
-                    return Ok(ControlFlow::Break(()));
-                }
-                if !batch.is_transactional() {
-                    writers = Writers::Unknown;
-                }
-                Ok(ControlFlow::Continue(()))
-            };
-            if each_batch(cluster, &partition, find).await?.is_some() {
-                return Ok(Writers::AlsoProducers);
-            }
-        }
-        Ok(writers)
-    }
-
-    /// Warns of the records that will count twice after a reset, and notes the topics that will have them twice.
-    pub(super) async fn note_duplicates(
-        &self,
-        replay: &mut Replay,
-        planned: &[Planned],
-    ) -> Result<(), PipelineError> {
-        let (image, pipeline) = (self.broker.metadata().image(), replay.pipeline.clone());
-        let id_of = |topic: &String| Some(image.topic(topic)?.id.to_string());
-        let earlier = History::of_all(&image).rewritten;
-        for reset in planned {
-            let read_again =
-                reset.offsets.iter().filter(|offset| offset.goes_back()).map(|offset| &offset.topic);
-            let twice = read_again.filter(|topic| id_of(topic).is_some_and(|id| earlier.contains(&id)));
-            for topic in twice.collect::<BTreeSet<_>>() {
-                let name = reset.stage.name_in_file();
-                replay.warn(
-                    format!("an earlier reset has written records of topic {topic} twice, and {name:?} may read both"),
-                    "to count each record once, reset the whole pipeline that writes the topic".to_owned(),
-                );
-            }
-        }
-        let going_back = planned.iter().filter(|reset| reset.goes_back() || reset.begins_anew);
-        let outputs = going_back.filter_map(|reset| replay.part_of(&reset.stage)).flat_map(Part::outputs);
-        let again = Flow::of(&replay.parts).downstream(outputs);
-        let ids: Vec<String> = again.iter().filter_map(|topic| id_of(topic)).collect();
-        let is_reset = |part: &Part| planned.iter().any(|reset| replay.part_of(&reset.stage) == Some(part));
-        let readers = replay.parts.iter().filter(|part| part.has_progress() && !is_reset(part));
-        let readers: Vec<&Part> =
-            readers.filter(|part| part.from.iter().any(|input| again.contains(input))).collect();
-        if !readers.is_empty() {
-            let labels: Vec<String> = readers.iter().map(|part| part.label_in(&pipeline)).collect();
-            let remedy = match readers.iter().all(|part| part.pipeline == pipeline) {
-                true => format!("to count each record once, pause and reset the whole pipeline: `millstream pipeline reset {pipeline} --to POSITION`"),
-                false => "to count each record once, pause these before you resume, and reset each first to `beginning`, \
-                          which deletes its state, and then to `end`"
-                    .to_owned(),
-            };
+/// Warns of the records that will count twice after a reset, and notes the topics that will have them twice.
+pub(crate) async fn note_duplicates(
+    documents: &dyn Documents,
+    replay: &mut Replay,
+    planned: &[Planned],
+) -> Result<(), PipelineError> {
+    let (snapshot, pipeline) = (documents.snapshot(), replay.pipeline.clone());
+    let id_of = |topic: &String| Some(snapshot.topic(topic)?.id.to_string());
+    let earlier = History::of_all(&snapshot).rewritten;
+    for reset in planned {
+        let read_again = reset.offsets.iter().filter(|offset| offset.goes_back()).map(|offset| &offset.topic);
+        let twice = read_again.filter(|topic| id_of(topic).is_some_and(|id| earlier.contains(&id)));
+        for topic in twice.collect::<BTreeSet<_>>() {
+            let name = reset.stage.name_in_file();
             replay.warn(
-                format!("{} will get records a second time, and count them twice", list(&labels)),
-                remedy,
+                format!(
+                    "an earlier reset has written records of topic {topic} twice, and {name:?} may read both"
+                ),
+                "to count each record once, reset the whole pipeline that writes the topic".to_owned(),
             );
         }
-        self.change_history(&pipeline, |history| {
-            let exists: BTreeSet<String> = image.topics().map(|topic| topic.id.to_string()).collect();
-            history.rewritten.extend(ids);
-            history.rewritten.retain(|id| exists.contains(id));
-        })
-        .await
     }
+    let going_back = planned.iter().filter(|reset| reset.goes_back() || reset.begins_anew);
+    let outputs = going_back.filter_map(|reset| replay.part_of(&reset.stage)).flat_map(Part::outputs);
+    let again = Flow::of(&replay.parts).downstream(outputs);
+    let ids: Vec<String> = again.iter().filter_map(|topic| id_of(topic)).collect();
+    let is_reset = |part: &Part| planned.iter().any(|reset| replay.part_of(&reset.stage) == Some(part));
+    let readers = replay.parts.iter().filter(|part| part.has_progress() && !is_reset(part));
+    let readers: Vec<&Part> =
+        readers.filter(|part| part.from.iter().any(|input| again.contains(input))).collect();
+    if !readers.is_empty() {
+        let labels: Vec<String> = readers.iter().map(|part| part.label_in(&pipeline)).collect();
+        let remedy = match readers.iter().all(|part| part.pipeline == pipeline) {
+            true => format!("to count each record once, pause and reset the whole pipeline: `millstream pipeline reset {pipeline} --to POSITION`"),
+            false => "to count each record once, pause these before you resume, and reset each first to `beginning`, \
+                      which deletes its state, and then to `end`"
+                .to_owned(),
+        };
+        replay
+            .warn(format!("{} will get records a second time, and count them twice", list(&labels)), remedy);
+    }
+    change_history(documents, &pipeline, |history| {
+        let exists: BTreeSet<String> = snapshot.topics().iter().map(|topic| topic.id.to_string()).collect();
+        history.rewritten.extend(ids);
+        history.rewritten.retain(|id| exists.contains(id));
+    })
+    .await
 }

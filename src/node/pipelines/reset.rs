@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millstream_broker::metadata::MetadataImage;
+use millstream_runtime::clock::SharedClock;
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{Problem, StageDefinition};
 use millstream_runtime::runner::{POSITIONS_TOPIC, position_tombstone};
@@ -17,23 +17,30 @@ use millstream_runtime::runtime::Pauses;
 use millstream_runtime::stage::{Commit, CommittedOffset, PortError, StagePort as _, TopicPartition};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
+use tokio_util::task::TaskTracker;
 
-use super::Pipelines;
-use super::apply::{PipelineError, list};
-use super::pauses::{pauses_of, stages};
 use crate::client::{
     ClientError, ClientPort, Cluster, GroupClient, Offsets, PortConfig, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST,
     offsets_at, retry,
 };
+use crate::node::backend::Documents;
+use crate::node::client_ids::PRINCIPAL;
+use crate::node::cluster_queries::ClusterQueries;
 use crate::node::document::pauses_version;
+use crate::node::pipelines::attempts::{ChangeLock, run_to_completion};
+use crate::node::pipelines::documents::{applied_spec, has_changelog};
+use crate::node::pipelines::error::{PipelineError, list};
+use crate::node::pipelines::pauses::stages;
+use crate::node::pipelines::pauses::{Pauser, pauses_of};
+use crate::node::pipelines::replay::{note_duplicates, plan_replay};
+use crate::node::pipelines::stage_topics::{StageTopics, partitions_of};
 use crate::node::ports::NodeConnector;
+use crate::node::services::Dependencies;
 use crate::position::Position;
 
-pub(super) const CLIENT_ID: &str = "millstream-reset";
-/// The principal of the node's requests.
-pub(super) const PRINCIPAL: &str = "User:millstream";
+pub(crate) const CLIENT_ID: &str = "millstream-reset";
 /// How long a request is retried while leaders and coordinators move.
-pub(super) const RETRY_TIME_MAX: Duration = Duration::from_secs(15);
+pub(crate) const RETRY_TIME_MAX: Duration = Duration::from_secs(15);
 /// How long the members of a stage that has just been paused may take to leave its group.
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(5);
 const LEAVE_INTERVAL: Duration = Duration::from_millis(200);
@@ -90,7 +97,7 @@ pub(crate) struct ResetOffset {
 }
 
 impl ResetOffset {
-    pub(super) fn goes_back(&self) -> bool {
+    pub(crate) fn goes_back(&self) -> bool {
         self.from.is_some_and(|from| self.to < from)
     }
 }
@@ -146,7 +153,7 @@ pub(crate) enum ResetError {
 }
 
 impl ResetError {
-    pub(super) fn of(stage: &StageDefinition, error: PortError) -> Self {
+    pub(crate) fn of(stage: &StageDefinition, error: PortError) -> Self {
         match error {
             PortError::Fenced(_) => Self::GroupInUse(stage.group.clone()),
             error => Self::Unavailable { stage: stage.name.clone(), error },
@@ -163,17 +170,48 @@ impl ResetError {
 }
 
 /// The reset of a stage.
-pub(super) struct Planned {
-    pub(super) stage: StageDefinition,
-    pub(super) group: GroupClient<NodeConnector>,
-    pub(super) offsets: Vec<ResetOffset>,
+pub(crate) struct Planned {
+    pub(crate) stage: StageDefinition,
+    pub(crate) group: GroupClient<NodeConnector>,
+    pub(crate) offsets: Vec<ResetOffset>,
     /// True if it loses its state because a stage in front of it goes back.
-    pub(super) begins_anew: bool,
+    pub(crate) begins_anew: bool,
     /// The stage that reads the repartition topic of this one, if it has to start over.
     reader: Option<StageDefinition>,
 }
 
-impl Pipelines {
+/// Resets paused stages.
+pub(crate) struct Resets {
+    documents: Arc<dyn Documents>,
+    connector: Arc<NodeConnector>,
+    clock: SharedClock,
+    tasks: TaskTracker,
+    queries: Arc<ClusterQueries>,
+    stage_topics: Arc<StageTopics>,
+    pauser: Arc<Pauser>,
+    applying: ChangeLock,
+}
+
+impl Resets {
+    pub(crate) fn new(
+        dependencies: &Dependencies,
+        queries: &Arc<ClusterQueries>,
+        stage_topics: &Arc<StageTopics>,
+        pauser: &Arc<Pauser>,
+        applying: &ChangeLock,
+    ) -> Self {
+        Self {
+            documents: Arc::clone(&dependencies.documents),
+            connector: Arc::clone(&dependencies.connector),
+            clock: Arc::clone(&dependencies.clock),
+            tasks: dependencies.tasks.clone(),
+            queries: Arc::clone(queries),
+            stage_topics: Arc::clone(stage_topics),
+            pauser: Arc::clone(pauser),
+            applying: applying.clone(),
+        }
+    }
+
     /// Moves the committed offsets of a stage or a sink, or of a whole pipeline, which must be paused. Once the first
     /// offset is moved, all are, even if this future is dropped.
     pub(crate) async fn reset(
@@ -184,26 +222,26 @@ impl Pipelines {
     ) -> Result<ResetOutcome, PipelineError> {
         // Keeps clients from resuming them through this broker in the meantime. If another broker resumes them, they
         // join their groups, and then only members can commit offsets.
-        let locked = (self.lock_changes().await, self.lock_pauses().await);
-        let spec = self.applied_spec(pipeline)?;
+        let locked = (self.applying.lock().await, self.pauser.lock().await);
+        let spec = applied_spec(&self.documents.snapshot(), pipeline)?;
         let mut stages = stages(&spec, stage)?;
         if stage.is_some() {
             let writer = stages[0];
             stages.extend(spec.stages.iter().filter(|reader| writer.repartitions_for(reader)));
         }
-        let (pauses, version) = pauses_of(&self.broker.metadata().image(), pipeline);
+        let (pauses, version) = pauses_of(&self.documents.snapshot(), pipeline);
         check_reset(pipeline, stage, &stages, &pauses?, request)?;
         self.wait_until_paused(pipeline, version).await?;
         let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), CLIENT_ID, PRINCIPAL));
         let is_replayed = stage.is_none() && request.to != Position::End;
-        let mut replay = self.plan_replay(&cluster, pipeline, is_replayed).await?;
+        let mut replay = plan_replay(&*self.documents, &cluster, pipeline, is_replayed).await?;
         stages.retain(|stage| !replay.keeps(stage));
         let mut planned: Vec<Planned> = Vec::new();
         for &stage in &stages {
             if stages.iter().any(|writer| writer.repartitions_for(stage)) {
                 continue;
             }
-            if let Some(grown) = self.grown_input(pipeline, stage) {
+            if let Some(grown) = self.stage_topics.growth.grown_input(pipeline, stage) {
                 return Err(ResetError::Grown(format!("{grown}; {}", grown.remedy())).into());
             }
             let reader = stages.iter().find(|reader| stage.repartitions_for(reader)).copied();
@@ -220,16 +258,16 @@ impl Pipelines {
             planned.push(Planned { stage: stage.clone(), group, offsets, begins_anew: false, reader });
         }
         replay.skip_rewritten(&mut planned, request.to).await?;
-        self.note_duplicates(&mut replay, &planned).await?;
+        note_duplicates(&*self.documents, &mut replay, &planned).await?;
         let writer = spec.stages.iter().find(|writer| stage.is_some() && writer.repartitions_for(stages[0]));
         if let Some(writer) = writer.filter(|_| request.to != Position::End) {
             replay.warn_of_reader(stages[0], writer);
         }
         let (state, pipeline) = (Arc::clone(self), pipeline.to_owned());
-        let made = self.run_to_completion(async move {
+        let made = run_to_completion(&self.tasks, async move {
             let _locked = locked;
             // Another broker may have resumed a source, which is a member of no group.
-            if pauses_version(&state.broker.metadata().image(), &pipeline) != version {
+            if pauses_version(&state.documents.snapshot(), &pipeline) != version {
                 return Err(ResetError::PausesChanged(pipeline));
             }
             let mut stages = state.reset_planned(&pipeline, planned).await?;
@@ -243,7 +281,7 @@ impl Pipelines {
     /// Waits until all live brokers have applied this version of the pauses. The caller has locked the pauses.
     async fn wait_until_paused(&self, pipeline: &str, version: u64) -> Result<(), ResetError> {
         // If this fails, somebody has replaced the document, and the reset ends later for that reason.
-        let _ = self.apply_newest_pauses(pipeline).await;
+        let _ = self.pauser.apply_locked(pipeline).await;
         let brokers = self.queries.not_paused(pipeline, version).await;
         if brokers.is_empty() {
             return Ok(());
@@ -262,7 +300,7 @@ impl Pipelines {
             let with_state = [Some(&stage), reader.as_ref()].into_iter().flatten();
             let is_lost = |of: &&StageDefinition| {
                 self.loses_state(pipeline, of, &partitions)
-                    || (begins_anew && self.has_changelog(pipeline, &of.name))
+                    || (begins_anew && has_changelog(&self.documents.snapshot(), pipeline, &of.name))
             };
             let losing: Vec<_> = with_state.filter(is_lost).collect();
             let moved = self.move_stage(pipeline, &stage, &group, &partitions, &losing).await;
@@ -307,7 +345,11 @@ impl Pipelines {
         commit(group, &unmoved.collect::<Vec<_>>()).await.map_err(refused)?;
         let failed = |error: String| ResetError::OffsetsRemain { stage: stage.name.clone(), error };
         for stage in losing {
-            self.delete_state(pipeline, stage).await.map_err(|error| failed(error.to_string()))?;
+            self.stage_topics
+                .changelogs
+                .delete_state(pipeline, stage)
+                .await
+                .map_err(|error| failed(error.to_string()))?;
         }
         commit(group, offsets).await.map_err(|error| failed(error.to_port_error().to_string()))
     }
@@ -323,12 +365,12 @@ impl Pipelines {
         state_deleted: bool,
     ) -> Result<ResetStage, ResetError> {
         let failed = |error: String| ResetError::RecordsRemain { stage: writer.name.clone(), error };
-        self.empty_repartition_topic(writer).await.map_err(|error| failed(error.to_string()))?;
+        self.stage_topics.repartition.empty(writer).await.map_err(|error| failed(error.to_string()))?;
         let keeps_state = !state_deleted
             && offsets.iter().any(|offset| offset.from.is_some())
-            && self.has_changelog(pipeline, &reader.name);
+            && has_changelog(&self.documents.snapshot(), pipeline, &reader.name);
         if let Some(topic) = writer.repartition_topic().filter(|_| keeps_state) {
-            let begun = self.begin_with_state(&reader.group, topic).await;
+            let begun = self.stage_topics.repartition.begin_with_state(&reader.group, topic).await;
             begun.map_err(|error| failed(error.to_port_error().to_string()))?;
         }
         let StageDefinition { name, group, .. } = reader.clone();
@@ -338,8 +380,10 @@ impl Pipelines {
     /// True if the stage has state, and would process records again or needs state with more partitions.
     fn loses_state(&self, pipeline: &str, stage: &StageDefinition, offsets: &[ResetOffset]) -> bool {
         let goes_back = |offset: &ResetOffset| offset.from.is_some_and(|from| offset.to < from);
-        let is_outgrown = self.grown_input(pipeline, stage).is_some();
-        is_outgrown || (offsets.iter().any(goes_back) && self.has_changelog(pipeline, &stage.name))
+        let is_outgrown = self.stage_topics.growth.grown_input(pipeline, stage).is_some();
+        is_outgrown
+            || (offsets.iter().any(goes_back)
+                && has_changelog(&self.documents.snapshot(), pipeline, &stage.name))
     }
 
     /// Returns the committed and the new offsets of a stage. Empty for a source, and for a stage whose topics do not
@@ -354,7 +398,7 @@ impl Pipelines {
             return Ok(Vec::new());
         }
         let topics = stage.from.iter().map(|(topic, _)| topic.as_str());
-        let mut partitions = partitions_of(&self.broker.metadata().image(), topics);
+        let mut partitions = partitions_of(&self.documents.snapshot(), topics);
         partitions.retain(|TopicPartition { topic, partition }| {
             (request.topics.is_empty() || request.topics.iter().any(|wanted| **wanted == **topic))
                 && (request.partitions.is_empty() || request.partitions.contains(partition))
@@ -381,12 +425,12 @@ impl Pipelines {
 
     /// Deletes the position of a source, which then starts from the beginning when it is resumed.
     async fn delete_position(&self, pipeline: &str, source: &StageDefinition) -> Result<(), PortError> {
-        let image = self.broker.metadata().image();
+        let snapshot = self.documents.snapshot();
         // Without this topic, no source has ever stored a position.
-        let Some(topic) = image.topic(POSITIONS_TOPIC) else { return Ok(()) };
+        let Some(topic) = snapshot.topic(POSITIONS_TOPIC) else { return Ok(()) };
         let now_ms = self.clock.wall_ms();
         let stored = source.stored_name(pipeline);
-        let tombstone = position_tombstone(&stored.pipeline, &stored.stage, topic.partition_count(), now_ms);
+        let tombstone = position_tombstone(&stored.pipeline, &stored.stage, topic.partitions, now_ms);
         let mut config = PortConfig::new(CLIENT_ID, "", Vec::new());
         PRINCIPAL.clone_into(&mut config.writes_as);
         let port = ClientPort::open(&self.connector, config, &self.tasks);
@@ -428,21 +472,6 @@ fn is_source(stage: &StageDefinition) -> bool {
     stage.runner == Some(RunnerKind::Source)
 }
 
-/// Returns all partitions of these topics and views.
-pub(in crate::node) fn partitions_of<'a>(
-    image: &MetadataImage,
-    topics: impl Iterator<Item = &'a str>,
-) -> Vec<TopicPartition> {
-    let mut partitions = Vec::new();
-    for topic in topics {
-        let count = image.listed(topic).map_or(0, |listed| listed.partition_count());
-        let topic: Arc<str> = topic.into();
-        partitions
-            .extend((0..count).map(|partition| TopicPartition { topic: Arc::clone(&topic), partition }));
-    }
-    partitions
-}
-
 /// Returns the offsets of a position in these partitions, in the same order. A time after the last record stands for
 /// the end.
 async fn targets(
@@ -465,7 +494,7 @@ async fn targets(
     Ok(partitions.iter().map(target).collect())
 }
 
-pub(super) async fn commit(
+pub(crate) async fn commit(
     group: &GroupClient<NodeConnector>,
     offsets: &[ResetOffset],
 ) -> Result<(), ClientError> {

@@ -2,8 +2,8 @@
 //! through another node, and stops pipelines that were deleted there.
 //!
 //! ```text
-//! compare            compares what runs with the newest image: at each new image, and after each start and stop,
-//!       |            because the image may have changed meanwhile. It never waits, so that an ingest is pending
+//! compare            compares what runs with the newest snapshot: at each new snapshot, and after each start and stop,
+//!       |            because the snapshot may have changed meanwhile. It never waits, so that an ingest is pending
 //!       |            before its plugin runs
 //!       | the pipelines that differ
 //!       v
@@ -21,77 +21,136 @@
 //! `resume_all` may be busy for minutes, because it compiles plugins. A third task, `follow_stops`, does not wait for
 //! that: it applies pauses, and stops the sources that another node runs now.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use millstream_broker::metadata::MetadataImage;
 use millstream_runtime::inline::InlineSpec;
 use millstream_runtime::pipeline::{Pipeline, Problem, Severity, Validated};
 use millstream_runtime::runner::POSITIONS_TOPIC;
 use millstream_runtime::runtime::Applied;
+use millstream_runtime::runtime::Runtime;
+use tokio_util::sync::CancellationToken;
 
-use super::Pipelines;
-use super::apply::{applied_specs, is_source};
-use super::attempts::{RETRY_WAIT_MAX, RETRY_WAIT_MIN};
+use crate::node::backend::{Documents, Peers, Snapshot, Topics};
+use crate::node::bindings::Bindings;
 use crate::node::document::{PAUSES, PIPELINE, PipelineDocument, pauses_version, problem_of};
+use crate::node::pipelines::attempts::{ChangeLock, RETRY_WAIT_MAX, RETRY_WAIT_MIN};
+use crate::node::pipelines::check::Checker;
+use crate::node::pipelines::documents::applied_specs;
+use crate::node::pipelines::key_moves::with_partitioners;
+use crate::node::pipelines::pauses::Pauser;
+use crate::node::pipelines::stage_topics::is_source;
+use crate::node::pipelines::views::Views;
 use crate::node::plugin_store::Unused;
-use crate::node::run_state::RunningHere;
+use crate::node::run_state::{RunState, RunningHere};
+use crate::node::services::Dependencies;
+use crate::node::state_stores::StateStores;
+use crate::node::uploads::Uploads;
 
-impl Pipelines {
-    /// Follows the pipelines that are applied, changed and deleted through any node of the cluster, until this node
-    /// stops.
-    pub(in crate::node) async fn follow_documents(self: Arc<Self>) {
-        let mut watch = self.broker.metadata().watch();
-        let mut image = Some(watch.image());
-        while image.is_some() {
-            self.compare();
-            image = self.stop.run_until_cancelled(watch.changed()).await.flatten();
+/// Called with the name of each pipeline that runs something new.
+pub(crate) type OnRun = Box<dyn Fn(&str) + Send + Sync>;
+
+/// Starts and stops the pipelines on this node.
+pub(crate) struct Runner {
+    documents: Arc<dyn Documents>,
+    topics: Arc<dyn Topics>,
+    peers: Arc<dyn Peers>,
+    runtime: Arc<Runtime>,
+    bindings: Bindings,
+    state_stores: Arc<StateStores>,
+    stop: CancellationToken,
+    uploads: Arc<Uploads>,
+    pub(crate) run_state: Arc<RunState>,
+    checker: Arc<Checker>,
+    pauser: Arc<Pauser>,
+    pub(crate) applying: ChangeLock,
+    views: Views,
+    on_run: OnRun,
+}
+
+impl Runner {
+    pub(crate) fn new(
+        dependencies: &Dependencies,
+        uploads: &Arc<Uploads>,
+        run_state: &Arc<RunState>,
+        checker: &Arc<Checker>,
+        pauser: &Arc<Pauser>,
+        applying: &ChangeLock,
+        on_run: OnRun,
+    ) -> Self {
+        Self {
+            documents: Arc::clone(&dependencies.documents),
+            topics: Arc::clone(&dependencies.topics),
+            peers: Arc::clone(&dependencies.peers),
+            runtime: Arc::clone(&dependencies.runtime),
+            bindings: dependencies.bindings.clone(),
+            state_stores: Arc::clone(&dependencies.state_stores),
+            stop: dependencies.stop.clone(),
+            uploads: Arc::clone(uploads),
+            run_state: Arc::clone(run_state),
+            checker: Arc::clone(checker),
+            pauser: Arc::clone(pauser),
+            applying: applying.clone(),
+            views: Views::new(dependencies),
+            on_run,
         }
     }
 
-    /// Records what runs of a pipeline, or None if it was stopped. The newest image may have changed in the meantime,
+    /// Follows the pipelines that are applied, changed and deleted through any node of the cluster, until this node
+    /// stops.
+    pub(crate) async fn follow_documents(self: Arc<Self>) {
+        let mut watch = self.documents.watch();
+        let mut snapshot = Some(watch.snapshot());
+        while snapshot.is_some() {
+            self.compare();
+            snapshot = self.stop.run_until_cancelled(watch.changed()).await.flatten();
+        }
+    }
+
+    /// Records what runs of a pipeline, or None if it was stopped. The newest snapshot may have changed in the meantime,
     /// so this compares again.
-    pub(super) fn record_running(&self, pipeline: &str, running: Option<RunningHere>) {
+    fn record_running(&self, pipeline: &str, running: Option<RunningHere>) {
         self.run_state.record_running(pipeline, running);
         self.compare();
     }
 
-    /// Compares what runs with the newest image, and requests the changes.
+    /// Compares what runs with the newest snapshot, and requests the changes.
     fn compare(&self) {
         let mut compared = self.run_state.compared();
-        let image = self.broker.metadata().image();
+        let snapshot = self.documents.snapshot();
         let (running, mut changes) = (self.run_state.running().clone(), Vec::new());
-        for (name, document) in image.documents(PIPELINE) {
-            let wanted = self.wanted(&image, name, document.version);
+        for (name, document) in snapshot.documents(PIPELINE) {
+            let wanted = self.wanted(&snapshot, name, document.version);
             if running.get(name) != Some(&wanted) {
                 changes.push((name.to_owned(), wanted));
             }
         }
         if !changes.is_empty() {
             // No record passes an ingest or a view whose plugin does not run here yet.
-            self.bindings.expect(&applied_specs(&image));
+            self.bindings.expect(&applied_specs(&snapshot));
             changes.into_iter().for_each(|(name, wanted)| self.run_state.request(name, Some(wanted)));
         }
         let known_here = running.into_keys().chain(self.run_state.pending()).chain(self.bindings.expected());
-        for name in known_here.filter(|name| image.document(PIPELINE, name).is_none()) {
+        for name in known_here.filter(|name| snapshot.document(PIPELINE, name).is_none()) {
             self.run_state.request(name, None);
         }
-        let pipelines: Vec<u64> = image.documents(PIPELINE).map(|(_, document)| document.version).collect();
+        let pipelines: Vec<u64> =
+            snapshot.documents(PIPELINE).map(|(_, document)| document.version).collect();
         if compared.pipelines != pipelines {
-            self.keep_offsets(&image);
+            self.keep_offsets(&snapshot);
             compared.pipelines = pipelines;
         }
-        let newest = image.newest_document(PIPELINE).max(image.newest_document(PAUSES));
+        let newest = snapshot.newest_document(PIPELINE).max(snapshot.newest_document(PAUSES));
         compared.newest = newest.max(compared.newest);
     }
 
     /// True if this node runs the sources.
-    pub(super) fn runs_sources(&self, image: &MetadataImage) -> bool {
-        let positions = image.topic(POSITIONS_TOPIC).and_then(|topic| topic.partitions.first());
-        positions.and_then(|partition| image.leader_of(partition)) == Some(self.broker.metadata().node_id())
+    pub(crate) fn runs_sources(&self, snapshot: &Snapshot) -> bool {
+        snapshot.owner(POSITIONS_TOPIC, 0) == Some(self.peers.own_id())
     }
 
     /// Starts and stops pipelines until they match the metadata, as long as the node runs.
-    pub(in crate::node) async fn resume_all(self: Arc<Self>) {
+    pub(crate) async fn resume_all(self: Arc<Self>) {
         let mut wait = RETRY_WAIT_MIN;
         loop {
             for name in self.run_state.pending() {
@@ -99,7 +158,7 @@ impl Pipelines {
                     return;
                 }
             }
-            let Some(are_views_synced) = self.stop.run_until_cancelled(self.sync_views()).await else {
+            let Some(are_views_synced) = self.stop.run_until_cancelled(self.views.sync()).await else {
                 return;
             };
             let is_done = are_views_synced && self.run_state.pending().is_empty();
@@ -114,26 +173,24 @@ impl Pipelines {
         }
     }
 
-    async fn resume(self: &Arc<Self>, name: &str) {
+    async fn resume(&self, name: &str) {
         let _applying = self.applying.lock().await;
         // The change may have been made in the meantime.
         if !self.run_state.is_pending(name) {
             return;
         }
-        let image = self.broker.metadata().image();
-        let Some(document) = image.document(PIPELINE, name) else {
-            self.bindings.release(name, &applied_specs(&image));
-            self.runtime.remove(name).await;
-            self.record_running(name, None);
-            self.uploads.sweep(Unused::Recent);
-            return self.sweep_state();
+        let snapshot = self.documents.snapshot();
+        let Some(document) = snapshot.document(PIPELINE, name) else {
+            self.bindings.release(name, &applied_specs(&snapshot));
+            self.remove(name).await;
+            return;
         };
-        let wanted = self.wanted(&image, name, document.version);
+        let wanted = self.wanted(&snapshot, name, document.version);
         if !wanted.with_sources {
             // Another node may run the sources already. They must stop even if the rest of the change fails.
             self.stop_sources(name).await;
         }
-        let pauses = self.apply_pauses(name).await;
+        let pauses = self.pauser.apply(name).await;
         let running = self.run_state.running().get(name).copied();
         // Only the pauses had changed, or the pipeline was applied here in the meantime. Applying it again would run
         // a finished source twice. That is accepted only to start an ingest or a view that could not start before.
@@ -143,10 +200,10 @@ impl Pipelines {
                 Err(problem) => self.report(name, wanted, vec![problem]),
             };
         }
-        match self.check_document(name, &image).await {
+        match self.check_document(name, &snapshot).await {
             Ok(Validated { pipeline: Some(pipeline), .. }) => {
                 // The newest document may define another ingest, which must then be pending.
-                self.bindings.release(name, &applied_specs(&self.broker.metadata().image()));
+                self.bindings.release(name, &applied_specs(&self.documents.snapshot()));
                 self.run(&pipeline, wanted.version).await;
             }
             Ok(Validated { mut problems, pipeline: None, .. }) => {
@@ -160,22 +217,22 @@ impl Pipelines {
     }
 
     /// Returns what this node should run of a pipeline, in this version of its document.
-    fn wanted(&self, image: &MetadataImage, name: &str, version: u64) -> RunningHere {
-        let (pauses, with_sources) = (pauses_version(image, name), self.runs_sources(image));
+    fn wanted(&self, snapshot: &Snapshot, name: &str, version: u64) -> RunningHere {
+        let (pauses, with_sources) = (pauses_version(snapshot, name), self.runs_sources(snapshot));
         RunningHere { version, pauses, with_sources, is_complete: true }
     }
 
     /// Runs a version of a pipeline whose topics exist, and records that. Returns the problems that remain. The status
     /// shows them, and the pipeline is tried again.
-    pub(super) async fn run(&self, pipeline: &Pipeline, version: u64) -> (Applied, Vec<Problem>) {
-        let pipeline = &self.with_partitioners(pipeline);
+    pub(crate) async fn run(&self, pipeline: &Pipeline, version: u64) -> (Applied, Vec<Problem>) {
+        let pipeline = &with_partitioners(&self.documents.snapshot(), pipeline);
         let name = pipeline.name.as_str();
         // Locked until the new version is recorded. Otherwise, a stage that is resumed meanwhile could stay paused: it
         // waits for the start of the new version, which has already begun with the old pauses.
-        let pausing = self.lock_pauses().await;
-        let pauses = self.apply_newest_pauses(name).await;
+        let pausing = self.pauser.lock().await;
+        let pauses = self.pauser.apply_locked(name).await;
         // Read only now, because the check of the pipeline may have taken minutes.
-        let wanted = self.wanted(&self.broker.metadata().image(), name, version);
+        let wanted = self.wanted(&self.documents.snapshot(), name, version);
         let applied = match wanted.with_sources {
             true => self.runtime.apply(pipeline).await,
             false => {
@@ -212,29 +269,72 @@ impl Pipelines {
         (applied, problems)
     }
 
-    /// Stops what the newest image no longer lets this node run, as long as the node runs. Pauses may have to wait
+    /// Stops a deleted pipeline, and deletes the plugins and the local state that only it has needed.
+    pub(crate) async fn remove(&self, name: &str) -> Applied {
+        let removed = self.runtime.remove(name).await;
+        self.record_running(name, None);
+        self.uploads.sweep(Unused::Recent);
+        self.sweep_state();
+        removed
+    }
+
+    /// Updates the views after a document was written or deleted. If some views fail, the task that resumes pipelines
+    /// tries again.
+    pub(crate) async fn update_views(&self) {
+        if !self.views.sync().await {
+            self.run_state.wake();
+        }
+    }
+
+    /// Deletes the local stores of stages that no applied pipeline has. They must have been stopped.
+    pub(crate) fn sweep_state(&self) {
+        let snapshot = self.documents.snapshot();
+        let stages: BTreeMap<&str, Option<BTreeSet<String>>> = snapshot
+            .documents(PIPELINE)
+            .map(|(name, document)| {
+                let spec = PipelineDocument::spec_in(document.bytes);
+                (name, spec.map(|spec| spec.stages.into_iter().map(|stage| stage.name).collect()))
+            })
+            .collect();
+        self.state_stores.retain(|pipeline, stage| match stages.get(pipeline) {
+            Some(Some(names)) => names.contains(stage),
+            // Its document can't be read, so it may have any stage.
+            Some(None) => true,
+            None => false,
+        });
+    }
+
+    /// Keeps the offsets of all applied pipelines from expiring, however long a stage is paused, has failed, or waits
+    /// for its broker.
+    fn keep_offsets(&self, snapshot: &Snapshot) {
+        let specs = applied_specs(snapshot);
+        let groups = specs.iter().flat_map(|spec| &spec.stages).map(|stage| stage.group.as_str());
+        self.topics.keep_offsets(groups.filter(|group| !group.is_empty()).map(str::to_owned).collect());
+    }
+
+    /// Stops what the newest snapshot no longer lets this node run, as long as the node runs. Pauses may have to wait
     /// until a reset is done. Sources must not, because they run on another node already.
-    pub(in crate::node) async fn follow_stops(self: Arc<Self>) {
-        let sources = self.at_each_image(|| self.stop_moved_sources());
-        let pauses = self.at_each_image(|| self.apply_new_pauses());
+    pub(crate) async fn follow_stops(self: Arc<Self>) {
+        let sources = self.at_each_snapshot(|| self.stop_moved_sources());
+        let pauses = self.at_each_snapshot(|| self.apply_new_pauses());
         tokio::join!(sources, pauses);
     }
 
-    /// Calls `act` now and after each new image, until the node stops.
-    async fn at_each_image<F: Future<Output = ()>>(&self, act: impl Fn() -> F) {
-        let mut watch = self.broker.metadata().watch();
-        let mut image = Some(watch.image());
-        while image.is_some() {
+    /// Calls `act` now and after each new snapshot, until the node stops.
+    async fn at_each_snapshot<F: Future<Output = ()>>(&self, act: impl Fn() -> F) {
+        let mut watch = self.documents.watch();
+        let mut snapshot = Some(watch.snapshot());
+        while snapshot.is_some() {
             if self.stop.run_until_cancelled(act()).await.is_none() {
                 return;
             }
-            image = self.stop.run_until_cancelled(watch.changed()).await.flatten();
+            snapshot = self.stop.run_until_cancelled(watch.changed()).await.flatten();
         }
     }
 
     async fn stop_moved_sources(&self) {
-        let (image, running) = (self.broker.metadata().image(), self.run_state.running().clone());
-        if self.runs_sources(&image) {
+        let (snapshot, running) = (self.documents.snapshot(), self.run_state.running().clone());
+        if self.runs_sources(&snapshot) {
             return;
         }
         for (name, _) in running.into_iter().filter(|(_, running)| running.with_sources) {
@@ -245,11 +345,11 @@ impl Pipelines {
     }
 
     async fn apply_new_pauses(&self) {
-        let (image, running) = (self.broker.metadata().image(), self.run_state.running().clone());
+        let (snapshot, running) = (self.documents.snapshot(), self.run_state.running().clone());
         for (name, running) in running {
-            if running.pauses != pauses_version(&image, &name) {
+            if running.pauses != pauses_version(&snapshot, &name) {
                 // `resume` reports pauses that can't be read.
-                let _ = self.apply_pauses(&name).await;
+                let _ = self.pauser.apply(&name).await;
             }
         }
     }
@@ -259,15 +359,11 @@ impl Pipelines {
         self.run_state.sources_stopped(name);
     }
 
-    async fn check_document(
-        self: &Arc<Self>,
-        name: &str,
-        image: &MetadataImage,
-    ) -> Result<Validated, String> {
-        let (document, read) = PipelineDocument::find(image, name);
+    async fn check_document(&self, name: &str, snapshot: &Snapshot) -> Result<Validated, String> {
+        let (document, read) = PipelineDocument::find(snapshot, name);
         let document = document.map_err(|error| format!("its document can't be read: {error}"))?;
         let document = document.ok_or("its document is gone")?;
-        let checked = self.checked_document(document, read).await;
+        let checked = self.checker.checked_document(document, read).await;
         Ok(checked.map_err(|error| error.to_string())?.validated)
     }
 

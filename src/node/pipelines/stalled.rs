@@ -4,27 +4,44 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millstream_broker::ids::PartitionIndex;
-use millstream_broker::metadata::MetadataImage;
+use millstream_runtime::runtime::Runtime;
 use millstream_runtime::stage::{StageState, StageStatus, TopicPartition, consumer_lag};
+use tokio_util::sync::CancellationToken;
 
-use super::Pipelines;
-use super::reset::partitions_of;
 use crate::client::{
     ClientError, Cluster, GroupClient, PortConfig, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, offsets_at,
 };
+use crate::node::backend::{Documents, Peers};
+use crate::node::client_ids::PRINCIPAL;
+use crate::node::pipelines::stage_topics::partitions_of;
 use crate::node::ports::NodeConnector;
+use crate::node::services::Dependencies;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 const CLIENT_ID: &str = "millstream-lag";
-/// The principal of the node's requests.
-const PRINCIPAL: &str = "User:millstream";
 
-impl Pipelines {
+/// Reports the lag of stalled stages to the runtime.
+pub(crate) struct StalledLag {
+    documents: Arc<dyn Documents>,
+    peers: Arc<dyn Peers>,
+    connector: Arc<NodeConnector>,
+    runtime: Arc<Runtime>,
+}
+
+impl StalledLag {
+    pub(crate) fn new(dependencies: &Dependencies) -> Self {
+        Self {
+            documents: Arc::clone(&dependencies.documents),
+            peers: Arc::clone(&dependencies.peers),
+            connector: Arc::clone(&dependencies.connector),
+            runtime: Arc::clone(&dependencies.runtime),
+        }
+    }
+
     /// Updates the lag of stalled stages every few seconds, until the node stops.
-    pub(in crate::node) async fn watch_stalled(self: Arc<Self>) {
+    pub(crate) async fn watch(self: Arc<Self>, stop: CancellationToken) {
         let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), CLIENT_ID, PRINCIPAL));
-        while self.stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_some() {
+        while stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_some() {
             for status in self.runtime.status().iter().filter(|status| is_stalled(status)) {
                 match self.lag_of(&cluster, status).await {
                     Ok(lag) => self.runtime.set_stalled_lag(&status.pipeline, &status.stage, lag),
@@ -39,14 +56,14 @@ impl Pipelines {
 
     /// Returns the lag of a stage in the partitions that this broker leads. All brokers report a lag, and the status
     /// adds them.
-    pub(super) async fn lag_of(
+    pub(crate) async fn lag_of(
         &self,
         cluster: &Arc<Cluster<NodeConnector>>,
         status: &StageStatus,
     ) -> Result<i64, ClientError> {
-        let image = self.broker.metadata().image();
-        let mut partitions = partitions_of(&image, status.from.iter().map(String::as_str));
-        partitions.retain(|of| self.leads(&image, of));
+        let snapshot = self.documents.snapshot();
+        let mut partitions = partitions_of(&snapshot, status.from.iter().map(String::as_str));
+        partitions.retain(|of| snapshot.owner(&of.topic, of.partition) == Some(self.peers.own_id()));
         if partitions.is_empty() {
             return Ok(0);
         }
@@ -59,12 +76,6 @@ impl Pipelines {
         // Without a committed offset, the stage would begin at the log start.
         let position = |of: &TopicPartition| committed.get(of).copied().unwrap_or_default();
         Ok(partitions.iter().map(|of| consumer_lag(position(of), starts[of], ends[of])).sum())
-    }
-
-    fn leads(&self, image: &MetadataImage, of: &TopicPartition) -> bool {
-        let partition =
-            image.listed(&of.topic).and_then(|topic| topic.partition(PartitionIndex(of.partition)));
-        partition.and_then(|partition| image.leader_of(partition)) == Some(self.broker.metadata().node_id())
     }
 }
 

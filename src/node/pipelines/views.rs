@@ -7,55 +7,51 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millstream_broker::admin::TopicError;
-use millstream_broker::metadata::{MetadataImage, Rejection, ViewImage};
 use millstream_runtime::batch::Position;
 use millstream_runtime::pipeline::Pipeline;
 
-use super::Pipelines;
-use super::apply::PipelineError;
+use crate::node::backend::{Documents, Snapshot, Topics, ViewInfo};
 use crate::node::document::PipelineDocument;
+use crate::node::pipelines::error::PipelineError;
+use crate::node::services::Dependencies;
 
-impl Pipelines {
+/// Creates and deletes the views of pipelines.
+pub(crate) struct Views {
+    documents: Arc<dyn Documents>,
+    topics: Arc<dyn Topics>,
+}
+
+impl Views {
+    pub(crate) fn new(dependencies: &Dependencies) -> Self {
+        Self { documents: Arc::clone(&dependencies.documents), topics: Arc::clone(&dependencies.topics) }
+    }
+
     /// Returns an error if the pipeline's views can't be created. Changes nothing.
-    pub(super) fn check_views(&self, pipeline: &Pipeline) -> Result<(), PipelineError> {
+    pub(crate) fn check(&self, pipeline: &Pipeline) -> Result<(), PipelineError> {
         let views = pipeline.inlines.iter().filter(|inline| inline.stage.position == Position::View);
         for view in views {
-            let checked = self.broker.check_view(&view.name, &view.stage.from[0]);
+            let checked = self.topics.check_view(&view.name, &view.stage.from[0]);
             checked.map_err(|source| PipelineError::Topic { name: view.name.clone(), source })?;
         }
         Ok(())
     }
 
-    /// Updates the views after a document was written or deleted. If some views fail, the task that resumes pipelines
-    /// tries again.
-    pub(super) async fn update_views(&self) {
-        if !self.sync_views().await {
-            self.run_state.wake();
-        }
-    }
-
     /// Creates and deletes views until they match the documents. Returns false if some don't. Other brokers may do
     /// the same with older or newer documents, so this checks again after each change.
-    pub(super) async fn sync_views(&self) -> bool {
+    pub(crate) async fn sync(&self) -> bool {
         loop {
-            let image = self.broker.metadata().image();
-            let (defined, are_all_known) = defined(&image);
-            let is_orphan =
-                |view: &&Arc<ViewImage>| are_all_known && !defined.contains_key(view.name.as_str());
+            let snapshot = self.documents.snapshot();
+            let (defined, are_all_known) = defined(&snapshot);
+            let is_orphan = |view: &ViewInfo<'_>| are_all_known && !defined.contains_key(view.name);
             let mut made = Vec::new();
-            for view in image.views().filter(is_orphan) {
-                let deleted = match self.broker.delete_view(view.name.as_str()).await {
-                    // Another broker has deleted it already.
-                    Err(TopicError::UnknownView(_) | TopicError::Rejected(Rejection::UnknownView(_))) => {
-                        Ok(true)
-                    }
-                    deleted => deleted.map(|()| true),
-                };
-                made.push((view.name.to_string(), deleted));
+            let orphans: Vec<String> =
+                snapshot.views().into_iter().filter(is_orphan).map(|view| view.name.to_owned()).collect();
+            for name in orphans {
+                let deleted = self.topics.delete_view(&name).await;
+                made.push((name, deleted.map(|()| true)));
             }
             for (name, source) in defined {
-                let put = self.broker.put_view(&name, &source).await;
+                let put = self.topics.put_view(&name, &source).await;
                 made.push((name, put));
             }
             for (view, error) in made.iter().filter_map(|(view, made)| Some((view, made.as_ref().err()?))) {
@@ -71,9 +67,9 @@ impl Pipelines {
 
 /// Returns the source of each view that a pipeline defines, and whether these are all views: those of a document that
 /// can't be read are unknown.
-fn defined(image: &MetadataImage) -> (BTreeMap<String, String>, bool) {
+fn defined(snapshot: &Snapshot) -> (BTreeMap<String, String>, bool) {
     let (mut defined, mut are_all_known) = (BTreeMap::new(), true);
-    for (_, document) in PipelineDocument::all(image) {
+    for (_, document) in PipelineDocument::all(snapshot) {
         let Some(spec) = document.ok().and_then(|document| document.spec().ok()) else {
             are_all_known = false;
             continue;

@@ -6,7 +6,7 @@ use millstream_broker::metadata::Metadata;
 use millstream_runtime::state::{Changelog, Placement};
 
 use crate::node::document::{PIPELINE, PipelineDocument};
-use crate::node::pipelines::only_reads_tables;
+use crate::node::pipelines::growth::only_reads_tables;
 
 pub(super) struct ReplicaPlacement(pub(super) Metadata);
 

@@ -3,7 +3,7 @@
 use std::ops::Bound;
 use std::path::Path;
 
-use millstream_broker::caught_panic;
+use millstream_base::caught_panic;
 use millstream_runtime::state::{EachValue, Saved, StoreChange, StoreSize};
 use redb::{
     Builder, Cursor, Database, Durability, Error, OwnedRange, ReadOnlyTable, ReadableDatabase, ReadableTable,

@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, MutexGuard};
 
-use millstream_broker::caught_panic;
+use millstream_base::caught_panic;
 use millstream_runtime::state::{
     EachEntry, EachValue, LocalStore, Saved, StateError, StoreChange, StoreSize,
 };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millstream_broker::admin::{OwnProblems, Problem};
+use millstream_base::own_problems::{OwnProblems, Problem};
 use tokio_util::sync::CancellationToken;
 
 use super::{FULL_DISK_REMEDY, StateStores};

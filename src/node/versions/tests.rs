@@ -1,6 +1,6 @@
 //! Tests of versions: which one runs, which one a rollback restores, and which one waits.
 
-use millstream_broker::ids::BrokerId;
+use millstream_base::ids::BrokerId;
 use millstream_runtime::grants::Capability;
 
 use super::*;

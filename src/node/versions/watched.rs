@@ -2,7 +2,7 @@
 //! once, even if the node restarts while another version runs. Each broker has its own directory and its own record.
 //! Otherwise each broker that restarts would undo the deployments of the others.
 
-use millstream_broker::ids::BrokerId;
+use millstream_base::ids::BrokerId;
 
 use super::Versions;
 

@@ -1,6 +1,6 @@
 //! Writes a record that has passed a stage as a line of JSON.
 
-use millstream_broker::ids::BrokerId;
+use millstream_base::ids::BrokerId;
 use millstream_runtime::stage::{TapFate, TapRecord, TapSide};
 use serde::Serialize;
 

@@ -1,0 +1,20 @@
+//! The cluster that pipelines run on, as three traits. The node implements them with its broker.
+//!
+//! | trait | stores or reaches | in a Millstream cluster |
+//! | --- | --- | --- |
+//! | [`Documents`] | pipelines, their pauses and their history | the metadata |
+//! | [`Topics`] | the topics and views that pipelines define or need | the controller |
+//! | [`Peers`] | the other nodes that run the same pipelines | the other brokers |
+//!
+//! All reads of documents and topics go through a [`Snapshot`], which never waits. Records and offsets don't pass
+//! these traits: pipelines read and write them with a Kafka client.
+
+mod documents;
+mod peers;
+mod snapshot;
+mod topics;
+
+pub(crate) use self::documents::{DocumentError, Documents, Watch};
+pub(crate) use self::peers::{ClusterLevel, Peers};
+pub(crate) use self::snapshot::{BrokerInfo, ClusterState, Document, Snapshot, TopicInfo, ViewInfo};
+pub(crate) use self::topics::{TopicError, Topics};

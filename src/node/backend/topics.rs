@@ -1,0 +1,61 @@
+//! Creates, changes and deletes the topics and views of pipelines. A [`Snapshot`](super::Snapshot) lists them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::BoxFuture;
+
+/// The administration of topics. When a change returns, the snapshots of this node include it.
+pub(crate) trait Topics: Send + Sync {
+    /// Returns the effective value of a topic's configuration; none if there is no such topic or key. Must not block.
+    fn config(&self, topic: &str, key: &str) -> Option<String>;
+
+    /// True for a topic in which the brokers store their own data, such as the offsets of groups.
+    fn is_internal(&self, topic: &str) -> bool;
+
+    /// Checks whether a new topic could be created. Changes nothing, and may block.
+    fn check_new(
+        &self,
+        name: &str,
+        partitions: Option<i32>,
+        config: BTreeMap<String, String>,
+    ) -> Result<(), TopicError>;
+
+    /// Creates a topic unless it exists. Returns true if it was created. Without `partitions`, it gets the cluster's
+    /// default.
+    fn ensure<'a>(
+        &'a self,
+        name: &'a str,
+        partitions: Option<i32>,
+        config: BTreeMap<String, String>,
+    ) -> BoxFuture<'a, Result<bool, TopicError>>;
+
+    /// Raises the number of partitions of the topic with this id to `total`.
+    fn add_partitions(&self, id: uuid::Uuid, total: i32) -> BoxFuture<'_, Result<(), TopicError>>;
+
+    /// Deletes a changelog or a repartition topic. Succeeds if it does not exist.
+    fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), TopicError>>;
+
+    /// Checks whether `put_view` would succeed. Changes nothing. A cluster without views refuses every view.
+    fn check_view(&self, name: &str, source: &str) -> Result<(), TopicError>;
+
+    /// Makes `name` a view of the topic `source`. Returns true if anything has changed.
+    fn put_view<'a>(&'a self, name: &'a str, source: &'a str) -> BoxFuture<'a, Result<bool, TopicError>>;
+
+    /// Deletes a view. Succeeds if it does not exist.
+    fn delete_view<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), TopicError>>;
+
+    /// Keeps the committed offsets of these groups from expiring while they have no members. Replaces the groups of
+    /// the last call.
+    fn keep_offsets(&self, groups: BTreeSet<String>);
+}
+
+/// The reason why a topic or a view was not changed, with the backend's message.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum TopicError {
+    /// The same change would be refused again.
+    #[error("{0}")]
+    Refused(String),
+    /// A retry may succeed. The change may have taken effect.
+    #[error("{0}")]
+    Unavailable(String),
+}

@@ -1,0 +1,265 @@
+//! Implements the traits that pipelines run on with the broker of this node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use millstream_broker::admin;
+use millstream_broker::group::GroupId;
+use millstream_broker::ids::{BrokerId, PartitionIndex, TopicId};
+use millstream_broker::metadata::{
+    self, ImageWatch, MetadataImage, ProposeError, Rejection, TopicImage, is_internal_topic,
+};
+use millstream_broker::run::RunningBroker;
+use uuid::Uuid;
+
+use crate::node::backend::{
+    BrokerInfo, ClusterLevel, ClusterState, Document, DocumentError, Documents, Peers, Snapshot, TopicError,
+    TopicInfo, Topics, ViewInfo, Watch,
+};
+
+pub(crate) struct BrokerBackend(pub(crate) Arc<RunningBroker>);
+
+/// Wraps an image of the metadata, without a copy.
+pub(crate) fn snapshot_of(image: Arc<MetadataImage>) -> Snapshot {
+    Arc::new(Image(image))
+}
+
+struct Image(Arc<MetadataImage>);
+
+impl Image {
+    fn info<'a>(&self, topic: &'a TopicImage) -> TopicInfo<'a> {
+        TopicInfo {
+            name: topic.name.as_str(),
+            id: topic.id.0,
+            partitions: topic.partition_count(),
+            replicas: self.0.factor_of(topic),
+        }
+    }
+}
+
+fn borrowed(document: &metadata::Document) -> Document<'_> {
+    Document { version: document.version, bytes: &document.bytes }
+}
+
+impl ClusterState for Image {
+    fn document(&self, kind: &str, name: &str) -> Option<Document<'_>> {
+        self.0.document(kind, name).map(borrowed)
+    }
+
+    fn documents<'a>(
+        &'a self,
+        kind: &'a str,
+    ) -> Box<dyn Iterator<Item = (&'a str, Document<'a>)> + Send + 'a> {
+        Box::new(self.0.documents(kind).map(|(name, document)| (name, borrowed(document))))
+    }
+
+    fn topic(&self, name: &str) -> Option<TopicInfo<'_>> {
+        self.0.topic(name).map(|topic| self.info(topic))
+    }
+
+    fn topics(&self) -> Vec<TopicInfo<'_>> {
+        self.0.topics().map(|topic| self.info(topic)).collect()
+    }
+
+    fn views(&self) -> Vec<ViewInfo<'_>> {
+        self.0
+            .views()
+            .map(|view| ViewInfo { name: view.name.as_str(), source_id: view.source_id.0 })
+            .collect()
+    }
+
+    fn partition_count(&self, name: &str) -> Option<i32> {
+        self.0.listed(name).map(|listed| listed.partition_count())
+    }
+
+    fn owner(&self, topic: &str, partition: i32) -> Option<BrokerId> {
+        self.0.leader_of(self.0.listed(topic)?.partition(PartitionIndex(partition))?)
+    }
+
+    fn brokers(&self) -> Vec<BrokerInfo> {
+        self.0
+            .brokers()
+            .map(|broker| BrokerInfo { id: broker.id, is_alive: self.0.is_alive(broker.id) })
+            .collect()
+    }
+}
+
+struct Images(ImageWatch);
+
+impl Watch for Images {
+    fn snapshot(&mut self) -> Snapshot {
+        snapshot_of(self.0.image())
+    }
+
+    fn changed(&mut self) -> BoxFuture<'_, Option<Snapshot>> {
+        Box::pin(async move { self.0.changed().await.map(snapshot_of) })
+    }
+}
+
+impl Documents for BrokerBackend {
+    fn snapshot(&self) -> Snapshot {
+        snapshot_of(self.0.metadata().image())
+    }
+
+    fn watch(&self) -> Box<dyn Watch> {
+        Box::new(Images(self.0.metadata().watch()))
+    }
+
+    fn put<'a>(
+        &'a self,
+        kind: &'a str,
+        name: &'a str,
+        bytes: Vec<u8>,
+        replaces: Option<u64>,
+    ) -> BoxFuture<'a, Result<u64, DocumentError>> {
+        let put = self.0.metadata().put_document(kind, name, bytes, replaces);
+        Box::pin(async move { put.await.map_err(document_error) })
+    }
+
+    fn put_compared<'a>(
+        &'a self,
+        kind: &'a str,
+        name: &'a str,
+        bytes: Vec<u8>,
+        replaces: u64,
+        newest: u64,
+    ) -> BoxFuture<'a, Result<u64, DocumentError>> {
+        let put = self.0.metadata().put_compared_document(kind, name, bytes, replaces, newest);
+        Box::pin(async move { put.await.map_err(document_error) })
+    }
+
+    fn delete<'a>(
+        &'a self,
+        kind: &'a str,
+        name: &'a str,
+        version: Option<u64>,
+    ) -> BoxFuture<'a, Result<(), DocumentError>> {
+        let deleted = self.0.metadata().delete_document(kind, name, version);
+        Box::pin(async move { deleted.await.map_err(document_error) })
+    }
+}
+
+pub(crate) fn document_error(error: ProposeError) -> DocumentError {
+    let message = error.to_string();
+    match error {
+        ProposeError::Rejected(Rejection::DocumentVersion { .. }) => DocumentError::Conflict(message),
+        ProposeError::Rejected(Rejection::UnknownDocument { .. }) => DocumentError::Missing(message),
+        ProposeError::Rejected(_) | ProposeError::TooLarge(_) => DocumentError::Refused(message),
+        _ => DocumentError::Unavailable(message),
+    }
+}
+
+impl Topics for BrokerBackend {
+    fn config(&self, topic: &str, key: &str) -> Option<String> {
+        self.0.topic_config(topic, key)
+    }
+
+    fn is_internal(&self, topic: &str) -> bool {
+        is_internal_topic(topic)
+    }
+
+    fn check_new(
+        &self,
+        name: &str,
+        partitions: Option<i32>,
+        config: BTreeMap<String, String>,
+    ) -> Result<(), TopicError> {
+        self.0.check_topic(name, partitions, config).map_err(topic_error)
+    }
+
+    fn ensure<'a>(
+        &'a self,
+        name: &'a str,
+        partitions: Option<i32>,
+        config: BTreeMap<String, String>,
+    ) -> BoxFuture<'a, Result<bool, TopicError>> {
+        Box::pin(async move { self.0.ensure_topic(name, partitions, config).await.map_err(topic_error) })
+    }
+
+    fn add_partitions(&self, id: Uuid, total: i32) -> BoxFuture<'_, Result<(), TopicError>> {
+        Box::pin(async move {
+            let metadata = self.0.metadata();
+            let failed = |error: ProposeError| topic_error(error.into());
+            let command = metadata.create_partitions_command(TopicId(id), total).map_err(failed)?;
+            metadata.propose(command).await.map(drop).map_err(failed)
+        })
+    }
+
+    fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), TopicError>> {
+        Box::pin(async move { self.0.delete_own_topic(name).await.map_err(topic_error) })
+    }
+
+    fn check_view(&self, name: &str, source: &str) -> Result<(), TopicError> {
+        self.0.check_view(name, source).map_err(topic_error)
+    }
+
+    fn put_view<'a>(&'a self, name: &'a str, source: &'a str) -> BoxFuture<'a, Result<bool, TopicError>> {
+        Box::pin(async move { self.0.put_view(name, source).await.map_err(topic_error) })
+    }
+
+    fn delete_view<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), TopicError>> {
+        Box::pin(async move {
+            match self.0.delete_view(name).await {
+                // Another broker has deleted it already.
+                Err(
+                    admin::TopicError::UnknownView(_)
+                    | admin::TopicError::Rejected(Rejection::UnknownView(_)),
+                ) => Ok(()),
+                deleted => deleted.map_err(topic_error),
+            }
+        })
+    }
+
+    fn keep_offsets(&self, groups: BTreeSet<String>) {
+        self.0.keep_offsets(groups.iter().map(String::as_str).map(GroupId::new).collect());
+    }
+}
+
+pub(crate) fn topic_error(error: admin::TopicError) -> TopicError {
+    let message = error.to_string();
+    match error {
+        admin::TopicError::Propose(_) => TopicError::Unavailable(message),
+        _ => TopicError::Refused(message),
+    }
+}
+
+impl Peers for BrokerBackend {
+    fn own_id(&self) -> BrokerId {
+        self.0.metadata().node_id()
+    }
+
+    fn members(&self) -> Vec<BrokerId> {
+        self.0.metadata().image().brokers().map(|broker| broker.id).collect()
+    }
+
+    fn live_members(&self) -> Vec<BrokerId> {
+        self.0.metadata().image().alive_brokers().map(|broker| broker.id).collect()
+    }
+
+    fn cluster_level(&self) -> ClusterLevel {
+        let level = self.0.metadata().image().cluster_level();
+        let remedy = level.remedy().unwrap_or_else(|| "try again in a moment".to_owned());
+        ClusterLevel { current: level.current, remedy }
+    }
+
+    fn query_others<'a>(
+        &'a self,
+        name: &'a str,
+        argument: Vec<u8>,
+    ) -> BoxFuture<'a, Vec<(BrokerId, Vec<u8>)>> {
+        self.0.query_others(name, argument)
+    }
+
+    fn query<'a>(&'a self, id: BrokerId, name: &'a str, argument: Vec<u8>) -> BoxFuture<'a, Option<Vec<u8>>> {
+        self.0.query_broker(id, name, argument)
+    }
+
+    fn fetch_file<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Vec<u8>, String>> {
+        self.0.fetch_file(name)
+    }
+
+    fn share_file<'a>(&'a self, name: &'a str, bytes: &'a [u8]) -> BoxFuture<'a, Vec<(BrokerId, String)>> {
+        self.0.share_file(name, bytes)
+    }
+}

@@ -1,0 +1,12 @@
+//! The names under which stages and the node itself appear to the brokers.
+
+/// The principal of the node's own requests.
+pub(crate) const PRINCIPAL: &str = "User:millstream";
+
+/// The transactional ids of all tasks begin with this.
+pub(crate) const TRANSACTIONAL_ID_PREFIX: &str = "millstream/";
+
+/// Returns the client id of a stage's consumers and producers.
+pub(crate) fn client_id_of(pipeline: &str, stage: &str) -> String {
+    format!("millstream-{pipeline}-{stage}")
+}

@@ -1,0 +1,285 @@
+//! Checks a pipeline as a whole before it is applied or started: its file, its topics, its plugins, and the effects
+//! that the change would have on state and outputs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use millstream_runtime::clock::SharedClock;
+use millstream_runtime::environment::Environment;
+use millstream_runtime::loader::PluginEngine;
+use millstream_runtime::pipeline::{
+    PipelineSpec, Problem, Severity, TopicCatalogue, TopicSpec, Validated, World, parse, refuse_passwords,
+    validate,
+};
+use millstream_runtime::runtime::Runtime;
+use tokio_util::sync::CancellationToken;
+
+use crate::node::backend::{Documents, Peers, Snapshot, Topics};
+use crate::node::checks::{CheckError, Checks};
+use crate::node::document::{ApplyRequest, Basis, PIPELINE, PipelineDocument};
+use crate::node::pipelines::aggregates::check_changed_aggregates;
+use crate::node::pipelines::documents::{applied_specs, find_spec};
+use crate::node::pipelines::duplicates::check_duplicates;
+use crate::node::pipelines::level::BelowLevel2;
+use crate::node::pipelines::losses::Losses;
+use crate::node::pipelines::renames::{check_stored_names, name_before, stored_names};
+use crate::node::pipelines::stage_topics::{StageTopics, is_node_topic};
+use crate::node::ports::NodeConnector;
+use crate::node::services::Dependencies;
+use crate::node::uploads::{Needed, Uploaded, Uploads};
+use crate::node::versions::Versions;
+
+/// Checks pipelines, one at a time. A check changes nothing but the stored plugins.
+pub(crate) struct Checker {
+    documents: Arc<dyn Documents>,
+    topics: Arc<dyn Topics>,
+    peers: Arc<dyn Peers>,
+    connector: Arc<NodeConnector>,
+    runtime: Arc<Runtime>,
+    engine: Arc<PluginEngine>,
+    clock: SharedClock,
+    environment: Environment,
+    uploads: Arc<Uploads>,
+    stage_topics: Arc<StageTopics>,
+    pub(crate) losses: Losses,
+    pub(crate) checks: Checks,
+}
+
+impl Checker {
+    pub(crate) fn new(
+        dependencies: &Dependencies,
+        uploads: &Arc<Uploads>,
+        stage_topics: &Arc<StageTopics>,
+    ) -> Self {
+        Self {
+            documents: Arc::clone(&dependencies.documents),
+            topics: Arc::clone(&dependencies.topics),
+            peers: Arc::clone(&dependencies.peers),
+            connector: Arc::clone(&dependencies.connector),
+            runtime: Arc::clone(&dependencies.runtime),
+            engine: Arc::clone(&dependencies.engine),
+            clock: Arc::clone(&dependencies.clock),
+            environment: dependencies.environment.clone(),
+            uploads: Arc::clone(uploads),
+            stage_topics: Arc::clone(stage_topics),
+            losses: Losses::new(dependencies),
+            checks: Checks::new(dependencies.stop.clone()),
+        }
+    }
+
+    /// Checks a file that a client wants to apply.
+    pub(crate) async fn checked_file(self: &Arc<Self>, request: ApplyRequest) -> Result<Checked, CheckError> {
+        self.checked(Wanted::File(request), MissingTopics::Refused).await
+    }
+
+    /// Checks a pipeline that was applied before, perhaps with other versions of its plugins. `read` is the version of
+    /// the document that was read.
+    pub(crate) async fn checked_document(
+        self: &Arc<Self>,
+        document: PipelineDocument,
+        read: u64,
+    ) -> Result<Checked, CheckError> {
+        self.checked(Wanted::Document { document, read }, MissingTopics::Awaited).await
+    }
+
+    async fn checked(
+        self: &Arc<Self>,
+        wanted: Wanted,
+        missing: MissingTopics,
+    ) -> Result<Checked, CheckError> {
+        self.uploads.fetch(wanted.needed()).await;
+        let state = Arc::clone(self);
+        let is_file = matches!(wanted, Wanted::File(_));
+        let mut checked = self.checks.run(move |stop| state.check(wanted, missing, stop)).await?;
+        let spec = checked.document.as_ref().filter(|_| is_file).and_then(|document| document.spec().ok());
+        if let (Some(spec), Validated { pipeline: Some(pipeline), problems, .. }) =
+            (spec, &mut checked.validated)
+        {
+            problems.extend(check_duplicates(&self.documents.snapshot(), &self.connector, &spec).await);
+            if let Some(before) = find_spec(&self.documents.snapshot(), &spec.name) {
+                problems.extend(self.losses.check(&before, Some((&spec, pipeline))).await);
+            }
+        }
+        Ok(checked)
+    }
+
+    fn check(&self, wanted: Wanted, missing: MissingTopics, stop: &CancellationToken) -> Checked {
+        let refused = |problems| Checked {
+            validated: Validated { problems, pipeline: None, needs: BTreeMap::new() },
+            document: None,
+            basis: Basis { replaces: 0, newest: None },
+            uploaded: BTreeSet::new(),
+        };
+        let snapshot = self.documents.snapshot();
+        let below = BelowLevel2::of(&*self.peers);
+        let mut spec = match wanted.spec(below.as_ref()) {
+            Ok(spec) => spec,
+            Err(problems) => return refused(problems),
+        };
+        let mut kept = Vec::new();
+        let (document, basis, uploaded) = match wanted {
+            Wanted::File(mut request) => {
+                let names = stored_names(&spec, &snapshot);
+                spec = spec.with_stored_names(&names);
+                if let Err(problem) = self.uploads.add_builtins(&spec, &mut request.plugins) {
+                    return refused(vec![problem]);
+                }
+                let (before, replaces) = PipelineDocument::find(&snapshot, &spec.name);
+                // A document that can't be read is replaced, like a missing one.
+                let before = before.ok().flatten();
+                if let Some(below) = &below {
+                    kept = below.keep_builtins(&spec, before.as_ref(), &mut request.plugins);
+                }
+                let uploaded = request.plugins.values().cloned().collect();
+                let document =
+                    PipelineDocument::applied(request, &spec, before.as_ref(), self.clock.wall_ms());
+                (document, Basis { replaces, newest: Some(snapshot.newest_document(PIPELINE)) }, uploaded)
+            }
+            Wanted::Document { document, read } => {
+                (document, Basis { replaces: read, newest: None }, BTreeSet::new())
+            }
+        };
+        if let Some(Err(problems)) = below.map(|below| below.check_components(&spec, &document)) {
+            return refused(problems);
+        }
+        let topics = KnownTopics { snapshot, topics: &*self.topics, missing };
+        let plugins = Uploaded { uploads: &self.uploads, document: &document };
+        // This comes first, because the checks below start all plugins of the pipeline.
+        if let Err(problem) = self.runtime.check_capacity(&spec, &plugins) {
+            return refused(vec![problem]);
+        }
+        let mut others = applied_specs(&topics.snapshot);
+        others.retain(|other| other.name != spec.name);
+        if let Err(problem) = check_stored_names(&spec, &others) {
+            return refused(vec![problem]);
+        }
+        let applied = find_spec(&self.documents.snapshot(), &spec.name);
+        let formats = |pipeline: &str, stage: &str| {
+            let before = applied.as_ref().and_then(|applied| name_before(applied, &spec, stage));
+            self.runtime.state_formats(pipeline, before.unwrap_or(stage))
+        };
+        let world =
+            World { topics: &topics, others: &others, environment: &self.environment, formats: &formats };
+        let mut validated = validate(&spec, &self.engine, &plugins, &world, &self.clock, stop);
+        // A pipeline that was applied before had its changelogs then.
+        if let (Some(pipeline), MissingTopics::Refused) = (&validated.pipeline, missing) {
+            let problems = self.stage_topics.check(&spec, pipeline);
+            add_problems(&mut validated, problems);
+        }
+        if matches!(missing, MissingTopics::Refused) {
+            add_problems(&mut validated, millstream_runtime::pipeline::unknown_tables(&spec));
+        }
+        validated.problems.extend(kept);
+        if validated.pipeline.is_some() {
+            let problems =
+                check_changed_aggregates(&self.documents.snapshot(), &self.runtime, &spec, &document);
+            add_problems(&mut validated, problems);
+        }
+        Checked { validated, document: Some(document), basis, uploaded }
+    }
+}
+
+/// Adds problems to a check. An error among them refuses the pipeline.
+fn add_problems(validated: &mut Validated, problems: Vec<Problem>) {
+    validated.pipeline.take_if(|_| problems.iter().any(|problem| problem.severity == Severity::Error));
+    validated.problems.extend(problems);
+}
+
+/// The treatment of a stage whose topic does not exist.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum MissingTopics {
+    /// The missing topic is an error in the pipeline.
+    Refused,
+    /// The pipeline was valid when it was applied, so the stage waits for the topic.
+    Awaited,
+}
+
+/// The pipeline that is to be checked.
+enum Wanted {
+    /// A file that a client applies.
+    File(ApplyRequest),
+    /// A pipeline that was applied before, perhaps with other versions of its plugins. `read` is the version of the
+    /// document that was read.
+    Document { document: PipelineDocument, read: u64 },
+}
+
+impl Wanted {
+    /// Returns the plugins that the pipeline needs to run.
+    fn needed(&self) -> Needed {
+        match self {
+            // Before the file is checked, it is not known which of these plugins ship with a binary.
+            Self::File(request) => {
+                let hashes: BTreeSet<String> = request.plugins.values().cloned().collect();
+                Needed { running: hashes.clone(), hashes, shipped: BTreeSet::new() }
+            }
+            Self::Document { document, .. } => {
+                let running = document.versions.values().flat_map(Versions::running);
+                Needed {
+                    running: running.map(|version| version.sha256.clone()).collect(),
+                    hashes: document.clone().hashes().collect(),
+                    shipped: document.versions.values().flat_map(|of| of.shipped.iter().cloned()).collect(),
+                }
+            }
+        }
+    }
+
+    fn spec(&self, below: Option<&BelowLevel2>) -> Result<PipelineSpec, Vec<Problem>> {
+        if let Self::File(request) = self {
+            refuse_passwords(&request.file, &request.text)?;
+        }
+        match (self, below) {
+            (Self::File(request), None) => parse(&request.file, &request.text),
+            (Self::File(request), Some(below)) => below.parse(&request.file, &request.text),
+            (Self::Document { document, .. }, _) => document.spec(),
+        }
+    }
+}
+
+/// The result of a check.
+pub(crate) struct Checked {
+    pub(crate) validated: Validated,
+    /// The document to write, if the pipeline could be parsed.
+    pub(crate) document: Option<PipelineDocument>,
+    pub(crate) basis: Basis,
+    /// The plugins that a client uploaded for this change. Other brokers may lack them, or have damaged copies or
+    /// copies without a signature.
+    pub(crate) uploaded: BTreeSet<String>,
+}
+
+struct KnownTopics<'a> {
+    snapshot: Snapshot,
+    topics: &'a dyn Topics,
+    missing: MissingTopics,
+}
+
+impl TopicCatalogue for KnownTopics<'_> {
+    fn partitions_of(&self, topic: &str) -> Option<i32> {
+        let known = self.snapshot.partition_count(topic);
+        match self.missing {
+            MissingTopics::Refused => known,
+            // The check passes, and the stage waits for the topic.
+            MissingTopics::Awaited => known.or(Some(1)),
+        }
+    }
+
+    fn names(&self) -> Vec<String> {
+        self.snapshot.topics().iter().map(|topic| topic.name.to_owned()).collect()
+    }
+
+    fn is_internal(&self, topic: &str) -> bool {
+        self.topics.is_internal(topic) || is_node_topic(topic)
+    }
+
+    fn is_view(&self, topic: &str) -> bool {
+        self.snapshot.views().iter().any(|view| view.name == topic)
+    }
+
+    fn config_of(&self, topic: &str, key: &str) -> Option<String> {
+        self.topics.config(topic, key)
+    }
+
+    fn check_new(&self, topic: &TopicSpec) -> Result<(), String> {
+        let checked = self.topics.check_new(&topic.name, topic.partitions, topic.config.clone());
+        checked.map_err(|error| error.to_string())
+    }
+}

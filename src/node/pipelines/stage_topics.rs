@@ -1,0 +1,131 @@
+//! The topics of a pipeline: those that its file defines, and those that its stages need for their positions, their
+//! state and their `by`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use millstream_runtime::grants::RunnerKind;
+use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem, StageDefinition};
+use millstream_runtime::runner::POSITIONS_TOPIC;
+use millstream_runtime::stage::{REPARTITION_PREFIX, StageSpec, TopicPartition};
+use millstream_runtime::state::CHANGELOG_PREFIX;
+
+use crate::node::backend::{Snapshot, Topics};
+use crate::node::pipelines::attempts::ChangeLock;
+use crate::node::pipelines::changelogs::ChangelogTopics;
+use crate::node::pipelines::documents::applied_specs;
+use crate::node::pipelines::error::PipelineError;
+use crate::node::pipelines::growth::Growth;
+use crate::node::pipelines::key_moves::KeyMoves;
+use crate::node::pipelines::repartition::RepartitionTopics;
+use crate::node::pipelines::retire::Retirement;
+use crate::node::pipelines::views::Views;
+use crate::node::services::Dependencies;
+
+/// Checks and creates the topics of a pipeline, with one job for each kind of topic.
+pub(crate) struct StageTopics {
+    topics: Arc<dyn Topics>,
+    pub(crate) changelogs: ChangelogTopics,
+    pub(crate) repartition: RepartitionTopics,
+    pub(crate) key_moves: KeyMoves,
+    pub(crate) retirement: Arc<Retirement>,
+    pub(crate) growth: Growth,
+    pub(crate) views: Views,
+}
+
+impl StageTopics {
+    pub(crate) fn new(dependencies: &Dependencies, applying: &ChangeLock) -> Self {
+        Self {
+            topics: Arc::clone(&dependencies.topics),
+            changelogs: ChangelogTopics::new(dependencies),
+            repartition: RepartitionTopics::new(dependencies),
+            key_moves: KeyMoves::new(dependencies),
+            retirement: Arc::new(Retirement::new(dependencies, applying)),
+            growth: Growth::new(dependencies),
+            views: Views::new(dependencies),
+        }
+    }
+
+    /// Returns the problems that the changelogs and repartition topics of a new file would have. Its topics need not
+    /// exist yet.
+    pub(crate) fn check(&self, spec: &PipelineSpec, pipeline: &Pipeline) -> Vec<Problem> {
+        let repartition = self.repartition.definitions(pipeline);
+        [
+            self.changelogs.check(pipeline, &repartition),
+            self.growth.check(spec, pipeline, &repartition),
+            self.repartition.check_changed_by(spec),
+        ]
+        .concat()
+    }
+
+    /// Creates the missing topics of a pipeline. Returns the created topics that its file defines.
+    pub(crate) async fn create(&self, pipeline: &Pipeline) -> Result<Vec<String>, PipelineError> {
+        self.repartition.check_removed_by(pipeline).await?;
+        let mut created = Vec::new();
+        if pipeline.stages.iter().any(is_source) {
+            self.ensure_positions().await?;
+        }
+        for topic in &pipeline.topics {
+            let made = self.topics.ensure(&topic.name, topic.partitions, topic.config.clone()).await;
+            let failed = |source| PipelineError::Topic { name: topic.name.clone(), source };
+            if made.map_err(failed)? {
+                created.push(topic.name.clone());
+            }
+        }
+        self.repartition.ensure(pipeline).await?;
+        self.changelogs.ensure(pipeline).await?;
+        Ok(created)
+    }
+
+    /// Creates the topic in which sources store their positions.
+    async fn ensure_positions(&self) -> Result<(), PipelineError> {
+        let compacted = BTreeMap::from([("cleanup.policy".to_owned(), "compact".to_owned())]);
+        let made = self.topics.ensure(POSITIONS_TOPIC, Some(1), compacted).await;
+        let failed = |source| PipelineError::Topic { name: POSITIONS_TOPIC.to_owned(), source };
+        made.map(|_| ()).map_err(failed)
+    }
+}
+
+pub(crate) fn is_source(stage: &StageSpec) -> bool {
+    stage.runner.as_ref().is_some_and(|runner| runner.kind == RunnerKind::Source)
+}
+
+/// True for the names of the topics in which the node stores the positions of sources, the state of stages, and the
+/// records of stages with `by`. No pipeline may use them as topics of its own.
+pub(crate) fn is_node_topic(topic: &str) -> bool {
+    let prefixes = [CHANGELOG_PREFIX, REPARTITION_PREFIX];
+    topic == POSITIONS_TOPIC || prefixes.iter().any(|prefix| topic.starts_with(prefix))
+}
+
+/// Returns the reason why a topic must not be deleted, if an applied stage needs the topic. Without its changelog or
+/// the topic of its `by`, a stage would continue without its state.
+pub(crate) fn use_of_topic(snapshot: &Snapshot, topic: &str) -> Option<String> {
+    if !is_node_topic(topic) {
+        return None;
+    }
+    applied_specs(snapshot).into_iter().find_map(|PipelineSpec { name, stages, .. }| {
+        let needs = |stage: &&StageDefinition| {
+            stage.stored_name(&name).changelog() == topic || stage.repartition_topic() == Some(topic)
+        };
+        let stage = &stages.iter().find(needs)?.name;
+        Some(format!(
+            "stage {name}/{stage} needs it; to start over, pause the stage and run `millstream pipeline reset \
+             {name}/{stage} --to beginning`, or else delete the pipeline first"
+        ))
+    })
+}
+
+/// Returns all partitions of these topics and views.
+pub(crate) fn partitions_of<'a>(
+    snapshot: &Snapshot,
+    topics: impl Iterator<Item = &'a str>,
+) -> Vec<TopicPartition> {
+    let mut partitions = Vec::new();
+    for topic in topics {
+        let count = snapshot.partition_count(topic).unwrap_or(0);
+        let topic: Arc<str> = topic.into();
+        partitions
+            .extend((0..count).map(|partition| TopicPartition { topic: Arc::clone(&topic), partition }));
+    }
+    partitions
+}
