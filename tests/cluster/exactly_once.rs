@@ -8,13 +8,9 @@
 //! of `out` must have all numbers in their order, whoever has copied them. A stage that counts the records of each key
 //! writes the count instead, which tells the number.
 
-#[path = "exactly_once/clients.rs"]
 mod clients;
-#[path = "exactly_once/counts.rs"]
 mod counts;
-#[path = "exactly_once/stage.rs"]
 mod stage;
-#[path = "exactly_once/standbys.rs"]
 mod standbys;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,19 +1,12 @@
 //! The history of the clients during faults, the log at the end, and the invariants between them. Each invariant has a
 //! file.
 
-#[path = "history/commits.rs"]
 mod commits;
-#[path = "history/doubled.rs"]
 mod doubled;
-#[path = "history/lost.rs"]
 mod lost;
-#[path = "history/order.rs"]
 mod order;
-#[path = "history/phantoms.rs"]
 mod phantoms;
-#[path = "history/rewritten.rs"]
 mod rewritten;
-#[path = "history/skipped.rs"]
 mod skipped;
 
 use std::collections::BTreeMap;

@@ -5,11 +5,8 @@
 //!                  └──> member (of a group; commits, may read records again)
 //! ```
 
-#[path = "load/consumers.rs"]
 mod consumers;
-#[path = "load/payload.rs"]
 mod payload;
-#[path = "load/producers.rs"]
 mod producers;
 
 use std::collections::BTreeMap;

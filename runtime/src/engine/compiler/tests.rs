@@ -1,5 +1,5 @@
 //! Tests of the ways in which a child can end, and of the resulting errors. The child is a shell here.
-//! `tests/hostile.rs` tests that the node's own child obeys its limits.
+//! `tests/integration/hostile.rs` tests that the node's own child obeys its limits.
 
 use std::ffi::OsString;
 use std::sync::Arc;

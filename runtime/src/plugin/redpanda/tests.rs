@@ -1,4 +1,4 @@
-//! Tests with modules in text form that follow or break the ABI. `tests/redpanda.rs` tests modules built with the
+//! Tests with modules in text form that follow or break the ABI. `tests/integration/redpanda.rs` tests modules built with the
 //! real SDK.
 
 mod calls;

@@ -30,8 +30,8 @@ use millstream_wire::remove_raft_voter_request::RemoveRaftVoterRequest;
 use millstream_wire::unregister_broker_request::UnregisterBrokerRequest;
 use millstream_wire::{ErrorCode, Request};
 
-use super::wire_client::WireClient;
 use super::{Node, Settings, client};
+use crate::wire_client::WireClient;
 
 const EXISTING: &str = "hidden-there";
 const ABSENT: &str = "hidden-absent";

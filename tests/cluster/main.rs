@@ -22,57 +22,34 @@
 
 #![expect(clippy::print_stdout, reason = "a failed run is repeated with the seed that it printed")]
 
-#[path = "cluster/broker.rs"]
 mod broker;
-#[path = "cluster/chain.rs"]
 mod chain;
-#[path = "cluster/clock.rs"]
 mod clock;
-#[path = "cluster/cluster.rs"]
 mod cluster;
-#[path = "support/committed.rs"]
+#[path = "../support/committed.rs"]
 mod committed;
-#[path = "cluster/cuts.rs"]
 mod cuts;
-#[path = "cluster/damaged_disk.rs"]
 mod damaged_disk;
-#[path = "support/dice.rs"]
+#[path = "../support/dice.rs"]
 mod dice;
-#[path = "cluster/exactly_once.rs"]
 mod exactly_once;
-#[path = "cluster/follow_commands.rs"]
 mod follow_commands;
-#[path = "cluster/full_disk.rs"]
 mod full_disk;
-#[path = "cluster/history.rs"]
 mod history;
-#[path = "cluster/image.rs"]
 mod image;
-#[path = "cluster/journal.rs"]
 mod journal;
-#[path = "cluster/load.rs"]
 mod load;
-#[path = "cluster/namespaces.rs"]
 mod namespaces;
-#[path = "cluster/nemesis.rs"]
 mod nemesis;
-#[path = "cluster/network.rs"]
 mod network;
-#[path = "support/node.rs"]
+#[path = "../support/node.rs"]
 mod node;
-#[path = "cluster/number_of_replicas.rs"]
 mod number_of_replicas;
-#[path = "cluster/pipelines.rs"]
 mod pipelines;
-#[path = "cluster/power_cut.rs"]
 mod power_cut;
-#[path = "cluster/racks.rs"]
 mod racks;
-#[path = "cluster/replace.rs"]
 mod replace;
-#[path = "cluster/replicas.rs"]
 mod replicas;
-#[path = "cluster/switch_over.rs"]
 mod switch_over;
 
 use std::collections::BTreeMap;

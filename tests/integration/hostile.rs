@@ -1,13 +1,7 @@
 //! A node continues to serve other clients, in bounded memory, whatever a hostile client sends.
 
-#[path = "hostile/admin.rs"]
 mod admin;
-#[path = "support/node.rs"]
-mod node;
-#[path = "hostile/plugins.rs"]
 mod plugins;
-#[path = "support/wire_client.rs"]
-mod wire_client;
 
 use std::io::{Read, Write};
 use std::net::Shutdown;
@@ -18,8 +12,8 @@ use millstream_wire::list_offsets_request::{ListOffsetsPartition, ListOffsetsReq
 use millstream_wire::metadata_request::MetadataRequest;
 use millstream_wire::{ApiKey, ErrorCode, encode_request};
 
-use node::{Node, Settings};
-use wire_client::{TIMESTAMP, WireClient, batch_of};
+use crate::node::{Node, Settings};
+use crate::wire_client::{TIMESTAMP, WireClient, batch_of};
 
 /// Memory limit for the node: half of the size of a decompressed bomb. It has room for caches, frames of 50 MB, and two
 /// batches at a time that are decompressed to 64 MiB at most.

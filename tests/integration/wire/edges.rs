@@ -14,8 +14,8 @@ use millstream_wire::join_group_request::{JoinGroupRequest, JoinGroupRequestProt
 use millstream_wire::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use millstream_wire::metadata_request::{MetadataRequest, MetadataRequestTopic};
 
-use super::wire_client::{ACKS_ALL, PRODUCE_BY_NAME, TIMESTAMP, WireClient, batch_of, produce_request};
 use super::{FETCH_BY_NAME, Node, Settings, client, fetch_request, start};
+use crate::wire_client::{ACKS_ALL, PRODUCE_BY_NAME, TIMESTAMP, WireClient, batch_of, produce_request};
 
 const MAX_TIMESTAMP: i64 = -3;
 const NO_TIMESTAMP: i64 = -1;

@@ -6,7 +6,7 @@ use millstream_wire::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
 use millstream_wire::describe_acls_request::DescribeAclsRequest;
 use tempfile::TempDir;
 
-use crate::admin_access::{User, secured};
+use super::admin_access::{User, secured};
 use crate::node::{Node, Settings, run_to_end, until};
 use crate::wire_client::{WireClient, batch_of};
 

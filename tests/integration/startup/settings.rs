@@ -3,8 +3,8 @@
 use std::fs;
 use std::process::Command;
 
+use super::{ANY_PORT, USAGE, assert_refused};
 use crate::node::{Node, Settings, command, run_to_end, until};
-use crate::{ANY_PORT, USAGE, assert_refused};
 
 const POLICY: &str = "create.topic.policy.class.name";
 const BUILDER: &str = "principal.builder.class";

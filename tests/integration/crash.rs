@@ -6,13 +6,6 @@
 
 #![expect(clippy::print_stdout, reason = "a failed run is repeated with the seed that it printed")]
 
-#[path = "support/committed.rs"]
-mod committed;
-#[path = "support/dice.rs"]
-mod dice;
-#[path = "support/node.rs"]
-mod node;
-#[path = "crash/transactions.rs"]
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -27,8 +20,8 @@ use rdkafka::message::Message as _;
 use rdkafka::producer::{BaseRecord, DeliveryResult, Producer as _, ProducerContext, ThreadedProducer};
 use rdkafka::{ClientContext, Offset, TopicPartitionList};
 
-use self::dice::{Dice, seed};
-use self::node::{Node, PATIENCE, Settings, StoppedNode, run_to_end, until};
+use crate::dice::{Dice, seed};
+use crate::node::{Node, PATIENCE, Settings, StoppedNode, run_to_end, until};
 
 const ROUNDS: u64 = 10;
 const PARTITIONS: usize = 6;
@@ -117,7 +110,7 @@ fn kill_and_start(node: Node, journals: &[Arc<Journal>; 2], round: u64, dice: &m
     let (kafka, admin) = (node.kafka().to_string(), node.admin().to_string());
     let mut stopped = node.kill();
     while dice.below(STARTING_ONE_IN) == 0 {
-        let mut command = node::command(&stopped.data_dir(), &kafka, &admin);
+        let mut command = crate::node::command(&stopped.data_dir(), &kafka, &admin);
         let mut starting = command
             .env("MILLSTREAM_CONFIG_NUM_PARTITIONS", PARTITIONS.to_string())
             .env("MILLSTREAM_CONFIG_LOG_DIR_SEGMENT_BYTES", SEGMENT_BYTES)

@@ -1,13 +1,9 @@
 //! Sinks, sources and stages with state over a cluster in memory: how plugins consume records, what happens to records that a
 //! plugin can't process, and what happens to messages whose commit has failed.
 
-#[path = "runners/cpu_limits.rs"]
 mod cpu_limits;
-#[path = "runners/crashes.rs"]
 mod crashes;
-#[path = "runners/sources.rs"]
 mod sources;
-#[path = "runners/states.rs"]
 mod states;
 
 use std::sync::Arc;

@@ -1,17 +1,9 @@
 //! Tests of the Kafka listener, message by message: every API in every version, the order of responses, and errors.
 
-#[path = "wire/access.rs"]
 mod access;
-#[path = "wire/edges.rs"]
 mod edges;
-#[path = "support/node.rs"]
-mod node;
-#[path = "wire/quotas.rs"]
 mod quotas;
-#[path = "wire/samples.rs"]
 mod samples;
-#[path = "support/wire_client.rs"]
-mod wire_client;
 
 use std::io::{ErrorKind, Read, Write};
 use std::time::Duration;
@@ -27,9 +19,9 @@ use millstream_wire::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use millstream_wire::produce_request::ProduceRequest;
 use millstream_wire::{ApiKey, ErrorCode, Message, Reader};
 
-use node::{Node, Settings};
+use crate::node::{Node, Settings};
+use crate::wire_client::{ACKS_ALL, PRODUCE_BY_NAME, TIMESTAMP, WireClient, batch_of, produce_request};
 use samples::every_api_in_every_version;
-use wire_client::{ACKS_ALL, PRODUCE_BY_NAME, TIMESTAMP, WireClient, batch_of, produce_request};
 
 const FETCH_BY_NAME: i16 = 12;
 

@@ -1,6 +1,5 @@
 //! Sends a request that succeeds, for every API in every version.
 
-#[path = "samples/transactions.rs"]
 mod transactions;
 
 use std::borrow::Cow;

@@ -11,8 +11,8 @@ use std::process::{Child, Command, Stdio};
 use rustix::process::{Pid, Signal, getpgid, kill_process};
 use tempfile::TempDir;
 
-use super::node::{Ended, command, run_to_end, until, wait};
 use super::{ANY_PORT, FAILED, USAGE, assert_refused};
+use crate::node::{Ended, command, run_to_end, until, wait};
 
 /// Returns a loopback address that only this process uses, because the cluster needs several consecutive ports.
 fn own_host() -> String {

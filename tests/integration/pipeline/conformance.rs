@@ -1,11 +1,8 @@
 //! Runs the conformance kit against this host: see `sdk/conformance/README.md`. All cases run on one node, in one
 //! pipeline. Cases that expect the node to refuse their pipeline run first, each by itself.
 
-#[path = "conformance/contract.rs"]
 mod contract;
-#[path = "conformance/kit.rs"]
 mod kit;
-#[path = "conformance/observation.rs"]
 mod observation;
 
 use rdkafka::message::{Header, Headers as _, OwnedHeaders};

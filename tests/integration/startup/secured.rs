@@ -7,8 +7,8 @@ use std::process::{Child, Command, Stdio};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::node::{Ended, command, ready_line, run_to_end, wait};
 use super::{ANY_PORT, FAILED, USAGE, assert_refused};
+use crate::node::{Ended, command, ready_line, run_to_end, wait};
 
 /// A node that stops when its standard input closes.
 struct SecuredNode {

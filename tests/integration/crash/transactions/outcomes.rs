@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::super::committed::Record;
+use crate::committed::Record;
 
 /// Length of each value. With it, the transactions of a long run fill several segments.
 const VALUE_BYTES: usize = 500;

@@ -2,20 +2,11 @@
 //! is there.
 #![expect(clippy::unwrap_used, reason = "a test may panic, also outside its #[test] function")]
 
-#[path = "startup/admin_access.rs"]
 mod admin_access;
-#[path = "startup/local_cluster.rs"]
 mod local_cluster;
-#[path = "support/node.rs"]
-mod node;
-#[path = "startup/secured.rs"]
 mod secured;
-#[path = "startup/settings.rs"]
 mod settings;
-#[path = "startup/teams.rs"]
 mod teams;
-#[path = "support/wire_client.rs"]
-mod wire_client;
 
 use std::fs;
 use std::net::TcpListener;
@@ -26,8 +17,8 @@ use millstream_wire::ErrorCode;
 use millstream_wire::describe_cluster_request::DescribeClusterRequest;
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 
-use node::{Node, Settings, command, run_to_end};
-use wire_client::{WireClient, batch_of};
+use crate::node::{Node, Settings, command, run_to_end};
+use crate::wire_client::{WireClient, batch_of};
 
 const ANY_PORT: &str = "127.0.0.1:0";
 const FAILED: i32 = 1;

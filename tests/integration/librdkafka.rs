@@ -1,9 +1,6 @@
 //! Typical use of librdkafka, on which the Kafka clients of most languages are based.
 #![expect(clippy::unwrap_used, reason = "a test may panic, also outside its #[test] function")]
 
-#[path = "support/node.rs"]
-mod node;
-
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -17,7 +14,7 @@ use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::util::Timeout;
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 
-use node::{Node, Settings, until};
+use crate::node::{Node, Settings, until};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a consumer waits for a message in one poll.

@@ -3,7 +3,6 @@
 //!
 //! Some transactions are aborted, and some are left open by a client that goes away. `outcomes` has the invariants.
 
-#[path = "transactions/outcomes.rs"]
 mod outcomes;
 
 use std::process::Command;
@@ -17,10 +16,10 @@ use rdkafka::error::KafkaError;
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer as _, ThreadedProducer};
 
 use self::outcomes::{Outcome, Stored, Transaction, TransactionId, value_of, violations};
-use super::committed::{Reader, wait_until_stable};
-use super::dice::{Dice, seed};
-use super::node::{Node, PATIENCE, Settings, run_to_end, until};
 use super::{SEGMENT_BYTES, check_panics, check_storage, client};
+use crate::committed::{Reader, wait_until_stable};
+use crate::dice::{Dice, seed};
+use crate::node::{Node, PATIENCE, Settings, run_to_end, until};
 
 /// Number of kills, unless `MILLSTREAM_CRASH_ROUNDS` sets it.
 const ROUNDS: u64 = 4;

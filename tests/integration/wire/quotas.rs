@@ -11,9 +11,9 @@ use millstream_wire::fetch_request::FetchRequest;
 use millstream_wire::metadata_request::MetadataRequest;
 use millstream_wire::produce_request::ProduceRequest;
 
-use super::node::PATIENCE;
-use super::wire_client::{ACKS_ALL, PRODUCE_BY_NAME, WireClient, batch_of, produce_request};
 use super::{FETCH_BY_NAME, Node, Settings, client, fetch_request};
+use crate::node::PATIENCE;
+use crate::wire_client::{ACKS_ALL, PRODUCE_BY_NAME, WireClient, batch_of, produce_request};
 
 /// Far less than the throttle times of these tests, which are two seconds.
 const MOMENT: Duration = Duration::from_millis(200);

@@ -3,65 +3,33 @@
 
 #![expect(clippy::print_stdout, reason = "a failed run is repeated with the seed that it printed")]
 
-#[path = "pipeline/aggregates.rs"]
 mod aggregates;
-#[path = "pipeline/approval.rs"]
 mod approval;
-#[path = "pipeline/builtin.rs"]
 mod builtin;
-#[path = "pipeline/cases.rs"]
 mod cases;
-#[path = "pipeline/changes.rs"]
 mod changes;
-#[path = "pipeline/conformance.rs"]
 mod conformance;
-#[path = "pipeline/csv.rs"]
 mod csv;
-#[path = "pipeline/demo.rs"]
 mod demo;
-#[path = "support/dice.rs"]
-mod dice;
-#[path = "pipeline/earthquakes.rs"]
 mod earthquakes;
-#[path = "pipeline/event_time.rs"]
 mod event_time;
-#[path = "pipeline/http.rs"]
 mod http;
-#[path = "pipeline/inlines.rs"]
 mod inlines;
-#[path = "pipeline/keys.rs"]
 mod keys;
-#[path = "pipeline/limits.rs"]
 mod limits;
-#[path = "pipeline/markers.rs"]
 mod markers;
-#[path = "support/node.rs"]
-mod node;
-#[path = "pipeline/operations.rs"]
 mod operations;
-#[path = "pipeline/pauses.rs"]
 mod pauses;
-#[path = "pipeline/projects.rs"]
 mod projects;
-#[path = "pipeline/random.rs"]
 mod random;
-#[path = "pipeline/redpanda.rs"]
 mod redpanda;
-#[path = "pipeline/runners.rs"]
 mod runners;
-#[path = "pipeline/signatures.rs"]
 mod signatures;
-#[path = "pipeline/state.rs"]
 mod state;
-#[path = "pipeline/tables.rs"]
 mod tables;
-#[path = "pipeline/tools.rs"]
 mod tools;
-#[path = "pipeline/upgrade.rs"]
 mod upgrade;
-#[path = "pipeline/versions.rs"]
 mod versions;
-#[path = "pipeline/warnings.rs"]
 mod warnings;
 
 use std::collections::BTreeMap;
@@ -78,8 +46,8 @@ use rdkafka::{Offset, TopicPartitionList};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use self::dice::{Dice, seed};
-use self::node::{Ended, Node, PATIENCE, Settings, run_to_end, until};
+use crate::dice::{Dice, seed};
+use crate::node::{Ended, Node, PATIENCE, Settings, run_to_end, until};
 
 const FILTER: &str = test_plugins::FILTER;
 const HOSTILE: &str = test_plugins::HOSTILE;
@@ -242,7 +210,7 @@ fn pipeline_file(text: &str) -> (TempDir, PathBuf) {
     (dir, file)
 }
 
-/// `tests/hostile/plugins.rs` tests each kind of failure.
+/// `tests/integration/hostile/plugins.rs` tests each kind of failure.
 #[test]
 fn a_failed_stage_is_reported_with_its_position_and_others_continue() {
     let (_dir, file) = pipeline_file(&format!(

@@ -1,0 +1,36 @@
+//! Tests that use one node, or its parts, from outside. They share this binary, because each binary takes seconds to
+//! link. Name a module to run its tests:
+//!
+//! ```text
+//! cargo test --test integration pipeline::pauses
+//! ```
+//!
+//! Three binaries are separate. `cluster` needs the machine for itself, `memory` counts the heap of its process, and
+//! `architecture` only reads the sources.
+
+// Support, which `cluster` uses too.
+#[path = "../support/committed.rs"]
+mod committed;
+#[path = "../support/dice.rs"]
+mod dice;
+#[path = "../support/node.rs"]
+mod node;
+#[path = "../support/wire_client.rs"]
+mod wire_client;
+
+// The life of a node.
+mod crash;
+mod hostile;
+mod startup;
+
+// The Kafka listener.
+mod hooks;
+mod librdkafka;
+mod wire;
+
+// Pipelines and plugins.
+mod guests;
+mod pipeline;
+mod redpanda;
+mod runners;
+mod templates;
