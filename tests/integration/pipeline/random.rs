@@ -5,6 +5,7 @@
 use std::fmt::Write as _;
 
 use super::*;
+use crate::dice::Dice;
 
 const SEED: &str = "MILLSTREAM_PIPELINE_SEED";
 /// They run on one node, at the same time. Each kind of last stage is among them.
