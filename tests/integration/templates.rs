@@ -1,5 +1,5 @@
 //! The templates for C and Go contain generated bindings of the contract, so that their users need no generator. This
-//! test checks that the bindings are up to date. `MILLSTREAM_UPDATE_TEMPLATES=1 cargo test --test templates` writes
+//! test checks that the bindings are up to date. `MILLSTREAM_UPDATE=1 cargo test --test integration templates` writes
 //! them again.
 
 use std::fs;
@@ -54,7 +54,7 @@ enum Place {
 }
 
 fn check_file(path: &Path, made: &[u8]) {
-    if std::env::var_os("MILLSTREAM_UPDATE_TEMPLATES").is_some() {
+    if std::env::var_os("MILLSTREAM_UPDATE").is_some() {
         fs::create_dir_all(path.parent().expect("it is in a folder")).expect("it can be made");
         fs::write(path, made).expect("it can be written");
     }

@@ -11,7 +11,7 @@ use crate::security::acl::{Operation, ResourceType};
 
 fn page() -> String {
     let mut page = "# Protocol\n\n\
-         This page is written from the APIs in `broker/src/api` by a test: `UPDATE_DOCS=1 cargo test -p \
+         This page is written from the APIs in `broker/src/api` by a test: `MILLSTREAM_UPDATE=1 cargo test -p \
          millstream-broker api::reference` writes it again.\n\n\
          A broker serves these APIs of Kafka's protocol, in every version that the table names. The messages are those \
          of Kafka 4.4. From the version in the fourth column on, they are *flexible* (KIP-482: compact lengths, tagged \

@@ -26,7 +26,7 @@ const OFTEN_SET: [&str; 10] = [
 fn reference() -> String {
     let mut page = format!(
         "# Configuration\n\n\
-         This page is written from the table in `broker/src/config` by a test: `UPDATE_DOCS=1 cargo test -p \
+         This page is written from the table in `broker/src/config` by a test: `MILLSTREAM_UPDATE=1 cargo test -p \
          millstream-broker config::reference` writes it again.\n\n\
          A broker reads its configuration from these places; a later one wins:\n\n\
          1. the defaults below\n\
@@ -124,14 +124,17 @@ fn valid(valid: Valid) -> String {
     }
 }
 
-/// Compares a page of `docs` with its expected text. Writes the page first if `UPDATE_DOCS` is set.
+/// Compares a page of `docs` with its expected text. Writes the page first if `MILLSTREAM_UPDATE` is set.
 pub(crate) fn check_page(name: &str, expected: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(name);
-    if std::env::var_os("UPDATE_DOCS").is_some() {
+    if std::env::var_os("MILLSTREAM_UPDATE").is_some() {
         std::fs::write(&path, expected).unwrap();
     }
     let found = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(found == expected, "docs/{name} has drifted from the code: run this test with UPDATE_DOCS=1");
+    assert!(
+        found == expected,
+        "docs/{name} has drifted from the code: run this test with MILLSTREAM_UPDATE=1"
+    );
 }
 
 #[test]

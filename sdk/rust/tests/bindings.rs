@@ -1,5 +1,5 @@
 //! Compares the SDK's bindings with those that wit-bindgen generates from the contract. The SDK contains them, so that
-//! the build of a plugin needs no generator. `MILLSTREAM_UPDATE_BINDINGS=1 cargo test -p millstream-sdk --test
+//! the build of a plugin needs no generator. `MILLSTREAM_UPDATE=1 cargo test -p millstream-sdk --test
 //! bindings` writes them.
 
 use std::fs;
@@ -24,7 +24,7 @@ fn the_bindings_are_those_of_the_contract() {
     for (version, world, export_macro, module) in WORLDS {
         let path = sdk.join("src/guest/bindings").join(world.replace('-', "_")).with_extension("rs");
         let made = generate(&sdk.join("../wit").join(version), world, export_macro, module);
-        if std::env::var_os("MILLSTREAM_UPDATE_BINDINGS").is_some() {
+        if std::env::var_os("MILLSTREAM_UPDATE").is_some() {
             fs::write(&path, &made).expect("it can be written");
         }
         let kept = fs::read_to_string(&path).unwrap_or_default();

@@ -10,7 +10,7 @@ use super::promlint::{new_node, registered};
 const INTRODUCTION: &str = "\
 # Metrics
 
-This page is written from the metrics of a new node by a test: `UPDATE_DOCS=1 cargo test --bin millstream metrics::reference` writes it again.
+This page is written from the metrics of a new node by a test: `MILLSTREAM_UPDATE=1 cargo test --bin millstream metrics::reference` writes it again.
 
 `GET /metrics` on the admin listener shows the metrics of one broker, and `promtool check metrics` accepts all of them. [OPERATING.md](OPERATING.md#alerts) names those to alert on. A metric without a unit counts the things that its meaning names. A histogram has a series for each bucket (`_bucket`), the sum (`_sum`) and the number of observations (`_count`).
 
@@ -145,9 +145,12 @@ async fn the_reference_matches_the_metrics() {
     let expected = reference(&node.parts.metrics.text().await.unwrap(), &node.parts.metrics.registered());
     node.stop().await;
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/METRICS.md");
-    if std::env::var_os("UPDATE_DOCS").is_some() {
+    if std::env::var_os("MILLSTREAM_UPDATE").is_some() {
         std::fs::write(&path, &expected).unwrap();
     }
     let found = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(found == expected, "docs/METRICS.md has drifted from the code: run this test with UPDATE_DOCS=1");
+    assert!(
+        found == expected,
+        "docs/METRICS.md has drifted from the code: run this test with MILLSTREAM_UPDATE=1"
+    );
 }

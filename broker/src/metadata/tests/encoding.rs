@@ -116,8 +116,12 @@ fn golden() -> String {
 #[test]
 fn golden_bytes() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/metadata/tests/golden.txt");
-    if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        std::fs::write(&path, golden()).unwrap();
+    if std::env::var_os("MILLSTREAM_UPDATE").is_some() {
+        // An update only adds lines. To change a line on purpose, delete it first.
+        let (old, new) = (std::fs::read_to_string(&path).unwrap_or_default(), golden());
+        let lost = old.lines().find(|line| !new.lines().any(|kept| kept == *line));
+        assert_eq!(lost, None, "files written before would no longer be read");
+        std::fs::write(&path, new).unwrap();
     }
     let expected = std::fs::read_to_string(&path).unwrap_or_default();
     for (found, expected) in golden().lines().zip(expected.lines()) {
