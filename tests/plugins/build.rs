@@ -7,10 +7,14 @@ use std::fs;
 
 use plugins::Plugins;
 
-const PLUGINS: [Plugins; 2] = [
+const PLUGINS: [Plugins; 3] = [
     Plugins {
         target: "wasm32-wasip2",
         packages: &[
+            // These two turn on features of the SDK. Without them, cargo would compile the SDK and the built-in
+            // plugins of this list a second time.
+            "access-log-parser",
+            "aggregate",
             "filter",
             "csv-lines",
             "mask",
@@ -26,6 +30,13 @@ const PLUGINS: [Plugins; 2] = [
             "webhook",
             "http-poll",
             "http-caller",
+        ],
+        file: plugins::component_file,
+    },
+    // These have a build of their own, because they turn on wit-bindgen's macros, which the SDK's build lacks.
+    Plugins {
+        target: "wasm32-wasip2",
+        packages: &[
             "conformance-batch",
             "conformance-asking",
             "conformance-calling",

@@ -16,10 +16,11 @@ work=$(mktemp -d)
 export PIPELINE=compat-$run_id CHECKED=compat-$run_id-checked MASKED=compat-$run_id-masked
 export COUNTED=compat-$run_id-counted COUNTS_TOPIC=compat-$run_id-counts COUNTERS=compat-$run_id-counters
 trap '"$millstream" pipeline delete "$PIPELINE" --admin "$MILLSTREAM_ADMIN" > /dev/null 2>&1; rm -rf "$work"' EXIT
-# The build scripts compile plugins into the same directory, so cargo finds most of their dependencies there.
+# The tests' plugins are compiled into the same directory. With the features that the last two packages turn on, cargo
+# finds these plugins there.
 guests=$target/guests
 (cd "$root" && cargo build --quiet --locked --profile guest --target wasm32-wasip2 --target-dir "$guests" \
-  --package filter --package mask --package counter) || exit 1
+  --package filter --package mask --package counter --package access-log-parser --package aggregate) || exit 1
 cp "$guests/wasm32-wasip2/guest/"{filter,mask,counter}.wasm "$work"
 sed "s/RUN/$run_id/g" "$here/pipeline.yaml" > "$work/pipeline.yaml"
 "$millstream" apply "$work/pipeline.yaml" --admin "$MILLSTREAM_ADMIN" || exit 1
