@@ -2,7 +2,7 @@
 //! and reads. Afterwards, the tests compare the history of the clients with the logs of the brokers.
 //!
 //! ```text
-//! cargo test --test cluster                                     a few rounds, in less than two minutes
+//! cargo test --test cluster                                     a few rounds, two clusters at a time
 //! MILLSTREAM_CLUSTER_ROUNDS=500 \
 //!     cargo test --test cluster faults_lose -- --nocapture      a long run, of 5 to 15 s a round
 //! MILLSTREAM_CLUSTER_SEED=...                                   the faults of a run that printed this seed

@@ -29,7 +29,7 @@ const LOST_ONE_IN: u32 = 10;
 /// Parameters of a slow link: its rate, and how long packets wait before they are dropped.
 const NARROW: &str = "rate 2mbit burst 16kb latency 500ms";
 
-/// The namespaces of this process. Dropping this removes them.
+/// The namespaces of one test. Dropping this removes them.
 pub(crate) struct Namespaces {
     run: String,
 }
@@ -42,9 +42,9 @@ pub(crate) struct Links {
 
 impl Namespaces {
     /// Creates the namespaces. Fails if the user lacks the permission, or if `ip` or `nft` is missing.
-    pub(crate) fn create() -> Result<Self, String> {
+    pub(crate) fn create(slot: usize) -> Result<Self, String> {
         remove_leftovers();
-        let created = Self { run: format!("{PREFIX}{}", std::process::id()) };
+        let created = Self { run: format!("{PREFIX}{}-{slot}", std::process::id()) };
         let hub = created.links().hub();
         ip(&format!("netns add {hub}"))?;
         for host in CLIENTS..=BROKERS_MAX {
@@ -180,7 +180,7 @@ fn remove_leftovers() {
         if let Some(pid) = pid
             && !Path::new("/proc").join(pid).exists()
         {
-            remove(&format!("{PREFIX}{pid}"));
+            let _ = ip(&format!("netns del {name}"));
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::Command;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Condvar, Mutex, PoisonError};
 
 use super::namespaces::{self, Links, Namespaces};
 
@@ -12,15 +12,47 @@ const NAMESPACES: &str = "MILLSTREAM_CLUSTER_NAMESPACES";
 /// If this variable is `required`, the test fails on a machine where links can't be cut. There it would prove less than
 /// it seems to.
 const FAULTS: &str = "MILLSTREAM_CLUSTER_FAULTS";
-/// Tests run one after another, because several clusters at a time would be slow.
-static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+/// Most clusters that run at the same time. A test mostly waits for timeouts, but more clusters would slow down their
+/// brokers until they miss heartbeats.
+const CLUSTERS_MAX: usize = 2;
+/// True for each slot that a test has.
+static SLOTS: Mutex<[bool; CLUSTERS_MAX]> = Mutex::new([false; CLUSTERS_MAX]);
+static SLOT_FREED: Condvar = Condvar::new();
 /// Ports on loopback. They are below the range from which the system assigns ports to clients: otherwise a client could
 /// take a broker's port while the broker is down.
 const PORTS: std::ops::Range<u16> = 10_000..32_000;
+/// Distance between the first ports of two slots. A cluster needs 12.
+const PORTS_PER_SLOT: usize = 100;
 
 pub(crate) enum Network {
     Namespaces(Links),
-    Loopback,
+    /// The ports of the test's slot, on this machine's loopback.
+    Loopback {
+        slot: usize,
+    },
+}
+
+/// The right to run a cluster. Its number keeps the namespaces and ports of two tests apart.
+struct Slot(usize);
+
+impl Slot {
+    fn wait() -> Self {
+        let mut slots = SLOTS.lock().unwrap_or_else(PoisonError::into_inner);
+        loop {
+            if let Some(free) = slots.iter().position(|is_taken| !is_taken) {
+                slots[free] = true;
+                return Self(free);
+            }
+            slots = SLOT_FREED.wait(slots).unwrap_or_else(PoisonError::into_inner);
+        }
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        SLOTS.lock().unwrap_or_else(PoisonError::into_inner)[self.0] = false;
+        SLOT_FREED.notify_one();
+    }
 }
 
 /// The addresses on which a broker listens.
@@ -38,14 +70,16 @@ pub(crate) fn on_a_network<Body: FnOnce(&Network)>(body: Body) {
     if let Ok(run) = std::env::var(NAMESPACES) {
         return body(&Network::Namespaces(Links::of_run(run)));
     }
-    let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
-    match Namespaces::create() {
+    let slot = Slot::wait();
+    // Variables are dropped in reverse order, so the namespaces are removed before the slot is free.
+    let created = Namespaces::create(slot.0);
+    match &created {
         Ok(namespaces) => namespaces.run_test(&test_of::<Body>(), NAMESPACES),
         Err(why) => {
             let are_required = std::env::var(FAULTS).is_ok_and(|faults| faults == "required");
             assert!(!are_required, "no links can be cut, and {FAULTS} asks for it: {why}");
             println!("no links are cut in this run: {why}");
-            body(&Network::Loopback);
+            body(&Network::Loopback { slot: slot.0 });
         }
     }
 }
@@ -62,7 +96,7 @@ impl Network {
     pub(crate) fn links(&self) -> Option<&Links> {
         match self {
             Self::Namespaces(links) => Some(links),
-            Self::Loopback => None,
+            Self::Loopback { .. } => None,
         }
     }
 
@@ -70,9 +104,10 @@ impl Network {
     pub(crate) fn addresses(&self, brokers: i32) -> Vec<Addresses> {
         match self {
             Self::Namespaces(_) => (1..=brokers).map(in_namespace).collect(),
-            Self::Loopback => {
+            Self::Loopback { slot } => {
                 // Runs begin at different ports, so that two at a time do not probe the same port at the same moment.
-                let first = PORTS.start + u16::try_from(std::process::id() % 1000).expect("it is small") * 20;
+                let offset = (std::process::id() as usize % 100 * CLUSTERS_MAX + slot) * PORTS_PER_SLOT;
+                let first = PORTS.start + u16::try_from(offset).expect("it is small");
                 let mut free = (first..PORTS.end)
                     .map(|port| SocketAddr::from(([127, 0, 0, 1], port)))
                     .filter(|address| TcpListener::bind(address).is_ok());
@@ -88,7 +123,7 @@ impl Network {
     pub(crate) fn command(&self, broker: i32, program: &Path) -> Command {
         match self {
             Self::Namespaces(links) => links.command(broker, program),
-            Self::Loopback => Command::new(program),
+            Self::Loopback { .. } => Command::new(program),
         }
     }
 }
