@@ -1,12 +1,15 @@
 #!/usr/bin/env bash
 # Runs clients that others wrote against the broker at $BOOTSTRAP.
 #
-#   BOOTSTRAP=127.0.0.1:9092 tests/clients/run.sh [SUITE ...]
+#   BOOTSTRAP=127.0.0.1:9092 tests/clients/run.sh [--gate | SUITE ...]
 #
 # Suites: kcat cli python kafkajs java franz-go, and for Millstream alone plugins, with a node whose admin listener is
 # $MILLSTREAM_ADMIN, and secure, kafka-tools, access and differential, which start brokers of their own; without arguments, all of
 # them but differential. What a suite needs is fetched with the client's own package manager into $CLIENTS_CACHE. The last line is "N passed, N
 # failed"; the exit code is 0 only if nothing failed.
+#
+# --gate runs the fixed part that .ci/run has time for: all of kcat, cli, python, kafkajs and plugins, and some tests of
+# java and secure.
 set -uo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -16,6 +19,11 @@ suite_seconds_max=${SUITE_SECONDS_MAX:-900}
 
 starts_brokers() { [[ $1 == kafka-tools || $1 == access || $1 == differential ]]; }
 
+is_gate=
+if [ "${1:-}" = --gate ]; then
+  is_gate=1
+  set -- kcat cli java python kafkajs secure plugins
+fi
 suites=("$@")
 [ ${#suites[@]} -gt 0 ] || suites=(kcat cli python kafkajs java franz-go ${MILLSTREAM_ADMIN:+plugins secure kafka-tools access})
 others=()
@@ -38,9 +46,10 @@ trap 'rm -rf "$work"' EXIT
 
 run_suite() {
   local suite=$1 started=$SECONDS code passed failed
+  shift
   echo "== $suite"
   # A suite writes its counts into $COUNTS, as "PASSED FAILED"; one that dies before that has failed.
-  COUNTS="$work/$suite" timeout --kill-after=10 "$suite_seconds_max" "$here/$suite/run.sh"
+  COUNTS="$work/$suite" timeout --kill-after=10 "$suite_seconds_max" "$here/$suite/run.sh" "$@"
   code=$?
   passed=0 failed=1
   if [ -s "$work/$suite" ]; then
@@ -53,12 +62,27 @@ run_suite() {
   echo "$passed $failed" > "$work/total-$suite"
 }
 
-# These wait for brokers most of the time: the others run meanwhile.
-for suite in "${suites[@]}"; do
-  if starts_brokers "$suite"; then run_suite "$suite"; fi
-done > "$work/output" 2>&1 &
-for suite in "${others[@]}"; do run_suite "$suite"; done
-wait
+if [ -n "$is_gate" ]; then
+  # Two lanes. secure uses the clients that python and kafkajs fetch, and plugins also the one of java.
+  {
+    run_suite java test_topics_are_created_listed_described_extended_and_deleted test_each_codec test_groups \
+      test_transactions
+    run_suite kcat
+    run_suite cli
+  } > "$work/output" 2>&1 &
+  run_suite python
+  run_suite kafkajs
+  run_suite secure --gate
+  wait
+  run_suite plugins
+else
+  # These wait for brokers most of the time: the others run meanwhile.
+  for suite in "${suites[@]}"; do
+    if starts_brokers "$suite"; then run_suite "$suite"; fi
+  done > "$work/output" 2>&1 &
+  for suite in "${others[@]}"; do run_suite "$suite"; done
+  wait
+fi
 cat "$work/output"
 read -r total_passed total_failed < <(cat "$work"/total-* | awk '{ passed += $1; failed += $2 } END { print passed, failed }')
 echo "$total_passed passed, $total_failed failed"

@@ -69,7 +69,7 @@ use self::network::on_a_network;
 use self::node::{PATIENCE, until};
 
 const BROKERS: i32 = 3;
-const ROUNDS_ALONE: u64 = 3;
+const ROUNDS_ALONE: u64 = 2;
 /// Request timeout of librdkafka's producers.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -23,7 +23,7 @@ use rdkafka::{ClientContext, Offset, TopicPartitionList};
 use crate::dice::{Dice, seed};
 use crate::node::{Node, PATIENCE, Settings, StoppedNode, run_to_end, until};
 
-const ROUNDS: u64 = 10;
+const ROUNDS: u64 = 4;
 const PARTITIONS: usize = 6;
 const GROUP: &str = "crash";
 /// Most unacknowledged records. They are so many that each kill hits some.

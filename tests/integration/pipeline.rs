@@ -64,6 +64,12 @@ fn names(list: &Value) -> Vec<&str> {
     names
 }
 
+/// Returns the path of a large public data set, in a full run on a machine that has it. Other runs use a sample.
+fn public_data(name: &str) -> Option<PathBuf> {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../shared/data").join(name);
+    (std::env::var_os("MILLSTREAM_FULL").is_some() && path.exists()).then_some(path)
+}
+
 fn access_log_pipeline() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/access-log/pipeline.yaml")
 }

@@ -2,10 +2,10 @@
 # From an empty directory to a live plugin, in each language and role: new, build, test, deploy, and what comes out.
 #
 #   MILLSTREAM=/path/to/millstream BOOTSTRAP=127.0.0.1:9092 MILLSTREAM_ADMIN=127.0.0.1:9644 \
-#     tests/languages/run.sh [LANGUAGE[-ROLE] ...]
+#     tests/languages/run.sh [--gate | LANGUAGE[-ROLE] ...]
 #
 # Languages: rust js python c go; roles: transform count source sink, and in js and python webhook; without arguments, all of
-# them.
+# them. --gate is the part that .ci/run has time for: one plugin in each language, each role at least once, and a small input.
 # Toolchains are installed with their own package managers. The last line is "N passed, N failed"; the exit code is 0 only
 # if nothing failed.
 set -uo pipefail
@@ -19,6 +19,11 @@ export MILLSTREAM_BOOTSTRAP=${BOOTSTRAP:-127.0.0.1:9092} MILLSTREAM_ADMIN=${MILL
 unset CARGO_TARGET_DIR RUSTC_WORKSPACE_WRAPPER RUSTFLAGS
 
 roles=(transform count source sink)
+is_gate=
+if [ "${1:-}" = --gate ]; then
+  is_gate=1
+  set -- rust-transform js-sink python-count c-source go-transform
+fi
 wanted=("$@")
 [ ${#wanted[@]} -gt 0 ] || wanted=(rust js js-webhook python python-webhook c go)
 plugins=()
@@ -33,7 +38,9 @@ trap 'rm -rf "$work"' EXIT
 
 # The catalogue of earthquakes where it is at hand, and the example's log otherwise.
 input=$root/../shared/data/earthquakes.csv contains=,ML, mask=,NN,
-if [ ! -f "$input" ]; then input=$root/examples/access-log/access.log contains=' 404 ' mask=Mozilla; fi
+if [ -n "$is_gate" ] || [ ! -f "$input" ]; then
+  input=$root/examples/access-log/access.log contains=' 404 ' mask=Mozilla
+fi
 # The expected output of a template's plugin, computed without the plugin.
 grep -F -e "$contains" "$input" | sed "s/$mask/***/g" > "$work/expected"
 [ -s "$work/expected" ] || { echo "nothing in $input contains $contains" >&2; exit 2; }

@@ -178,8 +178,9 @@ impl Node {
 
     /// Stops the node in the orderly way (SIGTERM), and waits until it has ended.
     pub(crate) fn stop(self) -> StoppedNode {
-        let pid = self.pid().to_string();
-        let sent = Command::new("kill").args(["-TERM", &pid]).status().expect("kill runs");
+        // The shell has `kill` built in. A minimal system has no program of that name.
+        let kill = format!("kill -TERM {}", self.pid());
+        let sent = Command::new("sh").args(["-c", &kill]).status().expect("a shell runs");
         assert!(sent.success(), "the node is gone already; it said:\n{}", self.stderr());
         self.ended()
     }

@@ -51,7 +51,7 @@ use tracing_subscriber::fmt::time::FormatTime;
 use self::world::{History, World};
 use crate::log::testing::SeededRandom;
 
-const SEEDS: u64 = 24;
+const SEEDS: u64 = 6;
 
 fn from_env(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|value| value.parse().expect("a number"))

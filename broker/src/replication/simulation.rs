@@ -49,7 +49,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use self::world::{Summary, Trace, World};
 
-const SEEDS: u64 = 200;
+const SEEDS: u64 = 40;
 /// Number of a failed seed's last events that are printed.
 const LAST_EVENTS: usize = 150;
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs all clients with a secured node, which this suite starts itself. The user `compat` may only use topics and groups
 # whose names begin with `compat-`. As that user, the suite runs a quick part of each other suite, and checks that
-# requests without permission are refused.
+# requests without permission are refused. With --gate, it leaves out franz-go and most of Kafka's tools.
 set -uo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 # shellcheck source=../lib.sh
@@ -197,13 +197,17 @@ passed=0 failed=0
 part() {
   local ok='' bad=''
   rm -f "$work/counts"
-  if [ "$1" = secure ]; then COUNTS=$work/counts run_tests; else COUNTS=$work/counts as compat "$here/../$1/run.sh" "${@:2}"; fi
+  if [ "$1" = secure ]; then
+    COUNTS=$work/counts run_tests "${@:2}"
+  else
+    COUNTS=$work/counts as compat "$here/../$1/run.sh" "${@:2}"
+  fi
   if [ -s "$work/counts" ]; then read -r ok bad < "$work/counts"; fi
   # A part that ended without writing its counts has failed.
   passed=$((passed + ${ok:-0})) failed=$((failed + ${bad:-1}))
 }
 
-if [ $# -gt 0 ]; then
+if [ $# -gt 0 ] && [ "$1" != --gate ]; then
   run_tests "$@"
   exit
 fi
@@ -211,11 +215,16 @@ part kcat test_a_topic_is_created_by_producing test_each_codec_comes_back_as_it_
 part cli test_topics_are_created_described_and_deleted test_what_is_produced_is_consumed test_groups
 part python -k 'test_security or test_a_group_goes_on_where_it_committed or test_idempotently_with_each_codec or test_topics_are_created_listed'
 part kafkajs --test-name-pattern='permission|goes on where it committed|idempotent producer|topics are created'
-part java test_groups
-part secure
-# The tests of franz-go choose the names of their topics and groups, so `alice` may use all.
-m acl add --allow-principal User:CN=alice --operation all --topic '*' --group '*'
-BOOTSTRAP=$with_certificates KGO_TEST_TLS=ca:$security/authorities.pem,cert:$work/alice.crt,key:$work/alice.key \
-  part franz-go -run 'TestPing|TestGroupSimple|TestClient_Produce$'
+if [ "${1:-}" = --gate ]; then
+  part secure test_a_pipeline_gets_no_more_than_its_owner_has test_kcat_is_refused \
+    test_millstream_lists_and_aborts_transactions test_plain_and_a_client_certificate
+else
+  part java test_groups
+  part secure
+  # The tests of franz-go choose the names of their topics and groups, so `alice` may use all.
+  m acl add --allow-principal User:CN=alice --operation all --topic '*' --group '*'
+  BOOTSTRAP=$with_certificates KGO_TEST_TLS=ca:$security/authorities.pem,cert:$work/alice.crt,key:$work/alice.key \
+    part franz-go -run 'TestPing|TestGroupSimple|TestClient_Produce$'
+fi
 echo "$passed $failed" > "$counts_file"
 [ "$failed" -eq 0 ]

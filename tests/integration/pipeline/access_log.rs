@@ -14,12 +14,13 @@ struct Log {
     by_status: &'static [(u64, usize)],
 }
 
-/// Reads the public log that the benchmarks use, if this machine has it, or else the example's sample of it.
+/// Reads the public log that the benchmarks use, in a full run, or else the example's sample of it.
 fn log() -> Log {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let public = std::env::var_os("MILLSTREAM_ACCESS_LOG")
-        .map_or_else(|| root.join("../shared/data/apache_access.log"), PathBuf::from);
-    let (path, parsed, rejected, by_status): (_, _, _, &[_]) = if public.exists() {
+        .map(PathBuf::from)
+        .or_else(|| public_data("apache_access.log"));
+    let (path, parsed, rejected, by_status): (_, _, _, &[_]) = if let Some(public) = public {
         (public, 10_000, 0, &[(403, 2), (404, 213), (416, 2), (500, 3)])
     } else {
         let sample = root.join("examples/access-log/access.log");

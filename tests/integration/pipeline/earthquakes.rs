@@ -3,11 +3,11 @@
 use super::runners::{COUNTER, read_pairs};
 use super::*;
 
-/// Returns the directory of the public catalogue if this machine has it, or else that of the example's sample.
+/// Returns the directory of the public catalogue in a full run, or else that of the example's sample.
 fn catalogue_dir() -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let public = root.join("../shared/data");
-    if public.join("earthquakes.csv").exists() { public } else { root.join("examples/earthquakes") }
+    let public = public_data("earthquakes.csv").and_then(|file| file.parent().map(Path::to_path_buf));
+    public.unwrap_or_else(|| root.join("examples/earthquakes"))
 }
 
 /// Returns the pipeline of the example, with the plugin `counter` of this build.

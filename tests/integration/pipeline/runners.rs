@@ -23,10 +23,10 @@ fn state(node: &Node, part: &str) -> String {
     stage_of(&status, part)["state"].as_str().unwrap_or_default().to_owned()
 }
 
-/// Returns the public catalogue of earthquakes if this machine has it, or else similar lines.
+/// Returns the public catalogue of earthquakes in a full run, or else similar lines.
 fn quakes() -> String {
-    let public = Path::new(env!("CARGO_MANIFEST_DIR")).join("../shared/data/earthquakes.csv");
-    fs::read_to_string(public).unwrap_or_else(|_| {
+    let public = public_data("earthquakes.csv").and_then(|file| fs::read_to_string(file).ok());
+    public.unwrap_or_else(|| {
         let line =
             |at: usize| format!("2026-11-{:02},{}.5,0,{},2.5,M{}\n", at % 28 + 1, at % 90, at % 9, at % 7);
         "DateTime,Latitude,Longitude,Depth,Magnitude,MagType\n".to_owned()

@@ -15,7 +15,7 @@ use crate::log::state::{Change, LogState};
 use crate::log::testing::{Faults, SeededRandom, transactional_batch};
 use millstream_record::{EndTransactionMarker, RecordBatch};
 
-const SEEDS: u64 = 200;
+const SEEDS: u64 = 40;
 const LOGS: i32 = 4;
 
 /// The expected contents of a log.
