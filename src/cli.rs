@@ -40,6 +40,7 @@ mod text_input;
 mod top;
 mod topic;
 mod txn;
+mod units;
 mod up;
 mod user;
 

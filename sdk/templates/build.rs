@@ -12,8 +12,12 @@ use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
 /// The crates of the SDK, each with its folder in a new project.
-const CRATES: [(&str, &str); 3] =
-    [("sdk/rust", "sdk"), ("sdk/rust/macros", "sdk-macros"), ("sdk/record", "record")];
+const CRATES: [(&str, &str); 4] = [
+    ("sdk/rust", "sdk"),
+    ("sdk/rust/macros", "sdk-macros"),
+    ("sdk/record", "record"),
+    ("sdk/units", "units"),
+];
 /// The folder of a new project that holds the crates of the SDK.
 const VENDOR: &str = "millstream";
 /// The contract that plugins are built against.

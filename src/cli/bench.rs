@@ -15,12 +15,13 @@ mod report;
 mod topic;
 
 use clap::{Args, Subcommand};
+use millstream_units::Unit;
 
 use super::connection::Connection;
 use super::failure::Failure;
 use super::output::Output;
 use super::produce::Delivery;
-use crate::cli::connection::name_and_value;
+use super::units::{self, within};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BenchCommand {
@@ -51,7 +52,7 @@ struct TopicArgs {
     replication_factor: Option<i32>,
 
     /// A setting of a new topic, such as flush.messages=1; may be repeated
-    #[arg(long, value_name = "NAME=VALUE", value_parser = name_and_value)]
+    #[arg(long, value_name = "NAME=VALUE", value_parser = units::topic_setting)]
     config: Vec<(String, String)>,
 
     /// Keep the topic that the bench creates
@@ -66,7 +67,7 @@ struct LoadArgs {
     #[arg(long, short = 'n', default_value_t = 1_000_000, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     records: u64,
 
-    /// Size of a record's value
+    /// Size of a record's value, like 100 or 64KiB
     #[arg(long, short, default_value_t = 1024, value_name = "BYTES", value_parser = size)]
     size: usize,
 
@@ -74,15 +75,15 @@ struct LoadArgs {
     delivery: Delivery,
 
     /// How long the client waits for more records before it sends a batch
-    #[arg(long, default_value_t = 5.0, value_name = "MS")]
+    #[arg(long, default_value_t = 5.0, value_name = "MS", value_parser = units::fractional_ms)]
     linger_ms: f64,
 
     /// Largest size of a batch
-    #[arg(long, default_value_t = 262_144, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..=2_147_483_647))]
+    #[arg(long, default_value_t = 262_144, value_name = "BYTES", value_parser = within(Unit::Bytes, 1..=2_147_483_647))]
     batch_bytes: u64,
 
     /// Memory for records that wait in the client to be sent
-    #[arg(long, default_value_t = 268_435_456, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1_048_576..=2_147_483_647))]
+    #[arg(long, default_value_t = 268_435_456, value_name = "BYTES", value_parser = within(Unit::Bytes, 1_048_576..=2_147_483_647))]
     buffer_bytes: u64,
 
     /// Send records without keys: the client then fills a batch for one partition after another
@@ -103,7 +104,7 @@ struct LoadArgs {
 
     /// Send the records in transactions, and commit each after this time (needs --acks all). The client then holds back
     /// at most 8 MiB of records, or two batches, so that a commit does not wait long for them
-    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..=30_000))]
+    #[arg(long, value_name = "MS", value_parser = within(Unit::Milliseconds, 1..=30_000))]
     transaction_ms: Option<u64>,
 }
 
@@ -127,14 +128,10 @@ impl LoadArgs {
 }
 
 /// Largest value. Payloads are slices of a buffer that is filled before the clock starts.
-const RECORD_BYTES_MAX: usize = 64 * 1024 * 1024;
+const RECORD_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 fn size(text: &str) -> Result<usize, String> {
-    match text.parse() {
-        Ok(size) if size <= RECORD_BYTES_MAX => Ok(size),
-        Ok(_) => Err(format!("at most {RECORD_BYTES_MAX}")),
-        Err(error) => Err(format!("{error}")),
-    }
+    within(Unit::Bytes, 0..=RECORD_BYTES_MAX)(text).map(|bytes| bytes as usize)
 }
 
 pub(crate) fn run(command: BenchCommand, output: &mut Output) -> Result<(), Failure> {

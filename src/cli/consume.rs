@@ -17,6 +17,7 @@ use super::failure::Failure;
 use super::interrupt::Interrupt;
 use super::output::Output;
 use super::position::Position;
+use super::units;
 
 /// How long to wait for a record before checking interrupts and timeouts again.
 pub(super) const POLL: Duration = Duration::from_millis(100);
@@ -49,8 +50,8 @@ pub(crate) struct ConsumeArgs {
     #[arg(long, short = 'n', value_name = "N")]
     max: Option<u64>,
 
-    /// End if no record arrives for this long, counted from when partitions are assigned
-    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
+    /// End if no record arrives for this long, like 30s or in seconds, counted from when partitions are assigned
+    #[arg(long, value_name = "TIME", value_parser = units::seconds)]
     timeout: Option<Duration>,
 
     /// End when all records that existed at the start have been read (one topic, no group)
@@ -65,11 +66,6 @@ pub(crate) struct ConsumeArgs {
 
 fn format(text: &str) -> Result<Format, NotAFormat> {
     text.parse()
-}
-
-fn seconds(text: &str) -> Result<Duration, &'static str> {
-    let seconds: f64 = text.parse().map_err(|_| "not a number of seconds")?;
-    Duration::try_from_secs_f64(seconds).map_err(|_| "not a number of seconds")
 }
 
 pub(crate) fn run(args: &ConsumeArgs, output: &mut Output) -> Result<(), Failure> {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::{ArgGroup, Args, Subcommand};
 use millstream_runtime::limits::PrefixLimits;
+use millstream_units::{Unit, UnitError, size_text};
 use serde_json::json;
 
 use super::admin_client::{AdminClient, AdminConnection, StatusArgs, path_segment};
@@ -13,18 +14,6 @@ use super::output::{Output, Table};
 const PATH: &str = "/v1/limits";
 /// Stands for no limit.
 const NONE: &str = "none";
-/// The units of sizes. A size is shown in the first one that divides it.
-const UNITS: [(&str, u64); 9] = [
-    ("TiB", 1 << 40),
-    ("TB", 1_000_000_000_000),
-    ("GiB", 1 << 30),
-    ("GB", 1_000_000_000),
-    ("MiB", 1 << 20),
-    ("MB", 1_000_000),
-    ("KiB", 1 << 10),
-    ("kB", 1000),
-    ("B", 1),
-];
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LimitsCommand {
@@ -86,24 +75,8 @@ fn percent(text: &str) -> Result<Limit<u32>, &'static str> {
         .ok_or("write a whole number, such as 50 for half a core, or none")
 }
 
-fn size(text: &str) -> Result<Limit<u64>, &'static str> {
-    if text == NONE {
-        return Ok(Limit(None));
-    }
-    let number = text.trim_end_matches(char::is_alphabetic);
-    let unit = match &text[number.len()..] {
-        "" => Some(1),
-        unit => UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit)).map(|(_, bytes)| *bytes),
-    };
-    let bytes = unit.and_then(|unit| number.trim_end().parse::<u64>().ok()?.checked_mul(unit));
-    bytes
-        .map(|bytes| Limit(Some(bytes)))
-        .ok_or("write a whole number with a unit, such as 512MiB or 10GB, or none")
-}
-
-fn size_text(bytes: u64) -> String {
-    let (name, unit) = UNITS.into_iter().find(|(_, unit)| bytes.is_multiple_of(*unit)).unwrap_or(("B", 1));
-    format!("{} {name}", bytes / unit)
+fn size(text: &str) -> Result<Limit<u64>, UnitError> {
+    Ok(Limit((text != NONE).then(|| Unit::Bytes.parse_or_count(text)).transpose()?))
 }
 
 pub(super) fn run(command: LimitsCommand, output: &mut Output) -> Result<(), Failure> {
@@ -165,7 +138,7 @@ mod tests {
             assert_eq!((size(text), size_text(bytes).as_str()), (Ok(Limit(Some(bytes))), text));
         }
         assert_eq!((size("2kb"), size("9"), size("none")), (size("2000"), size("9B"), Ok(Limit(None))));
-        for wrong in ["", "GB", "1.5GB", "-1", "5G", "5 größe", "99999999999TiB"] {
+        for wrong in ["", "GB", "1.5B", "-1", "5G", "5 größe", "99999999999TiB"] {
             assert!(size(wrong).is_err(), "{wrong}");
         }
     }

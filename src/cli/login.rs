@@ -11,6 +11,7 @@ use super::credentials::{Credential, StoredCredentials, authority_of_environment
 use super::failure::Failure;
 use super::output::Output;
 use super::password::PasswordArgs;
+use super::units;
 use crate::admin::login::{LoginRequest, NewLogin};
 use crate::timestamp;
 
@@ -30,7 +31,7 @@ pub(crate) struct LoginArgs {
     password: PasswordArgs,
 
     /// How long the login lasts, like 30m, 12h or 7d [default: 7d, which is the longest]
-    #[arg(long, value_name = "TIME", value_parser = lifetime)]
+    #[arg(long, value_name = "TIME", value_parser = units::lifetime_ms)]
     valid_for: Option<i64>,
 
     /// A PEM file with the authority of the node's certificate, which is stored with the login [default: the file that
@@ -48,20 +49,6 @@ pub(crate) struct LoginArgs {
 pub(crate) struct LogoutArgs {
     #[command(flatten)]
     connection: AdminConnection,
-}
-
-/// Parses a time like 30m, 12h or 7d. Returns milliseconds.
-fn lifetime(text: &str) -> Result<i64, &'static str> {
-    let (number, unit) = text.split_at(text.len() - text.chars().next_back().map_or(0, char::len_utf8));
-    let unit = match unit {
-        "s" => Some(1000),
-        "m" => Some(60_000),
-        "h" => Some(3_600_000),
-        "d" => Some(86_400_000),
-        _ => None,
-    };
-    let time = unit.and_then(|unit| i64::from(number.parse::<u32>().ok()?).checked_mul(unit));
-    time.filter(|time| *time > 0).ok_or("not a time: write it like 30m, 12h or 7d")
 }
 
 pub(super) fn login(args: &LoginArgs, output: &mut Output) -> Result<(), Failure> {
@@ -118,19 +105,5 @@ pub(super) fn logout(args: &LogoutArgs, output: &mut Output) -> Result<(), Failu
     match output.json() {
         true => output.document(&json!({ "logged_out": client.address() })),
         false => output.line(format_args!("logged out at {}", client.address())),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_lifetime_has_a_unit() {
-        assert_eq!(lifetime("30m"), Ok(1_800_000));
-        assert_eq!(lifetime("7d"), Ok(604_800_000));
-        for wrong in ["", "d", "7", "7 d", "0h", "-1h", "1w", "7é", "99999999999d"] {
-            assert!(lifetime(wrong).is_err(), "{wrong:?}");
-        }
     }
 }

@@ -21,6 +21,7 @@ use super::clock::Stopwatch;
 use super::failure::Failure;
 use super::interrupt::Interrupt;
 use super::output::Output;
+use super::units;
 
 /// How long a node may take to answer. After that, the screen says that it does not answer.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
@@ -35,8 +36,8 @@ pub(crate) struct TopArgs {
     #[command(flatten)]
     connection: AdminConnection,
 
-    /// Seconds between two frames
-    #[arg(long, short, value_name = "SECONDS", default_value = "1", value_parser = interval)]
+    /// Time between two frames, like 500ms or in seconds
+    #[arg(long, short, value_name = "TIME", default_value = "1", value_parser = interval)]
     interval: Duration,
 
     /// Print the frame of one interval, and end
@@ -45,10 +46,9 @@ pub(crate) struct TopArgs {
 }
 
 fn interval(text: &str) -> Result<Duration, String> {
-    let seconds = text.parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-    seconds.filter(|interval| (INTERVAL_MIN..=INTERVAL_MAX).contains(interval)).ok_or_else(|| {
-        format!("write seconds, from {} to {}", INTERVAL_MIN.as_secs_f64(), INTERVAL_MAX.as_secs())
-    })
+    units::seconds(text).ok().filter(|interval| (INTERVAL_MIN..=INTERVAL_MAX).contains(interval)).ok_or_else(
+        || format!("write a time from {}s to {}s", INTERVAL_MIN.as_secs_f64(), INTERVAL_MAX.as_secs()),
+    )
 }
 
 pub(crate) fn run(args: &TopArgs, output: &mut Output) -> Result<(), Failure> {

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use millstream_units::{UnitError, in_unit_of_key};
+
 use super::listener_settings::InvalidPlainUsers;
 use super::value::ConfigValue;
 
@@ -121,6 +123,8 @@ pub enum ConfigError {
 pub enum InvalidValue {
     #[error("not a number of type {0}")]
     NotANumber(ConfigType),
+    #[error(transparent)]
+    Unit(UnitError),
     #[error("expected true or false")]
     NotABoolean,
     #[error("the value must be at least {0}")]
@@ -152,6 +156,19 @@ fn did_you_mean(nearest: &Option<&'static str>) -> String {
 }
 
 impl ConfigDef {
+    /// Checks a value of a file or the environment, which may be a time like `30s` or a size like `50MiB`. Replaces such
+    /// a value by its number, because Kafka's clients expect numbers from DescribeConfigs.
+    pub(super) fn convert_and_validate(&self, text: &mut String) -> Result<(), ConfigError> {
+        let invalid = |reason| ConfigError::Invalid { name: self.name, value: text.clone(), reason };
+        if matches!(self.config_type, ConfigType::Int | ConfigType::Long)
+            && let Some(number) =
+                in_unit_of_key(self.name, text).map_err(InvalidValue::Unit).map_err(invalid)?
+        {
+            *text = number.to_string();
+        }
+        self.validate(text)
+    }
+
     /// Checks the type first, then the range.
     pub fn validate(&self, text: &str) -> Result<(), ConfigError> {
         (self.parses)(text)
@@ -217,22 +234,8 @@ pub(super) fn nearest(name: &str, known: impl Iterator<Item = &'static str>) -> 
         return None;
     }
     known
-        .map(|candidate| (edit_distance(name, candidate), candidate))
+        .map(|candidate| (strsim::levenshtein(name, candidate), candidate))
         .filter(|(distance, _)| *distance <= allowed)
         .min()
         .map(|(_, candidate)| candidate)
-}
-
-fn edit_distance(a: &str, b: &str) -> usize {
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.bytes().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, y) in b.bytes().enumerate() {
-            let substituted = diagonal + usize::from(x != y);
-            diagonal = row[j + 1];
-            row[j + 1] = substituted.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
 }

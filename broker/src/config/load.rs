@@ -248,7 +248,7 @@ impl Settings {
     }
 
     /// Checks and sets one key.
-    fn set(&mut self, key: &str, setting: Setting) -> Result<(), LoadError> {
+    fn set(&mut self, key: &str, mut setting: Setting) -> Result<(), LoadError> {
         match self.of_listeners.set(key, setting.clone()) {
             Ok(is_taken) if is_taken || is_provider_key(key) => return Ok(()),
             Ok(_) => {}
@@ -259,7 +259,9 @@ impl Settings {
             self.ignored.push((key.to_owned(), setting));
             return Ok(());
         }
-        let name = match broker_config(key).and_then(|def| def.validate(&setting.value).map(|()| def.name)) {
+        let name = match broker_config(key)
+            .and_then(|def| def.convert_and_validate(&mut setting.value).map(|()| def.name))
+        {
             Ok(name) => name,
             Err(error) => return Err(setting.failed(error)),
         };

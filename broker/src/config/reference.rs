@@ -37,6 +37,9 @@ fn reference() -> String {
          A key that only Kafka's brokers use is ignored with a warning, unless it is about security \
          ([SECURITY.md](SECURITY.md#settings-that-stop-the-start)). Any other unknown key is an error. In the name of a \
          variable, `__` stands for `_`, and `___` for `-`.\n\n\
+         A key with a unit in its name also takes a [time or a size](plugins/pipeline.md#values) in the file and \
+         in the environment, like `log.retention.ms=7d` or `tail.cache.bytes=50MiB`. DescribeConfigs \
+         shows the number.\n\n\
          `listener.name.NAME.KEY` sets an `ssl.…` or `sasl.…` key for one listener \
          ([SECURITY.md](SECURITY.md#listeners)).\n\n\
          ## The keys that people set\n\n\

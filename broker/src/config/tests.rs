@@ -360,3 +360,16 @@ fn configurations_are_described_with_sources_and_synonyms() {
         )
     );
 }
+
+#[test]
+fn times_and_sizes_with_units_become_numbers() {
+    let load = |text| {
+        let file = Some((std::path::Path::new("node.properties"), text));
+        BrokerConfig::load(&Sources { file, ..Sources::default() }).map(|loaded| loaded.config)
+    };
+    let config = load("tail.cache.bytes=50MiB\nlog.retention.hours=7d").unwrap();
+    assert_eq!(config.explicit_value("tail.cache.bytes"), Some("52428800"));
+    assert_eq!(config.explicit_value("log.retention.hours"), Some("168"));
+    let error = load("log.retention.hours=90m").unwrap_err().to_string();
+    assert!(error.ends_with("log.retention.hours: the value must be a whole number of hours"), "{error}");
+}

@@ -3,7 +3,7 @@
 //! | level | brings |
 //! | --- | --- |
 //! | 1 | what brokers without levels know |
-//! | 2 | event time across partitions: new keys of pipelines, and new state of built-in plugins |
+//! | 2 | event time across partitions: new keys of pipelines, and new state of built-in plugins; units like `30s` in pipelines |
 //! | 3 | access control entries for pipelines, secrets, files and hosts |
 //!
 //! Each broker publishes its level in a document, because brokers without levels store documents of any kind. The

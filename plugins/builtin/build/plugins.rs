@@ -24,6 +24,7 @@ const SHARED_SOURCES: &[&str] = &[
     "sdk/rust/Cargo.toml",
     "sdk/rust/macros",
     "sdk/rust/src",
+    "sdk/units",
     "sdk/wit",
 ];
 

@@ -21,7 +21,7 @@ pub(crate) struct Config {
     pub(crate) header: Option<bool>,
     #[serde(default)]
     pub(crate) quotes: Option<bool>,
-    #[serde(default = "max_line_bytes")]
+    #[serde(default = "max_line_bytes", deserialize_with = "millstream_sdk::units::bytes")]
     pub(crate) max_line_bytes: usize,
     #[serde(default)]
     pub(crate) long_lines: LongLines,

@@ -10,7 +10,7 @@ use crate::split::Split;
 #[serde(deny_unknown_fields, remote = "Self")]
 pub(crate) struct Config {
     pub(crate) url: String,
-    #[serde(default = "default_interval_ms")]
+    #[serde(default = "default_interval_ms", deserialize_with = "millstream_sdk::units::milliseconds")]
     pub(crate) interval_ms: u64,
     /// The secret that is sent as `Authorization: Bearer`.
     #[serde(default)]
@@ -21,10 +21,10 @@ pub(crate) struct Config {
     pub(crate) headers: Headers,
     #[serde(default)]
     pub(crate) query: Query,
-    #[serde(default = "default_timeout_ms")]
+    #[serde(default = "default_timeout_ms", deserialize_with = "millstream_sdk::units::milliseconds")]
     pub(crate) timeout_ms: u64,
     /// Most bytes of a response.
-    #[serde(default = "default_max_bytes")]
+    #[serde(default = "default_max_bytes", deserialize_with = "millstream_sdk::units::bytes")]
     pub(crate) max_bytes: usize,
     #[serde(default)]
     pub(crate) split: Split,

@@ -34,7 +34,7 @@ struct Config {
     /// Most records of one request.
     #[serde(default = "default_max_records")]
     max_records: u32,
-    #[serde(default = "default_timeout_ms")]
+    #[serde(default = "default_timeout_ms", deserialize_with = "millstream_sdk::units::milliseconds")]
     timeout_ms: u64,
     /// Number of times that a batch is sent before it counts as refused. The default is no limit.
     #[serde(default)]

@@ -1,5 +1,7 @@
 //! Reads the keys of a mapping, and reports unknown keys.
 
+use millstream_units::{UnitError, in_unit_of_key};
+
 use super::node::{Key, Node, Value};
 use super::problem::{Place, Problems, did_you_mean};
 
@@ -56,7 +58,8 @@ impl<'a> Fields<'a> {
         Some((string(node, &format!("{name:?} of {}", self.what), problems)?, node.place))
     }
 
-    /// Returns the value if it is a whole number from `min` to `max`, inclusive.
+    /// Returns the value if it is a whole number from `min` to `max`, inclusive. If the name has a unit, like
+    /// `budget_ms`, the value may have a suffix, like `5s`.
     pub(super) fn number(
         &mut self,
         name: &'static str,
@@ -65,10 +68,17 @@ impl<'a> Fields<'a> {
         problems: &mut Problems,
     ) -> Option<i64> {
         let node = self.take(name)?;
-        let value = node.whole_number().and_then(|value| i64::try_from(value).ok());
+        let converted = with_suffix(name, node, &self.what, problems).ok()?;
+        let value = converted.map(i128::from).or_else(|| node.whole_number());
+        let value = value.and_then(|value| i64::try_from(value).ok());
         let value = value.filter(|value| (min..=max).contains(value));
         if value.is_none() {
-            let message = format!("{name:?} of {} is not a whole number from {min} to {max}", self.what);
+            let message = match converted {
+                Some(number) => {
+                    format!("{name:?} of {} is {number}, but must be from {min} to {max}", self.what)
+                }
+                None => format!("{name:?} of {} is not a whole number from {min} to {max}", self.what),
+            };
             let remedy = is_quoted_number(&node.value).then(|| "remove the quotes".to_owned());
             problems.error(node.place, message, remedy);
         }
@@ -83,6 +93,19 @@ impl<'a> Fields<'a> {
             problems.error(key.place, format!("unknown key {:?} in {}", key.name, self.what), Some(remedy));
         }
     }
+}
+
+/// Converts a value like `30s` or `50MiB` to the unit of its key; `None` for other values. Adds a problem if it fails.
+pub(super) fn with_suffix(
+    key: &str,
+    node: &Node,
+    what: &str,
+    problems: &mut Problems,
+) -> Result<Option<u64>, UnitError> {
+    let Value::String(text) = &node.value else { return Ok(None) };
+    in_unit_of_key(key, text).inspect_err(|error| {
+        problems.error(node.place, format!("{key:?} of {what} is {text:?}"), Some(error.to_string()));
+    })
 }
 
 fn is_quoted_number(value: &Value) -> bool {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::problem::Problems;
-use super::spec::{PipelineSpec, StageDefinition, builtin_of, changes_keys, duration};
+use super::spec::{PipelineSpec, StageDefinition, builtin_of, changes_keys};
 use crate::batch::Position;
 use crate::time::{Flow, FlowInput, FlowStage, Timing};
 
@@ -76,7 +76,10 @@ fn add(
     };
     let waits = plugins().filter(|(name, _)| ["aggregate", "join"].contains(name));
     let waits = waits.flat_map(|(_, config)| [&config["within"], &config["grace"]]);
-    let delay_ms: u128 = waits.filter_map(|wait| duration(wait.as_str()?)).map(|wait| wait.as_millis()).sum();
+    let delay_ms: u128 = waits
+        .filter_map(|wait| millstream_units::duration(wait.as_str()?).ok())
+        .map(|wait| wait.as_millis())
+        .sum();
     flow.stages.push(FlowStage {
         pipeline: pipeline.name.clone(),
         name: stage.name.clone(),

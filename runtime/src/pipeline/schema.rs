@@ -11,6 +11,9 @@ use crate::stage::{Delivery, PLUGINS_MAX, RetryPolicy, TOPICS_MAX};
 use crate::time::IDLE;
 
 const COMPONENT: &str = "Path of the component, relative to this file; or builtin:NAME";
+/// The pattern of a time like `30s`, and that of a size like `50MiB`.
+const TIME: &str = r"^\+?[0-9.]+ *(ms|s|m|h|d|w)$";
+const SIZE: &str = r"^\+?[0-9.]+ *([kKmMgGtT][iI]?)?[bB]$";
 
 /// Returns the schema of the files that `parse` reads.
 pub fn json_schema() -> Value {
@@ -155,10 +158,10 @@ fn limits() -> Value {
         "type": ["object", "null"],
         "additionalProperties": false,
         "properties": {
-            "memory_bytes_max": { "type": "integer", "minimum": 65536, "default": memory_bytes_max },
-            "call_timeout_ms": { "type": "integer", "minimum": 1, "default": call_timeout_ms },
-            "init_timeout_ms": { "type": "integer", "minimum": 1, "default": init_timeout_ms },
-            "output_bytes_max": { "type": "integer", "minimum": 1024, "default": output_bytes_max },
+            "memory_bytes_max": { "type": ["integer", "string"], "pattern": SIZE, "minimum": 65536, "default": memory_bytes_max },
+            "call_timeout_ms": { "type": ["integer", "string"], "pattern": TIME, "minimum": 1, "default": call_timeout_ms },
+            "init_timeout_ms": { "type": ["integer", "string"], "pattern": TIME, "minimum": 1, "default": init_timeout_ms },
+            "output_bytes_max": { "type": ["integer", "string"], "pattern": SIZE, "minimum": 1024, "default": output_bytes_max },
             "outputs_per_record_max": { "type": "integer", "minimum": 1, "default": outputs_per_record_max },
             "cpu_percent_max": { "type": "integer", "minimum": 1, "maximum": cpu_percent_max, "default": cpu_percent_max,
                 "description": "CPU time in percent of one core, for all instances of the plugin in one part of the pipeline on a node" },
@@ -169,7 +172,7 @@ fn limits() -> Value {
                 "description": "Maximum number of HTTP requests at the same time, for all instances together" },
             "state_keys_max": { "type": "integer", "minimum": 1, "default": state_keys_max,
                 "description": "Maximum number of keys in the state of a partition, timers included" },
-            "state_bytes_max": { "type": "integer", "minimum": 1, "default": state_bytes_max },
+            "state_bytes_max": { "type": ["integer", "string"], "pattern": SIZE, "minimum": 1, "default": state_bytes_max },
         },
     })
 }
@@ -204,7 +207,7 @@ fn inline(topic: &str, description: &str, budget_ms: i64, on_error: [&str; 2]) -
             "plugin": { "$ref": "#/$defs/pluginName" },
             "config": { "description": "The configuration of \"plugin\"" },
             "plugins": plugins("Chain of plugins: each gets the outputs of the one before"),
-            "budget_ms": { "type": "integer", "minimum": 1, "maximum": BUDGET_MS_MAX, "default": budget_ms,
+            "budget_ms": { "type": ["integer", "string"], "pattern": TIME, "minimum": 1, "maximum": BUDGET_MS_MAX, "default": budget_ms,
                 "description": "Time limit for a batch, including waits" },
             "parallelism": { "type": "integer", "minimum": 1, "maximum": PARALLELISM_MAX, "default": 1 },
             "on_error": { "enum": on_error, "default": on_error[0],
@@ -309,9 +312,9 @@ fn stage() -> Value {
             "delivery": delivery(),
             "retries": { "type": "integer", "minimum": 0, "maximum": RETRIES_MAX, "default": retry.retries,
                 "description": "Maximum number of retries that a plugin may ask for; after them, the records of the batch count as rejected" },
-            "retry_backoff_ms": { "type": "integer", "minimum": 1, "maximum": RETRY_BACKOFF_MS_MAX,
+            "retry_backoff_ms": { "type": ["integer", "string"], "pattern": TIME, "minimum": 1, "maximum": RETRY_BACKOFF_MS_MAX,
                 "default": retry.backoff.as_millis() as u64, "description": "Wait before the first retry; it doubles with each further retry" },
-            "retry_backoff_max_ms": { "type": "integer", "minimum": 1, "maximum": RETRY_BACKOFF_MS_MAX,
+            "retry_backoff_max_ms": { "type": ["integer", "string"], "pattern": TIME, "minimum": 1, "maximum": RETRY_BACKOFF_MS_MAX,
                 "default": retry.backoff_max.as_millis() as u64, "description": "Longest wait before a retry" },
             "on_error": {
                 "description": "Handling of a record that a plugin rejects, or that crashes a plugin",

@@ -23,8 +23,7 @@ use self::names::{check_group, check_name, check_topic_name};
 pub use self::repartition::Repartition;
 use self::repartition::Splitter;
 pub(super) use self::repartition::changes_keys;
-pub(super) use self::time::duration;
-use super::fields::{Fields, string, strings};
+use super::fields::{Fields, string, strings, with_suffix};
 use super::invisible;
 use super::node::{self, Node, Value};
 use super::problem::{Place, Problem, Problems};
@@ -276,7 +275,10 @@ fn topic(name: &str, place: Place, node: &Node, problems: &mut Problems) -> Opti
     let mut config = BTreeMap::new();
     let what = format!("the configuration of topic {name:?}");
     for (key, value) in entries(fields.take("config"), "config", problems, |key, _, node, problems| {
-        Some((key.to_owned(), scalar(node, &what, problems)?))
+        match with_suffix(key, node, &what, problems).ok()? {
+            Some(number) => Some((key.to_owned(), number.to_string())),
+            None => Some((key.to_owned(), scalar(node, &what, problems)?)),
+        }
     }) {
         config.insert(key, value);
     }

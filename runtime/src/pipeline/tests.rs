@@ -5,6 +5,7 @@ mod relations;
 mod repartition;
 mod scalars;
 mod schema;
+mod units;
 
 use std::collections::BTreeMap;
 use std::io;

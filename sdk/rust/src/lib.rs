@@ -22,6 +22,7 @@
 //! - With configuration, take it as `config: &Config`, or write `#[transform] impl Transform for …`: see [`Transform`].
 //! - [`log`], [`metrics`] and, if it is granted, [`secret`] call the host.
 //! - Plugins that produce or consume by themselves are functions with `#[source]` or `#[sink]`: see [`run`].
+//! - [`units`] reads times like `30s` and sizes like `50MiB` from the configuration.
 //! - [`testing`] runs a transform with plain `cargo test`, without WebAssembly.
 //!
 //! `cargo build --release --target wasm32-wasip2` builds the plugin from a crate with `crate-type = ["cdylib"]`. It
@@ -41,6 +42,7 @@ pub mod run;
 pub mod state;
 #[cfg(not(target_family = "wasm"))]
 pub mod testing;
+pub mod units;
 pub mod window;
 
 mod error;

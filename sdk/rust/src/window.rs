@@ -243,22 +243,11 @@ impl<T: Serialize + DeserializeOwned + Clone + 'static> Windows<T> {
 /// assert!(configured_time("grace", &5.into()).unwrap_err().starts_with("`grace` is 5: write a time like"));
 /// ```
 pub fn configured_time(key: &str, value: &serde_json::Value) -> Result<Duration, String> {
-    let parse = |text: &str| {
-        let number = text.trim_end_matches(|character: char| character.is_ascii_alphabetic());
-        let unit_ms = match &text[number.len()..] {
-            "ms" => 1,
-            "s" => 1000,
-            "m" => 60_000,
-            "h" => 3_600_000,
-            "d" => 86_400_000,
-            _ => return None,
-        };
-        // With 32 bits, the product fits a timestamp.
-        let count = number.trim_end().parse::<u32>().ok()?;
-        Some(Duration::from_millis(u64::from(count) * unit_ms))
-    };
-    let time = value.as_str().and_then(parse);
-    time.ok_or_else(|| format!("`{key}` is {value}: write a time like 500ms, 30s, 5m, 12h or 7d"))
+    /// With 32 bits of days, sums of times fit a timestamp.
+    const TIME_MAX: Duration = Duration::from_hours(24 * u32::MAX as u64);
+    let time = millstream_units::duration(value.as_str().unwrap_or_default());
+    time.and_then(|time| if time <= TIME_MAX { Ok(time) } else { Err(millstream_units::UnitError::TooLarge) })
+        .map_err(|error| format!("`{key}` is {value}: {error}"))
 }
 
 #[cfg(test)]

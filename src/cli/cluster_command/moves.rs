@@ -13,6 +13,7 @@ use crate::admin::cluster::{Goal, Move, Outcomes, Plan, StartRequest};
 use crate::cli::admin_client::{AdminClient, AdminConnection};
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, Table, remark};
+use crate::cli::units;
 
 /// Most moves that are started with one request.
 const MOVES_PER_REQUEST: usize = 5_000;
@@ -54,29 +55,14 @@ pub(crate) struct MoveArgs {
     #[arg(long)]
     dry_run: bool,
 
-    /// Limit the copying to and from each broker to this many bytes per second, like 50M
-    #[arg(long, value_name = "BYTES", value_parser = rate)]
+    /// Limit the copying to and from each broker to this many bytes per second, like 50MB or 50MiB
+    #[arg(long, value_name = "BYTES", value_parser = units::bytes_per_second)]
     throttle: Option<i64>,
 
     /// Don't wait until all replicas have moved. A throttle then stays until you run `millstream cluster move` without
     /// arguments
     #[arg(long, conflicts_with_all = ["cancel", "dry_run"])]
     no_wait: bool,
-}
-
-/// Parses a number of bytes per second with a decimal unit.
-fn rate(text: &str) -> Result<i64, &'static str> {
-    const FORM: &str = "write bytes per second, like 500k, 50M or 1G";
-    let digits = text.trim_end_matches(|c: char| !c.is_ascii_digit());
-    let unit = match text[digits.len()..].to_ascii_lowercase().trim_end_matches("/s").trim_end_matches('b') {
-        "" => 1,
-        "k" => 1_000,
-        "m" => 1_000_000,
-        "g" => 1_000_000_000,
-        _ => return Err(FORM),
-    };
-    let number: i64 = digits.parse().map_err(|_| FORM)?;
-    number.checked_mul(unit).filter(|rate| *rate > 0).ok_or(FORM)
 }
 
 impl MoveArgs {
@@ -174,21 +160,4 @@ fn cancel(client: &AdminClient, output: &mut Output) -> Result<(), Failure> {
         false => output.line(format_args!("{} moves were cancelled", outcomes.done))?,
     }
     complete(&outcomes)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::rate;
-
-    #[test]
-    fn rates_have_units() {
-        let rates =
-            [("1", 1), ("500k", 500_000), ("50M", 50_000_000), ("50MB/s", 50_000_000), ("2g", 2_000_000_000)];
-        for (text, expected) in rates {
-            assert_eq!(rate(text), Ok(expected), "{text}");
-        }
-        for wrong in ["", "M", "0", "-1", "1.5M", "5x", "99999999999G"] {
-            assert!(rate(wrong).is_err(), "{wrong}");
-        }
-    }
 }

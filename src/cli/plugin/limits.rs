@@ -2,6 +2,7 @@
 
 use clap::Args;
 use millstream_runtime::limits::PluginLimits;
+use millstream_units::{Unit, has_suffix};
 use serde_json::Value;
 
 use super::versions::{PluginName, find, path_of, report};
@@ -20,29 +21,26 @@ pub(crate) struct PluginLimitsArgs {
     #[arg(value_name = "PIPELINE/PLUGIN")]
     name: PluginName,
 
-    /// Change a limit, like memory_bytes_max=128MiB or call_timeout_ms=500; may be repeated. The plugin continues with
+    /// Change a limit, like memory_bytes_max=128MiB or call_timeout_ms=2s; may be repeated. The plugin continues with
     /// the new limits after the current batch, as a new version. Applying the pipeline's file restores the limits of
     /// the file
     #[arg(long = "set", value_name = "LIMIT=VALUE", value_parser = change)]
     changes: Vec<(String, Value)>,
 }
 
-/// Parses `NAME=VALUE`. The value may have a unit of bytes.
-fn change(text: &str) -> Result<(String, Value), &'static str> {
+/// Parses `NAME=VALUE`. The value may be a time like `30s`, or a size like `50MiB`.
+fn change(text: &str) -> Result<(String, Value), String> {
     let (name, value) = text.split_once('=').ok_or("write LIMIT=VALUE")?;
-    Ok((name.trim().to_owned(), limit_value(value.trim()).ok_or("the value is too large")?))
-}
-
-fn limit_value(text: &str) -> Option<Value> {
-    const UNITS: [(&str, u64); 3] = [("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30)];
-    for (unit, bytes) in UNITS {
-        if let Some(number) = text.strip_suffix(unit).and_then(|number| number.trim_end().parse::<u64>().ok())
-        {
-            return Some(number.checked_mul(bytes)?.into());
-        }
-    }
-    // The node checks which type of value the limit has.
-    Some(serde_json::from_str(text).unwrap_or_else(|_| text.into()))
+    let (name, value) = (name.trim(), value.trim());
+    let value = if has_suffix(value) {
+        // Every limit takes KiB, MiB and GiB as powers of 1024.
+        let unit = Unit::of_key(name).filter(|_| !value.ends_with("iB")).unwrap_or(Unit::Bytes);
+        unit.parse(value).map_err(|error| error.to_string())?.into()
+    } else {
+        // The node checks which type of value the limit has.
+        serde_json::from_str(value).unwrap_or_else(|_| value.into())
+    };
+    Ok((name.to_owned(), value))
 }
 
 pub(super) fn run(args: &PluginLimitsArgs, output: &mut Output) -> Result<(), Failure> {
@@ -73,10 +71,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_limit_is_a_number_or_a_number_of_bytes() {
+    fn a_limit_is_a_number_a_size_or_a_time() {
         let change = |text: &str| change(text).map(|(_, value)| value);
         assert_eq!(change("a=128MiB"), Ok(json!(134_217_728)));
         assert_eq!(change("a = 2 KiB"), Ok(json!(2048)));
+        assert_eq!(change("call_timeout_ms=30s"), Ok(json!(30_000)));
         assert_eq!(change("a=500"), Ok(json!(500)));
         assert_eq!(change("a=0.5"), Ok(json!(0.5)));
         assert_eq!(change("a=fast"), Ok(json!("fast")));

@@ -16,6 +16,7 @@ use crate::cli::pipeline;
 use crate::cli::pipeline::ApplyArgs;
 use crate::cli::text_input::read_text;
 use crate::cli::timestamp;
+use crate::cli::units;
 use crate::node::{DeployRequest, RollbackRequest, Version, plugin_hash};
 
 /// Number of characters of a hash in the text output.
@@ -83,7 +84,7 @@ pub(crate) struct PluginDeployArgs {
     pub(crate) partitions: Option<Vec<i32>>,
 
     /// Wait this long, like 30s, and fail if the version crashes in this time; 5m at most
-    #[arg(long, value_name = "TIME", value_parser = milliseconds, requires = "name")]
+    #[arg(long, value_name = "TIME", value_parser = units::seconds_as_ms::<u32>, requires = "name")]
     pub(crate) wait: Option<u32>,
 }
 
@@ -110,19 +111,6 @@ fn json(text: &str) -> Result<serde_json::Value, String> {
     // Every JSON text is YAML, too.
     serde_saphyr::from_str_with_options(&text, yaml_options())
         .map_err(|error| format!("{file}: {}", yaml_error(&error, &text)))
-}
-
-/// Parses a time like 500ms, 30s or 2m. Returns milliseconds.
-fn milliseconds(text: &str) -> Result<u32, &'static str> {
-    let number = text.trim_end_matches(|character: char| character.is_ascii_alphabetic());
-    let unit = match &text[number.len()..] {
-        "ms" => Some(1),
-        "" | "s" => Some(1000),
-        "m" => Some(60_000),
-        _ => None,
-    };
-    let time = unit.and_then(|unit| number.parse::<u32>().ok()?.checked_mul(unit));
-    time.ok_or("not a time: write it like 500ms, 30s or 2m")
 }
 
 pub(super) fn list(args: &PluginListArgs, output: &mut Output) -> Result<(), Failure> {

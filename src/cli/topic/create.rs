@@ -6,9 +6,10 @@ use rdkafka::error::RDKafkaErrorCode;
 use serde::Serialize;
 
 use super::{admin_options, refusal, wait};
-use crate::cli::connection::{Connection, LogToTracing, name_and_value};
+use crate::cli::connection::{Connection, LogToTracing};
 use crate::cli::failure::Failure;
 use crate::cli::output::Output;
+use crate::cli::units;
 
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
@@ -39,7 +40,7 @@ pub(crate) struct NewTopic {
     pub(crate) replication_factor: Option<i32>,
 
     /// A setting of the topic, such as retention.ms=3600000; may be repeated
-    #[arg(long, value_name = "NAME=VALUE", value_parser = name_and_value)]
+    #[arg(long, value_name = "NAME=VALUE", value_parser = units::topic_setting)]
     pub(crate) config: Vec<(String, String)>,
 }
 

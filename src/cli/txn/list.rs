@@ -8,6 +8,7 @@ use super::brokers::{Broker, Brokers, retrying};
 use crate::cli::connection::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, Table};
+use crate::cli::units;
 
 /// Kafka's names of the states.
 const STATES: [&str; 8] = [
@@ -33,9 +34,9 @@ pub(crate) struct ListArgs {
     #[arg(long = "state", value_name = "STATE", value_parser = STATES)]
     states: Vec<String>,
 
-    /// Show only transactions that have been open for longer than this
-    #[arg(long, value_name = "SECONDS")]
-    longer_than: Option<u32>,
+    /// Show only transactions that have been open for longer than this, like 5m or in seconds
+    #[arg(long, value_name = "TIME", value_parser = units::seconds_as_ms::<i64>)]
+    longer_than: Option<i64>,
 
     /// Show only transactions of the producer with this id; may be repeated
     #[arg(long = "producer-id", value_name = "ID")]
@@ -73,8 +74,8 @@ fn request(args: &ListArgs) -> ListTransactionsRequest<'_> {
         producer_id_filters: args.producer_ids.clone(),
         ..Default::default()
     };
-    if let Some(seconds) = args.longer_than {
-        request.duration_filter = i64::from(seconds) * 1000;
+    if let Some(ms) = args.longer_than {
+        request.duration_filter = ms;
     }
     request
 }

@@ -13,7 +13,7 @@ pub(super) fn stage_time(fields: &mut Fields<'_>, what: &str, problems: &mut Pro
         let idle = if text == "never" {
             Some(Duration::MAX)
         } else {
-            duration(&text).filter(|idle| !idle.is_zero())
+            millstream_units::duration(&text).ok().filter(|idle| !idle.is_zero())
         };
         if idle.is_none() {
             let remedy = "write a time like 500ms, 30s, 5m, 12h or 7d, or never".to_owned();
@@ -36,13 +36,4 @@ fn field(node: &Node, what: &str, problems: &mut Problems) -> Option<TimeField> 
     field
         .map_err(|(message, remedy)| problems.error(node.place, format!("{what}: {message}"), Some(remedy)))
         .ok()
-}
-
-/// Reads a time like 500ms, 30s, 5m, 12h or 7d, as the built-in plugins do.
-pub(in crate::pipeline) fn duration(text: &str) -> Option<Duration> {
-    let number = text.trim_end_matches(|character: char| character.is_ascii_alphabetic());
-    let units =
-        [("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000), ("w", 604_800_000)];
-    let (_, unit_ms) = units.into_iter().find(|(unit, _)| *unit == &text[number.len()..])?;
-    Some(Duration::from_millis(u64::from(number.trim_end().parse::<u32>().ok()?) * unit_ms))
 }
