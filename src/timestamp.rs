@@ -1,5 +1,7 @@
 //! Parses and formats points in time: RFC 3339 and similar forms, or the time since 1970.
 
+use jiff::SignedDuration;
+use jiff::civil::DateTime;
 use thiserror::Error;
 
 #[derive(Debug, Error, PartialEq)]
@@ -8,7 +10,9 @@ use thiserror::Error;
 )]
 pub(crate) struct NotATime;
 
-const MS_PER_DAY: i64 = 86_400_000;
+const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
+/// The calendar repeats after 400 years.
+const CYCLE_MS: i64 = 146_097 * 86_400_000;
 /// The last millisecond of the year 9999.
 const MS_MAX: i64 = 253_402_300_799_999;
 /// Numbers in this range are seconds, in the years 1973 to 5138. As milliseconds they would all be before 1974.
@@ -28,17 +32,12 @@ pub(crate) fn parse(text: &str) -> Result<i64, NotATime> {
     };
     let without_seconds = || numbers(clock, ':').map(|[hour, minute]| [hour, minute, 0]);
     let [hour, minute, second] = numbers(clock, ':').or_else(without_seconds).ok_or(NotATime)?;
-    let in_range = (1970..=9999).contains(&year)
-        && (1..=12).contains(&month)
-        && (1..=days_in_month(year, month)).contains(&day)
-        && hour < 24
-        && minute < 60
-        && second < 60;
-    if !in_range {
-        return Err(NotATime);
-    }
-    let of_day_ms = ((hour * 60 + minute) * 60 + second) * 1000 + fraction_ms;
-    let since_epoch_ms = days_since_epoch(year, month, day) * MS_PER_DAY + of_day_ms - offset_ms;
+    let small = |number: i64| i8::try_from(number).map_err(|_| NotATime);
+    let year = i16::try_from(year).ok().filter(|year| *year >= EPOCH.year()).ok_or(NotATime)?;
+    let local =
+        DateTime::new(year, small(month)?, small(day)?, small(hour)?, small(minute)?, small(second)?, 0);
+    let local_ms = local.map_err(|_| NotATime)?.duration_since(EPOCH).as_secs() * 1000;
+    let since_epoch_ms = local_ms + fraction_ms - offset_ms;
     if since_epoch_ms < 0 { Err(NotATime) } else { Ok(since_epoch_ms) }
 }
 
@@ -63,23 +62,10 @@ fn since_epoch(text: &str) -> Option<i64> {
 
 /// Formats milliseconds since 1970 as RFC 3339, without fractions of a second.
 pub(crate) fn format(ms: i64) -> String {
-    let (days, of_day_s) = (ms.div_euclid(MS_PER_DAY), ms.rem_euclid(MS_PER_DAY) / 1000);
-    // This estimate may be wrong by one year for a day close to New Year.
-    let mut year = 1970 + days * 400 / 146_097;
-    while days_since_epoch(year, 1, 1) > days {
-        year -= 1;
-    }
-    while days_since_epoch(year + 1, 1, 1) <= days {
-        year += 1;
-    }
-    let mut day = days - days_since_epoch(year, 1, 1);
-    let mut month = 1;
-    while day >= days_in_month(year, month) {
-        day -= days_in_month(year, month);
-        month += 1;
-    }
-    let (hour, minute, second) = (of_day_s / 3600, of_day_s / 60 % 60, of_day_s % 60);
-    format!("{year:04}-{month:02}-{:02}T{hour:02}:{minute:02}:{second:02}Z", day + 1)
+    // Jiff ends with the year 9999, but a record may have any timestamp.
+    let time = EPOCH + SignedDuration::from_millis(ms.rem_euclid(CYCLE_MS));
+    let year = i64::from(time.year()) + 400 * ms.div_euclid(CYCLE_MS);
+    format!("{year:04}-{}Z", time.strftime("%m-%dT%H:%M:%S"))
 }
 
 /// Splits `Z`, `+02:00`, `+0200` or `+02` off the end. Returns the offset in milliseconds, which is 0 (UTC) if there
@@ -125,26 +111,6 @@ fn numbers<const N: usize>(text: &str, separator: char) -> Option<[i64; N]> {
     parts.next().is_none().then_some(numbers)
 }
 
-fn is_leap(year: i64) -> bool {
-    year % 4 == 0 && (year % 100 != 0 || year % 400 == 0)
-}
-
-fn days_in_month(year: i64, month: i64) -> i64 {
-    match month {
-        2 if is_leap(year) => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
-}
-
-fn days_since_epoch(year: i64, month: i64, day: i64) -> i64 {
-    let leap_days_before = |year: i64| (year - 1) / 4 - (year - 1) / 100 + (year - 1) / 400;
-    let of_years = (year - 1970) * 365 + leap_days_before(year) - leap_days_before(1970);
-    let of_months: i64 = (1..month).map(|month| days_in_month(year, month)).sum();
-    of_years + of_months + day - 1
-}
-
 #[cfg(test)]
 mod tests {
     use super::{NotATime, format, parse};
@@ -152,6 +118,8 @@ mod tests {
     #[test]
     fn a_formatted_time_is_parsed_to_the_same_time() {
         assert_eq!(format(951_827_696_789), "2000-02-29T12:34:56Z");
+        assert_eq!(format(-1), "1969-12-31T23:59:59Z");
+        assert_eq!(format(i64::MAX), "292278994-08-17T07:12:55Z");
         for ms in (0..253_402_300_799_000).step_by(86_400_000 * 13 + 3_723_000) {
             assert_eq!(parse(&format(ms)), Ok(ms), "{ms}");
         }

@@ -164,7 +164,7 @@ mod tests {
     #[test]
     fn golden_bytes() {
         let bytes = encode(&sample()).unwrap();
-        let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(&bytes);
         assert_eq!(hex, "01fa4268d791fc7011010001610200010303010203");
         assert_eq!(decode::<Sample>(&bytes).unwrap(), sample());
     }

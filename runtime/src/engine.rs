@@ -44,7 +44,6 @@ pub use redpanda::RedpandaError;
 #[cfg(test)]
 pub(crate) use config::compiling_engine;
 
-pub(crate) use cache::hex;
 pub(crate) use config::{CORE_INSTANCES_MAX, MEMORIES_MAX, TABLES_MAX};
 pub(crate) use contract::{Export, Interface, TRANSFORM_BATCH_V0_1, TRANSFORM_V0_1};
 pub(crate) use cores::{Cores, HeldTime, Place};

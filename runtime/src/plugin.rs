@@ -197,7 +197,7 @@ impl Plugin {
 
     /// Returns the start of the hash, which is enough for people and for the metadata of an offset.
     pub fn version(&self) -> String {
-        crate::engine::hex(&self.sha256[..6])
+        hex::encode(&self.sha256[..6])
     }
 }
 

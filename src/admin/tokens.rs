@@ -75,7 +75,7 @@ pub(super) fn user_version(image: &MetadataImage, user: &str) -> Option<u64> {
 }
 
 fn hash(token: &str) -> String {
-    hex::encode(&Sha256::digest(token))
+    hex::encode(Sha256::digest(token))
 }
 
 /// Returns a valid token by its text.

@@ -4,34 +4,32 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
+
 /// Number of bytes of UTF-16 that are decoded at a time.
 const READ_BYTES: usize = 64 * 1024;
 
 /// Converts text to UTF-8. It removes the byte order mark, and decodes the text if the mark is that of UTF-16. Other
 /// bytes stay as they are.
+///
+/// The reader of `encoding_rs_io` does not fit: it replaces invalid text silently, and waits for three bytes of a
+/// terminal.
 pub(super) struct Utf8Reader<R> {
     source: R,
-    encoding: Encoding,
-    /// Bytes that were read but not decoded yet.
-    pending: Vec<u8>,
+    state: State,
     decoded: io::Cursor<Vec<u8>>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum Encoding {
-    Unknown,
+enum State {
+    /// The encoding is not known yet. These bytes may be the beginning of a byte order mark.
+    Detecting(Vec<u8>),
     /// Also stands for bytes that are not text.
     Utf8,
-    Utf16 {
-        is_big_endian: bool,
-    },
+    Utf16(Decoder),
+    Ended,
 }
 
-const BYTE_ORDER_MARKS: [(&[u8], Encoding); 3] = [
-    (b"\xef\xbb\xbf", Encoding::Utf8),
-    (b"\xff\xfe", Encoding::Utf16 { is_big_endian: false }),
-    (b"\xfe\xff", Encoding::Utf16 { is_big_endian: true }),
-];
+const BYTE_ORDER_MARKS: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
 
 /// Reads a text file in UTF-8, or in UTF-16 with a byte order mark.
 pub(super) fn read_text(path: &Path) -> io::Result<String> {
@@ -66,46 +64,7 @@ pub(super) fn read_settings(source: impl Read) -> io::Result<String> {
 
 impl<R: Read> Utf8Reader<R> {
     pub(super) fn new(source: R) -> Self {
-        Self { source, encoding: Encoding::Unknown, pending: Vec::new(), decoded: io::Cursor::default() }
-    }
-
-    /// Reads the byte order mark. Without one, it reads only the first byte, so that it does not wait for more input
-    /// from a terminal.
-    fn detect(&mut self) -> io::Result<()> {
-        while self.encoding == Encoding::Unknown {
-            let mut byte = [0];
-            let is_end = self.source.read(&mut byte)? == 0;
-            self.pending.extend(if is_end { &[][..] } else { &byte });
-            if let Some((_, encoding)) = BYTE_ORDER_MARKS.iter().find(|(mark, _)| *mark == self.pending) {
-                self.encoding = *encoding;
-                self.pending.clear();
-            } else if is_end || !BYTE_ORDER_MARKS.iter().any(|(mark, _)| mark.starts_with(&self.pending)) {
-                self.encoding = Encoding::Utf8;
-                self.decoded = io::Cursor::new(std::mem::take(&mut self.pending));
-            }
-        }
-        Ok(())
-    }
-
-    /// Decodes the next bytes. Returns false at the end of the input.
-    fn decode(&mut self, is_big_endian: bool) -> io::Result<bool> {
-        let mut bytes = vec![0; READ_BYTES];
-        let read = self.source.read(&mut bytes)?;
-        if read == 0 {
-            return if self.pending.is_empty() { Ok(false) } else { Err(not_utf16()) };
-        }
-        self.pending.extend_from_slice(&bytes[..read]);
-        let unit = if is_big_endian { u16::from_be_bytes } else { u16::from_le_bytes };
-        let (pairs, _) = self.pending.as_chunks::<2>();
-        let mut units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).collect();
-        // The first half of a surrogate pair stays pending until the second half is read.
-        if units.last().is_some_and(|unit| (0xd800..0xdc00).contains(unit)) {
-            units.pop();
-        }
-        self.pending.drain(..units.len() * 2);
-        let text: Result<String, _> = char::decode_utf16(units).collect();
-        self.decoded = io::Cursor::new(text.map_err(|_| not_utf16())?.into_bytes());
-        Ok(true)
+        Self { source, state: State::Detecting(Vec::new()), decoded: io::Cursor::default() }
     }
 }
 
@@ -123,14 +82,35 @@ impl<R: Read> Read for Utf8Reader<R> {
             if read > 0 || buffer.is_empty() {
                 return Ok(read);
             }
-            match self.encoding {
-                Encoding::Unknown => self.detect()?,
-                Encoding::Utf8 => return self.source.read(buffer),
-                Encoding::Utf16 { is_big_endian } => {
-                    if !self.decode(is_big_endian)? {
-                        return Ok(0);
+            match &mut self.state {
+                State::Detecting(start) => {
+                    // One byte at a time, so that a short line of a terminal is not held back.
+                    let is_end = self.source.by_ref().take(1).read_to_end(start)? == 0;
+                    if let Some((encoding, _)) = Encoding::for_bom(start) {
+                        let decoder = encoding.new_decoder_without_bom_handling();
+                        self.state = if encoding == UTF_8 { State::Utf8 } else { State::Utf16(decoder) };
+                    } else if is_end || !BYTE_ORDER_MARKS.iter().any(|mark| mark.starts_with(start)) {
+                        self.decoded = io::Cursor::new(std::mem::take(start));
+                        self.state = State::Utf8;
                     }
                 }
+                State::Utf8 => return self.source.read(buffer),
+                State::Utf16(decoder) => {
+                    let mut bytes = vec![0; READ_BYTES];
+                    let read = self.source.read(&mut bytes)?;
+                    let room = decoder.max_utf8_buffer_length_without_replacement(read);
+                    let mut text = String::with_capacity(room.expect("one read is far below usize::MAX"));
+                    let (result, _) =
+                        decoder.decode_to_string_without_replacement(&bytes[..read], &mut text, read == 0);
+                    if read == 0 {
+                        self.state = State::Ended;
+                    }
+                    if result != DecoderResult::InputEmpty {
+                        return Err(not_utf16());
+                    }
+                    self.decoded = io::Cursor::new(text.into_bytes());
+                }
+                State::Ended => return Ok(0),
             }
         }
     }

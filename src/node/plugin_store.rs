@@ -210,7 +210,7 @@ impl PluginStore {
 
 /// Returns the sha-256 of bytes, in lower-case hexadecimal.
 pub(crate) fn hash(bytes: &[u8]) -> String {
-    hex::encode(&Sha256::digest(bytes))
+    hex::encode(Sha256::digest(bytes))
 }
 
 fn check_hash(bytes: &[u8], expected: &str) -> Result<(), PluginStoreError> {

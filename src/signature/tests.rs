@@ -7,7 +7,7 @@ use super::private_key::PrivateKeyError;
 use super::*;
 
 fn sha256(of: &str) -> String {
-    hex::encode(&Sha256::digest(of))
+    hex::encode(Sha256::digest(of))
 }
 
 fn key() -> PrivateKey {

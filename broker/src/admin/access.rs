@@ -45,8 +45,7 @@ fn document_name(pattern: &ResourcePattern) -> String {
 
 /// Returns the hash of a text, as the name of a document. The text itself may be too long for that.
 pub(super) fn hashed(text: &str) -> String {
-    let hash = Sha256::digest(text);
-    hash.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(text))
 }
 
 impl Broker {

@@ -1,8 +1,6 @@
 //! Writes the subject of a certificate as text (RFC 2253), exactly as Java does. Mapping rules and access control
 //! entries of Kafka contain this text.
 
-use std::fmt::Write as _;
-
 const SEQUENCE: u8 = 0x30;
 const SET: u8 = 0x31;
 const OBJECT_IDENTIFIER: u8 = 0x06;
@@ -52,9 +50,7 @@ fn to_text(mut name: &[u8]) -> Option<String> {
                 _ => {
                     part.push_str(&dotted(identifier)?);
                     part.push_str("=#");
-                    whole_value.iter().for_each(|byte| {
-                        write!(part, "{byte:02x}").expect("a string takes everything");
-                    });
+                    part.push_str(&hex::encode(whole_value));
                 }
             }
         }

@@ -115,7 +115,7 @@ mod tests {
     fn golden_bytes() {
         fn check<T: Encoded>(value: &T, expected: &str) {
             let bytes = codec::encode(value).unwrap();
-            let body: String = bytes[6..].iter().map(|byte| format!("{byte:02x}")).collect();
+            let body = hex::encode(&bytes[6..]);
             assert_eq!(body, expected);
         }
         let partitions =

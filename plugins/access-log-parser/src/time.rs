@@ -1,9 +1,12 @@
 //! The time of a request: `17/May/2015:10:05:03 +0000`.
 
+use jiff::civil::Date;
+
 use crate::line::{LineError, excerpt};
 
 const MONTHS: [&[u8; 3]; 12] =
     [b"Jan", b"Feb", b"Mar", b"Apr", b"May", b"Jun", b"Jul", b"Aug", b"Sep", b"Oct", b"Nov", b"Dec"];
+const EPOCH: Date = Date::constant(1970, 1, 1);
 
 /// A point in time, as the server's local time and its offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,33 +75,19 @@ impl Time {
 
     /// Returns the milliseconds since the Unix epoch.
     pub(crate) fn epoch_ms(self) -> i64 {
-        let minutes = (self.days() * 24 + i64::from(self.hour)) * 60 + i64::from(self.minute);
+        let hours = self.date().map_or(0, |date| date.duration_since(EPOCH).as_hours());
+        let minutes = (hours + i64::from(self.hour)) * 60 + i64::from(self.minute);
         ((minutes - i64::from(self.zone_minutes)) * 60 + i64::from(self.second)) * 1000
             + i64::from(self.millis)
     }
 
-    /// Returns the days since 1970-01-01. Years begin in March here, so that the leap day is the last day of a year.
-    fn days(self) -> i64 {
-        let (year, month) = (i64::from(self.year), i64::from(self.month));
-        let (year, months) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-        // Five months from March on have 153 days, and so have the next five.
-        let day_of_year = (153 * months + 2) / 5 + i64::from(self.day) - 1;
-        let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
-        let day_of_epoch = 719_468;
-        year * 365 + leap_days + day_of_year - day_of_epoch
+    /// Returns the local date, if the calendar has it.
+    fn date(self) -> Option<Date> {
+        Date::new(self.year.try_into().ok()?, self.month.try_into().ok()?, self.day.try_into().ok()?).ok()
     }
 
     fn exists(self) -> bool {
-        let year = self.year;
-        let is_leap_year = year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400));
-        let days = match self.month {
-            2 if is_leap_year => 29,
-            2 => 28,
-            4 | 6 | 9 | 11 => 30,
-            _ => 31,
-        };
-        (1..=12).contains(&self.month)
-            && (1..=days).contains(&self.day)
+        self.date().is_some()
             && self.hour < 24
             && self.minute < 60
             && self.second <= 60

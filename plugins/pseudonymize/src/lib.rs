@@ -19,8 +19,6 @@
 
 mod compact;
 
-use std::fmt::Write as _;
-
 use hmac::{Hmac, KeyInit, Mac};
 use millstream_sdk::Expected;
 use millstream_sdk::prelude::*;
@@ -97,11 +95,7 @@ impl Pseudonymize {
         mac.update(&[0]);
         mac.update(json.as_bytes());
         let bytes = mac.finalize().into_bytes();
-        bytes.iter().take(PSEUDONYM_BYTES).fold(String::new(), |mut text, byte| {
-            // Writing to a string can't fail.
-            let _ = write!(text, "{byte:02x}");
-            text
-        })
+        hex::encode(&bytes[..PSEUDONYM_BYTES])
     }
 }
 

@@ -44,7 +44,7 @@ impl CompileCache {
         let prefix = key(engine, component);
         let (path, expected) = self.find(&prefix)?;
         let code = read(&path).inspect_err(|error| warn("read", &path, error)).ok()?;
-        if hex(&Sha256::digest(&code)) != expected {
+        if hex::encode(Sha256::digest(&code)) != expected {
             tracing::warn!(path = %path.display(), "compiled code is damaged: compiling the plugin again");
             let _ = fs::remove_file(&path);
             return None;
@@ -61,7 +61,7 @@ impl CompileCache {
 
     /// Stores `code`. A failure is only logged, because it only costs another compilation later.
     pub(super) fn put(&self, engine: &Engine, component: &[u8; 32], code: &[u8]) {
-        let name = format!("{}-{}.cwasm", key(engine, component), hex(&Sha256::digest(code)));
+        let name = format!("{}-{}.cwasm", key(engine, component), hex::encode(Sha256::digest(code)));
         let path = self.dir.join(name);
         if let Err(error) = self.write(&path, code) {
             warn("write", &path, &error);
@@ -167,7 +167,7 @@ fn write_synced(path: &Path, code: &[u8]) -> io::Result<()> {
 fn key(engine: &Engine, component: &[u8; 32]) -> String {
     let mut compatibility = Sha256Hasher(Sha256::new());
     engine.precompile_compatibility_hash().hash(&mut compatibility);
-    format!("{}-{}", hex(component), hex(&compatibility.0.finalize()[..8]))
+    format!("{}-{}", hex::encode(component), hex::encode(&compatibility.0.finalize()[..8]))
 }
 
 /// A hash that is stable between builds. The standard library does not guarantee this for its own.
@@ -181,10 +181,6 @@ impl Hasher for Sha256Hasher {
     fn finish(&self) -> u64 {
         unreachable!("the digest is taken from the inner hasher")
     }
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn warn(what: &str, path: &Path, error: &io::Error) {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tokio_util::sync::CancellationToken;
 
 use super::PluginEngine;
-use crate::engine::{CompileError, Compiler, EngineConfig, InProcessCompiler, PluginForm, hex};
+use crate::engine::{CompileError, Compiler, EngineConfig, InProcessCompiler, PluginForm};
 use crate::guests;
 
 fn engine() -> PluginEngine {
@@ -183,7 +183,7 @@ fn code_of_removed_plugins_is_removed() {
     let dir = tempfile::tempdir().unwrap();
     let cache_dir = Some(dir.path().to_owned());
     let engine = PluginEngine::new(EngineConfig { cache_dir, instances_max: 4, ..EngineConfig::default() });
-    let kept = hex(engine.load(&guests::identity()).unwrap().sha256());
+    let kept = hex::encode(engine.load(&guests::identity()).unwrap().sha256());
     engine.load(&guests::typed_identity()).unwrap();
     std::fs::write(dir.path().join("half-written.tmp"), "code").unwrap();
     engine.forget_others(&BTreeSet::from([kept.clone()]));

@@ -103,19 +103,8 @@ pub(super) fn did_you_mean<'a>(name: &str, candidates: impl Iterator<Item = &'a 
 /// Returns the Levenshtein distance. Compares only the beginning of long names, so that the time is limited.
 fn distance(a: &str, b: &str) -> usize {
     const COMPARED_MAX: usize = 64;
-    let a: Vec<char> = a.chars().take(COMPARED_MAX).collect();
-    let b: Vec<char> = b.chars().take(COMPARED_MAX).collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, from) in a.iter().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, to) in b.iter().enumerate() {
-            let substituted = diagonal + usize::from(from != to);
-            diagonal = row[j + 1];
-            row[j + 1] = substituted.min(diagonal + 1).min(row[j] + 1);
-        }
-    }
-    row[b.len()]
+    let beginning = |name: &str| name.chars().take(COMPARED_MAX).collect::<String>();
+    strsim::levenshtein(&beginning(a), &beginning(b))
 }
 
 #[cfg(test)]

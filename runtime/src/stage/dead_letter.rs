@@ -80,7 +80,7 @@ impl<'a> Cause<'a> {
         Self {
             reason,
             plugin: plugin.map(StagePlugin::label),
-            plugin_sha256: plugin.map(|plugin| crate::engine::hex(plugin.plugin.sha256())),
+            plugin_sha256: plugin.map(|plugin| hex::encode(plugin.plugin.sha256())),
             stage: format!("{}.{}", spec.pipeline, spec.name),
         }
     }

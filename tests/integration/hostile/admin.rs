@@ -41,10 +41,7 @@ pub(super) fn call(node: &Node, method: &str, path: &str, body: &[u8]) -> (u16, 
 }
 
 pub(super) fn upload(node: &Node, plugin: &[u8]) -> (String, u16, String) {
-    let sha256 = Sha256::digest(plugin).iter().fold(String::new(), |mut hex, byte| {
-        write!(hex, "{byte:02x}").expect("a string takes what is written");
-        hex
-    });
+    let sha256 = hex::encode(Sha256::digest(plugin));
     let (status, body) = call(node, "PUT", &format!("/v1/plugins/{sha256}"), plugin);
     (sha256, status, body)
 }

@@ -16,7 +16,7 @@ const OFFSET_V4_NO_TOPIC_ID: &str = "0004000000000000002affffffff056d65746100000
 const OFFSET_V1: &str = "0001000000000000002a00046d6574610000019b76daa87b0000019b76dc2f1b";
 
 fn bytes(hex: &str) -> Bytes {
-    (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
+    hex::decode(hex).unwrap().into()
 }
 
 fn record(key: &str, value: Option<&str>) -> LogRecord {

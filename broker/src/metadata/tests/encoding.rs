@@ -87,7 +87,7 @@ fn every_command() -> Vec<Command> {
 
 fn line<T: Encoded>(golden: &mut String, name: &str, value: &T) {
     let bytes = codec::encode(value).unwrap();
-    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(&bytes);
     writeln!(golden, "{name} {hex}").unwrap();
 }
 
@@ -107,7 +107,7 @@ fn golden() -> String {
     }
     let image = image(&every_command());
     for key in image.row_keys() {
-        let at: String = key.to_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
+        let at = hex::encode(key.to_bytes());
         line(&mut golden, &format!("row {at}"), &image.row(&key).unwrap());
     }
     golden

@@ -29,7 +29,7 @@ const UPDATED_MS: i64 = 1_767_225_600_123;
 
 fn bytes(hex: &str) -> Bytes {
     let hex: String = hex.split_whitespace().collect();
-    (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
+    hex::decode(hex).unwrap().into()
 }
 
 fn stored(value: Option<&str>) -> LogRecord {

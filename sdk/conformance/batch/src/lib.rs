@@ -107,10 +107,7 @@ fn seen(batch: &BatchInfo, records: &[u8]) -> Result<Vec<u8>, String> {
 }
 
 fn hexadecimal(digits: &str) -> Vec<u8> {
-    let digits: Vec<u8> = digits.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
-    let byte =
-        |pair: &[u8]| std::str::from_utf8(pair).ok().and_then(|pair| u8::from_str_radix(pair, 16).ok());
-    digits.chunks(2).filter_map(byte).collect()
+    hex::decode(digits.split_whitespace().collect::<String>()).unwrap_or_default()
 }
 
 fn shown(bytes: Option<&[u8]>) -> Value {

@@ -92,13 +92,10 @@ pub(crate) fn batch(batch: &consumer::Batch) -> Value {
     json!({
         "topic": topic, "partition": partition, "base_offset": base_offset, "base_timestamp": base_timestamp,
         "append_time": append_time, "record_count": record_count,
-        "records": records.iter().map(|byte| format!("{byte:02x}")).collect::<String>(),
+        "records": hex::encode(records),
     })
 }
 
 pub(crate) fn hexadecimal(value: &Value) -> Vec<u8> {
-    let digits: Vec<u8> = text(value).bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
-    let byte =
-        |pair: &[u8]| std::str::from_utf8(pair).ok().and_then(|pair| u8::from_str_radix(pair, 16).ok());
-    digits.chunks(2).filter_map(byte).collect()
+    hex::decode(text(value).split_whitespace().collect::<String>()).unwrap_or_default()
 }
