@@ -1,75 +1,29 @@
 //! Maps each Kafka request to its response. `dispatch` decodes the request, and encodes the response. In between, it
-//! calls `handle` in the API's file, which makes the domain calls. Two APIs differ: `produce.rs` has `start` and
-//! `finish`, and a Fetch passes the quotas in `throttle.rs` first.
+//! calls `handle` in the API's file, which makes the domain calls. The files are in a folder for each subject, such
+//! as `groups/join_group.rs`. Two APIs differ: `records/produce.rs` has `start` and `finish`, and a Fetch passes the
+//! quotas in `throttle.rs` first.
 
-mod acl_codes;
-mod add_offsets_to_txn;
-mod add_partitions_to_txn;
-mod add_raft_voter;
-mod alter_client_quotas;
-mod alter_configs;
-mod alter_partition_reassignments;
-mod alter_replica_log_dirs;
-mod alter_user_scram_credentials;
-mod api_versions;
+// The requests, by subject.
+mod cluster;
+mod configs;
+mod groups;
+mod quotas;
+mod records;
+mod replicas;
+mod security;
+mod topics;
+mod transactions;
+
+// Code that requests of several subjects share.
 mod audit;
 mod cluster_access;
-mod config_target;
-mod create_acls;
-mod create_partitions;
-mod create_topics;
-mod delete_acls;
-mod delete_groups;
-mod delete_records;
-mod delete_topics;
-mod describe_acls;
-mod describe_client_quotas;
-mod describe_cluster;
-mod describe_configs;
-mod describe_groups;
-mod describe_log_dirs;
-mod describe_producers;
-mod describe_quorum;
-mod describe_topic_partitions;
-mod describe_transactions;
-mod describe_user_scram_credentials;
-mod elect_leaders;
-mod end_txn;
 mod error_code;
-mod fetch;
-mod fetch_marker;
-mod find_coordinator;
-mod heartbeat;
-mod incremental_alter_configs;
-mod init_producer_id;
-mod join_group;
-mod leader_hints;
-mod leave_group;
-mod list_config_resources;
-mod list_groups;
-mod list_offsets;
-mod list_partition_reassignments;
-mod list_transactions;
-mod metadata;
-mod offset_commit;
-mod offset_delete;
-mod offset_fetch;
-mod offset_for_leader_epoch;
 mod permissions;
-mod produce;
+mod repeated;
+mod throttle;
+
 #[cfg(test)]
 mod reference;
-mod remove_raft_voter;
-mod repeated;
-mod sasl_authenticate;
-mod sasl_handshake;
-mod sync_group;
-mod throttle;
-mod transactions;
-mod txn_offset_commit;
-mod unregister_broker;
-mod update_features;
-mod write_txn_markers;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -83,8 +37,9 @@ use millstream_wire::{
 };
 
 use self::audit::AuditedChange;
-use self::config_target::Refused;
-use self::fetch::ConnectionSession;
+use self::cluster::api_versions;
+use self::records::fetch::ConnectionSession;
+use self::records::produce;
 pub(crate) use self::throttle::Mute;
 use self::throttle::{Cost, answer_fetch};
 use crate::broker::Broker;
@@ -97,6 +52,8 @@ use crate::security::{Address, ListenerSecurity, Resource, Session, Subject};
 /// The permissions that a client needs for an API, each on the resources that the request names. Every API's file
 /// states them; its handler checks them with [`RequestContext::may`]. An empty list lets everyone in.
 type Needs = &'static [(Operation, ResourceType)];
+
+type Refused = (ErrorCode, String);
 
 /// The shortest timeout: a client that sends 0 does not want a timeout error.
 const ADMIN_TIMEOUT_MIN: Duration = Duration::from_secs(1);
@@ -375,8 +332,8 @@ impl RequestContext {
 /// APIs in `changes` also write the audit log.
 macro_rules! dispatch {
     (
-        changes { $($change:ident: $change_module:ident,)* }
-        others { $($api:ident: $module:ident,)* }
+        changes { $($change:ident: $change_folder:ident::$change_module:ident,)* }
+        others { $($api:ident: $folder:ident::$module:ident,)* }
     ) => {
         fn dispatch(
             broker: Arc<Broker>,
@@ -388,18 +345,18 @@ macro_rules! dispatch {
                 ApiKey::Fetch => answer_fetch(broker, context, body),
                 $(ApiKey::$api => Box::pin(async move {
                     // An API that doesn't state the permissions that it needs doesn't compile.
-                    const _: Needs = $module::NEEDS;
+                    const _: Needs = $folder::$module::NEEDS;
                     let request: <millstream_wire::api::$api as millstream_wire::Api>::Request<'_> =
                         context.decode(&body)?;
-                    let response = $module::handle(&broker, &context, request).await;
+                    let response = $folder::$module::handle(&broker, &context, request).await;
                     context.answer(&broker, &response)
                 }),)*
                 $(ApiKey::$change => Box::pin(async move {
-                    const _: Needs = $change_module::NEEDS;
+                    const _: Needs = $change_folder::$change_module::NEEDS;
                     let request: <millstream_wire::api::$change as millstream_wire::Api>::Request<'_> =
                         context.decode(&body)?;
                     let mut audited = AuditedChange::begin(&context, &request);
-                    let response = $change_module::handle(&broker, &context, request).await;
+                    let response = $change_folder::$change_module::handle(&broker, &context, request).await;
                     if let Some(audited) = &mut audited {
                         audited.answered(&response);
                     }
@@ -407,65 +364,81 @@ macro_rules! dispatch {
                 }),)*
             }
         }
+
+        /// Returns the path of an API's file in `api/`, and the permissions that the file states.
+        #[cfg(test)]
+        fn file_and_needs(api: ApiKey) -> (&'static str, Needs) {
+            match api {
+                ApiKey::Produce => ("records/produce.rs", produce::NEEDS),
+                ApiKey::Fetch => ("records/fetch.rs", records::fetch::NEEDS),
+                $(ApiKey::$api => {
+                    (concat!(stringify!($folder), "/", stringify!($module), ".rs"), $folder::$module::NEEDS)
+                })*
+                $(ApiKey::$change => (
+                    concat!(stringify!($change_folder), "/", stringify!($change_module), ".rs"),
+                    $change_folder::$change_module::NEEDS,
+                ),)*
+            }
+        }
     };
 }
 
 dispatch! {
     changes {
-        CreateTopics: create_topics,
-        DeleteTopics: delete_topics,
-        DeleteRecords: delete_records,
-        WriteTxnMarkers: write_txn_markers,
-        AlterConfigs: alter_configs,
-        CreateAcls: create_acls,
-        DeleteAcls: delete_acls,
-        AlterClientQuotas: alter_client_quotas,
-        AlterUserScramCredentials: alter_user_scram_credentials,
-        AlterReplicaLogDirs: alter_replica_log_dirs,
-        CreatePartitions: create_partitions,
-        DeleteGroups: delete_groups,
-        ElectLeaders: elect_leaders,
-        IncrementalAlterConfigs: incremental_alter_configs,
-        AlterPartitionReassignments: alter_partition_reassignments,
-        OffsetDelete: offset_delete,
-        UpdateFeatures: update_features,
-        UnregisterBroker: unregister_broker,
-        AddRaftVoter: add_raft_voter,
-        RemoveRaftVoter: remove_raft_voter,
+        CreateTopics: topics::create_topics,
+        DeleteTopics: topics::delete_topics,
+        DeleteRecords: records::delete_records,
+        WriteTxnMarkers: transactions::write_txn_markers,
+        AlterConfigs: configs::alter_configs,
+        CreateAcls: security::create_acls,
+        DeleteAcls: security::delete_acls,
+        AlterClientQuotas: quotas::alter_client_quotas,
+        AlterUserScramCredentials: security::alter_user_scram_credentials,
+        AlterReplicaLogDirs: replicas::alter_replica_log_dirs,
+        CreatePartitions: topics::create_partitions,
+        DeleteGroups: groups::delete_groups,
+        ElectLeaders: replicas::elect_leaders,
+        IncrementalAlterConfigs: configs::incremental_alter_configs,
+        AlterPartitionReassignments: replicas::alter_partition_reassignments,
+        OffsetDelete: groups::offset_delete,
+        UpdateFeatures: cluster::update_features,
+        UnregisterBroker: cluster::unregister_broker,
+        AddRaftVoter: cluster::add_raft_voter,
+        RemoveRaftVoter: cluster::remove_raft_voter,
     }
     others {
-        ListOffsets: list_offsets,
-        Metadata: metadata,
-        OffsetCommit: offset_commit,
-        OffsetFetch: offset_fetch,
-        FindCoordinator: find_coordinator,
-        JoinGroup: join_group,
-        Heartbeat: heartbeat,
-        LeaveGroup: leave_group,
-        SyncGroup: sync_group,
-        DescribeGroups: describe_groups,
-        ListGroups: list_groups,
-        ApiVersions: api_versions,
-        InitProducerId: init_producer_id,
-        OffsetForLeaderEpoch: offset_for_leader_epoch,
-        AddPartitionsToTxn: add_partitions_to_txn,
-        AddOffsetsToTxn: add_offsets_to_txn,
-        EndTxn: end_txn,
-        TxnOffsetCommit: txn_offset_commit,
-        DescribeConfigs: describe_configs,
-        SaslHandshake: sasl_handshake,
-        SaslAuthenticate: sasl_authenticate,
-        DescribeAcls: describe_acls,
-        DescribeClientQuotas: describe_client_quotas,
-        DescribeUserScramCredentials: describe_user_scram_credentials,
-        DescribeLogDirs: describe_log_dirs,
-        ListPartitionReassignments: list_partition_reassignments,
-        DescribeQuorum: describe_quorum,
-        DescribeCluster: describe_cluster,
-        DescribeProducers: describe_producers,
-        DescribeTransactions: describe_transactions,
-        ListTransactions: list_transactions,
-        ListConfigResources: list_config_resources,
-        DescribeTopicPartitions: describe_topic_partitions,
+        ListOffsets: records::list_offsets,
+        Metadata: topics::metadata,
+        OffsetCommit: groups::offset_commit,
+        OffsetFetch: groups::offset_fetch,
+        FindCoordinator: groups::find_coordinator,
+        JoinGroup: groups::join_group,
+        Heartbeat: groups::heartbeat,
+        LeaveGroup: groups::leave_group,
+        SyncGroup: groups::sync_group,
+        DescribeGroups: groups::describe_groups,
+        ListGroups: groups::list_groups,
+        ApiVersions: cluster::api_versions,
+        InitProducerId: transactions::init_producer_id,
+        OffsetForLeaderEpoch: records::offset_for_leader_epoch,
+        AddPartitionsToTxn: transactions::add_partitions_to_txn,
+        AddOffsetsToTxn: transactions::add_offsets_to_txn,
+        EndTxn: transactions::end_txn,
+        TxnOffsetCommit: transactions::txn_offset_commit,
+        DescribeConfigs: configs::describe_configs,
+        SaslHandshake: security::sasl_handshake,
+        SaslAuthenticate: security::sasl_authenticate,
+        DescribeAcls: security::describe_acls,
+        DescribeClientQuotas: quotas::describe_client_quotas,
+        DescribeUserScramCredentials: security::describe_user_scram_credentials,
+        DescribeLogDirs: replicas::describe_log_dirs,
+        ListPartitionReassignments: replicas::list_partition_reassignments,
+        DescribeQuorum: cluster::describe_quorum,
+        DescribeCluster: cluster::describe_cluster,
+        DescribeProducers: transactions::describe_producers,
+        DescribeTransactions: transactions::describe_transactions,
+        ListTransactions: transactions::list_transactions,
+        ListConfigResources: configs::list_config_resources,
+        DescribeTopicPartitions: topics::describe_topic_partitions,
     }
 }

@@ -48,7 +48,7 @@ use millstream_wire::write_txn_markers_response::WriteTxnMarkersResponse;
 use millstream_wire::{ApiKey, ErrorCode};
 
 use super::RequestContext;
-use super::create_acls;
+use super::security::create_acls;
 use crate::ids::Principal;
 use crate::security::acl::{Operation, Permission, ResourceType};
 

@@ -2,8 +2,8 @@
 
 use millstream_wire::ErrorCode;
 
+use super::Refused;
 use super::RequestContext;
-use super::config_target::Refused;
 use crate::broker::Broker;
 use crate::security::Resource;
 use crate::security::acl::Operation;

@@ -2,8 +2,8 @@
 
 use millstream_wire::{ApiKey, ErrorCode};
 
+use super::Refused;
 use super::RequestContext;
-use super::config_target::Refused;
 use crate::admin::{AccessError, AdminError, FeatureError, QuotaError, TopicError, VoterError};
 use crate::group::GroupError;
 use crate::hooks::{IngestError, ViewError};

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use millstream_wire::ApiKey;
 
-use super::Needs;
+use super::file_and_needs;
 use crate::config::reference::check_page;
 use crate::security::acl::{Operation, ResourceType};
 
@@ -53,7 +53,8 @@ fn permissions(page: &mut String) {
          | API | operation | resource | |\n| --- | --- | --- | --- |\n",
     );
     for &api in ApiKey::ALL {
-        let (name, needs) = (api.name(), needs(api));
+        let name = api.name();
+        let (_, needs) = file_and_needs(api);
         if needs.is_empty() {
             writeln!(page, "| {name} | none | | |").unwrap();
         }
@@ -64,67 +65,6 @@ fn permissions(page: &mut String) {
             };
             writeln!(page, "| {name} | {operation} | {resource_type} |{case} |").unwrap();
         }
-    }
-}
-
-/// Returns the permissions that the API's file states.
-fn needs(api: ApiKey) -> Needs {
-    match api {
-        ApiKey::Produce => super::produce::NEEDS,
-        ApiKey::Fetch => super::fetch::NEEDS,
-        ApiKey::ListOffsets => super::list_offsets::NEEDS,
-        ApiKey::Metadata => super::metadata::NEEDS,
-        ApiKey::OffsetCommit => super::offset_commit::NEEDS,
-        ApiKey::OffsetFetch => super::offset_fetch::NEEDS,
-        ApiKey::FindCoordinator => super::find_coordinator::NEEDS,
-        ApiKey::JoinGroup => super::join_group::NEEDS,
-        ApiKey::Heartbeat => super::heartbeat::NEEDS,
-        ApiKey::LeaveGroup => super::leave_group::NEEDS,
-        ApiKey::SyncGroup => super::sync_group::NEEDS,
-        ApiKey::DescribeGroups => super::describe_groups::NEEDS,
-        ApiKey::ListGroups => super::list_groups::NEEDS,
-        ApiKey::ApiVersions => super::api_versions::NEEDS,
-        ApiKey::CreateTopics => super::create_topics::NEEDS,
-        ApiKey::DeleteTopics => super::delete_topics::NEEDS,
-        ApiKey::DeleteRecords => super::delete_records::NEEDS,
-        ApiKey::InitProducerId => super::init_producer_id::NEEDS,
-        ApiKey::OffsetForLeaderEpoch => super::offset_for_leader_epoch::NEEDS,
-        ApiKey::AddPartitionsToTxn => super::add_partitions_to_txn::NEEDS,
-        ApiKey::AddOffsetsToTxn => super::add_offsets_to_txn::NEEDS,
-        ApiKey::EndTxn => super::end_txn::NEEDS,
-        ApiKey::WriteTxnMarkers => super::write_txn_markers::NEEDS,
-        ApiKey::TxnOffsetCommit => super::txn_offset_commit::NEEDS,
-        ApiKey::DescribeConfigs => super::describe_configs::NEEDS,
-        ApiKey::AlterConfigs => super::alter_configs::NEEDS,
-        ApiKey::SaslHandshake => super::sasl_handshake::NEEDS,
-        ApiKey::SaslAuthenticate => super::sasl_authenticate::NEEDS,
-        ApiKey::DescribeAcls => super::describe_acls::NEEDS,
-        ApiKey::CreateAcls => super::create_acls::NEEDS,
-        ApiKey::DeleteAcls => super::delete_acls::NEEDS,
-        ApiKey::DescribeClientQuotas => super::describe_client_quotas::NEEDS,
-        ApiKey::AlterClientQuotas => super::alter_client_quotas::NEEDS,
-        ApiKey::DescribeUserScramCredentials => super::describe_user_scram_credentials::NEEDS,
-        ApiKey::AlterUserScramCredentials => super::alter_user_scram_credentials::NEEDS,
-        ApiKey::AlterReplicaLogDirs => super::alter_replica_log_dirs::NEEDS,
-        ApiKey::DescribeLogDirs => super::describe_log_dirs::NEEDS,
-        ApiKey::CreatePartitions => super::create_partitions::NEEDS,
-        ApiKey::DeleteGroups => super::delete_groups::NEEDS,
-        ApiKey::ElectLeaders => super::elect_leaders::NEEDS,
-        ApiKey::IncrementalAlterConfigs => super::incremental_alter_configs::NEEDS,
-        ApiKey::AlterPartitionReassignments => super::alter_partition_reassignments::NEEDS,
-        ApiKey::ListPartitionReassignments => super::list_partition_reassignments::NEEDS,
-        ApiKey::OffsetDelete => super::offset_delete::NEEDS,
-        ApiKey::DescribeQuorum => super::describe_quorum::NEEDS,
-        ApiKey::UpdateFeatures => super::update_features::NEEDS,
-        ApiKey::DescribeCluster => super::describe_cluster::NEEDS,
-        ApiKey::DescribeProducers => super::describe_producers::NEEDS,
-        ApiKey::UnregisterBroker => super::unregister_broker::NEEDS,
-        ApiKey::DescribeTransactions => super::describe_transactions::NEEDS,
-        ApiKey::ListTransactions => super::list_transactions::NEEDS,
-        ApiKey::ListConfigResources => super::list_config_resources::NEEDS,
-        ApiKey::DescribeTopicPartitions => super::describe_topic_partitions::NEEDS,
-        ApiKey::AddRaftVoter => super::add_raft_voter::NEEDS,
-        ApiKey::RemoveRaftVoter => super::remove_raft_voter::NEEDS,
     }
 }
 
@@ -230,14 +170,8 @@ const NOTES: &str = "\n## Notes\n\n\
 
 /// Returns the description of an API: the first paragraph of its file, without the API's name.
 fn purpose(api: ApiKey) -> String {
-    let mut file = String::new();
-    for (index, letter) in api.name().char_indices() {
-        if letter.is_uppercase() && index > 0 {
-            file.push('_');
-        }
-        file.push(letter.to_ascii_lowercase());
-    }
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("src/api/{file}.rs"));
+    let (file, _) = file_and_needs(api);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/api").join(file);
     let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     let lines = text.lines().map_while(|line| line.strip_prefix("//!")).map(str::trim);
     let paragraph: Vec<&str> = lines.take_while(|line| !line.is_empty()).collect();

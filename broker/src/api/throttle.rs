@@ -12,8 +12,9 @@ use millstream_wire::fetch_request::FetchRequest;
 use millstream_wire::{ApiKey, ErrorCode};
 use tokio::time::{Instant, sleep_until};
 
-use super::config_target::Refused;
-use super::{Begun, Needs, Outcome, RequestContext, fetch};
+use super::Refused;
+use super::records::fetch;
+use super::{Begun, Needs, Outcome, RequestContext};
 use crate::broker::Broker;
 use crate::quotas::{Client, QuotaKey};
 

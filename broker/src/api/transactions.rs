@@ -1,4 +1,14 @@
-//! Code shared by the requests of transactional producers.
+//! Requests of idempotent and transactional producers, and the code that these requests share.
+
+pub(super) mod add_offsets_to_txn;
+pub(super) mod add_partitions_to_txn;
+pub(super) mod describe_producers;
+pub(super) mod describe_transactions;
+pub(super) mod end_txn;
+pub(super) mod init_producer_id;
+pub(super) mod list_transactions;
+pub(super) mod txn_offset_commit;
+pub(super) mod write_txn_markers;
 
 use millstream_wire::{ApiKey, ErrorCode};
 
@@ -35,13 +45,13 @@ impl RequestContext {
     }
 }
 
-pub(super) fn producer(id: i64, epoch: i16) -> Producer {
+fn producer(id: i64, epoch: i16) -> Producer {
     Producer { id: ProducerId(id), epoch: ProducerEpoch(epoch) }
 }
 
 /// Returns the partition that stores the offsets of a group. Its topic may not exist yet, if the first offsets of the
 /// cluster belong to a transaction.
-pub(super) async fn offsets_partition(broker: &Broker, group_id: &str) -> Result<TopicPartition, ErrorCode> {
+async fn offsets_partition(broker: &Broker, group_id: &str) -> Result<TopicPartition, ErrorCode> {
     let created = broker.create_coordinated_topic(OFFSETS_TOPIC).await;
     created.map_err(|_| ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
     let topic = TopicName::new(OFFSETS_TOPIC).expect("the name is valid");

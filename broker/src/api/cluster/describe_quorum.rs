@@ -1,0 +1,119 @@
+//! DescribeQuorum: names the leader and the voters of the metadata, and how far each of them has replicated it
+//! (KIP-595).
+
+use millstream_wire::ErrorCode;
+use millstream_wire::describe_quorum_request::{self, DescribeQuorumRequest};
+use millstream_wire::describe_quorum_response::{
+    self, DescribeQuorumResponse, Node, PartitionData, ReplicaState, TopicData,
+};
+use uuid::Uuid;
+
+use crate::admin::{Quorum, QuorumMember};
+use crate::api::error_code::of_admin;
+use crate::api::{Needs, Refused, RequestContext};
+use crate::broker::Broker;
+use crate::config::Listener;
+use crate::ids::BrokerId;
+use crate::security::Address;
+use crate::security::acl::{Operation, ResourceType};
+
+pub(in crate::api) const NEEDS: Needs = &[(Operation::Describe, ResourceType::Cluster)];
+
+/// The name under which clients know the metadata's log. It can't be read as a topic.
+const METADATA_TOPIC: &str = "__cluster_metadata";
+const METADATA_PARTITION: i32 = 0;
+const UNKNOWN: i64 = -1;
+/// The first version with directory ids and nodes (KIP-853).
+const WITH_NODES: i16 = 2;
+
+pub(in crate::api) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: DescribeQuorumRequest<'_>,
+) -> DescribeQuorumResponse<'static> {
+    let refused = |(error_code, message): Refused| {
+        broker.metrics.error(context.api, error_code);
+        DescribeQuorumResponse { error_code, error_message: Some(message.into()), ..Default::default() }
+    };
+    if let Err(error) = context.check_cluster(broker, Operation::Describe) {
+        return refused(error);
+    }
+    if !asks_for_metadata(&request) {
+        broker.metrics.error(context.api, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        return DescribeQuorumResponse {
+            topics: request.topics.into_iter().map(unknown).collect(),
+            ..Default::default()
+        };
+    }
+    match broker.quorum().await {
+        Ok(quorum) => describe(broker, context, &quorum),
+        Err(error) => refused((of_admin(&error), error.to_string())),
+    }
+}
+
+/// True if the request names the metadata's partition and no other. Otherwise it is not described, as in Kafka.
+fn asks_for_metadata(request: &DescribeQuorumRequest<'_>) -> bool {
+    let [topic] = &request.topics[..] else { return false };
+    let [partition] = &topic.partitions[..] else { return false };
+    topic.topic_name == METADATA_TOPIC && partition.partition_index == METADATA_PARTITION
+}
+
+fn unknown(topic: describe_quorum_request::TopicData<'_>) -> TopicData<'static> {
+    let partitions = topic.partitions.into_iter().map(|partition| PartitionData {
+        partition_index: partition.partition_index,
+        error_code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        error_message: Some(
+            format!("only partition {METADATA_PARTITION} of {METADATA_TOPIC} has a quorum").into(),
+        ),
+        ..Default::default()
+    });
+    TopicData { topic_name: topic.topic_name.into_owned().into(), partitions: partitions.collect() }
+}
+
+fn describe(broker: &Broker, context: &RequestContext, quorum: &Quorum) -> DescribeQuorumResponse<'static> {
+    let version = context.version;
+    let states = |members: &[QuorumMember]| members.iter().map(|member| state(member, version)).collect();
+    let partition = PartitionData {
+        partition_index: METADATA_PARTITION,
+        leader_id: quorum.leader.0,
+        leader_epoch: quorum.term,
+        high_watermark: quorum.high_watermark,
+        current_voters: states(&quorum.voters),
+        observers: states(&quorum.observers),
+        ..Default::default()
+    };
+    let nodes = match version {
+        ..WITH_NODES => Vec::new(),
+        _ => quorum.voters.iter().map(|voter| node(broker, context, voter.id)).collect(),
+    };
+    DescribeQuorumResponse {
+        topics: vec![TopicData { topic_name: METADATA_TOPIC.into(), partitions: vec![partition] }],
+        nodes,
+        ..Default::default()
+    }
+}
+
+fn state(member: &QuorumMember, version: i16) -> ReplicaState {
+    let last_caught_up_timestamp = member.last_caught_up_ms.unwrap_or(UNKNOWN);
+    ReplicaState {
+        replica_id: member.id.0,
+        replica_directory_id: if version < WITH_NODES { Uuid::nil() } else { member.directory_id },
+        log_end_offset: member.log_end_offset,
+        // A replica that has caught up has also fetched at that time.
+        last_fetch_timestamp: last_caught_up_timestamp,
+        last_caught_up_timestamp,
+    }
+}
+
+/// Returns a voter with its address for this client.
+fn node(broker: &Broker, context: &RequestContext, id: BrokerId) -> Node<'static> {
+    let image = broker.metadata.image();
+    let name = context.peer.listener.as_ref().map_or(Listener::PLAINTEXT, |listener| listener.name.as_str());
+    let listener = |Address { host, port }| describe_quorum_response::Listener {
+        name: name.to_owned().into(),
+        host: host.into(),
+        port,
+    };
+    let address = image.broker(id).and_then(|known| context.address_of(broker, &image, known));
+    Node { node_id: id.0, listeners: address.into_iter().map(listener).collect() }
+}

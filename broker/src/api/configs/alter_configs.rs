@@ -1,0 +1,51 @@
+//! AlterConfigs: replaces the whole configuration of a topic, of a broker, or of all brokers. Keys that the request
+//! leaves out are reset to their defaults.
+
+use millstream_wire::ErrorCode;
+use millstream_wire::alter_configs_request::{AlterConfigsRequest, AlterableConfig};
+use millstream_wire::alter_configs_response::{AlterConfigsResourceResponse, AlterConfigsResponse};
+
+use super::config_target::{ALTER_NEEDS, Changes, ConfigTarget, RequestedResource, alter_each};
+use crate::api::repeated::repeated;
+use crate::api::{Needs, Refused, RequestContext};
+use crate::broker::Broker;
+
+pub(in crate::api) const NEEDS: Needs = ALTER_NEEDS;
+
+pub(in crate::api) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: AlterConfigsRequest<'_>,
+) -> AlterConfigsResponse<'static> {
+    let resources = request.resources.into_iter().map(|resource| RequestedResource {
+        resource_type: resource.resource_type,
+        resource_name: resource.resource_name,
+        configs: resource.configs,
+    });
+    let altered = alter_each(broker, context, resources.collect(), to_changes, request.validate_only).await;
+    let responses = altered.into_iter().map(|altered| AlterConfigsResourceResponse {
+        error_code: altered.error_code,
+        error_message: altered.error_message,
+        resource_type: altered.resource_type,
+        resource_name: altered.resource_name,
+    });
+    AlterConfigsResponse { responses: responses.collect(), ..Default::default() }
+}
+
+fn to_changes(
+    broker: &Broker,
+    target: &ConfigTarget<'_>,
+    configs: &[AlterableConfig<'_>],
+) -> Result<Changes, Refused> {
+    let mut changes: Changes = target.own(broker).into_keys().map(|key| (key, None)).collect();
+    let repeated = repeated(configs.iter().map(|config| &*config.name));
+    for config in configs {
+        let refused = |what: &str| (ErrorCode::INVALID_REQUEST, format!("{} {what}", config.name));
+        let value = config.value.as_deref().ok_or_else(|| refused("is given no value"))?;
+        if repeated.contains(&*config.name) {
+            return Err(refused("is named twice"));
+        }
+        changes.insert(config.name.to_string(), Some(value.to_owned()));
+    }
+    Ok(changes)
+}

@@ -1,0 +1,184 @@
+//! The common part of AlterConfigs and IncrementalAlterConfigs. Both change the configuration of a topic, of a broker,
+//! or of all brokers, if the client has permission for it.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use millstream_wire::ErrorCode;
+
+use super::describe_configs::{BROKER, GROUP, TOPIC};
+use crate::api::error_code::of_topic;
+use crate::api::repeated::repeated;
+use crate::api::{Needs, Refused, RequestContext};
+use crate::broker::Broker;
+use crate::config::{ConfigDef, describe_dynamic, describe_topic, dynamic_config, topic_config};
+use crate::ids::{BrokerId, TopicName};
+use crate::security::Resource;
+use crate::security::acl::{Operation, ResourceType};
+
+/// New values of keys. `None` resets a key to its default.
+pub(in crate::api) type Changes = BTreeMap<String, Option<String>>;
+
+/// Returns the changes that a request asks for. `C` is the type of one key's change in that request.
+type ToChanges<C> = fn(&Broker, &ConfigTarget<'_>, &[C]) -> Result<Changes, Refused>;
+
+/// A resource of a request, with the keys to change.
+pub(in crate::api) struct RequestedResource<'a, C> {
+    pub(in crate::api) resource_type: i8,
+    pub(in crate::api) resource_name: Cow<'a, str>,
+    pub(in crate::api) configs: Vec<C>,
+}
+
+/// The result for a resource, with the fields of both responses.
+pub(in crate::api) struct AlteredResource {
+    pub(in crate::api) error_code: ErrorCode,
+    pub(in crate::api) error_message: Option<Cow<'static, str>>,
+    pub(in crate::api) resource_type: i8,
+    pub(in crate::api) resource_name: Cow<'static, str>,
+}
+
+/// Alters each resource on its own. Those that the request names twice stay as they are.
+pub(in crate::api) async fn alter_each<C>(
+    broker: &Broker,
+    context: &RequestContext,
+    resources: Vec<RequestedResource<'_, C>>,
+    to_changes: ToChanges<C>,
+    validate_only: bool,
+) -> Vec<AlteredResource> {
+    let key =
+        |resource: &RequestedResource<'_, C>| (resource.resource_type, resource.resource_name.to_string());
+    let repeated = repeated(resources.iter().map(key));
+    let mut results = Vec::with_capacity(resources.len());
+    for resource in resources {
+        let altered = match repeated.contains(&key(&resource)) {
+            true => Err((ErrorCode::INVALID_REQUEST, "the request names the resource twice".to_owned())),
+            false => alter(broker, context, &resource, to_changes, validate_only).await,
+        };
+        let (error_code, error_message) = match altered {
+            Ok(()) => (ErrorCode::NONE, None),
+            Err((code, message)) => {
+                broker.metrics.error(context.api, code);
+                (code, Some(message.into()))
+            }
+        };
+        results.push(AlteredResource {
+            error_code,
+            error_message,
+            resource_type: resource.resource_type,
+            resource_name: resource.resource_name.into_owned().into(),
+        });
+    }
+    results
+}
+
+async fn alter<C>(
+    broker: &Broker,
+    context: &RequestContext,
+    resource: &RequestedResource<'_, C>,
+    to_changes: ToChanges<C>,
+    validate_only: bool,
+) -> Result<(), Refused> {
+    let target = ConfigTarget::new(broker, context, resource.resource_type, &resource.resource_name)?;
+    let changes = to_changes(broker, &target, &resource.configs)?;
+    target.alter(broker, changes, validate_only).await
+}
+
+/// The permissions for changes of configurations.
+pub(in crate::api) const ALTER_NEEDS: Needs = &[
+    (Operation::AlterConfigs, ResourceType::Topic),
+    (Operation::AlterConfigs, ResourceType::Group),
+    (Operation::AlterConfigs, ResourceType::Cluster),
+];
+
+/// Refuses a client that may not do this with the configuration of a resource. The answer does not reveal whether the
+/// resource exists.
+pub(in crate::api) fn check_config(
+    broker: &Broker,
+    context: &RequestContext,
+    operation: Operation,
+    resource_type: i8,
+    name: &str,
+) -> Result<(), Refused> {
+    let (resource, error_code) = match resource_type {
+        TOPIC => (Resource::Topic(name), ErrorCode::TOPIC_AUTHORIZATION_FAILED),
+        GROUP => (Resource::Group(name), ErrorCode::GROUP_AUTHORIZATION_FAILED),
+        // Brokers, their loggers, and metrics of clients.
+        _ => (Resource::Cluster, ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
+    };
+    match context.may(broker, operation, resource) {
+        true => Ok(()),
+        false => Err(context.denied(error_code)),
+    }
+}
+
+pub(in crate::api) enum ConfigTarget<'a> {
+    Topic(&'a str),
+    /// `None` is every broker.
+    Broker(Option<BrokerId>),
+}
+
+impl<'a> ConfigTarget<'a> {
+    /// Returns the target, if the client may change its configuration.
+    fn new(
+        broker: &Broker,
+        context: &RequestContext,
+        resource_type: i8,
+        name: &'a str,
+    ) -> Result<Self, Refused> {
+        check_config(broker, context, Operation::AlterConfigs, resource_type, name)?;
+        match resource_type {
+            TOPIC => match TopicName::new(name) {
+                Ok(_) => Ok(Self::Topic(name)),
+                Err(error) => Err((ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string())),
+            },
+            BROKER if name.is_empty() => Ok(Self::Broker(None)),
+            BROKER => {
+                let id = name.parse().ok().map(BrokerId);
+                match id.filter(|id| broker.metadata.image().broker(*id).is_some()) {
+                    Some(id) => Ok(Self::Broker(Some(id))),
+                    None => Err((ErrorCode::INVALID_REQUEST, format!("no broker is registered as {name:?}"))),
+                }
+            }
+            other => {
+                Err((ErrorCode::INVALID_REQUEST, format!("resource type {other} has no configuration here")))
+            }
+        }
+    }
+
+    /// Returns the values that are set for the target itself, without inherited ones.
+    pub(in crate::api) fn own(&self, broker: &Broker) -> BTreeMap<String, String> {
+        let image = broker.metadata.image();
+        match self {
+            Self::Topic(name) => image.topic(name).map(|topic| (*topic.configs).clone()),
+            Self::Broker(id) => image.broker_configs(*id).cloned(),
+        }
+        .unwrap_or_default()
+    }
+
+    pub(in crate::api) fn definition(&self, key: &str) -> Option<&'static ConfigDef> {
+        match self {
+            Self::Topic(_) => topic_config(key),
+            Self::Broker(_) => dynamic_config(key),
+        }
+    }
+
+    /// Returns the value in force.
+    pub(in crate::api) fn value(&self, broker: &Broker, key: &str) -> Option<String> {
+        let described = match self {
+            Self::Topic(_) => describe_topic(&self.own(broker), &broker.config),
+            Self::Broker(id) => {
+                let image = broker.metadata.image();
+                describe_dynamic(image.broker_configs(*id), image.broker_configs(None))
+            }
+        };
+        described.into_iter().find(|known| known.name == key)?.value
+    }
+
+    async fn alter(&self, broker: &Broker, changes: Changes, validate_only: bool) -> Result<(), Refused> {
+        let altered = match self {
+            Self::Topic(name) => broker.alter_topic_configs(name, changes, validate_only).await,
+            Self::Broker(id) => broker.alter_broker_configs(*id, changes, validate_only).await,
+        };
+        altered.map_err(|error| (of_topic(&error), error.to_string()))
+    }
+}

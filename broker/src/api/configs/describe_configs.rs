@@ -1,0 +1,156 @@
+//! DescribeConfigs: lists the configuration of a topic or a broker, and where each value comes from.
+
+use std::borrow::Cow;
+use std::collections::HashSet;
+
+use millstream_wire::ErrorCode;
+use millstream_wire::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
+use millstream_wire::describe_configs_response::{
+    DescribeConfigsResourceResult, DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym,
+};
+
+use super::config_target::check_config;
+use crate::admin::TopicError;
+use crate::api::error_code::of_topic;
+use crate::api::{Needs, Refused, RequestContext};
+use crate::broker::Broker;
+use crate::config::{ConfigSource, DescribedConfig, describe_broker, describe_dynamic, describe_topic};
+use crate::ids::TopicName;
+use crate::metadata::replication_factor;
+use crate::security::acl::{Operation, ResourceType};
+
+pub(in crate::api) const NEEDS: Needs = &[
+    (Operation::DescribeConfigs, ResourceType::Topic),
+    (Operation::DescribeConfigs, ResourceType::Group),
+    (Operation::DescribeConfigs, ResourceType::Cluster),
+];
+
+/// `ConfigResource.Type` of Kafka.
+pub(in crate::api) const TOPIC: i8 = 2;
+pub(in crate::api) const BROKER: i8 = 4;
+/// The resources of these types have no keys here.
+pub(in crate::api) const BROKER_LOGGER: i8 = 8;
+pub(in crate::api) const CLIENT_METRICS: i8 = 16;
+pub(in crate::api) const GROUP: i8 = 32;
+
+/// Tools read these values as numbers of replicas. A configured value may mean that the number depends on the brokers,
+/// so the response has the number that a new topic gets.
+const REPLICATION_FACTORS: [&str; 2] = ["default.replication.factor", "offsets.topic.replication.factor"];
+
+/// The optional parts of a response.
+#[derive(Clone, Copy)]
+struct Include {
+    synonyms: bool,
+    documentation: bool,
+}
+
+pub(in crate::api) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: DescribeConfigsRequest<'_>,
+) -> DescribeConfigsResponse<'static> {
+    let include =
+        Include { synonyms: request.include_synonyms, documentation: request.include_documentation };
+    let describe = |resource: DescribeConfigsResource<'_>| {
+        let (resource_type, name) = (resource.resource_type, resource.resource_name.clone().into_owned());
+        let result =
+            DescribeConfigsResult { resource_type, resource_name: name.into(), ..Default::default() };
+        match described(broker, context, &resource) {
+            Ok(configs) => {
+                let wanted = wanted_keys(&resource);
+                let configs = configs
+                    .into_iter()
+                    .filter(|config| wanted.as_ref().is_none_or(|wanted| wanted.contains(config.name)))
+                    .map(|config| config_result(config, include))
+                    .collect();
+                DescribeConfigsResult { configs, ..result }
+            }
+            Err((code, message)) => {
+                broker.metrics.error(context.api, code);
+                DescribeConfigsResult { error_code: code, error_message: Some(message.into()), ..result }
+            }
+        }
+    };
+    // Each resource is described once: its name takes bytes in the request, but its description takes kilobytes.
+    let mut seen = HashSet::new();
+    let resources = request
+        .resources
+        .into_iter()
+        .filter(|resource| seen.insert((resource.resource_type, resource.resource_name.clone())));
+    DescribeConfigsResponse { results: resources.map(describe).collect(), ..Default::default() }
+}
+
+/// Returns the requested keys, or `None` for all. An empty list requests all keys too, as in Kafka.
+fn wanted_keys<'a>(resource: &'a DescribeConfigsResource<'_>) -> Option<HashSet<&'a str>> {
+    let named = resource.configuration_keys.as_ref().filter(|keys| !keys.is_empty());
+    named.map(|keys| keys.iter().map(Cow::as_ref).collect())
+}
+
+fn described(
+    broker: &Broker,
+    context: &RequestContext,
+    resource: &DescribeConfigsResource<'_>,
+) -> Result<Vec<DescribedConfig>, Refused> {
+    let name = &*resource.resource_name;
+    check_config(broker, context, Operation::DescribeConfigs, resource.resource_type, name)?;
+    match resource.resource_type {
+        TOPIC => match (TopicName::new(name), broker.metadata.image().listed(name)) {
+            (_, Some(topic)) => {
+                let configs = describe_topic(&topic.stored().configs, &broker.config).into_iter();
+                // A view has the configuration of its source, and it can only be changed there.
+                let is_read_only = topic.view().is_some();
+                Ok(configs.map(|config| DescribedConfig { is_read_only, ..config }).collect())
+            }
+            (Err(error), None) => Err((ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string())),
+            (Ok(_), None) => {
+                let error = TopicError::Unknown(name.to_owned());
+                Err((of_topic(&error), error.to_string()))
+            }
+        },
+        BROKER if name.is_empty() => {
+            let image = broker.metadata.image();
+            let mut configs = describe_dynamic(None, image.broker_configs(None));
+            configs.retain(|config| config.source == ConfigSource::DynamicDefaultBroker);
+            Ok(configs)
+        }
+        BROKER if name.parse() == Ok(broker.config.id().0) => {
+            let (image, id) = (broker.metadata.image(), broker.config.id());
+            let mut configs = describe_broker(&broker.config);
+            for config in configs.iter_mut().filter(|config| REPLICATION_FACTORS.contains(&config.name)) {
+                let configured = config.value.as_deref().and_then(|value| value.parse().ok());
+                config.value = configured.map(|factor| replication_factor(&image, factor).to_string());
+            }
+            configs.extend(describe_dynamic(image.broker_configs(Some(id)), image.broker_configs(None)));
+            Ok(configs)
+        }
+        BROKER_LOGGER if name.parse() == Ok(broker.config.id().0) => Ok(Vec::new()),
+        BROKER | BROKER_LOGGER => {
+            let message = format!("this is broker {}, ask broker {name} itself", broker.config.id());
+            Err((ErrorCode::INVALID_REQUEST, message))
+        }
+        // Tools describe each group that they list, and fail if one of them is refused.
+        CLIENT_METRICS | GROUP => Ok(Vec::new()),
+        other => {
+            Err((ErrorCode::INVALID_REQUEST, format!("resource type {other} has no configuration here")))
+        }
+    }
+}
+
+fn config_result(config: DescribedConfig, include: Include) -> DescribeConfigsResourceResult<'static> {
+    let synonym = |synonym: crate::config::ConfigSynonym| DescribeConfigsSynonym {
+        name: synonym.name.into(),
+        value: synonym.value.map(Into::into),
+        source: synonym.source as i8,
+    };
+    let synonyms = if include.synonyms { config.synonyms } else { Vec::new() };
+    DescribeConfigsResourceResult {
+        name: config.name.into(),
+        value: config.value.map(Into::into),
+        read_only: config.is_read_only,
+        config_source: config.source as i8,
+        is_sensitive: config.is_sensitive,
+        synonyms: synonyms.into_iter().map(synonym).collect(),
+        config_type: config.config_type as i8,
+        documentation: include.documentation.then(|| config.documentation.into()),
+    }
+}

@@ -1,0 +1,83 @@
+//! ListGroups: lists the groups that this broker coordinates.
+
+use std::borrow::Cow;
+
+use millstream_wire::ErrorCode;
+use millstream_wire::list_groups_request::ListGroupsRequest;
+use millstream_wire::list_groups_response::{ListGroupsResponse, ListedGroup};
+
+use crate::api::{Needs, RequestContext};
+use crate::broker::Broker;
+use crate::group::{GroupId, GroupState, ListGroups};
+use crate::security::Resource;
+use crate::security::acl::{Operation, ResourceType};
+
+pub(in crate::api) const NEEDS: Needs =
+    &[(Operation::Describe, ResourceType::Cluster), (Operation::Describe, ResourceType::Group)];
+
+const CLASSIC: &str = "classic";
+
+pub(in crate::api) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: ListGroupsRequest<'_>,
+) -> ListGroupsResponse<'static> {
+    if !names(&request.types_filter, CLASSIC) {
+        return ListGroupsResponse::default();
+    }
+    let listed = broker.groups.list_groups(ListGroups { states: wanted_states(&request) }).await;
+    // As in Kafka, a client that may describe the cluster sees all groups.
+    let sees_all = context.may(broker, Operation::Describe, Resource::Cluster);
+    let is_visible = |group_id: &GroupId| {
+        sees_all || context.may(broker, Operation::Describe, Resource::Group(group_id.as_str()))
+    };
+    match listed {
+        Ok(groups) => ListGroupsResponse {
+            error_code: ErrorCode::NONE,
+            groups: groups
+                .into_iter()
+                .filter(|group| is_visible(&group.group_id))
+                .map(|group| ListedGroup {
+                    group_id: group.group_id.to_string().into(),
+                    protocol_type: group.protocol_type.as_deref().unwrap_or_default().to_owned().into(),
+                    group_state: group.state.as_str().into(),
+                    group_type: CLASSIC.into(),
+                })
+                .collect(),
+            ..Default::default()
+        },
+        Err(error) => {
+            let error_code = crate::api::error_code::of_group(error);
+            broker.metrics.error(context.api, error_code);
+            ListGroupsResponse { error_code, ..Default::default() }
+        }
+    }
+}
+
+/// Returns the existing states that the filter names, however many names it has.
+fn wanted_states(request: &ListGroupsRequest<'_>) -> Vec<GroupState> {
+    GroupState::ALL.into_iter().filter(|state| names(&request.states_filter, state.as_str())).collect()
+}
+
+/// True if the filter names `name`, or is empty. Case doesn't matter.
+fn names(filter: &[Cow<'_, str>], name: &str) -> bool {
+    filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_filter_of_states_ignores_case() {
+        let check = |filter: &[&'static str], expected: &[GroupState]| {
+            let states_filter = filter.iter().map(|name| Cow::Borrowed(*name)).collect();
+            let request = ListGroupsRequest { states_filter, ..Default::default() };
+            assert_eq!(wanted_states(&request), expected, "{filter:?}");
+        };
+        check(&[], &GroupState::ALL);
+        check(&["Stable"], &[GroupState::Stable]);
+        check(&["stable", "EMPTY", "stable", "Sideways"], &[GroupState::Empty, GroupState::Stable]);
+        check(&["Sideways"], &[]);
+    }
+}

@@ -1,0 +1,57 @@
+//! SyncGroup: takes the assignment from the group's leader, and returns each member its part.
+
+use bytes::Bytes;
+use millstream_wire::ErrorCode;
+use millstream_wire::sync_group_request::SyncGroupRequest;
+use millstream_wire::sync_group_response::SyncGroupResponse;
+
+use crate::api::{Needs, RequestContext};
+use crate::broker::Broker;
+use crate::group::{GenerationId, GroupId, GroupInstanceId, MemberId, SyncGroup};
+use crate::security::acl::{Operation, ResourceType};
+
+pub(in crate::api) const NEEDS: Needs = &[(Operation::Read, ResourceType::Group)];
+
+/// From this version on, members name the protocol that they have agreed on (KIP-559).
+const PROTOCOL_VERSION: i16 = 5;
+
+pub(in crate::api) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: SyncGroupRequest<'_>,
+) -> SyncGroupResponse<'static> {
+    let refuse = |error_code| {
+        broker.metrics.error(context.api, error_code);
+        SyncGroupResponse { error_code, ..Default::default() }
+    };
+    let unnamed = request.protocol_type.is_none() || request.protocol_name.is_none();
+    if context.version >= PROTOCOL_VERSION && unnamed {
+        return refuse(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
+    }
+    if let Err(denied) = context.check_group(broker, Operation::Read, &request.group_id) {
+        return refuse(denied);
+    }
+    let sync = SyncGroup {
+        group_id: GroupId::new(&request.group_id),
+        generation_id: GenerationId(request.generation_id),
+        member_id: MemberId::new(&request.member_id),
+        group_instance_id: request.group_instance_id.as_deref().map(GroupInstanceId::new),
+        protocol_type: request.protocol_type.map(Into::into),
+        protocol_name: request.protocol_name.map(Into::into),
+        assignments: request
+            .assignments
+            .into_iter()
+            .map(|member| (MemberId::new(&member.member_id), Bytes::copy_from_slice(&member.assignment)))
+            .collect(),
+    };
+    match broker.groups.sync_group(sync).await {
+        Ok(synced) => SyncGroupResponse {
+            error_code: ErrorCode::NONE,
+            protocol_type: synced.protocol_type.map(|name| name.to_string().into()),
+            protocol_name: synced.protocol_name.map(|name| name.to_string().into()),
+            assignment: synced.assignment.to_vec().into(),
+            ..Default::default()
+        },
+        Err(error) => refuse(crate::api::error_code::of_group(error)),
+    }
+}

@@ -1,0 +1,50 @@
+//! ListPartitionReassignments: lists the partitions that are moving to other brokers (KIP-455).
+
+use std::collections::BTreeMap;
+
+use millstream_wire::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
+use millstream_wire::list_partition_reassignments_response::{
+    ListPartitionReassignmentsResponse, OngoingPartitionReassignment, OngoingTopicReassignment,
+};
+
+use crate::api::{Needs, RequestContext};
+use crate::broker::Broker;
+use crate::ids::{BrokerId, TopicName};
+use crate::security::acl::{Operation, ResourceType};
+
+pub(in crate::api) const NEEDS: Needs = &[(Operation::Describe, ResourceType::Cluster)];
+
+pub(in crate::api) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: ListPartitionReassignmentsRequest<'_>,
+) -> ListPartitionReassignmentsResponse<'static> {
+    if let Err((error_code, message)) = context.check_cluster(broker, Operation::Describe) {
+        broker.metrics.error(context.api, error_code);
+        let error_message = Some(message.into());
+        return ListPartitionReassignmentsResponse { error_code, error_message, ..Default::default() };
+    }
+    let named = request.topics.map(|topics| {
+        let partitions =
+            topics.iter().flat_map(|topic| topic.partition_indexes.iter().map(move |&index| (topic, index)));
+        partitions.map(|(topic, index)| (topic.name.to_string(), index)).collect()
+    });
+    let ids = |ids: Vec<BrokerId>| ids.into_iter().map(|id| id.0).collect();
+    let mut topics: BTreeMap<TopicName, Vec<OngoingPartitionReassignment>> = BTreeMap::new();
+    for ((topic, partition), under_way) in broker.reassignments(named) {
+        topics.entry(topic).or_default().push(OngoingPartitionReassignment {
+            partition_index: partition.0,
+            replicas: ids(under_way.replicas),
+            adding_replicas: ids(under_way.adding),
+            removing_replicas: ids(under_way.removing),
+        });
+    }
+    let of_topic = |(name, partitions): (TopicName, _)| OngoingTopicReassignment {
+        name: String::from(name).into(),
+        partitions,
+    };
+    ListPartitionReassignmentsResponse {
+        topics: topics.into_iter().map(of_topic).collect(),
+        ..Default::default()
+    }
+}

@@ -1,0 +1,10 @@
+//! Requests that authenticate clients, and that describe and change users and access control entries (ACLs).
+
+mod acl_codes;
+pub(super) mod alter_user_scram_credentials;
+pub(super) mod create_acls;
+pub(super) mod delete_acls;
+pub(super) mod describe_acls;
+pub(super) mod describe_user_scram_credentials;
+pub(super) mod sasl_authenticate;
+pub(super) mod sasl_handshake;

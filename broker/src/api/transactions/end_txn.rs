@@ -1,0 +1,43 @@
+//! EndTxn: commits or aborts a transaction. From version 5 on, the response has the epoch in which the producer
+//! continues (KIP-890).
+
+use millstream_wire::ErrorCode;
+use millstream_wire::end_txn_request::EndTxnRequest;
+use millstream_wire::end_txn_response::EndTxnResponse;
+
+use super::producer;
+use crate::api::error_code::of_transaction;
+use crate::api::{Needs, RequestContext};
+use crate::broker::Broker;
+use crate::ids::TransactionalId;
+use crate::security::acl::{Operation, ResourceType};
+use crate::transaction::EndTransaction;
+
+pub(in crate::api) const NEEDS: Needs = &[(Operation::Write, ResourceType::TransactionalId)];
+
+pub(in crate::api) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: EndTxnRequest<'_>,
+) -> EndTxnResponse {
+    let refuse = |error_code: ErrorCode| {
+        broker.metrics.error(context.api, error_code);
+        EndTxnResponse { error_code, ..Default::default() }
+    };
+    let id = &request.transactional_id;
+    if let Err(denied) = context.check_transactional_id(broker, Operation::Write, id) {
+        return refuse(denied);
+    }
+    let end = EndTransaction {
+        transactional_id: TransactionalId::new(id),
+        producer: producer(request.producer_id, request.producer_epoch),
+        is_commit: request.committed,
+        version: context.transaction_version(),
+    };
+    match broker.transactions.end(end, &broker.metadata).await {
+        Ok(next) => {
+            EndTxnResponse { producer_id: next.id.0, producer_epoch: next.epoch.0, ..Default::default() }
+        }
+        Err(error) => refuse(of_transaction(error, context)),
+    }
+}
