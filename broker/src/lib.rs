@@ -15,7 +15,6 @@ pub mod coordinator;
 mod gathered_writes;
 pub mod group;
 pub mod hooks;
-pub mod log;
 mod memory;
 pub mod metadata;
 mod metrics;
@@ -32,3 +31,4 @@ mod transaction_peers;
 
 use millstream_base::{blocking, durable_dir, own_problems};
 pub use millstream_base::{caught_panic, clock, ids};
+pub use millstream_log as log;

@@ -151,7 +151,7 @@ impl RunningBroker {
             listeners::publish(&metadata, &clients).await?;
             let topics = Arc::new(LocalTopics::new(dirs, Arc::clone(&config), Arc::clone(&clock)));
             let (tasks, stopping) = (TaskTracker::new(), CancellationToken::new());
-            let (decompression, metrics) = (Decompression::new(), Arc::new(BrokerMetrics::new(registry)));
+            let (decompression, metrics) = (Decompression::default(), Arc::new(BrokerMetrics::new(registry)));
             let response_bytes = usize::try_from(config.queued_max_response_bytes).unwrap_or(usize::MAX);
             let groups = group_coordinator(&config, &clock, &topics);
             let markers = Markers::new(metadata.clone(), Arc::clone(&topics), groups.clone());

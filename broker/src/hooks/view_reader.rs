@@ -282,7 +282,7 @@ mod tests {
         let metrics = Arc::new(BrokerMetrics::new(&mut Registry::default()));
         let (config, hooks) = (BrokerConfig::default(), Arc::new(NoHooks));
         let (tasks, stopping) = (TaskTracker::new(), CancellationToken::new());
-        let reader = ViewReader::new(&config, hooks, tasks, &Decompression::new(), &metrics, &stopping);
+        let reader = ViewReader::new(&config, hooks, tasks, &Decompression::default(), &metrics, &stopping);
         let [id, source_id] = [1, 2].map(|id| TopicId(Uuid::from_u128(id)));
         let [name, source] = ["shown", "stored"].map(|name| TopicName::new(name).unwrap());
         let read = ReadView {

@@ -146,7 +146,7 @@ mod tests {
     async fn the_markers_of_transactions_are_unchanged() {
         let read = async |offset: i64, batches: &[Bytes]| {
             let first_offset = Offset(RecordBatch::new(&batches[0]).unwrap().base_offset());
-            readable_from(Offset(offset), first_offset, batches.to_vec(), &Decompression::new()).await
+            readable_from(Offset(offset), first_offset, batches.to_vec(), &Decompression::default()).await
         };
         for committed in [true, false] {
             for batches in [

@@ -23,7 +23,7 @@ async fn a_rewritten_batch_still_belongs_to_its_transaction() {
     let (topic, partition) = (node.topics.by_id(TOPIC).unwrap(), node.partition(0));
     let metrics = Arc::new(BrokerMetrics::new(&mut Registry::default()));
     let stopping = CancellationToken::new();
-    let lanes = Arc::new(Lanes::new(TaskTracker::new(), &Decompression::new(), &metrics, &stopping));
+    let lanes = Arc::new(Lanes::new(TaskTracker::new(), &Decompression::default(), &metrics, &stopping));
     let (client_id, principal) = (Arc::from("client"), Principal::anonymous());
     let sender = Sender { client_id: &client_id, principal: &principal, acks: Acks::All };
     let (binding, batch) = (IngestBinding::Active(Arc::new(DropAll)), node.transactional(0, 0, 2));

@@ -30,7 +30,7 @@ async fn every_broker_reports_a_log_dir_that_refuses_records() {
     two.until(|image| image.alive_brokers().count() == 2).await;
     let dir = &one.running.broker.topics.log_dirs()[0];
     assert_eq!(one.running.unwritable_log_dirs(), []);
-    dir.shared().fence(StorageError::inconsistent(dir.path(), "the test has broken it"));
+    dir.fence(StorageError::inconsistent(dir.path(), "the test has broken it"));
     assert_eq!(one.running.unwritable_log_dirs().len(), 1);
     let path = dir.absolute_path().display().to_string();
     for node in [&one, &two] {

@@ -1,0 +1,388 @@
+//! A log dir: the logs placed in one directory, their segments, and the thread that writes them.
+
+use std::collections::{BTreeMap, HashMap};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::thread::JoinHandle;
+
+use millstream_base::clock::SharedClock;
+use millstream_base::ids::TopicIdPartition;
+
+use super::LogNumber;
+use super::block_cache::BlockCache;
+use super::config::LogDirConfig;
+use super::disk::{DirLock, Disk, Space};
+use super::error::{OpenError, StorageError};
+use super::metrics::LogMetrics;
+use super::open_segments::OpenSegments;
+use super::partition::{AppendError, Log, LogInner};
+use super::piece_buffers::PieceBuffers;
+use super::queue::{Command, Queue};
+use super::recovery::{self, Recovered};
+use super::segment::{Segment, SegmentId};
+use super::space_guard::SpaceGuard;
+use super::state::LogState;
+use super::tail_cache::TailCache;
+use super::writer::{Sealing, Writer};
+
+/// External dependencies of a log dir.
+#[derive(Clone)]
+pub struct LogDirContext {
+    pub clock: SharedClock,
+    pub disk: Arc<dyn Disk>,
+    pub metrics: Arc<dyn LogMetrics>,
+}
+
+/// An open log dir. Dropping it writes the queued commands and closes the segment. [`LogDir::close`] also returns
+/// errors.
+pub struct LogDir {
+    shared: Arc<DirShared>,
+    /// `None` after it was closed.
+    open: Mutex<Option<Open>>,
+}
+
+struct Open {
+    /// `None` if a test runs the writer itself.
+    writer: Option<JoinHandle<()>>,
+    _lock: Box<dyn DirLock>,
+}
+
+/// Parts of a log dir that was just opened.
+type Parts = (Arc<DirShared>, Box<dyn DirLock>, Writer);
+
+/// Receives a result when all commands that were queued before are on disk.
+pub type FlushReceiver = Receiver<Result<(), Arc<StorageError>>>;
+
+/// Reason why a log can't be created.
+#[derive(Debug, thiserror::Error)]
+pub enum CreateLogError {
+    #[error("can't create a log for {0}: it exists already")]
+    Exists(TopicIdPartition),
+    #[error("can't create a log for {0}")]
+    Append(TopicIdPartition, #[source] AppendError),
+}
+
+/// State that a log dir shares with its logs, its writer and its readers.
+pub(crate) struct DirShared {
+    pub(crate) path: PathBuf,
+    pub(crate) config: LogDirConfig,
+    pub(crate) clock: SharedClock,
+    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) metrics: Arc<dyn LogMetrics>,
+    pub(crate) queue: Queue,
+    pub(crate) space: SpaceGuard,
+    pub(crate) tail_cache: TailCache,
+    pub(crate) block_cache: BlockCache,
+    pub(crate) piece_buffers: PieceBuffers,
+    pub(crate) open_segments: OpenSegments,
+    pub(crate) next_log_number: AtomicU32,
+    next_segment_id: AtomicU64,
+    logs: RwLock<HashMap<TopicIdPartition, Arc<Log>>>,
+    segments: RwLock<BTreeMap<u32, Arc<Segment>>>,
+    pub(crate) reclaiming: Mutex<()>,
+    /// True if the last call of `reclaim` skipped a segment, because it wasn't sealed when the call began.
+    pub(crate) has_skipped_segments: AtomicBool,
+    /// Held while listeners are notified, so that none is notified of a flush after a failure.
+    notifying: Mutex<()>,
+    fenced: OnceLock<Arc<StorageError>>,
+}
+
+impl LogDir {
+    /// Opens or creates a log dir. Blocks: it may have to read a whole segment.
+    pub fn open(path: &Path, config: LogDirConfig, context: LogDirContext) -> Result<Self, OpenError> {
+        let (shared, lock, writer) = Self::recover(path, config, context, Sealing::Thread(None))?;
+        let thread = std::thread::Builder::new().name("log-writer".to_owned());
+        let guarded = shared.clone();
+        let run = move || {
+            let _guard = FenceOnPanic(guarded);
+            writer.run();
+        };
+        let writer = thread.spawn(run).map_err(|error| OpenError::Storage {
+            path: path.to_owned(),
+            source: StorageError::io("start a thread for", path)(error),
+        })?;
+        Ok(Self { shared, open: Mutex::new(Some(Open { writer: Some(writer), _lock: lock })) })
+    }
+
+    /// Fences the log dir, as a failed write does. For tests.
+    pub fn fence(&self, error: StorageError) {
+        self.shared.fence(error);
+    }
+
+    /// Opens a log dir without a writer thread. Only steps of the returned writer write to the disk, so a blocking
+    /// flush never returns. For tests and simulations.
+    pub fn open_without_thread(
+        path: &Path,
+        config: LogDirConfig,
+        context: LogDirContext,
+    ) -> Result<(Self, Writer), OpenError> {
+        let (shared, lock, writer) = Self::recover(path, config, context, Sealing::Inline)?;
+        Ok((Self { shared, open: Mutex::new(Some(Open { writer: None, _lock: lock })) }, writer))
+    }
+
+    fn recover(
+        path: &Path,
+        config: LogDirConfig,
+        context: LogDirContext,
+        sealing: Sealing,
+    ) -> Result<Parts, OpenError> {
+        let lock = recovery::lock(path, &*context.disk)?;
+        let shared = Arc::new(DirShared {
+            path: path.to_owned(),
+            queue: Queue::new(config.queue_bytes_max),
+            space: SpaceGuard::default(),
+            tail_cache: TailCache::new(config.tail_cache_bytes),
+            block_cache: BlockCache::new(config.block_cache_bytes),
+            piece_buffers: PieceBuffers::default(),
+            open_segments: OpenSegments::new(config.open_segments_max),
+            config,
+            clock: context.clock,
+            disk: context.disk,
+            metrics: context.metrics,
+            next_log_number: AtomicU32::new(0),
+            next_segment_id: AtomicU64::new(0),
+            logs: RwLock::default(),
+            segments: RwLock::default(),
+            reclaiming: Mutex::default(),
+            has_skipped_segments: AtomicBool::new(false),
+            notifying: Mutex::default(),
+            fenced: OnceLock::new(),
+        });
+        let Recovered { active, logs } = recovery::recover(&shared)?;
+        shared.space.check(&*shared.disk, &shared.path);
+        let by_partition = logs.values().map(|log| (log.topic_id_partition(), log.clone()));
+        shared.logs_mut().extend(by_partition);
+        let writer = Writer { shared: shared.clone(), active, logs, sealing };
+        Ok((shared, lock, writer))
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.shared.path
+    }
+
+    /// Returns the absolute path, for administrators.
+    pub fn absolute_path(&self) -> PathBuf {
+        std::path::absolute(self.path()).unwrap_or_else(|_| self.path().to_owned())
+    }
+
+    /// Returns the size and the free space of the disk.
+    pub fn space(&self) -> io::Result<Space> {
+        self.shared.disk.space(&self.shared.path)
+    }
+
+    /// Returns the logs, in no particular order.
+    pub fn logs(&self) -> Vec<Arc<Log>> {
+        self.shared.logs().values().cloned().collect()
+    }
+
+    pub fn log_count(&self) -> usize {
+        self.shared.logs().len()
+    }
+
+    pub fn log(&self, tp: &TopicIdPartition) -> Option<Arc<Log>> {
+        self.shared.logs().get(tp).cloned()
+    }
+
+    /// Creates an empty log. It accepts appends immediately, and is on disk after the next commit.
+    pub fn create_log(&self, tp: TopicIdPartition) -> Result<Arc<Log>, CreateLogError> {
+        let mut logs = self.shared.logs_mut();
+        if logs.contains_key(&tp) {
+            return Err(CreateLogError::Exists(tp));
+        }
+        let number = LogNumber(self.shared.next_log_number.fetch_add(1, Ordering::AcqRel));
+        let inner = LogInner::new(LogState::default());
+        let log = Arc::new(Log::new(tp, number, self.shared.clone(), inner));
+        let command = Command::Create { log: log.clone() };
+        self.shared.queue.push(command).map_err(|error| CreateLogError::Append(tp, error))?;
+        logs.insert(tp, log.clone());
+        Ok(log)
+    }
+
+    /// Deletes a log, if it exists. Reclaiming frees its bytes later.
+    pub fn delete_log(&self, tp: &TopicIdPartition) -> Result<(), AppendError> {
+        let mut logs = self.shared.logs_mut();
+        if let Some(log) = logs.get(tp) {
+            log.mark_deleted()?;
+            logs.remove(tp);
+        }
+        Ok(())
+    }
+
+    /// Waits until all commands that were queued before are on disk. Blocks.
+    pub fn flush(&self) -> Result<(), Arc<StorageError>> {
+        self.shared.flush()
+    }
+
+    /// Checks the free space of the disk. Other processes may fill it, too.
+    pub fn check_space(&self) {
+        let shared = &self.shared;
+        let space = shared.space.check(&*shared.disk, &shared.path);
+        let is_writable = !self.is_full() && !shared.is_fenced();
+        shared.metrics.space_checked(&shared.path, space, is_writable);
+    }
+
+    /// Returns true if appends are refused because the disk is nearly full.
+    pub fn is_full(&self) -> bool {
+        self.shared.space.is_low()
+    }
+
+    /// Returns true if `reclaim` must be called again for a segment that is being sealed, or was sealed during the last
+    /// call. Only a sealed segment can be reclaimed.
+    pub fn is_sealing(&self) -> bool {
+        let segments = self.shared.segments();
+        let is_sealing = segments.values().rev().skip(1).any(|segment| !segment.is_sealed());
+        let has_skipped = self.shared.has_skipped_segments.load(Ordering::Acquire);
+        !self.shared.is_fenced() && (is_sealing || has_skipped)
+    }
+
+    /// Returns the error that fenced the log dir.
+    pub fn failure(&self) -> Option<Arc<StorageError>> {
+        self.shared.fenced.get().cloned()
+    }
+
+    /// Writes the queued commands, and closes the segment so that the next open needs no repair. Blocks.
+    pub fn close(&self) -> Result<(), Arc<StorageError>> {
+        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(open) = open.take() {
+            self.shared.queue.close(StorageError::Closed { path: self.shared.path.clone() });
+            // A writer that panicked has fenced the log dir.
+            let _ = open.writer.map(JoinHandle::join);
+            // The logs and the log dir refer to each other.
+            self.shared.logs_mut().clear();
+        }
+        self.failure().map_or(Ok(()), Err)
+    }
+
+    pub(crate) fn shared(&self) -> &Arc<DirShared> {
+        &self.shared
+    }
+}
+
+impl Drop for LogDir {
+    fn drop(&mut self) {
+        // Callers that need the result call `close`.
+        let _ = self.close();
+    }
+}
+
+/// Fences the log dir if the writer panics, so that nobody waits for it. The cause is a broken invariant of storage
+/// or of a listener.
+struct FenceOnPanic(Arc<DirShared>);
+
+impl Drop for FenceOnPanic {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let what = "the writer stopped on a broken invariant";
+            self.0.fence(StorageError::inconsistent(&self.0.path, what));
+        }
+    }
+}
+
+impl DirShared {
+    pub(crate) fn logs(&self) -> RwLockReadGuard<'_, HashMap<TopicIdPartition, Arc<Log>>> {
+        self.logs.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn logs_mut(&self) -> RwLockWriteGuard<'_, HashMap<TopicIdPartition, Arc<Log>>> {
+        self.logs.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn segments(&self) -> RwLockReadGuard<'_, BTreeMap<u32, Arc<Segment>>> {
+        self.segments.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn segments_mut(&self) -> RwLockWriteGuard<'_, BTreeMap<u32, Arc<Segment>>> {
+        self.segments.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Registers a segment that was opened. If other segments are closed for it, removes their cached pieces, which
+    /// would keep the files open.
+    pub(crate) fn opened(&self, segment: &Arc<Segment>) {
+        for closed in self.open_segments.opened(segment) {
+            self.block_cache.forget(closed);
+        }
+    }
+
+    pub(crate) fn next_segment_id(&self) -> SegmentId {
+        SegmentId(self.next_segment_id.fetch_add(1, Ordering::AcqRel))
+    }
+
+    /// Refuses an append while the disk is nearly full.
+    pub(crate) fn admit(&self) -> Result<(), AppendError> {
+        self.space.admit(&*self.disk, &self.path).inspect_err(|_| self.metrics.refused(&self.path))
+    }
+
+    /// Queues a command of the log dir itself.
+    pub(crate) fn enqueue(&self, command: Command) -> Result<(), Arc<StorageError>> {
+        match self.queue.push(command) {
+            Ok(()) => Ok(()),
+            Err(AppendError::Fenced(error)) => Err(error),
+            Err(error) => panic!("it has no bytes and no log: {error}"),
+        }
+    }
+
+    /// Queues a barrier. The receiver gets a result when all commands that were queued before are on disk.
+    pub(crate) fn start_flush(&self) -> Result<FlushReceiver, Arc<StorageError>> {
+        let (sender, receiver) = sync_channel(1);
+        self.enqueue(Command::Barrier(sender))?;
+        Ok(receiver)
+    }
+
+    pub(crate) fn flush(&self) -> Result<(), Arc<StorageError>> {
+        let receiver = self.start_flush()?;
+        // A writer that panics drops the barriers that it has taken.
+        let stopped = || self.fence(StorageError::inconsistent(&self.path, "the writer stopped"));
+        receiver.recv().unwrap_or_else(|_| Err(stopped()))
+    }
+
+    pub(crate) fn is_fenced(&self) -> bool {
+        self.fenced.get().is_some()
+    }
+
+    /// Runs `notify`, which notifies listeners of a flush, unless the log dir is fenced.
+    pub(crate) fn notify_unless_fenced(&self, notify: impl FnOnce()) {
+        let _notifying = self.notifying.lock().unwrap_or_else(PoisonError::into_inner);
+        if !self.is_fenced() {
+            notify();
+        }
+    }
+
+    /// Fences the log dir: queued commands fail, and so do all later ones. After a disk error, the contents of the
+    /// disk are unknown. A later sync that succeeds proves nothing about the failed one. Returns the first error.
+    pub(crate) fn fence(&self, error: StorageError) -> Arc<StorageError> {
+        let notifying = self.notifying.lock().unwrap_or_else(PoisonError::into_inner);
+        let error = Arc::new(error);
+        if self.fenced.set(error.clone()).is_err() {
+            return self.fenced.get().cloned().unwrap_or(error);
+        }
+        let pending = self.queue.fence(&error);
+        let logs: Vec<Arc<Log>> = self.logs().values().cloned().collect();
+        for log in logs {
+            log.notify_failed(&error);
+        }
+        drop(notifying);
+        self.metrics.fenced();
+        for command in pending {
+            if let Command::Barrier(answer) = command {
+                let _ = answer.send(Err(error.clone()));
+            }
+        }
+        // Logged last: writing the message may block, and callers must get their answer before that.
+        let cause = &*error as &dyn std::error::Error;
+        tracing::error!(
+            target: crate::TARGET,
+            dir = %self.path.display(), error = cause,
+            "log dir failed: its partitions go offline"
+        );
+        error
+    }
+}
+
+impl std::fmt::Debug for DirShared {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "DirShared({})", self.path.display())
+    }
+}

@@ -1,0 +1,90 @@
+//! Storage: partitions' logs in log dirs of redb segments.
+//!
+//! ```text
+//! Log::append ─> Queue ─> Writer (one thread per log dir)
+//!                            │  Commit: the commands that were queued during the last sync
+//!                            │  one redb transaction, one sync: blocks + entries
+//!                            ├─> TailCache (the same bytes)  ─> Log::read_cached
+//!                            ├─> LogInner: state, spans      ─> offsets, epochs, producers
+//!                            └─> LogListener::flushed
+//! full segment: Writer ─> create_segment (checkpoint), and a thread that seals the old one (index)
+//! Log::read ─> Log::read_cached, or else Log::read_blocking ─> Span ─> tail cache, block cache, or Segment
+//! Log::fetch ─> the same, or the part of the segment's file that has the batches
+//! ```
+//!
+//! **Invariant**: only this crate names redb's types (the metadata log store aside).
+//! **Invariant**: readers see a batch only after its commit was synced. Only followers may read it earlier
+//! (`in_flight.rs`).
+//! **Invariant**: a log dir that has failed is fenced until it is opened again.
+//!
+//! `docs/FORMAT.md` describes the format. To read the code, follow the order of the modules below.
+
+pub mod batch;
+pub mod leader_epochs;
+pub mod producer_states;
+mod recent_markers;
+pub mod state;
+
+mod schema;
+
+pub mod config;
+pub mod disk;
+pub mod error;
+pub mod metrics;
+
+pub mod aborted;
+mod async_read;
+pub mod decompression;
+pub mod dir;
+pub mod partition;
+mod queue;
+pub mod read;
+mod read_committed;
+mod span;
+mod whole_batches;
+
+pub mod compaction;
+pub mod reclaim;
+pub mod retention;
+pub mod scrub;
+
+mod commit;
+mod identity;
+mod in_flight;
+mod piece_buffers;
+mod pieces;
+mod places;
+mod roll;
+mod segment_builder;
+mod space_guard;
+mod writer;
+
+pub mod backend;
+mod block_cache;
+mod open_segments;
+mod segment;
+mod slices;
+pub mod stored_bytes;
+mod tail_cache;
+
+pub mod inspect;
+mod recovery;
+
+pub mod testing;
+
+/// The target of this crate's log lines. A filter that names the broker includes them.
+const TARGET: &str = "millstream_broker::log";
+
+/// A log's number within its log dir. Never reused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct LogNumber(pub u32);
+
+pub use async_read::RecordAtTime;
+pub use identity::FILE_NAME as IDENTITY_FILE;
+pub use identity::LogDirOwner;
+pub use schema::{FORMAT_VERSION, MalformedRow, SegmentKind};
+pub use whole_batches::whole_batches;
+pub use writer::{PendingCommit, Writer};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,148 @@
+//! The queue of commands for the writer of a log dir.
+
+use std::collections::VecDeque;
+use std::sync::mpsc::SyncSender;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+
+use super::batch::BatchMeta;
+use super::compaction::CompactedSegments;
+use super::error::StorageError;
+use super::partition::{AppendError, Log};
+use super::state::Change;
+
+/// A command for the writer.
+#[derive(Debug)]
+pub(crate) enum Command {
+    Create {
+        log: Arc<Log>,
+    },
+    Delete {
+        log: Arc<Log>,
+    },
+    Append {
+        log: Arc<Log>,
+        data: Bytes,
+        metas: Vec<BatchMeta>,
+    },
+    Change {
+        log: Arc<Log>,
+        change: Change,
+    },
+    /// The segment's file is removed once this is synced.
+    RemoveSegment(u32),
+    /// The compacted segments take effect once this is synced.
+    AddSegments(Arc<CompactedSegments>),
+    /// Seals the newest segment and begins a new one.
+    Roll,
+    /// Gets a result when all earlier commands are on disk.
+    Barrier(SyncSender<Result<(), Arc<StorageError>>>),
+}
+
+impl Command {
+    /// Returns the bytes that the command keeps in memory.
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Append { data, metas, .. } => data.len() + metas.len() * size_of::<BatchMeta>(),
+            _ => 0,
+        }
+    }
+
+    /// Returns the number of entries that the command writes.
+    fn entries(&self) -> usize {
+        match self {
+            Self::Append { metas, .. } => metas.len(),
+            _ => 1,
+        }
+    }
+}
+
+/// The number of commands is unlimited, only their bytes are limited. The request memory already limits the bytes
+/// that clients have in flight, and `bytes_max` is a second limit.
+#[derive(Debug)]
+pub(crate) struct Queue {
+    bytes_max: usize,
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    commands: VecDeque<Command>,
+    bytes: usize,
+    is_closed: bool,
+    fenced: Option<Arc<StorageError>>,
+}
+
+impl Queue {
+    pub(crate) fn new(bytes_max: usize) -> Self {
+        Self { bytes_max, state: Mutex::default(), changed: Condvar::new() }
+    }
+
+    pub(crate) fn push(&self, command: Command) -> Result<(), AppendError> {
+        let mut state = self.lock();
+        if let Some(error) = &state.fenced {
+            return Err(AppendError::Fenced(error.clone()));
+        }
+        let bytes = command.bytes();
+        if bytes > 0 && state.bytes + bytes > self.bytes_max {
+            return Err(AppendError::QueueFull { queued_bytes: state.bytes });
+        }
+        state.bytes += bytes;
+        state.commands.push_back(command);
+        drop(state);
+        self.changed.notify_one();
+        Ok(())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.lock().commands.is_empty()
+    }
+
+    /// Waits for commands, and takes as many as fit into one commit. `None` once the queue is closed and empty.
+    pub(crate) fn take(&self, commit_bytes_max: usize, commit_entries_max: usize) -> Option<Vec<Command>> {
+        let mut state = self.lock();
+        while state.commands.is_empty() {
+            if state.is_closed {
+                return None;
+            }
+            state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+        }
+        let (mut bytes, mut entries, mut count) = (0, 0, 0);
+        for command in &state.commands {
+            let fits = bytes + command.bytes() <= commit_bytes_max
+                && entries + command.entries() <= commit_entries_max;
+            if count > 0 && !fits {
+                break;
+            }
+            bytes += command.bytes();
+            entries += command.entries();
+            count += 1;
+        }
+        state.bytes -= bytes;
+        Some(state.commands.drain(..count).collect())
+    }
+
+    /// Refuses new commands. The queued ones can still be taken.
+    pub(crate) fn close(&self, error: StorageError) {
+        let mut state = self.lock();
+        state.is_closed = true;
+        state.fenced.get_or_insert_with(|| Arc::new(error));
+        drop(state);
+        self.changed.notify_all();
+    }
+
+    /// Refuses new commands, and returns the queued ones.
+    pub(crate) fn fence(&self, error: &Arc<StorageError>) -> VecDeque<Command> {
+        let mut state = self.lock();
+        state.is_closed = true;
+        state.fenced.get_or_insert_with(|| error.clone());
+        state.bytes = 0;
+        std::mem::take(&mut state.commands)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,598 @@
+//! Reads whole batches of a log: from the tail cache if they are there, otherwise from disk.
+
+use std::cmp::Reverse;
+use std::ops::{ControlFlow, Range};
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millstream_base::ids::Offset;
+
+use super::batch::IndexEntry;
+use super::dir::DirShared;
+use super::error::StorageError;
+use super::partition::{Log, LogInner};
+use super::recovery::batch_is_intact;
+use super::segment::{BlockPiece, Segment, SegmentReader, each_piece};
+use super::slices::Slices;
+use super::span::{Span, SpanIndex};
+use super::stored_bytes::StoredBytes;
+
+/// Parameters of a read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReadRequest {
+    /// The first batch of the result contains this offset.
+    pub from: Offset,
+    /// Exclusive: the high watermark, the last stable offset, or the log end. A batch that ends after it isn't read.
+    pub upper_bound: Offset,
+    pub bytes_max: usize,
+    /// True if the first batch is read even if it is larger than `bytes_max`, so that a consumer makes progress
+    /// (KIP-74).
+    pub min_one_batch: bool,
+}
+
+/// Whole batches, end to end. With `StoredBytes`, some may be parts of files.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReadOutcome<C = Bytes> {
+    /// A batch may be split over two chunks: joining them would copy bytes.
+    pub data: Vec<C>,
+    pub bytes: usize,
+    /// The base offset of the first batch, and the offset after the last.
+    pub offsets: Option<(Offset, Offset)>,
+    /// True if the next read has a result immediately: the next batch didn't fit into the request's bytes, or can't
+    /// be read.
+    pub is_full: bool,
+}
+
+impl<C> Default for ReadOutcome<C> {
+    fn default() -> Self {
+        Self { data: Vec::new(), bytes: 0, offsets: None, is_full: false }
+    }
+}
+
+impl<C> ReadOutcome<C> {
+    fn map<D>(self, change: impl Fn(C) -> D) -> ReadOutcome<D> {
+        let Self { data, bytes, offsets, is_full } = self;
+        ReadOutcome { data: data.into_iter().map(change).collect(), bytes, offsets, is_full }
+    }
+
+    /// Returns the offsets of the batches. Empty if there are none.
+    pub(crate) fn offset_range(&self) -> Range<i64> {
+        self.offsets.map_or(0..0, |(first, end)| first.0..end.0)
+    }
+}
+
+impl ReadOutcome<StoredBytes> {
+    /// # Panics
+    /// If there are parts of files. Only reads that ask for them get some.
+    pub fn in_memory(self) -> ReadOutcome {
+        self.map(StoredBytes::into_memory)
+    }
+}
+
+impl From<ReadOutcome> for ReadOutcome<StoredBytes> {
+    fn from(outcome: ReadOutcome) -> Self {
+        outcome.map(StoredBytes::Memory)
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum ReadError {
+    #[error("can't read at offset {from}: the log holds {log_start_offset} to {log_end_offset}")]
+    OffsetOutOfRange { from: Offset, log_start_offset: Offset, log_end_offset: Offset },
+    #[error("can't read from the log")]
+    Storage(#[source] StorageError),
+}
+
+/// A batch found by its timestamp. To find the record, the batch must be opened.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TimestampedBatch {
+    pub base_offset: Offset,
+    /// Inclusive.
+    pub last_offset: Offset,
+    pub max_timestamp: i64,
+}
+
+/// Timestamp and first offset. Of two batches with the same timestamp, the first one ranks higher.
+type Rank = (i64, Reverse<i64>);
+
+impl TimestampedBatch {
+    fn rank(&self) -> Rank {
+        (self.max_timestamp, Reverse(self.base_offset.0))
+    }
+}
+
+impl From<&IndexEntry> for TimestampedBatch {
+    fn from(entry: &IndexEntry) -> Self {
+        Self {
+            base_offset: Offset(entry.base_offset),
+            last_offset: Offset(entry.last_offset),
+            max_timestamp: entry.max_timestamp,
+        }
+    }
+}
+
+/// Most retries of one read because a segment was retired. Each time, the log refers to the segment that replaced it.
+pub(crate) const RETRIES_MAX: usize = 64;
+
+impl Log {
+    /// Reads without disk access. `None` if nothing could be read without it.
+    pub fn read_cached(&self, request: &ReadRequest) -> Result<Option<ReadOutcome>, ReadError> {
+        self.inner().read_cached(&self.dir, request)
+    }
+
+    /// Reads batches that are being written, for a follower that has all flushed ones. `None` if it doesn't have them
+    /// all.
+    pub fn read_in_flight(&self, request: &ReadRequest) -> Option<ReadOutcome> {
+        let inner = self.inner();
+        if request.from < inner.state.log_end_offset {
+            return None;
+        }
+        let mut batches = Batches::new(&self.dir, request);
+        if let Some(in_flight) = &inner.in_flight {
+            let first = in_flight.entries.partition_point(|entry| entry.last_offset < request.from.0);
+            for entry in &in_flight.entries[first..] {
+                if !batches.accepts(entry) {
+                    break;
+                }
+                in_flight.read(entry, &mut batches.slices);
+                batches.added(entry);
+            }
+        }
+        Some(batches.finish().in_memory())
+    }
+
+    /// Reads from the caches and from disk. Blocks. If the disk has lost a batch, returns an error and marks the log
+    /// as damaged.
+    pub fn read_blocking(&self, request: &ReadRequest) -> Result<ReadOutcome, ReadError> {
+        self.read_stored(request, false).map(ReadOutcome::in_memory)
+    }
+
+    /// Like `read_blocking`. With `takes_files`, returns parts of files for large batches that were read before. If it
+    /// returns any, the first batch begins at or after the requested offset, so the caller needn't look into it.
+    pub(crate) fn read_stored(
+        &self,
+        request: &ReadRequest,
+        takes_files: bool,
+    ) -> Result<ReadOutcome<StoredBytes>, ReadError> {
+        let read = self.read_segments(request, takes_files);
+        if let Err(ReadError::Storage(error)) = &read
+            && error.is_loss()
+        {
+            self.set_damaged();
+        }
+        read
+    }
+
+    fn read_segments(
+        &self,
+        request: &ReadRequest,
+        takes_files: bool,
+    ) -> Result<ReadOutcome<StoredBytes>, ReadError> {
+        let mut batches = Batches { takes_files, ..Batches::new(&self.dir, request) };
+        let mut request = *request;
+        for _ in 0..RETRIES_MAX {
+            let segments = {
+                let inner = self.inner();
+                if !inner.check_offset(&request)? {
+                    return Ok(batches.finish());
+                }
+                inner.segments_from(request.from.0)
+            };
+            let mut was_retired = false;
+            for segment in segments {
+                let read = self.read_segment(&segment, &mut batches);
+                if read.is_err() && !batches.slices.is_empty() {
+                    // The next read begins with the unreadable batch, and fails.
+                    batches.is_full = true;
+                    return Ok(batches.finish());
+                }
+                match read.map_err(ReadError::Storage)? {
+                    Some(ControlFlow::Continue(())) => {}
+                    Some(ControlFlow::Break(())) => return Ok(batches.finish()),
+                    None => {
+                        was_retired = true;
+                        break;
+                    }
+                }
+            }
+            if !was_retired || !batches.slices.is_empty() {
+                return Ok(batches.finish());
+            }
+            request.from = Offset(batches.next_offset);
+        }
+        Ok(batches.finish())
+    }
+
+    /// Returns the first live batch with the latest timestamp, of those that end after `from`. Blocks.
+    pub fn max_timestamp(&self, from: Offset) -> Result<Option<TimestampedBatch>, StorageError> {
+        'retry: for _ in 0..RETRIES_MAX {
+            let (start, segments) = self.segments_by_timestamp(from);
+            let mut latest: Option<TimestampedBatch> = None;
+            for (rank, segment) in segments {
+                // This segment and those after it have no later batch.
+                if latest.is_some_and(|latest| latest.rank() > rank) {
+                    break;
+                }
+                let read = self.each_entry(&segment, start, &mut |_, entry| {
+                    let batch = TimestampedBatch::from(entry);
+                    let is_later = latest.is_none_or(|latest| batch.rank() > latest.rank());
+                    if entry.last_offset >= start && is_later {
+                        latest = Some(batch);
+                    }
+                    Ok(ControlFlow::Continue(()))
+                })?;
+                if read.is_none() {
+                    continue 'retry;
+                }
+            }
+            return Ok(latest);
+        }
+        Ok(None)
+    }
+
+    /// Returns the first live offset from `from` on, and the segments that end after it, by descending rank. The live
+    /// batches of a segment may all rank lower than the segment, because its latest timestamp may be that of a dead
+    /// batch.
+    fn segments_by_timestamp(&self, from: Offset) -> (i64, Vec<(Rank, Arc<Segment>)>) {
+        let inner = self.inner();
+        let start = inner.state.log_start_offset.max(from).0;
+        let rank = |span: &Span| (span.max_timestamp, Reverse(span.first_offset));
+        let spans = inner.spans.iter().filter(|span| span.end_offset > start);
+        let mut segments: Vec<_> = spans.map(|span| (rank(span), span.segment.clone())).collect();
+        segments.sort_unstable_by_key(|(rank, _)| Reverse(*rank));
+        (start, segments)
+    }
+
+    /// Returns the first live batch that ends after `from` and has a record at or after `timestamp`, according to its
+    /// header. Blocks.
+    pub fn offset_for_timestamp(
+        &self,
+        timestamp: i64,
+        from: Offset,
+    ) -> Result<Option<TimestampedBatch>, StorageError> {
+        for _ in 0..RETRIES_MAX {
+            let (start, segments) = {
+                let inner = self.inner();
+                let start = inner.state.log_start_offset.max(from).0;
+                let may_hold = |span: &&Span| span.end_offset > start && span.max_timestamp >= timestamp;
+                let spans = inner.spans.iter().filter(may_hold);
+                let segments: Vec<_> = spans.map(|span| span.segment.clone()).collect();
+                (start, segments)
+            };
+            let mut was_retired = false;
+            for segment in segments {
+                let mut found = None;
+                let read = self.each_entry(&segment, start, &mut |_, entry| {
+                    if entry.last_offset >= start && entry.max_timestamp >= timestamp {
+                        found = Some(TimestampedBatch::from(entry));
+                        return Ok(ControlFlow::Break(()));
+                    }
+                    Ok(ControlFlow::Continue(()))
+                })?;
+                was_retired = read.is_none();
+                if found.is_some() || was_retired {
+                    if found.is_some() {
+                        return Ok(found);
+                    }
+                    break;
+                }
+            }
+            if !was_retired {
+                return Ok(None);
+            }
+        }
+        Ok(None)
+    }
+
+    fn read_segment(
+        &self,
+        segment: &Arc<Segment>,
+        batches: &mut Batches<'_>,
+    ) -> Result<Option<ControlFlow<()>>, StorageError> {
+        let from = batches.next_offset;
+        self.each_entry(segment, from, &mut |reader, entry| {
+            if entry.last_offset < from {
+                return Ok(ControlFlow::Continue(()));
+            }
+            batches.take(segment, reader, entry)
+        })
+    }
+
+    /// Calls `each` with the index entries of the log's live batches in a segment, until it returns `Break`. The
+    /// first entries may end before `from`. `None` if the segment isn't the log's any more: then the caller must get
+    /// the log's segments again.
+    pub(crate) fn each_entry(
+        &self,
+        segment: &Arc<Segment>,
+        from: i64,
+        each: &mut EachEntry<'_>,
+    ) -> Result<Option<ControlFlow<()>>, StorageError> {
+        let read = segment.read(&*self.dir.disk, |reader| {
+            let mut next = from;
+            loop {
+                match self.index_from(segment, next) {
+                    IndexPart::Gone => return Ok(None),
+                    IndexPart::Nothing => return Ok(Some(ControlFlow::Continue(()))),
+                    IndexPart::Memory(entries) => {
+                        for entry in &entries {
+                            if each(reader, entry)?.is_break() {
+                                return Ok(Some(ControlFlow::Break(())));
+                            }
+                            next = entry.end_offset();
+                        }
+                    }
+                    IndexPart::Sealed(live) => {
+                        let mut flow = ControlFlow::Continue(());
+                        reader.each_index_entry(self.number(), next.max(live.start), |entry| {
+                            if entry.base_offset < live.start {
+                                return Ok(ControlFlow::Continue(()));
+                            }
+                            if entry.end_offset() > live.end {
+                                return Ok(ControlFlow::Break(()));
+                            }
+                            flow = each(reader, entry)?;
+                            Ok(flow)
+                        })?;
+                        return Ok(Some(flow));
+                    }
+                }
+            }
+        })?;
+        Ok(read.and_then(|(flow, was_opened)| {
+            if was_opened.0 {
+                self.dir.opened(segment);
+            }
+            flow
+        }))
+    }
+
+    /// Returns the next part of the log's index in a segment.
+    fn index_from(&self, segment: &Arc<Segment>, from: i64) -> IndexPart {
+        let inner = self.inner();
+        let Some(span) = inner.spans.iter().find(|span| Arc::ptr_eq(&span.segment, segment)) else {
+            return IndexPart::Gone;
+        };
+        match &span.index {
+            SpanIndex::Sealed => IndexPart::Sealed(span.first_offset..span.end_offset),
+            SpanIndex::Memory(entries) => {
+                let first = entries.partition_point(|entry| entry.last_offset < from);
+                let part: Vec<_> = entries[first..].iter().take(MEMORY_ENTRIES_MAX).copied().collect();
+                if part.is_empty() { IndexPart::Nothing } else { IndexPart::Memory(part) }
+            }
+        }
+    }
+}
+
+/// Handles one index entry, and returns whether to continue. The reader's snapshot has the batch of the entry.
+type EachEntry<'a> = dyn FnMut(&SegmentReader<'_>, &IndexEntry) -> Result<ControlFlow<()>, StorageError> + 'a;
+
+/// A part of a log's index in a segment.
+enum IndexPart {
+    /// The log has no batches in the segment, or none any more: they were truncated, or another segment has them.
+    Gone,
+    Nothing,
+    Memory(Vec<IndexEntry>),
+    /// The index is in the segment's file. Only these offsets are live.
+    Sealed(Range<i64>),
+}
+
+/// Index entries that are copied from a log at a time, so that the log isn't locked during I/O.
+const MEMORY_ENTRIES_MAX: usize = 256;
+
+impl LogInner {
+    /// See [`Log::read_cached`].
+    pub(crate) fn read_cached(
+        &self,
+        dir: &DirShared,
+        request: &ReadRequest,
+    ) -> Result<Option<ReadOutcome>, ReadError> {
+        if !self.check_offset(request)? {
+            return Ok(Some(ReadOutcome::default()));
+        }
+        let mut batches = Batches::new(dir, request);
+        for span in self.spans.iter().filter(|span| span.end_offset > request.from.0) {
+            let SpanIndex::Memory(entries) = &span.index else { break };
+            let first = entries.partition_point(|entry| entry.last_offset < request.from.0);
+            for entry in &entries[first..] {
+                if !batches.take_cached(&span.segment, entry) {
+                    return Ok(batches.finish_cached());
+                }
+            }
+        }
+        Ok(batches.finish_cached())
+    }
+
+    /// Returns true if there may be something to read at the request's offset.
+    fn check_offset(&self, request: &ReadRequest) -> Result<bool, ReadError> {
+        let (start, end) = (self.state.log_start_offset, self.state.log_end_offset);
+        if request.from < start || request.from > end {
+            return Err(ReadError::OffsetOutOfRange {
+                from: request.from,
+                log_start_offset: start,
+                log_end_offset: end,
+            });
+        }
+        Ok(request.from < end && request.from < request.upper_bound)
+    }
+
+    fn segments_from(&self, from: i64) -> Vec<Arc<Segment>> {
+        let spans = self.spans.iter().filter(|span| span.end_offset > from);
+        spans.map(|span| span.segment.clone()).collect()
+    }
+}
+
+impl DirShared {
+    /// Returns the piece of a segment that holds the byte at `position`, from the cache or from disk.
+    fn piece_at(
+        &self,
+        segment: &Segment,
+        reader: &SegmentReader<'_>,
+        position: u64,
+    ) -> Result<Option<BlockPiece>, StorageError> {
+        if let Some(piece) = self.block_cache.get(segment.id, position) {
+            return Ok(Some(piece));
+        }
+        let placed = reader.placed_at(position, &self.piece_buffers);
+        let piece = placed.map_or_else(|| reader.block_at(position), |piece| Ok(Some(piece)))?;
+        if let Some(piece) = &piece {
+            self.metrics.read_from_disk(piece.data.len());
+            self.block_cache.insert(segment.id, piece);
+        }
+        Ok(piece)
+    }
+}
+
+/// Smaller batches are always read. The kernel needs as long to send a small part of a file as to copy it.
+const FILE_PART_BYTES_MIN: u32 = 8 * 1024;
+
+/// Collects the batches of one read.
+struct Batches<'a> {
+    dir: &'a DirShared,
+    request: ReadRequest,
+    slices: Slices,
+    bytes: usize,
+    offsets: Option<(Offset, Offset)>,
+    next_offset: i64,
+    /// True if the next batch ends after the upper bound, or doesn't fit.
+    is_done: bool,
+    is_full: bool,
+    takes_files: bool,
+}
+
+impl<'a> Batches<'a> {
+    fn new(dir: &'a DirShared, request: &ReadRequest) -> Self {
+        Self {
+            dir,
+            request: *request,
+            slices: Slices::default(),
+            bytes: 0,
+            offsets: None,
+            next_offset: request.from.0,
+            is_done: false,
+            is_full: false,
+            takes_files: false,
+        }
+    }
+
+    fn accepts(&mut self, entry: &IndexEntry) -> bool {
+        let fits = self.bytes + entry.length as usize <= self.request.bytes_max;
+        let must = self.slices.is_empty() && self.request.min_one_batch;
+        self.is_full = entry.end_offset() <= self.request.upper_bound.0 && !(fits || must);
+        self.is_done = self.is_full || entry.end_offset() > self.request.upper_bound.0;
+        !self.is_done
+    }
+
+    /// Adds a batch if the read accepts it and the tail cache has it.
+    fn take_cached(&mut self, segment: &Segment, entry: &IndexEntry) -> bool {
+        let length = entry.length as usize;
+        let added = self.accepts(entry)
+            && self.dir.tail_cache.read(segment.id, entry.position, length, &mut self.slices);
+        if added {
+            self.added(entry);
+        }
+        added
+    }
+
+    fn take(
+        &mut self,
+        segment: &Segment,
+        reader: &SegmentReader<'_>,
+        entry: &IndexEntry,
+    ) -> Result<ControlFlow<()>, StorageError> {
+        if !self.accepts(entry) {
+            return Ok(ControlFlow::Break(()));
+        }
+        let length = entry.length as usize;
+        if !self.dir.tail_cache.read(segment.id, entry.position, length, &mut self.slices)
+            && !self.take_file_parts(reader, entry)
+        {
+            self.take_blocks(segment, reader, entry)?;
+        }
+        self.added(entry);
+        Ok(ControlFlow::Continue(()))
+    }
+
+    /// Adds a batch as parts of the segment's file. Returns false if it must be read.
+    fn take_file_parts(&mut self, reader: &SegmentReader<'_>, entry: &IndexEntry) -> bool {
+        let first_offset = self.offsets.map_or(entry.base_offset, |(first, _)| first.0);
+        if !self.takes_files || entry.length < FILE_PART_BYTES_MIN || first_offset < self.request.from.0 {
+            return false;
+        }
+        let Some(parts) = reader.file_parts(entry.position, entry.length as usize) else { return false };
+        self.dir.metrics.read_from_disk(entry.length as usize);
+        parts.into_iter().for_each(|part| self.slices.push_file(part));
+        true
+    }
+
+    fn take_blocks(
+        &mut self,
+        segment: &Segment,
+        reader: &SegmentReader<'_>,
+        entry: &IndexEntry,
+    ) -> Result<(), StorageError> {
+        let mut parts =
+            parts_of(entry, reader.path(), |position| self.dir.piece_at(segment, reader, position))?;
+        if !are_intact(&parts, entry) {
+            // The place of a piece may have been wrong, and the cache may have what was there.
+            reader.forget_places();
+            self.dir.block_cache.forget(segment.id);
+            parts = parts_of(entry, reader.path(), |position| reader.block_at(position))?;
+        }
+        if !are_intact(&parts, entry) {
+            let what = format!("the batch at offset {} is not what was written", entry.base_offset);
+            return Err(StorageError::inconsistent(reader.path(), what));
+        }
+        for (piece, range) in parts {
+            if entry.length >= FILE_PART_BYTES_MIN {
+                reader.add_intact(&piece, range.clone());
+            }
+            self.slices.push(&piece.data, range);
+        }
+        Ok(())
+    }
+
+    fn added(&mut self, entry: &IndexEntry) {
+        self.bytes += entry.length as usize;
+        let first = self.offsets.map_or(Offset(entry.base_offset), |(first, _)| first);
+        self.offsets = Some((first, Offset(entry.end_offset())));
+        self.next_offset = entry.end_offset();
+    }
+
+    /// Returns `None` if nothing was read, but the disk may have something.
+    fn finish_cached(self) -> Option<ReadOutcome> {
+        (self.is_done || !self.slices.is_empty()).then(|| self.finish().in_memory())
+    }
+
+    fn finish(self) -> ReadOutcome<StoredBytes> {
+        ReadOutcome {
+            data: self.slices.into_stored(),
+            bytes: self.bytes,
+            offsets: self.offsets,
+            is_full: self.is_full,
+        }
+    }
+}
+
+/// A part of a batch: a range of a piece.
+type Part = (BlockPiece, Range<usize>);
+
+/// Returns the parts of a batch. `piece_at` returns the piece that holds a position.
+fn parts_of(
+    entry: &IndexEntry,
+    path: &Path,
+    piece_at: impl FnMut(u64) -> Result<Option<BlockPiece>, StorageError>,
+) -> Result<Vec<Part>, StorageError> {
+    let mut parts = Vec::with_capacity(1);
+    let add = |piece: BlockPiece, range: Range<usize>| parts.push((piece, range));
+    if !each_piece(entry.position, entry.length as usize, piece_at, add)? {
+        let what = format!("there are no bytes at {}, which the index refers to", entry.position);
+        return Err(StorageError::inconsistent(path, what));
+    }
+    Ok(parts)
+}
+
+fn are_intact(parts: &[Part], entry: &IndexEntry) -> bool {
+    let slices: Vec<&[u8]> = parts.iter().map(|(piece, range)| &piece.data[range.clone()]).collect();
+    batch_is_intact(&slices, entry)
+}

@@ -1,0 +1,273 @@
+//! The writer thread of a log dir. Only this thread appends, and it determines the order of everything on disk.
+//!
+//! Commands that are queued while one commit is synced form the next commit. There is no linger time.
+//!
+//! A simulation has no threads: it opens a log dir without a writer thread, and decides when the writer takes a step.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::mpsc::SyncSender;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use super::LogNumber;
+use super::commit::{COMMIT_ENTRIES_MAX, Commit};
+use super::dir::DirShared;
+use super::error::StorageError;
+use super::in_flight::InFlight;
+use super::metrics::CommitStats;
+use super::partition::Log;
+use super::queue::Command;
+use super::roll::{SEGMENT_NUMBER_STEP, create_segment, write_seal};
+use super::schema::SealRow;
+use super::segment::Segment;
+
+/// The segment that is being written.
+pub(crate) struct Active {
+    pub(crate) segment: Arc<Segment>,
+    /// True if an older release, with an older format, began the segment. Then it gets no more commits: the older
+    /// release would take the rows of this one for damaged. It refuses a segment with a newer version in its header.
+    pub(crate) is_older_format: bool,
+    /// Position of the next batch.
+    pub(crate) position: u64,
+    /// Number of batches in the segment. It limits the size of the index in memory.
+    pub(crate) entries: usize,
+    pub(crate) next_commit: u64,
+}
+
+pub struct Writer {
+    pub(crate) shared: Arc<DirShared>,
+    pub(crate) active: Active,
+    /// The logs whose creation is on disk. A checkpoint has the states of these logs.
+    pub(crate) logs: BTreeMap<LogNumber, Arc<Log>>,
+    pub(crate) sealing: Sealing,
+}
+
+/// How a full segment is sealed.
+pub(crate) enum Sealing {
+    /// By a separate thread. The handle is that of the last one.
+    Thread(Option<JoinHandle<()>>),
+    /// By the writer, before the next commit.
+    Inline,
+}
+
+impl Writer {
+    /// Writes commits until the log dir is closed or fails.
+    pub(crate) fn run(mut self) {
+        while self.begin().is_some_and(|begun| self.finish(begun)) {}
+        self.join_seal();
+        if !self.shared.is_fenced()
+            && let Err(error) = self.active.segment.close_writable()
+        {
+            self.shared.fence(error);
+        }
+    }
+
+    /// Waits for commands, builds a commit from the queued ones, and lets followers read it. `None` if the queue is
+    /// closed and empty, or if the log dir has failed.
+    pub fn begin(&mut self) -> Option<PendingCommit> {
+        let commands = self.shared.queue.take(self.shared.config.commit_bytes_max, COMMIT_ENTRIES_MAX)?;
+        let Work { commands, barriers, roll } = Work::sort(commands);
+        if self.active.is_older_format
+            && !commands.is_empty()
+            && let Err(error) = self.roll()
+        {
+            let error = self.shared.fence(error);
+            answer(barriers, &Err(error));
+            return None;
+        }
+        let started = self.shared.clock.monotonic();
+        let commit = (!commands.is_empty()).then(|| Commit::build(commands, self.active.position));
+        if let Some(commit) = &commit {
+            for (touched, in_flight) in InFlight::of(commit, self.active.position) {
+                touched.log.publish_in_flight(in_flight);
+            }
+        }
+        Some(PendingCommit { commit, started, barriers, roll })
+    }
+
+    /// Writes and syncs a commit. Returns false if the log dir has failed: then there are no more commits.
+    pub fn finish(&mut self, begun: PendingCommit) -> bool {
+        let PendingCommit { commit, started, barriers, roll } = begun;
+        let committed = commit.map_or(Ok(()), |commit| self.commit(commit, started));
+        match committed.and_then(|()| self.roll_if_due(roll)) {
+            Ok(()) => {
+                answer(barriers, &Ok(()));
+                true
+            }
+            Err(error) => {
+                let error = self.shared.fence(error);
+                answer(barriers, &Err(error));
+                false
+            }
+        }
+    }
+
+    /// Returns true if [`begin`](Self::begin) would wait.
+    pub fn is_idle(&self) -> bool {
+        self.shared.queue.is_empty()
+    }
+
+    fn commit(&mut self, commit: Commit, started: Duration) -> Result<(), StorageError> {
+        let position = self.active.position;
+        let segment = self.active.segment.clone();
+        let number = self.active.next_commit;
+        segment.write(|database| commit.write(database, &segment, number, position))?;
+
+        self.active.next_commit += 1;
+        self.active.position += commit.bytes;
+        segment.set_bytes(self.active.position);
+        self.active.entries += commit.batches;
+        let stats = CommitStats {
+            batches: commit.batches,
+            bytes: commit.bytes,
+            logs: commit.logs.len(),
+            duration: self.shared.clock.monotonic() - started,
+        };
+        self.publish(commit, &segment, position);
+        self.shared.metrics.committed(&stats);
+        self.shared.space.committed(stats.bytes, &*self.shared.disk, &self.shared.path);
+        Ok(())
+    }
+
+    /// Makes a synced commit visible to readers, and then notifies the listeners.
+    fn publish(&mut self, commit: Commit, segment: &Arc<Segment>, position: u64) {
+        self.shared.tail_cache.push(segment.id, position, commit.chunks);
+        for log in commit.created {
+            self.logs.insert(log.number(), log);
+        }
+        for log in &commit.deleted {
+            self.logs.remove(&log.number());
+        }
+        for touched in &commit.logs {
+            touched.log.apply(segment, &touched.changes);
+        }
+        for added in commit.added {
+            added.publish(&self.shared);
+        }
+        self.shared.notify_unless_fenced(|| {
+            for touched in &commit.logs {
+                touched.log.notify_flushed();
+            }
+        });
+        for log in commit.deleted {
+            log.inner_mut().clear();
+        }
+    }
+
+    fn roll_if_due(&mut self, asked: bool) -> Result<(), StorageError> {
+        let config = &self.shared.config;
+        let (bytes, entries) = (self.active.position, self.active.entries);
+        let is_full = bytes >= config.segment_bytes || entries >= config.segment_entries_max;
+        // On request, even an empty segment is rolled: the numbers between two segments limit how many compacted ones
+        // fit there.
+        if !is_full && !asked {
+            return Ok(());
+        }
+        // Only one segment is sealed at a time, which limits the indexes in memory. If the disk is too slow for that,
+        // the new segment may reach twice its size before the writer waits.
+        let is_pending = match &self.sealing {
+            Sealing::Thread(sealing) => sealing.as_ref().is_some_and(|seal| !seal.is_finished()),
+            Sealing::Inline => false,
+        };
+        if is_pending && bytes < 2 * config.segment_bytes && entries < 2 * config.segment_entries_max {
+            return Ok(());
+        }
+        self.join_seal();
+        // If the seal failed, no segment is created: at the next start, the unsealed segment must be next to the
+        // newest.
+        if self.shared.is_fenced() { Ok(()) } else { self.roll() }
+    }
+
+    /// Begins a new segment, and seals the old one. The seal of an earlier segment must be complete.
+    fn roll(&mut self) -> Result<(), StorageError> {
+        let old = self.active.segment.clone();
+        let next =
+            create_segment(&self.shared, next_number(old.number), self.active.next_commit, &self.logs)?;
+        let seal = SealRow { end_commit: self.active.next_commit, end_position: self.active.position };
+        // At first, a new file takes more space than its commits.
+        self.shared.space.check(&*self.shared.disk, &self.shared.path);
+        self.active.segment = next;
+        self.active.is_older_format = false;
+        self.active.position = 0;
+        self.active.entries = 0;
+
+        let shared = self.shared.clone();
+        let logs: Vec<Arc<Log>> = self.logs.values().cloned().collect();
+        let write = move || {
+            let started = shared.clock.monotonic();
+            match write_seal(&old, &logs, &seal) {
+                Ok(()) => {
+                    // Its file is closed, but the places of its pieces are still in memory.
+                    shared.opened(&old);
+                    shared.metrics.sealed(shared.clock.monotonic() - started);
+                }
+                Err(error) => drop(shared.fence(error)),
+            }
+        };
+        match &mut self.sealing {
+            Sealing::Inline => write(),
+            Sealing::Thread(sealing) => {
+                let thread = std::thread::Builder::new().name("log-seal".to_owned()).spawn(write);
+                let failed = StorageError::io("start a thread for", &self.shared.path);
+                *sealing = Some(thread.map_err(failed)?);
+            }
+        }
+        Ok(())
+    }
+
+    fn join_seal(&mut self) {
+        let seal = match &mut self.sealing {
+            Sealing::Thread(sealing) => sealing.take(),
+            Sealing::Inline => None,
+        };
+        if let Some(seal) = seal {
+            seal.join().expect("sealing panics only on a broken invariant");
+        }
+    }
+}
+
+/// Returns the number of the next segment. With 16 MiB for each segment, the numbers last for a pebibyte.
+fn next_number(number: u32) -> u32 {
+    number.checked_add(SEGMENT_NUMBER_STEP).expect("segments' numbers don't run out")
+}
+
+type Answer = SyncSender<Result<(), Arc<StorageError>>>;
+
+/// A commit that is about to be written.
+pub struct PendingCommit {
+    commit: Option<Commit>,
+    started: Duration,
+    barriers: Vec<Answer>,
+    roll: bool,
+}
+
+/// Commands from the queue, sorted by kind.
+struct Work {
+    /// Commands that are written to disk.
+    commands: Vec<Command>,
+    barriers: Vec<Answer>,
+    /// True if a new segment was requested.
+    roll: bool,
+}
+
+impl Work {
+    fn sort(taken: Vec<Command>) -> Self {
+        let mut work = Self { commands: Vec::with_capacity(taken.len()), barriers: Vec::new(), roll: false };
+        for command in taken {
+            match command {
+                Command::Barrier(answer) => work.barriers.push(answer),
+                Command::Roll => work.roll = true,
+                command => work.commands.push(command),
+            }
+        }
+        work
+    }
+}
+
+fn answer(barriers: Vec<Answer>, result: &Result<(), Arc<StorageError>>) {
+    for barrier in barriers {
+        // The receiver may not exist any more.
+        let _ = barrier.send(result.clone());
+    }
+}
