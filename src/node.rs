@@ -53,6 +53,7 @@ use std::time::Duration;
 
 use millstream_broker::clock::SystemClock;
 use millstream_broker::config::BrokerConfig;
+use millstream_broker::hooks::Hooks;
 use millstream_broker::run::{AdminSecurity, Listeners, RunningBroker, StartError, Starting};
 use millstream_broker::security::certificate_names;
 use millstream_runtime::clock::SharedClock;
@@ -177,7 +178,8 @@ impl Node {
         let (plugins_of_hooks, queries) = (Arc::clone(&plugins), OnceLock::new());
         let hooks = Arc::new(NodeHooks { bindings: bindings.clone(), plugins: plugins_of_hooks, queries });
         let (listeners, time) = (Listeners { clients, brokers }, SystemClock::shared());
-        let broker = RunningBroker::start(config, time, hooks.clone(), &mut registry, listeners, &starting);
+        let broker =
+            RunningBroker::start(config, time, Hooks::of(hooks.clone()), &mut registry, listeners, &starting);
         let broker = Arc::new(broker.await?);
         let backend = Arc::new(BrokerBackend(Arc::clone(&broker)));
         let connector = Arc::new(NodeConnector::new(Arc::clone(&broker), node_id, tasks.clone()));

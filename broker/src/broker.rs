@@ -39,7 +39,7 @@ pub(crate) struct Broker {
     pub(crate) transactions: TransactionCoordinator,
     pub(crate) transaction_peers: TransactionPeers,
     pub(crate) coordinators_lock: Mutex<()>,
-    pub(crate) hooks: Arc<dyn Hooks>,
+    pub(crate) hooks: Hooks,
     pub(crate) lanes: Arc<Lanes>,
     pub(crate) views: ViewReader,
     pub(crate) request_budget: RequestBudget,

@@ -1,14 +1,15 @@
-//! The traits through which plugins process record batches, on produce and on fetch.
+//! The traits through which plugins process record batches, on produce and on fetch. [`Hooks`] bundles them with the
+//! other calls that the broker makes to its node: [`TopicRules`], [`PeerRequests`] and [`UrlFetcher`].
 //!
 //! ```text
 //! produce -> validated -> Ingest::transform -> validated -> partition      (records that are checked, mapped, refused)
 //! fetch of a view -> source's batches -> View::map -> client               (records that are shown in another form)
 //! ```
-//! The broker queries [`Hooks`] for the binding of a topic on each request, so a binding can change at any moment. A
+//! The broker queries [`BatchHooks`] for the binding of a topic on each request, so a binding can change at any moment. A
 //! hook gets a whole batch. The broker builds the new batch itself: a [`Rewrite`] keeps the offsets, the sequences and
 //! the flags of the batch that it replaces, and has at most one record for each record of that batch.
 //!
-//! Rules for an implementation:
+//! Rules for an implementation of batch hooks:
 //! - Futures are polled on threads that serve clients, so heavy work belongs on other threads.
 //! - A future may be dropped at any time.
 //! - A call that takes longer than [`INGEST_TIME_MAX`] or [`VIEW_TIME_MAX`] is given up.
@@ -17,23 +18,27 @@
 
 mod hook_limits;
 mod ingest;
+mod peer_requests;
 mod rewrite;
+mod topic_rules;
+mod url_fetcher;
 mod view_cache;
 mod view_reader;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use tokio_rustls::rustls::pki_types::CertificateDer;
 
 pub(crate) use self::ingest::{Appending, IngestError, Lanes, Sender};
+pub use self::peer_requests::PeerRequests;
 pub use self::rewrite::{Rewrite, RewriteError};
+pub use self::topic_rules::TopicRules;
+pub use self::url_fetcher::UrlFetcher;
 pub(crate) use self::view_reader::{ReadView, ViewReader};
 use crate::ids::{PartitionIndex, Principal, TopicId, TopicName};
-use crate::metadata::{ManagedTopics, MetadataImage, TopicImage, ViewImage};
+use crate::metadata::{TopicImage, ViewImage};
 pub use crate::partition::RecordRefusal;
 
 /// Longest time from a batch's arrival to its hook's result, including the wait for a place. Clients wait 15 to 30 s
@@ -42,68 +47,42 @@ pub const INGEST_TIME_MAX: Duration = Duration::from_secs(10);
 /// The same limit for a batch of a view.
 pub const VIEW_TIME_MAX: Duration = Duration::from_secs(10);
 
+/// The code that the broker calls in the node around it. The default is a broker on its own.
+#[derive(Clone)]
+pub struct Hooks {
+    pub batches: Arc<dyn BatchHooks>,
+    pub topics: Arc<dyn TopicRules>,
+    pub peers: Arc<dyn PeerRequests>,
+    pub urls: Arc<dyn UrlFetcher>,
+}
+
+impl Hooks {
+    /// Returns the hooks of a value that does all four jobs.
+    pub fn of(node: Arc<impl BatchHooks + TopicRules + PeerRequests + UrlFetcher>) -> Self {
+        Self { batches: node.clone(), topics: node.clone(), peers: node.clone(), urls: node }
+    }
+}
+
+impl Default for Hooks {
+    fn default() -> Self {
+        Self::of(Arc::new(NoHooks))
+    }
+}
+
 /// The bindings of topics and views. They are queried for every request, so a result must be cheap.
-pub trait Hooks: Send + Sync + 'static {
+pub trait BatchHooks: Send + Sync + 'static {
     /// Returns the hook that the topic's batches pass before they are stored.
     fn ingest(&self, topic: &TopicImage) -> IngestBinding;
 
     /// Returns the hook that maps the batches of the view's source, or `None` while it is not ready. Then the view
     /// can't be read, because its readers must not see the source's records.
     fn view(&self, view: &ViewImage) -> Option<Arc<dyn View>>;
-
-    /// Returns the topics in which the node stores its state. The controller adds replicas to them when brokers join.
-    fn managed_topics(&self) -> ManagedTopics {
-        ManagedTopics::default()
-    }
-
-    /// Returns why no client may delete the topic now, and what to do instead.
-    fn use_of(&self, _topic: &TopicImage, _image: &MetadataImage) -> Option<String> {
-        None
-    }
-
-    /// Returns the topics whose records stay for `retention.ms` after they were written, even with older timestamps.
-    fn retained_from_write(&self, _image: &MetadataImage) -> BTreeSet<String> {
-        BTreeSet::new()
-    }
-
-    /// Returns true if the end of the topic must never be out of date. Its leader then asks the controller whether it
-    /// still leads, before it answers ListOffsets.
-    fn needs_current_end(&self, _topic: &str) -> bool {
-        false
-    }
-
-    /// Returns the content of an `https:` or `http:` address that the configuration names. Public authorities are
-    /// trusted, and the given ones. The error must not show the address.
-    fn fetch_url(
-        &self,
-        _url: String,
-        _authorities: Vec<CertificateDer<'static>>,
-    ) -> BoxFuture<'_, Result<Vec<u8>, String>> {
-        Box::pin(async { Err("this broker fetches no URLs".to_owned()) })
-    }
-
-    /// Answers a query of another broker's node, which that broker has sent with `RunningBroker::query_others`. Returns
-    /// `None` for an unknown name. Blocks.
-    fn answer_query(&self, _name: &str, _argument: &[u8]) -> Option<Result<Vec<u8>, String>> {
-        None
-    }
-
-    /// Returns a file that other brokers of the cluster need, such as a plugin. Blocks.
-    fn read_file(&self, _name: &str) -> Result<Vec<u8>, String> {
-        Err("this broker keeps no files".to_owned())
-    }
-
-    /// Stores a file that [`read_file`](Self::read_file) returned on another broker. Blocks.
-    fn keep_file(&self, _name: &str, _bytes: &[u8]) -> Result<(), String> {
-        Err("this broker keeps no files".to_owned())
-    }
 }
 
 /// The hooks of a broker without ingests and views.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct NoHooks;
+struct NoHooks;
 
-impl Hooks for NoHooks {
+impl BatchHooks for NoHooks {
     fn ingest(&self, _topic: &TopicImage) -> IngestBinding {
         IngestBinding::None
     }

@@ -135,7 +135,7 @@ impl RunningBroker {
     pub fn start<'a>(
         config: BrokerConfig,
         clock: SharedClock,
-        hooks: Arc<dyn Hooks>,
+        hooks: Hooks,
         registry: &'a mut Registry,
         listeners: Listeners,
         starting: &'a Starting,
@@ -146,7 +146,7 @@ impl RunningBroker {
             let address = clients[0].listener.local_addr().map_err(StartError::Listener)?;
             let endpoint = clients[0].endpoint(&config);
             let joining =
-                join_cluster(&config, &clock, registry, endpoint, &*hooks, listeners.brokers, starting);
+                join_cluster(&config, &clock, registry, endpoint, &hooks, listeners.brokers, starting);
             let (metadata, peers, dirs) = joining.await?;
             listeners::publish(&metadata, &clients).await?;
             let topics = Arc::new(LocalTopics::new(dirs, Arc::clone(&config), Arc::clone(&clock)));
@@ -160,7 +160,7 @@ impl RunningBroker {
                 lanes: Arc::new(Lanes::new(tasks.clone(), &decompression, &metrics, &stopping)),
                 views: ViewReader::new(
                     &config,
-                    Arc::clone(&hooks),
+                    Arc::clone(&hooks.batches),
                     tasks.clone(),
                     &decompression,
                     &metrics,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock, Weak};
 
 use futures_util::future::BoxFuture;
-use millstream_broker::hooks::{Hooks, IngestBinding, View};
+use millstream_broker::hooks::{BatchHooks, IngestBinding, PeerRequests, TopicRules, UrlFetcher, View};
 use millstream_broker::metadata::{ManagedTopics, MetadataImage, TopicImage, ViewImage};
 use millstream_runtime::state::CHANGELOG_PREFIX;
 use tokio_rustls::rustls::pki_types::CertificateDer;
@@ -26,7 +26,7 @@ pub(super) struct NodeHooks {
     pub(super) queries: OnceLock<Weak<ClusterQueries>>,
 }
 
-impl Hooks for NodeHooks {
+impl BatchHooks for NodeHooks {
     fn ingest(&self, topic: &TopicImage) -> IngestBinding {
         ingest_hook(self.bindings.ingest(topic.name.as_str()))
     }
@@ -34,7 +34,9 @@ impl Hooks for NodeHooks {
     fn view(&self, view: &ViewImage) -> Option<Arc<dyn View>> {
         self.bindings.view(view.name.as_str()).map(view_hook)
     }
+}
 
+impl TopicRules for NodeHooks {
     fn managed_topics(&self) -> ManagedTopics {
         ManagedTopics(is_node_topic)
     }
@@ -52,7 +54,9 @@ impl Hooks for NodeHooks {
     fn needs_current_end(&self, topic: &str) -> bool {
         topic.starts_with(CHANGELOG_PREFIX)
     }
+}
 
+impl UrlFetcher for NodeHooks {
     fn fetch_url(
         &self,
         url: String,
@@ -63,7 +67,9 @@ impl Hooks for NodeHooks {
             fetched.unwrap_or_else(|error| Err(error.to_string()))
         })
     }
+}
 
+impl PeerRequests for NodeHooks {
     fn answer_query(&self, name: &str, argument: &[u8]) -> Option<Result<Vec<u8>, String>> {
         let query = BrokerQuery::parse(name, argument)?;
         Some(match self.queries.get().and_then(Weak::upgrade) {

@@ -10,8 +10,8 @@ use futures_util::future::{BoxFuture, join_all};
 use millstream_broker::clock::SystemClock;
 use millstream_broker::config::BrokerConfig;
 use millstream_broker::hooks::{
-    Hooks, Ingest, IngestBinding, IngestOutcome, IngestRequest, RecordRefusal, View, ViewError, ViewRequest,
-    Viewed,
+    BatchHooks, Hooks, Ingest, IngestBinding, IngestOutcome, IngestRequest, RecordRefusal, View, ViewError,
+    ViewRequest, Viewed,
 };
 use millstream_broker::metadata::{TopicImage, ViewImage};
 use millstream_broker::run::{Listeners, RunningBroker, Starting};
@@ -38,7 +38,7 @@ struct Node {
 }
 
 impl Node {
-    fn start(hooks: impl Hooks) -> Self {
+    fn start(hooks: impl BatchHooks) -> Self {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
         let dir = tempfile::tempdir().unwrap();
@@ -49,7 +49,8 @@ impl Node {
             let listeners =
                 Listeners { clients: vec![bind().await.unwrap()], brokers: bind().await.unwrap() };
             let (clock, mut registry) = (SystemClock::shared(), Registry::default());
-            let (hooks, starting) = (Arc::new(hooks), Starting::default());
+            let hooks = Hooks { batches: Arc::new(hooks), ..Hooks::default() };
+            let starting = Starting::default();
             let started =
                 RunningBroker::start(config, clock, hooks, &mut registry, listeners, &starting).await;
             let broker = started.unwrap();
@@ -100,7 +101,7 @@ struct FlakyHooks {
     batches: Arc<AtomicU64>,
 }
 
-impl Hooks for FlakyHooks {
+impl BatchHooks for FlakyHooks {
     fn ingest(&self, _topic: &TopicImage) -> IngestBinding {
         match self.lookups.fetch_add(1, Ordering::Relaxed) % 10 {
             9 => IngestBinding::Pending,
@@ -185,7 +186,7 @@ fn an_idempotent_producer_loses_nothing_and_repeats_nothing() {
 /// Hooks that refuse records with the value "secret", and a view that hides records with the value "noise".
 struct Selective;
 
-impl Hooks for Selective {
+impl BatchHooks for Selective {
     fn ingest(&self, _topic: &TopicImage) -> IngestBinding {
         IngestBinding::Active(Arc::new(Self))
     }

@@ -238,7 +238,7 @@ impl Broker {
         if !self.config.delete_topic_enable {
             return Err(TopicError::DeletionDisabled);
         }
-        if let Some(reason) = self.hooks.use_of(topic, &self.metadata.image()) {
+        if let Some(reason) = self.hooks.topics.use_of(topic, &self.metadata.image()) {
             return Err(TopicError::InUse { topic: topic.name.clone(), reason });
         }
         self.delete_own_topic(topic).await

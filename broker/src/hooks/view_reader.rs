@@ -23,7 +23,7 @@ use tokio_util::task::TaskTracker;
 
 use super::hook_limits::HookLimits;
 use super::view_cache::{HookCall, Lookup, ViewBatch, ViewCache, ViewKey, ViewResult};
-use super::{Hooks, Rewrite, VIEW_TIME_MAX, View, ViewError, ViewRequest, Viewed};
+use super::{BatchHooks, Rewrite, VIEW_TIME_MAX, View, ViewError, ViewRequest, Viewed};
 use crate::config::BrokerConfig;
 use crate::ids::{PartitionIndex, TopicId, TopicName};
 use crate::log::whole_batches;
@@ -57,7 +57,7 @@ pub(crate) struct MappedRead {
 pub(crate) struct ViewReader(Arc<Shared>);
 
 struct Shared {
-    hooks: Arc<dyn Hooks>,
+    hooks: Arc<dyn BatchHooks>,
     tasks: TaskTracker,
     stopping: CancellationToken,
     cache: ViewCache,
@@ -77,7 +77,7 @@ struct HookTask {
 impl ViewReader {
     pub(crate) fn new(
         config: &BrokerConfig,
-        hooks: Arc<dyn Hooks>,
+        hooks: Arc<dyn BatchHooks>,
         tasks: TaskTracker,
         decompression: &Decompression,
         metrics: &Arc<BrokerMetrics>,

@@ -69,15 +69,15 @@ impl PeerService {
         let found = blocking(move || {
             // Brokers of older releases ask for a file when they have a query.
             let Query { name: query, argument } = Query::from_file_name(&name);
-            let answer = broker.hooks.answer_query(&query, &argument);
-            answer.unwrap_or_else(|| broker.hooks.read_file(&name))
+            let answer = broker.hooks.peers.answer_query(&query, &argument);
+            answer.unwrap_or_else(|| broker.hooks.peers.read_file(&name))
         });
         codec::encode(&FileAnswer(found.await?)).map_err(|error| error.to_string())
     }
 
     async fn keep_file(&self, body: &[u8]) -> Result<Vec<u8>, String> {
         let (KeepFile { name, bytes }, broker) = (read(body)?, self.broker()?);
-        blocking(move || broker.hooks.keep_file(&name, &bytes)).await?;
+        blocking(move || broker.hooks.peers.keep_file(&name, &bytes)).await?;
         codec::encode(&FileKept).map_err(|error| error.to_string())
     }
 }

@@ -32,7 +32,7 @@ pub(super) async fn join_cluster(
     clock: &SharedClock,
     registry: &mut Registry,
     endpoint: Endpoint,
-    hooks: &dyn Hooks,
+    hooks: &Hooks,
     listener: TcpListener,
     starting: &Starting,
 ) -> Result<(Metadata, Peers, Vec<LogDir>), StartError> {
@@ -44,7 +44,7 @@ pub(super) async fn join_cluster(
         None => Arc::new(TcpConnector),
     };
     let open_metadata = async {
-        let managed = hooks.managed_topics();
+        let managed = hooks.topics.managed_topics();
         let metadata = open_metadata(config, clock, &endpoint, managed, bound, &connector, starting).await?;
         // The metadata takes part in elections from now on, and a controller that does not answer other brokers would
         // fence them all. Opening the logs may take long, so the broker answers before they are open.

@@ -167,7 +167,7 @@ async fn reclaim(broker: &Arc<Broker>) {
 fn retain(broker: &Broker) {
     let now_ms = broker.clock.wall_ms();
     let stop = || broker.stopping.is_cancelled();
-    let retained_from_write = broker.hooks.retained_from_write(&broker.metadata.image());
+    let retained_from_write = broker.hooks.topics.retained_from_write(&broker.metadata.image());
     for topic in broker.topics.all() {
         let mut removed = 0;
         let policy = RetentionPolicy {

@@ -65,7 +65,7 @@ impl PeerService {
     pub(super) async fn answer_query(&self, body: &[u8]) -> Result<Vec<u8>, String> {
         let (Query { name, argument }, broker) = (read(body)?, self.broker()?);
         let answer = blocking(move || {
-            let answer = broker.hooks.answer_query(&name, &argument);
+            let answer = broker.hooks.peers.answer_query(&name, &argument);
             answer.unwrap_or_else(|| Err(format!("this broker does not know the query {name}")))
         });
         codec::encode(&QueryAnswer(answer.await?)).map_err(|error| error.to_string())

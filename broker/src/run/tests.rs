@@ -50,6 +50,7 @@ use crate::admin::NewTopic;
 use crate::api::{self, Peer};
 use crate::clock::SystemClock;
 use crate::config::BrokerConfig;
+use crate::hooks::Hooks;
 use crate::ids::{BrokerId, PartitionIndex, Principal};
 use crate::log::batch::OPENED_BYTES_MAX;
 use crate::metadata::{MetadataImage, PartitionImage};
@@ -109,7 +110,7 @@ impl Node {
         let bind = || TcpListener::bind("127.0.0.1:0");
         let listeners = Listeners { clients: vec![bind().await.unwrap()], brokers: bind().await.unwrap() };
         let (fakes, mut registry) = (Arc::new(Fakes::default()), Registry::default());
-        let hooks = Arc::clone(&fakes);
+        let hooks = Hooks { batches: fakes.clone(), peers: fakes.clone(), ..Hooks::default() };
         let (clock, starting) = (SystemClock::shared(), Starting::default());
         let running = RunningBroker::start(config, clock, hooks, &mut registry, listeners, &starting).await?;
         let client = running.connect("test-client", Principal::new("User:test"));

@@ -72,7 +72,7 @@ async fn read(broker: &Broker, listener: &str, place: &TokenKeysPlace) -> Result
         TokenKeysPlace::Url(url) => {
             let stores = broker.config.token_issuer_trust(listener);
             let (authorities, unreadable) = blocking(move || token_issuer_authorities(&stores)).await;
-            let fetched = broker.hooks.fetch_url(url.clone(), authorities).await;
+            let fetched = broker.hooks.urls.fetch_url(url.clone(), authorities).await;
             let unreadable = unreadable.map(|error| format!("; a truststore is unusable: {error}"));
             fetched.map_err(|error| TokenKeysError::Fetch(error + &unreadable.unwrap_or_default()))
         }

@@ -68,7 +68,7 @@ impl RunningBroker {
     }
 
     /// Makes `name` a view of the topic `source`, and replaces a view of another source. Returns true if anything
-    /// changed. The view can be read when [`Hooks::view`](crate::hooks::Hooks::view) returns a hook for it.
+    /// changed. The view can be read when [`view`](crate::hooks::BatchHooks::view) returns a hook for it.
     pub fn put_view<'a>(&'a self, name: &'a str, source: &'a str) -> BoxFuture<'a, Result<bool, TopicError>> {
         Box::pin(async move { self.broker.put_view(name, source).await })
     }

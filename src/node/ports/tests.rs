@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use millstream_broker::clock::SystemClock;
 use millstream_broker::config::{BrokerConfig, TopicConfigs};
-use millstream_broker::hooks::NoHooks;
+use millstream_broker::hooks::Hooks;
 use millstream_broker::metadata::Command;
 use millstream_broker::run::{Listeners, Starting};
 use millstream_record::BatchBuilder;
@@ -36,7 +36,7 @@ async fn start(node_id: i32, dir: &TempDir, join: Option<&str>) -> (Arc<RunningB
     let listeners = Listeners { clients: vec![bind().await.unwrap()], brokers: bind().await.unwrap() };
     let address = listeners.brokers.local_addr().unwrap().to_string();
     let mut registry = Registry::default();
-    let (clock, hooks) = (SystemClock::shared(), Arc::new(NoHooks));
+    let (clock, hooks) = (SystemClock::shared(), Hooks::default());
     let starting = Starting::default();
     let broker = RunningBroker::start(config, clock, hooks, &mut registry, listeners, &starting).await;
     (Arc::new(broker.unwrap()), address)

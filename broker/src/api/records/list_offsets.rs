@@ -75,7 +75,9 @@ pub(in crate::api) async fn handle(
                 None => find(broker, local.as_deref(), wanted, read_committed).await,
             };
             let found = match found {
-                Ok(found) if wanted.timestamp == LATEST && broker.hooks.needs_current_end(&topic.name) => {
+                Ok(found)
+                    if wanted.timestamp == LATEST && broker.hooks.topics.needs_current_end(&topic.name) =>
+                {
                     let current = current.get_or_init(|| broker.metadata.current_image()).await;
                     confirm(
                         found,

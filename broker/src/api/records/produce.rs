@@ -161,7 +161,7 @@ pub(in crate::api) fn start(
             None => find_topic(broker, context, &topic),
             Some(code) => Err(code.into()),
         };
-        let bound = local.map(|local| (broker.hooks.ingest(local.image()), local));
+        let bound = local.map(|local| (broker.hooks.batches.ingest(local.image()), local));
         let partitions = topic
             .partition_data
             .into_iter()

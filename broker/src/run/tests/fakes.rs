@@ -11,7 +11,8 @@ use millstream_record::{BatchBuilder, RecordBatch, RecordBody, RecordIter};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::hooks::{
-    Hooks, Ingest, IngestBinding, IngestOutcome, IngestRequest, Rewrite, View, ViewError, ViewRequest, Viewed,
+    BatchHooks, Ingest, IngestBinding, IngestOutcome, IngestRequest, PeerRequests, Rewrite, View, ViewError,
+    ViewRequest, Viewed,
 };
 use crate::log::batch::OPENED_BYTES_MAX;
 use crate::metadata::{TopicImage, ViewImage};
@@ -66,7 +67,7 @@ impl Fakes {
     }
 }
 
-impl Hooks for Fakes {
+impl BatchHooks for Fakes {
     fn ingest(&self, topic: &TopicImage) -> IngestBinding {
         let bound = self.ingest.lock().unwrap();
         bound.get(topic.name.as_str()).cloned().unwrap_or(IngestBinding::None)
@@ -75,7 +76,9 @@ impl Hooks for Fakes {
     fn view(&self, view: &ViewImage) -> Option<Arc<dyn View>> {
         self.views.lock().unwrap().get(view.name.as_str()).cloned()
     }
+}
 
+impl PeerRequests for Fakes {
     /// The only query is `reverse`, which returns its argument from back to front.
     fn answer_query(&self, name: &str, argument: &[u8]) -> Option<Result<Vec<u8>, String>> {
         (name == "reverse").then(|| Ok(argument.iter().rev().copied().collect()))

@@ -1,0 +1,32 @@
+//! The rules that the broker applies to the topics that its node uses.
+
+use std::collections::BTreeSet;
+
+use super::NoHooks;
+use crate::metadata::{ManagedTopics, MetadataImage, TopicImage};
+
+/// Names the topics that need special treatment. By default, no topic does. A result must be cheap.
+pub trait TopicRules: Send + Sync + 'static {
+    /// Returns the topics in which the node stores its state. The controller adds replicas to them when brokers join.
+    fn managed_topics(&self) -> ManagedTopics {
+        ManagedTopics::default()
+    }
+
+    /// Returns why no client may delete the topic now, and what to do instead.
+    fn use_of(&self, _topic: &TopicImage, _image: &MetadataImage) -> Option<String> {
+        None
+    }
+
+    /// Returns the topics whose records stay for `retention.ms` after they were written, even with older timestamps.
+    fn retained_from_write(&self, _image: &MetadataImage) -> BTreeSet<String> {
+        BTreeSet::new()
+    }
+
+    /// Returns true if the end of the topic must never be out of date. Its leader then asks the controller whether it
+    /// still leads, before it answers ListOffsets.
+    fn needs_current_end(&self, _topic: &str) -> bool {
+        false
+    }
+}
+
+impl TopicRules for NoHooks {}
