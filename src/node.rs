@@ -18,6 +18,7 @@ pub(crate) mod broker_backend;
 mod checks;
 mod client_ids;
 mod cluster_queries;
+mod config;
 mod deployments;
 mod document;
 mod exposure;
@@ -76,6 +77,7 @@ pub(crate) use self::cluster_queries::{
     ClusterQueries, ClusterTap, EntryPosition, Logs, LogsPosition, LogsQuery, MissingPartition, StageId,
     StateEntries, StatePlaces, StateScan, StoreId, StoredEntry, TapUpdate,
 };
+use self::config::NodeConfig;
 pub(crate) use self::deployments::{
     ApproveRequest, DeployOutcome, DeployRequest, Deployments, NotDeployed, RejectRequest, RollbackRequest,
     Waiting,
@@ -166,14 +168,15 @@ impl Node {
         let admin = serve_admin(&config, &mut registry, starting.clone(), &tasks).await?;
         exposure::check(&config, &clients, &brokers, admin.address)?;
         let clock = millstream_runtime::clock::SystemClock::shared();
-        let signatures = signature_policy(&config);
+        let node_config = NodeConfig::new(&config);
+        let signatures = signature_policy(&node_config);
         let plugins = Arc::new(Plugins::open(&path.join("plugins"), signatures, Arc::clone(&clock))?);
-        let state_stores = state_stores(&config, open_files.stores_max, &clock, &mut registry);
+        let state_stores = state_stores(&node_config, open_files.stores_max, &clock, &mut registry);
         let node_id = config.id();
-        let engine = Arc::new(PluginEngine::new(engine_config(&config)?));
-        let watch_dir = config.plugin_watch_dir.clone();
+        let engine = Arc::new(PluginEngine::new(engine_config(&node_config)?));
+        let watch_dir = node_config.plugin_watch_dir.clone();
         watch_dir.as_deref().map_or(Ok(()), create_watch_dir)?;
-        let environment = environment(&config)?;
+        let environment = environment(&node_config)?;
         let bindings = Bindings::default();
         let (plugins_of_hooks, queries) = (Arc::clone(&plugins), OnceLock::new());
         let hooks = Arc::new(NodeHooks { bindings: bindings.clone(), plugins: plugins_of_hooks, queries });
@@ -292,25 +295,25 @@ async fn serve_admin(
 }
 
 fn state_stores(
-    config: &BrokerConfig,
+    config: &NodeConfig,
     open_max: usize,
     clock: &SharedClock,
     registry: &mut Registry,
 ) -> Arc<StateStores> {
-    let bytes_max = config.state_memory_bytes_max.map_or_else(memory::state_bytes_default, i64::unsigned_abs);
+    let bytes_max = config.state_memory_bytes_max.unwrap_or_else(memory::state_bytes_default);
     let stores = Arc::new(StateStores::new(&config.data_dir, bytes_max, open_max, Arc::clone(clock)));
     stores.register_metrics(registry);
     stores
 }
 
-fn engine_config(config: &BrokerConfig) -> Result<EngineConfig, NodeError> {
+fn engine_config(config: &NodeConfig) -> Result<EngineConfig, NodeError> {
     let shared_dir = config.plugin_cache_dir.as_deref();
     if let Some(dir) = shared_dir {
         ensure_private(dir).map_err(|source| NodeError::CacheDir { path: dir.to_owned(), source })?;
     }
-    let cores_max = config.plugin_cores_max.map_or(machine_cores() - 1, i32::unsigned_abs);
-    let memory_bytes_max = config.plugin_memory_bytes_max.map(i64::unsigned_abs);
-    let compile_time_max = Duration::from_millis(config.plugin_compile_cpu_ms_max.unsigned_abs());
+    let cores_max = config.plugin_cores_max.unwrap_or(machine_cores() - 1);
+    let memory_bytes_max = config.plugin_memory_bytes_max;
+    let compile_time_max = config.plugin_compile_time_max;
     Ok(EngineConfig {
         cache_dir: Some(shared_dir.map_or_else(|| config.data_dir.join("compiled"), Path::to_path_buf)),
         shares_cache: shared_dir.is_some(),
@@ -334,8 +337,8 @@ fn ensure_private(dir: &Path) -> io::Result<()> {
 
 /// Returns the policy for signatures. A list of keys that can't be read does not keep the node from serving its
 /// clients.
-fn signature_policy(config: &BrokerConfig) -> SignaturePolicy {
-    let policy = SignaturePolicy::new(config.signature_keys().cloned());
+fn signature_policy(config: &NodeConfig) -> SignaturePolicy {
+    let policy = SignaturePolicy::new(config.plugin_signature_keys.clone());
     if let Err(error) = policy.check_keys() {
         tracing::error!(%error, "can't read the trusted keys: no plugin is started until they can be read");
     }
@@ -343,8 +346,8 @@ fn signature_policy(config: &BrokerConfig) -> SignaturePolicy {
 }
 
 /// Returns the files, the secrets and the HTTP client that the operator lets plugins use.
-fn environment(config: &BrokerConfig) -> Result<Environment, NodeError> {
-    let files = config.plugin_files_dirs.clone().unwrap_or_default();
+fn environment(config: &NodeConfig) -> Result<Environment, NodeError> {
+    let files = config.plugin_files_dirs.clone();
     for dir in files.iter().filter(|dir| !dir.is_dir()) {
         tracing::warn!(?dir, "a directory of plugin.files.dirs does not exist: commas separate directories");
     }

@@ -10,7 +10,10 @@ use super::kafka_keys::kafka_keys;
 use super::listener::{HostPort, Listener, ListenerNames, ListenerProtocol};
 use super::listener_settings::ListenerSettings;
 use super::load::{Origin, Setting};
-use super::value::{CleanupPolicy, CompressionType, ReplicaSelector, SignaturePolicy, TimestampType};
+use super::table::typed;
+use super::value::{
+    CleanupPolicy, CompressionType, ConfigValue, ReplicaSelector, SignaturePolicy, TimestampType,
+};
 use crate::ids::BrokerId;
 
 config_table! {
@@ -53,32 +56,33 @@ config_table! {
         "Directories of the partitions. Each has its own writer. By default, there are two in data.dir, so that one can write while the other syncs.";
     log_dir: Option<Vec<PathBuf>>, "log.dir" = null, Valid::Any, Served, [], "The older name of log.dirs.";
 
-    plugin_cache_dir: Option<PathBuf>, "plugin.cache.dir" = null, Valid::Any, Served, [],
+    // Keys of the node. The broker does not use them.
+    _: Option<PathBuf>, "plugin.cache.dir" = null, Valid::Any, Served, [],
         "Directory of compiled plugins. The nodes of one user on one machine can share it, so that each plugin is compiled once. No other user may write to it, because the node runs the files in it. By default, it is in data.dir.";
-    plugin_compile_cpu_ms_max: i64, "plugin.compile.cpu.ms.max" = "120000", Valid::AtLeast(1), Served, [],
+    _: i64, "plugin.compile.cpu.ms.max" = "120000", Valid::AtLeast(1), Served, [],
         "The most CPU time that the compilation of a plugin may take. On a busy machine, this is a longer time by the clock.";
-    plugin_cores_max: Option<i32>, "plugin.cores.max" = null, Valid::AtLeast(1), Served, [],
+    _: Option<i32>, "plugin.cores.max" = null, Valid::AtLeast(1), Served, [],
         "The most plugins that compute at the same time, each on one core. By default, this is one less than the machine's cores, so that clients are served in the meantime.";
-    plugin_files_dirs: Option<Vec<PathBuf>>, "plugin.files.dirs" = null, Valid::Any, Served, [],
+    _: Option<Vec<PathBuf>>, "plugin.files.dirs" = null, Valid::Any, Served, [],
         "Directories with the files that pipelines may grant to plugins. By default, there are none.";
-    plugin_http_ca_file: Option<PathBuf>, "plugin.http.ca.file" = null, Valid::Any, Served, [],
+    _: Option<PathBuf>, "plugin.http.ca.file" = null, Valid::Any, Served, [],
         "A PEM file of certificates that HTTP requests of plugins trust, in addition to those of public authorities. A malformed certificate is skipped with a warning.";
-    plugin_http_private_networks: bool, "plugin.http.private.networks" = "false", Valid::Any, Served, [],
+    _: bool, "plugin.http.private.networks" = "false", Valid::Any, Served, [],
         "If true, a host name that is granted to a plugin may stand for an address of this machine or of a private network. A granted address is always allowed.";
-    plugin_memory_bytes_max: Option<i64>, "plugin.memory.bytes.max" = null, Valid::AtLeast(1), Served, [],
+    _: Option<i64>, "plugin.memory.bytes.max" = null, Valid::AtLeast(1), Served, [],
         "The most linear memory of all plugins together. By default, this is half of the memory that this process may have. A stage waits while there is none left.";
-    plugin_secrets_dir: Option<PathBuf>, "plugin.secrets.dir" = null, Valid::Any, Served, [],
+    _: Option<PathBuf>, "plugin.secrets.dir" = null, Valid::Any, Served, [],
         "Directory of the secrets that pipelines may grant to plugins. Each secret is a file with the secret's name. By default, there are none.";
-    plugin_signature_keys: Option<PathBuf>, "plugin.signature.keys" = null, Valid::Any, Served, [],
+    _: Option<PathBuf>, "plugin.signature.keys" = null, Valid::Any, Served, [],
         "A file of the keys that may sign plugins. Each line has a name and the base64 of a public key.";
-    plugin_signature_policy: SignaturePolicy, "plugin.signature.policy" = "none", Valid::OneOf(SignaturePolicy::NAMES), Served, [],
+    _: SignaturePolicy, "plugin.signature.policy" = "none", Valid::OneOf(SignaturePolicy::NAMES), Served, [],
         "With required, a plugin is accepted and started only if a key of plugin.signature.keys has signed it.";
-    plugin_watch_dir: Option<PathBuf>, "plugin.watch.dir" = null, Valid::Any, Served, [],
+    _: Option<PathBuf>, "plugin.watch.dir" = null, Valid::Any, Served, [],
         "A directory whose files PIPELINE/PLUGIN.wasm are deployed when they change. By default, there is none.";
+    _: Option<i64>, "state.memory.bytes.max" = null, Valid::AtLeast(1_048_576), Served, [],
+        "The most memory for the state and tables of all stages together: caches, changes that are not yet on disk, and Bloom filters. By default, this is a quarter of the memory that this process may have, and at most 1 GiB.";
 
     // Connections and requests.
-    state_memory_bytes_max: Option<i64>, "state.memory.bytes.max" = null, Valid::AtLeast(1_048_576), Served, [],
-        "The most memory for the state and tables of all stages together: caches, changes that are not yet on disk, and Bloom filters. By default, this is a quarter of the memory that this process may have, and at most 1 GiB.";
     socket_request_max_bytes: i32, "socket.request.max.bytes" = "104857600", Valid::AtLeast(1), Served, [],
         "The largest request that is read from a connection.";
     queued_max_request_bytes: i64, "queued.max.request.bytes" = "50331648", Valid::AtLeast(-1), Served, [],
@@ -470,12 +474,14 @@ impl BrokerConfig {
         self.advertised_listeners.as_deref().unwrap_or(&self.listeners)
     }
 
-    /// Returns the file of trusted keys, if every plugin must be signed with one of them.
-    pub fn signature_keys(&self) -> Option<&PathBuf> {
-        match self.plugin_signature_policy {
-            SignaturePolicy::None => None,
-            SignaturePolicy::Required => self.plugin_signature_keys.as_ref(),
-        }
+    /// Returns the value of a key of the node, or its default.
+    ///
+    /// # Panics
+    /// If the table has no key with this name and type.
+    pub fn value<T: ConfigValue>(&self, name: &str) -> T {
+        let def = BROKER_CONFIGS.iter().find(|def| def.name == name && def.config_type == T::TYPE);
+        let def = def.unwrap_or_else(|| panic!("the table has no key {name} of the type {}", T::TYPE));
+        typed(name, self.explicit_value(name).or(def.default))
     }
 
     /// Returns a key's value, if it is set and not a default.

@@ -1,5 +1,7 @@
 //! Checks how the settings of a broker fit together.
 
+use std::path::PathBuf;
+
 use super::SecurityProtocol;
 use super::broker::BrokerConfig;
 use super::definition::ConfigError;
@@ -76,7 +78,9 @@ impl BrokerConfig {
         if self.log_dirs.as_ref().is_some_and(Vec::is_empty) {
             return conflict("log.dirs", "leaves the broker without a log dir");
         }
-        if self.plugin_signature_policy == SignaturePolicy::Required && self.plugin_signature_keys.is_none() {
+        let needs_keys =
+            self.value::<SignaturePolicy>("plugin.signature.policy") == SignaturePolicy::Required;
+        if needs_keys && self.value::<Option<PathBuf>>("plugin.signature.keys").is_none() {
             return conflict("plugin.signature.policy", "trusts no key without plugin.signature.keys");
         }
         if self.broker_heartbeat_interval_ms >= self.broker_session_timeout_ms {
