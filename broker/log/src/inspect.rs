@@ -87,7 +87,7 @@ fn inspect_segment(dir: &Path, disk: &OverlayDisk, number: u32) -> Result<Segmen
         };
         report(reader, &header, file_bytes).map(Ok)
     });
-    let (report, _) = report.map_err(failed)?.expect("nobody retires a segment that is inspected");
+    let (report, _) = report.map_err(failed)?.expect("no thread retires a segment that is inspected");
     report
 }
 

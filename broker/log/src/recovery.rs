@@ -147,7 +147,7 @@ impl NewestSegment {
             newest.read_tables(reader)?;
             Ok(Ok(newest))
         });
-        let (newest, _) = read.map_err(failed)?.expect("nobody retires a segment during recovery");
+        let (newest, _) = read.map_err(failed)?.expect("no thread retires a segment during recovery");
         newest
     }
 

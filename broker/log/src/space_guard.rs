@@ -1,6 +1,6 @@
 //! Refuses appends before the disk is full.
 //!
-//! A write to a full disk fails the log dir, because nobody knows which part was written. A failed log dir can't free
+//! A write to a full disk fails the log dir, because it is unknown which part was written. A failed log dir can't free
 //! any space. So the last bytes of a disk are reserved for the metadata and for writes that free space (moved log
 //! starts, removed and rewritten segments). When only these bytes are left, appends are refused, and clients retry
 //! them. Appends that were queued before are still written.

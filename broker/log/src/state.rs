@@ -181,7 +181,7 @@ mod tests {
         open.collect()
     }
 
-    /// Without the markers, nobody knows which transactions are open again. If a leader then had this log, readers of
+    /// Without the markers, it is unknown which transactions are open again. If a leader then had this log, readers of
     /// committed records would get records of transactions that are still undecided.
     #[test]
     fn a_truncation_below_a_forgotten_marker_requires_another_copy() {

@@ -1,9 +1,9 @@
 //! Bytes of batches, as a log returns them: in memory, or as a part of a segment's file.
 //!
 //! The kernel sends a part of a file without a copy: what it gives to the socket are the pages of the page cache. Until
-//! the peer has read them, which nobody can observe, a write to the file would change what the peer gets.
+//! the peer has read them, which the broker can't observe, a write to the file would change what the peer gets.
 //!
-//! **Invariant**: nobody writes the bytes of a [`FilePart`] again. It belongs to a piece that has a page of its own in
+//! **Invariant**: the bytes of a [`FilePart`] are never rewritten. It belongs to a piece that has a page of its own in
 //! the table of blocks. redb neither changes nor frees such a page: nothing is removed from that table, and an insert
 //! next to a large value takes a new page. So this also holds for the segment that is being written. A removed or
 //! rewritten segment keeps its bytes for as long as a part refers to its file. `tests/file_parts.rs` checks this.
@@ -44,7 +44,7 @@ impl StoredBytes {
     pub fn into_memory(self) -> Bytes {
         match self {
             Self::Memory(bytes) => bytes,
-            Self::File(part) => panic!("nobody asked for {part:?}"),
+            Self::File(part) => panic!("the read did not ask for parts of files, but got {part:?}"),
         }
     }
 }

@@ -157,7 +157,7 @@ fn check_segment(disk: &OverlayDisk, number: u32, check: &mut SegmentCheck<'_>) 
         check_index(reader, appended.as_ref(), &mut markers, check)?;
         check_aborted(reader, &markers, check)
     })?;
-    read.expect("nobody retires a segment that is verified");
+    read.expect("no thread retires a segment that is verified");
     Ok(())
 }
 

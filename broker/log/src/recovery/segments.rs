@@ -110,7 +110,7 @@ pub(super) fn load_old_segment(shared: &DirShared, number: u32) -> Result<OldSeg
             None => rebuild_index(reader, &segment).map(|rebuilt| Ok(Some(rebuilt))),
         }
     });
-    let (rebuilt, _) = read.map_err(failed)?.expect("nobody retires a segment during recovery");
+    let (rebuilt, _) = read.map_err(failed)?.expect("no thread retires a segment during recovery");
     if let Some((logs, seal)) = rebuilt? {
         let indexes =
             logs.iter().filter_map(|(log, inner)| LogIndex::new(inner, &segment).map(|index| (*log, index)));
@@ -141,7 +141,7 @@ fn read_sealed(
         segment.set_bytes(seal.end_position);
         reader.ranges().map(Ok)
     })?;
-    let (ranges, _) = read.expect("nobody retires a segment during recovery");
+    let (ranges, _) = read.expect("no thread retires a segment during recovery");
     Ok(ranges)
 }
 
@@ -214,7 +214,7 @@ pub(super) fn check_batches(
         Ok(None)
     });
     let read = read.map_err(|source| OpenError::Storage { path: shared.path.clone(), source })?;
-    match read.expect("nobody retires a segment during recovery").0 {
+    match read.expect("no thread retires a segment during recovery").0 {
         None => Ok(()),
         Some((partition, offset)) => {
             let (path, offset) = (segment.path.clone(), Offset(offset));
