@@ -82,7 +82,7 @@ pub(crate) use self::deployments::{
     ApproveRequest, DeployOutcome, DeployRequest, Deployments, NotDeployed, RejectRequest, RollbackRequest,
     Waiting,
 };
-pub(crate) use self::document::{ApplyRequest, Privileges};
+pub(crate) use self::document::ApplyRequest;
 pub(crate) use self::exposure::{OpenListener, SECURITY_DIR};
 use self::flows::NodeFlows;
 use self::hooks::NodeHooks;

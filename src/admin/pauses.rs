@@ -9,6 +9,7 @@ use serde::Deserialize;
 
 use super::gate::Caller;
 use super::route::{self, Routes};
+use super::team_access::permit_topics;
 use super::viewer::{NEEDS_INPUTS, NOW, Viewer};
 use super::{Node, failed, pipeline_failed};
 use crate::node::{
@@ -52,6 +53,8 @@ async fn flush(
     named: Named,
 ) -> Result<Json<FlushOutcome>, Response> {
     let Path(Part { pipeline, .. }) = named.map_err(|error| failed(error.status(), error.body_text()))?;
+    // The pipeline may have changed while the body of the request arrived.
+    permit_topics(&node, &caller, &pipeline)?;
     let mut flushed = node.pipelines.flush(&pipeline).await;
     // The stage that has failed may be upstream, in the pipeline of another team.
     if let Err(PipelineError::Flush(FlushError::Failed { stage, reason })) = &mut flushed
@@ -65,12 +68,18 @@ async fn flush(
 
 async fn reset(
     State(node): Node,
+    Extension(caller): Extension<Caller>,
     named: Named,
     request: Result<Json<ResetRequest>, JsonRejection>,
 ) -> Result<Json<ResetOutcome>, Response> {
     let Path(Part { pipeline, stage }) = named.map_err(|error| failed(error.status(), error.body_text()))?;
     let Json(request) = request.map_err(|error| failed(error.status(), error.body_text()))?;
-    node.pipelines.reset(&pipeline, stage.as_deref(), &request).await.map(Json).map_err(pipeline_failed)
+    let permit = || permit_topics(&node, &caller, &pipeline).map_err(|refused| refused.1);
+    node.pipelines
+        .reset(&pipeline, stage.as_deref(), &request, Box::new(permit))
+        .await
+        .map(Json)
+        .map_err(pipeline_failed)
 }
 
 pub(super) fn pause_failed(error: &PauseError) -> StatusCode {

@@ -10,13 +10,13 @@ use axum::{Extension, Json};
 use millstream_runtime::stage::plugin_principal;
 use serde::{Deserialize, Serialize};
 
-use super::gate::{Caller, Login};
+use super::gate::Caller;
 use super::route::{self, Routes};
 use super::team_access::{permit_grants, permit_topics};
 use super::viewer::Viewer;
 use super::{Node, Refused, pipeline_failed, read, refused};
 use crate::node::{
-    ApproveRequest, DeployOutcome, DeployRequest, Parts, Privileges, RejectRequest, RollbackRequest, Versions,
+    ApproveRequest, DeployOutcome, DeployRequest, Parts, RejectRequest, RollbackRequest, Versions,
 };
 
 /// The names of the pipeline and the plugin in a path.
@@ -68,11 +68,9 @@ async fn deploy(
     request: Result<Json<DeployRequest>, JsonRejection>,
 ) -> Result<Response, Response> {
     let (pipeline, plugin) = names(named)?;
-    let mut request = read(request)?;
-    if caller.login != Login::Open {
-        request.permitted = Some(permit(&node, &caller, &pipeline, &plugin)?);
-    }
-    node.deployments.deploy(&pipeline, &plugin, request).await.map(answer).map_err(pipeline_failed)
+    let request = read(request)?;
+    let permit = || permit(&node, &caller, &pipeline, &plugin);
+    node.deployments.deploy(&pipeline, &plugin, request, permit).await.map(answer).map_err(pipeline_failed)
 }
 
 async fn roll_back(
@@ -83,8 +81,8 @@ async fn roll_back(
 ) -> Result<Response, Response> {
     let (pipeline, plugin) = names(named)?;
     let request = read(request)?;
-    permit(&node, &caller, &pipeline, &plugin)?;
-    node.deployments.roll_back(&pipeline, &plugin, request).await.map(answer).map_err(pipeline_failed)
+    let permit = || permit(&node, &caller, &pipeline, &plugin);
+    node.deployments.roll_back(&pipeline, &plugin, request, permit).await.map(answer).map_err(pipeline_failed)
 }
 
 async fn approve(
@@ -95,9 +93,9 @@ async fn approve(
 ) -> Result<Response, Response> {
     let (pipeline, plugin) = names(named)?;
     let request = read(request)?;
-    permit(&node, &caller, &pipeline, &plugin)?;
     permit_grants(&node, &caller, &request.grants)?;
-    node.deployments.approve(&pipeline, &plugin, request).await.map(answer).map_err(pipeline_failed)
+    let permit = || permit(&node, &caller, &pipeline, &plugin);
+    node.deployments.approve(&pipeline, &plugin, request, permit).await.map(answer).map_err(pipeline_failed)
 }
 
 async fn reject(
@@ -116,21 +114,20 @@ async fn promote(
     named: Named,
 ) -> Result<Response, Response> {
     let (pipeline, plugin) = names(named)?;
-    permit(&node, &caller, &pipeline, &plugin)?;
-    node.deployments.promote(&pipeline, &plugin).await.map(answer).map_err(pipeline_failed)
+    let permit = || permit(&node, &caller, &pipeline, &plugin);
+    node.deployments.promote(&pipeline, &plugin, permit).await.map(answer).map_err(pipeline_failed)
 }
 
 fn names(named: Named) -> Result<(String, String), Refused> {
     named.map(|Path(names)| names).map_err(|error| refused(error.status(), error.body_text()))
 }
 
-/// Returns the privileges of a plugin, if the client may run code with them. The gate has checked the topics, too, but
-/// the pipeline may have changed while the body of the request arrived.
-fn permit(node: &Parts, caller: &Caller, pipeline: &str, plugin: &str) -> Result<Privileges, Refused> {
-    let privileges = node.pipelines.privileges(pipeline, plugin);
-    permit_topics(node, caller, pipeline)?;
-    permit_grants(node, caller, &privileges.grants)?;
-    Ok(privileges)
+/// Returns the refusal if the client may not run code with the topics and grants of a plugin. The gate has checked the
+/// topics, too, but the pipeline may have changed since.
+fn permit(node: &Parts, caller: &Caller, pipeline: &str, plugin: &str) -> Result<(), String> {
+    permit_topics(node, caller, pipeline)
+        .and_then(|()| permit_grants(node, caller, &node.pipelines.grants(pipeline, plugin)))
+        .map_err(|refused| refused.1)
 }
 
 fn answer(outcome: DeployOutcome) -> Response {

@@ -60,21 +60,13 @@ pub(crate) struct Basis {
     pub(crate) newest: Option<u64>,
 }
 
-/// Everything that decides what the code of one plugin can reach.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct Privileges {
-    /// The pipeline's file, which names the topics.
-    text: String,
-    /// The grants of the file, and those that were approved since.
-    pub(crate) grants: Grants,
-}
-
 impl PipelineDocument {
-    pub(crate) fn privileges(&self, plugin: &str) -> Privileges {
+    /// Returns the grants that a plugin has in the file, and those that were approved since.
+    pub(crate) fn grants(&self, plugin: &str) -> Grants {
         let granted = self.versions.get(plugin).and_then(|versions| versions.granted.clone());
         // A document from before there were versions has only the file.
         let of_file = || Some(self.spec().ok()?.plugins.into_iter().find(|of| of.name == plugin)?.grants);
-        Privileges { text: self.text.clone(), grants: granted.or_else(of_file).unwrap_or_default() }
+        granted.or_else(of_file).unwrap_or_default()
     }
 
     /// Returns the document of a pipeline, and its version in the metadata; 0 if there is none.

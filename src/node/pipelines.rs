@@ -45,17 +45,18 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use millstream_runtime::environment::Environment;
+use millstream_runtime::grants::Grants;
 use millstream_runtime::pipeline::{PipelineSpec, Problem};
 
 use crate::node::backend::Documents;
 use crate::node::checks::CheckError;
 use crate::node::cluster_queries::ClusterQueries;
-use crate::node::document::{ApplyRequest, PIPELINE, Privileges};
+use crate::node::document::{ApplyRequest, PIPELINE};
 use crate::node::flows::NodeFlows;
 use crate::node::pipelines::apply::{Applier, ApplyOutcome, RemoveOutcome};
 use crate::node::pipelines::attempts::ChangeLock;
 use crate::node::pipelines::check::Checker;
-use crate::node::pipelines::documents::{find_spec, privileges_of};
+use crate::node::pipelines::documents::{find_spec, grants_of};
 use crate::node::pipelines::error::PipelineError;
 use crate::node::pipelines::flush::{FlushOutcome, Flushes};
 use crate::node::pipelines::lineage::Lineage;
@@ -159,14 +160,15 @@ impl Pipelines {
     }
 
     /// Moves the committed offsets of a stage or a sink, or of a whole pipeline, which must be paused. Once the first
-    /// offset is moved, all are, even if this future is dropped.
+    /// offset is moved, all are, even if this future is dropped. `permit` is called under the lock.
     pub(crate) fn reset<'a>(
         &'a self,
         pipeline: &'a str,
         stage: Option<&'a str>,
         request: &'a ResetRequest,
+        permit: Box<dyn Fn() -> Result<(), String> + Send + Sync + 'a>,
     ) -> BoxFuture<'a, Result<ResetOutcome, PipelineError>> {
-        Box::pin(self.resets.reset(pipeline, stage, request))
+        Box::pin(self.resets.reset(pipeline, stage, request, permit))
     }
 
     /// Returns when the results of all records that were written before are in their topics.
@@ -197,9 +199,9 @@ impl Pipelines {
         self.documents.snapshot().document(PIPELINE, pipeline).map_or(0, |document| document.version)
     }
 
-    /// Returns the privileges of a plugin. It has none if its pipeline can't be read.
-    pub(crate) fn privileges(&self, pipeline: &str, plugin: &str) -> Privileges {
-        privileges_of(&self.documents.snapshot(), pipeline, plugin)
+    /// Returns the grants of a plugin. It has none if its pipeline can't be read.
+    pub(crate) fn grants(&self, pipeline: &str, plugin: &str) -> Grants {
+        grants_of(&self.documents.snapshot(), pipeline, plugin)
     }
 
     /// Returns the name that a granted file has in access control entries.

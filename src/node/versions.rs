@@ -127,8 +127,6 @@ pub(crate) enum VersionError {
     Replaced { before: u32, active: u32 },
     #[error("the canary has changed or ended meanwhile: `millstream plugin versions` shows what runs")]
     OtherCanary,
-    #[error("the pipeline's file or the plugin's grants have just changed: check them, and deploy again")]
-    OtherPrivileges,
     #[error("no canary is being tried: deploy one with --partitions")]
     NoCanary,
     #[error("version {number} was granted {}, which the plugin is not granted any more: grant it in the pipeline's file", .grants.join(", "))]

@@ -1,5 +1,8 @@
 //! Changes the versions of an applied pipeline's plugins: deploys, starts canaries, promotes, rolls back, approves
 //! and rejects.
+//!
+//! A change calls its `permit` under the lock, after it has read the document. If another broker replaces that document,
+//! the write fails and the change begins again. So the permissions hold for the pipeline that is changed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,11 +19,11 @@ use serde_json::{Map, Value};
 use tokio::sync::OwnedMutexGuard;
 
 use super::Deployments;
-use crate::node::document::{Basis, PipelineDocument, Privileges};
+use crate::node::document::{Basis, PipelineDocument};
 use crate::node::pipelines::apply::ApplyOutcome;
 use crate::node::pipelines::attempts::{retry_overtaken, retry_until_possible};
 use crate::node::pipelines::check::Checked;
-use crate::node::pipelines::documents::{privileges_of, read_document};
+use crate::node::pipelines::documents::read_document;
 use crate::node::pipelines::error::PipelineError;
 use crate::node::versions::{Content, PluginVersions, Version, VersionError, Versions, WaitingVersion};
 
@@ -48,9 +51,6 @@ pub(crate) struct DeployRequest {
     /// The broker whose watched directory has the component. Clients can't set this.
     #[serde(skip)]
     pub(crate) watched_by: Option<BrokerId>,
-    /// The privileges for which the client's permissions were checked. Clients can't set this.
-    #[serde(skip)]
-    pub(crate) permitted: Option<Privileges>,
 }
 
 /// A request to roll a plugin back.
@@ -121,13 +121,6 @@ impl DeployRequest {
         }
     }
 
-    fn check_privileges(&self, now: &Privileges) -> Result<(), VersionError> {
-        match self.permitted.as_ref().is_none_or(|permitted| permitted == now) {
-            true => Ok(()),
-            false => Err(VersionError::OtherPrivileges),
-        }
-    }
-
     fn content(&self, active: &Version) -> Result<Content, VersionError> {
         let mut content = active.content();
         if let Some(sha256) = &self.sha256 {
@@ -176,8 +169,9 @@ impl Deployments {
         pipeline: &str,
         plugin: &str,
         request: DeployRequest,
+        permit: impl Fn() -> Result<(), String> + Send + Sync,
     ) -> Result<DeployOutcome, PipelineError> {
-        let outcome = retry_overtaken(|| self.try_deploy(pipeline, plugin, &request)).await?;
+        let outcome = retry_overtaken(|| self.try_deploy(pipeline, plugin, &request, &permit)).await?;
         if let Some(wait_ms) = request.wait_ms.filter(|_| outcome.waiting.is_none()) {
             let time = Duration::from_millis(wait_ms.into()).min(CRASH_WAIT_MAX);
             self.watch_for_crash(pipeline, plugin, outcome.version, time).await?;
@@ -190,6 +184,7 @@ impl Deployments {
         pipeline: &str,
         plugin: &str,
         request: &DeployRequest,
+        permit: &(impl Fn() -> Result<(), String> + Sync),
     ) -> Result<DeployOutcome, PipelineError> {
         let now_ms = self.clock.wall_ms();
         let applying = self.applier.applying.lock().await;
@@ -205,10 +200,7 @@ impl Deployments {
                 Some(partitions) => versions.start_canary(content, partitions, now_ms),
             }
         };
-        // An approval or another file may have come first while this request waited for the lock.
-        request.check_privileges(&privileges_of(&self.documents.snapshot(), pipeline, plugin))?;
-        let mut changed = self.checked_change(pipeline, plugin, change).await?;
-        request.check_privileges(&changed.before.privileges(plugin))?;
+        let mut changed = self.checked_change(pipeline, plugin, permit, change).await?;
         if !changed.checked.validated.needs.keys().eq([plugin]) {
             return self.finish_change(applying, plugin, changed).await;
         }
@@ -235,10 +227,12 @@ impl Deployments {
         pipeline: &str,
         plugin: &str,
         request: ApproveRequest,
+        permit: impl Fn() -> Result<(), String> + Send + Sync,
     ) -> Result<DeployOutcome, PipelineError> {
         let now_ms = self.clock.wall_ms();
         let ApproveRequest { version, grants } = request;
-        self.change_versions(pipeline, plugin, |versions| versions.approve(version, &grants, now_ms)).await
+        let change = |versions: &mut Versions| versions.approve(version, &grants, now_ms);
+        self.change_versions(pipeline, plugin, permit, change).await
     }
 
     /// Deletes the version that waits.
@@ -279,14 +273,19 @@ impl Deployments {
         .await
     }
 
-    pub(crate) async fn promote(&self, pipeline: &str, plugin: &str) -> Result<DeployOutcome, PipelineError> {
+    pub(crate) async fn promote(
+        &self,
+        pipeline: &str,
+        plugin: &str,
+        permit: impl Fn() -> Result<(), String> + Send + Sync,
+    ) -> Result<DeployOutcome, PipelineError> {
         let now_ms = self.clock.wall_ms();
         let seen = self.seen_versions(pipeline, plugin);
         let change = |versions: &mut Versions| match seen {
             Some((_, canary)) if canary != versions.seen().1 => Err(VersionError::OtherCanary),
             _ => versions.promote(now_ms),
         };
-        self.change_versions(pipeline, plugin, change).await
+        self.change_versions(pipeline, plugin, permit, change).await
     }
 
     pub(crate) async fn roll_back(
@@ -294,6 +293,7 @@ impl Deployments {
         pipeline: &str,
         plugin: &str,
         request: RollbackRequest,
+        permit: impl Fn() -> Result<(), String> + Send + Sync,
     ) -> Result<DeployOutcome, PipelineError> {
         let now_ms = self.clock.wall_ms();
         // After a concurrent rollback, this one would return to a version that nobody has requested.
@@ -306,7 +306,7 @@ impl Deployments {
                 _ => versions.roll_back(request.to, now_ms),
             }
         };
-        self.change_versions(pipeline, plugin, change).await
+        self.change_versions(pipeline, plugin, permit, change).await
     }
 
     /// Returns the active version and the canary at the time of a request, which may have to wait for other changes.
@@ -339,11 +339,12 @@ impl Deployments {
         &self,
         pipeline: &str,
         plugin: &str,
+        permit: impl Fn() -> Result<(), String> + Send + Sync,
         change: impl Fn(&mut Versions) -> Result<u32, VersionError>,
     ) -> Result<DeployOutcome, PipelineError> {
         retry_overtaken(async || {
             let applying = self.applier.applying.lock().await;
-            let changed = self.checked_change(pipeline, plugin, &change).await?;
+            let changed = self.checked_change(pipeline, plugin, &permit, &change).await?;
             self.finish_change(applying, plugin, changed).await
         })
         .await
@@ -353,10 +354,12 @@ impl Deployments {
         &self,
         pipeline: &str,
         plugin: &str,
+        permit: &(impl Fn() -> Result<(), String> + Sync),
         change: impl FnOnce(&mut Versions) -> Result<u32, VersionError>,
     ) -> Result<Change, PipelineError> {
         let (mut document, Basis { replaces: read, .. }) =
             read_document(&self.documents.snapshot(), pipeline)?;
+        permit().map_err(PipelineError::Forbidden)?;
         self.version_all(pipeline, &mut document)?;
         let before = document.clone();
         let versions = versions_of(&mut document, pipeline, plugin)?;

@@ -234,7 +234,7 @@ impl Deployments {
         }
         let request =
             DeployRequest { sha256: Some(sha256), watched_by: Some(broker), ..DeployRequest::default() };
-        let deployed = self.deploy(pipeline, plugin, request).await?;
+        let deployed = self.deploy(pipeline, plugin, request, || Ok(())).await?;
         if deployed.waiting.is_some() {
             // The status shows that it waits for approval.
             return Ok(());

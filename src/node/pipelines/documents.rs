@@ -1,9 +1,10 @@
 //! Reads the applied pipelines from their documents in a snapshot.
 
+use millstream_runtime::grants::Grants;
 use millstream_runtime::pipeline::PipelineSpec;
 
 use crate::node::backend::Snapshot;
-use crate::node::document::{Basis, PIPELINE, PipelineDocument, Privileges, changelog_of};
+use crate::node::document::{Basis, PIPELINE, PipelineDocument, changelog_of};
 use crate::node::pipelines::error::PipelineError;
 
 /// Returns the applied pipelines. If the file of a pipeline can't be read, it is left out: it does not run either.
@@ -34,9 +35,9 @@ pub(crate) fn find_spec(snapshot: &Snapshot, pipeline: &str) -> Option<PipelineS
     applied_spec(snapshot, pipeline).ok()
 }
 
-/// Returns the privileges of a plugin. It has none if its pipeline can't be read.
-pub(crate) fn privileges_of(snapshot: &Snapshot, pipeline: &str, plugin: &str) -> Privileges {
-    read_document(snapshot, pipeline).map(|(document, _)| document.privileges(plugin)).unwrap_or_default()
+/// Returns the grants of a plugin. It has none if its pipeline can't be read.
+pub(crate) fn grants_of(snapshot: &Snapshot, pipeline: &str, plugin: &str) -> Grants {
+    read_document(snapshot, pipeline).map(|(document, _)| document.grants(plugin)).unwrap_or_default()
 }
 
 /// True if a stage of an applied pipeline has a changelog.

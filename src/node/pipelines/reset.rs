@@ -213,17 +213,19 @@ impl Resets {
     }
 
     /// Moves the committed offsets of a stage or a sink, or of a whole pipeline, which must be paused. Once the first
-    /// offset is moved, all are, even if this future is dropped.
+    /// offset is moved, all are, even if this future is dropped. `permit` is called under the lock.
     pub(crate) async fn reset(
         self: &Arc<Self>,
         pipeline: &str,
         stage: Option<&str>,
         request: &ResetRequest,
+        permit: impl Fn() -> Result<(), String> + Send + Sync,
     ) -> Result<ResetOutcome, PipelineError> {
         // Keeps clients from resuming them through this broker in the meantime. If another broker resumes them, they
         // join their groups, and then only members can commit offsets.
         let locked = (self.applying.lock().await, self.pauser.lock().await);
         let spec = applied_spec(&self.documents.snapshot(), pipeline)?;
+        permit().map_err(PipelineError::Forbidden)?;
         let mut stages = stages(&spec, stage)?;
         if stage.is_some() {
             let writer = stages[0];

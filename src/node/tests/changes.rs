@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::test_node::{STAGE, TOPICS, TestNode, until};
 use crate::node::testing::{Basis, PAUSES, PIPELINE};
-use crate::node::{ApplyRequest, DeployRequest, PipelineError};
+use crate::node::{ApplyRequest, DeployRequest, PipelineError, RollbackRequest};
 
 /// Symptom: after a deployment and its rollback through one broker, others kept running the version that had been
 /// rolled back. A pipeline also kept running that was deleted just after it was applied. Cause: when the first
@@ -47,7 +47,7 @@ async fn concurrent_changes_are_both_made() {
     let hold = node.hold_checks().await;
     let request =
         DeployRequest { config: Some(json!({"field": "b", "exists": true})), ..DeployRequest::default() };
-    let deploy = node.node.parts.deployments.deploy("p", "f", request);
+    let deploy = node.node.parts.deployments.deploy("p", "f", request, || Ok(()));
     let others = async {
         node.until_applying().await;
         node.change_elsewhere().await;
@@ -132,5 +132,28 @@ async fn a_password_in_a_url_is_refused_but_a_stored_pipeline_with_one_starts() 
     let mut versions = node.document().0.versions["f"].clone();
     versions.hide_passwords();
     assert_eq!(versions.active().config["equals"], "http://me:[secret]@host");
+    node.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn permissions_hold_for_the_document_that_is_changed() {
+    let node = TestNode::start(&[]).await;
+    node.apply(node.request("p", &[TOPICS, STAGE])).await.unwrap();
+    let deployments = &node.node.parts.deployments;
+    let request =
+        DeployRequest { config: Some(json!({"field": "b", "exists": true})), ..DeployRequest::default() };
+    deployments.deploy("p", "f", request, || Ok(())).await.unwrap();
+
+    let (hold, permitted) = (node.hold_checks().await, node.version("p"));
+    let permit = || if node.version("p") == permitted { Ok(()) } else { Err("refused".to_owned()) };
+    let others = async {
+        node.until_applying().await;
+        node.change_elsewhere().await;
+        drop(hold);
+    };
+    let (refused, ()) =
+        tokio::join!(deployments.roll_back("p", "f", RollbackRequest::default(), permit), others);
+    assert!(matches!(refused, Err(PipelineError::Forbidden(_))), "{refused:?}");
+    assert_eq!(node.document().0.versions["f"].active, 2);
     node.node.stop().await;
 }

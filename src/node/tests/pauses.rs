@@ -18,7 +18,8 @@ async fn a_stage_is_paused_on_all_brokers_until_it_is_resumed() {
     let request = first.request("p", &[TOPICS, STAGE]);
     assert_eq!(first.apply(request.clone()).await.unwrap().warnings, []);
     let to_beginning = ResetRequest { to: Position::Beginning, topics: Vec::new(), partitions: Vec::new() };
-    let refused = first.reset("p", Some("s"), &to_beginning).await.unwrap_err().to_string();
+    let refused =
+        first.reset("p", Some("s"), &to_beginning, Box::new(|| Ok(()))).await.unwrap_err().to_string();
     assert!(refused.ends_with("pause it first: `millstream pipeline pause p/s`"), "{refused}");
 
     // Pausing does not need a check of the pipeline, which could fail.
@@ -32,7 +33,7 @@ async fn a_stage_is_paused_on_all_brokers_until_it_is_resumed() {
     assert_eq!(states(), [StageState::Paused, StageState::Paused]);
 
     // The group has no members, so another broker can move its offsets.
-    let reset = second.reset("p", Some("s"), &to_beginning).await.unwrap();
+    let reset = second.reset("p", Some("s"), &to_beginning, Box::new(|| Ok(()))).await.unwrap();
     assert_eq!(reset.stages[0].partitions.iter().map(|offset| offset.to).collect::<Vec<_>>(), [0]);
     assert_eq!(second.pause("p", None, false).await.unwrap().not_paused, ["s"]);
     assert!(!states().contains(&StageState::Paused), "{:?}", states());

@@ -29,7 +29,7 @@ async fn a_reset_waits_until_the_source_is_paused_on_its_broker() {
     let paused = br#"{"pipeline": true}"#.to_vec();
     other.broker.metadata().put_document(PAUSES, "p", paused, None).await.unwrap();
     let to_beginning = ResetRequest { to: Position::Beginning, topics: Vec::new(), partitions: Vec::new() };
-    let mut reset = Box::pin(other.reset("p", Some("s"), &to_beginning));
+    let mut reset = Box::pin(other.reset("p", Some("s"), &to_beginning, Box::new(|| Ok(()))));
     let early = tokio::time::timeout(Duration::from_secs(1), reset.as_mut()).await;
     assert!(early.is_err(), "the source still runs: {early:?}");
     drop(pausing);
@@ -51,19 +51,21 @@ async fn a_reset_skips_missing_topics_and_its_error_names_the_stages_already_res
     let topic_id = node.broker.metadata().image().topic("gone").unwrap().id;
     node.broker.metadata().propose(Command::DeleteTopic { topic_id }).await.unwrap();
     let to_beginning = ResetRequest { to: Position::Beginning, topics: Vec::new(), partitions: Vec::new() };
-    let reset = node.reset("p", None, &to_beginning).await.unwrap();
+    let reset = node.reset("p", None, &to_beginning, Box::new(|| Ok(()))).await.unwrap();
     assert_eq!(reset.stages.iter().map(|stage| stage.partitions.len()).collect::<Vec<_>>(), [1, 0, 1]);
 
     // A misspelt topic is not passed over.
     let topics = vec!["in".to_owned(), "inn".to_owned()];
-    let misspelt = node.reset("p", Some("a"), &ResetRequest { topics, ..to_beginning.clone() }).await;
+    let misspelt = node
+        .reset("p", Some("a"), &ResetRequest { topics, ..to_beginning.clone() }, Box::new(|| Ok(())))
+        .await;
     assert!(misspelt.unwrap_err().to_string().contains("does not read all of these topics"));
 
     let config = PortConfig::new("test", "p.c", vec!["in".into()]);
     let outsider = ClientPort::open(&node.connector, config, &node.tasks);
     let joined = async { while outsider.poll(Duration::from_secs(1)).await.unwrap().assigned.is_empty() {} };
     tokio::time::timeout(PATIENCE, joined).await.unwrap();
-    let refused = node.reset("p", None, &to_beginning).await.unwrap_err().to_string();
+    let refused = node.reset("p", None, &to_beginning, Box::new(|| Ok(()))).await.unwrap_err().to_string();
     assert!(refused.starts_with("group \"p.c\" has active members"), "{refused}");
     assert!(refused.ends_with("; already reset: a, b"), "{refused}");
     outsider.close().await;
@@ -81,7 +83,9 @@ async fn a_stage_that_goes_back_loses_its_state() {
     let changelog = || node.broker.metadata().image().topic("__state.p.s").unwrap().id;
     let before = changelog();
     let reset = async |to, partitions| {
-        let reset = node.reset("p", Some("s"), &ResetRequest { to, topics: Vec::new(), partitions }).await;
+        let reset = node
+            .reset("p", Some("s"), &ResetRequest { to, topics: Vec::new(), partitions }, Box::new(|| Ok(())))
+            .await;
         reset.map(|outcome| outcome.stages[0].state_deleted).map_err(|error| error.to_string())
     };
     assert_eq!(reset(Position::End, vec![0]).await, Ok(false));
