@@ -23,6 +23,7 @@ mod deployments;
 mod document;
 mod exposure;
 mod fetch_url;
+mod file_links;
 mod flows;
 mod hooks;
 mod inline_hooks;
@@ -185,6 +186,7 @@ impl Node {
             RunningBroker::start(config, time, Hooks::of(hooks.clone()), &mut registry, listeners, &starting);
         let broker = Arc::new(broker.await?);
         let backend = Arc::new(BrokerBackend(Arc::clone(&broker)));
+        let environment = environment.with_link_check(file_links::check(&broker));
         let connector = Arc::new(NodeConnector::new(Arc::clone(&broker), node_id, tasks.clone()));
         let (stop, stop_reading) = (CancellationToken::new(), CancellationToken::new());
         let state = state_backend(&connector, Arc::clone(&state_stores), stop_reading.clone());

@@ -6,6 +6,7 @@ mod files;
 mod secrets;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 pub use files::{FileDirs, FileError};
 pub use secrets::{Secret, SecretError, SecretsDir};
@@ -41,6 +42,17 @@ impl Environment {
     #[must_use]
     pub fn with_http(self, http: HttpClient) -> Self {
         Self { http, ..self }
+    }
+
+    /// Sets the check for a granted file that is reached through symbolic links. Each time the file is opened,
+    /// `may_follow` gets its [name](Self::file_name) and the name of the target. By default, all links are followed.
+    #[must_use]
+    pub fn with_link_check(
+        mut self,
+        may_follow: impl Fn(&str, &str) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.files.may_follow = Arc::new(may_follow);
+        self
     }
 
     /// Returns the name that a granted file has in access control entries, however its path is written.

@@ -4,16 +4,30 @@
 
 use std::fs::File;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat, openat2};
+use rustix::io::Errno;
 
 /// Opens a regular file for reading. `path` is relative to `dir`.
 pub(super) fn open_beneath(dir: &Path, path: &Path) -> io::Result<File> {
+    open(dir, path, ResolveFlags::NO_MAGICLINKS)
+}
+
+/// The same, and also returns the file's path below `dir` without links.
+pub(super) fn open_resolved(dir: &Path, path: &Path) -> io::Result<(File, PathBuf)> {
+    open_beneath(dir, path)?;
+    let resolved = dir.join(path).canonicalize()?;
+    let resolved = resolved.strip_prefix(dir.canonicalize()?).map_err(|_| io::Error::from(Errno::XDEV))?;
+    // A link may have changed since. This opens the file at the returned path, or none.
+    Ok((open(dir, resolved, ResolveFlags::NO_SYMLINKS)?, resolved.to_owned()))
+}
+
+fn open(dir: &Path, path: &Path, links: ResolveFlags) -> io::Result<File> {
     let dir = openat(CWD, dir, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
     // Without `NONBLOCK`, opening a named pipe would wait for a writer.
     let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK;
-    let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
+    let resolve = ResolveFlags::BENEATH | links;
     let file = File::from(openat2(dir, path, flags, Mode::empty(), resolve)?);
     if file.metadata()?.is_file() {
         return Ok(file);

@@ -1,15 +1,27 @@
 //! Files that plugins can be granted: those below directories that the operator configures.
 
 use std::fs::File;
-use std::io;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
+use std::{fmt, io};
 
-use super::beneath::open_beneath;
+use super::beneath::open_resolved;
 
 /// Directories below which granted files may be. Clones share their content.
-#[derive(Debug, Clone)]
-pub struct FileDirs(Arc<[PathBuf]>);
+#[derive(Clone)]
+pub struct FileDirs {
+    dirs: Arc<[PathBuf]>,
+    pub(super) may_follow: Arc<MayFollow>,
+}
+
+/// Decides whether symbolic links may lead from the first name to the second.
+type MayFollow = dyn Fn(&str, &str) -> bool + Send + Sync;
+
+impl fmt::Debug for FileDirs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.dirs.fmt(f)
+    }
+}
 
 /// The reason why a file cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -20,6 +32,8 @@ pub enum FileError {
     Elsewhere { path: String },
     #[error("the path {path:?} is empty, or contains \"..\"")]
     Path { path: String },
+    #[error("a symbolic link leads from {path:?} to a file that not all users of this path may read")]
+    Link { path: String },
     #[error("can't open {path:?}: {source}")]
     Open { path: String, source: io::Error },
 }
@@ -32,6 +46,7 @@ impl FileError {
             Self::NoDirs => "this node gives plugins no access to files",
             Self::Elsewhere { .. } => "the file is outside the directories that this node opens to plugins",
             Self::Path { .. } => "the path of the file is empty, or contains \"..\"",
+            Self::Link { .. } => "a symbolic link leads to a file that not all users of the link may read",
         };
         format!("{reason}: {}", self.remedy())
     }
@@ -43,6 +58,7 @@ impl FileError {
                 "move the file there, or name its directory in the node's plugin.files.dirs"
             }
             Self::Path { .. } => "give its path below a directory of plugin.files.dirs, without \"..\"",
+            Self::Link { .. } => "grant the link's target by its own path, or allow these users to read it",
             Self::Open { .. } => {
                 "put the file below a directory of the node's plugin.files.dirs, or correct the path"
             }
@@ -52,13 +68,13 @@ impl FileError {
 
 impl FileDirs {
     pub(super) fn new(dirs: Vec<PathBuf>) -> Self {
-        Self(dirs.into())
+        Self { dirs: dirs.into(), may_follow: Arc::new(|_, _| true) }
     }
 
     /// Returns a path without its directory, `.` and repeated slashes.
     pub(super) fn name_of(&self, path: &str) -> String {
         let named = Path::new(path);
-        let mut dirs = self.0.iter().filter(|_| named.is_absolute());
+        let mut dirs = self.dirs.iter().filter(|_| named.is_absolute());
         let below = dirs.find_map(|dir| named.strip_prefix(dir).ok()).unwrap_or(named);
         let name: PathBuf = below.components().filter(|component| *component != Component::CurDir).collect();
         name.to_string_lossy().into_owned()
@@ -66,7 +82,7 @@ impl FileDirs {
 
     /// Opens a file. A relative path is searched in each of the directories.
     pub(crate) fn open(&self, path: &str) -> Result<File, FileError> {
-        if self.0.is_empty() {
+        if self.dirs.is_empty() {
             return Err(FileError::NoDirs);
         }
         let named = Path::new(path);
@@ -75,15 +91,26 @@ impl FileDirs {
             return Err(FileError::Path { path: path.to_owned() });
         }
         let mut error = FileError::Elsewhere { path: path.to_owned() };
-        for dir in self.0.iter() {
+        for dir in self.dirs.iter() {
             let below = if named.is_absolute() { named.strip_prefix(dir).ok() } else { Some(named) };
             let Some(below) = below else { continue };
-            match open_beneath(dir, below) {
-                Ok(file) => return Ok(file),
+            match open_resolved(dir, below) {
+                Ok((file, resolved)) => return self.check_links(path, &resolved).map(|()| file),
                 Err(source) => error = FileError::Open { path: path.to_owned(), source },
             }
         }
         Err(error)
+    }
+
+    fn check_links(&self, path: &str, resolved: &Path) -> Result<(), FileError> {
+        // Kubernetes links each file of a volume to the same name in a directory like `..2026_01_01`.
+        let parts = resolved.iter().filter(|part| !part.as_encoded_bytes().starts_with(b".."));
+        let target: PathBuf = parts.collect();
+        let name = self.name_of(path);
+        if target == Path::new(&name) || (self.may_follow)(&name, &target.to_string_lossy()) {
+            return Ok(());
+        }
+        Err(FileError::Link { path: path.to_owned() })
     }
 }
 
@@ -131,5 +158,19 @@ mod tests {
             let message = dirs.open(path).unwrap_err().without_path();
             assert!(message.contains("plugin.files.dirs") && !message.contains("hidden"), "{message}");
         }
+    }
+
+    #[test]
+    fn the_target_of_a_link_is_checked_unless_it_has_the_same_name_in_a_volume() {
+        let home = tempfile::tempdir().unwrap();
+        fs::create_dir(home.path().join("..2026")).unwrap();
+        fs::write(home.path().join("..2026/a"), "").unwrap();
+        for (link, target) in [("..data", "..2026"), ("a", "..data/a"), ("b", "a"), ("c", "a")] {
+            std::os::unix::fs::symlink(target, home.path().join(link)).unwrap();
+        }
+        let mut dirs = FileDirs::new(vec![home.path().to_owned()]);
+        dirs.may_follow = Arc::new(|name, target| name == "b" && target == "a");
+        assert!(dirs.open("a").is_ok() && dirs.open("./b").is_ok());
+        assert!(matches!(dirs.open("c"), Err(FileError::Link { .. })));
     }
 }

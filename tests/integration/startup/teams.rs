@@ -22,7 +22,7 @@ struct Shared {
     node: Node,
     admin: User,
     alice: User,
-    _grants: TempDir,
+    grants: TempDir,
 }
 
 impl Shared {
@@ -41,7 +41,7 @@ impl Shared {
         let [admin, alice] = [(); 2].map(|()| User::at(node.admin().to_string()));
         admin.log_in("admin", "password-of-admin");
         alice.log_in("alice", "password-of-alice");
-        let shared = Self { node, admin, alice, _grants: grants };
+        let shared = Self { node, admin, alice, grants };
         shared.allow("--resource-pattern-type prefixed --pipeline shop. --topic shop. --group shop.");
         shared.admin.write("bank.yaml", &SHOP.replace("shop", "bank"));
         shared.admin.succeeds("apply bank.yaml");
@@ -170,6 +170,28 @@ fn a_plugin_gets_only_the_grants_that_its_author_has() {
     shared.admin.write("p.yaml", &granting("{secrets: [bank.key]}"));
     shared.admin.succeeds("apply p.yaml");
     shared.alice.fails("plugin deploy shop.p/f builtin:filter", "READ on secret bank.key");
+}
+
+#[test]
+fn a_link_does_not_lead_to_the_files_of_another_team() {
+    let shared = Shared::start();
+    shared.allow("--resource-pattern-type prefixed --file shop.");
+    for (link, target) in [("shop.own", "shop.key"), ("shop.other", "bank.key")] {
+        std::os::unix::fs::symlink(target, shared.grants.path().join(link)).unwrap();
+    }
+    let granting = |file: &str| {
+        let plugin =
+            format!("{{file: builtin:file-lines, config: {{file: x}}, grants: {{files: {{x: {file}}}}}}}");
+        format!(
+            "pipeline: shop.p\nplugins: {{f: {plugin}}}\ntopics: {{shop.in: {{}}}}\nsources: {{s: {{to: shop.in, plugin: f}}}}"
+        )
+    };
+    shared.accepts(&granting("shop.own"));
+    shared.alice.write("p.yaml", &granting("shop.other"));
+    let error = shared.alice.fails("apply p.yaml", "a symbolic link leads from");
+    assert!(!error.contains("bank"), "{error}");
+    shared.allow("--file bank.key");
+    shared.accepts(&granting("shop.other"));
 }
 
 fn counting(name: &str, input: &str) -> String {
