@@ -11,6 +11,7 @@ use millstream_broker::metadata::{
     self, ImageWatch, MetadataImage, ProposeError, Rejection, TopicImage, is_internal_topic,
 };
 use millstream_broker::run::RunningBroker;
+use millstream_broker::security::acl::AclFilter;
 use uuid::Uuid;
 
 use crate::node::backend::{
@@ -235,6 +236,10 @@ impl Peers for BrokerBackend {
 
     fn live_members(&self) -> Vec<BrokerId> {
         self.0.metadata().image().alive_brokers().map(|broker| broker.id).collect()
+    }
+
+    fn has_acls(&self) -> bool {
+        !self.0.acls(&AclFilter::EVERYTHING).is_empty()
     }
 
     fn cluster_level(&self) -> ClusterLevel {

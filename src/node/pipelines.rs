@@ -30,6 +30,7 @@ pub(crate) mod key_moves;
 pub(crate) mod level;
 pub(crate) mod lineage;
 pub(crate) mod losses;
+pub(crate) mod new_topics;
 pub(crate) mod pauses;
 pub(crate) mod renames;
 pub(crate) mod repartition;

@@ -17,6 +17,9 @@ pub(crate) trait Peers: Send + Sync {
 
     fn cluster_level(&self) -> ClusterLevel;
 
+    /// True if the cluster has access control entries.
+    fn has_acls(&self) -> bool;
+
     /// Sends a query to all other nodes. Returns the answers that arrive soon.
     fn query_others<'a>(
         &'a self,

@@ -22,6 +22,7 @@ use crate::node::pipelines::documents::{applied_specs, find_spec};
 use crate::node::pipelines::duplicates::check_duplicates;
 use crate::node::pipelines::level::BelowLevel2;
 use crate::node::pipelines::losses::Losses;
+use crate::node::pipelines::new_topics::end_other_versions;
 use crate::node::pipelines::renames::{check_stored_names, name_before, stored_names};
 use crate::node::pipelines::stage_topics::{StageTopics, is_node_topic};
 use crate::node::ports::NodeConnector;
@@ -131,8 +132,9 @@ impl Checker {
                     kept = below.keep_builtins(&spec, before.as_ref(), &mut request.plugins);
                 }
                 let uploaded = request.plugins.values().cloned().collect();
-                let document =
+                let mut document =
                     PipelineDocument::applied(request, &spec, before.as_ref(), self.clock.wall_ms());
+                kept.extend(end_other_versions(&*self.peers, before.as_ref(), &spec, &mut document));
                 (document, Basis { replaces, newest: Some(snapshot.newest_document(PIPELINE)) }, uploaded)
             }
             Wanted::Document { document, read } => {

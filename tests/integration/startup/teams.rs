@@ -194,6 +194,26 @@ fn a_link_does_not_lead_to_the_files_of_another_team() {
     shared.accepts(&granting("shop.other"));
 }
 
+#[test]
+fn versions_of_a_team_end_when_their_plugin_gets_a_new_topic() {
+    let shared = Shared::start();
+    let Shared { admin, alice, .. } = &shared;
+    shared.accepts(SHOP);
+    alice.succeeds(r#"plugin deploy shop.p/f builtin:filter --config {"field":"b","exists":true}"#);
+    shared.accepts(SHOP);
+    alice.succeeds(
+        r#"plugin deploy shop.p/f builtin:filter --config {"field":"c","exists":true} --partitions 0"#,
+    );
+    admin.write("p.yaml", SHOP);
+    assert!(!admin.succeeds("apply p.yaml --json").contains("canary, version"));
+    admin.write("p.yaml", &SHOP.replace("from: shop.in", "from: [shop.in, bank.in]"));
+    let applied = admin.succeeds("apply p.yaml --json");
+    assert!(applied.contains("now reads topic bank.in, so its canary, version 3, ends"), "{applied}");
+    admin.fails("plugin promote shop.p/f", "no canary");
+    admin.fails("plugin rollback shop.p/f", "no previous version");
+    admin.succeeds("plugin rollback shop.p/f --to 2");
+}
+
 fn counting(name: &str, input: &str) -> String {
     let topics = "topics: {shop.in: {partitions: 1}, shop.out: {partitions: 1}}";
     format!("pipeline: shop.p\n{topics}\nstages: {{{name}: {{from: {input}, to: shop.out, {COUNT}}}}}")
