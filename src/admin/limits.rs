@@ -24,12 +24,15 @@ pub(super) fn routes() -> Routes {
         .serve(route::DELETE_LIMITS, delete)
 }
 
-/// Returns the limits that concern pipelines which the client may describe.
+/// Returns the limits that concern pipelines which the client may describe or change.
 async fn list(
     State(node): Node,
     Extension(caller): Extension<Caller>,
 ) -> Json<BTreeMap<String, PrefixLimits>> {
-    let sees = |name: &str| caller.may(&node.broker, Operation::Describe, Resource::Pipeline(name));
+    let sees = |name: &str| {
+        caller.is_administrator(&node.broker)
+            || caller.may(&node.broker, Operation::Describe, Resource::Pipeline(name))
+    };
     let (mut all, pipelines) = (node.limits.all(), node.pipelines.names());
     all.retain(|prefix, _| {
         sees(prefix) || pipelines.iter().any(|name| name.starts_with(prefix.as_str()) && sees(name))

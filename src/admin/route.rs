@@ -57,7 +57,8 @@ pub(super) const APPROVE: Route =
     Route::post("/v1/pipelines/{pipeline}/plugins/{plugin}/approve", Needs::PipelineAndTopics);
 pub(super) const REJECT: Route = Route::post("/v1/pipelines/{pipeline}/plugins/{plugin}/reject", CHANGE);
 
-pub(super) const LIMITS: Route = Route::get("/v1/limits", WATCH);
+/// The handler leaves out what the client may not see. `limits set` reads this first, and its refusal must name ALTER.
+pub(super) const LIMITS: Route = Route::get("/v1/limits", Needs::Login);
 pub(super) const SET_LIMITS: Route = Route::put("/v1/limits/{prefix}", ALTER);
 pub(super) const DELETE_LIMITS: Route = Route::delete("/v1/limits/{prefix}", ALTER);
 

@@ -122,6 +122,9 @@ fn a_team_sees_its_own_limits_and_can_not_change_them() {
     assert!(shown.contains("shop.*") && !shown.contains("bank"), "{shown}");
     alice.fails("limits set shop. --cpu 90", "ALTER on the cluster");
     alice.fails("limits delete shop.", "ALTER on the cluster");
+    admin.succeeds("acl remove --allow-principal User:alice");
+    assert!(!alice.succeeds("limits list").contains("shop"));
+    alice.fails("limits set shop. --cpu 90", "ALTER on the cluster");
 }
 
 #[test]
