@@ -140,20 +140,14 @@ impl CsvLines {
         out: &mut Output<'_>,
     ) -> Result<()> {
         let row = Row::new(layout, fields, self.config.decimal)?;
-        let mut made = out.record(record);
+        // A guess may have the values of other rows. Only the line that has proved to be the header line is passed on.
+        let mut made = out.record(record).remove_header(HEADER);
         if let Form::Json = self.config.output {
             made = made.json(&row);
-            // JSON needs no header line, and a wrong guess has the values of another row.
-            if record.header(HEADER).is_some() {
-                made = made.clear_headers();
-                for header in record.headers().filter(|header| header.key != HEADER.as_bytes()) {
-                    let key = String::from_utf8_lossy(header.key);
-                    made = match header.value {
-                        Some(value) => made.header(key, value),
-                        None => made.null_header(key),
-                    };
-                }
-            }
+        } else if let Some(last) = self.last.as_ref().filter(|_| layout.has_header)
+            && let Some(line) = last.dropped.last()
+        {
+            made = made.header(HEADER, line);
         }
         if let Some(key) = layout.table.key {
             made = made.key(layout.field(fields, layout.places[key]));
@@ -187,7 +181,13 @@ fn check_header(layout: &Layout, names: &[Cow<'_, str>], record: &Record<'_>) ->
     // Lines with another number of fields are rejected one by one.
     let is_harmful =
         (used(names)..=names.len()).contains(&layout.width) && record.position() == Position::Stream;
-    Err(if is_harmful { Error::stop(reason) } else { Error::reject(reason) })
+    if !is_harmful {
+        return Err(Error::reject(reason));
+    }
+    Err(Error::stop(format!(
+        "{reason}. Rows in other partitions may have passed with swapped columns: discard this file's results, and send it \
+         again to an empty topic with `millstream produce --csv`"
+    )))
 }
 
 /// Adds a remedy for a line that has ended inside of quotes.

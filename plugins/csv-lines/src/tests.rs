@@ -167,6 +167,10 @@ fn a_header_line_in_another_order_stops_the_stage_if_the_rows_do_not_have_it() {
         let error = Harness::<CsvLines>::new(PLACES).unwrap().run(lines).unwrap_err();
         let millstream_sdk::Error::Stop(reason) = error else { panic!("{error:?}") };
         assert!(reason.starts_with(&format!("the header line {header:?} has another order")), "{reason}");
+        assert!(
+            reason.contains("other partitions may have passed with swapped columns: discard"),
+            "{reason}"
+        );
     }
     assert_eq!(parsed(PLACES, ["Lat , LON ,", "35.01,135.77,", "  "].map(Input::value)), [KYOTO]);
 }
@@ -250,4 +254,15 @@ fn the_columns_tell_a_title_from_the_header_line() {
         assert_eq!(texts, [r#"{"lat":1,"lon":2}"#], "{file:?}");
         assert_eq!(outcome.rejected.len(), usize::from(file.contains("east")), "{file:?}");
     }
+}
+
+#[test]
+fn an_unchanged_line_does_not_keep_a_row_that_was_taken_for_its_header_line() {
+    let headers = |guess: &str| {
+        let mut harness =
+            Harness::<CsvLines>::new(r#"{"columns": ["name", "city"], "output": "line"}"#).unwrap();
+        harness.run([below(guess, "Bo,Oslo")]).unwrap().outputs[0].headers.clone()
+    };
+    assert!(headers("Al,Rome").is_empty());
+    assert_eq!(headers("name,city\nAl,Rome"), headers("name,city"));
 }

@@ -64,9 +64,10 @@ impl Transform for Mask {
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        // The guessed header line of a CSV file may be a row of data.
+        let output = out.record(&record).remove_header(millstream_csv::HEADER);
         if record.value().is_none() {
-            out.keep(&record);
-            return Ok(());
+            return output.emit();
         }
         let mut object = record.json_object()?;
         for (path, change, expected) in &self.0 {
@@ -85,7 +86,7 @@ impl Transform for Mask {
             expected.note(is_found);
             changed?;
         }
-        out.record(&record).value(&object).emit()
+        output.value(&object).emit()
     }
 }
 
@@ -171,5 +172,13 @@ mod tests {
         for config in ["{}", r#"{"round": {"a": 16}}"#, r#"{"hidden": ["a"]}"#] {
             assert!(Harness::<Mask>::new(config).is_err(), "{config}");
         }
+    }
+
+    #[test]
+    fn the_header_line_of_a_csv_file_is_removed() {
+        let input = Input::value(r#"{"a": "Bo"}"#).header("line", "1");
+        let inputs = [input.clone().header("csv-header", "Al,Rome"), input];
+        let outputs = Harness::<Mask>::new(r#"{"hide": ["a"]}"#).unwrap().run(inputs).unwrap().outputs;
+        assert_eq!(outputs[0].headers, outputs[1].headers);
     }
 }

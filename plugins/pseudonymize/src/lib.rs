@@ -66,9 +66,10 @@ impl Transform for Pseudonymize {
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        // The guessed header line of a CSV file may be a row of data.
+        let output = out.record(&record).remove_header(millstream_csv::HEADER);
         if record.value().is_none() {
-            out.keep(&record);
-            return Ok(());
+            return output.emit();
         }
         let mut object = record.json_object()?;
         let mut made = 0;
@@ -84,7 +85,7 @@ impl Transform for Pseudonymize {
             expected.note(is_found);
         }
         metrics::counter("pseudonyms", made)?;
-        out.record(&record).value(&object).emit()
+        output.value(&object).emit()
     }
 }
 
@@ -177,5 +178,17 @@ mod tests {
         assert!(new(config, ("other", KEY.1)).contains("no secret"));
         assert!(new(config, (KEY.0, "short")).contains("shorter"));
         assert!(new(r#"{"fields": []}"#, KEY).contains("names none"));
+    }
+
+    #[test]
+    fn the_header_line_of_a_csv_file_is_removed() {
+        let input = Input::value(r#"{"a": "Bo"}"#).header("line", "1");
+        let inputs = [input.clone().header("csv-header", "Al,Rome"), input];
+        let outputs = Harness::<Pseudonymize>::with_secrets(r#"{"fields": ["a"]}"#, [KEY])
+            .unwrap()
+            .run(inputs)
+            .unwrap()
+            .outputs;
+        assert_eq!(outputs[0].headers, outputs[1].headers);
     }
 }

@@ -103,6 +103,18 @@ impl<'o, 'r> RecordBuilder<'o, 'r> {
         self
     }
 
+    /// Removes the headers with this key: those of the input, and those that were added before.
+    pub fn remove_header(mut self, key: &str) -> Self {
+        if !self.headers_cleared && self.headers.clone().any(|header| header.key == key.as_bytes()) {
+            let copy =
+                |header: Header<'r>| (String::from_utf8_lossy(header.key), header.value.map(Payload::from));
+            self.headers_added.splice(..0, self.headers.clone().map(copy));
+            self.headers_cleared = true;
+        }
+        self.headers_added.retain(|(added, _)| added != key);
+        self
+    }
+
     /// Removes all headers: those of the input, and those that were added before.
     pub fn clear_headers(mut self) -> Self {
         self.headers_cleared = true;
