@@ -221,20 +221,24 @@ fn unverified_claims(config: &BrokerConfig, listener: &str) -> Vec<Unhonoured> {
         return Vec::new();
     }
     let has_audience = own.sasl_oauthbearer_expected_audience.is_some_and(|all| !all.is_empty());
+    let of_issuers = match own.sasl_oauthbearer_expected_issuer.as_deref() {
+        Some("") => "are refused",
+        _ => "of other issuers can log in",
+    };
     let has_issuer = own.sasl_oauthbearer_expected_issuer.is_some_and(|issuer| !issuer.is_empty());
     let claims = [
         (
             "audience",
             has_audience || own.sasl_oauthbearer_allow_unverified_audience,
-            "for other applications",
+            "for other applications can log in",
         ),
-        ("issuer", has_issuer || own.sasl_oauthbearer_allow_unverified_issuer, "of other issuers"),
+        ("issuer", has_issuer || own.sasl_oauthbearer_allow_unverified_issuer, of_issuers),
     ];
     let unverified = |(claim, _, tokens): (&str, bool, &str)| {
         let key = format!("sasl.oauthbearer.expected.{claim}");
         Unhonoured {
             key: format!("listener.name.{}.oauthbearer.{key}", listener.to_ascii_lowercase()),
-            what: format!("listener {listener} has no {key}, so tokens {tokens} can log in"),
+            what: format!("listener {listener} has no {key}, so tokens {tokens}"),
             remedy: format!(
                 "set it, or accept every {claim} with sasl.oauthbearer.allow.unverified.{claim}=true"
             ),

@@ -48,14 +48,22 @@ impl Authentication {
             (ms > 0).then(|| (mechanism, Duration::from_millis(ms.unsigned_abs())))
         };
         let tokens = config.of_mechanism(listener, SaslMechanism::OauthBearer);
+        // An empty value turns a check off only together with its opt-out, as in Kafka. Without the opt-out, only an
+        // upgraded node starts, and it must not accept more tokens than before.
+        let issuer = (tokens.sasl_oauthbearer_expected_issuer)
+            .filter(|issuer| !(issuer.is_empty() && tokens.sasl_oauthbearer_allow_unverified_issuer));
+        let mut audiences = tokens.sasl_oauthbearer_expected_audience.unwrap_or_default();
+        if audiences.is_empty() && !tokens.sasl_oauthbearer_allow_unverified_audience {
+            audiences = config.of_listener(listener).sasl_oauthbearer_expected_audience.unwrap_or_default();
+        }
         Self {
             clock,
             secret,
             plain_users: config.plain_users(listener),
             session_times_max: SaslMechanism::ALL.into_iter().filter_map(time_max).collect(),
             token_rules: TokenRules {
-                audiences: tokens.sasl_oauthbearer_expected_audience.unwrap_or_default(),
-                issuer: tokens.sasl_oauthbearer_expected_issuer.filter(|issuer| !issuer.is_empty()),
+                audiences,
+                issuer,
                 subject_claim: tokens.sasl_oauthbearer_sub_claim_name,
                 clock_skew_seconds: tokens.sasl_oauthbearer_clock_skew_seconds.unsigned_abs(),
             },
@@ -263,6 +271,31 @@ mod tests {
         }
         assert_eq!(checks.lifetime(SaslMechanism::ScramSha512, None), Some(Duration::from_secs(1)));
         assert_eq!(checks.lifetime(SaslMechanism::Plain, None), None);
+    }
+
+    #[test]
+    fn an_empty_issuer_or_audience_accepts_all_only_with_its_opt_out() {
+        let accepts = |file: &str| {
+            let sources = Sources { file: Some((std::path::Path::new("f"), file)), ..Sources::default() };
+            let checks = Authentication::new(
+                &BrokerConfig::load(&sources).unwrap().config,
+                "A",
+                SystemClock::shared(),
+            );
+            let issuer = Issuer::new("one");
+            checks.set_token_keys(TokenKeys::parse(&issuer.keys()).unwrap());
+            let exp = SystemClock::shared().wall_ms() / 1000 + 60;
+            let token =
+                issuer.token(&issuer.header(), &json!({"sub": "a", "iss": "b", "aud": "b", "exp": exp}));
+            checks.check_token(format!("n,,\u{1}auth=Bearer {token}\u{1}\u{1}").as_bytes()).is_ok()
+        };
+        for claim in ["issuer", "audience"] {
+            let key = format!("sasl.oauthbearer.expected.{claim}");
+            let file = format!("{key}=ours\nlistener.name.a.oauthbearer.{key}=\n");
+            assert!(!accepts(&file), "{claim}");
+            assert!(accepts(&format!("{file}sasl.oauthbearer.allow.unverified.{claim}=true")), "{claim}");
+        }
+        assert!(!accepts("sasl.oauthbearer.expected.issuer="));
     }
 
     #[tokio::test]
