@@ -123,6 +123,7 @@ async fn a_request_arrives_and_its_response_comes_back() {
         assert!(head.contains(&format!("{line}\r\n")), "{line}: {head}");
     }
     assert!(head.contains("user-agent: millstream/"), "{head}");
+    assert!(!head.contains("accept-encoding"), "only a plugin that can decode gzip asks for it: {head}");
     let mut own = call(&format!("http://{address}"));
     own.request.headers_mut().insert(header::USER_AGENT, "mine".parse().unwrap());
     exchange(&impatient(), own).await.unwrap();

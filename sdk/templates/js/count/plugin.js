@@ -1,6 +1,7 @@
 // my-plugin: counts the records of each key. The counts are state, which survives restarts.
 
 import { get, write } from "millstream:state/stores@0.3.0";
+import { keepThrownText } from "./errors.js";
 import { decode, encode } from "./utf8.js";
 
 const STORE = "counts";
@@ -52,4 +53,4 @@ function orStop(call) {
   }
 }
 
-export const transform = { init, transform: transformBatch };
+export const transform = { init, transform: keepThrownText(transformBatch) };

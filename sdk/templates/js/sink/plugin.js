@@ -3,6 +3,7 @@
 import { commit, poll } from "millstream:plugin/consumer@0.2.0";
 import { counter } from "millstream:plugin/metrics@0.2.0";
 import { send } from "millstream:plugin/producer@0.2.0";
+import { keepThrownText } from "./errors.js";
 import { encode } from "./utf8.js";
 
 const POLL_MS = 1000;
@@ -46,4 +47,4 @@ function sumUp() {
   commit();
 }
 
-export const run = { init, run: runUntilStopped };
+export const run = { init, run: keepThrownText(runUntilStopped) };

@@ -1,6 +1,7 @@
 // my-plugin: keeps the records whose value contains a text, and masks another text in them.
 
 import { log } from "millstream:plugin/log@0.2.0";
+import { keepThrownText } from "./errors.js";
 import { decode, encode } from "./utf8.js";
 
 let config;
@@ -44,4 +45,4 @@ function transformBatch(batch, messages) {
   return { outputs, rejected };
 }
 
-export const transform = { init, transform: transformBatch };
+export const transform = { init, transform: keepThrownText(transformBatch) };
