@@ -11,7 +11,7 @@ use std::time::Duration;
 use millstream_base::ids::BrokerId;
 use millstream_runtime::grants::Grants;
 use millstream_runtime::passwords::has_password;
-use millstream_runtime::pipeline::PipelineSpec;
+use millstream_runtime::pipeline::{PipelineSpec, unknown_tables};
 use millstream_runtime::runtime::Applied;
 use millstream_runtime::stage::{RolledBack, StageEvent};
 use serde::{Deserialize, Serialize};
@@ -23,7 +23,7 @@ use crate::node::document::{Basis, PipelineDocument};
 use crate::node::pipelines::apply::ApplyOutcome;
 use crate::node::pipelines::attempts::{retry_overtaken, retry_until_possible};
 use crate::node::pipelines::check::Checked;
-use crate::node::pipelines::documents::read_document;
+use crate::node::pipelines::documents::{find_spec, read_document};
 use crate::node::pipelines::error::PipelineError;
 use crate::node::versions::{Content, PluginVersions, Version, VersionError, Versions, WaitingVersion};
 
@@ -188,8 +188,9 @@ impl Deployments {
     ) -> Result<DeployOutcome, PipelineError> {
         let now_ms = self.clock.wall_ms();
         let applying = self.applier.applying.lock().await;
-        if request.config.is_some() {
+        if let Some(config) = &request.config {
             self.check_config_has_effect(pipeline, plugin)?;
+            self.check_tables(pipeline, plugin, config)?;
         }
         let change = |versions: &mut Versions| {
             let content = request.content(versions.active())?;
@@ -382,6 +383,19 @@ impl Deployments {
         }
         let parts = uses.iter().map(|(stage, _)| stage.name.clone()).collect();
         Err(PipelineError::OwnConfig { pipeline: pipeline.to_owned(), plugin: plugin.to_owned(), parts })
+    }
+
+    /// Returns an error if a configuration names a table that a stage of the plugin does not have.
+    fn check_tables(&self, pipeline: &str, plugin: &str, config: &Value) -> Result<(), PipelineError> {
+        let Some(mut spec) = find_spec(&self.documents.snapshot(), pipeline) else { return Ok(()) };
+        for declared in spec.plugins.iter_mut().filter(|declared| declared.name == plugin) {
+            declared.config.clone_from(config);
+        }
+        for stage in &mut spec.stages {
+            stage.plugins.retain(|used| used.name == plugin && used.config.is_none());
+        }
+        let problems = unknown_tables(&spec);
+        if problems.is_empty() { Ok(()) } else { Err(PipelineError::Problems(problems)) }
     }
 
     async fn finish_change(

@@ -221,3 +221,13 @@ fn alter_warns_about_state_behind_other_stages() {
     assert!(warnings.contains("stage p/count has state, and can stop"), "{warnings}");
     assert!(node.stop().status.success());
 }
+
+#[test]
+fn a_deployed_configuration_names_only_tables_of_its_stage() {
+    let stage = ENRICHING.replace("builtin:enrich", "e").replace(", config: {table: customer}", "");
+    let node =
+        start(&format!("{stage}plugins: {{e: {{file: builtin:enrich, config: {{table: customer}}}}}}\n"));
+    let config = r#"{"table": "customers"}"#;
+    let refused = admin(&node, &["plugin", "deploy", "p/e", "builtin:enrich", "--config", config]);
+    assert!(!refused.status.success() && refused.stderr.contains("not its topic"), "{}", refused.stderr);
+}
