@@ -17,7 +17,7 @@ pub(crate) struct ClusterStatusArgs {
     #[command(flatten)]
     connection: AdminConnection,
 
-    /// Exit with 1 while there are problems
+    /// Exit with 1 while there are problems. Warnings don't count
     #[arg(long)]
     check: bool,
 }
