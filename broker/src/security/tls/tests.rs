@@ -381,6 +381,9 @@ fn pkcs_12_is_read_with_new_and_old_ciphers() {
     }
 }
 
+/// If this variable is `required`, the next test fails on a machine without Java.
+const KEYTOOL: &str = "MILLSTREAM_KEYTOOL";
+
 #[test]
 fn the_files_of_keytool_are_read() {
     let root = Pair::new("root", Kind::Authority, P256, None);
@@ -392,8 +395,13 @@ fn the_files_of_keytool_are_read() {
         let import = ["-importcert", "-noprompt", "-alias", "CARoot", "-file", &trusted];
         for arguments in [&create[..], &import] {
             let store = ["-keystore", &keystore, "-storetype", format, "-storepass", "secret"];
-            // A machine without Java can't make these files.
-            let Ok(output) = Command::new("keytool").args(arguments).args(store).output() else { return };
+            let Ok(output) = Command::new("keytool").args(arguments).args(store).output() else {
+                let is_required = std::env::var(KEYTOOL).is_ok_and(|value| value == "required");
+                assert!(!is_required, "can't run keytool, and {KEYTOOL} asks for it: install Java");
+                // Unlike `eprintln!`, this also shows for a test that passes.
+                let skipped = b"skipped the_files_of_keytool_are_read: it needs keytool of Java\n";
+                return std::io::Write::write_all(&mut std::io::stderr(), skipped).unwrap();
+            };
             assert!(output.status.success(), "{output:?}");
         }
         let passwords = [("ssl.keystore.password", "secret"), ("ssl.key.password", key_password)];
