@@ -42,6 +42,30 @@ pub struct Answer {
     has_credentials: bool,
 }
 
+/// Implements `endpoint()` for a configuration that has the fields of [`Endpoint`], and a `Deserialize` that checks them.
+/// The type derives `Deserialize` with `#[serde(remote = "Self")]`. `#[serde(flatten)]` would allow unknown fields.
+#[macro_export]
+macro_rules! impl_endpoint {
+    ($config:ty) => {
+        impl $config {
+            pub(crate) fn endpoint(&self) -> $crate::Endpoint<'_> {
+                let Self { url, token, basic_auth, headers, query, .. } = self;
+                let (token, basic_auth) = (token.as_deref(), basic_auth.as_ref());
+                $crate::Endpoint { url, token, basic_auth, headers, query }
+            }
+        }
+
+        impl<'de> serde::Deserialize<'de> for $config {
+            fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                // `remote = "Self"` has derived this function.
+                let config = Self::deserialize(deserializer)?;
+                config.endpoint().check().map_err(serde::de::Error::custom)?;
+                Ok(config)
+            }
+        }
+    };
+}
+
 impl Endpoint<'_> {
     /// Checks the settings when the pipeline is applied.
     pub fn check(&self) -> Result<(), &'static str> {

@@ -1,8 +1,7 @@
 //! The configuration of the source.
 
-use http_endpoint::{BasicAuth, Endpoint, Headers, Query};
-use serde::de::Error as _;
-use serde::{Deserialize, Deserializer};
+use http_endpoint::{BasicAuth, Headers, Query};
+use serde::Deserialize;
 
 use crate::split::Split;
 
@@ -59,21 +58,7 @@ pub(crate) enum Pages {
     First,
 }
 
-impl Config {
-    pub(crate) fn endpoint(&self) -> Endpoint<'_> {
-        let Self { url, token, basic_auth, headers, query, .. } = self;
-        Endpoint { url, token: token.as_deref(), basic_auth: basic_auth.as_ref(), headers, query }
-    }
-}
-
-impl<'de> Deserialize<'de> for Config {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        // `remote = "Self"` has derived this function.
-        let config = Self::deserialize(deserializer)?;
-        config.endpoint().check().map_err(D::Error::custom)?;
-        Ok(config)
-    }
-}
+http_endpoint::impl_endpoint!(Config);
 
 fn default_interval_ms() -> u64 {
     60_000

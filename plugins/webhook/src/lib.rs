@@ -7,11 +7,10 @@ mod event;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use http_endpoint::{Backoff, BasicAuth, Endpoint, Headers, Query, is_temporary};
+use http_endpoint::{Backoff, BasicAuth, Headers, Query, is_temporary};
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::{Partition, http};
-use serde::de::Error as _;
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 
 /// The largest body that the node sends.
 const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -43,21 +42,7 @@ struct Config {
     on_refused: OnRefused,
 }
 
-impl Config {
-    fn endpoint(&self) -> Endpoint<'_> {
-        let Self { url, token, basic_auth, headers, query, .. } = self;
-        Endpoint { url, token: token.as_deref(), basic_auth: basic_auth.as_ref(), headers, query }
-    }
-}
-
-impl<'de> Deserialize<'de> for Config {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        // `remote = "Self"` has derived this function.
-        let config = Self::deserialize(deserializer)?;
-        config.endpoint().check().map_err(D::Error::custom)?;
-        Ok(config)
-    }
-}
+http_endpoint::impl_endpoint!(Config);
 
 fn default_max_records() -> u32 {
     100
