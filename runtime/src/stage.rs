@@ -32,15 +32,13 @@ mod halving;
 mod isolate;
 mod metrics;
 mod open_states;
-mod port;
 mod rejections;
 mod repartition;
-mod skipped;
+mod request;
 mod spec;
 mod stamps;
 mod state_limit;
 mod status;
-mod stored_name;
 mod tap;
 mod task;
 mod timers;
@@ -52,26 +50,24 @@ mod worker;
 
 pub mod memory;
 #[cfg(any(test, feature = "testing"))]
-pub mod port_contract;
+pub use millstream_port::contract as port_contract;
 
 pub use consumer_lag::consumer_lag;
 pub use deployment::{Canary, RolledBack};
 pub use grown_input::GrownInput;
 pub use metrics::RuntimeMetrics;
-pub use port::{
-    Commit, CommittedOffset, FetchedPartition, OutputBatch, Polled, PortError, PortFactory, PortRequest,
-    RunnerPort, SeekTo, StagePort, TopicPartition,
+pub use millstream_port::{
+    Commit, CommittedOffset, Delivery, FetchedPartition, OutputBatch, Polled, PortError, PortFactory,
+    PortRequest, RunnerPort, SeekTo, SkipReporter, StagePort, StoredName, TopicInfo, TopicPartition,
+    TopicRules,
 };
 pub use repartition::{REPARTITION_PREFIX, SOURCE_HEADER, repartition_topic};
-pub use skipped::SkipReporter;
 pub use spec::{
-    Delivery, KeyUse, OnError, PLUGINS_MAX, Previous, RetryPolicy, RunnerSpec, StagePlugin, StageSpec,
-    TOPICS_MAX, plugin_principal,
+    KeyUse, OnError, PLUGINS_MAX, Previous, RetryPolicy, RunnerSpec, StagePlugin, StageSpec, TOPICS_MAX,
+    plugin_principal,
 };
 pub use status::{CanaryStatus, PluginStatus, StageEvent, StageFailure, StageState, StageStatus};
-pub use stored_name::StoredName;
 pub use tap::{Tap, TapError, TapFate, TapFilter, TapNews, TapRecord, TapSide};
-pub use topic::{TopicInfo, TopicRules};
 
 pub(crate) use any_port::{AnyFactory, AnyPort};
 pub(crate) use assemble::Assembler;

@@ -22,11 +22,11 @@ mod key_check;
 mod key_filter;
 mod key_sample;
 mod key_survey;
+mod local_store;
 mod lookup;
 mod memory;
 mod partition;
 mod pool;
-mod port;
 mod prefix_limit;
 mod scan;
 mod size;
@@ -39,15 +39,18 @@ mod timer;
 
 pub use budget::StateBudget;
 pub use call::UsedFormats;
-pub use memory::MemoryStores;
-pub use pool::{MemoryLease, MemoryPool};
-pub use port::{
-    Changelog, ChangelogBounds, ChangelogPart, Changelogs, EachEntry, EachValue, LocalStore, LocalStores,
-    Placement, Saved, StateBackend, StateError, StoreChange, StoreSize, TopicEnds,
+pub use local_store::{
+    EachEntry, EachValue, LocalStore, LocalStores, Saved, StateBackend, StoreChange, StoreSize,
 };
+pub use memory::MemoryStores;
+pub use millstream_port::{
+    CHANGELOG_PREFIX, Changelog, ChangelogBounds, ChangelogPart, Changelogs, Placement, StateError,
+    TABLE_SEPARATOR, TopicEnds, changelog_topic,
+};
+pub use pool::{MemoryLease, MemoryPool};
 pub use stage_states::{StateEntry, StatePartition};
 pub use standby::StateStandby;
-pub use table::{StageTable, TABLE_SEPARATOR, TableCopy};
+pub use table::{StageTable, TableCopy};
 pub use timer::is_event_timer;
 
 pub(crate) use call::{CallError, StateCall, StateChanges, StoreFormats, check_formats};
@@ -57,14 +60,6 @@ pub(crate) use key_check::{KeyCheck, KeysFrom};
 pub(crate) use partition::{PartitionState, SentChanges};
 pub(crate) use stage_states::StageStates;
 pub(crate) use timer::{TIMER_CALLS_MAX, TIMERS_MAX, Timer, TimerClock, timer_batch, timers_of};
-
-/// Begins the names of all changelogs.
-pub const CHANGELOG_PREFIX: &str = "__state.";
-
-/// Returns the name of a stage's changelog.
-pub fn changelog_topic(pipeline: &str, stage: &str) -> String {
-    format!("{CHANGELOG_PREFIX}{pipeline}.{stage}")
-}
 
 #[cfg(test)]
 mod tests;

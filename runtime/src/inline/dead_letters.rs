@@ -53,7 +53,7 @@ impl DeadLetterSender {
             from: Vec::new(),
             // A producer waits for each letter.
             delivery: Delivery::AtLeastOnce,
-            ..PortRequest::of(&shared.spec, 0)
+            ..shared.spec.port_request(0)
         };
         let writing = OutputQueue::new(&shared.spec);
         let task = handle.spawn(Writer { shared, factory, request, port: None, writing }.work(receiver));

@@ -76,7 +76,7 @@ pub(crate) async fn run_runner(
     let mut port_task = PortTask {
         factory,
         stop: stop.clone(),
-        request: PortRequest::of_task(&shared, task),
+        request: shared.port_request(task),
         port: None,
         receiver,
         undelivered: None,

@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-
-use super::port::{
-    Commit, Polled, PortError, PortFactory, PortRequest, RunnerPort, SeekTo, StagePort, TopicPartition,
+use millstream_port::{
+    Commit, Polled, PortError, PortFactory, PortRequest, RunnerPort, SeekTo, StagePort, TopicInfo,
+    TopicPartition,
 };
-use super::topic::TopicInfo;
 
 /// A factory of any kind.
 #[derive(Clone)]

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use millstream_port::FetchedPartition;
 use millstream_record::RecordBatch;
 
 use super::assemble::Placing;
 use super::batch_worker::BatchWorker;
 use super::dead_letter::Original;
-use super::port::FetchedPartition;
 use super::rejections::Rejections;
 use super::spec::{KeyUse, OnError};
 use super::status::StageFailure;

@@ -4,10 +4,10 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use millstream_port::OutputBatch;
 use millstream_record::{AppendError, BatchBuilder, Compression, RecordBody};
 
 use super::chain::{ChainOutput, ChainRecord};
-use super::port::OutputBatch;
 use super::rejections::Rejection;
 use super::repartition::REPARTITION_PREFIX;
 use super::topic::{OutputTopic, Refusal};

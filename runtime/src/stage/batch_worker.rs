@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_port::{FetchedPartition, TopicPartition};
 use millstream_record::{BatchError, RecordBatch};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -12,7 +13,6 @@ use super::clocks::Clocks;
 use super::consumer_lag::consumer_lag;
 use super::deployment::{AfterCrash, Crash};
 use super::event_time::Moment;
-use super::port::{FetchedPartition, TopicPartition};
 use super::spec::OnError;
 use super::status::{StageFailure, StageShared, StageState};
 use super::unit::{BatchCounts, Ending, Unit, UnitBuilder};

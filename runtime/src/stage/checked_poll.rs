@@ -4,9 +4,10 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use millstream_port::{Polled, PortError};
+
 use super::any_port::AnyPort;
 use super::grown_input::GrownInput;
-use super::port::{Polled, PortError};
 use super::spec::StageSpec;
 use super::status::{StageShared, StageState};
 use crate::state::{StageStates, StateError};
@@ -74,13 +75,4 @@ pub(super) async fn with_table_waits<T>(
         shared.set_state(StageState::Running);
     }
     done
-}
-
-impl From<StateError> for PortError {
-    fn from(error: StateError) -> Self {
-        match error {
-            StateError::Fatal(reason) => Self::Fatal(reason),
-            StateError::Unavailable(_) | StateError::Damaged(_) => Self::Unavailable(error.to_string()),
-        }
-    }
 }

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use millstream_port::TopicPartition;
+
 use super::batch_worker::BatchWorker;
-use super::port::TopicPartition;
 use crate::batch::InputBatch;
 use crate::state::{PartitionState, StateChanges, TimerClock, timers_of};
 use crate::time::{Basis, OriginClock, TimeNote};

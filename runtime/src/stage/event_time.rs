@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
+use millstream_port::{PortError, TopicPartition};
 use tokio::sync::watch;
 
-use super::port::{PortError, TopicPartition};
 use super::status::StageShared;
 use crate::time::{Flows, Now, TimeNote, Tracker};
 

@@ -4,9 +4,10 @@ use std::iter;
 use std::ops::Range;
 use std::sync::Arc;
 
+use millstream_port::TopicPartition;
+
 use super::batch_worker::{BatchWorker, Halt};
 use super::halving::Halving;
-use super::port::TopicPartition;
 use super::rejections::Rejection;
 use super::status::StageState;
 use super::unit::BatchCounts;

@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use millstream_port::{
+    Commit, CommittedOffset, FetchedPartition, OutputBatch, Polled, PortError, PortFactory, PortRequest,
+    RunnerPort, SeekTo, StagePort, TopicInfo, TopicPartition, TopicRules,
+};
 use millstream_record::{RecordBatch, RecordIter};
 use tokio::sync::watch;
 
-use super::port::{
-    Commit, CommittedOffset, FetchedPartition, OutputBatch, Polled, PortError, PortFactory, PortRequest,
-    RunnerPort, SeekTo, StagePort, TopicPartition,
-};
-use super::topic::{TopicInfo, TopicRules};
 use crate::clock::SystemClock;
 use crate::state::{Changelog, ChangelogBounds, ChangelogPart, Changelogs, Placement, StateError};
 

@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use millstream_port::TopicPartition;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
-use super::port::TopicPartition;
 use super::spec::StageSpec;
 use super::unit::UnitCounts;
 use crate::plugin::{Labels, PluginMetricFamilies, PluginUsage, UsageFamilies};

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream, StreamExt as _};
+use millstream_port::{PortError, TopicPartition};
 
 use super::any_port::AnyPort;
 use super::checked_poll::with_table_waits;
-use super::port::{PortError, TopicPartition};
 use super::status::StageShared;
 use super::task::Ended;
 use super::worker::Topology;

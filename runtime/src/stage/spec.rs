@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_port::{Delivery, StoredName};
 use millstream_record::Compression;
 
 use super::deployment::Canary;
 use super::repartition::REPARTITION_PREFIX;
-use super::stored_name::StoredName;
 use super::tap::TapFate;
 use crate::batch::Position;
 use crate::clock::SharedClock;
@@ -48,28 +48,6 @@ impl OnError {
         match self {
             Self::DeadLetter(topic) => Some(topic),
             Self::Skip | Self::Stop => None,
-        }
-    }
-}
-
-/// The delivery guarantee for the outputs of a stage or source.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Delivery {
-    /// Each commit is a transaction. A crash repeats nothing.
-    #[default]
-    ExactlyOnce,
-    /// A crash may repeat outputs. They can be read earlier, because there is no transaction to wait for.
-    AtLeastOnce,
-}
-
-impl Delivery {
-    pub const ALL: [Self; 2] = [Self::ExactlyOnce, Self::AtLeastOnce];
-
-    /// Returns the name in pipeline files.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::ExactlyOnce => "exactly-once",
-            Self::AtLeastOnce => "at-least-once",
         }
     }
 }
@@ -226,6 +204,10 @@ pub fn plugin_principal(pipeline: &str, plugin: &str) -> String {
 }
 
 impl StageSpec {
+    pub fn stored_name(&self) -> StoredName {
+        self.stored_as.clone().unwrap_or_else(|| StoredName::new(&self.pipeline, &self.name))
+    }
+
     /// Returns the principal that reads: the first plugin, or the stage itself if it has none.
     pub(crate) fn reads_as(&self) -> String {
         self.principal(self.plugins.first())

@@ -2,13 +2,13 @@
 
 use std::sync::{Arc, Mutex};
 
+use millstream_port::TopicPartition;
 use serde::Serialize;
 use tokio::sync::mpsc;
 
 use super::deployment::{AfterCrash, Crash, Deployments, RolledBack};
 use super::event_time::EventTime;
 use super::metrics::{RuntimeMetrics, StageMetrics};
-use super::port::TopicPartition;
 use super::spec::{StagePlugin, StageSpec, plugin_principal};
 use super::tap::Taps;
 use super::track_record::PROVEN_RECORDS_MIN;

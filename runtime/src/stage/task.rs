@@ -11,15 +11,15 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, StreamExt as _};
+use millstream_port::{Commit, Polled, PortError, SeekTo, TopicInfo, TopicPartition};
 use tokio_util::sync::CancellationToken;
 
 use super::any_port::{AnyFactory, AnyPort};
 use super::checked_poll::checked_poll;
 use super::open_states::{Opened, check_partitions, open_states, partition_numbers};
-use super::port::{Commit, Polled, PortError, PortRequest, SeekTo, TopicPartition};
 use super::spec::OnError;
 use super::status::{StageFailure, StageShared, StageState};
-use super::topic::{OutputTopic, TopicInfo};
+use super::topic::OutputTopic;
 use super::unit::{Ending, Unit};
 use super::worker::{Job, Topology, Worker};
 use crate::state::SentChanges;
@@ -64,7 +64,7 @@ pub(crate) async fn run_stage(
         let ended = tokio::select! {
             biased;
             () = stop.cancelled() => Ended::Stopped,
-            opened = factory.open(PortRequest::of_task(&shared, task)) => match opened {
+            opened = factory.open(shared.port_request(task)) => match opened {
                 Ok(port) => with_port(&shared, port, task, &mut owned, &stop).await,
                 Err(error) => ended_by(error),
             },

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_port::TopicPartition;
+
 use super::batch_worker::{BatchWorker, Halt, Unmapped};
 use super::event_time::{Flush, Moment};
-use super::port::TopicPartition;
 use super::rejections::Rejection;
 use super::spec::OnError;
 use super::status::StageState;

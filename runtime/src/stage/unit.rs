@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_port::{Commit, CommittedOffset, OutputBatch, TopicPartition};
 use millstream_record::Compression;
 
 use super::assemble::Assembler;
-use super::port::{Commit, CommittedOffset, OutputBatch, TopicPartition};
 use super::status::StageFailure;
 use super::worker::Topology;
 use crate::state::{PartitionState, SentChanges, StateChanges};

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 
+use millstream_port::{FetchedPartition, TopicPartition};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::batch_worker::BatchWorker;
-use super::port::{FetchedPartition, TopicPartition};
 use super::status::StageShared;
 use super::topic::OutputTopic;
 use super::unit::{Ending, Unit};

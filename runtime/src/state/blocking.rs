@@ -1,6 +1,6 @@
 //! Local stores block, so async code uses them on other threads.
 
-use super::port::StateError;
+use millstream_port::StateError;
 
 /// Runs `work` on a thread that may block. It continues if this future is dropped.
 pub(super) async fn blocking<T: Send + 'static>(

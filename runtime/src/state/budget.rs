@@ -11,12 +11,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
+use millstream_port::{Changelog, TABLE_SEPARATOR};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::copy::LocalCopy;
+use super::local_store::StoreSize;
 use super::pool::MemoryPool;
-use super::port::{Changelog, StoreSize};
-use super::table::TABLE_SEPARATOR;
 
 /// Memory of the changes of one copy after which they are written, however large the budget is.
 const COPY_UNSAVED_BYTES_MAX: u64 = 32 << 20;

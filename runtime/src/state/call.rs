@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
 
+use millstream_port::{Changelog, StateError};
+
 use super::changelog::ENTRY_BYTES_MAX;
 use super::changes::Changes;
 use super::entry::Entry;
 use super::key::{append_key, check_store, is_of_host, range_of, within};
 use super::lookup::Lookup;
 use super::partition::{PartitionState, format_key, put_event_time};
-use super::port::{Changelog, StateError};
 use super::scan::SCAN_BYTES_MAX;
 use super::timer::{Timer, TimerClock, timers_of};
 use crate::batch::InputBatch;

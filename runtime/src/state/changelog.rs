@@ -1,11 +1,11 @@
 //! Changes as records of the changelog, and back.
 
 use bytes::Bytes;
+use millstream_port::StateError;
 use millstream_record::{AppendError, BatchBuilder, Compression, Header, RecordBatch, RecordIter};
 
 use super::changes::Changes;
 use super::entry::Entry;
-use super::port::StateError;
 use super::table_rows::encode_row;
 use crate::batch::UNCOMPRESSED_BYTES_MAX;
 

@@ -12,7 +12,7 @@ use hashbrown::HashTable;
 
 use super::entry::Entry;
 use super::key::sorted;
-use super::port::StoreChange;
+use super::local_store::StoreChange;
 
 /// Memory of a change besides its key and its value.
 const OVERHEAD_BYTES: usize = 32;

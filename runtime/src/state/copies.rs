@@ -7,11 +7,13 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use millstream_port::{Changelog, ChangelogBounds, Changelogs, StateError};
+
 use super::blocking::blocking;
 use super::budget::StateBudget;
 use super::changelog::Form;
 use super::copy::{LocalCopy, Progress};
-use super::port::{Changelog, ChangelogBounds, Changelogs, StateBackend, StateError};
+use super::local_store::StateBackend;
 use crate::clock::SharedClock;
 
 /// The time for which a copy without users stays open.

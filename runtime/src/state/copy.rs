@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use millstream_port::{Changelog, ChangelogBounds, ChangelogPart, Changelogs, StateError};
 use millstream_record::RecordBatch;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -19,11 +20,8 @@ use super::changes::Changes;
 use super::entry::Entry;
 use super::key::is_of_host;
 use super::key_filter::KeyFilter;
+use super::local_store::{LocalStore, LocalStores, Saved, StoreSize};
 use super::lookup::Lookup;
-use super::port::{
-    Changelog, ChangelogBounds, ChangelogPart, Changelogs, LocalStore, LocalStores, Saved, StateError,
-    StoreSize,
-};
 use super::prefix_limit::{growth, lack_of_room};
 use super::scan::scan;
 use crate::clock::SharedClock;

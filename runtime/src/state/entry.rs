@@ -1,8 +1,7 @@
 //! A value with its format and the end of its life.
 
+use millstream_port::StateError;
 use millstream_record::varint::{put_varlong, take_varlong};
-
-use super::port::StateError;
 
 /// A value of a store.
 #[derive(Debug, Clone, PartialEq, Eq)]

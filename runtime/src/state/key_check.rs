@@ -7,14 +7,15 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use millstream_port::{Changelog, TABLE_SEPARATOR};
 use tokio::sync::Mutex;
 
 use super::call::StateChanges;
 use super::changelog::Form;
 use super::key_sample::{KeyPlace, KeySample, Misplaced};
 use super::key_survey::KeySurvey;
-use super::port::{Changelog, StateBackend};
-use super::table::{StageTable, TABLE_SEPARATOR};
+use super::local_store::StateBackend;
+use super::table::StageTable;
 use super::timer::timers_of;
 use crate::batch::InputBatch;
 use crate::clock::SharedClock;

@@ -10,12 +10,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use fastbloom::AtomicBloomFilter;
 use foldhash::fast::RandomState;
+use millstream_port::StateError;
 
 use super::budget::StateBudget;
 use super::changes::Changes;
 use super::key::behind_all;
+use super::local_store::{LocalStore, StoreSize};
 use super::pool::MemoryLease;
-use super::port::{LocalStore, StateError, StoreSize};
 
 /// Bits for each key that the store has. When it has three times as many keys, the filter still rules out 95 % of the others.
 const BITS_PER_KEY: u64 = 20;
@@ -106,7 +107,7 @@ impl KeyFilter {
 mod tests {
     use super::super::MemoryStores;
     use super::super::entry::Entry;
-    use super::super::port::{Changelog, LocalStores as _, Saved};
+    use super::super::local_store::{Changelog, LocalStores as _, Saved};
     use super::*;
 
     #[test]

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _};
+use millstream_port::{Changelog, ChangelogPart, Changelogs, StateError};
 use millstream_record::{RecordBatch, RecordIter};
 
 use super::changelog::Form;
 use super::key_sample::{KeyPlace, KeySample};
-use super::port::{Changelog, ChangelogPart, Changelogs, StateError};
 use crate::batch::UNCOMPRESSED_BYTES_MAX;
 
 /// The most partitions of a topic that are read, and the bytes after which no more of one is read.

@@ -2,10 +2,12 @@
 
 use std::ops::ControlFlow;
 
+use millstream_port::StateError;
+
 use super::changes::Changes;
 use super::entry::Entry;
 use super::key::sorted;
-use super::port::{LocalStore, StateError};
+use super::local_store::LocalStore;
 
 /// The keys of a look-up, and the values that were found so far.
 pub(super) struct Lookup<'a> {

@@ -4,17 +4,16 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use millstream_port::{Changelog, ChangelogBounds, StateError};
+
 use super::budget::StateBudget;
 use super::changelog::Form;
 use super::changes::Changes;
 use super::copy::LocalCopy;
 use super::entry::Entry;
 use super::key::{range_of, within};
+use super::local_store::{EachEntry, EachValue, LocalStore, LocalStores, Saved, StoreChange, StoreSize};
 use super::partition::PartitionState;
-use super::port::{
-    Changelog, ChangelogBounds, EachEntry, EachValue, LocalStore, LocalStores, Saved, StateError,
-    StoreChange, StoreSize,
-};
 use crate::clock::SystemClock;
 
 /// Local stores in memory. Clones have the same stores, which outlive their use as files do.

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
+use millstream_port::{Changelog, StateError};
 use millstream_record::Compression;
 
 use super::changelog;
@@ -21,8 +22,8 @@ use super::changes::Changes;
 use super::copy::LocalCopy;
 use super::entry::Entry;
 use super::key::{EVENT_TIME, FORMATS, behind_all, is_of_host, range_of};
+use super::local_store::StoreSize;
 use super::lookup::Lookup;
-use super::port::{Changelog, StateError, StoreSize};
 use super::prefix_limit::{growth, lack_of_room};
 use super::table::Table;
 use super::timer::{Timer, TimerClock};

@@ -2,9 +2,11 @@
 
 use std::ops::ControlFlow;
 
+use millstream_port::StateError;
+
 use super::changes::Changes;
 use super::copy::LocalCopy;
-use super::port::{LocalStore, StateError};
+use super::local_store::LocalStore;
 use crate::limits::prefix_limit_reached;
 
 /// Returns the reason why the changes of a copy have to wait, if they do. `growth` returns the bytes that they add. Blocks.

@@ -3,9 +3,11 @@
 use std::iter::Peekable;
 use std::ops::{ControlFlow, Range};
 
+use millstream_port::StateError;
+
 use super::changes::Changes;
 use super::entry::Entry;
-use super::port::{LocalStore, StateError, StoreChange};
+use super::local_store::{LocalStore, StoreChange};
 
 /// Bytes of the entries that one scan returns to a plugin.
 pub(super) const SCAN_BYTES_MAX: usize = 4 * 1024 * 1024;

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
+use millstream_port::StateError;
+
 use super::changes::Changes;
 use super::key::of_host;
-use super::port::{LocalStore, StateError, StoreSize};
+use super::local_store::{LocalStore, StoreSize};
 
 impl StoreSize {
     /// Returns the size of the host's own keys in a store. Reads all of them.

@@ -11,6 +11,7 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use millstream_port::{Changelog, Placement, StateError};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -23,8 +24,8 @@ use super::copies::{Copies, log_unsaved, until_released};
 use super::copy::Progress;
 use super::entry::Entry;
 use super::key::{check_store, range_of, within};
+use super::local_store::{StateBackend, StoreSize};
 use super::partition::PartitionState;
-use super::port::{Changelog, Placement, StateBackend, StateError, StoreSize};
 use super::standby::{Standby, StateStandby};
 use super::table::{StageTable, TableCopy, Tables};
 use crate::clock::SharedClock;

@@ -6,6 +6,7 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use millstream_port::{Changelog, StateError};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -15,7 +16,6 @@ use super::blocking::blocking;
 use super::changelog::Form;
 use super::copies::Copies;
 use super::copy::Progress;
-use super::port::{Changelog, StateError};
 use super::table::Table;
 
 /// The wait after an error, before the copies are opened again.

@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
+use millstream_port::{Changelog, Placement, StateError, TABLE_SEPARATOR};
 use serde::Serialize;
 use tokio_util::task::TaskTracker;
 
@@ -15,7 +16,6 @@ use super::copies::Copies;
 use super::copy::LocalCopy;
 use super::entry::Entry;
 use super::key::behind_all;
-use super::port::{Changelog, Placement, StateError};
 use super::table_part::TablePart;
 use super::table_rows;
 use crate::clock::SharedClock;
@@ -283,9 +283,6 @@ impl Drop for Wait<'_> {
         lock(self.stalls).remove(&self.key);
     }
 }
-
-/// Separates the names of a stage and of its table where local stores are named. No stage has it in its name.
-pub const TABLE_SEPARATOR: char = '@';
 
 /// Names the copy of a table's partition.
 fn copy_of(table: &StageTable, partition: i32, stage: &Changelog) -> Changelog {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use millstream_port::{Changelog, ChangelogBounds, Changelogs, StateError};
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 use super::blocking::blocking;
 use super::copy::LocalCopy;
-use super::port::{Changelog, ChangelogBounds, Changelogs, StateError};
 
 /// The time without progress after which a wait for a copy looks for the cause.
 const STALL_TIME: Duration = Duration::from_secs(1);

@@ -7,10 +7,11 @@
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 
+use millstream_port::StateError;
+
 use super::copy::LocalCopy;
 use super::entry::Entry;
 use super::lookup::Lookup;
-use super::port::StateError;
 use super::scan::SCAN_BYTES_MAX;
 use crate::partitioner::partition_of_key;
 

@@ -6,12 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use millstream_record::{BatchBuilder, RecordBatch};
 
-use super::port::{
-    Commit, CommittedOffset, FetchedPartition, OutputBatch, Polled, PortFactory, PortRequest, RunnerPort,
-    SeekTo, StagePort, TopicPartition,
+use crate::{
+    Commit, CommittedOffset, Delivery, FetchedPartition, OutputBatch, Polled, PortFactory, PortRequest,
+    RunnerPort, SeekTo, SkipReporter, StagePort, TopicInfo, TopicPartition, TopicRules,
 };
-use super::spec::Delivery;
-use super::topic::{TopicInfo, TopicRules};
 
 const WAIT: Duration = Duration::from_millis(200);
 const PRINCIPAL: &str = "User:plugin/contract/check";
@@ -78,7 +76,7 @@ fn member(stage: &str, from: &[&str], delivery: Delivery) -> PortRequest {
         changelog: None,
         reads_as: PRINCIPAL.to_owned(),
         writes_as: PRINCIPAL.to_owned(),
-        skips: super::SkipReporter::default(),
+        skips: SkipReporter::default(),
     }
 }
 

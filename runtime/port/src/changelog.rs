@@ -1,13 +1,22 @@
-//! The interfaces through which stages store their state: a local store for each partition, and the changelog, a compacted
-//! topic. The root crate implements both, and [`super::memory`] does so for tests and trial runs.
+//! Changelogs: the compacted topics that contain the state of stages.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
-use super::budget::StateBudget;
+use crate::stage_port::PortError;
+
+/// Begins the names of all changelogs.
+pub const CHANGELOG_PREFIX: &str = "__state.";
+
+/// Returns the name of a stage's changelog.
+pub fn changelog_topic(pipeline: &str, stage: &str) -> String {
+    format!("{CHANGELOG_PREFIX}{pipeline}.{stage}")
+}
+
+/// Separates the names of a stage and of its table where local stores are named. No stage has it in its name.
+pub const TABLE_SEPARATOR: char = '@';
 
 /// A partition of a changelog, and the stage that it belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -70,6 +79,15 @@ pub enum StateError {
     Fatal(String),
 }
 
+impl From<StateError> for PortError {
+    fn from(error: StateError) -> Self {
+        match error {
+            StateError::Fatal(reason) => Self::Fatal(reason),
+            StateError::Unavailable(_) | StateError::Damaged(_) => Self::Unavailable(error.to_string()),
+        }
+    }
+}
+
 /// Reads changelogs.
 pub trait Changelogs: Send + Sync + 'static {
     /// Returns the present bounds.
@@ -112,83 +130,4 @@ pub trait Placement: Send + Sync + 'static {
     fn grows_with_input(&self, _of: &Changelog) -> bool {
         false
     }
-}
-
-/// Opens local stores. All functions of local stores block.
-pub trait LocalStores: Send + Sync + 'static {
-    /// Opens the store of a changelog partition. A store that belongs to a topic with another id, is damaged or is too old, is
-    /// replaced by an empty one. It is too old if compaction may have removed tombstones that it has not read. Nobody else has
-    /// the store open: the caller ensures that.
-    fn open(&self, of: &Changelog, topic_id: &str) -> Result<Box<dyn LocalStore>, StateError>;
-
-    /// Deletes the store of a changelog partition, if there is one. If it is still open, it is not written any more.
-    fn remove(&self, of: &Changelog) -> Result<(), StateError>;
-
-    /// Returns the memory that all of these stores share. Never blocks.
-    fn budget(&self) -> &Arc<StateBudget>;
-}
-
-/// How much of the changelog a local store contains.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Saved {
-    /// The offset from which to read on.
-    pub next_offset: i64,
-    /// The time of the last write, in milliseconds since the Unix epoch.
-    pub saved_ms: i64,
-}
-
-/// The size of a local store.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct StoreSize {
-    pub keys: u64,
-    /// Bytes of all keys and values.
-    pub bytes: u64,
-}
-
-/// A change of one key; none deletes it.
-pub type StoreChange<'a> = (&'a [u8], Option<&'a [u8]>);
-
-/// Receives an entry of a scan, and returns whether to continue.
-pub type EachEntry<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
-
-/// Receives the index of a key and its value, and returns whether to continue.
-pub type EachValue<'a> = dyn FnMut(usize, &[u8]) -> ControlFlow<()> + 'a;
-
-/// A copy of a changelog partition on the disk of this node. It may be larger than memory. If it is lost, the changelog
-/// contains all of it.
-pub trait LocalStore: Send + Sync {
-    /// Returns how much it contains; none if it is empty.
-    fn saved(&self) -> Result<Option<Saved>, StateError>;
-
-    /// Passes the value of each key that has one to `each`. Sorted keys are found fastest.
-    fn get_each(&self, keys: &[&[u8]], each: &mut EachValue<'_>) -> Result<(), StateError>;
-
-    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StateError> {
-        let mut found = None;
-        self.get_each(&[key], &mut |_, value| {
-            found = Some(value.to_vec());
-            ControlFlow::Break(())
-        })?;
-        Ok(found)
-    }
-
-    /// Passes the entries from `start` on and before `end` to `each`, in the order of their keys.
-    fn scan(&self, start: &[u8], end: &[u8], each: &mut EachEntry<'_>) -> Result<(), StateError>;
-
-    /// Writes all changes together, and `saved` with them. They are on disk when this returns. The keys are sorted.
-    fn write(
-        &self,
-        changes: &mut dyn Iterator<Item = StoreChange<'_>>,
-        saved: Saved,
-    ) -> Result<(), StateError>;
-
-    fn size(&self) -> Result<StoreSize, StateError>;
-}
-
-/// Everything that stages with state need from their node.
-#[derive(Clone)]
-pub struct StateBackend {
-    pub changelogs: Arc<dyn Changelogs>,
-    pub stores: Arc<dyn LocalStores>,
-    pub placement: Arc<dyn Placement>,
 }

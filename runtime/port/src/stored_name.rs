@@ -4,8 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::spec::StageSpec;
-use crate::state::changelog_topic;
+use crate::changelog::changelog_topic;
 
 /// A stage, source or sink of a pipeline, by the names that both had first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,11 +32,5 @@ impl StoredName {
 impl fmt::Display for StoredName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.pipeline, self.stage)
-    }
-}
-
-impl StageSpec {
-    pub fn stored_name(&self) -> StoredName {
-        self.stored_as.clone().unwrap_or_else(|| StoredName::new(&self.pipeline, &self.name))
     }
 }

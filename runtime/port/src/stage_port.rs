@@ -1,14 +1,11 @@
-//! The interface between a stage and a Kafka cluster. The root crate implements it with a client, and tests in memory.
+//! The interface between a stage and a Kafka cluster. A Kafka client implements it, and so does a cluster in memory.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::skipped::SkipReporter;
-use super::spec::{Delivery, StageSpec};
-use super::stored_name::StoredName;
-use super::topic::TopicInfo;
+use crate::topic::TopicInfo;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {
@@ -99,8 +96,8 @@ pub trait StagePort: Send + Sync + 'static {
 
     /// Writes the outputs and the position, and commits the offsets.
     ///
-    /// With [`Delivery::ExactlyOnce`], readers of committed records see all of this or nothing. After an error, they
-    /// see nothing, unless it is [`PortError::Undecided`] or [`PortError::Fenced`]. With [`Delivery::AtLeastOnce`],
+    /// With `Delivery::ExactlyOnce`, readers of committed records see all of this or nothing. After an error, they
+    /// see nothing, unless it is [`PortError::Undecided`] or [`PortError::Fenced`]. With `Delivery::AtLeastOnce`,
     /// outputs may have been written in spite of an error.
     fn commit(&self, commit: Commit) -> impl Future<Output = Result<(), PortError>> + Send;
 
@@ -145,51 +142,4 @@ pub trait RunnerPort: StagePort {
         partition: &TopicPartition,
         key: &[u8],
     ) -> impl Future<Output = Result<Option<Bytes>, PortError>> + Send;
-}
-
-/// The member that a port is opened for.
-#[derive(Debug, Clone)]
-pub struct PortRequest {
-    pub pipeline: String,
-    pub stage: String,
-    /// Set if the stage was renamed.
-    pub stored_as: Option<StoredName>,
-    pub group: String,
-    /// Empty for a source, which is a member of no group.
-    pub from: Vec<Arc<str>>,
-    /// The number of the task within the stage, on this node.
-    pub task: u32,
-    pub delivery: Delivery,
-    /// The changelog of a stage with state. Each partition belongs on the nodes with the replicas of its changelog.
-    pub changelog: Option<Arc<str>>,
-    /// The principal that reads and commits, and the one that writes.
-    pub reads_as: String,
-    pub writes_as: String,
-    /// Gets the offsets that were deleted before the member has read them.
-    pub skips: SkipReporter,
-}
-
-impl PortRequest {
-    pub(crate) fn of(spec: &StageSpec, task: u32) -> Self {
-        Self {
-            pipeline: spec.pipeline.clone(),
-            stage: spec.name.clone(),
-            stored_as: spec.stored_as.clone(),
-            group: spec.group.clone(),
-            from: spec.from.clone(),
-            task,
-            delivery: spec.delivery,
-            changelog: spec.has_state().then(|| spec.stored_name().changelog().into()),
-            reads_as: spec.reads_as(),
-            writes_as: spec.writes_as(),
-            skips: SkipReporter::default(),
-        }
-    }
-}
-
-/// Opens the ports of stages, sources and sinks.
-pub trait PortFactory: Send + Sync + 'static {
-    type Port: RunnerPort;
-
-    fn open(&self, request: PortRequest) -> impl Future<Output = Result<Self::Port, PortError>> + Send;
 }

@@ -1,0 +1,83 @@
+//! Opens a port for one task of a stage.
+
+use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
+
+use crate::stage_port::{PortError, RunnerPort, TopicPartition};
+use crate::stored_name::StoredName;
+
+/// Opens the ports of stages, sources and sinks.
+pub trait PortFactory: Send + Sync + 'static {
+    type Port: RunnerPort;
+
+    fn open(&self, request: PortRequest) -> impl Future<Output = Result<Self::Port, PortError>> + Send;
+}
+
+/// The member that a port is opened for.
+#[derive(Debug, Clone)]
+pub struct PortRequest {
+    pub pipeline: String,
+    pub stage: String,
+    /// Set if the stage was renamed.
+    pub stored_as: Option<StoredName>,
+    pub group: String,
+    /// Empty for a source, which is a member of no group.
+    pub from: Vec<Arc<str>>,
+    /// The number of the task within the stage, on this node.
+    pub task: u32,
+    pub delivery: Delivery,
+    /// The changelog of a stage with state. Each partition belongs on the nodes with the replicas of its changelog.
+    pub changelog: Option<Arc<str>>,
+    /// The principal that reads and commits, and the one that writes.
+    pub reads_as: String,
+    pub writes_as: String,
+    /// Gets the offsets that were deleted before the member has read them.
+    pub skips: SkipReporter,
+}
+
+/// The delivery guarantee for the outputs of a stage or source.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Delivery {
+    /// Each commit is a transaction. A crash repeats nothing.
+    #[default]
+    ExactlyOnce,
+    /// A crash may repeat outputs. They can be read earlier, because there is no transaction to wait for.
+    AtLeastOnce,
+}
+
+impl Delivery {
+    pub const ALL: [Self; 2] = [Self::ExactlyOnce, Self::AtLeastOnce];
+
+    /// Returns the name in pipeline files.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::ExactlyOnce => "exactly-once",
+            Self::AtLeastOnce => "at-least-once",
+        }
+    }
+}
+
+type ReportSkip = dyn Fn(&TopicPartition, Range<i64>) + Send + Sync;
+
+/// Reports offsets that were deleted before a port has read them. The default reports nothing.
+#[derive(Clone, Default)]
+pub struct SkipReporter(Option<Arc<ReportSkip>>);
+
+impl SkipReporter {
+    pub fn new(report: impl Fn(&TopicPartition, Range<i64>) + Send + Sync + 'static) -> Self {
+        Self(Some(Arc::new(report)))
+    }
+
+    pub fn report(&self, partition: &TopicPartition, offsets: Range<i64>) {
+        if let Some(report) = &self.0 {
+            report(partition, offsets);
+        }
+    }
+}
+
+impl fmt::Debug for SkipReporter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SkipReporter")
+    }
+}
