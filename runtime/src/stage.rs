@@ -11,81 +11,65 @@
 //! unit is committed when no job and no other unit is queued. It is committed in the middle of a job when it reaches
 //! its limit of bytes or age. Without that limit, a fetch of 4 MiB could take any amount of memory and time, because
 //! batches can be small and plugins can return much more than they get.
+//!
+//! ```text
+//! spec         the description of a stage        status      its state, as a snapshot
+//! task         the loop between port and worker  worker      the thread that processes batches
+//! deployment   the plugin versions that run      chain       calls one plugin after the other
+//! output       gathers outputs into batches      rejection   rejected records, `on_error` and dead letters
+//! ports        opens ports; a cluster in memory  observe     metrics, lag, warnings and taps
+//! ```
 
-mod any_port;
-mod appending;
-mod assemble;
-mod batch_worker;
 mod chain;
-mod chains;
-mod checked_poll;
-mod clocks;
-mod consumer_lag;
-mod crash_lines;
-mod dead_letter;
-pub mod dead_letter_headers;
-mod dead_letters;
 mod deployment;
-mod event_time;
-mod grown_input;
-mod halving;
-mod isolate;
-mod metrics;
-mod open_states;
-mod rejections;
-mod repartition;
-mod request;
+mod observe;
+mod output;
+mod ports;
+mod rejection;
 mod spec;
-mod stamps;
-mod state_limit;
 mod status;
-mod tap;
 mod task;
-mod timers;
-mod topic;
-mod track_record;
-mod unit;
-mod warnings;
 mod worker;
 
-pub mod memory;
 #[cfg(any(test, feature = "testing"))]
 pub use millstream_port::contract as port_contract;
+pub use ports::memory;
+pub use rejection::headers as dead_letter_headers;
 
-pub use consumer_lag::consumer_lag;
 pub use deployment::{Canary, RolledBack};
-pub use grown_input::GrownInput;
-pub use metrics::RuntimeMetrics;
 pub use millstream_port::{
     Commit, CommittedOffset, Delivery, FetchedPartition, OutputBatch, Polled, PortError, PortFactory,
     PortRequest, RunnerPort, SeekTo, SkipReporter, StagePort, StoredName, TopicInfo, TopicPartition,
     TopicRules,
 };
-pub use repartition::{REPARTITION_PREFIX, SOURCE_HEADER, repartition_topic};
+pub use observe::consumer_lag::consumer_lag;
+pub use observe::metrics::RuntimeMetrics;
+pub use observe::tap::{Tap, TapError, TapFate, TapFilter, TapNews, TapRecord, TapSide};
+pub use output::repartition::{REPARTITION_PREFIX, SOURCE_HEADER, repartition_topic};
 pub use spec::{
     KeyUse, OnError, PLUGINS_MAX, Previous, RetryPolicy, RunnerSpec, StagePlugin, StageSpec, TOPICS_MAX,
     plugin_principal,
 };
 pub use status::{CanaryStatus, PluginStatus, StageEvent, StageFailure, StageState, StageStatus};
-pub use tap::{Tap, TapError, TapFate, TapFilter, TapNews, TapRecord, TapSide};
+pub use task::grown_input::GrownInput;
 
-pub(crate) use any_port::{AnyFactory, AnyPort};
-pub(crate) use assemble::Assembler;
-pub(crate) use batch_worker::Halt;
 pub(crate) use chain::Chain;
-pub(crate) use chains::{Chains, start_chains};
-pub(crate) use crash_lines::CrashLines;
-pub(crate) use dead_letter::{Cause, Original};
-pub(crate) use dead_letters::Letter;
+pub(crate) use chain::crash_lines::CrashLines;
+pub(crate) use deployment::instances::{DeployedChains, start_chains};
 pub(crate) use deployment::{AfterCrash, Crash, Deployment};
-pub(crate) use event_time::EventTime;
-pub(crate) use halving::Halving;
-pub(crate) use rejections::{Rejection, Rejections};
+pub(crate) use observe::tap::TappedBatch;
+pub(crate) use output::assemble::Assembler;
+pub(crate) use output::topic::OutputTopic;
+pub(crate) use ports::any_port::{AnyFactory, AnyPort};
+pub(crate) use rejection::encoding::{Cause, Original};
+pub(crate) use rejection::halving::Halving;
+pub(crate) use rejection::on_error::Letter;
+pub(crate) use rejection::{Rejection, Rejections};
 pub(crate) use status::StageShared;
-pub(crate) use tap::TappedBatch;
+pub(crate) use task::event_time::EventTime;
 pub(crate) use task::run_stage;
-pub(crate) use topic::OutputTopic;
-pub(crate) use unit::UnitCounts;
+pub(crate) use worker::processor::Halt;
+pub(crate) use worker::unit::UnitCounts;
 
 #[cfg(test)]
 mod tests;

@@ -8,7 +8,7 @@ use super::answer::{InlineAnswer, InlineError, InlineRecords, answer};
 use super::spec::OnFailure;
 use super::worker::{Mapped, Worker};
 use crate::batch::{InputBatch, Position};
-use crate::stage::{Chains, Halving, OnError, Rejection};
+use crate::stage::{DeployedChains, Halving, OnError, Rejection};
 
 /// Maximum number of crashing records that are remembered.
 const CRASHING_RECORDS_MAX: usize = 1000;
@@ -68,7 +68,7 @@ impl Worker {
 
     /// Returns the records of a batch that are known to crash the current plugins.
     pub(super) fn found(&self, input: &InputBatch) -> Vec<Rejection> {
-        let generation = self.chains.as_ref().map_or(0, Chains::generation);
+        let generation = self.chains.as_ref().map_or(0, DeployedChains::generation);
         self.context.crashing_records.of(generation, input)
     }
 

@@ -15,7 +15,7 @@ use super::spec::InlineSpec;
 use crate::batch::{InputBatch, InputError};
 use crate::plugin::PluginError;
 use crate::stage::{
-    AfterCrash, Chain, Chains, Crash, Halt, Rejection, Rejections, StageShared, StageState, TapFate,
+    AfterCrash, Chain, Crash, DeployedChains, Halt, Rejection, Rejections, StageShared, StageState, TapFate,
     TappedBatch, UnitCounts, start_chains,
 };
 
@@ -57,7 +57,7 @@ pub(super) struct Worker {
     task: u32,
     pub(super) context: WorkerContext,
     /// `None` until the chains could be started.
-    pub(super) chains: Option<Chains>,
+    pub(super) chains: Option<DeployedChains>,
     /// The last deployment that could not be started, and the reason.
     failed: Option<(u64, String)>,
 }
@@ -119,7 +119,7 @@ impl Worker {
         let jobs = Arc::clone(&self.context.jobs);
         loop {
             let shared = Arc::clone(&self.context.shared);
-            let generation = self.chains.as_ref().map_or(0, Chains::generation);
+            let generation = self.chains.as_ref().map_or(0, DeployedChains::generation);
             tokio::select! {
                 biased;
                 () = self.context.stop.cancelled() => return None,

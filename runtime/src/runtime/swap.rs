@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use crate::stage::{Chains, Deployment, StageShared, StageSpec};
+use crate::stage::{DeployedChains, Deployment, StageShared, StageSpec};
 
 /// The longest wait for new instances. Changes of pipelines wait for this, and so do the changes after them.
 const PREPARE_TIME_MAX: Duration = Duration::from_secs(60);
@@ -60,7 +60,7 @@ fn prepare(
     shared: &StageShared,
     deployment: &Arc<Deployment>,
     is_given_up: impl Fn() -> bool,
-) -> Vec<Chains> {
+) -> Vec<DeployedChains> {
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_time().build() else {
         return Vec::new();
     };
@@ -69,7 +69,7 @@ fn prepare(
         if is_given_up() {
             break;
         }
-        let started = Chains::start(shared, Arc::clone(deployment));
+        let started = DeployedChains::start(shared, Arc::clone(deployment));
         match runtime.block_on(started) {
             Ok(chains) => prepared.push(chains),
             Err(failed) => {

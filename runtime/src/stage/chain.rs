@@ -1,16 +1,19 @@
 //! The chain of a stage's plugins: the outputs of each are the input of the next.
 
+pub(super) mod crash_lines;
+mod stamps;
+
 use std::ops::Range;
 use std::sync::Arc;
 
 use millstream_record::varint::{put_varint, put_varlong, varint_bytes, varlong_bytes};
 
-use super::crash_lines::CrashLines;
-use super::rejections::Rejection;
+use self::crash_lines::CrashLines;
+use self::stamps::Stamps;
+use super::deployment::track_record::TrackRecord;
+use super::rejection::Rejection;
 use super::spec::StagePlugin;
-use super::stamps::Stamps;
 use super::status::StageShared;
-use super::track_record::TrackRecord;
 use crate::batch::{InputBatch, InputRecord, Lineage, Span};
 use crate::clock::SharedClock;
 use crate::outputs::{OutputRecord, Transformed};

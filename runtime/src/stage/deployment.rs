@@ -8,15 +8,18 @@
 //! The instances of a new deployment are started first, beside the old ones. If the node has no capacity for both, a
 //! worker starts its instances after the old ones have stopped.
 
+pub(super) mod instances;
+pub(super) mod track_record;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::chains::Chains;
+use self::instances::DeployedChains;
+use self::track_record::{PROVEN_RECORDS_MIN, TrackRecord, TrackRecords};
 use super::spec::{Previous, StagePlugin};
-use super::track_record::{PROVEN_RECORDS_MIN, TrackRecord, TrackRecords};
 use crate::clock::SharedClock;
 
 /// A plugin version is rolled back after this many crashes within `CRASHES_TIME`, if the version before it is proven.
@@ -107,7 +110,13 @@ pub(crate) struct Crash<'a> {
 
 impl<'a> Crash<'a> {
     /// Describes the crash of a plugin that had records of this partition.
-    pub(crate) fn of(chains: &Chains, partition: i32, index: usize, reason: &'a str, again: bool) -> Self {
+    pub(crate) fn of(
+        chains: &DeployedChains,
+        partition: i32,
+        index: usize,
+        reason: &'a str,
+        again: bool,
+    ) -> Self {
         let canary = chains.is_canary(partition);
         Self { generation: chains.generation(), canary, index, reason, again }
     }
@@ -124,7 +133,7 @@ pub(crate) struct Deployments {
 struct State {
     current: Arc<Deployment>,
     /// Prepared instances, by the number of their task.
-    prepared: BTreeMap<u32, Chains>,
+    prepared: BTreeMap<u32, DeployedChains>,
     /// Crashes of the current deployment: the time, the index in the chain, and true for the canary.
     crashes: VecDeque<(Duration, usize, bool)>,
     records: TrackRecords,
@@ -178,7 +187,7 @@ impl Deployments {
     }
 
     /// Makes `next` the current deployment. `prepared` are its chains, for the tasks from 0 on.
-    pub(crate) fn replace(&self, next: Arc<Deployment>, prepared: Vec<Chains>) {
+    pub(crate) fn replace(&self, next: Arc<Deployment>, prepared: Vec<DeployedChains>) {
         let mut state = self.lock();
         let generation = state.current.generation + 1;
         let fits = generation == next.generation;
@@ -196,7 +205,7 @@ impl Deployments {
     }
 
     /// Returns the instances that were prepared for this task and the current deployment.
-    pub(super) fn take_prepared(&self, task: u32) -> Option<Chains> {
+    pub(super) fn take_prepared(&self, task: u32) -> Option<DeployedChains> {
         self.lock().prepared.remove(&task)
     }
 
@@ -255,7 +264,7 @@ impl Deployments {
     }
 
     /// Sets the current deployment. Returns the instances that were prepared for the previous one.
-    fn set(&self, state: &mut State, next: Arc<Deployment>) -> BTreeMap<u32, Chains> {
+    fn set(&self, state: &mut State, next: Arc<Deployment>) -> BTreeMap<u32, DeployedChains> {
         let generation = next.generation;
         let canary = next.canary.as_ref().map(|canary| &canary.plugin);
         state.records.retain(next.plugins.iter().chain(canary));

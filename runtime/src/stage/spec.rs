@@ -7,8 +7,8 @@ use millstream_port::{Delivery, StoredName};
 use millstream_record::Compression;
 
 use super::deployment::Canary;
-use super::repartition::REPARTITION_PREFIX;
-use super::tap::TapFate;
+use super::observe::tap::TapFate;
+use super::output::repartition::REPARTITION_PREFIX;
 use crate::batch::Position;
 use crate::clock::SharedClock;
 use crate::grants::{Grants, RunnerKind};

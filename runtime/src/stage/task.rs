@@ -6,6 +6,11 @@
 //! | jobs and units in the worker's queues | 2 and 1 | the next is fetched while one is mapped |
 //! | commit | 1 | offsets are committed in order |
 
+mod checked_poll;
+pub(super) mod event_time;
+pub(super) mod grown_input;
+mod open_states;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,13 +19,13 @@ use futures_util::stream::{BoxStream, StreamExt as _};
 use millstream_port::{Commit, Polled, PortError, SeekTo, TopicInfo, TopicPartition};
 use tokio_util::sync::CancellationToken;
 
-use super::any_port::{AnyFactory, AnyPort};
-use super::checked_poll::checked_poll;
-use super::open_states::{Opened, check_partitions, open_states, partition_numbers};
+use self::checked_poll::checked_poll;
+use self::open_states::{Opened, check_partitions, open_states, partition_numbers};
+use super::output::topic::OutputTopic;
+use super::ports::any_port::{AnyFactory, AnyPort};
 use super::spec::OnError;
 use super::status::{StageFailure, StageShared, StageState};
-use super::topic::OutputTopic;
-use super::unit::{Ending, Unit};
+use super::worker::unit::{Ending, Unit};
 use super::worker::{Job, Topology, Worker};
 use crate::state::SentChanges;
 

@@ -14,8 +14,8 @@ use bytes::Bytes;
 use millstream_record::{BatchBuilder, Compression, RecordBatch, RecordIter};
 use prometheus_client::registry::Registry;
 
-use super::memory::MemoryCluster;
-use super::track_record::PROVEN_RECORDS_MIN;
+use super::deployment::track_record::PROVEN_RECORDS_MIN;
+use super::ports::memory::MemoryCluster;
 use super::*;
 use crate::batch::Position;
 use crate::clock::{ManualClock, SharedClock, SystemClock};

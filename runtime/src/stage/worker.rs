@@ -1,6 +1,14 @@
 //! The worker thread of one task. It opens batches, calls the plugins and gathers the outputs. It owns the instances,
 //! so that a plugin that computes for a second delays only its own stage.
 
+mod appending;
+mod clocks;
+mod isolate;
+pub(super) mod processor;
+mod state_limit;
+mod timers;
+pub(super) mod unit;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
@@ -9,10 +17,10 @@ use millstream_port::{FetchedPartition, TopicPartition};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::batch_worker::BatchWorker;
+use self::processor::BatchProcessor;
+use self::unit::{Ending, Unit};
+use super::output::topic::OutputTopic;
 use super::status::StageShared;
-use super::topic::OutputTopic;
-use super::unit::{Ending, Unit};
 use crate::batch::InputBatch;
 use crate::state::timers_of;
 use crate::time::TimeNote;
@@ -95,7 +103,7 @@ impl Worker {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
         let thread = thread::Builder::new().name(name).spawn(move || {
             let starting =
-                BatchWorker::start(shared, task, of_worker, unit_sender.clone(), finishing.clone());
+                BatchProcessor::start(shared, task, of_worker, unit_sender.clone(), finishing.clone());
             let work = run(starting, job_receiver, unit_sender, finishing);
             runtime.block_on(async {
                 tokio::select! { biased; () = cancelled.cancelled() => (), () = work => () }
@@ -123,7 +131,7 @@ impl Worker {
 }
 
 async fn run(
-    starting: impl Future<Output = Result<BatchWorker, Ending>>,
+    starting: impl Future<Output = Result<BatchProcessor, Ending>>,
     jobs: mpsc::Receiver<Job>,
     units: mpsc::Sender<Unit>,
     finish: CancellationToken,

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use millstream_port::{Polled, PortError};
 
-use super::any_port::AnyPort;
 use super::grown_input::GrownInput;
-use super::spec::StageSpec;
-use super::status::{StageShared, StageState};
+use crate::stage::ports::any_port::AnyPort;
+use crate::stage::spec::StageSpec;
+use crate::stage::status::{StageShared, StageState};
 use crate::state::{StageStates, StateError};
 
 /// The interval at which a stage that waits for its tables updates its status.

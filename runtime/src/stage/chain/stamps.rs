@@ -1,10 +1,10 @@
 //! The timestamps of one batch on its way through a chain: those that `time:` sets, and those that the partition's clock
 //! follows.
 
-use super::chain::{lineage, next_input};
-use super::rejections::Rejection;
+use super::{lineage, next_input};
 use crate::batch::InputBatch;
 use crate::outputs::{OutputRecord, Transformed};
+use crate::stage::rejection::Rejection;
 use crate::time::TimeField;
 
 /// See the module's documentation.

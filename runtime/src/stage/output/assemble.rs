@@ -7,12 +7,12 @@ use bytes::Bytes;
 use millstream_port::OutputBatch;
 use millstream_record::{AppendError, BatchBuilder, Compression, RecordBody};
 
-use super::chain::{ChainOutput, ChainRecord};
-use super::rejections::Rejection;
 use super::repartition::REPARTITION_PREFIX;
 use super::topic::{OutputTopic, Refusal};
 use crate::batch::{InputBatch, UNCOMPRESSED_BYTES_MAX};
 use crate::partitioner::Partitioner;
+use crate::stage::chain::{ChainOutput, ChainRecord};
+use crate::stage::rejection::Rejection;
 
 /// The size at which a batch is closed, even if its topic would take more.
 const BATCH_BYTES_MAX: usize = 1024 * 1024 - 4096;
@@ -33,10 +33,10 @@ pub(crate) struct Assembler {
 
 /// Decides on the partitions of a batch's outputs.
 #[derive(Clone, Copy)]
-pub(super) struct Placing {
+pub(in crate::stage) struct Placing {
     /// In a topic with this number of partitions, a record with an unchanged key keeps its partition.
-    pub(super) stays_with: Option<i32>,
-    pub(super) partitioner: Partitioner,
+    pub(in crate::stage) stays_with: Option<i32>,
+    pub(in crate::stage) partitioner: Partitioner,
 }
 
 struct Open {
@@ -69,7 +69,7 @@ impl Assembler {
 
     /// Returns the records that their topics do not take. This check comes before the first record of a batch is
     /// appended, so that the unit contains all of a batch or nothing.
-    pub(super) fn check(&self, output: &ChainOutput<'_>, now_ms: i64) -> Vec<Rejection> {
+    pub(in crate::stage) fn check(&self, output: &ChainOutput<'_>, now_ms: i64) -> Vec<Rejection> {
         let mut refused = Vec::new();
         let Ok(()) = output.for_each(|record| {
             let topic = usize::from(record.topic);
@@ -120,7 +120,7 @@ impl Assembler {
     }
 
     /// Returns the largest body that a topic takes in any codec, even if it is incompressible.
-    pub(super) fn body_bytes_max(&self, topic: usize) -> usize {
+    pub(in crate::stage) fn body_bytes_max(&self, topic: usize) -> usize {
         self.topics[topic].bytes_max.saturating_sub(OVERHEAD_BYTES_MAX)
     }
 
@@ -147,7 +147,7 @@ impl Assembler {
     }
 
     /// Appends one record of a checked batch. `input` is the stage's input.
-    pub(super) fn push(&mut self, input: &InputBatch, placing: Placing, record: &ChainRecord<'_>) {
+    pub(in crate::stage) fn push(&mut self, input: &InputBatch, placing: Placing, record: &ChainRecord<'_>) {
         let (_, partition) = self.place(input, placing, record);
         let topic = usize::from(record.topic);
         let open = &mut self.topics[topic];
@@ -159,7 +159,7 @@ impl Assembler {
     }
 
     /// Returns the topic and the partition of one record of a checked batch.
-    pub(super) fn place(
+    pub(in crate::stage) fn place(
         &self,
         input: &InputBatch,
         placing: Placing,

@@ -8,17 +8,17 @@ use millstream_record::{BatchError, RecordBatch};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::chains::{Chains, not_started, start_chains};
 use super::clocks::Clocks;
-use super::consumer_lag::consumer_lag;
-use super::deployment::{AfterCrash, Crash};
-use super::event_time::Moment;
-use super::spec::OnError;
-use super::status::{StageFailure, StageShared, StageState};
 use super::unit::{BatchCounts, Ending, Unit, UnitBuilder};
-use super::worker::{Job, OwnedStates, Topology};
+use super::{Job, OwnedStates, Topology};
 use crate::batch::{InputBatch, Position};
 use crate::plugin::PluginError;
+use crate::stage::deployment::instances::{DeployedChains, not_started, start_chains};
+use crate::stage::deployment::{AfterCrash, Crash};
+use crate::stage::observe::consumer_lag::consumer_lag;
+use crate::stage::spec::OnError;
+use crate::stage::status::{StageFailure, StageShared, StageState};
+use crate::stage::task::event_time::Moment;
 use crate::state::TimerClock;
 
 /// Waits for memory after which a stage releases everything, including the memory of its other plugins, and starts
@@ -29,10 +29,10 @@ const MEMORY_WAIT: Duration = Duration::from_secs(1);
 const CRASH_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Processes the batches of one task. It owns the plugin instances.
-pub(super) struct BatchWorker {
+pub(super) struct BatchProcessor {
     pub(super) shared: Arc<StageShared>,
     task: u32,
-    pub(super) chains: Chains,
+    pub(super) chains: DeployedChains,
     pub(super) unit: UnitBuilder,
     /// That of the last job.
     pub(super) topology: Arc<Topology>,
@@ -68,7 +68,7 @@ pub(super) enum Unmapped {
     Bad(usize, PluginError),
 }
 
-impl BatchWorker {
+impl BatchProcessor {
     pub(super) async fn start(
         shared: Arc<StageShared>,
         task: u32,
@@ -235,7 +235,7 @@ impl BatchWorker {
     ) -> Result<(), Halt> {
         let FetchedPartition { topic, partition, batches, .. } = fetched;
         let input = match InputBatch::open(Position::Stream, topic, *partition, batch, batches, position) {
-            Ok(Some(input)) => super::repartition::with_source(input),
+            Ok(Some(input)) => crate::stage::output::repartition::with_source(input),
             Ok(None) => return Ok(()),
             Err(error) => return Ok(self.reject_batch(job, fetched, batch, position, &error)?),
         };

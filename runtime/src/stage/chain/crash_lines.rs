@@ -44,7 +44,7 @@ impl CrashLines {
     }
 
     /// Begins an attempt: the plugin is called with this batch.
-    pub(super) fn begin(&self, input: &InputBatch) {
+    pub(in crate::stage) fn begin(&self, input: &InputBatch) {
         let InputBatch { topic, partition, base_offset, base_timestamp, .. } = input;
         let (topic, partition) = (Arc::clone(topic), *partition);
         let batch = BatchId { topic, partition, base_offset: *base_offset, base_timestamp: *base_timestamp };

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use millstream_port::TopicPartition;
 
-use super::batch_worker::{BatchWorker, Halt, Unmapped};
-use super::event_time::{Flush, Moment};
-use super::rejections::Rejection;
-use super::spec::OnError;
-use super::status::StageState;
+use super::Topology;
+use super::processor::{BatchProcessor, Halt, Unmapped};
 use super::unit::BatchCounts;
-use super::worker::Topology;
 use crate::batch::InputBatch;
+use crate::stage::rejection::Rejection;
+use crate::stage::spec::OnError;
+use crate::stage::status::StageState;
+use crate::stage::task::event_time::{Flush, Moment};
 use crate::state::{
     PartitionState, StateChanges, TIMER_CALLS_MAX, TIMERS_MAX, TimerClock, timer_batch, timers_of,
 };
@@ -22,7 +22,7 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 /// How often a flush goes to the last timer. A timer may set a later one, as those of sessions do, and some do so for ever.
 const FLUSH_ROUNDS: usize = 4;
 
-impl BatchWorker {
+impl BatchProcessor {
     pub(super) fn state_of(&self, partition: i32) -> Option<Arc<PartitionState>> {
         self.shared.states.as_ref()?.of(partition)
     }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::batch_worker::{BatchWorker, Halt};
-use super::status::StageState;
+use super::processor::{BatchProcessor, Halt};
+use crate::stage::status::StageState;
 
 /// The first waits are short, and the status does not show them: a commit in flight makes the state seem larger than it is.
 const SHORT_WAITS: u32 = 10;
@@ -12,7 +12,7 @@ const LONG_WAIT: Duration = Duration::from_secs(1);
 /// Waits after which the stage starts again. That lets its group rebalance, and its timers delete values that have expired.
 const WAITS_MAX: u32 = SHORT_WAITS + 20;
 
-impl BatchWorker {
+impl BatchProcessor {
     /// Waits until the changes of the batch that was just mapped fit. After an error, nothing of the batch is committed.
     pub(super) async fn wait_for_state_room(&mut self, partition: i32) -> Result<(), Halt> {
         let mut waits = 0;

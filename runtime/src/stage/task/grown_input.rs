@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use super::repartition::REPARTITION_PREFIX;
+use crate::stage::output::repartition::REPARTITION_PREFIX;
 
 /// See the module's documentation. It is shown as the problem, without the remedy.
 #[derive(Debug, Clone, PartialEq, Eq)]

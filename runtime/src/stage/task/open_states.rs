@@ -6,11 +6,11 @@ use std::sync::Arc;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use millstream_port::{PortError, TopicPartition};
 
-use super::any_port::AnyPort;
+use super::Ended;
 use super::checked_poll::with_table_waits;
-use super::status::StageShared;
-use super::task::Ended;
-use super::worker::Topology;
+use crate::stage::ports::any_port::AnyPort;
+use crate::stage::status::StageShared;
+use crate::stage::worker::Topology;
 use crate::state::StageStates;
 
 /// Partitions whose state is restored at the same time.

@@ -1,19 +1,19 @@
 //! Applies the `on_error` policy of a stage to rejected records, and creates dead letters.
 
-use super::assemble::Assembler;
-use super::batch_worker::BatchWorker;
-use super::dead_letter::{self, Cause, Original};
-use super::rejections::Rejection;
-use super::spec::{OnError, StagePlugin};
-use super::status::StageFailure;
-use super::topic::OutputTopic;
-use super::worker::Topology;
+use super::Rejection;
+use super::encoding::{self, Cause, Original};
 use crate::batch::InputBatch;
+use crate::stage::output::assemble::Assembler;
+use crate::stage::output::topic::OutputTopic;
+use crate::stage::spec::{OnError, StagePlugin};
+use crate::stage::status::StageFailure;
+use crate::stage::worker::Topology;
+use crate::stage::worker::processor::BatchProcessor;
 use crate::time::NO_TIME;
 
-impl BatchWorker {
+impl BatchProcessor {
     /// Applies the stage's policy to rejected records. Returns their dead letters, or the failure that stops the stage.
-    pub(super) fn apply_on_error(
+    pub(in crate::stage) fn apply_on_error(
         &self,
         topology: &Topology,
         input: &InputBatch,
@@ -55,7 +55,7 @@ impl BatchWorker {
         }
     }
 
-    pub(super) fn letter(
+    pub(in crate::stage) fn letter(
         &self,
         topology: &Topology,
         original: &Original<'_>,
@@ -70,7 +70,7 @@ impl BatchWorker {
         letter.map_err(|refused| Box::new(StageFailure::without_batch("dead_letter", &refused)))
     }
 
-    pub(super) fn put_letters(&mut self, letters: Vec<Letter>) {
+    pub(in crate::stage) fn put_letters(&mut self, letters: Vec<Letter>) {
         letters.into_iter().for_each(|letter| letter.put(&mut self.unit.assembler));
     }
 }
@@ -96,7 +96,7 @@ impl Letter {
         let accepted = topic.rules.takes_timestamp(original.timestamp, now_ms);
         let timestamp = if accepted { original.timestamp } else { now_ms };
         let fits = |body: &[u8]| assembler.takes(at, timestamp, body, now_ms).is_ok();
-        let body = dead_letter::body(original, cause, assembler.body_bytes_max(at), fits);
+        let body = encoding::body(original, cause, assembler.body_bytes_max(at), fits);
         // A shorter value does not help if the limit is too small for any dead letter, or if a key is missing.
         let body = body.ok_or_else(|| format!("topic {:?} refuses the dead letter", topic.name))?;
         assembler.takes(at, timestamp, &body, now_ms).map_err(|refusal| refusal.to_string())?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use millstream_port::{PortError, TopicPartition};
 use tokio::sync::watch;
 
-use super::status::StageShared;
+use crate::stage::status::StageShared;
 use crate::time::{Flows, Now, TimeNote, Tracker};
 
 /// The wait between two readings of the flow. Under load, event time takes one for each stage of the flow.
@@ -20,23 +20,23 @@ const LATE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The event time and the flush that the workers of a stage act on.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Moment {
-    pub(super) time: Option<i64>,
-    pub(super) flush: Option<Flush>,
+pub(in crate::stage) struct Moment {
+    pub(in crate::stage) time: Option<i64>,
+    pub(in crate::stage) flush: Option<Flush>,
 }
 
 /// A request to close all windows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Flush {
-    pub(super) number: u64,
+pub(in crate::stage) struct Flush {
+    pub(in crate::stage) number: u64,
     /// How long the plugin lets records wait.
-    pub(super) delay_ms: i64,
+    pub(in crate::stage) delay_ms: i64,
 }
 
 /// See the module's documentation.
 pub(crate) struct EventTime {
     flows: Arc<dyn Flows>,
-    pub(super) moment: watch::Sender<Moment>,
+    pub(in crate::stage) moment: watch::Sender<Moment>,
     held_by: watch::Sender<Option<String>>,
     is_used: AtomicBool,
     /// The latest event time of a partition's state. A flush or an earlier owner can have moved it beyond the moment.
@@ -50,13 +50,13 @@ impl EventTime {
     }
 
     /// Notes that the plugin uses event time in a partition, which has reached `time`.
-    pub(super) fn use_at(&self, time: Option<i64>) {
+    pub(in crate::stage) fn use_at(&self, time: Option<i64>) {
         self.is_used.store(true, Ordering::Relaxed);
         self.reached.fetch_max(time.unwrap_or(-1), Ordering::Relaxed);
     }
 
     /// Returns the event time, and the input that holds it back.
-    pub(super) fn status(&self) -> (Option<i64>, Option<String>) {
+    pub(in crate::stage) fn status(&self) -> (Option<i64>, Option<String>) {
         let time = Some(self.reached.load(Ordering::Relaxed)).filter(|time| *time >= 0);
         (time.max(self.moment.borrow().time), self.held_by.borrow().clone())
     }
@@ -64,7 +64,7 @@ impl EventTime {
 
 impl StageShared {
     /// Returns the notes with which the last owner has left these partitions.
-    pub(super) async fn committed_notes(
+    pub(in crate::stage) async fn committed_notes(
         &self,
         partitions: &[TopicPartition],
     ) -> Result<Vec<(TopicPartition, TimeNote)>, PortError> {

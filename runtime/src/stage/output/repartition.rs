@@ -9,9 +9,9 @@ use std::sync::Arc;
 use millstream_record::varint::put_varint;
 use millstream_record::{Header, Headers};
 
-use super::chain::next_input;
 use crate::batch::{InputBatch, Source, Span};
 use crate::outputs::{OutputRecord, Transformed};
+use crate::stage::chain::next_input;
 
 /// The header whose value is `TOPIC PARTITION OFFSET`.
 pub const SOURCE_HEADER: &str = "__by.source";
@@ -24,7 +24,7 @@ pub fn repartition_topic(pipeline: &str, stage: &str) -> String {
 }
 
 /// Moves the source headers of a batch from a repartition topic to [`InputBatch::source`]. Other batches stay as they are.
-pub(super) fn with_source(input: InputBatch) -> InputBatch {
+pub(in crate::stage) fn with_source(input: InputBatch) -> InputBatch {
     if !input.topic.starts_with(REPARTITION_PREFIX) {
         return input;
     }

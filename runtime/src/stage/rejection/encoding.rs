@@ -4,11 +4,11 @@
 use millstream_record::varint::{put_varint, varint_bytes};
 use millstream_record::{Header, Headers, RecordBatch};
 
-use super::dead_letter_headers::{
+use super::headers::{
     BATCH_RECORDS, OFFSET, PARTITION, PLUGIN, PLUGIN_SHA256, REASON, STAGE, TIMESTAMP, TOPIC, TRUNCATED,
 };
-use super::spec::{StagePlugin, StageSpec};
 use crate::batch::{InputBatch, InputRecord};
+use crate::stage::spec::{StagePlugin, StageSpec};
 
 /// The offset in the headers of a record that was never stored.
 const NO_OFFSET: i64 = -1;
@@ -18,7 +18,7 @@ pub(crate) struct Original<'a> {
     pub(crate) topic: &'a str,
     pub(crate) partition: i32,
     pub(crate) offset: i64,
-    pub(super) timestamp: i64,
+    pub(in crate::stage) timestamp: i64,
     key: Option<&'a [u8]>,
     value: Option<&'a [u8]>,
     /// Headers that are parsed only when they are needed, because a record can have millions of them.
@@ -65,13 +65,13 @@ impl<'a> Original<'a> {
 
 /// The reason for a dead letter, for its headers.
 pub(crate) struct Cause<'a> {
-    pub(super) reason: &'a str,
+    pub(in crate::stage) reason: &'a str,
     /// Name and version.
-    pub(super) plugin: Option<String>,
+    pub(in crate::stage) plugin: Option<String>,
     /// The SHA-256 of the plugin's component, in hexadecimal.
-    pub(super) plugin_sha256: Option<String>,
+    pub(in crate::stage) plugin_sha256: Option<String>,
     /// Pipeline and stage, with a dot between them.
-    pub(super) stage: String,
+    pub(in crate::stage) stage: String,
 }
 
 impl<'a> Cause<'a> {
@@ -88,7 +88,7 @@ impl<'a> Cause<'a> {
 
 /// Encodes the body of a dead letter. It is complete if `fits` accepts it, otherwise cut to `bytes_max`. Returns none
 /// if not even the headers fit.
-pub(super) fn body(
+pub(in crate::stage) fn body(
     original: &Original<'_>,
     cause: &Cause<'_>,
     bytes_max: usize,

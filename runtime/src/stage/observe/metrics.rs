@@ -12,9 +12,9 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
-use super::spec::StageSpec;
-use super::unit::UnitCounts;
 use crate::plugin::{Labels, PluginMetricFamilies, PluginUsage, UsageFamilies};
+use crate::stage::spec::StageSpec;
+use crate::stage::worker::unit::UnitCounts;
 
 /// The metrics of all stages of a node.
 #[derive(Clone)]
@@ -33,7 +33,7 @@ pub struct RuntimeMetrics {
     rollbacks: Family<Labels, Counter>,
     usages: UsageFamilies,
     /// Metrics that plugins define.
-    pub(super) of_plugins: PluginMetricFamilies,
+    pub(in crate::stage) of_plugins: PluginMetricFamilies,
     /// The series of each stage, by pipeline and stage.
     series: Arc<Mutex<BTreeMap<(String, String), Series>>>,
 }
@@ -121,7 +121,7 @@ impl RuntimeMetrics {
     }
 
     /// Returns the usage counters of each plugin of a stage.
-    pub(super) fn usages(&self, spec: &StageSpec) -> Vec<Arc<PluginUsage>> {
+    pub(in crate::stage) fn usages(&self, spec: &StageSpec) -> Vec<Arc<PluginUsage>> {
         let labels = labels_of(&spec.pipeline, &spec.name);
         let usage = |name: &str| Arc::new(PluginUsage::new(self.usages.of(&labels, name)));
         spec.plugins.iter().map(|plugin| usage(&plugin.name)).collect()
@@ -180,14 +180,14 @@ fn of_kind(labels: &Labels, kind: &str) -> Labels {
 /// The metrics of one stage. The series continue when the stage is restarted.
 pub(crate) struct StageMetrics {
     labels: Labels,
-    pub(super) records_in: Counter,
-    pub(super) records_out: Counter,
-    pub(super) records_rejected: Counter,
-    pub(super) records_late: Counter,
-    pub(super) bytes_in: Counter,
-    pub(super) bytes_out: Counter,
-    pub(super) batches_in: Counter,
-    pub(super) commits: Counter,
+    pub(in crate::stage) records_in: Counter,
+    pub(in crate::stage) records_out: Counter,
+    pub(in crate::stage) records_rejected: Counter,
+    pub(in crate::stage) records_late: Counter,
+    pub(in crate::stage) bytes_in: Counter,
+    pub(in crate::stage) bytes_out: Counter,
+    pub(in crate::stage) batches_in: Counter,
+    pub(in crate::stage) commits: Counter,
     errors: Family<Labels, Counter>,
     series: Arc<Mutex<BTreeMap<(String, String), Series>>>,
     /// Errors of all kinds since the stage started.
@@ -195,7 +195,7 @@ pub(crate) struct StageMetrics {
     lag: Gauge,
     lags: Mutex<BTreeMap<TopicPartition, i64>>,
     swaps: Histogram,
-    pub(super) rollbacks: Counter,
+    pub(in crate::stage) rollbacks: Counter,
 }
 
 impl StageMetrics {
@@ -228,7 +228,7 @@ impl StageMetrics {
     }
 
     /// Counts the input and the output of a unit.
-    pub(super) fn count(&self, counts: &UnitCounts) {
+    pub(in crate::stage) fn count(&self, counts: &UnitCounts) {
         self.records_in.inc_by(counts.records_in);
         self.records_out.inc_by(counts.records_out);
         self.records_rejected.inc_by(counts.records_rejected);
@@ -238,11 +238,11 @@ impl StageMetrics {
         self.batches_in.inc_by(counts.batches_in);
     }
 
-    pub(super) fn errors_total(&self) -> u64 {
+    pub(in crate::stage) fn errors_total(&self) -> u64 {
         self.errors_total.load(Ordering::Relaxed)
     }
 
-    pub(super) fn lag(&self) -> i64 {
+    pub(in crate::stage) fn lag(&self) -> i64 {
         self.lag.get()
     }
 

@@ -5,18 +5,18 @@ use std::sync::Arc;
 use millstream_port::FetchedPartition;
 use millstream_record::RecordBatch;
 
-use super::assemble::Placing;
-use super::batch_worker::BatchWorker;
-use super::dead_letter::Original;
-use super::rejections::Rejections;
-use super::spec::{KeyUse, OnError};
-use super::status::StageFailure;
-use super::tap::{TapFate, TappedBatch};
+use super::processor::BatchProcessor;
 use super::unit::BatchCounts;
-use super::worker::{Job, Topology};
+use super::{Job, Topology};
 use crate::batch::{InputBatch, InputError};
+use crate::stage::observe::tap::{TapFate, TappedBatch};
+use crate::stage::output::assemble::Placing;
+use crate::stage::rejection::Rejections;
+use crate::stage::rejection::encoding::Original;
+use crate::stage::spec::{KeyUse, OnError};
+use crate::stage::status::StageFailure;
 
-impl BatchWorker {
+impl BatchProcessor {
     /// Adds the outputs and dead letters of a batch to the unit, all of them or none. Returns the number of rejected
     /// records.
     pub(super) fn append(

@@ -9,9 +9,9 @@ use millstream_record::RecordBody;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use super::chain::{ChainOutput, ChainRecord};
-use super::rejections::Rejection;
 use crate::batch::{InputBatch, InputRecord};
+use crate::stage::chain::{ChainOutput, ChainRecord};
+use crate::stage::rejection::Rejection;
 
 /// The most taps of one stage. Each copies its records.
 const TAPS_MAX: usize = 4;

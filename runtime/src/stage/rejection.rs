@@ -1,5 +1,10 @@
 //! Rejected records of a batch, and the reasons.
 
+pub(super) mod encoding;
+pub(super) mod halving;
+pub mod headers;
+pub(super) mod on_error;
+
 use std::sync::Arc;
 
 use crate::batch::InputBatch;

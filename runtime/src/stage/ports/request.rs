@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use millstream_port::{PortRequest, SkipReporter, TopicPartition};
 
-use super::spec::StageSpec;
-use super::status::StageShared;
+use crate::stage::spec::StageSpec;
+use crate::stage::status::StageShared;
 
 impl StageSpec {
     pub(crate) fn port_request(&self, task: u32) -> PortRequest {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::spec::StagePlugin;
+use crate::stage::spec::StagePlugin;
 
 /// The records that a version must let through in this stage, with the same configuration, before it is proven.
 pub(crate) const PROVEN_RECORDS_MIN: u64 = 1000;
@@ -19,14 +19,14 @@ impl TrackRecord {
         self.0.fetch_add(records, Ordering::Relaxed);
     }
 
-    pub(super) fn records(&self) -> u64 {
+    pub(in crate::stage) fn records(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }
 
 /// Track records of the versions that run, and of those that a rollback may return to.
 #[derive(Default)]
-pub(super) struct TrackRecords(BTreeMap<Key, Arc<TrackRecord>>);
+pub(in crate::stage) struct TrackRecords(BTreeMap<Key, Arc<TrackRecord>>);
 
 /// A version, and its configuration in the stage.
 type Key = (String, String);
@@ -36,17 +36,17 @@ fn key(plugin: &StagePlugin) -> Key {
 }
 
 impl TrackRecords {
-    pub(super) fn of(&mut self, plugin: &StagePlugin) -> Arc<TrackRecord> {
+    pub(in crate::stage) fn of(&mut self, plugin: &StagePlugin) -> Arc<TrackRecord> {
         Arc::clone(self.0.entry(key(plugin)).or_default())
     }
 
     /// Returns the number of records that a version has let through.
-    pub(super) fn records(&self, plugin: &StagePlugin) -> u64 {
+    pub(in crate::stage) fn records(&self, plugin: &StagePlugin) -> u64 {
         self.0.get(&key(plugin)).map_or(0, |record| record.records())
     }
 
     /// Forgets all versions except these and their previous ones.
-    pub(super) fn retain<'a>(&mut self, plugins: impl Iterator<Item = &'a StagePlugin>) {
+    pub(in crate::stage) fn retain<'a>(&mut self, plugins: impl Iterator<Item = &'a StagePlugin>) {
         let with_previous = |plugin: &'a StagePlugin| {
             let previous = plugin.previous.as_ref().map(|previous| &previous.plugin);
             [Some(plugin), previous].into_iter().flatten()

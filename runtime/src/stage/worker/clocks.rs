@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use millstream_port::TopicPartition;
 
-use super::batch_worker::BatchWorker;
+use super::processor::BatchProcessor;
 use crate::batch::InputBatch;
 use crate::state::{PartitionState, StateChanges, TimerClock, timers_of};
 use crate::time::{Basis, OriginClock, TimeNote};
@@ -42,7 +42,7 @@ impl Clocks {
     }
 }
 
-impl BatchWorker {
+impl BatchProcessor {
     /// Moves the clock of a partition by a batch that was mapped.
     pub(super) fn observe_times(&mut self, input: &InputBatch) {
         let (chain, now_ms) = (self.chains.of(input.partition), self.shared.clock().wall_ms());

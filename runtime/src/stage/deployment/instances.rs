@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use super::batch_worker::Halt;
-use super::chain::Chain;
-use super::deployment::{AfterCrash, Crash, Deployment};
-use super::spec::StagePlugin;
-use super::status::{StageFailure, StageShared};
+use super::{AfterCrash, Crash, Deployment};
 use crate::plugin::StartError;
+use crate::stage::chain::Chain;
+use crate::stage::spec::StagePlugin;
+use crate::stage::status::{StageFailure, StageShared};
+use crate::stage::worker::processor::Halt;
 
 /// The live instances of one task.
-pub(crate) struct Chains {
+pub(crate) struct DeployedChains {
     deployment: Arc<Deployment>,
     stable: VersionedChain,
     canary: Option<VersionedChain>,
@@ -24,10 +24,10 @@ struct VersionedChain {
 
 /// A plugin that has failed to start.
 pub(crate) struct NotStarted {
-    pub(super) plugin: String,
-    pub(super) index: usize,
-    pub(super) canary: bool,
-    pub(super) error: StartError,
+    pub(in crate::stage) plugin: String,
+    pub(in crate::stage) index: usize,
+    pub(in crate::stage) canary: bool,
+    pub(in crate::stage) error: StartError,
 }
 
 impl std::fmt::Display for NotStarted {
@@ -36,7 +36,7 @@ impl std::fmt::Display for NotStarted {
     }
 }
 
-impl Chains {
+impl DeployedChains {
     pub(crate) async fn start(shared: &StageShared, deployment: Arc<Deployment>) -> Result<Self, NotStarted> {
         let stable = VersionedChain::start(shared, &deployment.plugins).await;
         let stable = stable.map_err(|(index, error)| NotStarted {
@@ -69,7 +69,7 @@ impl Chains {
     }
 
     /// Returns the plugin version at this index in the chain of a partition.
-    pub(super) fn plugin(&self, partition: i32, index: usize) -> &StagePlugin {
+    pub(in crate::stage) fn plugin(&self, partition: i32, index: usize) -> &StagePlugin {
         match &self.deployment.canary {
             Some(canary) if canary.index == index && self.is_canary(partition) => &canary.plugin,
             _ => &self.deployment.plugins[index],
@@ -93,7 +93,7 @@ impl Chains {
         }
     }
 
-    pub(super) fn metadata(&self, partition: i32) -> &Arc<str> {
+    pub(in crate::stage) fn metadata(&self, partition: i32) -> &Arc<str> {
         &self.versioned(partition).metadata
     }
 
@@ -115,7 +115,7 @@ impl VersionedChain {
 
 /// Returns the instances of the current deployment: those that were prepared for this task, or new ones. A version that
 /// fails to start is handled like one that crashes.
-pub(crate) async fn start_chains(shared: &Arc<StageShared>, task: u32) -> Result<Chains, Halt> {
+pub(crate) async fn start_chains(shared: &Arc<StageShared>, task: u32) -> Result<DeployedChains, Halt> {
     let mut again = false;
     loop {
         let deployment = shared.deployments.current();
@@ -125,10 +125,11 @@ pub(crate) async fn start_chains(shared: &Arc<StageShared>, task: u32) -> Result
             return Ok(chains);
         }
         let generation = deployment.generation;
-        let NotStarted { plugin, index, canary, error } = match Chains::start(shared, deployment).await {
-            Ok(chains) => return Ok(chains),
-            Err(failed) => failed,
-        };
+        let NotStarted { plugin, index, canary, error } =
+            match DeployedChains::start(shared, deployment).await {
+                Ok(chains) => return Ok(chains),
+                Err(failed) => failed,
+            };
         let halt = not_started(&plugin, &error);
         if matches!(halt, Halt::NoRoom(_)) {
             return Err(halt);
@@ -145,7 +146,7 @@ pub(crate) async fn start_chains(shared: &Arc<StageShared>, task: u32) -> Result
     }
 }
 
-pub(super) fn not_started(plugin: &str, error: &StartError) -> Halt {
+pub(in crate::stage) fn not_started(plugin: &str, error: &StartError) -> Halt {
     match error {
         StartError::NoRoom { message } => {
             Halt::NoRoom(format!("plugin {plugin}: no room for another instance: {message}"))

@@ -7,9 +7,9 @@ use std::time::Duration;
 use millstream_port::{Commit, CommittedOffset, OutputBatch, TopicPartition};
 use millstream_record::Compression;
 
-use super::assemble::Assembler;
-use super::status::StageFailure;
-use super::worker::Topology;
+use super::Topology;
+use crate::stage::output::assemble::Assembler;
+use crate::stage::status::StageFailure;
 use crate::state::{PartitionState, SentChanges, StateChanges};
 
 /// Bytes, read or written, after which a unit is committed even if more jobs are queued. A single batch may exceed this
@@ -19,20 +19,20 @@ const UNIT_BYTES_MAX: usize = 8 * 1024 * 1024;
 const UNIT_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// The content of one commit.
-pub(super) struct Unit {
-    pub(super) commit: Commit,
-    pub(super) counts: UnitCounts,
+pub(in crate::stage) struct Unit {
+    pub(in crate::stage) commit: Commit,
+    pub(in crate::stage) counts: UnitCounts,
     /// The number of jobs that are complete with this unit. It is 0 if the unit was full before its job was complete.
-    pub(super) jobs: usize,
+    pub(in crate::stage) jobs: usize,
     /// Set if the worker has ended. `commit` then contains its last results.
-    pub(super) ending: Option<Ending>,
+    pub(in crate::stage) ending: Option<Ending>,
     /// The changes of state that `commit` contains.
-    pub(super) changes: Vec<SentChanges>,
+    pub(in crate::stage) changes: Vec<SentChanges>,
 }
 
 impl Unit {
     /// Creates the unit of a worker that ended before its first batch.
-    pub(super) fn ending(ending: Ending) -> Self {
+    pub(in crate::stage) fn ending(ending: Ending) -> Self {
         Self {
             commit: Commit::default(),
             counts: UnitCounts::default(),
@@ -45,7 +45,7 @@ impl Unit {
 
 /// The reason why a worker has ended by itself.
 #[derive(Debug)]
-pub(super) enum Ending {
+pub(in crate::stage) enum Ending {
     Failed(Box<StageFailure>),
     /// The node has no capacity for another instance.
     NoRoom(String),
@@ -64,10 +64,10 @@ pub(crate) struct UnitCounts {
 }
 
 /// Gathers the results of batches for the next unit.
-pub(super) struct UnitBuilder {
+pub(in crate::stage) struct UnitBuilder {
     topology: Arc<Topology>,
     compression: Compression,
-    pub(super) assembler: Assembler,
+    pub(in crate::stage) assembler: Assembler,
     outputs: Vec<OutputBatch>,
     next_offsets: BTreeMap<TopicPartition, (i64, Arc<str>)>,
     jobs: usize,
@@ -83,7 +83,7 @@ pub(super) struct UnitBuilder {
 }
 
 impl UnitBuilder {
-    pub(super) fn new(topology: Arc<Topology>, compression: Compression) -> Self {
+    pub(in crate::stage) fn new(topology: Arc<Topology>, compression: Compression) -> Self {
         Self {
             assembler: Assembler::new(&topology.outputs, compression),
             topology,
@@ -100,7 +100,7 @@ impl UnitBuilder {
     }
 
     /// Adds the changes of state of a batch. Returns the state.
-    pub(super) fn change_state(&mut self, changes: StateChanges) -> Arc<PartitionState> {
+    pub(in crate::stage) fn change_state(&mut self, changes: StateChanges) -> Arc<PartitionState> {
         self.counts.records_late = self.counts.records_late.saturating_add(changes.late);
         let (state, bytes) = changes.apply(None);
         self.include(&state);
@@ -109,24 +109,24 @@ impl UnitBuilder {
     }
 
     /// Adds the changes that a state has gathered so far.
-    pub(super) fn include(&mut self, state: &Arc<PartitionState>) {
+    pub(in crate::stage) fn include(&mut self, state: &Arc<PartitionState>) {
         self.states.insert(state.partition(), Arc::clone(state));
     }
 
     /// Uses the current topology for later batches.
-    pub(super) fn use_topology(&mut self, topology: &Arc<Topology>) {
+    pub(in crate::stage) fn use_topology(&mut self, topology: &Arc<Topology>) {
         if self.topology != *topology {
             self.close_assembler(Assembler::new(&topology.outputs, self.compression));
             self.topology = Arc::clone(topology);
         }
     }
 
-    pub(super) fn begin_batch(&mut self, now: Duration) {
+    pub(in crate::stage) fn begin_batch(&mut self, now: Duration) {
         self.begun.get_or_insert(now);
     }
 
     /// Counts a batch. The unit contains all of its results, or they were dropped.
-    pub(super) fn end_batch(&mut self, counts: BatchCounts) {
+    pub(in crate::stage) fn end_batch(&mut self, counts: BatchCounts) {
         let BatchCounts { records, rejected, bytes, bytes_uncompressed } = counts;
         self.counts.batches_in += 1;
         self.counts.records_in += records as u64;
@@ -136,27 +136,32 @@ impl UnitBuilder {
     }
 
     /// Sets the next offset of a partition. `metadata` has the plugin versions that did the work, and the note about time.
-    pub(super) fn move_to(&mut self, partition: TopicPartition, next_offset: i64, metadata: Arc<str>) {
+    pub(in crate::stage) fn move_to(
+        &mut self,
+        partition: TopicPartition,
+        next_offset: i64,
+        metadata: Arc<str>,
+    ) {
         self.next_offsets.insert(partition, (next_offset, metadata));
     }
 
-    pub(super) fn end_job(&mut self) {
+    pub(in crate::stage) fn end_job(&mut self) {
         self.jobs += 1;
     }
 
     /// True if the unit must be committed before more is added.
-    pub(super) fn is_full(&self, now: Duration) -> bool {
+    pub(in crate::stage) fn is_full(&self, now: Duration) -> bool {
         let written = self.counts.bytes_out as usize + self.assembler.bytes;
         let age = self.begun.map_or(Duration::ZERO, |begun| now.saturating_sub(begun));
         self.bytes_read.max(written).max(self.state_bytes) >= UNIT_BYTES_MAX || age >= UNIT_TIME_MAX
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(in crate::stage) fn is_empty(&self) -> bool {
         self.jobs == 0 && self.next_offsets.is_empty()
     }
 
     /// Returns the unit, and starts the next one.
-    pub(super) fn take(&mut self, ending: Option<Ending>, now_ms: i64) -> Unit {
+    pub(in crate::stage) fn take(&mut self, ending: Option<Ending>, now_ms: i64) -> Unit {
         let next = Self::new(Arc::clone(&self.topology), self.compression);
         let mut done = std::mem::replace(self, next);
         done.close_assembler(Assembler::new(&[], Compression::None));
@@ -190,9 +195,9 @@ impl UnitBuilder {
 }
 
 /// The counts of one input batch.
-pub(super) struct BatchCounts {
-    pub(super) records: usize,
-    pub(super) rejected: usize,
-    pub(super) bytes: usize,
-    pub(super) bytes_uncompressed: usize,
+pub(in crate::stage) struct BatchCounts {
+    pub(in crate::stage) records: usize,
+    pub(in crate::stage) rejected: usize,
+    pub(in crate::stage) bytes: usize,
+    pub(in crate::stage) bytes_uncompressed: usize,
 }

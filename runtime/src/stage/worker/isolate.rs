@@ -6,17 +6,17 @@ use std::sync::Arc;
 
 use millstream_port::TopicPartition;
 
-use super::batch_worker::{BatchWorker, Halt};
-use super::halving::Halving;
-use super::rejections::Rejection;
-use super::status::StageState;
+use super::Topology;
+use super::processor::{BatchProcessor, Halt};
 use super::unit::BatchCounts;
-use super::worker::Topology;
 use crate::batch::InputBatch;
 use crate::plugin::PluginError;
+use crate::stage::rejection::Rejection;
+use crate::stage::rejection::halving::Halving;
+use crate::stage::status::StageState;
 use crate::state::timers_of;
 
-impl BatchWorker {
+impl BatchProcessor {
     /// Maps the parts of a batch that failed as a whole, and rejects those that fail again. After each part the unit
     /// contains its results and its offset.
     pub(super) async fn isolate(&mut self, topology: &Topology, input: &InputBatch) -> Result<(), Halt> {

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use super::spec::StagePlugin;
 use crate::plugin::Expected;
+use crate::stage::spec::StagePlugin;
 
 /// The warnings of one stage on this node.
 #[derive(Default)]
-pub(super) struct Warnings(Mutex<Inner>);
+pub(in crate::stage) struct Warnings(Mutex<Inner>);
 
 #[derive(Default)]
 struct Inner {
@@ -20,7 +20,7 @@ struct Inner {
 type PluginKey = (usize, String, String);
 
 impl Warnings {
-    pub(super) fn set(&self, key: &str, warning: Option<String>) {
+    pub(in crate::stage) fn set(&self, key: &str, warning: Option<String>) {
         match warning {
             Some(warning) => self.inner().by_key.insert(key.to_owned(), warning),
             None => self.inner().by_key.remove(key),
@@ -28,7 +28,7 @@ impl Warnings {
     }
 
     /// Returns the place where the instances of a plugin report what they expect in records.
-    pub(super) fn expected_by(&self, index: usize, plugin: &StagePlugin) -> Arc<Expected> {
+    pub(in crate::stage) fn expected_by(&self, index: usize, plugin: &StagePlugin) -> Arc<Expected> {
         let key = key_of(index, plugin);
         let mut inner = self.inner();
         // Forgets the other versions at this index that have no instance.
@@ -39,7 +39,7 @@ impl Warnings {
     }
 
     /// Returns the warnings of a stage that runs these plugins, and the warnings that its records have refuted.
-    pub(super) fn list(&self, plugins: &[StagePlugin]) -> (Vec<String>, Vec<String>) {
+    pub(in crate::stage) fn list(&self, plugins: &[StagePlugin]) -> (Vec<String>, Vec<String>) {
         let inner = self.inner();
         let mut warnings: Vec<String> = inner.by_key.values().cloned().collect();
         let mut refuted = Vec::new();
