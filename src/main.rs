@@ -2,7 +2,6 @@
 
 mod admin;
 mod cli;
-mod client;
 mod compile_plugin;
 mod hex;
 mod https;
@@ -18,6 +17,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use millstream_builtin as builtin;
+use millstream_client as client;
 
 fn main() -> ExitCode {
     cli::run(cli::Cli::parse())

@@ -11,10 +11,9 @@ use millstream_runtime::time::{Flow, Flows, Reading, Readings, TimeNote};
 use serde::{Deserialize, Serialize};
 
 use super::document::PIPELINE;
-use super::ports::NodeConnector;
 use crate::client::{
-    ClientError, Cluster, GroupClient, NotedOffsets, PortConfig, TIMESTAMP_EARLIEST, high_watermarks,
-    offsets_at, retry,
+    ClientError, Cluster, Connector, GroupClient, NotedOffsets, PortConfig, TIMESTAMP_EARLIEST,
+    high_watermarks, offsets_at, retry,
 };
 use crate::node::backend::{Documents, Snapshot};
 use crate::node::client_ids::PRINCIPAL;
@@ -43,7 +42,7 @@ type ParsedPipelines = ((usize, u64), Arc<[PipelineSpec]>);
 /// Reads the offsets and the event times of the stages of all pipelines.
 pub(crate) struct NodeFlows {
     documents: Arc<dyn Documents>,
-    cluster: Arc<Cluster<NodeConnector>>,
+    cluster: Arc<Cluster>,
     clock: SharedClock,
     parsed: Mutex<ParsedPipelines>,
 }
@@ -53,7 +52,7 @@ impl NodeFlows {
     /// a stage may not read the groups of other pipelines.
     pub(crate) fn new(
         documents: Arc<dyn Documents>,
-        connector: Arc<NodeConnector>,
+        connector: Arc<dyn Connector>,
         clock: SharedClock,
     ) -> Self {
         let cluster = Arc::new(Cluster::new(connector, CLIENT_ID, PRINCIPAL));

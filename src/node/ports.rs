@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use millstream_broker::ids::{BrokerId, Principal};
-use millstream_broker::peer::BoxedStream;
 use millstream_broker::run::{LocalConnection, RunningBroker};
 use millstream_runtime::stage::{Delivery, PortError, PortFactory, PortRequest};
 use millstream_runtime::state::StateBackend;
@@ -37,7 +37,7 @@ impl LocalPorts {
 }
 
 impl PortFactory for LocalPorts {
-    type Port = ClientPort<NodeConnector>;
+    type Port = ClientPort;
 
     async fn open(&self, request: PortRequest) -> Result<Self::Port, PortError> {
         let client_id = client_id_of(&request.pipeline, &request.stage);
@@ -54,13 +54,14 @@ impl PortFactory for LocalPorts {
             Delivery::ExactlyOnce => {
                 let transactional_id = transactional_id(&request, self.0.node_id);
                 let port =
-                    ClientPort::open_transactional(connector, config, &transactional_id, tasks).await?;
-                port.spawn_evictions(connector, tasks, |eviction| {
+                    ClientPort::open_transactional(connector.clone(), config, &transactional_id, tasks)
+                        .await?;
+                port.spawn_evictions(connector.clone(), tasks, |eviction| {
                     evict_fenced(Arc::clone(connector), request, eviction)
                 });
                 Ok(port)
             }
-            Delivery::AtLeastOnce => Ok(ClientPort::open(connector, config, tasks)),
+            Delivery::AtLeastOnce => Ok(ClientPort::open(connector.clone(), config, tasks)),
         }
     }
 }
@@ -93,7 +94,7 @@ pub(super) fn state_backend(
     stores: Arc<StateStores>,
     stop: CancellationToken,
 ) -> StateBackend {
-    let changelogs = ClusterChangelogs::new(Arc::clone(connector), connector.tasks.clone(), stop);
+    let changelogs = ClusterChangelogs::new(connector.clone(), connector.tasks.clone(), stop);
     let placement = Arc::new(ReplicaPlacement(connector.broker.metadata().clone()));
     StateBackend { changelogs: Arc::new(changelogs), stores, placement }
 }
@@ -112,14 +113,12 @@ impl NodeConnector {
 }
 
 impl Connector for NodeConnector {
-    type Transport = NodeTransport;
-
-    fn connect(&self, to: Target, client_id: &str, principal: &str) -> NodeTransport {
+    fn connect(&self, to: Target, client_id: &str, principal: &str) -> Box<dyn Transport> {
         let principal = Principal::new(principal);
         let other = match to {
             Target::Broker(id) if BrokerId(id) != self.node_id => BrokerId(id),
             Target::Broker(_) | Target::Any => {
-                return NodeTransport::Local(self.broker.connect(client_id, principal));
+                return Box::new(LocalTransport(self.broker.connect(client_id, principal)));
             }
         };
         let broker = Arc::clone(&self.broker);
@@ -127,29 +126,25 @@ impl Connector for NodeConnector {
             let (broker, principal) = (Arc::clone(&broker), principal.clone());
             async move { broker.connect_to(other, principal).await }.boxed()
         };
-        NodeTransport::Remote(StreamTransport::new(open, self.tasks.clone()))
+        Box::new(StreamTransport::new(open, self.tasks.clone()))
     }
 }
 
-pub(crate) enum NodeTransport {
-    Local(LocalConnection),
-    Remote(StreamTransport<BoxedStream>),
-}
+/// Reaches the broker of this node without a socket.
+struct LocalTransport(LocalConnection);
 
-impl Transport for NodeTransport {
-    async fn call(&self, request: Bytes) -> Result<Vec<Bytes>, TransportError> {
-        let connection = match self {
-            Self::Local(connection) => connection,
-            Self::Remote(transport) => return transport.call(request).await,
-        };
-        let answered = connection.call(request).await;
-        let mut chunks =
-            answered.map_err(|error| TransportError::Refused(Box::new(error)))?.unwrap_or_default();
-        if let Some(first) = chunks.first_mut() {
-            assert!(first.len() >= LENGTH_BYTES, "a response begins with its length, in one piece");
-            first.advance(LENGTH_BYTES);
-        }
-        Ok(chunks)
+impl Transport for LocalTransport {
+    fn call(&self, request: Bytes) -> BoxFuture<'_, Result<Vec<Bytes>, TransportError>> {
+        Box::pin(async move {
+            let answered = self.0.call(request).await;
+            let mut chunks =
+                answered.map_err(|error| TransportError::Refused(Box::new(error)))?.unwrap_or_default();
+            if let Some(first) = chunks.first_mut() {
+                assert!(first.len() >= LENGTH_BYTES, "a response begins with its length, in one piece");
+                first.advance(LENGTH_BYTES);
+            }
+            Ok(chunks)
+        })
     }
 }
 

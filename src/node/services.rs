@@ -12,6 +12,7 @@ use millstream_runtime::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::client::Connector;
 use crate::node::backend::{Documents, Peers, Topics};
 use crate::node::bindings::Bindings;
 use crate::node::cluster_queries::ClusterQueries;
@@ -21,7 +22,6 @@ use crate::node::pipelines::Pipelines;
 use crate::node::pipelines::documents::applied_specs;
 use crate::node::plugin_store::Unused;
 use crate::node::plugins::Plugins;
-use crate::node::ports::NodeConnector;
 use crate::node::prefix_limits::{self, Limits};
 use crate::node::run_state::RunState;
 use crate::node::state_stores::StateStores;
@@ -33,7 +33,7 @@ pub(crate) struct Dependencies {
     pub(crate) topics: Arc<dyn Topics>,
     pub(crate) peers: Arc<dyn Peers>,
     /// Connects Kafka clients to the brokers.
-    pub(crate) connector: Arc<NodeConnector>,
+    pub(crate) connector: Arc<dyn Connector>,
     pub(crate) runtime: Arc<Runtime>,
     pub(crate) flows: Arc<NodeFlows>,
     pub(crate) engine: Arc<PluginEngine>,

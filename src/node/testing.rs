@@ -15,7 +15,6 @@ pub(crate) use crate::node::document::{Basis, PAUSES, PIPELINE, PipelineDocument
 use crate::node::pipelines::Pipelines;
 use crate::node::pipelines::error::PipelineError;
 pub(crate) use crate::node::plugin_store::PluginStore;
-use crate::node::ports::NodeConnector;
 pub(crate) use crate::node::run_state::Progress;
 
 /// The steps of pipelines that tests hold back, repeat or call by themselves.
@@ -82,7 +81,7 @@ impl Internals {
 
     pub(crate) async fn lag_of(
         &self,
-        cluster: &Arc<Cluster<NodeConnector>>,
+        cluster: &Arc<Cluster>,
         status: &StageStatus,
     ) -> Result<i64, ClientError> {
         self.0.stalled.lag_of(cluster, status).await

@@ -14,6 +14,7 @@ use millstream_runtime::pipeline::{
 use millstream_runtime::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
+use crate::client::Connector;
 use crate::node::backend::{Documents, Peers, Snapshot, Topics};
 use crate::node::checks::{CheckError, Checks};
 use crate::node::document::{ApplyRequest, Basis, PIPELINE, PipelineDocument};
@@ -25,7 +26,6 @@ use crate::node::pipelines::losses::Losses;
 use crate::node::pipelines::new_topics::end_other_versions;
 use crate::node::pipelines::renames::{check_stored_names, name_before, stored_names};
 use crate::node::pipelines::stage_topics::{StageTopics, is_node_topic};
-use crate::node::ports::NodeConnector;
 use crate::node::services::Dependencies;
 use crate::node::uploads::{Needed, Uploaded, Uploads};
 use crate::node::versions::Versions;
@@ -35,7 +35,7 @@ pub(crate) struct Checker {
     documents: Arc<dyn Documents>,
     topics: Arc<dyn Topics>,
     peers: Arc<dyn Peers>,
-    connector: Arc<NodeConnector>,
+    connector: Arc<dyn Connector>,
     runtime: Arc<Runtime>,
     engine: Arc<PluginEngine>,
     clock: SharedClock,

@@ -7,14 +7,13 @@ use std::sync::Arc;
 
 use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity};
 
-use crate::client::{Cluster, GroupClient, PortConfig};
+use crate::client::{Cluster, Connector, GroupClient, PortConfig};
 use crate::node::backend::Snapshot;
 use crate::node::client_ids::PRINCIPAL;
 use crate::node::pipelines::flow::{Flow, Part, PartKind};
 use crate::node::pipelines::history::History;
 use crate::node::pipelines::reset::CLIENT_ID;
 use crate::node::pipelines::stage_topics::partitions_of;
-use crate::node::ports::NodeConnector;
 
 /// A part of the new file that would repeat the work of another one.
 struct Repeat<'a> {
@@ -38,7 +37,7 @@ enum Standing {
 /// Returns a warning for each part of a file that would write outputs a second time.
 pub(crate) async fn check_duplicates(
     snapshot: &Snapshot,
-    connector: &Arc<NodeConnector>,
+    connector: &Arc<dyn Connector>,
     spec: &PipelineSpec,
 ) -> Vec<Problem> {
     let (parts, applied, history) = (Part::all_of(spec), Part::applied(snapshot), History::of_all(snapshot));
@@ -55,7 +54,7 @@ pub(crate) async fn check_duplicates(
 }
 
 /// False if a former part has read nothing of the topics that exist now, or if its offsets have expired.
-async fn has_offsets(snapshot: &Snapshot, connector: &Arc<NodeConnector>, part: &Part) -> bool {
+async fn has_offsets(snapshot: &Snapshot, connector: &Arc<dyn Connector>, part: &Part) -> bool {
     let partitions = partitions_of(snapshot, part.from.iter().map(String::as_str));
     if partitions.is_empty() {
         return part.kind == PartKind::Source;

@@ -17,7 +17,7 @@ use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::client::{ClientError, Cluster, ClusterChangelogs, high_watermarks, retry};
+use crate::client::{ClientError, Cluster, ClusterChangelogs, Connector, high_watermarks, retry};
 use crate::node::backend::{Documents, Snapshot};
 use crate::node::client_ids::PRINCIPAL;
 use crate::node::document::problem_of;
@@ -28,7 +28,6 @@ use crate::node::pipelines::repartition::CLIENT_ID;
 use crate::node::pipelines::repartition::group_client;
 use crate::node::pipelines::reset::RETRY_TIME_MAX;
 use crate::node::pipelines::stage_topics::partitions_of;
-use crate::node::ports::NodeConnector;
 use crate::node::services::Dependencies;
 
 /// The kind of the document with the partitioner of a repartition topic. It has the topic's name, and stays when the pipeline is
@@ -54,7 +53,7 @@ struct Evidence<'a> {
 /// Chooses the partitioners of repartition topics.
 pub(crate) struct KeyMoves {
     documents: Arc<dyn Documents>,
-    connector: Arc<NodeConnector>,
+    connector: Arc<dyn Connector>,
     tasks: TaskTracker,
     stop: CancellationToken,
 }

@@ -10,7 +10,7 @@ use millstream_runtime::runtime::Runtime;
 use millstream_runtime::state::is_event_timer;
 use tokio::time::{Instant, timeout_at};
 
-use crate::client::{Cluster, each_keyed_record};
+use crate::client::{Cluster, Connector, each_keyed_record};
 use crate::node::backend::Documents;
 use crate::node::client_ids::PRINCIPAL;
 use crate::node::document::problem_of;
@@ -18,7 +18,6 @@ use crate::node::pipelines::documents::has_changelog;
 use crate::node::pipelines::flow::Part;
 use crate::node::pipelines::reset::CLIENT_ID;
 use crate::node::pipelines::stage_topics::partitions_of;
-use crate::node::ports::NodeConnector;
 use crate::node::services::Dependencies;
 
 /// How long the changelogs of a pipeline are searched for timers.
@@ -29,7 +28,7 @@ const WITH_TIMERS: [&str; 2] = ["aggregate", "join"];
 /// Finds the state that a change would leave behind.
 pub(crate) struct Losses {
     documents: Arc<dyn Documents>,
-    connector: Arc<NodeConnector>,
+    connector: Arc<dyn Connector>,
     runtime: Arc<Runtime>,
 }
 
@@ -148,12 +147,12 @@ impl Losses {
         let partitions = partitions_of(&self.documents.snapshot(), std::iter::once(changelog));
         for partition in partitions {
             let mut timers = HashSet::new();
-            let note = |key: &[u8], value: Option<&[u8]>| match value {
+            let mut note = |key: &[u8], value: Option<&[u8]>| match value {
                 _ if !is_event_timer(key) => {}
                 Some(_) => _ = timers.insert(key.to_vec()),
                 None => _ = timers.remove(key),
             };
-            each_keyed_record(&cluster, &partition, note).await.ok()?;
+            each_keyed_record(&cluster, &partition, &mut note).await.ok()?;
             if !timers.is_empty() {
                 return Some(true);
             }

@@ -10,7 +10,8 @@ use millstream_runtime::pipeline::{
 use millstream_runtime::stage::{REPARTITION_PREFIX, StageSpec, TopicPartition, consumer_lag};
 
 use crate::client::{
-    ClientError, Cluster, GroupClient, PortConfig, TIMESTAMP_EARLIEST, high_watermarks, offsets_at, retry,
+    ClientError, Cluster, Connector, GroupClient, PortConfig, TIMESTAMP_EARLIEST, high_watermarks,
+    offsets_at, retry,
 };
 use crate::node::backend::{Documents, Snapshot, TopicError, Topics};
 use crate::node::client_ids::PRINCIPAL;
@@ -23,7 +24,6 @@ use crate::node::pipelines::renames::name_before;
 use crate::node::pipelines::reset::commit;
 use crate::node::pipelines::reset::{RETRY_TIME_MAX, ResetOffset};
 use crate::node::pipelines::stage_topics::partitions_of;
-use crate::node::ports::NodeConnector;
 use crate::node::services::Dependencies;
 
 pub(crate) const CLIENT_ID: &str = "millstream-repartition";
@@ -35,7 +35,7 @@ const UNLIMITED: i64 = -1;
 pub(crate) struct RepartitionTopics {
     documents: Arc<dyn Documents>,
     topics: Arc<dyn Topics>,
-    connector: Arc<NodeConnector>,
+    connector: Arc<dyn Connector>,
 }
 
 impl RepartitionTopics {
@@ -275,7 +275,7 @@ impl RepartitionTopics {
     }
 }
 
-pub(crate) fn group_client(cluster: &Arc<Cluster<NodeConnector>>, group: &str) -> GroupClient<NodeConnector> {
+pub(crate) fn group_client(cluster: &Arc<Cluster>, group: &str) -> GroupClient {
     let config = Arc::new(PortConfig::new(CLIENT_ID, group, Vec::new()));
     GroupClient { cluster: Arc::clone(cluster), config }
 }
@@ -283,7 +283,7 @@ pub(crate) fn group_client(cluster: &Arc<Cluster<NodeConnector>>, group: &str) -
 /// Returns the lag of a group in a repartition topic.
 pub(crate) async fn unprocessed(
     snapshot: &Snapshot,
-    readers: &GroupClient<NodeConnector>,
+    readers: &GroupClient,
     topic: &str,
 ) -> Result<i64, ClientError> {
     let partitions = partitions_of(snapshot, std::iter::once(topic));

@@ -24,7 +24,6 @@ use crate::node::pipelines::flow::{Flow, Part, PartKind};
 use crate::node::pipelines::history::{History, change_history};
 use crate::node::pipelines::reset::{Planned, RETRY_TIME_MAX, ResetError, ResetOffset};
 use crate::node::pipelines::stage_topics::partitions_of;
-use crate::node::ports::NodeConnector;
 use crate::position::Position;
 
 /// How long the topics between stages are searched for the records of producers.
@@ -158,7 +157,7 @@ impl Planned {
 /// Finds the parts that stay and the topics that are written again. There are none unless `is_whole`.
 pub(crate) async fn plan_replay(
     documents: &dyn Documents,
-    cluster: &Arc<Cluster<NodeConnector>>,
+    cluster: &Arc<Cluster>,
     pipeline: &str,
     is_whole: bool,
 ) -> Result<Replay, ResetError> {
@@ -203,7 +202,7 @@ pub(crate) async fn plan_replay(
 /// most of them a transaction.
 async fn find_writers(
     documents: &dyn Documents,
-    cluster: &Arc<Cluster<NodeConnector>>,
+    cluster: &Arc<Cluster>,
     parts: &[Part],
     topic: &String,
 ) -> Result<Writers, ClientError> {
@@ -223,7 +222,7 @@ async fn find_writers(
     }
     let mut writers = Writers::OnlyParts;
     for partition in partitions_of(&snapshot, std::iter::once(topic.as_str())) {
-        let find = |batch: &RecordBatch<'_>| {
+        let mut find = |batch: &RecordBatch<'_>| {
             let id = batch.producer_id();
             if id < 0 || producers.contains(&id) || (is_transactional && !batch.is_transactional()) {
                 return Ok(ControlFlow::Break(()));
@@ -233,7 +232,7 @@ async fn find_writers(
             }
             Ok(ControlFlow::Continue(()))
         };
-        if each_batch(cluster, &partition, find).await?.is_some() {
+        if each_batch(cluster, &partition, &mut find).await? {
             return Ok(Writers::AlsoProducers);
         }
     }

@@ -20,8 +20,8 @@ use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
 use crate::client::{
-    ClientError, ClientPort, Cluster, GroupClient, Offsets, PortConfig, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST,
-    offsets_at, retry,
+    ClientError, ClientPort, Cluster, Connector, GroupClient, Offsets, PortConfig, TIMESTAMP_EARLIEST,
+    TIMESTAMP_LATEST, offsets_at, retry,
 };
 use crate::node::backend::Documents;
 use crate::node::client_ids::PRINCIPAL;
@@ -34,7 +34,6 @@ use crate::node::pipelines::pauses::stages;
 use crate::node::pipelines::pauses::{Pauser, pauses_of};
 use crate::node::pipelines::replay::{note_duplicates, plan_replay};
 use crate::node::pipelines::stage_topics::{StageTopics, partitions_of};
-use crate::node::ports::NodeConnector;
 use crate::node::services::Dependencies;
 use crate::position::Position;
 
@@ -172,7 +171,7 @@ impl ResetError {
 /// The reset of a stage.
 pub(crate) struct Planned {
     pub(crate) stage: StageDefinition,
-    pub(crate) group: GroupClient<NodeConnector>,
+    pub(crate) group: GroupClient,
     pub(crate) offsets: Vec<ResetOffset>,
     /// True if it loses its state because a stage in front of it goes back.
     pub(crate) begins_anew: bool,
@@ -183,7 +182,7 @@ pub(crate) struct Planned {
 /// Resets paused stages.
 pub(crate) struct Resets {
     documents: Arc<dyn Documents>,
-    connector: Arc<NodeConnector>,
+    connector: Arc<dyn Connector>,
     clock: SharedClock,
     tasks: TaskTracker,
     queries: Arc<ClusterQueries>,
@@ -330,7 +329,7 @@ impl Resets {
         &self,
         pipeline: &str,
         stage: &StageDefinition,
-        group: &GroupClient<NodeConnector>,
+        group: &GroupClient,
         offsets: &[ResetOffset],
         losing: &[&StageDefinition],
     ) -> Result<(), ResetError> {
@@ -392,7 +391,7 @@ impl Resets {
     /// exist: it reads them from the beginning once they do.
     async fn plan(
         &self,
-        group: &GroupClient<NodeConnector>,
+        group: &GroupClient,
         stage: &StageDefinition,
         request: &ResetRequest,
     ) -> Result<Vec<ResetOffset>, ResetError> {
@@ -435,7 +434,7 @@ impl Resets {
         let tombstone = position_tombstone(&stored.pipeline, &stored.stage, topic.partitions, now_ms);
         let mut config = PortConfig::new(CLIENT_ID, "", Vec::new());
         PRINCIPAL.clone_into(&mut config.writes_as);
-        let port = ClientPort::open(&self.connector, config, &self.tasks);
+        let port = ClientPort::open(Arc::clone(&self.connector), config, &self.tasks);
         let written = port.commit(Commit { position: Some(tombstone), ..Commit::default() }).await;
         port.close().await;
         written
@@ -477,7 +476,7 @@ fn is_source(stage: &StageDefinition) -> bool {
 /// Returns the offsets of a position in these partitions, in the same order. A time after the last record stands for
 /// the end.
 async fn targets(
-    cluster: &Cluster<NodeConnector>,
+    cluster: &Cluster,
     partitions: &[TopicPartition],
     to: Position,
 ) -> Result<Vec<i64>, ClientError> {
@@ -496,10 +495,7 @@ async fn targets(
     Ok(partitions.iter().map(target).collect())
 }
 
-pub(crate) async fn commit(
-    group: &GroupClient<NodeConnector>,
-    offsets: &[ResetOffset],
-) -> Result<(), ClientError> {
+pub(crate) async fn commit(group: &GroupClient, offsets: &[ResetOffset]) -> Result<(), ClientError> {
     if offsets.is_empty() {
         return Ok(());
     }

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::client::{ClientError, Cluster};
+use crate::client::{ClientError, Cluster, Connector};
 use crate::node::backend::{Documents, TopicError, Topics};
 use crate::node::client_ids::{PRINCIPAL, client_id_of};
 use crate::node::document::PIPELINE;
@@ -20,7 +20,6 @@ use crate::node::pipelines::attempts::ChangeLock;
 use crate::node::pipelines::documents::applied_specs;
 use crate::node::pipelines::repartition::CLIENT_ID;
 use crate::node::pipelines::repartition::{group_client, unprocessed};
-use crate::node::ports::NodeConnector;
 use crate::node::services::Dependencies;
 
 /// How long the old stages may take to stop on all brokers. The consumers of a broker that has died count as members
@@ -55,7 +54,7 @@ enum InUse {
 pub(crate) struct Retirement {
     documents: Arc<dyn Documents>,
     topics: Arc<dyn Topics>,
-    connector: Arc<NodeConnector>,
+    connector: Arc<dyn Connector>,
     tasks: TaskTracker,
     stop: CancellationToken,
     applying: ChangeLock,
@@ -127,11 +126,7 @@ impl Retirement {
     }
 
     /// Deletes the topic if nobody writes to it and its reader has processed all of it.
-    async fn delete_unused(
-        &self,
-        cluster: &Arc<Cluster<NodeConnector>>,
-        retired: &RetiredStage,
-    ) -> Result<(), InUse> {
+    async fn delete_unused(&self, cluster: &Arc<Cluster>, retired: &RetiredStage) -> Result<(), InUse> {
         // Keeps clients from applying the pipeline again through this broker in the meantime.
         let _applying = self.applying.lock().await;
         let RetiredStage { pipeline, writer, reader, topic } = retired;

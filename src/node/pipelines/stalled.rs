@@ -9,12 +9,12 @@ use millstream_runtime::stage::{StageState, StageStatus, TopicPartition, consume
 use tokio_util::sync::CancellationToken;
 
 use crate::client::{
-    ClientError, Cluster, GroupClient, PortConfig, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, offsets_at,
+    ClientError, Cluster, Connector, GroupClient, PortConfig, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST,
+    offsets_at,
 };
 use crate::node::backend::{Documents, Peers};
 use crate::node::client_ids::PRINCIPAL;
 use crate::node::pipelines::stage_topics::partitions_of;
-use crate::node::ports::NodeConnector;
 use crate::node::services::Dependencies;
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -24,7 +24,7 @@ const CLIENT_ID: &str = "millstream-lag";
 pub(crate) struct StalledLag {
     documents: Arc<dyn Documents>,
     peers: Arc<dyn Peers>,
-    connector: Arc<NodeConnector>,
+    connector: Arc<dyn Connector>,
     runtime: Arc<Runtime>,
 }
 
@@ -58,7 +58,7 @@ impl StalledLag {
     /// adds them.
     pub(crate) async fn lag_of(
         &self,
-        cluster: &Arc<Cluster<NodeConnector>>,
+        cluster: &Arc<Cluster>,
         status: &StageStatus,
     ) -> Result<i64, ClientError> {
         let snapshot = self.documents.snapshot();

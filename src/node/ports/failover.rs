@@ -15,11 +15,7 @@ use super::{NodeConnector, client_id_of, instance_id, transactional_id};
 use crate::client::Eviction;
 
 /// Evicts the counterparts of a task on brokers that are fenced now or later, until the metadata stops.
-pub(super) async fn evict_fenced(
-    connector: Arc<NodeConnector>,
-    task: PortRequest,
-    eviction: Eviction<NodeConnector>,
-) {
+pub(super) async fn evict_fenced(connector: Arc<NodeConnector>, task: PortRequest, eviction: Eviction) {
     let metadata = connector.broker.metadata();
     let (mut watch, mut evicting, mut handled) = (metadata.watch(), FuturesUnordered::new(), BTreeSet::new());
     let mut image = Some(watch.image());
@@ -54,7 +50,7 @@ async fn evict(
     metadata: &Metadata,
     broker: (BrokerId, BrokerEpoch),
     task: &PortRequest,
-    eviction: &Eviction<NodeConnector>,
+    eviction: &Eviction,
 ) {
     let (PortRequest { pipeline, stage, .. }, (id, _)) = (task, broker);
     let instance_id = instance_id(&client_id_of(pipeline, stage), task.task, id);

@@ -8,6 +8,7 @@ use millstream_broker::config::{BrokerConfig, TopicConfigs};
 use millstream_broker::hooks::Hooks;
 use millstream_broker::metadata::Command;
 use millstream_broker::run::{Listeners, Starting};
+use millstream_client::TRANSACTION_TIMEOUT;
 use millstream_record::BatchBuilder;
 use millstream_runtime::stage::{
     Commit, CommittedOffset, FetchedPartition, OutputBatch, StagePort, port_contract,
@@ -171,7 +172,7 @@ async fn a_topic_that_is_created_again_is_read_from_its_beginning() {
     let tasks = TaskTracker::new();
     let connector = NodeConnector::new(Arc::clone(&broker), BrokerId(1), tasks.clone());
     let config = PortConfig::new("test", "group", vec!["source".into()]);
-    let port = ClientPort::open(&Arc::new(connector), config, &tasks);
+    let port = ClientPort::open(Arc::new(connector), config, &tasks);
     write(&port, 3).await;
     assert_eq!(fetched(&port).await.position, 0);
     let offset = |next_offset| CommittedOffset {
@@ -230,7 +231,7 @@ async fn a_changelog_is_read_to_its_end_and_not_beyond() {
     );
 
     create_topic(&broker, &name).await;
-    let port = ClientPort::open(&connector, PortConfig::new("test", "", Vec::new()), &tasks);
+    let port = ClientPort::open(connector.clone(), PortConfig::new("test", "", Vec::new()), &tasks);
     write_to(&name, &port, 3).await;
     write_to(&name, &port, 2).await;
     let bounds = backend.changelogs.bounds(&changelog).await.unwrap();
@@ -262,4 +263,19 @@ async fn a_changelog_is_read_to_its_end_and_not_beyond() {
     tasks.close();
     tasks.wait().await;
     broker.stop().await;
+}
+
+/// Symptom: a stage could not commit while a follower hung. Cause: the coordinator aborted each transaction at the
+/// time at which its writes succeeded. Fix: transactions may be open for longer, and every broker allows that.
+#[test]
+fn a_transaction_may_wait_for_a_follower_that_hangs() {
+    let timeout_ms = i32::try_from(TRANSACTION_TIMEOUT.as_millis()).unwrap();
+    let broker = BrokerConfig::from_flags(&[]).unwrap();
+    assert!(i64::from(timeout_ms) >= 2 * broker.replica_lag_time_max_ms);
+    let with_limit = |ms: i32| {
+        let limit = ms.to_string();
+        BrokerConfig::from_flags(&[("transaction.max.timeout.ms", limit.as_str())])
+    };
+    assert!(with_limit(timeout_ms).is_ok());
+    assert!(with_limit(timeout_ms - 1).is_err());
 }

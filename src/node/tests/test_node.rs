@@ -17,7 +17,7 @@ use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::client::{ClientPort, PortConfig};
+use crate::client::{ClientPort, Connector, PortConfig};
 use crate::node::backend::Snapshot;
 use crate::node::broker_backend::snapshot_of;
 use crate::node::ports::NodeConnector;
@@ -36,7 +36,7 @@ pub(super) struct TestNode {
     pub(super) dir: TempDir,
     pub(super) broker: Arc<RunningBroker>,
     pub(super) queries: Arc<ClusterQueries>,
-    pub(super) connector: Arc<NodeConnector>,
+    pub(super) connector: Arc<dyn Connector>,
     pub(super) tasks: TaskTracker,
     pub(super) internals: Internals,
 }
@@ -123,7 +123,11 @@ impl TestNode {
         let mut batch = BatchBuilder::new(1 << 20);
         batch.append(SystemClock::shared().wall_ms(), None, Some(b"value"), []).unwrap();
         let bytes = batch.finish().unwrap().into();
-        let port = ClientPort::open(&self.connector, PortConfig::new("test", "", Vec::new()), &self.tasks);
+        let port = ClientPort::open(
+            Arc::clone(&self.connector),
+            PortConfig::new("test", "", Vec::new()),
+            &self.tasks,
+        );
         let outputs = vec![OutputBatch { topic: "in".into(), partition: 0, records: 1, bytes }];
         port.commit(Commit { outputs, ..Commit::default() }).await.unwrap();
         port.close().await;

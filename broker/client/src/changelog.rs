@@ -1,0 +1,352 @@
+//! Reads changelogs, the compacted topics in which stages store their state.
+//!
+//! Each partition that is being read has a task on the node's runtime, because the callers' threads may have no I/O. It
+//! keeps the connections and the position, and ends when nobody has asked it for a while. No two partitions share a
+//! connection: a request that waits for records delays all later ones.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use millstream_port::{
+    Changelog, ChangelogBounds, ChangelogPart, Changelogs, FetchedPartition, PortError, SeekTo, StateError,
+    TABLE_SEPARATOR, TopicEnds, TopicPartition,
+};
+use millstream_record::RecordBatch;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc::error::SendError;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::backoff::Backoff;
+use super::cluster::Cluster;
+use super::config::RETRY_TIMEOUT;
+use super::error::ClientError;
+use super::fetcher::Fetcher;
+use super::offsets::{Offsets, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, high_watermarks, offsets_at};
+use super::topic_ids::TopicIds;
+use super::transport::Connector;
+
+const CLIENT_ID: &str = "millstream-state";
+
+/// How long a read waits for records.
+const READ_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// The time without a question after which a reader ends.
+const IDLE_MAX: Duration = Duration::from_secs(10);
+
+/// Stands for the partition of the reader that looks up the ends of a topic. It does not interrupt those that wait for
+/// records.
+const ALL_PARTITIONS: i32 = -1;
+
+type Answer<T> = oneshot::Sender<Result<T, StateError>>;
+
+enum Question {
+    Bounds(Answer<ChangelogBounds>),
+    Ends(Vec<i32>, Answer<TopicEnds>),
+    Read(i64, Answer<ChangelogPart>),
+}
+
+/// Reads the changelogs of a cluster.
+pub struct ClusterChangelogs {
+    connector: Arc<dyn Connector>,
+    runtime: Handle,
+    tasks: TaskTracker,
+    /// Ends the readers.
+    stop: CancellationToken,
+    /// Two stages with the same table have two readers, because each reader has one position.
+    readers: Mutex<HashMap<Changelog, mpsc::Sender<Question>>>,
+}
+
+impl ClusterChangelogs {
+    /// Runs its requests on the runtime of the caller.
+    pub fn new(connector: Arc<dyn Connector>, tasks: TaskTracker, stop: CancellationToken) -> Self {
+        Self { connector, runtime: Handle::current(), tasks, stop, readers: Mutex::default() }
+    }
+
+    async fn ask<T>(
+        &self,
+        of: &Changelog,
+        question: impl FnOnce(Answer<T>) -> Question,
+    ) -> Result<T, StateError> {
+        let stopping = || StateError::Unavailable("this node stops".to_owned());
+        let (answer, answered) = oneshot::channel();
+        let mut question = question(answer);
+        loop {
+            if self.stop.is_cancelled() {
+                return Err(stopping());
+            }
+            match self.reader(of).send(question).await {
+                Ok(()) => break,
+                // The reader has just ended.
+                Err(SendError(unsent)) => question = unsent,
+            }
+        }
+        answered.await.unwrap_or_else(|_| Err(stopping()))
+    }
+
+    fn reader(&self, of: &Changelog) -> mpsc::Sender<Question> {
+        let mut readers = self.readers.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(reader) = readers.get(of).filter(|reader| !reader.is_closed()) {
+            return reader.clone();
+        }
+        readers.retain(|_, reader| !reader.is_closed());
+        let (questions, asked) = mpsc::channel(1);
+        let reader = Reader::new(Arc::clone(&self.connector), of.clone()).answer_all(asked);
+        self.tasks.spawn_on(self.stop.clone().run_until_cancelled_owned(reader), &self.runtime);
+        readers.insert(of.clone(), questions.clone());
+        questions
+    }
+}
+
+impl Changelogs for ClusterChangelogs {
+    fn bounds<'a>(&'a self, of: &'a Changelog) -> BoxFuture<'a, Result<ChangelogBounds, StateError>> {
+        self.ask(of, Question::Bounds).boxed()
+    }
+
+    fn ends<'a>(
+        &'a self,
+        of: &'a Changelog,
+        partitions: &'a [i32],
+    ) -> BoxFuture<'a, Result<TopicEnds, StateError>> {
+        let of = Changelog { partition: ALL_PARTITIONS, ..of.clone() };
+        async move { self.ask(&of, |answer| Question::Ends(partitions.to_vec(), answer)).await }.boxed()
+    }
+
+    fn read<'a>(&'a self, of: &'a Changelog, from: i64) -> BoxFuture<'a, Result<ChangelogPart, StateError>> {
+        self.ask(of, move |answer| Question::Read(from, answer)).boxed()
+    }
+}
+
+/// Reads one partition.
+struct Reader {
+    cluster: Arc<Cluster>,
+    of: Changelog,
+    partition: TopicPartition,
+    /// The id of the topic whose bounds were asked for last: the offsets belong to it.
+    topics: Option<Arc<TopicIds>>,
+    /// The fetcher, and its position.
+    fetching: Option<(Fetcher, i64)>,
+}
+
+impl Reader {
+    fn new(connector: Arc<dyn Connector>, of: Changelog) -> Self {
+        let cluster = Arc::new(Cluster::new(connector, CLIENT_ID, &of.reads_as));
+        let partition = TopicPartition { topic: Arc::clone(&of.topic), partition: of.partition };
+        Self { cluster, of, partition, topics: None, fetching: None }
+    }
+
+    async fn answer_all(mut self, mut questions: mpsc::Receiver<Question>) {
+        let mut waiting = None;
+        loop {
+            let next = match waiting.take() {
+                Some(question) => Ok(Some(question)),
+                None => timeout(IDLE_MAX, self.next_question(&mut questions)).await,
+            };
+            match next {
+                Ok(Some(Question::Bounds(answer))) => unless_given_up(answer, self.bounds()).await,
+                Ok(Some(Question::Ends(partitions, answer))) => {
+                    unless_given_up(answer, self.ends(&partitions)).await;
+                }
+                Ok(Some(Question::Read(from, answer))) => {
+                    let read = async {
+                        tokio::select! {
+                            biased;
+                            part = self.read(from) => part,
+                            // A stage waits for the bounds, and this read may wait for records that don't come.
+                            () = until_bounds(&mut questions, &mut waiting) => Ok(ChangelogPart::empty(from)),
+                        }
+                    };
+                    unless_given_up(answer, read).await;
+                }
+                Ok(None) => return,
+                // A question may have come at this moment. It is still answered.
+                Err(_) => questions.close(),
+            }
+        }
+    }
+
+    async fn next_question(&mut self, questions: &mut mpsc::Receiver<Question>) -> Option<Question> {
+        let Some((fetcher, _)) = &mut self.fetching else { return questions.recv().await };
+        tokio::select! {
+            biased;
+            question = questions.recv() => question,
+            never = fetcher.wait() => match never {},
+        }
+    }
+
+    async fn bounds(&mut self) -> Result<ChangelogBounds, StateError> {
+        let topics = self.find_topic().await?;
+        let topic_id = topics.id(&self.partition.topic).to_string();
+        let mut backoff = Backoff::new(RETRY_TIMEOUT);
+        loop {
+            let error = match find_bounds(&self.cluster, &self.partition, topic_id.clone()).await {
+                Ok(bounds) => return Ok(bounds),
+                Err(error) => error,
+            };
+            if error.is_unknown_partition() {
+                return Err(self.missing(&format!("has no partition {}", self.partition.partition)));
+            }
+            // The partition may be getting a new leader. If the stage gave up, its whole group would rebalance.
+            if !error.is_retriable() || !backoff.wait_after(&error).await {
+                return Err(state_error(&error));
+            }
+        }
+    }
+
+    async fn ends(&mut self, partitions: &[i32]) -> Result<TopicEnds, StateError> {
+        let of = |&partition: &i32| TopicPartition { partition, ..self.partition.clone() };
+        let partitions: Vec<TopicPartition> = partitions.iter().map(of).collect();
+        let mut backoff = Backoff::new(RETRY_TIMEOUT);
+        loop {
+            let found = high_watermarks(&self.cluster, &partitions).await;
+            // This comes last, so that the ends of a topic that was created again never get the old id.
+            let topic_id = self.find_topic().await?.id(&self.partition.topic).to_string();
+            match found {
+                Ok(ends) => {
+                    return Ok(TopicEnds {
+                        topic_id,
+                        offsets: partitions.iter().map(|of| ends[of]).collect(),
+                    });
+                }
+                Err(error) if error.is_retriable() && backoff.wait_after(&error).await => {}
+                Err(error) => return Err(state_error(&error)),
+            }
+        }
+    }
+
+    /// Looks the topic up. The next read starts over if it is another one.
+    async fn find_topic(&mut self) -> Result<Arc<TopicIds>, StateError> {
+        let found = TopicIds::find(&self.cluster, std::slice::from_ref(&self.partition)).await;
+        let found = found.map_err(|error| state_error(&error))?;
+        let topic = &self.partition.topic;
+        if !found.exists(topic) {
+            return Err(self.missing("does not exist"));
+        }
+        match &self.topics {
+            Some(known) if known.id(topic) == found.id(topic) => Ok(Arc::clone(known)),
+            _ => {
+                self.fetching = None;
+                Ok(Arc::clone(self.topics.insert(Arc::new(found))))
+            }
+        }
+    }
+
+    fn missing(&self, what: &str) -> StateError {
+        let Changelog { pipeline, stage, topic, .. } = &self.of;
+        StateError::Unavailable(match stage.split_once(TABLE_SEPARATOR) {
+            Some((stage, table)) => {
+                format!("topic {topic}, which is table {table:?} of stage {pipeline}/{stage}, {what}")
+            }
+            None => format!(
+                "topic {topic}, the changelog of stage {pipeline}/{stage}, {what}: apply the pipeline again, which \
+                 creates it or says what to do"
+            ),
+        })
+    }
+
+    async fn read(&mut self, from: i64) -> Result<ChangelogPart, StateError> {
+        let (mut fetcher, at) = match self.fetching.take() {
+            Some(fetching) => fetching,
+            None => (self.fetcher(from).await?, from),
+        };
+        if at != from {
+            fetcher.seek(&self.partition, SeekTo::Offset(from));
+        }
+        let part = match timeout(READ_WAIT_MAX, fetcher.next()).await {
+            Ok(fetched) => self.part(fetched.map_err(|error| state_error(&error))?, from)?,
+            Err(_) => {
+                self.check_topic().await?;
+                ChangelogPart::empty(from)
+            }
+        };
+        self.fetching = Some((fetcher, part.next_offset));
+        Ok(part)
+    }
+
+    async fn fetcher(&mut self, from: i64) -> Result<Fetcher, StateError> {
+        let topics = match &self.topics {
+            Some(topics) => Arc::clone(topics),
+            None => self.find_topic().await?,
+        };
+        let position = Offsets::from([(self.partition.clone(), from)]);
+        let partitions = std::slice::from_ref(&self.partition);
+        Ok(Fetcher::new(Arc::clone(&self.cluster), topics, partitions, &position))
+    }
+
+    /// Returns an error if the topic was deleted. Then no records will ever come.
+    async fn check_topic(&mut self) -> Result<(), StateError> {
+        let found = TopicIds::find(&self.cluster, std::slice::from_ref(&self.partition)).await;
+        let (found, topic) = (found.map_err(|error| state_error(&error))?, &self.partition.topic);
+        if found.exists(topic) && self.topics.as_ref().is_some_and(|known| known.id(topic) == found.id(topic))
+        {
+            return Ok(());
+        }
+        self.topics = None;
+        Err(StateError::Damaged(format!("topic {topic} was deleted")))
+    }
+
+    fn part(&self, fetched: Vec<FetchedPartition>, from: i64) -> Result<ChangelogPart, StateError> {
+        let mut part = ChangelogPart::empty(from);
+        // Only one partition is fetched.
+        for FetchedPartition { position, batches, .. } in fetched {
+            // The fetcher starts over if the offset is out of range. It may be before the start, which is right.
+            if position < from {
+                let topic = &self.partition.topic;
+                let reason = format!("topic {topic} ends before offset {from}: a broker has lost records");
+                return Err(StateError::Damaged(reason));
+            }
+            let last = RecordBatch::batches(&batches).filter_map(Result::ok).last();
+            part.next_offset = last.map_or(from, |last| last.next_offset());
+            part.batches = batches;
+        }
+        Ok(part)
+    }
+}
+
+/// Moves the next question to `waiting`. Returns only if it asks for the bounds.
+async fn until_bounds(questions: &mut mpsc::Receiver<Question>, waiting: &mut Option<Question>) {
+    *waiting = questions.recv().await;
+    if !matches!(waiting, Some(Question::Bounds(_))) {
+        std::future::pending().await
+    }
+}
+
+/// Sends the result of `work`. Stops if the caller gives up, so that the next question need not wait.
+async fn unless_given_up<T>(mut answer: Answer<T>, work: impl Future<Output = Result<T, StateError>>) {
+    tokio::select! {
+        biased;
+        () = answer.closed() => {}
+        result = work => drop(answer.send(result)),
+    }
+}
+
+async fn find_bounds(
+    cluster: &Cluster,
+    partition: &TopicPartition,
+    topic_id: String,
+) -> Result<ChangelogBounds, ClientError> {
+    let partitions = std::slice::from_ref(partition);
+    let start = offsets_at(cluster, partitions, TIMESTAMP_EARLIEST).await?;
+    let stable = offsets_at(cluster, partitions, TIMESTAMP_LATEST).await?;
+    let end = high_watermarks(cluster, partitions).await?;
+    Ok(ChangelogBounds {
+        topic_id,
+        start_offset: start[partition],
+        stable_offset: stable[partition],
+        end_offset: end[partition],
+    })
+}
+
+fn state_error(error: &ClientError) -> StateError {
+    match error.to_port_error() {
+        PortError::Fatal(text) => StateError::Fatal(text),
+        PortError::Fenced(text) | PortError::Undecided(text) | PortError::Unavailable(text) => {
+            StateError::Unavailable(text)
+        }
+    }
+}

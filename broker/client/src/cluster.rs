@@ -1,0 +1,182 @@
+//! The brokers of a cluster, for one client: the leaders of partitions, the coordinators of groups and transactions,
+//! and the connections.
+//!
+//! Known leaders and coordinators are cached until an error or a timeout shows that they may have changed.
+
+mod coordinators;
+mod leaders;
+mod upgrade;
+
+use std::collections::HashMap;
+use std::future::Future;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use millstream_port::TopicPartition;
+use millstream_wire::{Api, ApiKey, Request};
+
+pub(crate) use self::coordinators::Coordinated;
+use super::connection::{CallError, Connection, REQUEST_TIMEOUT};
+use super::error::ClientError;
+use super::transport::{Connector, Target, TransportError};
+
+/// How long a broker may be silent before the client checks whether another broker has replaced it. A broker that is
+/// down can't report it.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
+
+/// The purpose of a connection. A request that waits at the broker delays all later requests on the same connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum Purpose {
+    Fetch,
+    Produce,
+    Group,
+    /// A coordinator may wait until the previous transaction is complete.
+    Transaction,
+    /// Requests that are answered at once.
+    Other,
+}
+
+impl Purpose {
+    fn of(key: ApiKey) -> Self {
+        match key {
+            ApiKey::Fetch => Self::Fetch,
+            ApiKey::Produce => Self::Produce,
+            ApiKey::JoinGroup
+            | ApiKey::SyncGroup
+            | ApiKey::Heartbeat
+            | ApiKey::LeaveGroup
+            | ApiKey::OffsetCommit
+            | ApiKey::OffsetFetch => Self::Group,
+            ApiKey::InitProducerId | ApiKey::TxnOffsetCommit | ApiKey::EndTxn => Self::Transaction,
+            _ => Self::Other,
+        }
+    }
+}
+
+type Route = (Target, Purpose);
+
+pub struct Cluster {
+    connector: Arc<dyn Connector>,
+    client_id: String,
+    principal: String,
+    connections: Mutex<HashMap<Route, Arc<Connection>>>,
+    known: Mutex<Known>,
+    /// Locked during a request for leaders, because several callers may need the same ones.
+    fetching_leaders: tokio::sync::Mutex<()>,
+}
+
+/// The cached ids of leaders and coordinators.
+#[derive(Default)]
+struct Known {
+    leaders: HashMap<TopicPartition, i32>,
+    coordinators: HashMap<Coordinated, i32>,
+}
+
+impl Cluster {
+    /// `principal` is the principal of all requests.
+    pub fn new(connector: Arc<dyn Connector>, client_id: &str, principal: &str) -> Self {
+        Self {
+            connector,
+            client_id: client_id.to_owned(),
+            principal: principal.to_owned(),
+            connections: Mutex::default(),
+            known: Mutex::default(),
+            fetching_leaders: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Sends a request that any broker can answer.
+    pub(crate) async fn call_any<'r, R: Request<'r>, O>(
+        &self,
+        request: &R,
+        read: impl FnOnce(<R::Api as Api>::Response<'_>, &Bytes) -> O,
+    ) -> Result<O, CallError> {
+        self.call(Target::Any, REQUEST_TIMEOUT, request, read).await
+    }
+
+    /// Sends a request about a broker itself.
+    pub(crate) async fn call_broker<'r, R: Request<'r>, O>(
+        &self,
+        broker: i32,
+        request: &R,
+        read: impl FnOnce(<R::Api as Api>::Response<'_>, &Bytes) -> O,
+    ) -> Result<O, CallError> {
+        self.call(Target::Broker(broker), REQUEST_TIMEOUT, request, read).await
+    }
+
+    async fn call<'r, R: Request<'r>, O>(
+        &self,
+        to: Target,
+        timeout: Duration,
+        request: &R,
+        read: impl FnOnce(<R::Api as Api>::Response<'_>, &Bytes) -> O,
+    ) -> Result<O, CallError> {
+        let route = (to, Purpose::of(R::API_KEY));
+        let mut call = Call { cluster: self, route, connection: self.connection(route), is_answered: false };
+        let answer = call.connection.call_within(timeout, request, read).await;
+        call.is_answered = answer.is_ok();
+        let is_broken = matches!(
+            answer,
+            Err(CallError::Transport(TransportError::Unreachable(_)) | CallError::Timeout { .. })
+        );
+        if let (Target::Broker(id), true) = (to, is_broken) {
+            let mut known = self.known();
+            known.leaders.retain(|_, leader| *leader != id);
+            known.coordinators.retain(|_, coordinator| *coordinator != id);
+        }
+        answer
+    }
+
+    fn connection(&self, route: Route) -> Arc<Connection> {
+        let connect = || {
+            let transport = self.connector.connect(route.0, &self.client_id, &self.principal);
+            Arc::new(Connection::new(transport, &self.client_id))
+        };
+        Arc::clone(self.connections().entry(route).or_insert_with(connect))
+    }
+
+    fn connections(&self) -> MutexGuard<'_, HashMap<Route, Arc<Connection>>> {
+        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A call in progress. If it ends without an answer, its connection is not used for later calls, because the broker
+/// may still be waiting.
+struct Call<'a> {
+    cluster: &'a Cluster,
+    route: Route,
+    connection: Arc<Connection>,
+    is_answered: bool,
+}
+
+impl Drop for Call<'_> {
+    fn drop(&mut self) {
+        if self.is_answered {
+            return;
+        }
+        let mut connections = self.cluster.connections();
+        if connections.get(&self.route).is_some_and(|current| Arc::ptr_eq(current, &self.connection)) {
+            connections.remove(&self.route);
+        }
+    }
+}
+
+/// Returns the answer, or an error if the broker is replaced before it answers.
+async fn unless_replaced<O>(
+    answer: impl Future<Output = Result<O, CallError>>,
+    replaced: impl Future<Output = ()>,
+) -> Result<O, ClientError> {
+    tokio::select! {
+        biased;
+        answer = answer => Ok(answer?),
+        () = replaced => {
+            let reason = "another topic of the same name has replaced it";
+            Err(CallError::from(TransportError::Unreachable(reason.into())).into())
+        }
+    }
+}

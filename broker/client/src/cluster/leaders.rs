@@ -1,0 +1,121 @@
+//! Finds and calls the leaders of partitions.
+
+use std::borrow::Cow;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use millstream_port::TopicPartition;
+use millstream_wire::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use millstream_wire::{Api, ErrorCode, Request};
+
+use super::{Cluster, SILENCE_MAX, unless_replaced};
+use crate::error::ClientError;
+use crate::transport::Target;
+
+impl Cluster {
+    /// Returns the leader of each partition in the same order, or the reason why it has none now.
+    pub(crate) async fn leaders(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Result<Vec<Result<i32, ErrorCode>>, ClientError> {
+        let mut found = HashMap::new();
+        if !self.topics_without_leaders(partitions).is_empty() {
+            let _fetching = self.fetching_leaders.lock().await;
+            // Another caller may have fetched them in the meantime.
+            let topics = self.topics_without_leaders(partitions);
+            if !topics.is_empty() {
+                found = self.fetch_leaders(&topics).await?;
+            }
+        }
+        let known = self.known();
+        let leader = |partition: &TopicPartition| {
+            let refusal = || match found.get(&*partition.topic) {
+                Some(Err(code)) => *code,
+                // The topic was created again with fewer partitions.
+                Some(Ok(count)) if partition.partition >= *count => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+                Some(Ok(_)) | None => ErrorCode::LEADER_NOT_AVAILABLE,
+            };
+            known.leaders.get(partition).copied().ok_or_else(refusal)
+        };
+        Ok(partitions.iter().map(leader).collect())
+    }
+
+    /// Removes the leaders of these partitions from the cache, so that they are fetched again before they are used.
+    pub(crate) fn forget_leaders<'a>(&self, partitions: impl IntoIterator<Item = &'a TopicPartition>) {
+        let mut known = self.known();
+        for partition in partitions {
+            known.leaders.remove(partition);
+        }
+    }
+
+    /// Sends a request to the leader of these partitions. An error means that there was no answer, or that other
+    /// brokers lead them now.
+    pub(crate) async fn call_leader<'r, R: Request<'r>, O>(
+        &self,
+        leader: i32,
+        partitions: &[TopicPartition],
+        timeout: Duration,
+        request: &R,
+        read: impl FnOnce(<R::Api as Api>::Response<'_>, &Bytes) -> O,
+    ) -> Result<O, ClientError> {
+        let answer = self.call(Target::Broker(leader), timeout, request, read);
+        unless_replaced(answer, self.until_leader_changes(leader, partitions)).await
+    }
+
+    async fn until_leader_changes(&self, leader: i32, partitions: &[TopicPartition]) {
+        loop {
+            tokio::time::sleep(SILENCE_MAX).await;
+            self.forget_leaders(partitions);
+            if let Ok(leaders) = self.leaders(partitions).await
+                && !leaders.contains(&Ok(leader))
+            {
+                return;
+            }
+        }
+    }
+
+    fn topics_without_leaders(&self, partitions: &[TopicPartition]) -> BTreeSet<Arc<str>> {
+        let known = self.known();
+        let unknown = partitions.iter().filter(|partition| !known.leaders.contains_key(*partition));
+        unknown.map(|partition| Arc::clone(&partition.topic)).collect()
+    }
+
+    /// Fetches the leaders of these topics. Returns the number of partitions of each topic, or the reason why it has no
+    /// leaders.
+    async fn fetch_leaders(
+        &self,
+        topics: &BTreeSet<Arc<str>>,
+    ) -> Result<HashMap<String, Result<i32, ErrorCode>>, ClientError> {
+        let named = |topic| MetadataRequestTopic { name: Some(Cow::Borrowed(topic)), ..Default::default() };
+        let request = MetadataRequest {
+            topics: Some(topics.iter().map(|topic| named(&**topic)).collect()),
+            allow_auto_topic_creation: false,
+            ..Default::default()
+        };
+        let answer = self.call_any(&request, |response, _| {
+            let (mut leaders, mut found) = (Vec::new(), HashMap::new());
+            for topic in response.topics {
+                let name = topic.name.unwrap_or_default();
+                if topic.error_code.is_error() {
+                    found.insert(name.into_owned(), Err(topic.error_code));
+                    continue;
+                }
+                let name: Arc<str> = name.as_ref().into();
+                let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
+                found.insert(name.as_ref().to_owned(), Ok(count));
+                // A partition without a leader has a negative id here.
+                let led = topic.partitions.iter().filter(|led| led.leader_id >= 0);
+                leaders.extend(led.map(|led| {
+                    let partition = led.partition_index;
+                    (TopicPartition { topic: Arc::clone(&name), partition }, led.leader_id)
+                }));
+            }
+            (leaders, found)
+        });
+        let (leaders, found) = answer.await?;
+        self.known().leaders.extend(leaders);
+        Ok(found)
+    }
+}

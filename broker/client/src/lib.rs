@@ -1,0 +1,87 @@
+//! The Kafka client of stages, sources and sinks: a [`RunnerPort`](millstream_port::RunnerPort) that sends
+//! Kafka's own requests.
+//!
+//! ```text
+//! stage_port     the methods that a stage calls: poll, commit, topics, close
+//!   member         the task behind it: joins the group, keeps the membership alive, fetches ahead
+//!     membership     one membership in the group: join, sync, heartbeat, leave
+//!       range_assignor, replica_assignor, consumer_protocol   the assignment of partitions and its encoding; pure
+//!     seeks          the positions to which the port seeks
+//!     fetcher        positions, requests to the partitions' leaders, and their answers
+//!   eviction       removes the member of a dead broker from the group, and aborts its transaction
+//!   producer       idempotent Produce: sequence numbers and retries; transactions
+//!   offsets, transaction_offsets   a group's offsets, committed at once or in a transaction
+//!   topics, scan         a topic's partitions and rules, all records of a partition
+//!   topic_ids      the ids that the topics had when the member joined
+//!   changelog      the state of stages, read with a fetcher
+//! cluster        leaders, coordinators, and the connections to the brokers
+//!   connection     one request and its answer, at a version that both sides support
+//!     transport      how bytes reach a broker
+//!       stream_transport   ... over a socket
+//! ```
+//!
+//! A port is one member of its group, which may also have consumers of other clients. Its task is spawned on the
+//! tracker that the port is opened with, and ends with the port. The task owns the membership and the positions; the
+//! port owns the producer. The task reports the owned partitions through a `watch`, and sends fetched records through
+//! a bounded channel. The port reports released partitions through another `watch`.
+//!
+//! **Invariants**: the outputs of a commit are written before its offsets, or together with them in a transaction. Only
+//! records of committed transactions are read. Records that were fetched under one membership are never returned under
+//! another. A member joins again only when the stage has committed its batches in
+//! flight, or when the group's rebalance timeout is about to end. Offsets belong to a topic's id: a topic that is
+//! deleted and created again is another topic, for which the member joins again.
+
+mod backoff;
+mod by_topic;
+mod changelog;
+mod cluster;
+mod config;
+mod connection;
+mod consumer_protocol;
+mod error;
+mod eviction;
+mod fetcher;
+mod member;
+mod membership;
+mod offsets;
+mod ownership;
+mod producer;
+mod range_assignor;
+mod replica_assignor;
+mod scan;
+mod seeks;
+mod stage_port;
+mod stream_transport;
+mod topic_ids;
+mod topics;
+mod transaction_offsets;
+mod transactional_ids;
+mod transport;
+mod versions;
+
+pub use self::backoff::retry;
+pub use self::changelog::ClusterChangelogs;
+pub use self::cluster::Cluster;
+pub use self::config::{PortConfig, TRANSACTION_TIMEOUT};
+pub use self::connection::CallError;
+pub use self::consumer_protocol::{ConsumerProtocolError, decode_assignment};
+pub use self::error::ClientError;
+pub use self::eviction::Eviction;
+pub use self::fetcher::aborted::AbortedTransactions;
+pub use self::membership::GroupClient;
+pub use self::offsets::{
+    NotedOffsets, Offsets, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, high_watermarks, offsets_at,
+};
+pub use self::replica_assignor::NODE_MARK;
+pub use self::scan::{each_batch, each_keyed_record};
+pub use self::stage_port::ClientPort;
+pub use self::stream_transport::StreamTransport;
+pub use self::transactional_ids::transactional_ids;
+pub use self::transport::{Target, Transport, TransportError};
+pub use self::versions::VersionError;
+
+/// The target of all log lines of this crate. Users name it in `MILLSTREAM_LOG`.
+const LOG_TARGET: &str = "millstream::client";
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,197 @@
+//! A producer of transactions, each with an epoch of its own (KIP-890).
+//!
+//! ```text
+//!               +----------- next epoch ------------+
+//!               v                                   |
+//! prepare ──> begin ──> write, store offsets ──> commit ──> no answer: ask again. With the same epoch, the
+//!    ^                          | an error                  coordinator returns the outcome
+//!    +────────── abort ─────────+
+//! ```
+//!
+//! InitProducerId with the current epoch prepares the next transaction, whatever has become of the last one: if it is
+//! open, the coordinator aborts it. Requests of that transaction that are still on their way have an old epoch then.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use millstream_record::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID};
+use millstream_wire::end_txn_request::EndTxnRequest;
+use millstream_wire::init_producer_id_request::InitProducerIdRequest;
+use millstream_wire::{ApiKey, ErrorCode};
+
+use super::pending_batch::PendingBatch;
+use super::writer::{Identity, Writer};
+use crate::LOG_TARGET;
+use crate::backoff::Backoff;
+use crate::cluster::{Cluster, Coordinated};
+use crate::config::{ABORT_TIMEOUT, TRANSACTION_TIMEOUT, millis};
+use crate::connection::REQUEST_TIMEOUT;
+use crate::error::{ClientError, check};
+
+/// A transaction in progress, as the requests name it.
+#[derive(Debug, Clone)]
+pub(crate) struct Transaction {
+    pub(crate) transactional_id: String,
+    pub(crate) producer_id: i64,
+    pub(crate) producer_epoch: i16,
+}
+
+pub(crate) struct TransactionalProducer {
+    writer: Writer,
+    transactional_id: String,
+    coordinated: Coordinated,
+    /// None before the first transaction, and after another producer has taken over.
+    identity: Option<Identity>,
+    /// True from the begin of a transaction until its end is confirmed, also if a commit is dropped.
+    is_open: bool,
+}
+
+impl TransactionalProducer {
+    pub(crate) fn new(cluster: Arc<Cluster>, transactional_id: &str) -> Self {
+        let id = || transactional_id.to_owned();
+        Self {
+            writer: Writer { cluster, transactional_id: Some(id()) },
+            transactional_id: id(),
+            coordinated: Coordinated::Transactions(id()),
+            identity: None,
+            is_open: false,
+        }
+    }
+
+    /// Prepares the next transaction. Then none is open: neither one of this producer, nor one that an earlier producer
+    /// with the same transactional id has left behind.
+    pub(crate) async fn prepare(&mut self, backoff: &mut Backoff) -> Result<(), ClientError> {
+        if self.identity.is_some() && !self.is_open {
+            return Ok(());
+        }
+        let current = self.identity.as_ref();
+        let request = InitProducerIdRequest {
+            transactional_id: Some(Cow::Borrowed(&self.transactional_id)),
+            transaction_timeout_ms: millis(TRANSACTION_TIMEOUT),
+            producer_id: current.map_or(NO_PRODUCER_ID, |current| current.producer_id),
+            producer_epoch: current.map_or(NO_PRODUCER_EPOCH, |current| current.producer_epoch),
+        };
+        let initialized = loop {
+            match self.init_producer_id(&request).await {
+                Err(error) if error.is_retriable() && backoff.wait_after(&error).await => {}
+                result => break result,
+            }
+        };
+        match initialized {
+            Ok(identity) => {
+                (self.identity, self.is_open) = (Some(identity), false);
+                Ok(())
+            }
+            Err(error) => {
+                self.forget_if_fenced(&error);
+                Err(error)
+            }
+        }
+    }
+
+    async fn init_producer_id(&self, request: &InitProducerIdRequest<'_>) -> Result<Identity, ClientError> {
+        let cluster = &self.writer.cluster;
+        let answer = cluster.call_coordinator(&self.coordinated, REQUEST_TIMEOUT, request, |response, _| {
+            check(ApiKey::InitProducerId, response.error_code)?;
+            Ok(Identity::new(response.producer_id, response.producer_epoch))
+        });
+        let identity = answer.await?;
+        // Without it, no transaction can be committed.
+        cluster.check_offered(&self.coordinated, ApiKey::EndTxn).await?;
+        Ok(identity)
+    }
+
+    /// Begins a transaction. The brokers learn of it with its first records or offsets.
+    pub(crate) async fn begin(&mut self, backoff: &mut Backoff) -> Result<Transaction, ClientError> {
+        self.prepare(backoff).await?;
+        self.is_open = true;
+        Ok(self.transaction())
+    }
+
+    /// Writes batches in the transaction.
+    pub(crate) async fn write(
+        &mut self,
+        batches: Vec<PendingBatch>,
+        backoff: &mut Backoff,
+    ) -> Result<(), ClientError> {
+        let identity = self.identity.as_mut().expect("a transaction has begun");
+        let refused = self.writer.write(identity, batches, backoff).await?;
+        let Some(PendingBatch { partition, .. }) = refused.into_iter().next() else { return Ok(()) };
+        // A new producer would not help, because it would not be in this transaction.
+        let (key, code) = (ApiKey::Produce, ErrorCode::TRANSACTION_ABORTABLE);
+        let detail = ": the leader does not accept the producer's sequence".to_owned();
+        Err(ClientError::PartitionRefused { key, partition, code, detail })
+    }
+
+    /// Commits the transaction, which must have records or offsets. After any error but [`ClientError::Undecided`], it
+    /// is not committed.
+    pub(crate) async fn commit(&mut self, backoff: &mut Backoff) -> Result<(), ClientError> {
+        let Transaction { transactional_id, producer_id, producer_epoch } = self.transaction();
+        let request = EndTxnRequest {
+            transactional_id: Cow::Owned(transactional_id),
+            producer_id,
+            producer_epoch,
+            committed: true,
+        };
+        let mut is_repeated = false;
+        loop {
+            let answer = self.writer.cluster.call_coordinator(
+                &self.coordinated,
+                REQUEST_TIMEOUT,
+                &request,
+                |response, _| {
+                    check(ApiKey::EndTxn, response.error_code)?;
+                    Ok((response.producer_id, response.producer_epoch))
+                },
+            );
+            let error = match answer.await {
+                Ok((producer_id, producer_epoch)) => {
+                    (self.identity, self.is_open) = (Some(Identity::new(producer_id, producer_epoch)), false);
+                    return Ok(());
+                }
+                Err(error) => error,
+            };
+            if error.is_retriable() {
+                tracing::debug!(target: LOG_TARGET, %error, "retrying to end the transaction");
+                is_repeated = true;
+                if backoff.wait_after(&error).await {
+                    continue;
+                }
+            }
+            self.forget_if_fenced(&error);
+            // If a repeated request is refused, an earlier one may still have committed the transaction.
+            let is_refusal = matches!(error, ClientError::Refused { .. }) && !is_repeated;
+            return Err(if is_refusal { error } else { ClientError::Undecided(Box::new(error)) });
+        }
+    }
+
+    /// Aborts the transaction that may be open. Fails only if another producer has taken over. If the coordinator can't
+    /// be reached in time, the next transaction aborts this one, or its timeout.
+    pub(crate) async fn abort(&mut self) -> Result<(), ClientError> {
+        if !self.is_open {
+            return Ok(());
+        }
+        let mut backoff = Backoff::new(ABORT_TIMEOUT);
+        match tokio::time::timeout(ABORT_TIMEOUT, self.prepare(&mut backoff)).await {
+            Ok(Err(error)) if error.is_fenced() => Err(error),
+            Ok(Err(error)) => {
+                tracing::debug!(target: LOG_TARGET, %error, "the transaction can't be aborted now");
+                Ok(())
+            }
+            Ok(Ok(())) | Err(_) => Ok(()),
+        }
+    }
+
+    fn transaction(&self) -> Transaction {
+        let Identity { producer_id, producer_epoch, .. } =
+            *self.identity.as_ref().expect("a transaction has begun");
+        Transaction { transactional_id: self.transactional_id.clone(), producer_id, producer_epoch }
+    }
+
+    /// Another producer has ended the transaction, if this one is fenced. The next transaction takes over again.
+    fn forget_if_fenced(&mut self, error: &ClientError) {
+        if error.is_fenced() {
+            (self.identity, self.is_open) = (None, false);
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Commits in transactions: the outputs, the position and the offsets of a commit count together or not at all
+//! (KIP-447). The group's coordinator refuses the offsets of a member that no longer owns its partitions, and then
+//! nothing counts.
+
+use millstream_port::{Commit, CommittedOffset};
+
+use super::ClientPort;
+use crate::LOG_TARGET;
+use crate::backoff::Backoff;
+use crate::config::RETRY_TIMEOUT;
+use crate::error::ClientError;
+use crate::producer::{PendingBatch, TransactionalProducer};
+
+impl ClientPort {
+    /// Commits in one transaction. If the brokers abort it, tries again with the next one.
+    pub(super) async fn write_exactly_once(
+        &self,
+        producer: &mut TransactionalProducer,
+        commit: Commit,
+    ) -> Result<(), ClientError> {
+        let Commit { outputs, position, offsets } = commit;
+        let batches = PendingBatch::all(outputs.into_iter().chain(position))?;
+        let mut backoff = Backoff::new(RETRY_TIMEOUT);
+        loop {
+            let tried = self.try_transaction(producer, &batches, &offsets, &mut backoff).await;
+            let Err(error) = tried else { return Ok(()) };
+            tracing::debug!(target: LOG_TARGET, error = &error as &dyn std::error::Error, "the transaction was not committed");
+            // At once, because the open transaction holds up the consumers of its partitions.
+            if producer.abort().await.is_err() || error.has_old_epoch() {
+                return Err(ClientError::TransactionLost(Box::new(error)));
+            }
+            if !error.is_abortable() || !backoff.wait_after(&error).await {
+                return Err(error);
+            }
+        }
+    }
+
+    async fn try_transaction(
+        &self,
+        producer: &mut TransactionalProducer,
+        batches: &[PendingBatch],
+        offsets: &[CommittedOffset],
+        backoff: &mut Backoff,
+    ) -> Result<(), ClientError> {
+        let owned = self.owner_of(offsets)?;
+        let transaction = producer.begin(backoff).await?;
+        let store_offsets = async {
+            match &owned {
+                Some(owned) => self.commit_offsets(owned, offsets, Some(&transaction)).await,
+                None => Ok(false),
+            }
+        };
+        let write = producer.write(batches.to_vec(), backoff);
+        let ((), has_offsets) = tokio::try_join!(write, store_offsets)?;
+        // Without any of them, the brokers do not know of the transaction.
+        if batches.is_empty() && !has_offsets {
+            return Ok(());
+        }
+        producer.commit(backoff).await
+    }
+}

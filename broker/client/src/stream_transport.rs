@@ -1,0 +1,184 @@
+//! A transport over a byte stream. Kafka's frames begin with their length, and are answered in the order in which
+//! they were sent.
+//!
+//! A task owns the stream, so that a cancelled call leaves neither half a request nor half an answer in it. The task
+//! ends with the stream or with the transport. The next call starts another task.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use futures_util::future::BoxFuture;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::{Mutex, mpsc, oneshot};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::transport::{Transport, TransportError};
+
+/// The limit for requests in the queue. Further calls wait.
+const QUEUED_MAX: usize = 8;
+/// The limit for requests that are written and not answered.
+const UNANSWERED_MAX: usize = 32;
+/// The longest answer that is accepted.
+const FRAME_BYTES_MAX: usize = 128 << 20;
+/// The smallest step in which the buffer of an answer grows. It grows as the bytes arrive, because the declared
+/// length may be wrong.
+const READ_STEP_BYTES: usize = 64 << 10;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// An answer, or the error that has ended the stream. All pending calls share this error.
+type Answer = Result<Bytes, Arc<io::Error>>;
+type Open<S> = Box<dyn Fn() -> BoxFuture<'static, io::Result<S>> + Send + Sync>;
+
+struct Call {
+    request: Bytes,
+    answer: oneshot::Sender<Answer>,
+}
+
+pub struct StreamTransport<S> {
+    open: Open<S>,
+    tasks: TaskTracker,
+    /// The queue of the task that owns the stream, if there is one. Locked in the order in which calls are first
+    /// polled.
+    calls: Mutex<Option<mpsc::Sender<Call>>>,
+    /// Cancels the task, whatever it waits for.
+    closed: CancellationToken,
+}
+
+impl<S: AsyncRead + AsyncWrite + Send + 'static> StreamTransport<S> {
+    pub fn new(
+        open: impl Fn() -> BoxFuture<'static, io::Result<S>> + Send + Sync + 'static,
+        tasks: TaskTracker,
+    ) -> Self {
+        Self { open: Box::new(open), tasks, calls: Mutex::new(None), closed: CancellationToken::new() }
+    }
+
+    /// Starts a task, which opens the stream. Until it is open, calls wait in the queue in their order.
+    fn begin(&self) -> mpsc::Sender<Call> {
+        let (sender, calls) = mpsc::channel(QUEUED_MAX);
+        let task = serve((self.open)(), calls);
+        self.tasks.spawn(self.closed.clone().run_until_cancelled_owned(task));
+        sender
+    }
+}
+
+impl<S> Drop for StreamTransport<S> {
+    fn drop(&mut self) {
+        self.closed.cancel();
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Send + 'static> Transport for StreamTransport<S> {
+    fn call(&self, request: Bytes) -> BoxFuture<'_, Result<Vec<Bytes>, TransportError>> {
+        Box::pin(async move {
+            let (answer, answered) = oneshot::channel();
+            let mut calls = self.calls.lock().await;
+            let open = match calls.take().filter(|calls| !calls.is_closed()) {
+                Some(open) => open,
+                None => self.begin(),
+            };
+            // Sent under the lock, so that calls keep their order. An error shows in the answer.
+            let _ = calls.insert(open).send(Call { request, answer }).await;
+            drop(calls);
+            match answered.await {
+                Ok(Ok(frame)) => Ok(vec![frame]),
+                Ok(Err(error)) => Err(TransportError::Unreachable(Box::new(error))),
+                Err(_) => Err(TransportError::Unreachable("the connection was closed".into())),
+            }
+        })
+    }
+}
+
+/// Opens the stream and serves calls, until the stream or the transport ends.
+async fn serve<S: AsyncRead + AsyncWrite>(
+    open: BoxFuture<'static, io::Result<S>>,
+    mut calls: mpsc::Receiver<Call>,
+) {
+    let mut unanswered = VecDeque::new();
+    let ended = match tokio::time::timeout(CONNECT_TIMEOUT, open).await {
+        Ok(Ok(stream)) => exchange(stream, &mut calls, &mut unanswered).await,
+        Ok(Err(error)) => Err(error),
+        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the broker does not answer")),
+    };
+    let Err(error) = ended else { return };
+    let error = Arc::new(error);
+    calls.close();
+    while let Ok(call) = calls.try_recv() {
+        unanswered.push_back(call.answer);
+    }
+    for answer in unanswered {
+        // This fails if the caller has given up.
+        let _ = answer.send(Err(Arc::clone(&error)));
+    }
+}
+
+/// Writes requests and reads answers. Ends without an error when the transport is dropped.
+async fn exchange<S: AsyncRead + AsyncWrite>(
+    stream: S,
+    calls: &mut mpsc::Receiver<Call>,
+    unanswered: &mut VecDeque<oneshot::Sender<Answer>>,
+) -> io::Result<()> {
+    let (mut reader, mut writer) = tokio::io::split(stream);
+    let (waiting, mut answered) = mpsc::channel(UNANSWERED_MAX);
+    let write = async {
+        while let Some(Call { request, answer }) = calls.recv().await {
+            if answer.is_closed() {
+                continue;
+            }
+            // Queued before the request is written, so that its answer finds the caller.
+            if waiting.send(answer).await.is_err() {
+                break;
+            }
+            let length = u32::try_from(request.len()).map_err(io::Error::other)?.to_be_bytes();
+            writer.write_all_buf(&mut Buf::chain(&length[..], request)).await?;
+            writer.flush().await?;
+        }
+        Ok(())
+    };
+    let read = async {
+        loop {
+            let frame = read_frame(&mut reader).await?;
+            let answer: oneshot::Sender<Answer> =
+                answered.try_recv().map_err(|_| invalid("an answer without a request"))?;
+            // This fails if the caller has given up.
+            let _ = answer.send(Ok(frame));
+        }
+    };
+    let ended = tokio::select! {
+        ended = write => ended,
+        ended = read => ended,
+    };
+    answered.close();
+    while let Ok(answer) = answered.try_recv() {
+        unanswered.push_back(answer);
+    }
+    ended
+}
+
+async fn read_frame(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
+    let length = usize::try_from(reader.read_u32().await?).map_err(io::Error::other)?;
+    if length > FRAME_BYTES_MAX {
+        return Err(invalid("an answer that is too long"));
+    }
+    let mut frame = BytesMut::new();
+    while frame.len() < length {
+        let missing = length - frame.len();
+        if frame.capacity() == frame.len() {
+            frame.reserve(missing.min(READ_STEP_BYTES));
+        }
+        if reader.read_buf(&mut (&mut frame).limit(missing)).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
+    Ok(frame.freeze())
+}
+
+fn invalid(what: &'static str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, what)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,144 @@
+//! Fetches the partition counts, the ids and the rules for records of topics.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use millstream_port::TopicRules;
+use millstream_wire::ErrorCode;
+use millstream_wire::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
+use millstream_wire::describe_configs_response::DescribeConfigsResult;
+use millstream_wire::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use millstream_wire::metadata_response::MetadataResponseTopic;
+use uuid::Uuid;
+
+use super::cluster::Cluster;
+use super::connection::CallError;
+use super::error::ClientError;
+use crate::LOG_TARGET;
+
+/// Kafka's `ConfigResource.Type` of topics.
+const RESOURCE_TOPIC: i8 = 2;
+
+const BATCH_BYTES_MAX: &str = "max.message.bytes";
+const CLEANUP_POLICY: &str = "cleanup.policy";
+const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+const TIMESTAMP_BEFORE_MAX: &str = "message.timestamp.before.max.ms";
+const TIMESTAMP_AFTER_MAX: &str = "message.timestamp.after.max.ms";
+const RULES: [&str; 5] =
+    [BATCH_BYTES_MAX, CLEANUP_POLICY, TIMESTAMP_TYPE, TIMESTAMP_BEFORE_MAX, TIMESTAMP_AFTER_MAX];
+
+/// Returns the number of partitions of each topic that exists. Names that are invalid for topics count as missing.
+pub(crate) async fn partition_counts(
+    cluster: &Cluster,
+    topics: impl IntoIterator<Item = &str>,
+) -> Result<BTreeMap<String, i32>, ClientError> {
+    let count = |topic: &MetadataResponseTopic<'_>| i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
+    describe(cluster, topics, count).await
+}
+
+/// Returns the brokers that have each partition of a topic, the preferred leader first. Returns nothing if the topic does not
+/// exist.
+pub(super) async fn replicas(cluster: &Cluster, topic: &str) -> Result<Vec<Vec<i32>>, ClientError> {
+    let by_partition = |topic: &MetadataResponseTopic<'_>| {
+        let partitions = topic.partitions.iter().map(|of| (of.partition_index, of.replica_nodes.clone()));
+        partitions.collect::<BTreeMap<_, _>>().into_values().collect()
+    };
+    Ok(describe(cluster, [topic], by_partition).await?.remove(topic).unwrap_or_default())
+}
+
+/// Returns the id of each topic that exists.
+pub(crate) async fn topic_ids(
+    cluster: &Cluster,
+    topics: &BTreeSet<Arc<str>>,
+) -> Result<BTreeMap<Arc<str>, Uuid>, ClientError> {
+    let ids = describe(cluster, topics.iter().map(AsRef::as_ref), |topic| topic.topic_id).await?;
+    Ok(ids.into_iter().map(|(name, id)| (name.into(), id)).collect())
+}
+
+/// Returns the result of `read` for each topic that exists.
+async fn describe<T>(
+    cluster: &Cluster,
+    topics: impl IntoIterator<Item = &str>,
+    read: impl Fn(&MetadataResponseTopic<'_>) -> T,
+) -> Result<BTreeMap<String, T>, ClientError> {
+    let named = |topic| MetadataRequestTopic { name: Some(Cow::Borrowed(topic)), ..Default::default() };
+    let topics: Vec<_> = topics.into_iter().map(named).collect();
+    if topics.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let request =
+        MetadataRequest { topics: Some(topics), allow_auto_topic_creation: false, ..Default::default() };
+    let described = cluster.call_any(&request, |response, _| {
+        let mut described = BTreeMap::new();
+        for topic in &response.topics {
+            let name = topic.name.clone().unwrap_or_default().into_owned();
+            match topic.error_code {
+                ErrorCode::NONE => {
+                    described.insert(name, read(topic));
+                }
+                ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::INVALID_TOPIC_EXCEPTION => {}
+                code => return Err(ClientError::Topic { topic: name, code }),
+            }
+        }
+        Ok(described)
+    });
+    described.await?
+}
+
+/// Returns the rules that each topic has for records. Leaves out topics whose configuration the broker does not show.
+pub(crate) async fn topic_rules(
+    cluster: &Cluster,
+    topics: impl IntoIterator<Item = &str>,
+) -> Result<BTreeMap<String, TopicRules>, ClientError> {
+    let described = |topic| DescribeConfigsResource {
+        resource_type: RESOURCE_TOPIC,
+        resource_name: Cow::Borrowed(topic),
+        configuration_keys: Some(RULES.map(Cow::Borrowed).to_vec()),
+    };
+    let request = DescribeConfigsRequest {
+        resources: topics.into_iter().map(described).collect(),
+        ..Default::default()
+    };
+    if request.resources.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let answer = cluster.call_any(&request, |response, _| {
+        let shown = response.results.iter().filter(|result| {
+            let (topic, code) = (&result.resource_name, result.error_code);
+            if code.is_error() {
+                tracing::debug!(target: LOG_TARGET, %topic, %code, "the topic's configuration is not shown");
+            }
+            !code.is_error()
+        });
+        shown.map(|result| (result.resource_name.clone().into_owned(), rules_of(result))).collect()
+    });
+    match answer.await {
+        // Not every service that speaks Kafka's protocol shows its configuration.
+        Err(CallError::Version(error)) => {
+            tracing::debug!(target: LOG_TARGET, %error, "the topics' configuration is not shown");
+            Ok(BTreeMap::new())
+        }
+        answer => Ok(answer?),
+    }
+}
+
+fn rules_of(described: &DescribeConfigsResult<'_>) -> TopicRules {
+    let value = |name: &str| {
+        let config = described.configs.iter().find(|config| config.name == name)?;
+        config.value.as_deref()
+    };
+    let mut rules = TopicRules::default();
+    if let Some(max) = value(BATCH_BYTES_MAX).and_then(|max| max.parse().ok()) {
+        rules.batch_bytes_max = max;
+    }
+    rules.needs_keys = value(CLEANUP_POLICY).is_some_and(|policy| policy.contains("compact"));
+    if let Some((before, after)) = &mut rules.timestamp_ms_max {
+        *before = value(TIMESTAMP_BEFORE_MAX).and_then(|max| max.parse().ok()).unwrap_or(*before);
+        *after = value(TIMESTAMP_AFTER_MAX).and_then(|max| max.parse().ok()).unwrap_or(*after);
+    }
+    if value(TIMESTAMP_TYPE) == Some("LogAppendTime") {
+        rules.timestamp_ms_max = None;
+    }
+    rules
+}
