@@ -16,7 +16,7 @@
 //! spec         the description of a stage        status      its state, as a snapshot
 //! task         the loop between port and worker  worker      the thread that processes batches
 //! deployment   the plugin versions that run      chain       calls one plugin after the other
-//! output       gathers outputs into batches      rejection   rejected records, `on_error` and dead letters
+//! output       gathers outputs into batches      rejection   rejected records and dead letters
 //! ports        opens ports; a cluster in memory  observe     metrics, lag, warnings and taps
 //! ```
 
@@ -63,7 +63,7 @@ pub(crate) use output::topic::OutputTopic;
 pub(crate) use ports::any_port::{AnyFactory, AnyPort};
 pub(crate) use rejection::encoding::{Cause, Original};
 pub(crate) use rejection::halving::Halving;
-pub(crate) use rejection::on_error::Letter;
+pub(crate) use rejection::letter::Letter;
 pub(crate) use rejection::{Rejection, Rejections};
 pub(crate) use status::StageShared;
 pub(crate) use task::event_time::EventTime;

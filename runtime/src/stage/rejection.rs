@@ -3,7 +3,7 @@
 pub(super) mod encoding;
 pub(super) mod halving;
 pub mod headers;
-pub(super) mod on_error;
+pub(super) mod letter;
 
 use std::sync::Arc;
 

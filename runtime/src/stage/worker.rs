@@ -4,6 +4,7 @@
 mod appending;
 mod clocks;
 mod isolate;
+mod on_error;
 pub(super) mod processor;
 mod state_limit;
 mod timers;

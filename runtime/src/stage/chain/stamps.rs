@@ -9,7 +9,7 @@ use crate::time::TimeField;
 
 /// See the module's documentation.
 #[derive(Default)]
-pub(super) struct Stamps {
+pub(in crate::stage) struct Stamps {
     /// The time of each record of the stage's input. None if `time:` has not found one in it.
     entered: Vec<Option<i64>>,
     /// The records that reach the plugin with timers, or else leave the chain: the index of each one's origin, and its time.
@@ -19,7 +19,11 @@ pub(super) struct Stamps {
 impl Stamps {
     /// Begins a batch. With a field, returns the batch with the times that can be read already: a plugin may still have to parse
     /// the other records.
-    pub(super) fn begin(&mut self, input: &InputBatch, field: Option<&TimeField>) -> Option<InputBatch> {
+    pub(in crate::stage) fn begin(
+        &mut self,
+        input: &InputBatch,
+        field: Option<&TimeField>,
+    ) -> Option<InputBatch> {
         self.passed.clear();
         self.entered.clear();
         let Some(field) = field else {
@@ -32,12 +36,12 @@ impl Stamps {
     }
 
     /// True if all records of the stage's input have a time.
-    pub(super) fn are_complete(&self) -> bool {
+    pub(in crate::stage) fn are_complete(&self) -> bool {
         self.entered.iter().all(Option::is_some)
     }
 
     /// Returns the batch with the times that were missing at the beginning. Records that have none now are rejected.
-    pub(super) fn complete(
+    pub(in crate::stage) fn complete(
         &self,
         batch: &InputBatch,
         field: &TimeField,
@@ -57,34 +61,34 @@ impl Stamps {
     }
 
     /// Notes the records that reach the plugin with timers.
-    pub(super) fn pass_batch(&mut self, batch: &InputBatch) {
+    pub(in crate::stage) fn pass_batch(&mut self, batch: &InputBatch) {
         let passed =
             (0..).zip(&batch.records).map(|(index, record)| (lineage(batch, index).origin, record.timestamp));
         self.passed.extend(passed);
     }
 
     /// Notes the records that a plugin has made of a batch.
-    pub(super) fn pass_outputs(&mut self, batch: &InputBatch, out: &Transformed) {
+    pub(in crate::stage) fn pass_outputs(&mut self, batch: &InputBatch, out: &Transformed) {
         self.passed.extend(out.outputs.iter().map(|OutputRecord { index, timestamp, .. }| {
             (lineage(batch, *index).origin, timestamp.unwrap_or(batch.records[*index as usize].timestamp))
         }));
     }
 
-    pub(super) fn entered(&self) -> impl Iterator<Item = i64> {
+    pub(in crate::stage) fn entered(&self) -> impl Iterator<Item = i64> {
         self.entered.iter().flatten().copied()
     }
 
-    pub(super) fn passed(&self) -> impl Iterator<Item = i64> {
+    pub(in crate::stage) fn passed(&self) -> impl Iterator<Item = i64> {
         self.passed.iter().map(|(_, time)| *time)
     }
 
     /// True if a record has passed with another time than it has entered with.
-    pub(super) fn are_moved(&self) -> bool {
+    pub(in crate::stage) fn are_moved(&self) -> bool {
         self.passed.iter().any(|(origin, time)| self.entered[*origin as usize] != Some(*time))
     }
 
     /// Returns the time with which a record of the stage's input has reached the plugin with timers.
-    pub(super) fn at_timers(&self, origin: u32) -> i64 {
+    pub(in crate::stage) fn at_timers(&self, origin: u32) -> i64 {
         let found = self.passed.binary_search_by_key(&origin, |(origin, _)| *origin);
         found.map_or(i64::MIN, |at| self.passed[at].1)
     }

@@ -10,7 +10,7 @@ use super::grown_input::GrownInput;
 use crate::stage::ports::any_port::AnyPort;
 use crate::stage::spec::StageSpec;
 use crate::stage::status::{StageShared, StageState};
-use crate::state::{StageStates, StateError};
+use crate::state::StageStates;
 
 /// The interval at which a stage that waits for its tables updates its status.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);

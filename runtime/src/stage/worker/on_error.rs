@@ -1,19 +1,18 @@
-//! Applies the `on_error` policy of a stage to rejected records, and creates dead letters.
+//! Applies the `on_error` policy of a stage to rejected records.
 
-use super::Rejection;
-use super::encoding::{self, Cause, Original};
+use super::Topology;
+use super::processor::BatchProcessor;
 use crate::batch::InputBatch;
-use crate::stage::output::assemble::Assembler;
-use crate::stage::output::topic::OutputTopic;
+use crate::stage::rejection::Rejection;
+use crate::stage::rejection::encoding::{Cause, Original};
+use crate::stage::rejection::letter::Letter;
 use crate::stage::spec::{OnError, StagePlugin};
 use crate::stage::status::StageFailure;
-use crate::stage::worker::Topology;
-use crate::stage::worker::processor::BatchProcessor;
 use crate::time::NO_TIME;
 
 impl BatchProcessor {
     /// Applies the stage's policy to rejected records. Returns their dead letters, or the failure that stops the stage.
-    pub(in crate::stage) fn apply_on_error(
+    pub(super) fn apply_on_error(
         &self,
         topology: &Topology,
         input: &InputBatch,
@@ -55,7 +54,7 @@ impl BatchProcessor {
         }
     }
 
-    pub(in crate::stage) fn letter(
+    pub(super) fn letter(
         &self,
         topology: &Topology,
         original: &Original<'_>,
@@ -70,40 +69,7 @@ impl BatchProcessor {
         letter.map_err(|refused| Box::new(StageFailure::without_batch("dead_letter", &refused)))
     }
 
-    pub(in crate::stage) fn put_letters(&mut self, letters: Vec<Letter>) {
+    pub(super) fn put_letters(&mut self, letters: Vec<Letter>) {
         letters.into_iter().for_each(|letter| letter.put(&mut self.unit.assembler));
-    }
-}
-
-/// A dead letter that fits its topic.
-pub(crate) struct Letter {
-    topic: usize,
-    partition: i32,
-    timestamp: i64,
-    body: Vec<u8>,
-}
-
-impl Letter {
-    /// Creates a dead letter. `topic` is the dead letter topic, with its index in the assembler. The error is the
-    /// reason why the topic takes no dead letter.
-    pub(crate) fn new(
-        assembler: &Assembler,
-        (at, topic): (usize, &OutputTopic),
-        original: &Original<'_>,
-        cause: &Cause<'_>,
-        now_ms: i64,
-    ) -> Result<Self, String> {
-        let accepted = topic.rules.takes_timestamp(original.timestamp, now_ms);
-        let timestamp = if accepted { original.timestamp } else { now_ms };
-        let fits = |body: &[u8]| assembler.takes(at, timestamp, body, now_ms).is_ok();
-        let body = encoding::body(original, cause, assembler.body_bytes_max(at), fits);
-        // A shorter value does not help if the limit is too small for any dead letter, or if a key is missing.
-        let body = body.ok_or_else(|| format!("topic {:?} refuses the dead letter", topic.name))?;
-        assembler.takes(at, timestamp, &body, now_ms).map_err(|refusal| refusal.to_string())?;
-        Ok(Self { topic: at, partition: original.partition.rem_euclid(topic.partitions), timestamp, body })
-    }
-
-    pub(crate) fn put(self, assembler: &mut Assembler) {
-        assembler.append(self.topic, self.partition, self.timestamp, &self.body);
     }
 }
