@@ -1,4 +1,4 @@
-//! Repeats requests: the waits between the attempts, and the time when a request fails for good.
+//! Retries requests, with backoff and a time limit for all attempts.
 
 use std::time::Duration;
 

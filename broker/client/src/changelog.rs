@@ -1,7 +1,7 @@
 //! Reads changelogs, the compacted topics in which stages store their state.
 //!
 //! Each partition that is being read has a task on the node's runtime, because the callers' threads may have no I/O. It
-//! keeps the connections and the position, and ends when nobody has asked it for a while. No two partitions share a
+//! keeps the connections and the position, and ends when it has been idle for a while. No two partitions share a
 //! connection: a request that waits for records delays all later ones.
 
 use std::collections::HashMap;
@@ -36,11 +36,11 @@ const CLIENT_ID: &str = "millstream-state";
 /// How long a read waits for records.
 const READ_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// The time without a question after which a reader ends.
+/// The idle time after which a reader ends.
 const IDLE_MAX: Duration = Duration::from_secs(10);
 
-/// Stands for the partition of the reader that looks up the ends of a topic. It does not interrupt those that wait for
-/// records.
+/// The partition number of the extra reader that looks up the end offsets of a topic, so that readers that wait for
+/// records are not interrupted.
 const ALL_PARTITIONS: i32 = -1;
 
 type Answer<T> = oneshot::Sender<Result<T, StateError>>;
@@ -219,7 +219,7 @@ impl Reader {
         }
     }
 
-    /// Looks the topic up. The next read starts over if it is another one.
+    /// Looks the topic up. The next read starts over if the topic has another id.
     async fn find_topic(&mut self) -> Result<Arc<TopicIds>, StateError> {
         let found = TopicIds::find(&self.cluster, std::slice::from_ref(&self.partition)).await;
         let found = found.map_err(|error| state_error(&error))?;
@@ -294,7 +294,8 @@ impl Reader {
         let mut part = ChangelogPart::empty(from);
         // Only one partition is fetched.
         for FetchedPartition { position, batches, .. } in fetched {
-            // The fetcher starts over if the offset is out of range. It may be before the start, which is right.
+            // The fetcher starts over if the offset is out of range. That is an error if the offset is after the end of
+            // the log.
             if position < from {
                 let topic = &self.partition.topic;
                 let reason = format!("topic {topic} ends before offset {from}: a broker has lost records");

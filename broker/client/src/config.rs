@@ -35,8 +35,8 @@ pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// `transaction.max.timeout.ms` can't be less than this.
 pub const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How long aborting a transaction may delay an error, or the end of a port. If it fails, the next transaction of the
-/// port aborts it, or the timeout.
+/// How long aborting a transaction may delay an error, or the end of a port. If the abort fails, the port's next
+/// transaction or the coordinator's timeout aborts the transaction.
 pub(crate) const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long leaving the group may delay the end of a port. If it fails, the session times out instead.

@@ -149,7 +149,7 @@ impl ClientError {
         self.code() == Some(ErrorCode::INVALID_PRODUCER_EPOCH)
     }
 
-    /// True if the broker does not support the request. It may be one that is upgraded last.
+    /// True if the broker does not support the request. The broker may not be upgraded yet.
     pub(crate) fn is_unsupported(&self) -> bool {
         matches!(self, Self::Call(CallError::Version(_)))
             || self.code() == Some(ErrorCode::UNSUPPORTED_VERSION)
@@ -177,7 +177,7 @@ impl ClientError {
         let mut text = match self {
             // These errors name the request and the error code.
             Self::Refused { .. } | Self::PartitionRefused { .. } => with_causes(self),
-            // The texts of all others say what was attempted.
+            // The messages of all other errors name the attempted action.
             _ => format!("can't {}", with_causes(self)),
         };
         if self.is_denied() {

@@ -117,7 +117,7 @@ impl GroupClient {
             assigned.counts.clear();
         }
         let partitions = decode_assignment(&assignment)?;
-        // Found before offsets are requested, so that these belong to the same topics.
+        // The topic ids are looked up first, so that the offsets belong to the same topics.
         let topics = Arc::new(TopicIds::find(&self.cluster, &partitions).await?);
         let Joined { member_id, generation_id, .. } = joined;
         Ok(Membership { member_id, generation_id, partitions, topics, assigned_topics })

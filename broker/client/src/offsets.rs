@@ -27,8 +27,8 @@ use super::topic_ids::TopicIds;
 /// Marks a request as that of a consumer, not of a follower.
 pub(crate) const REPLICA_ID_CONSUMER: i32 = -1;
 
-/// The isolation levels of requests. Records of open and aborted transactions are invisible to those who read
-/// committed records, and the last stable offset is the end for them.
+/// The isolation levels of requests. Records of open and aborted transactions are invisible with `read_committed`,
+/// which ends at the last stable offset.
 const READ_UNCOMMITTED: i8 = 0;
 pub(crate) const READ_COMMITTED: i8 = 1;
 
@@ -219,8 +219,8 @@ impl StoredOffsets {
         Ok(stored)
     }
 
-    /// Returns true if any offset was stored. The offsets of a topic that was deleted meanwhile are done with: one that
-    /// is created under its name begins at its own beginning.
+    /// Returns true if any offset was stored. Offsets of a topic that was deleted meanwhile are dropped: a new topic
+    /// with the same name is read from its beginning.
     pub(super) async fn check(self, group: &GroupClient, ids: &TopicIds) -> Result<bool, ClientError> {
         if let Some(unknown) = self.unknown
             // If the topic still exists, the coordinator does not know it yet.

@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 
 use super::range_assignor::{Partitions, Subscriber};
 
-/// In the instance id of a stage's task, the id of its broker follows this.
+/// Precedes the broker id in the instance id of a stage's task.
 pub const NODE_MARK: &str = "-node-";
 
-/// Returns the partitions of each member. `replicas` has the brokers of each partition of the changelog. Returns `None` if
-/// some member is no task of a stage, or they read different topics, or a topic has not the partitions of the changelog.
+/// Returns the partitions of each member. `replicas` has the brokers of each partition of the changelog. Returns `None`
+/// if a member is not a task of a stage, the members read different topics, or a topic and the changelog differ in
+/// their number of partitions.
 pub(super) fn assign(
     subscribers: &[Subscriber],
     partitions_of: impl Fn(&str) -> Option<i32>,
@@ -54,7 +55,7 @@ struct Task<'a> {
     partitions: Vec<i32>,
 }
 
-/// Gives a partition to the task that has the fewest.
+/// Gives a partition to the task with the fewest partitions.
 fn give<'t, 'a: 't>(tasks: impl Iterator<Item = &'t mut Task<'a>>, partition: i32) {
     let task = tasks.min_by_key(|task| task.partitions.len()).expect("there is a task");
     task.partitions.push(partition);

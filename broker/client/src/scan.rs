@@ -1,4 +1,4 @@
-//! Reads all that a partition has.
+//! Reads a partition from its beginning to its end.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -31,7 +31,8 @@ pub fn each_batch<'a>(
         let partitions = std::slice::from_ref(partition);
         let topics = Arc::new(TopicIds::find(cluster, partitions).await?);
         let start = offsets_at(cluster, partitions, TIMESTAMP_EARLIEST).await?;
-        // Includes the records of open transactions. They may still count, so this waits until they are decided.
+        // Includes the records of open transactions. They may still be committed, so this waits until the transactions
+        // have ended.
         let end = high_watermarks(cluster, partitions).await?[partition];
         let mut fetcher = Fetcher::new(Arc::clone(cluster), topics, partitions, &start);
         let mut at = start[partition];

@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use millstream_port::{SeekTo, TopicPartition};
 use tokio::sync::watch;
 
-/// The requested seeks, numbered from 1 on. Only the last seek of each partition counts.
+/// The requested seeks, numbered from 1 on. Only the last seek of each partition takes effect.
 #[derive(Default)]
 pub(crate) struct Seeks {
     last: watch::Sender<u64>,

@@ -63,15 +63,15 @@ struct Inbox {
 }
 
 impl ClientPort {
-    /// Opens a port whose commits are no transactions.
+    /// Opens a port that commits without transactions.
     pub fn open(connector: Arc<dyn Connector>, config: PortConfig, tasks: &TaskTracker) -> Self {
         let cluster = Arc::new(Cluster::new(Arc::clone(&connector), &config.client_id, &config.writes_as));
         let producer = PortProducer::idempotent(&cluster);
         Self::start(connector, config, tasks, cluster, producer)
     }
 
-    /// Opens a port whose commits are transactions, as soon as all brokers know them. It fences the earlier port with
-    /// the same transactional id, and aborts the transaction that this one may have left open.
+    /// Opens a port whose commits are transactions, as soon as all brokers support them. It fences the earlier port
+    /// with the same transactional id, and aborts the transaction that the earlier port may have left open.
     ///
     /// The port joins its group only after that. If the coordinator of transactions is not available, a member could
     /// not commit, and the others would rebalance each time that it joins and leaves.
@@ -145,7 +145,8 @@ impl ClientPort {
         }));
     }
 
-    /// Ends the last transaction, if its outcome is not known. Until then, its position may still count.
+    /// Ends the last transaction, if its outcome is not known. Until then, the position in that transaction may still
+    /// be committed.
     async fn end_last_transaction(&self) -> Result<(), ClientError> {
         match &mut *self.producer.lock().await {
             PortProducer::Idempotent { .. } => Ok(()),
@@ -212,7 +213,7 @@ impl ClientPort {
                     partitions.retain(|found| {
                         self.seeks.number_of(serial, &of(&found.topic, found.partition)) <= seek
                     });
-                    // All of it may have been fetched before a seek.
+                    // All records may have been fetched before a seek.
                     let polled = Polled { fetched: partitions, ..Polled::default() };
                     (!polled.fetched.is_empty()).then_some(Ok(polled))
                 }

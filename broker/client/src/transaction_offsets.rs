@@ -1,4 +1,4 @@
-//! Stores the offsets of a group in a transaction. They count when it commits.
+//! Stores the offsets of a group in a transaction. They take effect when the transaction commits.
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -74,7 +74,7 @@ pub enum StateError {
     /// The local store can't be used. It is deleted, and built from the changelog again.
     #[error("the local copy must be built again: {0}")]
     Damaged(String),
-    /// A person has to look.
+    /// Another attempt would fail, too: an operator must fix the cause.
     #[error("{0}")]
     Fatal(String),
 }
@@ -93,8 +93,8 @@ pub trait Changelogs: Send + Sync + 'static {
     /// Returns the present bounds.
     fn bounds<'a>(&'a self, of: &'a Changelog) -> BoxFuture<'a, Result<ChangelogBounds, StateError>>;
 
-    /// Returns the present ends of these partitions of the topic of `of`, in their order. A stage asks for those of its tables
-    /// after each fetch.
+    /// Returns the present ends of these partitions of the topic of `of`, in their order. A stage asks for the end
+    /// offsets of its tables after each fetch.
     fn ends<'a>(
         &'a self,
         of: &'a Changelog,
@@ -121,8 +121,8 @@ pub trait Placement: Send + Sync + 'static {
     /// Returns the number of partitions of a topic; none if it does not exist.
     fn partitions(&self, topic: &str) -> Option<i32>;
 
-    /// Returns the number of running nodes that would get this partition of a stage before this node does. None if this node
-    /// is not among those that are meant to get it.
+    /// Returns the number of running nodes that would get this partition of a stage before this node does. None if this
+    /// node is not a candidate for the partition.
     fn rank(&self, of: &Changelog) -> Option<usize>;
 
     /// True if this changelog gets the partitions that are added to the input of its stage. That is so if the stage's plugin is

@@ -75,7 +75,7 @@ pub enum PortError {
     /// over its transactions.
     #[error("fenced: {0}")]
     Fenced(String),
-    /// It is not known whether the commit took effect. The committed offsets, or the position, tell it.
+    /// It is not known whether the commit took effect. The committed offsets, or the position, show the outcome.
     #[error("undecided: {0}")]
     Undecided(String),
     /// Another attempt may succeed.

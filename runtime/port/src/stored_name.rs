@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::changelog::changelog_topic;
 
-/// A stage, source or sink of a pipeline, by the names that both had first.
+/// The original names of a pipeline and of its stage, source or sink.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredName {
     pub pipeline: String,

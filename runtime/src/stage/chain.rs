@@ -175,7 +175,7 @@ impl Chain {
         // Timers go to the plugin that has set them.
         let (count, with_state) = (self.links.len(), self.states.as_ref().map(|(index, _)| *index));
         let first = with_state.filter(|_| self.timers_ms.is_some()).unwrap_or(0);
-        // The plugin with state needs the time of each record. Without one, the outputs do.
+        // The plugin with state needs the time of each record. If no plugin has state, the outputs need it.
         let timed = with_state.unwrap_or(count);
         self.call(input, first..timed).await?;
         if let Some(field) = self.field.as_ref().filter(|_| !self.stamps.are_complete()) {
@@ -249,7 +249,8 @@ impl Chain {
             if result.as_ref().is_err_and(PluginError::is_crash) {
                 link.lines.crashed();
             }
-            // Taken in any case: a state that is in use can't be closed, and this instance may not be called again.
+            // The changes are taken even after an error: a state that is in use can't be closed, and this instance may
+            // not be called again.
             let changes = link.instance.end_state();
             if let Err(error) = result {
                 self.changes = None;

@@ -92,7 +92,7 @@ pub(crate) enum AfterCrash {
     Again,
     /// Continue with another deployment, because the version was rolled back.
     RolledBack(RolledBack),
-    /// Do not try again. No version is to blame that can be rolled back.
+    /// Do not try again. No version that can be rolled back has caused the crash.
     GiveUp,
 }
 

@@ -172,7 +172,7 @@ struct Session<'a> {
     job: Option<Job>,
     jobs_in_flight: usize,
     /// The partitions whose lag this task reports. Outlives the session: while a lost port can't be opened again, the
-    /// last known lag counts.
+    /// last known lag is reported.
     owned: &'a mut Vec<TopicPartition>,
     /// Partitions that are being revoked: the next poll waits until everything in flight is committed.
     revoked: Vec<TopicPartition>,
@@ -385,7 +385,7 @@ impl<'a> Session<'a> {
         {
             check_partitions(states, &self.topology, &assigned)?;
             assigned.iter().for_each(|partition| self.port.seek(partition, SeekTo::Paused));
-            // They are read again from their committed offsets.
+            // The partitions are read again from their committed offsets.
             fetched.clear();
             self.opening = Some(open_states(self.shared, states, self.port, assigned));
         }
@@ -405,7 +405,7 @@ impl Session<'_> {
             self.port.seek(partition, offset.map_or(SeekTo::Beginning, SeekTo::Offset));
         }
         self.worker.owned.set(partition_numbers(self.owned));
-        // Timers may be due although there are no records. A worker with other jobs looks for them after these.
+        // Timers may be due although there are no records. A busy worker checks its timers after its queued jobs.
         let job = Job { fetched: Vec::new(), topology: Arc::clone(&self.topology), notes: Vec::new() };
         if self.worker.jobs.try_send(job).is_ok() {
             self.jobs_in_flight += 1;

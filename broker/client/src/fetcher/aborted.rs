@@ -6,11 +6,11 @@ use std::collections::HashSet;
 use millstream_record::{ControlRecordType, RecordBatch, RecordIter};
 use millstream_wire::fetch_response::AbortedTransaction;
 
-/// The aborted transactions of a fetched partition, up to a place in its batches.
+/// Tracks the aborted transactions of a fetched partition while its batches are read.
 pub struct AbortedTransactions {
-    /// Those that begin later. The next one is the last.
+    /// Transactions not reached yet, by descending first offset.
     later: Vec<AbortedTransaction>,
-    /// The producers of those that have begun and not ended.
+    /// The producers of the aborted transactions that have begun and not ended.
     producers: HashSet<i64>,
 }
 

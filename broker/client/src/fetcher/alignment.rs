@@ -27,8 +27,8 @@ pub(super) fn backlog_times(fetched: &FetchedPartition, next_offset: i64) -> Opt
     Some(first..=times.last().unwrap_or(first).max(first))
 }
 
-/// Lets the partitions wait whose last fetch is ahead of all that another one has returned. `is_read` is false for a partition
-/// whose leader does not answer: nobody waits for that one.
+/// Delays each partition whose last fetch is later in time than all fetched records of another partition. `is_read` is
+/// false for a partition whose leader does not answer: such a partition delays no other.
 pub(super) fn hold_back<'a>(
     positions: impl Iterator<Item = &'a mut Position>,
     is_read: impl Fn(&Position) -> bool,

@@ -31,7 +31,7 @@ pub(super) struct Position {
     pub(super) retry_at: Option<Instant>,
     /// The timestamps of its last fetch, if it has more records.
     pub(super) backlog: Option<RangeInclusive<i64>>,
-    /// The offset that the partition did not have, until the next one is known.
+    /// The offset that was out of range, until the new position is known.
     pub(super) out_of_range: Option<i64>,
     /// The last wait after an error.
     retry_after: Duration,

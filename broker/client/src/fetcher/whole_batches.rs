@@ -71,7 +71,7 @@ pub(super) fn whole_batches(
     }
 }
 
-/// Copies the batches in a range, except the void ones. If the last one is void, an empty batch takes its place, so
+/// Copies the batches in a range, except aborted ones. If the last batch is aborted, an empty batch takes its place, so
 /// that readers move past it.
 fn without(records: &Bytes, all: Range<usize>, void: &[Range<usize>], next_offset: i64) -> Bytes {
     let mut kept = Vec::with_capacity(all.len());

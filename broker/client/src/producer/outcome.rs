@@ -58,7 +58,7 @@ fn evaluate_partitions<'a>(
     let mut broken = HashSet::new();
     for (partition, outcome) in partitions.zip(outcomes) {
         match outcome {
-            // If an earlier batch counts as missing, only its answer was lost. The retry will show that.
+            // If an earlier batch seems to be missing, only its answer was lost. The retry will show that.
             Outcome::Written => {}
             // After a missing batch, a broken sequence is expected.
             Outcome::SequenceBroken => {

@@ -20,8 +20,8 @@ pub(super) struct PlannedRequest {
 /// stay in order. A broker gets no more requests than it can detect duplicates for. Batches without room or without a
 /// leader wait for the next round.
 ///
-/// A partition without any batch of this producer epoch, unlike those that are `written`, gets only one batch. Its
-/// leader accepts any sequence number for the first batch. So if that batch were lost or refused, the next one would be
+/// A partition that is not in `written` has no batch of this producer epoch yet, and gets only one batch. Its leader
+/// accepts any sequence number for the first batch. So if that batch were lost or refused, the next one would be
 /// accepted in its place. If the batch begins a transaction, the leader first asks the coordinator, and the next one
 /// could overtake it.
 pub(super) fn plan(

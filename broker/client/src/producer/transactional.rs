@@ -96,7 +96,7 @@ impl TransactionalProducer {
             Ok(Identity::new(response.producer_id, response.producer_epoch))
         });
         let identity = answer.await?;
-        // Without it, no transaction can be committed.
+        // Without this API, no transaction can be committed.
         cluster.check_offered(&self.coordinated, ApiKey::EndTxn).await?;
         Ok(identity)
     }
@@ -166,7 +166,7 @@ impl TransactionalProducer {
     }
 
     /// Aborts the transaction that may be open. Fails only if another producer has taken over. If the coordinator can't
-    /// be reached in time, the next transaction aborts this one, or its timeout.
+    /// be reached in time, the next transaction or the timeout aborts this transaction.
     pub(crate) async fn abort(&mut self) -> Result<(), ClientError> {
         if !self.is_open {
             return Ok(());

@@ -38,7 +38,8 @@ const ACKS_ALL: i16 = -1;
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long batches wait for a partition that the brokers don't know. They learn of a new one within a moment. After
-/// this time it counts as deleted: the stage opens another port, and reads again which partitions there are.
+/// this time the partition is considered deleted: the stage opens another port, and reads again which partitions there
+/// are.
 const UNKNOWN_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The identity of a producer in the cluster.
@@ -74,8 +75,8 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Writes batches. Returns those that need another producer. They wait until the others are written: if the answer
-    /// to one of those was lost, its leader recognises it only if the same producer sends it again.
+    /// Writes batches. Returns the batches that need a new producer id, but only after all other batches are written: a
+    /// leader detects the duplicate of a retried batch only if the same producer sends it.
     ///
     /// After an error, some batches may have been written.
     pub(super) async fn write(

@@ -1,6 +1,6 @@
-//! Commits in transactions: the outputs, the position and the offsets of a commit count together or not at all
-//! (KIP-447). The group's coordinator refuses the offsets of a member that no longer owns its partitions, and then
-//! nothing counts.
+//! Commits in transactions: the outputs, the position and the offsets of a commit take effect together or not at all
+//! (KIP-447). The group's coordinator refuses the offsets of a member that no longer owns its partitions, and then the
+//! transaction is aborted.
 
 use millstream_port::{Commit, CommittedOffset};
 
@@ -52,7 +52,7 @@ impl ClientPort {
         };
         let write = producer.write(batches.to_vec(), backoff);
         let ((), has_offsets) = tokio::try_join!(write, store_offsets)?;
-        // Without any of them, the brokers do not know of the transaction.
+        // An empty transaction never began: skip EndTxn.
         if batches.is_empty() && !has_offsets {
             return Ok(());
         }

@@ -1,9 +1,9 @@
-//! The producer of a port. In a cluster that is being upgraded, it writes without transactions until all brokers know
-//! them: stages that worked before the upgrade go on working.
+//! The producer of a port. In a cluster that is being upgraded, it writes without transactions until all brokers
+//! support them: stages that worked before the upgrade go on working.
 //!
-//! Until then, the coordinator refuses to begin. As long as the cluster has never had a transaction, it also does so if
-//! a broker is away, because that may have the older release. It answers in the same way while it can't write its
-//! records, so a refusal means an upgrade only in a cluster without transactions.
+//! Until then, the coordinator refuses InitProducerId. In a cluster that has never had a transaction, the coordinator
+//! also refuses while a broker is down, because that broker may run the older release. A coordinator that can't write
+//! its records returns the same error, so a refusal indicates an upgrade only in a cluster without transactions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,9 +32,9 @@ const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
 /// The producer of a port. Its kind decides what a crash does to the outputs of a commit.
 pub(super) enum PortProducer {
-    /// A crash may repeat them.
+    /// A crash may duplicate outputs.
     Idempotent { producer: Producer, successor: Option<Successor> },
-    /// They are one transaction, with the offsets and the position.
+    /// Outputs, offsets and the position are committed in one transaction.
     Transactional(TransactionalProducer),
 }
 
@@ -59,7 +59,7 @@ impl PortProducer {
         let prepared = tokio::select! {
             biased;
             prepared = producer.prepare(&mut backoff) => Some(prepared),
-            // Then it is of no use to ask the coordinator again.
+            // If a broker lacks the API, retrying at the coordinator is useless.
             () = cluster.until_found_without(ApiKey::EndTxn) => None,
         };
         match prepared {

@@ -7,7 +7,7 @@ use crate::outputs::{OutputRecord, Transformed};
 use crate::stage::rejection::Rejection;
 use crate::time::TimeField;
 
-/// See the module's documentation.
+/// The timestamps of the records of one batch.
 #[derive(Default)]
 pub(in crate::stage) struct Stamps {
     /// The time of each record of the stage's input. None if `time:` has not found one in it.
@@ -82,7 +82,7 @@ impl Stamps {
         self.passed.iter().map(|(_, time)| *time)
     }
 
-    /// True if a record has passed with another time than it has entered with.
+    /// True if a plugin has changed the timestamp of a record.
     pub(in crate::stage) fn are_moved(&self) -> bool {
         self.passed.iter().any(|(origin, time)| self.entered[*origin as usize] != Some(*time))
     }

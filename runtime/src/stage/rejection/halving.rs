@@ -3,8 +3,8 @@
 
 use std::ops::Range;
 
-/// The crashes that one batch may cause by halving. After them, a part that crashes the plugin is rejected as a whole,
-/// because each crash may take as long as a call may.
+/// The limit on crashes while one batch is halved. After the limit, a part that crashes the plugin is rejected as a
+/// whole, because each crash may take the whole time limit of a call.
 const CRASHES_MAX: u32 = 64;
 
 /// The parts of a batch that are still to be tried.

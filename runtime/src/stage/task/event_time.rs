@@ -11,9 +11,9 @@ use tokio::sync::watch;
 use crate::stage::status::StageShared;
 use crate::time::{Flows, Now, TimeNote, Tracker};
 
-/// The wait between two readings of the flow. Under load, event time takes one for each stage of the flow.
+/// The interval at which the flow is read. Under load, event time lags by one interval for each stage of the flow.
 const READ_INTERVAL: Duration = Duration::from_millis(60);
-/// The same while all inputs are idle, or the plugin uses no event time.
+/// The interval while all inputs are idle, or the plugin uses no event time.
 const REST_INTERVAL: Duration = Duration::from_millis(250);
 /// The shortest time between two log lines about late records.
 const LATE_LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -33,7 +33,7 @@ pub(in crate::stage) struct Flush {
     pub(in crate::stage) delay_ms: i64,
 }
 
-/// See the module's documentation.
+/// The event time of a stage, shared by its workers.
 pub(crate) struct EventTime {
     flows: Arc<dyn Flows>,
     pub(in crate::stage) moment: watch::Sender<Moment>,
@@ -55,7 +55,7 @@ impl EventTime {
         self.reached.fetch_max(time.unwrap_or(-1), Ordering::Relaxed);
     }
 
-    /// Returns the event time, and the input that holds it back.
+    /// Returns the event time, and the input that delays it.
     pub(in crate::stage) fn status(&self) -> (Option<i64>, Option<String>) {
         let time = Some(self.reached.load(Ordering::Relaxed)).filter(|time| *time >= 0);
         (time.max(self.moment.borrow().time), self.held_by.borrow().clone())

@@ -5,7 +5,7 @@ use std::fmt;
 
 use crate::stage::output::repartition::REPARTITION_PREFIX;
 
-/// See the module's documentation. It is shown as the problem, without the remedy.
+/// An input with more partitions than the state. `Display` shows the problem, without the remedy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GrownInput {
     pub pipeline: String,

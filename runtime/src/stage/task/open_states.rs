@@ -19,13 +19,13 @@ const RESTORED_MAX: usize = 4;
 /// Partitions, and the offsets from which to read them; none for the beginning.
 pub(super) type Opened = Vec<(TopicPartition, Option<i64>)>;
 
-/// Returns the numbers of partitions. Those of several topics with one number have one state.
+/// Returns the numbers of partitions. Partitions of different topics with the same number share one state.
 pub(super) fn partition_numbers(partitions: &[TopicPartition]) -> BTreeSet<i32> {
     partitions.iter().map(|partition| partition.partition).collect()
 }
 
-/// Opens the state of these partitions. Returns those with one number as soon as their state is open. Some
-/// must read a long changelog, and the others need not wait for that.
+/// Opens the state of these partitions. Yields the partitions with the same number as soon as their state is open, so
+/// that a long changelog does not delay other partitions.
 pub(super) fn open_states<'a>(
     shared: &'a StageShared,
     states: &'a StageStates,

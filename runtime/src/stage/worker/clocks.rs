@@ -11,7 +11,7 @@ use crate::batch::InputBatch;
 use crate::state::{PartitionState, StateChanges, TimerClock, timers_of};
 use crate::time::{Basis, OriginClock, TimeNote};
 
-/// See the module's documentation.
+/// The clock of each partition of a worker.
 #[derive(Default)]
 pub(super) struct Clocks(BTreeMap<TopicPartition, PartitionClock>);
 
@@ -72,7 +72,7 @@ impl BatchProcessor {
         } else if of.note.basis == Basis::Input && stamps.passed().next().is_some() {
             of.note.basis = Basis::Kept;
         }
-        // Records that a plugin drops show how far the partition is, too.
+        // Records that a plugin drops advance the partition's clock, too.
         match of.follows_outputs {
             true => of.clock.observe(stamps.passed(), now_ms),
             false => of.clock.observe(stamps.entered(), now_ms),
@@ -99,7 +99,7 @@ impl BatchProcessor {
         Some(TimeNote { clock: clock.time(), live: clock.live_offset(), timer, ..note.clone() })
     }
 
-    /// Commits the offsets of a state again if others wait for what their notes say now.
+    /// Commits the offsets of a state again if their time notes have changed and later stages wait for the change.
     pub(super) fn renew_notes(&mut self, state: &Arc<PartitionState>) {
         let is_outdated = |(topic, _): (Arc<str>, i64)| {
             let partition = TopicPartition { topic, partition: state.partition() };

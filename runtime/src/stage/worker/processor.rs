@@ -21,8 +21,8 @@ use crate::stage::status::{StageFailure, StageShared, StageState};
 use crate::stage::task::event_time::Moment;
 use crate::state::TimerClock;
 
-/// Waits for memory after which a stage releases everything, including the memory of its other plugins, and starts
-/// again.
+/// The number of waits for memory after which a stage releases everything, including the memory of its other plugins,
+/// and starts again.
 const MEMORY_WAITS_MAX: u32 = 30;
 const MEMORY_WAIT: Duration = Duration::from_secs(1);
 /// The wait before a batch that crashed a plugin is tried again.
@@ -34,7 +34,7 @@ pub(super) struct BatchProcessor {
     task: u32,
     pub(super) chains: DeployedChains,
     pub(super) unit: UnitBuilder,
-    /// That of the last job.
+    /// The topology of the last job.
     pub(super) topology: Arc<Topology>,
     pub(super) owned: OwnedStates,
     pub(super) clocks: Clocks,

@@ -9,7 +9,8 @@ use crate::stage::status::StageState;
 const SHORT_WAITS: u32 = 10;
 const SHORT_WAIT: Duration = Duration::from_millis(20);
 const LONG_WAIT: Duration = Duration::from_secs(1);
-/// Waits after which the stage starts again. That lets its group rebalance, and its timers delete values that have expired.
+/// The number of waits after which the stage starts again. That lets its group rebalance, and its timers delete values
+/// that have expired.
 const WAITS_MAX: u32 = SHORT_WAITS + 20;
 
 impl BatchProcessor {

@@ -19,7 +19,8 @@ use crate::state::{
 
 /// The longest wait before it is checked again whether a timer is due: the clock can be set.
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// How often a flush goes to the last timer. A timer may set a later one, as those of sessions do, and some do so for ever.
+/// How many times a flush advances the event time to the last timer. A timer may set a later one, as those of sessions
+/// do, and some do so for ever.
 const FLUSH_ROUNDS: usize = 4;
 
 impl BatchProcessor {
@@ -70,7 +71,7 @@ impl BatchProcessor {
             if self.is_finishing() {
                 return Err(Halt::Asked);
             }
-            // It is being revoked: its next owner handles the rest.
+            // The partition is being revoked: its next owner handles the remaining timers.
             if !self.owned.contains(state.partition()) {
                 return Ok(());
             }
@@ -80,7 +81,7 @@ impl BatchProcessor {
             };
             let due = state.due(clock, now, TIMERS_MAX).map_err(|error| Halt::NoRoom(error.to_string()))?;
             let Some(input) = timer_batch(clock, state.partition(), &due) else { return Ok(()) };
-            // Without an offset nobody would notice that the partition has another owner.
+            // Without an offset, the coordinator could not refuse the commit if the partition has another owner.
             if state.positions().is_empty() {
                 return Ok(());
             }
@@ -103,7 +104,7 @@ impl BatchProcessor {
         match self.transform(input).await {
             Ok(()) => {
                 let rejected = self.append(topology, input)?;
-                // Timers are no records of the input.
+                // Timers are not counted as input records.
                 self.unit.end_batch(BatchCounts { records: 0, rejected, bytes: 0, bytes_uncompressed: 0 });
                 Ok(())
             }
@@ -177,8 +178,8 @@ impl BatchProcessor {
         let _ = event_time.moment.subscribe().wait_for(|moment| *moment != self.checked).await;
     }
 
-    /// Moves the event time of a partition to its last timer, once for each flush. It goes no further, so that the records of
-    /// later windows still count.
+    /// Moves the event time of a partition to its last timer, once for each flush. It goes no further, so that the
+    /// records of later windows are not late.
     async fn flush(
         &mut self,
         topology: &Topology,
