@@ -77,7 +77,7 @@ pub use self::scan::{each_batch, each_keyed_record};
 pub use self::stage_port::ClientPort;
 pub use self::stream_transport::StreamTransport;
 pub use self::transactional_ids::transactional_ids;
-pub use self::transport::{Target, Transport, TransportError};
+pub use self::transport::{Connector, Target, Transport, TransportError};
 pub use self::versions::VersionError;
 
 /// The target of all log lines of this crate. Users name it in `MILLSTREAM_LOG`.

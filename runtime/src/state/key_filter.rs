@@ -107,7 +107,7 @@ impl KeyFilter {
 mod tests {
     use super::super::MemoryStores;
     use super::super::entry::Entry;
-    use super::super::local_store::{Changelog, LocalStores as _, Saved};
+    use super::super::{Changelog, LocalStores as _, Saved};
     use super::*;
 
     #[test]

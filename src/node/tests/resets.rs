@@ -62,7 +62,7 @@ async fn a_reset_skips_missing_topics_and_its_error_names_the_stages_already_res
     assert!(misspelt.unwrap_err().to_string().contains("does not read all of these topics"));
 
     let config = PortConfig::new("test", "p.c", vec!["in".into()]);
-    let outsider = ClientPort::open(Arc::clone(&node.connector), config, &node.tasks);
+    let outsider = ClientPort::open(node.connector.clone(), config, &node.tasks);
     let joined = async { while outsider.poll(Duration::from_secs(1)).await.unwrap().assigned.is_empty() {} };
     tokio::time::timeout(PATIENCE, joined).await.unwrap();
     let refused = node.reset("p", None, &to_beginning, Box::new(|| Ok(()))).await.unwrap_err().to_string();
