@@ -23,7 +23,6 @@ mod following;
 mod group;
 mod headers;
 mod interrupt;
-mod kafka_request;
 mod limits;
 mod log_lines;
 mod login;

@@ -3,15 +3,14 @@
 //! `settings` decides which settings count. `file` reads those of `--client-config`. `java` translates them if they are
 //! Java's. `first_contact` finds the reason if the client can't connect.
 //!
-//! Some requests do not go through librdkafka, because its binding for Rust lacks them. `stream` opens connections for
-//! them with the same settings, `tls` reads the certificates, and `login` proves who the user is.
+//! Some requests do not go through librdkafka, because its binding for Rust lacks them. `requests` sends them with
+//! Millstream's own client and the same settings, for which `tls` reads the certificates.
 
 mod file;
 mod first_contact;
 mod java;
-mod login;
+mod requests;
 mod settings;
-mod stream;
 mod tls;
 
 use std::convert::Infallible;
@@ -21,6 +20,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::{Args, ValueHint};
+use millstream_client::{DEFAULT_PORT, without_protocol};
 use rdkafka::ClientConfig;
 use rdkafka::ClientContext;
 use rdkafka::admin::AdminClient;
@@ -29,11 +29,9 @@ use rdkafka::consumer::{BaseConsumer, ConsumerContext};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::producer::{BaseProducer, ProducerContext};
 
+pub(crate) use self::requests::Requests;
 use self::settings::{ClientSettings, DEFAULT_BOOTSTRAP, Setting};
-pub(crate) use self::stream::Stream;
 use super::failure::Failure;
-
-const DEFAULT_PORT: u16 = 9092;
 
 /// How long a bootstrap address may take to accept a connection before the next one is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -135,17 +133,14 @@ impl Connection {
         })
     }
 
-    /// Opens a connection for single requests to the first broker that answers. Returns none if no broker answers.
-    pub(crate) fn open(&self) -> Result<Option<Box<dyn Stream>>, Failure> {
-        let settings = self.settings()?;
-        let mut opened =
-            addresses(&settings.bootstrap).filter_map(|address| stream::open(settings, address).transpose());
-        opened.next().transpose()
+    /// Returns a client for single requests, which begins at the bootstrap addresses.
+    pub(crate) fn requests(&self) -> Result<Requests<'_>, Failure> {
+        self.requests_to(self.bootstrap())
     }
 
-    /// Opens a connection for single requests to one broker. Returns none if the broker does not answer.
-    pub(crate) fn open_to(&self, address: &str) -> Result<Option<Box<dyn Stream>>, Failure> {
-        stream::open(self.settings()?, address)
+    /// Returns a client for single requests, which begins at this address.
+    pub(crate) fn requests_to(&self, address: &str) -> Result<Requests<'_>, Failure> {
+        Requests::new(self.settings()?, address)
     }
 
     /// Returns the configuration of a client that needs the settings `of_command`. The user's -X takes precedence.
@@ -262,11 +257,6 @@ pub(super) fn first_reachable<'a>(
         }
     }
     Err(reason)
-}
-
-/// Returns an address without the security protocol with which it may begin, as in Kafka's listener settings.
-fn without_protocol(address: &str) -> &str {
-    address.split_once("://").map_or(address, |(_, address)| address)
 }
 
 fn connect(address: &str, default_port: u16, timeout: Duration) -> Result<TcpStream, String> {

@@ -1,6 +1,6 @@
 //! `millstream txn`: lists, describes and aborts transactions of any Kafka-compatible cluster.
 //!
-//! librdkafka has none of the requests for this, so `brokers` sends them over connections of its own.
+//! librdkafka has none of the requests for this, so `brokers` sends them with Millstream's own client.
 //! `open_transaction` asks the leaders of partitions, and the other modules ask the coordinators.
 
 mod abort;

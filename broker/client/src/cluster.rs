@@ -13,10 +13,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use millstream_port::TopicPartition;
+use millstream_wire::metadata_request::MetadataRequest;
+use millstream_wire::metadata_response::MetadataResponseBroker;
 use millstream_wire::{Api, ApiKey, Request};
 
-pub(crate) use self::coordinators::Coordinated;
+pub use self::coordinators::Coordinated;
 use super::connection::{CallError, Connection, REQUEST_TIMEOUT};
 use super::error::ClientError;
 use super::transport::{Connector, Target, TransportError};
@@ -105,6 +108,41 @@ impl Cluster {
         self.call(Target::Broker(broker), REQUEST_TIMEOUT, request, read).await
     }
 
+    /// Sends a request in a version that the caller has chosen. A broker that lacks the version closes the connection.
+    pub async fn call_in_version<'r, R: Request<'r>, O>(
+        &self,
+        to: Target,
+        version: i16,
+        request: &R,
+        read: impl FnOnce(<R::Api as Api>::Response<'_>, &Bytes) -> O,
+    ) -> Result<O, CallError> {
+        let call = self.begin_call(to, R::API_KEY);
+        let answer = call.connection.call_at(version, REQUEST_TIMEOUT, request, read).await;
+        call.end(answer)
+    }
+
+    /// Returns the ids of all brokers.
+    pub fn brokers(&self) -> BoxFuture<'_, Result<Vec<i32>, CallError>> {
+        Box::pin(async move {
+            let request = MetadataRequest {
+                topics: Some(Vec::new()),
+                allow_auto_topic_creation: false,
+                ..Default::default()
+            };
+            let ids = self.call_any(&request, |response, _| {
+                self.advertise(&response.brokers);
+                response.brokers.iter().map(|broker| broker.node_id).collect()
+            });
+            ids.await
+        })
+    }
+
+    fn advertise(&self, brokers: &[MetadataResponseBroker<'_>]) {
+        for broker in brokers {
+            self.connector.advertise(broker.node_id, &broker.host, broker.port);
+        }
+    }
+
     async fn call<'r, R: Request<'r>, O>(
         &self,
         to: Target,
@@ -112,20 +150,14 @@ impl Cluster {
         request: &R,
         read: impl FnOnce(<R::Api as Api>::Response<'_>, &Bytes) -> O,
     ) -> Result<O, CallError> {
-        let route = (to, Purpose::of(R::API_KEY));
-        let mut call = Call { cluster: self, route, connection: self.connection(route), is_answered: false };
+        let call = self.begin_call(to, R::API_KEY);
         let answer = call.connection.call_within(timeout, request, read).await;
-        call.is_answered = answer.is_ok();
-        let is_broken = matches!(
-            answer,
-            Err(CallError::Transport(TransportError::Unreachable(_)) | CallError::Timeout { .. })
-        );
-        if let (Target::Broker(id), true) = (to, is_broken) {
-            let mut known = self.known();
-            known.leaders.retain(|_, leader| *leader != id);
-            known.coordinators.retain(|_, coordinator| *coordinator != id);
-        }
-        answer
+        call.end(answer)
+    }
+
+    fn begin_call(&self, to: Target, key: ApiKey) -> Call<'_> {
+        let route = (to, Purpose::of(key));
+        Call { cluster: self, route, connection: self.connection(route), is_answered: false }
     }
 
     fn connection(&self, route: Route) -> Arc<Connection> {
@@ -152,6 +184,23 @@ struct Call<'a> {
     route: Route,
     connection: Arc<Connection>,
     is_answered: bool,
+}
+
+impl Call<'_> {
+    /// Removes the broker from the cached leaders and coordinators if it has not answered.
+    fn end<O>(mut self, answer: Result<O, CallError>) -> Result<O, CallError> {
+        self.is_answered = answer.is_ok();
+        let is_broken = matches!(
+            answer,
+            Err(CallError::Transport(TransportError::Unreachable(_)) | CallError::Timeout { .. })
+        );
+        if let (Target::Broker(id), true) = (self.route.0, is_broken) {
+            let mut known = self.cluster.known();
+            known.leaders.retain(|_, leader| *leader != id);
+            known.coordinators.retain(|_, coordinator| *coordinator != id);
+        }
+        answer
+    }
 }
 
 impl Drop for Call<'_> {

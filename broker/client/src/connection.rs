@@ -122,7 +122,8 @@ impl Connection {
         Err(CallError::ApiVersions(ErrorCode::UNSUPPORTED_VERSION))
     }
 
-    async fn call_at<'r, R: Request<'r>, O>(
+    /// Sends a request in this version, without asking the broker for its versions.
+    pub(crate) async fn call_at<'r, R: Request<'r>, O>(
         &self,
         version: i16,
         timeout: Duration,

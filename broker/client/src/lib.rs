@@ -17,7 +17,8 @@
 //! cluster        leaders, coordinators, and the connections to the brokers
 //!   connection     one request and its answer, at a version that both sides support
 //!     transport      how bytes reach a broker
-//!       stream_transport   ... over a socket
+//!       stream_transport   ... over a byte stream
+//!       socket             opens such streams to any Kafka cluster: bootstrap addresses, TLS and login
 //! ```
 //!
 //! A port is one member of its group, which may also have consumers of other clients. Its task is spawned on the
@@ -50,6 +51,7 @@ mod range_assignor;
 mod replica_assignor;
 mod scan;
 mod seeks;
+mod socket;
 mod stage_port;
 mod stream_transport;
 mod topic_ids;
@@ -61,7 +63,7 @@ mod versions;
 
 pub use self::backoff::retry;
 pub use self::changelog::ClusterChangelogs;
-pub use self::cluster::Cluster;
+pub use self::cluster::{Cluster, Coordinated};
 pub use self::config::{PortConfig, TRANSACTION_TIMEOUT};
 pub use self::connection::CallError;
 pub use self::consumer_protocol::{ConsumerProtocolError, decode_assignment};
@@ -74,6 +76,9 @@ pub use self::offsets::{
 };
 pub use self::replica_assignor::NODE_MARK;
 pub use self::scan::{each_batch, each_keyed_record};
+pub use self::socket::{
+    DEFAULT_PORT, Login, RefusedConnection, Security, SecurityError, SocketConnector, without_protocol,
+};
 pub use self::stage_port::ClientPort;
 pub use self::stream_transport::StreamTransport;
 pub use self::transactional_ids::transactional_ids;

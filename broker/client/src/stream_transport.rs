@@ -40,6 +40,7 @@ struct Call {
 
 pub struct StreamTransport<S> {
     open: Open<S>,
+    open_timeout: Duration,
     tasks: TaskTracker,
     /// The queue of the task that owns the stream, if there is one. Locked in the order in which calls are first
     /// polled.
@@ -53,13 +54,25 @@ impl<S: AsyncRead + AsyncWrite + Send + 'static> StreamTransport<S> {
         open: impl Fn() -> BoxFuture<'static, io::Result<S>> + Send + Sync + 'static,
         tasks: TaskTracker,
     ) -> Self {
-        Self { open: Box::new(open), tasks, calls: Mutex::new(None), closed: CancellationToken::new() }
+        Self {
+            open: Box::new(open),
+            open_timeout: CONNECT_TIMEOUT,
+            tasks,
+            calls: Mutex::new(None),
+            closed: CancellationToken::new(),
+        }
+    }
+
+    /// Allows more time to open the stream, for several addresses or a login.
+    pub(crate) fn with_extra_open_time(mut self, extra: Duration) -> Self {
+        self.open_timeout = self.open_timeout.saturating_add(extra);
+        self
     }
 
     /// Starts a task, which opens the stream. Until it is open, calls wait in the queue in their order.
     fn begin(&self) -> mpsc::Sender<Call> {
         let (sender, calls) = mpsc::channel(QUEUED_MAX);
-        let task = serve((self.open)(), calls);
+        let task = serve((self.open)(), self.open_timeout, calls);
         self.tasks.spawn(self.closed.clone().run_until_cancelled_owned(task));
         sender
     }
@@ -95,10 +108,11 @@ impl<S: AsyncRead + AsyncWrite + Send + 'static> Transport for StreamTransport<S
 /// Opens the stream and serves calls, until the stream or the transport ends.
 async fn serve<S: AsyncRead + AsyncWrite>(
     open: BoxFuture<'static, io::Result<S>>,
+    open_timeout: Duration,
     mut calls: mpsc::Receiver<Call>,
 ) {
     let mut unanswered = VecDeque::new();
-    let ended = match tokio::time::timeout(CONNECT_TIMEOUT, open).await {
+    let ended = match tokio::time::timeout(open_timeout, open).await {
         Ok(Ok(stream)) => exchange(stream, &mut calls, &mut unanswered).await,
         Ok(Err(error)) => Err(error),
         Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the broker does not answer")),
@@ -158,7 +172,7 @@ async fn exchange<S: AsyncRead + AsyncWrite>(
     ended
 }
 
-async fn read_frame(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
+pub(crate) async fn read_frame(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
     let length = usize::try_from(reader.read_u32().await?).map_err(io::Error::other)?;
     if length > FRAME_BYTES_MAX {
         return Err(invalid("an answer that is too long"));

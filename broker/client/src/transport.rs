@@ -37,4 +37,7 @@ pub trait Transport: Send + Sync + 'static {
 pub trait Connector: Send + Sync + 'static {
     /// `principal` is the client's principal, for brokers that can't authenticate it otherwise.
     fn connect(&self, to: Target, client_id: &str, principal: &str) -> Box<dyn Transport>;
+
+    /// Receives the address of a broker from an answer of the cluster, before the client connects to that broker.
+    fn advertise(&self, _broker: i32, _host: &str, _port: i32) {}
 }

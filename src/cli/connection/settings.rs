@@ -9,6 +9,7 @@ use rdkafka::ClientConfig;
 use crate::cli::failure::Failure;
 
 pub(super) const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
+pub(super) const CLIENT_ID: &str = "millstream-cli";
 const BOOTSTRAP: &str = "bootstrap.servers";
 pub(super) const MECHANISM: &str = "sasl.mechanisms";
 
@@ -107,7 +108,7 @@ impl ClientSettings {
     /// Returns the configuration of a client that needs the settings `of_command`.
     pub(super) fn config(&self, of_command: &[(&str, &str)]) -> ClientConfig {
         let mut config = ClientConfig::new();
-        config.set("client.id", "millstream-cli");
+        config.set("client.id", CLIENT_ID);
         for Setting { name, value } in &self.of_file {
             config.set(name, value);
         }

@@ -12,7 +12,6 @@ use rdkafka::producer::{BaseProducer, Producer as _, ProducerContext};
 
 use crate::cli::clock::Stopwatch;
 use crate::cli::connection::Connection;
-use crate::cli::kafka_request::call;
 
 const METADATA_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time limit for queries to leaders. They are queried one after the other.
@@ -62,11 +61,12 @@ pub(super) fn reason<C: ProducerContext>(
     let mut in_time = by_leader.into_iter().take_while(|_| watch.seconds() < ASKING_SECONDS_MAX);
     let leader = in_time.find_map(|(leader, partitions)| {
         let broker = metadata.brokers().iter().find(|broker| broker.id() == leader)?;
-        let stream = connection.open_to(&format!("{}:{}", broker.host(), broker.port())).ok().flatten()?;
+        let requests = connection.requests_to(&format!("{}:{}", broker.host(), broker.port())).ok()?;
         let led = partitions.len();
         let topics = vec![DescribableLogDirTopic { topic: topic.into(), partitions }];
         let request = DescribeLogDirsRequest { topics: Some(topics) };
-        call(stream, &request, VERSION, |response| refuse_records(&response.results, led).then_some(leader))
+        requests
+            .call_any(&request, VERSION, |response| refuse_records(&response.results, led).then_some(leader))
     })?;
     Some(format!(
         "the disk of broker {leader} is full or has failed: `millstream cluster status` says what to do"

@@ -9,8 +9,7 @@ use millstream_wire::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use millstream_wire::fetch_response::AbortedTransaction;
 
 use crate::cli::clock::Stopwatch;
-use crate::cli::connection::{Connection, Stream};
-use crate::cli::kafka_request;
+use crate::cli::connection::{Connection, Requests};
 use crate::client::AbortedTransactions;
 
 /// A topic is not counted if it has more offsets or bytes, or if that takes longer.
@@ -38,7 +37,7 @@ pub(super) fn count(connection: &Connection, topic: &str, partitions: Vec<Uncoun
         return None;
     }
     let counting = Stopwatch::start();
-    let mut streams: BTreeMap<&str, Box<dyn Stream>> = BTreeMap::new();
+    let mut clients: BTreeMap<&str, Requests<'_>> = BTreeMap::new();
     let mut records = 0;
     let mut bytes = 0;
     for mut part in partitions {
@@ -46,17 +45,16 @@ pub(super) fn count(connection: &Connection, topic: &str, partitions: Vec<Uncoun
             if bytes > BYTES_MAX || counting.seconds() > SECONDS_MAX {
                 return None;
             }
-            let mut stream =
-                streams.remove(part.leader).or_else(|| connection.open_to(part.leader).ok()?)?;
+            let client = clients.remove(part.leader).or_else(|| connection.requests_to(part.leader).ok())?;
             let request = request(topic, &part);
-            records += kafka_request::call(&mut stream, &request, FETCH_VERSION, |response| {
+            records += client.call_any(&request, FETCH_VERSION, |response| {
                 let found = response.responses.into_iter().next()?.partitions.into_iter().next()?;
                 let aborted = found.aborted_transactions.unwrap_or_default();
                 let batches = found.records?;
                 bytes += batches.len();
                 count_batches(&batches.contiguous(), aborted, &mut part.offsets)
             })?;
-            streams.insert(part.leader, stream);
+            clients.insert(part.leader, client);
         }
     }
     Some(records)

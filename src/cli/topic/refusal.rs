@@ -8,7 +8,6 @@ use millstream_wire::delete_topics_request::DeleteTopicsRequest;
 
 use super::NewTopic;
 use crate::cli::connection::Connection;
-use crate::cli::kafka_request::call;
 
 /// Version of CreateTopics and DeleteTopics. It is the first one in which DeleteTopics returns messages, and CreateTopics accepts -1
 /// for a default.
@@ -22,7 +21,7 @@ const TIMEOUT_MS: i32 = 3000;
 pub(super) fn delete_again(connection: &Connection, name: &str) -> Option<Result<(), String>> {
     let request =
         DeleteTopicsRequest { topic_names: vec![name.into()], timeout_ms: TIMEOUT_MS, ..Default::default() };
-    call(connection.open().ok().flatten()?, &request, VERSION, |response| {
+    connection.requests().ok()?.call_any(&request, VERSION, |response| {
         let topic = response.responses.into_iter().next()?;
         match topic.error_code {
             ErrorCode::NONE => Some(Ok(())),
@@ -45,7 +44,7 @@ pub(super) fn of_creation(connection: &Connection, name: &str, shape: &NewTopic)
         ..Default::default()
     };
     let request = CreateTopicsRequest { topics: vec![topic], validate_only: true, ..Default::default() };
-    call(connection.open().ok().flatten()?, &request, VERSION, |response| {
+    connection.requests().ok()?.call_any(&request, VERSION, |response| {
         response.topics.into_iter().next()?.error_message.map(|message| message.into_owned())
     })
 }
@@ -54,7 +53,7 @@ pub(super) fn of_creation(connection: &Connection, name: &str, shape: &NewTopic)
 pub(super) fn of_growth(connection: &Connection, name: &str, count: i32) -> Option<String> {
     let topics = vec![CreatePartitionsTopic { name: name.into(), count, assignments: None }];
     let request = CreatePartitionsRequest { topics, validate_only: true, timeout_ms: TIMEOUT_MS };
-    call(connection.open().ok().flatten()?, &request, PARTITIONS_VERSION, |response| {
+    connection.requests().ok()?.call_any(&request, PARTITIONS_VERSION, |response| {
         response.results.into_iter().next()?.error_message.map(|message| message.into_owned())
     })
 }

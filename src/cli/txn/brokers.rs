@@ -1,17 +1,14 @@
-//! Sends requests to the broker that can answer them: the coordinator of a transactional id, the leader of a partition,
-//! or each broker.
+//! Repeats the requests of `txn` while leaders and coordinators move, and explains their failures.
 
 use std::time::Duration;
 
-use millstream_wire::find_coordinator_request::FindCoordinatorRequest;
-use millstream_wire::metadata_request::MetadataRequest;
+use millstream_client::{Coordinated, Target};
 use millstream_wire::{Api, ErrorCode, Request};
 
 use crate::cli::clock::Stopwatch;
 use crate::cli::cluster::Cluster;
-use crate::cli::connection::{Connection, Stream};
+use crate::cli::connection::{Connection, Requests};
 use crate::cli::failure::Failure;
-use crate::cli::kafka_request;
 
 /// How often a request is sent if there is no answer. All requests about transactions may be repeated.
 const ATTEMPTS_MAX: usize = 3;
@@ -19,60 +16,42 @@ const ATTEMPTS_MAX: usize = 3;
 const RETRY_SECONDS_MAX: f64 = 15.0;
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// These versions are served since Kafka 2.4, and still by Kafka 4.
-const METADATA_VERSION: i16 = 9;
-const FIND_COORDINATOR_VERSION: i16 = 3;
-/// The type of a key of FindCoordinator that is a transactional id.
-const TRANSACTIONAL_ID: i8 = 1;
-
 /// The answer of a broker: a value, or the error code with which it refuses the request.
 pub(super) type Answer<T> = Result<Result<T, ErrorCode>, Failure>;
 
-pub(super) struct Broker {
-    pub(super) id: i32,
-    address: String,
-}
-
 /// The brokers of a cluster.
 pub(super) struct Brokers<'a> {
-    connection: &'a Connection,
+    requests: Requests<'a>,
     pub(super) cluster: Cluster,
-    pub(super) all: Vec<Broker>,
+    /// The ids of the brokers.
+    pub(super) all: Vec<i32>,
 }
 
 impl<'a> Brokers<'a> {
     pub(super) fn connect(connection: &'a Connection) -> Result<Self, Failure> {
         // If the cluster can't be reached, this finds the reason.
         let cluster = Cluster::connect(connection)?;
-        let brokers = call(
-            || connection.open(),
-            // The default names no topic.
-            &MetadataRequest::default(),
-            METADATA_VERSION,
-            |response| {
-                let brokers = response.brokers.iter();
-                Some(brokers.map(|broker| Broker::new(broker.node_id, &broker.host, broker.port)).collect())
-            },
-        )?;
+        let requests = connection.requests()?;
+        let brokers = attempts(|| requests.wait(Target::Any, requests.cluster.brokers()))?;
         let all = brokers.ok_or_else(|| Failure::Client {
             action: format!("ask {} about transactions", connection.bootstrap()),
             reason: "it does not name its brokers".to_owned(),
         })?;
-        Ok(Self { connection, cluster, all })
+        Ok(Self { requests, cluster, all })
     }
 
     /// Sends a request to a broker. Returns the result of `read` for the response, which is none if the response is not
     /// valid.
     pub(super) fn call<'r, R: Request<'r>, O>(
         &self,
-        broker: &Broker,
+        broker: i32,
         request: &R,
         version: i16,
         read: impl Fn(<R::Api as Api>::Response<'_>) -> Option<O>,
     ) -> Result<O, Failure> {
-        let open = || self.connection.open_to(&broker.address);
-        call(open, request, version, read)?.ok_or_else(|| Failure::Client {
-            action: format!("get an answer from broker {} at {}", broker.id, broker.address),
+        let answer = attempts(|| self.requests.call(Target::Broker(broker), request, version, &read))?;
+        answer.ok_or_else(|| Failure::Client {
+            action: format!("get an answer from broker {broker} at {}", self.requests.address(broker)),
             reason: format!("it is down, overloaded, or too old for {}", R::API_KEY),
         })
     }
@@ -83,26 +62,12 @@ impl<'a> Brokers<'a> {
         &self,
         transactional_id: &str,
         action: &str,
-        request: impl Fn(&Broker) -> Answer<T>,
+        request: impl Fn(i32) -> Answer<T>,
     ) -> Result<T, Failure> {
-        let find = FindCoordinatorRequest {
-            key: transactional_id.into(),
-            key_type: TRANSACTIONAL_ID,
-            ..Default::default()
-        };
-        let find_coordinator = || {
-            call(
-                || self.connection.open(),
-                &find,
-                FIND_COORDINATOR_VERSION,
-                |response| match response.error_code {
-                    ErrorCode::NONE => Some(Ok(Broker::new(response.node_id, &response.host, response.port))),
-                    code => Some(Err(code)),
-                },
-            )
-        };
-        retrying(action, || match find_coordinator()? {
-            Some(Ok(coordinator)) => request(&coordinator),
+        let coordinated = Coordinated::Transactions(transactional_id.to_owned());
+        let find = || self.requests.wait(Target::Any, self.requests.cluster.coordinator(&coordinated));
+        retrying(action, || match attempts(find)? {
+            Some(Ok(coordinator)) => request(coordinator),
             Some(Err(code)) => Ok(Err(code)),
             None => Ok(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)),
         })
@@ -114,7 +79,7 @@ impl<'a> Brokers<'a> {
         topic: &str,
         partition: i32,
         action: &str,
-        request: impl Fn(&Broker) -> Answer<T>,
+        request: impl Fn(i32) -> Answer<T>,
     ) -> Result<T, Failure> {
         retrying(action, || {
             let found = self.cluster.topic(topic)?;
@@ -131,32 +96,15 @@ impl<'a> Brokers<'a> {
         })
     }
 
-    /// Returns the broker with this id, which leads a partition.
-    pub(super) fn broker(&self, id: i32) -> Result<&Broker, ErrorCode> {
-        self.all.iter().find(|broker| broker.id == id).ok_or(ErrorCode::LEADER_NOT_AVAILABLE)
+    /// Returns the id of a partition's leader, if the cluster has named that broker.
+    pub(super) fn broker(&self, id: i32) -> Result<i32, ErrorCode> {
+        self.all.contains(&id).then_some(id).ok_or(ErrorCode::LEADER_NOT_AVAILABLE)
     }
 }
 
-impl Broker {
-    fn new(id: i32, host: &str, port: i32) -> Self {
-        Self { id, address: format!("{host}:{port}") }
-    }
-}
-
-/// Returns the result of `read` for the response; none if no attempt gets a valid one. A refused login is not repeated.
-fn call<'r, R: Request<'r>, O>(
-    open: impl Fn() -> Result<Option<Box<dyn Stream>>, Failure>,
-    request: &R,
-    version: i16,
-    read: impl Fn(<R::Api as Api>::Response<'_>) -> Option<O>,
-) -> Result<Option<O>, Failure> {
-    for _ in 0..ATTEMPTS_MAX {
-        let answer = open()?.and_then(|stream| kafka_request::call(stream, request, version, &read));
-        if answer.is_some() {
-            return Ok(answer);
-        }
-    }
-    Ok(None)
+/// Repeats a request that gets no valid answer. Returns none if no attempt gets one. A refused login is not repeated.
+fn attempts<T>(request: impl Fn() -> Result<Option<T>, Failure>) -> Result<Option<T>, Failure> {
+    (0..ATTEMPTS_MAX).find_map(|_| request().transpose()).transpose()
 }
 
 /// Repeats a request while the broker refuses it with an error that soon passes.

@@ -67,7 +67,7 @@ impl Transaction {
                 let found = response.transaction_states.into_iter().next()?;
                 Some(match found.error_code.is_error() {
                     true => Err(found.error_code),
-                    false => Ok(Self::new(coordinator.id, found)),
+                    false => Ok(Self::new(coordinator, found)),
                 })
             })
         })

@@ -107,7 +107,7 @@ fn coordinated(brokers: &Brokers<'_>, open: &[OpenTransaction]) -> Result<Coordi
         producer_id_filters: producer_ids.into_iter().collect(),
         ..Default::default()
     };
-    for broker in &brokers.all {
+    for &broker in &brokers.all {
         for listed in ListedTransaction::find(brokers, broker, &request)? {
             let transaction = Transaction::find(brokers, &listed.transactional_id)?;
             coordinated.entry(listed.producer_id).or_default().extend(transaction.partitions);

@@ -4,7 +4,7 @@ use clap::Args;
 use millstream_wire::list_transactions_request::ListTransactionsRequest;
 use serde::Serialize;
 
-use super::brokers::{Broker, Brokers, retrying};
+use super::brokers::{Brokers, retrying};
 use crate::cli::connection::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, Table};
@@ -57,7 +57,7 @@ pub(super) fn run(args: &ListArgs, output: &mut Output) -> Result<(), Failure> {
     let brokers = Brokers::connect(&args.connection)?;
     let request = request(args);
     let (mut listed, mut problems) = (Vec::new(), Vec::new());
-    for broker in &brokers.all {
+    for &broker in &brokers.all {
         match ListedTransaction::find(&brokers, broker, &request) {
             Ok(found) => listed.extend(found),
             Err(failure) => problems.push(failure.to_string()),
@@ -89,11 +89,10 @@ impl ListedTransaction {
     /// Returns the transactions that a broker coordinates.
     pub(super) fn find(
         brokers: &Brokers<'_>,
-        coordinator: &Broker,
+        coordinator: i32,
         request: &ListTransactionsRequest<'_>,
     ) -> Result<Vec<Self>, Failure> {
-        let id = coordinator.id;
-        retrying(&format!("list the transactions of broker {id}"), || {
+        retrying(&format!("list the transactions of broker {coordinator}"), || {
             brokers.call(coordinator, request, version(request), |response| {
                 if response.error_code.is_error() {
                     return Some(Err(response.error_code));
@@ -102,7 +101,7 @@ impl ListedTransaction {
                     transactional_id: found.transactional_id.into_owned(),
                     state: found.transaction_state.into_owned(),
                     producer_id: found.producer_id,
-                    coordinator: id,
+                    coordinator,
                 });
                 Some(Ok(found.collect()))
             })

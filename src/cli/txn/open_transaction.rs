@@ -7,7 +7,7 @@ use millstream_wire::describe_producers_request::{DescribeProducersRequest, Topi
 use millstream_wire::describe_producers_response::{DescribeProducersResponse, ProducerState};
 use serde::Serialize;
 
-use super::brokers::{Broker, Brokers};
+use super::brokers::Brokers;
 use crate::cli::cluster::TopicPartition;
 use crate::cli::failure::Failure;
 
@@ -39,7 +39,7 @@ impl OpenTransactions {
     /// Asks the leader of these partitions.
     pub(super) fn find(
         brokers: &Brokers<'_>,
-        leader: &Broker,
+        leader: i32,
         partitions: &[TopicPartition],
     ) -> Result<Self, Failure> {
         let mut by_topic: BTreeMap<&str, Vec<i32>> = BTreeMap::new();

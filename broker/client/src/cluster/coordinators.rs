@@ -4,11 +4,13 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use millstream_wire::find_coordinator_request::FindCoordinatorRequest;
-use millstream_wire::{Api, ApiKey, Request};
+use millstream_wire::{Api, ApiKey, ErrorCode, Request};
 
 use super::{Cluster, Purpose, SILENCE_MAX, unless_replaced};
-use crate::error::{ClientError, check};
+use crate::connection::CallError;
+use crate::error::ClientError;
 use crate::transport::Target;
 
 /// The key types of FindCoordinator.
@@ -17,7 +19,7 @@ const KEY_TYPE_TRANSACTION: i8 = 1;
 
 /// Something that has a coordinator.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) enum Coordinated {
+pub enum Coordinated {
     /// The group with this id.
     Group(String),
     /// The transactions of the producer with this transactional id.
@@ -69,15 +71,30 @@ impl Cluster {
     }
 
     async fn find_coordinator(&self, coordinated: &Coordinated) -> Result<i32, ClientError> {
-        let (key_type, key) = match coordinated {
-            Coordinated::Group(id) => (KEY_TYPE_GROUP, id),
-            Coordinated::Transactions(id) => (KEY_TYPE_TRANSACTION, id),
-        };
-        let request = FindCoordinatorRequest { key: Cow::Borrowed(key), key_type, ..Default::default() };
-        let answer = self.call_any(&request, |response, _| (response.error_code, response.node_id));
-        let (code, coordinator) = answer.await?;
-        check(ApiKey::FindCoordinator, code)?;
-        self.known().coordinators.insert(coordinated.clone(), coordinator);
-        Ok(coordinator)
+        let found = self.coordinator(coordinated).await?;
+        found.map_err(|code| ClientError::Refused { key: ApiKey::FindCoordinator, code })
+    }
+
+    /// Asks the cluster for a coordinator. Returns the broker's id, or the reason why there is no coordinator now.
+    pub fn coordinator<'a>(
+        &'a self,
+        coordinated: &'a Coordinated,
+    ) -> BoxFuture<'a, Result<Result<i32, ErrorCode>, CallError>> {
+        Box::pin(async move {
+            let (key_type, key) = match coordinated {
+                Coordinated::Group(id) => (KEY_TYPE_GROUP, id),
+                Coordinated::Transactions(id) => (KEY_TYPE_TRANSACTION, id),
+            };
+            let request = FindCoordinatorRequest { key: Cow::Borrowed(key), key_type, ..Default::default() };
+            let answer = self.call_any(&request, |response, _| {
+                if response.error_code.is_error() {
+                    return Err(response.error_code);
+                }
+                self.connector.advertise(response.node_id, &response.host, response.port);
+                self.known().coordinators.insert(coordinated.clone(), response.node_id);
+                Ok(response.node_id)
+            });
+            answer.await
+        })
     }
 }

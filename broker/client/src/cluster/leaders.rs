@@ -95,6 +95,7 @@ impl Cluster {
             ..Default::default()
         };
         let answer = self.call_any(&request, |response, _| {
+            self.advertise(&response.brokers);
             let (mut leaders, mut found) = (Vec::new(), HashMap::new());
             for topic in response.topics {
                 let name = topic.name.unwrap_or_default();

@@ -1,7 +1,6 @@
 //! Finds brokers that do not know an API yet, because the cluster is being upgraded.
 
 use millstream_wire::ApiKey;
-use millstream_wire::metadata_request::MetadataRequest;
 
 use super::{Cluster, SILENCE_MAX};
 use crate::LOG_TARGET;
@@ -25,15 +24,7 @@ impl Cluster {
     }
 
     async fn has_broker_without(&self, key: ApiKey) -> Result<bool, CallError> {
-        let request = MetadataRequest {
-            topics: Some(Vec::new()),
-            allow_auto_topic_creation: false,
-            ..Default::default()
-        };
-        let ids = self.call_any(&request, |response, _| {
-            response.brokers.iter().map(|broker| broker.node_id).collect::<Vec<i32>>()
-        });
-        for id in ids.await? {
+        for id in self.brokers().await? {
             // Not one of the cached connections: they know the versions from before the broker was upgraded.
             let transport = self.connector.connect(Target::Broker(id), &self.client_id, &self.principal);
             let connection = Connection::new(transport, &self.client_id);

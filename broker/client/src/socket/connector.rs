@@ -1,0 +1,94 @@
+//! Connects to the brokers of any Kafka cluster: first at the bootstrap addresses, and then at the addresses that the
+//! brokers advertise.
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use tokio_util::task::TaskTracker;
+
+use super::{OpenError, Security, SecurityError, Socket};
+use crate::connection::CallError;
+use crate::stream_transport::StreamTransport;
+use crate::transport::{Connector, Target, Transport, TransportError};
+
+/// A connector over sockets. Clones share the addresses of the brokers.
+#[derive(Clone)]
+pub struct SocketConnector {
+    bootstrap: Arc<[String]>,
+    security: Arc<Security>,
+    advertised: Arc<Mutex<HashMap<i32, String>>>,
+    tasks: TaskTracker,
+}
+
+/// A connection that has failed because of TLS or the login.
+#[derive(Debug, thiserror::Error)]
+#[error("connect to {address}: {error}")]
+pub struct RefusedConnection {
+    pub address: String,
+    pub error: SecurityError,
+}
+
+impl SocketConnector {
+    /// Each connection has a task on `tasks`, which ends with the connection.
+    pub fn new(bootstrap: Vec<String>, security: Security, tasks: TaskTracker) -> Self {
+        Self { bootstrap: bootstrap.into(), security: Arc::new(security), advertised: Arc::default(), tasks }
+    }
+
+    /// Returns the addresses at which a broker is tried, in their order. A broker has none until it is advertised.
+    pub fn addresses(&self, of: Target) -> Vec<String> {
+        match of {
+            Target::Any => self.bootstrap.to_vec(),
+            Target::Broker(id) => self.advertised().get(&id).cloned().into_iter().collect(),
+        }
+    }
+
+    /// Returns how long it may take to open a connection.
+    pub fn open_timeout(&self, to: Target) -> Duration {
+        let addresses = if to == Target::Any { self.bootstrap.len() } else { 1 };
+        self.security.open_timeout().saturating_mul(u32::try_from(addresses).unwrap_or(u32::MAX))
+    }
+
+    /// Opens a socket to the first address that answers. A refused login is not repeated at the next address.
+    async fn open(self, to: Target, client_id: String) -> io::Result<Box<dyn Socket>> {
+        let addresses = self.addresses(to);
+        for address in &addresses {
+            match self.security.open(address, &client_id).await {
+                Ok(socket) => return Ok(socket),
+                Err(OpenError::NoAnswer) => {}
+                Err(OpenError::Security(error)) => {
+                    return Err(io::Error::other(RefusedConnection { address: address.clone(), error }));
+                }
+            }
+        }
+        Err(io::Error::other(format!("no broker answers at {addresses:?}")))
+    }
+
+    fn advertised(&self) -> MutexGuard<'_, HashMap<i32, String>> {
+        self.advertised.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Connector for SocketConnector {
+    fn connect(&self, to: Target, client_id: &str, _principal: &str) -> Box<dyn Transport> {
+        let connector = self.clone();
+        let client_id = client_id.to_owned();
+        let open = move || connector.clone().open(to, client_id.clone()).boxed();
+        let transport = StreamTransport::new(open, self.tasks.clone());
+        Box::new(transport.with_extra_open_time(self.open_timeout(to)))
+    }
+
+    fn advertise(&self, broker: i32, host: &str, port: i32) {
+        self.advertised().insert(broker, format!("{host}:{port}"));
+    }
+}
+
+impl CallError {
+    /// Returns the details if the request has failed because of TLS or the login.
+    pub fn refused_connection(&self) -> Option<&RefusedConnection> {
+        let Self::Transport(TransportError::Unreachable(source)) = self else { return None };
+        source.downcast_ref::<Arc<io::Error>>()?.get_ref()?.downcast_ref()
+    }
+}
