@@ -6,18 +6,19 @@
 //! ```
 //! `route.rs` has the table of the routes, and `docs/ADMIN.md` describes them.
 
-pub(crate) mod acls;
+mod acls;
 mod audit;
 mod body;
-pub(crate) mod cluster;
+mod cluster;
 mod connection_slots;
 mod credentials;
 mod gate;
 mod guard;
+mod health;
 mod hidden_names;
 mod limits;
 mod listener;
-pub(crate) mod login;
+mod login;
 mod logs;
 mod metrics;
 mod own_names;
@@ -29,13 +30,11 @@ mod state;
 mod tap;
 mod team_access;
 mod tokens;
-pub(crate) mod users;
+mod typed;
+mod users;
 mod versions;
 mod viewer;
 
-pub(crate) use self::listener::AdminListener;
-pub(crate) use self::own_names::OwnNames;
-pub(crate) use self::versions::{ListedPlugin, ListedPlugins};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -47,63 +46,34 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json, Router, middleware};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use millstream_api::error::{ErrorBody, FileProblem};
+use millstream_api::pipelines::{ApplyOutcome, ApplyRequest, Growth, RemoveOutcome};
+use millstream_api::plugins::{SIGNATURE_HEADER, StoredPlugin};
+use millstream_api::status::Status;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
-use millstream_runtime::pipeline::Problem;
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use self::gate::{Caller, Gate, Login};
 use self::guard::Guard;
 use self::hidden_names::HiddenNames;
 use self::route::Routes;
 use self::team_access::permit_file;
+use self::typed::Encoded;
 use self::viewer::Viewer;
-use crate::node::{
-    ApplyRequest, CheckError, NotDeployed, Parts, PipelineError, PluginStoreError, VersionError, Waiting,
-};
-use crate::signature::SIGNATURE_HEADER;
+use crate::node::{CheckError, Parts, PipelineError, PluginStoreError, VersionError, to_api};
+
+pub(crate) use self::listener::AdminListener;
+pub(crate) use self::own_names::OwnNames;
 
 type Node = State<Parts>;
-
-/// The response to `GET /v1/status`.
-#[derive(Debug, Serialize)]
-pub(crate) struct Status {
-    pub(crate) node_id: i32,
-    pub(crate) cluster_id: String,
-    pub(crate) version: &'static str,
-    /// The address for Kafka clients.
-    pub(crate) kafka: String,
-    pub(crate) topics: usize,
-    pub(crate) partitions: usize,
-    pub(crate) pipelines: Vec<String>,
-    /// Pipelines that could not be started, with an entry for each broker where this is the case.
-    pub(crate) not_running: Vec<Value>,
-    /// The stages of the whole cluster.
-    pub(crate) stages: Vec<Value>,
-    /// Files in the watched directory that are not deployed.
-    pub(crate) not_deployed: Vec<NotDeployed>,
-    /// Versions of plugins that wait for approval.
-    pub(crate) waiting: Vec<Waiting>,
-    /// Problems of single brokers, such as with their configuration or their certificates.
-    pub(crate) problems: Vec<millstream_broker::admin::Problem>,
-    /// Brokers that have not answered. Their parts of the stages, and their problems, are missing.
-    pub(crate) silent_brokers: Vec<millstream_broker::ids::BrokerId>,
-}
-
-/// The response to a request that failed.
-#[derive(Debug, Serialize, Deserialize)]
-struct Failed {
-    error: String,
-    #[serde(skip_serializing_if = "Vec::is_empty", skip_deserializing, default)]
-    problems: Vec<Problem>,
-}
 
 fn routes() -> Routes {
     Routes::default()
         .serve(route::HEALTHZ, is_alive)
         .serve(route::READYZ, is_ready)
         .serve(route::METRICS, metrics::metrics)
+        .serve(route::OPENAPI, openapi)
         .serve(route::STATUS, status)
         .serve(route::TOPICS, topics)
         .serve(route::GROWTH, growth)
@@ -157,6 +127,10 @@ async fn is_ready(State(node): Node, Extension(caller): Extension<Caller>) -> Re
     }
 }
 
+async fn openapi() -> Json<Value> {
+    Json(routes().openapi())
+}
+
 async fn status(State(node): Node, Extension(caller): Extension<Caller>) -> Json<Status> {
     let image = node.broker.metadata().image();
     let ((stages, silent_brokers), not_running, problems) = tokio::join!(
@@ -167,7 +141,7 @@ async fn status(State(node): Node, Extension(caller): Extension<Caller>) -> Json
     let mut status = Status {
         node_id: node.broker.metadata().node_id().0,
         cluster_id: image.cluster_id().to_string(),
-        version: env!("CARGO_PKG_VERSION"),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
         kafka: node.broker.address().to_string(),
         topics: image.topic_count(),
         partitions: image.partition_count(),
@@ -177,7 +151,7 @@ async fn status(State(node): Node, Extension(caller): Extension<Caller>) -> Json
         not_deployed: node.deployments.not_deployed(),
         waiting: node.deployments.waiting(),
         problems,
-        silent_brokers,
+        silent_brokers: silent_brokers.into_iter().map(|broker| broker.0).collect(),
     };
     Viewer::new(&node, &caller).restrict_status(&mut status);
     Json(status)
@@ -192,21 +166,18 @@ async fn growth(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     name: Result<Path<String>, PathRejection>,
-) -> Result<Json<Value>, Refused> {
+) -> Result<Json<Growth>, Refused> {
     let Path(name) = name.map_err(|error| refused(error.status(), error.body_text()))?;
-    let mut answer = json!({ "warnings": node.pipelines.growth_warnings(&name) });
+    let mut answer = Growth { warnings: node.pipelines.growth_warnings(&name) };
     if let Some(hidden) = HiddenNames::of(&node, &caller, &name) {
         caller.require_named(&node.broker, &[(Operation::Describe, Resource::Topic(&name))])?;
-        hidden.hide_in(&mut answer, "");
+        answer.warnings.iter_mut().for_each(|warning| *warning = hidden.hide(warning));
     }
     Ok(Json(answer))
 }
 
-async fn plugins(State(node): Node) -> Response {
-    match node.uploads.list() {
-        Ok(plugins) => Json(plugins).into_response(),
-        Err(error) => failed(StatusCode::INTERNAL_SERVER_ERROR, error),
-    }
+async fn plugins(State(node): Node) -> Result<Json<Vec<StoredPlugin>>, Refused> {
+    node.uploads.list().map(Json).map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))
 }
 
 async fn upload(
@@ -240,7 +211,7 @@ async fn validate(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     request: Result<Json<ApplyRequest>, JsonRejection>,
-) -> Result<Response, Refused> {
+) -> Result<Encoded<Vec<FileProblem>>, Refused> {
     let request = read(request)?;
     // The check starts the plugins with their grants, and its problems tell about topics.
     if !caller.is_administrator(&node.broker)
@@ -251,14 +222,14 @@ async fn validate(
     let hidden = HiddenNames::of(&node, &caller, &request.text);
     let problems = node.pipelines.validate(request).await;
     let problems = problems.map_err(|error| refused(check_failed(&error), error))?;
-    Ok(HiddenNames::hide_in_response(hidden, Json(problems).into_response()).await)
+    Ok(HiddenNames::hide_in_answer(hidden, Json(to_api::problems(problems))).await)
 }
 
 async fn apply(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     request: Result<Json<ApplyRequest>, JsonRejection>,
-) -> Result<Response, Refused> {
+) -> Result<Encoded<ApplyOutcome>, Refused> {
     let request = read(request)?;
     let permit = || {
         // A file that can't be parsed is not applied either.
@@ -268,23 +239,16 @@ async fn apply(
     // The check of the file starts its plugins. Afterwards, it may inherit from a pipeline that was applied meanwhile.
     permit()?;
     let hidden = HiddenNames::of(&node, &caller, &request.text);
-    let response =
-        match node.pipelines.apply_if(&request, Box::new(|| permit().map_err(|refused| refused.1))).await {
-            Ok(outcome) => Json(outcome).into_response(),
-            Err(error) => pipeline_failed(error),
-        };
-    Ok(HiddenNames::hide_in_response(hidden, response).await)
+    let applied = node.pipelines.apply_if(&request, Box::new(|| permit().map_err(|refused| refused.1))).await;
+    Ok(HiddenNames::hide_in_answer(hidden, applied.map(Json).map_err(pipeline_failed)).await)
 }
 
-async fn remove(State(node): Node, name: Result<Path<String>, PathRejection>) -> Response {
-    let name = match name {
-        Ok(Path(name)) => name,
-        Err(error) => return failed(error.status(), error.body_text()),
-    };
-    match node.pipelines.remove(name).await {
-        Ok(applied) => Json(applied).into_response(),
-        Err(error) => pipeline_failed(error),
-    }
+async fn remove(
+    State(node): Node,
+    name: Result<Path<String>, PathRejection>,
+) -> Result<Json<RemoveOutcome>, Response> {
+    let Path(name) = name.map_err(|error| failed(error.status(), error.body_text()))?;
+    node.pipelines.remove(name).await.map(Json).map_err(pipeline_failed)
 }
 
 fn pipeline_failed(error: PipelineError) -> Response {
@@ -312,7 +276,7 @@ fn pipeline_failed(error: PipelineError) -> Response {
         PipelineError::Check(error) => check_failed(error),
     };
     let problems = if let PipelineError::Problems(problems) = error { problems } else { Vec::new() };
-    (status, Json(Failed { error: text, problems })).into_response()
+    (status, Json(ErrorBody { error: text, problems: to_api::problems(problems) })).into_response()
 }
 
 fn check_failed(error: &CheckError) -> StatusCode {
@@ -348,7 +312,7 @@ fn read<T>(request: Result<Json<T>, JsonRejection>) -> Result<T, Refused> {
 }
 
 fn failed(status: StatusCode, error: impl ToString) -> Response {
-    (status, Json(Failed { error: error.to_string(), problems: Vec::new() })).into_response()
+    (status, Json(ErrorBody { error: error.to_string(), problems: Vec::new() })).into_response()
 }
 
 #[cfg(test)]

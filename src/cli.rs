@@ -49,10 +49,12 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 use tracing_subscriber::EnvFilter;
 
+use millstream_api::{position, timestamp};
+
 use self::failure::Failure;
 use self::log_lines::LogLines;
 use self::output::Output;
-use crate::{compile_plugin, position, timestamp};
+use crate::compile_plugin;
 
 const EXIT_CODES: &str = "Exit codes: 0 success, 1 failure, 2 wrong command line, 3 waiting for approval.";
 

@@ -6,16 +6,13 @@ mod compile_plugin;
 mod hex;
 mod https;
 mod node;
-mod position;
-mod record_json;
 mod regular_file;
 mod signature;
-mod stage_state;
-mod timestamp;
 
 use std::process::ExitCode;
 
 use clap::Parser;
+use millstream_api::timestamp;
 use millstream_builtin as builtin;
 use millstream_client as client;
 

@@ -42,6 +42,7 @@ mod state_stores;
 mod testing;
 #[cfg(test)]
 mod tests;
+pub(crate) mod to_api;
 mod uploads;
 mod versions;
 
@@ -53,6 +54,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use millstream_api::plugins::plugin_hash;
 use millstream_broker::clock::SystemClock;
 use millstream_broker::config::BrokerConfig;
 use millstream_broker::hooks::Hooks;
@@ -73,38 +75,34 @@ use tokio_util::task::TaskTracker;
 
 use self::bindings::Bindings;
 use self::broker_backend::BrokerBackend;
-pub(crate) use self::checks::CheckError;
-pub(crate) use self::cluster_queries::{
-    ClusterQueries, ClusterTap, EntryPosition, Logs, LogsPosition, LogsQuery, MissingPartition, StageId,
-    StateEntries, StatePlaces, StateScan, StoreId, StoredEntry, TapUpdate,
-};
 use self::config::NodeConfig;
-pub(crate) use self::deployments::{
-    ApproveRequest, DeployOutcome, DeployRequest, Deployments, NotDeployed, RejectRequest, RollbackRequest,
-    Waiting,
-};
-pub(crate) use self::document::ApplyRequest;
-pub(crate) use self::exposure::{OpenListener, SECURITY_DIR};
 use self::flows::NodeFlows;
 use self::hooks::NodeHooks;
 use self::metrics::{NodeMetrics, ProcessMetrics};
-pub(crate) use self::pipelines::Pipelines;
-pub(crate) use self::pipelines::error::PipelineError;
-pub(crate) use self::pipelines::flush::{FlushError, FlushOutcome};
-pub(crate) use self::pipelines::lineage::{Lineage, Quoted};
-pub(crate) use self::pipelines::pauses::{PauseError, PauseOutcome};
-pub(crate) use self::pipelines::reset::{ResetError, ResetOutcome, ResetRequest};
-pub(crate) use self::plugin_store::{PluginStoreError, StoredPlugin, hash as plugin_hash};
 use self::plugins::Plugins;
 use self::ports::{LocalPorts, NodeConnector, state_backend};
 use self::prefix_limits::Limits;
 use self::services::{Dependencies, Services};
 use self::state_stores::StateStores;
 use self::uploads::Uploads;
-pub(crate) use self::versions::{Version, VersionError, Versions};
 use crate::admin::{AdminListener, OwnNames};
 use crate::compile_plugin;
 use crate::signature::SignaturePolicy;
+
+pub(crate) use self::checks::CheckError;
+pub(crate) use self::cluster_queries::{
+    ClusterQueries, ClusterTap, LogsQuery, StateEntries, StateScan, StoreId, StoredEntry, TapUpdate,
+};
+pub(crate) use self::deployments::Deployments;
+pub(crate) use self::exposure::{OpenListener, SECURITY_DIR};
+pub(crate) use self::pipelines::Pipelines;
+pub(crate) use self::pipelines::error::PipelineError;
+pub(crate) use self::pipelines::flush::FlushError;
+pub(crate) use self::pipelines::lineage::{Lineage, Quoted};
+pub(crate) use self::pipelines::pauses::PauseError;
+pub(crate) use self::pipelines::reset::ResetError;
+pub(crate) use self::plugin_store::PluginStoreError;
+pub(crate) use self::versions::{Version, VersionError, Versions, WaitingVersion};
 
 /// How long the answer to a change waits for the other brokers, which compile the plugins. Clients wait for this time
 /// in addition to that of the check.

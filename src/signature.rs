@@ -33,8 +33,6 @@ pub(crate) use self::trusted_keys::{KeysError, TrustedKeys, is_key_name};
 use crate::hex::{self, SHA256_DIGITS};
 use crate::regular_file;
 
-/// The HTTP header of an upload that has the signature file as base64.
-pub(crate) const SIGNATURE_HEADER: &str = "millstream-signature";
 /// More than a signature file needs, which has four short lines.
 pub(crate) const SIGNATURE_BYTES_MAX: usize = 1024;
 /// Follows the name of the component's file.

@@ -1,17 +1,18 @@
 //! Routes for access control entries.
 
-use std::fmt;
+use std::fmt::{Debug, Display};
+use std::str::FromStr;
 
 use axum::Json;
 use axum::extract::State;
 use axum::extract::rejection::JsonRejection;
 use axum::http::StatusCode;
-use millstream_broker::security::acl::{
-    Acl, AclFilter, AclRule, Operation, PatternFilter, PatternType, Permission, ResourcePattern,
-    ResourceType, WILDCARD,
+use millstream_api::acls::{
+    AclEntry, AclOutcomes, AclRule, AclSelection, PatternType, ResourcePattern, ResourceType,
+    SelectedPatterns,
 };
+use millstream_broker::security::acl::{self, Acl, AclFilter, PatternFilter, WILDCARD};
 use millstream_runtime::grants::HostGrant;
-use serde::{Deserialize, Serialize};
 
 use super::route::{self, Routes};
 use super::{Node, Refused, read, refused};
@@ -19,128 +20,13 @@ use super::{Node, Refused, read, refused};
 /// The limit for entries and filters of one request. Each may be a change of the metadata.
 const ENTRIES_MAX: usize = 1_000;
 
-/// An access control entry, with Kafka's names in capitals.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct AclEntry {
-    #[serde(flatten)]
-    pub(crate) pattern: ResourcePattern,
-    #[serde(flatten)]
-    pub(crate) rule: AclRule,
-}
-
-impl From<Acl> for AclEntry {
-    fn from(Acl { pattern, rule }: Acl) -> Self {
-        Self { pattern, rule }
-    }
-}
-
-impl fmt::Display for AclEntry {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { pattern, rule } = self;
-        let AclRule { principal, host, operation, permission } = rule;
-        let ResourcePattern { resource_type, pattern_type, name } = pattern;
-        write!(
-            f,
-            "{permission} {principal} from {host} {operation} on {pattern_type} {resource_type} {name:?}"
-        )
-    }
-}
-
-/// Selects entries. A missing field selects all.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct AclSelection {
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) resource_type: Option<ResourceType>,
-    #[serde(default)]
-    pub(crate) pattern_type: SelectedPatterns,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) name: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) principal: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) host: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) operation: Option<Operation>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) permission: Option<Permission>,
-}
-
-/// The types of patterns that a selection includes.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "UPPERCASE")]
-pub(crate) enum SelectedPatterns {
-    /// Patterns of both types that have the selection's name.
-    #[default]
-    Any,
-    /// Patterns that match a resource with the selection's name.
-    Match,
-    Literal,
-    Prefixed,
-}
-
-impl AclSelection {
-    pub(crate) fn to_filter(&self) -> AclFilter {
-        AclFilter {
-            resource_type: self.resource_type,
-            pattern: match self.pattern_type {
-                SelectedPatterns::Any => PatternFilter::Any,
-                SelectedPatterns::Match => PatternFilter::Match,
-                SelectedPatterns::Literal => PatternFilter::Type(PatternType::Literal),
-                SelectedPatterns::Prefixed => PatternFilter::Type(PatternType::Prefixed),
-            },
-            name: self.name.clone(),
-            principal: self.principal.clone(),
-            host: self.host.clone(),
-            operation: self.operation,
-            permission: self.permission,
-            is_of_kafka: false,
-        }
-    }
-
-    /// Returns true if the selection names nothing, except perhaps a type of patterns.
-    fn is_everything(&self) -> bool {
-        *self == Self { pattern_type: self.pattern_type, ..Self::default() }
-    }
-
-    pub(crate) fn selects(&self, entry: &AclEntry) -> bool {
-        let filter = self.to_filter();
-        filter.selects_pattern(&entry.pattern) && filter.selects_rule(&entry.rule)
-    }
-}
-
-/// The answer to a change of entries.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct AclOutcomes {
-    /// The entries that were added, or were there already; or those that were removed.
-    pub(crate) done: Vec<AclEntry>,
-    pub(crate) refused: Vec<AclRefusal>,
-    /// False if the broker has no authorizer, so that everyone may do everything, whatever the entries say.
-    pub(crate) enforced: bool,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct AclRefusal {
-    pub(crate) entry: AclEntry,
-    pub(crate) error: String,
-}
-
-impl AclOutcomes {
-    fn add(&mut self, entry: AclEntry, outcome: Result<(), String>) {
-        match outcome {
-            Ok(()) => self.done.push(entry),
-            Err(error) => self.refused.push(AclRefusal { entry, error }),
-        }
-    }
-}
-
 pub(super) fn routes() -> Routes {
     Routes::default().serve(route::ACLS, list).serve(route::ADD_ACLS, add).serve(route::REMOVE_ACLS, remove)
 }
 
 async fn list(State(node): Node) -> Json<Vec<AclEntry>> {
     let mut entries: Vec<AclEntry> =
-        node.broker.acls(&AclFilter::EVERYTHING).into_iter().map(AclEntry::from).collect();
+        node.broker.acls(&AclFilter::EVERYTHING).into_iter().map(entry_of).collect();
     entries.sort();
     Json(entries)
 }
@@ -157,7 +43,7 @@ async fn add(
             Err(error) => outcomes.add(entry, Err(error)),
         }
     }
-    let acls = entries.iter().cloned().map(|AclEntry { pattern, rule }| Acl { pattern, rule }).collect();
+    let acls = entries.iter().cloned().map(acl_of).collect();
     let results = node.broker.create_acls(acls).await;
     for (entry, result) in entries.into_iter().zip(results) {
         outcomes.add(entry, result.map_err(|error| error.to_string()));
@@ -205,12 +91,64 @@ async fn remove(
     }
     let mut outcomes = AclOutcomes { enforced: node.broker.has_authorizer(), ..AclOutcomes::default() };
     for selection in &selections {
-        for (acl, result) in node.broker.delete_acls(&selection.to_filter()).await {
-            outcomes.add(acl.into(), result.map_err(|error| error.to_string()));
+        for (acl, result) in node.broker.delete_acls(&filter_of(selection.clone())).await {
+            outcomes.add(entry_of(acl), result.map_err(|error| error.to_string()));
         }
     }
     outcomes.done.sort();
     Ok(Json(outcomes))
+}
+
+/// Converts between the enums of the broker and those of the API, whose values have the same names.
+fn same<T: FromStr<Err: Debug>>(value: impl Display) -> T {
+    value.to_string().parse().expect("both enums have the same names")
+}
+
+fn entry_of(Acl { pattern, rule }: Acl) -> AclEntry {
+    let acl::ResourcePattern { resource_type, pattern_type, name } = pattern;
+    let acl::AclRule { principal, host, operation, permission } = rule;
+    AclEntry {
+        pattern: ResourcePattern {
+            resource_type: same(resource_type),
+            pattern_type: same(pattern_type),
+            name,
+        },
+        rule: AclRule { principal, host, operation: same(operation), permission: same(permission) },
+    }
+}
+
+fn acl_of(AclEntry { pattern, rule }: AclEntry) -> Acl {
+    let ResourcePattern { resource_type, pattern_type, name } = pattern;
+    let AclRule { principal, host, operation, permission } = rule;
+    Acl {
+        pattern: acl::ResourcePattern {
+            resource_type: same(resource_type),
+            pattern_type: same(pattern_type),
+            name,
+        },
+        rule: acl::AclRule { principal, host, operation: same(operation), permission: same(permission) },
+    }
+}
+
+fn filter_of(selection: AclSelection) -> AclFilter {
+    let AclSelection { resource_type, pattern_type, name, principal, host, operation, permission } =
+        selection;
+    let pattern = match pattern_type {
+        SelectedPatterns::Any => PatternFilter::Any,
+        SelectedPatterns::Match => PatternFilter::Match,
+        SelectedPatterns::Literal => PatternFilter::Type(acl::PatternType::Literal),
+        SelectedPatterns::Prefixed => PatternFilter::Type(acl::PatternType::Prefixed),
+    };
+    AclFilter {
+        resource_type: resource_type.map(same),
+        pattern,
+        name,
+        principal,
+        host,
+        operation: operation.map(same),
+        permission: permission.map(same),
+        is_of_kafka: false,
+    }
 }
 
 /// Returns the elements of a body that is a list, if there are not too many.
@@ -225,9 +163,21 @@ fn few<T>(request: Result<Json<Vec<T>>, JsonRejection>) -> Result<Vec<T>, Refuse
 
 #[cfg(test)]
 mod tests {
+    use millstream_api::acls::{Operation, Permission};
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn the_api_has_the_names_of_the_broker() {
+        fn names(values: &[impl Display]) -> Vec<String> {
+            values.iter().map(ToString::to_string).collect()
+        }
+        assert_eq!(names(ResourceType::ALL), names(acl::ResourceType::ALL));
+        assert_eq!(names(PatternType::ALL), names(acl::PatternType::ALL));
+        assert_eq!(names(Operation::ALL), names(acl::Operation::ALL));
+        assert_eq!(names(Permission::ALL), names(acl::Permission::ALL));
+    }
 
     #[test]
     fn a_name_that_matches_nothing_is_refused() {
@@ -261,7 +211,14 @@ mod tests {
         assert_eq!(serde_json::to_value(&entry).unwrap(), text);
         assert_eq!(entry.to_string(), "ALLOW User:alice from * READ on PREFIXED TOPIC \"ord\"");
         let selects = |selection: serde_json::Value| {
-            serde_json::from_value::<AclSelection>(selection).unwrap().selects(&entry)
+            let selection: AclSelection = serde_json::from_value(selection).unwrap();
+            let Acl { pattern, rule } = acl_of(entry.clone());
+            let filter = filter_of(selection.clone());
+            assert_eq!(
+                selection.selects(&entry),
+                filter.selects_pattern(&pattern) && filter.selects_rule(&rule)
+            );
+            selection.selects(&entry)
         };
         assert!(selects(json!({})) && selects(json!({"pattern_type": "MATCH", "name": "orders"})));
         let literal = AclSelection { pattern_type: SelectedPatterns::Literal, ..AclSelection::default() };

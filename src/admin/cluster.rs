@@ -1,28 +1,25 @@
 //! Routes for the whole cluster: its health, moves of replicas, elections of leaders, the controllers, and invitations
 //! of brokers.
 
-use std::collections::BTreeSet;
-use std::num::NonZeroUsize;
-
+use axum::Json;
 use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
-use axum::{Extension, Json};
-use millstream_broker::admin::{AdminError, BrokerState, ClusterHealth, ControllersError, Problem};
+use millstream_api::cluster::{
+    BrokerShare, ChooseRequest, Controllers, ElectRequest, Goal, Invitation, Move, Outcomes, Partitions,
+    Plan, Refusal, RemoveBrokerParameters, StartRequest,
+};
+use millstream_broker::admin::{AdminError, ControllersError};
 use millstream_broker::ids::{BrokerId, PartitionIndex};
 use millstream_broker::metadata::{Load, MoveGoal, PlannedMove};
 use millstream_broker::security::InviteError;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
-use super::gate::Caller;
 use super::route::{self, Routes};
-use super::viewer::Viewer;
 use super::{Node, Refused, read, refused};
 
 pub(super) fn routes() -> Routes {
     Routes::default()
-        .serve(route::CLUSTER, health)
+        .serve(route::CLUSTER, super::health::health)
         .serve(route::START_MOVES, start)
         .serve(route::CANCEL_MOVES, cancel)
         .serve(route::PLAN_MOVES, plan)
@@ -34,165 +31,14 @@ pub(super) fn routes() -> Routes {
         .serve(route::INVITE, invite)
 }
 
-/// A topic, or one partition of it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Partitions {
-    pub(crate) topic: String,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) partition: Option<i32>,
-}
-
-/// The goal of planned moves.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Goal {
-    /// The broker with this id has no replicas.
-    Empty(i32),
-    /// All brokers have their fair share.
-    Balance,
-    Onto {
-        partitions: Vec<Partitions>,
-        brokers: Vec<i32>,
-    },
-    /// Each partition has `count` replicas.
-    Replicas {
-        /// Empty stands for all partitions.
-        #[serde(default)]
-        partitions: Vec<Partitions>,
-        count: NonZeroUsize,
-    },
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Plan {
-    pub(crate) moves: Vec<Move>,
-    pub(crate) brokers: Vec<BrokerShare>,
-    /// The number of replicas that have to be copied.
-    pub(crate) copies: usize,
-}
-
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Move {
-    pub(crate) topic: String,
-    pub(crate) partition: i32,
-    #[serde(default)]
-    pub(crate) from: Vec<i32>,
-    /// The preferred leader first.
-    pub(crate) to: Vec<i32>,
-}
-
-/// The number of replicas and leaders on a broker, each before and after the moves.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct BrokerShare {
-    pub(crate) id: i32,
-    pub(crate) replicas: [usize; 2],
-    pub(crate) leaders: [usize; 2],
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct StartRequest {
-    pub(crate) moves: Vec<Move>,
-    /// Bytes per second on each broker.
-    #[serde(default)]
-    pub(crate) throttle: Option<i64>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct ElectRequest {
-    /// None stands for all partitions.
-    #[serde(default)]
-    pub(crate) partitions: Option<Vec<Partitions>>,
-    #[serde(default)]
-    pub(crate) unclean: bool,
-}
-
-/// The result of an operation that succeeds or fails for each partition separately.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Outcomes {
-    pub(crate) done: usize,
-    pub(crate) refused: Vec<Refusal>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Refusal {
-    pub(crate) topic: String,
-    pub(crate) partition: i32,
-    pub(crate) error: String,
-}
-
-impl Outcomes {
-    fn add(&mut self, (topic, partition): (String, i32), result: Result<(), AdminError>) {
-        match result {
-            Ok(()) => self.done += 1,
-            Err(error) => self.refused.push(Refusal { topic, partition, error: error.to_string() }),
-        }
+fn record(outcomes: &mut Outcomes, (topic, partition): (String, i32), result: Result<(), AdminError>) {
+    match result {
+        Ok(()) => outcomes.done += 1,
+        Err(error) => outcomes.refused.push(Refusal { topic, partition, error: error.to_string() }),
     }
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Controllers {
-    pub(crate) voters: Vec<BrokerId>,
-    /// The controllers that an operator has chosen. None if the cluster chooses them.
-    pub(crate) chosen: Option<BTreeSet<BrokerId>>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct ChooseRequest {
-    /// If empty, the cluster chooses the controllers.
-    pub(crate) controllers: BTreeSet<BrokerId>,
-}
-
-/// An invitation of a new broker. It has no `Debug`, which would show the token.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Invitation {
-    /// For `millstream up --secure --join`. It is valid once, for an hour.
-    pub(crate) token: String,
 }
 
 type Answer<T> = Result<Json<T>, Refused>;
-
-async fn health(State(node): Node, Extension(caller): Extension<Caller>) -> Json<ClusterHealth> {
-    let (mut health, of_brokers, mut not_running, silent) = tokio::join!(
-        node.broker.cluster_health(),
-        node.queries.problems_everywhere(),
-        node.queries.not_running_everywhere(),
-        node.queries.silent_brokers()
-    );
-    // Brokers in other states have a problem already.
-    let alive = health.brokers.iter().filter(|broker| broker.state == BrokerState::Alive);
-    health
-        .problems
-        .extend(alive.filter(|broker| silent.contains(&broker.id)).map(|broker| silent_problem(broker.id)));
-    health.problems.extend(of_brokers);
-    Viewer::new(&node, &caller).restrict_not_running(&mut not_running);
-    health.problems.extend(not_running.iter().map(not_running_problem));
-    Json(health)
-}
-
-/// Returns the problem for a broker that does not answer, and that the controller has not fenced yet.
-fn silent_problem(id: BrokerId) -> Problem {
-    Problem {
-        what: format!("broker {id} is silent: it does not answer, so its problems are not known"),
-        remedy: "ask again in some seconds; if it stays silent, check its log, its load, and the network between the brokers"
-            .to_owned(),
-    }
-}
-
-/// Returns the problem for a pipeline that a broker can't run, or not all of it: that broker does not take its share of
-/// the work.
-fn not_running_problem(not_running: &Value) -> Problem {
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let (pipeline, broker) = (text(&not_running["pipeline"]), &not_running["broker"]);
-    let first = &not_running["problems"][0];
-    let message = text(&first["message"]);
-    let what = format!("pipeline {pipeline} does not run as applied on broker {broker}: {message}");
-    let again = "the broker retries by itself; `millstream status` lists all problems";
-    let remedy = match text(&first["remedy"]) {
-        remedy if remedy.is_empty() => again.to_owned(),
-        remedy => format!("{remedy}; {again}"),
-    };
-    Problem { what, remedy }
-}
 
 async fn plan(State(node): Node, goal: Result<Json<Goal>, JsonRejection>) -> Answer<Plan> {
     let ids = |ids: Vec<i32>| ids.into_iter().map(BrokerId).collect();
@@ -256,7 +102,7 @@ async fn start(State(node): Node, request: Result<Json<StartRequest>, JsonReject
     let wanted = named.iter().cloned().zip(moves.iter().map(|wanted| Some(ids(&wanted.to)))).collect();
     let results = node.broker.move_partitions(wanted).await;
     let mut outcomes = Outcomes::default();
-    named.into_iter().zip(results).for_each(|(named, result)| outcomes.add(named, result));
+    named.into_iter().zip(results).for_each(|(named, result)| record(&mut outcomes, named, result));
     Ok(Json(outcomes))
 }
 
@@ -272,7 +118,7 @@ async fn cancel(State(node): Node) -> Json<Outcomes> {
     for (named, result) in named.into_iter().zip(results) {
         // This move has completed in the meantime.
         if !matches!(result, Err(AdminError::NoReassignment)) {
-            outcomes.add(named, result);
+            record(&mut outcomes, named, result);
         }
     }
     Json(outcomes)
@@ -302,23 +148,16 @@ async fn elect(State(node): Node, request: Result<Json<ElectRequest>, JsonReject
     let mut outcomes = Outcomes::default();
     for (named, result) in node.broker.elect_leaders(partitions, unclean).await {
         if is_named || !matches!(result, Err(AdminError::NoElectionNeeded)) {
-            outcomes.add(named, result);
+            record(&mut outcomes, named, result);
         }
     }
     Ok(Json(outcomes))
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct RemoveQuery {
-    #[serde(default)]
-    replaced: bool,
-}
-
 async fn remove(
     State(node): Node,
     id: Result<Path<i32>, PathRejection>,
-    query: Result<Query<RemoveQuery>, QueryRejection>,
+    query: Result<Query<RemoveBrokerParameters>, QueryRejection>,
 ) -> Result<StatusCode, Refused> {
     let Path(id) = id.map_err(|error| refused(error.status(), error.body_text()))?;
     let Query(query) = query.map_err(|error| refused(error.status(), error.body_text()))?;
@@ -335,7 +174,9 @@ async fn remove(
 
 async fn controllers(State(node): Node) -> Json<Controllers> {
     let metadata = node.broker.metadata();
-    Json(Controllers { voters: metadata.voters(), chosen: metadata.image().chosen_voters() })
+    let voters = metadata.voters().into_iter().map(|id| id.0).collect();
+    let chosen = metadata.image().chosen_voters().map(|ids| ids.into_iter().map(|id| id.0).collect());
+    Json(Controllers { voters, chosen })
 }
 
 async fn choose_controllers(
@@ -343,6 +184,7 @@ async fn choose_controllers(
     request: Result<Json<ChooseRequest>, JsonRejection>,
 ) -> Answer<Controllers> {
     let ChooseRequest { controllers: chosen } = read(request)?;
+    let chosen = chosen.into_iter().map(BrokerId).collect();
     let changed = node.broker.choose_controllers(&chosen).await;
     changed.map_err(|error| {
         let status = match error {

@@ -8,12 +8,15 @@ use std::collections::HashSet;
 use axum::body::{Body, to_bytes};
 use axum::http::{StatusCode, header};
 use axum::response::Response;
+use millstream_api::error::FileProblem;
+use millstream_api::stage::Stage;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 use serde_json::Value;
 
 use super::failed;
 use super::gate::Caller;
+use super::typed::{Encoded, Responds};
 use crate::node::Parts;
 
 const HIDDEN: &str = "(hidden)";
@@ -63,6 +66,11 @@ impl HiddenNames {
     }
 
     /// Hides the names in the messages of an answer in JSON. A refusal names only what the client may know.
+    pub(super) async fn hide_in_answer<R>(hidden: Option<Self>, answer: impl Responds<R>) -> Encoded<R> {
+        Encoded::new(answer).map(|response| Self::hide_in_response(hidden, response)).await
+    }
+
+    /// Does the same for a response of any route.
     pub(super) async fn hide_in_response(hidden: Option<Self>, response: Response) -> Response {
         let Some(hidden) = hidden.filter(|_| response.status() != StatusCode::FORBIDDEN) else {
             return response;
@@ -81,7 +89,7 @@ impl HiddenNames {
     }
 
     /// Hides the names in the messages of a value, which belongs to the field `field`.
-    pub(super) fn hide_in(&self, value: &mut Value, field: &str) {
+    fn hide_in(&self, value: &mut Value, field: &str) {
         match value {
             Value::Object(fields) => fields.iter_mut().for_each(|(field, value)| self.hide_in(value, field)),
             Value::Array(values) => values.iter_mut().for_each(|value| self.hide_in(value, field)),
@@ -93,7 +101,20 @@ impl HiddenNames {
         }
     }
 
-    fn hide(&self, text: &str) -> String {
+    pub(super) fn hide_in_stage(&self, stage: &mut Stage) {
+        for text in stage.warnings.iter_mut().chain(&mut stage.held_back_by) {
+            *text = self.hide(text);
+        }
+    }
+
+    pub(super) fn hide_in_problem(&self, problem: &mut FileProblem) {
+        problem.message = self.hide(&problem.message);
+        if let Some(remedy) = problem.remedy.as_mut().filter(|remedy| self.hide(remedy) != **remedy) {
+            ASK.clone_into(remedy);
+        }
+    }
+
+    pub(super) fn hide(&self, text: &str) -> String {
         let mut shown = String::with_capacity(text.len());
         for piece in text.split_inclusive(is_separator) {
             let word = piece.trim_end_matches(is_separator);

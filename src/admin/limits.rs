@@ -6,9 +6,10 @@ use axum::extract::rejection::{JsonRejection, PathRejection};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
+use millstream_api::limits::PrefixLimits;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
-use millstream_runtime::limits::PrefixLimits;
+use millstream_runtime::limits;
 
 use super::gate::Caller;
 use super::route::{self, Routes};
@@ -37,7 +38,10 @@ async fn list(
     all.retain(|prefix, _| {
         sees(prefix) || pipelines.iter().any(|name| name.starts_with(prefix.as_str()) && sees(name))
     });
-    Json(all)
+    let shown = |(prefix, limits::PrefixLimits { cpu_percent_max, memory_bytes_max, state_bytes_max })| {
+        (prefix, PrefixLimits { cpu_percent_max, memory_bytes_max, state_bytes_max })
+    };
+    Json(all.into_iter().map(shown).collect())
 }
 
 async fn set(
@@ -46,9 +50,11 @@ async fn set(
     request: Result<Json<PrefixLimits>, JsonRejection>,
 ) -> Result<Json<PrefixLimits>, Refused> {
     let Path(prefix) = prefix.map_err(|error| refused(error.status(), error.body_text()))?;
-    let limits = read(request)?;
+    let request = read(request)?;
+    let PrefixLimits { cpu_percent_max, memory_bytes_max, state_bytes_max } = request;
+    let limits = limits::PrefixLimits { cpu_percent_max, memory_bytes_max, state_bytes_max };
     node.limits.set(&prefix, limits).await.map_err(limits_failed)?;
-    Ok(Json(limits))
+    Ok(Json(request))
 }
 
 async fn delete(State(node): Node, prefix: Prefix) -> Result<StatusCode, Refused> {

@@ -3,15 +3,14 @@
 use axum::body::Bytes;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
-use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use axum::http::{HeaderName, StatusCode, header};
 use axum::{Extension, Json};
+use millstream_api::users::{ListedToken, LoginRequest, NewLogin};
 use millstream_broker::clock::SystemClock;
 use millstream_broker::ids::Principal;
 use millstream_broker::metadata::ProposeError;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
-use serde::{Deserialize, Serialize};
 
 use super::gate::{Caller, Login};
 use super::route::{self, Routes};
@@ -21,33 +20,6 @@ use crate::node::Parts;
 
 /// How long a token is valid, unless the request asks for less.
 const TOKEN_TIME_MAX_MS: i64 = 7 * 24 * 60 * 60 * 1000;
-
-/// The body of `POST /v1/login`, which may be empty.
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct LoginRequest {
-    /// The token is valid for this time, 7 days at most.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) lifetime_ms: Option<i64>,
-}
-
-/// The answer to `POST /v1/login`. It is the only place that shows a token.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct NewLogin {
-    pub(crate) token: String,
-    #[serde(flatten)]
-    pub(crate) listed: ListedToken,
-}
-
-/// A token in the list.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ListedToken {
-    pub(crate) id: String,
-    pub(crate) user: String,
-    /// Milliseconds since 1970, as is `expires_ms`.
-    pub(crate) created_ms: i64,
-    pub(crate) expires_ms: i64,
-}
 
 impl From<KnownToken> for ListedToken {
     fn from(KnownToken { id, token }: KnownToken) -> Self {
@@ -67,7 +39,7 @@ async fn log_in(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     body: Bytes,
-) -> Result<Response, Refused> {
+) -> Result<([(HeaderName, &'static str); 1], Json<NewLogin>), Refused> {
     let (principal, user_version) = match &caller.login {
         Login::Password { principal, user_version } => (principal, *user_version),
         Login::Token { .. } => {
@@ -96,7 +68,7 @@ async fn log_in(
         TokenError::TooMany | TokenError::Propose(_) => refused(StatusCode::SERVICE_UNAVAILABLE, error),
     })?;
     let login = NewLogin { token: made.text.to_string(), listed: made.known.into() };
-    Ok(([(header::CACHE_CONTROL, "no-store")], Json(login)).into_response())
+    Ok(([(header::CACHE_CONTROL, "no-store")], Json(login)))
 }
 
 fn lifetime(request: &LoginRequest) -> Result<i64, &'static str> {

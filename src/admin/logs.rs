@@ -9,16 +9,15 @@ use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Json};
+use millstream_api::logs::{LogLine, Logs, LogsParameters, LogsPosition};
 use millstream_runtime::plugin::ANSWER_LINES_MAX;
-use serde::Deserialize;
-use serde_json::Value;
 use tokio::sync::Semaphore;
 
 use super::gate::Caller;
 use super::route::{self, Routes};
-use super::viewer::{Viewer, text};
+use super::viewer::Viewer;
 use super::{Node, failed};
-use crate::node::{Logs, LogsPosition, LogsQuery, Parts};
+use crate::node::{LogsQuery, Parts};
 
 /// The limit for requests that wait for lines. Each occupies one of the requests that the listener answers at a time.
 const WAITERS_MAX: usize = 16;
@@ -26,19 +25,6 @@ const WAIT_MAX: Duration = Duration::from_secs(30);
 /// How often the brokers are queried for a request that waits.
 const POLL: Duration = Duration::from_millis(250);
 const NEWEST: usize = 100;
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Parameters {
-    pipeline: Option<String>,
-    stage: Option<String>,
-    plugin: Option<String>,
-    /// The field `after` of an earlier answer, as JSON.
-    after: Option<String>,
-    newest: Option<usize>,
-    #[serde(default)]
-    wait_ms: u64,
-}
 
 pub(super) fn routes() -> Routes {
     let waiters = Arc::new(Semaphore::new(WAITERS_MAX));
@@ -49,10 +35,10 @@ async fn logs(
     State(node): Node,
     Extension(waiters): Extension<Arc<Semaphore>>,
     Extension(caller): Extension<Caller>,
-    parameters: Result<Query<Parameters>, QueryRejection>,
+    parameters: Result<Query<LogsParameters>, QueryRejection>,
 ) -> Result<Json<Logs>, Response> {
     let Query(parameters) = parameters.map_err(|error| failed(error.status(), error.body_text()))?;
-    let Parameters { pipeline, stage, plugin, after, newest, wait_ms } = parameters;
+    let LogsParameters { pipeline, stage, plugin, after, newest, wait_ms } = parameters;
     let after = after.map_or(Ok(Vec::new()), |after| serde_json::from_str::<Vec<LogsPosition>>(&after));
     let after = after.map_err(|error| {
         failed(
@@ -63,6 +49,7 @@ async fn logs(
     if let Some(pipeline) = &pipeline {
         Viewer::new(&node, &caller).require_any(pipeline, stage.as_deref())?;
     }
+    let wait_ms = wait_ms.unwrap_or(0);
     let newest = newest.unwrap_or(NEWEST);
     let mut query = LogsQuery { pipeline, stage, plugin, newest, after };
     let mut answer = readable(&node, &caller, &query).await;
@@ -106,7 +93,7 @@ async fn readable(node: &Parts, caller: &Caller, query: &LogsQuery) -> Logs {
 }
 
 /// Removes the lines that the client may not read. Returns true if it may read all.
-fn keep_readable(node: &Parts, caller: &Caller, lines: &mut Vec<Value>) -> bool {
+fn keep_readable(node: &Parts, caller: &Caller, lines: &mut Vec<LogLine>) -> bool {
     if lines.is_empty() {
         return true;
     }
@@ -114,8 +101,7 @@ fn keep_readable(node: &Parts, caller: &Caller, lines: &mut Vec<Value>) -> bool 
     // A client that may read a line of a stage may also read its later ones.
     let mut readable_since: HashMap<(String, String), i64> = HashMap::new();
     lines.retain(|line| {
-        let (pipeline, stage) = (text(line, "pipeline"), text(line, "stage"));
-        let time_ms = line["time_ms"].as_i64().unwrap_or_default();
+        let &LogLine { ref pipeline, ref stage, time_ms, .. } = line;
         let since = readable_since.entry((pipeline.to_owned(), stage.to_owned())).or_insert(i64::MAX);
         if time_ms < *since && viewer.reads(pipeline, stage, time_ms) {
             *since = time_ms;

@@ -1,94 +1,92 @@
 //! The routes of the admin listener, each with the permission that a client needs. Every handler belongs to a route in
-//! this table. The [`Gate`] checks each request before its body is read.
+//! this table, and each route has its path and its types in `millstream_api::route`.
+//! The [`Gate`] checks each request before its body is read.
 
+use std::marker::PhantomData;
 use std::sync::Arc;
 
 use axum::handler::Handler;
 use axum::routing::{MethodFilter, MethodRouter, on};
 use axum::{Extension, Router, middleware};
+use millstream_api::openapi::{self, Description};
+use millstream_api::route::{self as api, Endpoint, Method};
 use millstream_broker::security::acl::Operation;
 use millstream_runtime::limits::COMPONENT_BYTES_MAX;
 
 use super::body;
 use super::gate::{self, Gate};
+use super::typed::Handles;
 use crate::node::Parts;
 
-pub(super) const HEALTHZ: Route = Route::get("/healthz", Needs::Nothing);
-pub(super) const READYZ: Route = Route::get("/readyz", Needs::Nothing);
-pub(super) const METRICS: Route = Route::get("/metrics", DESCRIBE);
-pub(super) const STATUS: Route = Route::get("/v1/status", WATCH);
-pub(super) const LOGS: Route = Route::get("/v1/logs", WATCH);
+pub(super) const HEALTHZ: Guarded<api::Healthz> = needs(Needs::Nothing);
+pub(super) const READYZ: Guarded<api::Readyz> = needs(Needs::Nothing);
+pub(super) const METRICS: Guarded<api::Metrics> = needs(DESCRIBE);
+pub(super) const OPENAPI: Guarded<api::GetOpenApi> = needs(Needs::Login);
+pub(super) const STATUS: Guarded<api::GetStatus> = needs(WATCH);
+pub(super) const LOGS: Guarded<api::GetLogs> = needs(WATCH);
 /// The handler also requires READ on the topics whose records it shows.
-pub(super) const TAP: Route = Route::get("/v1/tap", WATCH);
-pub(super) const STATE: Route = Route::get("/v1/state", WATCH);
+pub(super) const TAP: Guarded<api::Tap> = needs(WATCH);
+pub(super) const STATE: Guarded<api::ListState> = needs(WATCH);
 /// The handler also requires READ on the topics that the stage reads.
-pub(super) const STORE: Route = Route::get("/v1/pipelines/{pipeline}/stages/{stage}/state/{store}", WATCH);
-pub(super) const TOPICS: Route = Route::get("/v1/topics", DESCRIBE);
-pub(super) const GROWTH: Route = Route::get("/v1/topics/{name}/growth", WATCH);
+pub(super) const STORE: Guarded<api::ReadStore> = needs(WATCH);
+pub(super) const TOPICS: Guarded<api::ListTopics> = needs(DESCRIBE);
+pub(super) const GROWTH: Guarded<api::CheckGrowth> = needs(WATCH);
 
-pub(super) const PLUGINS: Route = Route::get("/v1/plugins", DESCRIBE);
-pub(super) const UPLOAD: Route =
-    Route { body: Body::Component, ..Route::put("/v1/plugins/{sha256}", AUTHOR) };
+pub(super) const PLUGINS: Guarded<api::ListUploads> = needs(DESCRIBE);
+pub(super) const UPLOAD: Guarded<api::Upload> = Guarded { is_upload: true, ..needs(AUTHOR) };
 
-pub(super) const PIPELINES: Route = Route::get("/v1/pipelines", WATCH);
+pub(super) const PIPELINES: Guarded<api::ListPipelines> = needs(WATCH);
 /// The handler also requires the permissions for everything that the pipeline in the body uses.
-pub(super) const APPLY: Route = Route::post("/v1/pipelines", AUTHOR);
-pub(super) const VALIDATE: Route = Route::post("/v1/pipelines/validate", AUTHOR);
-pub(super) const REMOVE: Route =
-    Route::delete("/v1/pipelines/{pipeline}", Needs::Pipeline(Operation::Delete));
+pub(super) const APPLY: Guarded<api::Apply> = needs(AUTHOR);
+pub(super) const VALIDATE: Guarded<api::Validate> = needs(AUTHOR);
+pub(super) const REMOVE: Guarded<api::DeletePipeline> = needs(Needs::Pipeline(Operation::Delete));
 
-pub(super) const PAUSE: Route = Route::post("/v1/pipelines/{pipeline}/pause", CHANGE);
-pub(super) const RESUME: Route = Route::post("/v1/pipelines/{pipeline}/resume", CHANGE);
-pub(super) const FLUSH: Route = Route::post("/v1/pipelines/{pipeline}/flush", Needs::PipelineAndTopics);
-pub(super) const RESET: Route = Route::post("/v1/pipelines/{pipeline}/reset", Needs::PipelineAndTopics);
-pub(super) const PAUSE_STAGE: Route = Route::post("/v1/pipelines/{pipeline}/stages/{stage}/pause", CHANGE);
-pub(super) const RESUME_STAGE: Route = Route::post("/v1/pipelines/{pipeline}/stages/{stage}/resume", CHANGE);
-pub(super) const RESET_STAGE: Route =
-    Route::post("/v1/pipelines/{pipeline}/stages/{stage}/reset", Needs::PipelineAndTopics);
+pub(super) const PAUSE: Guarded<api::Pause> = needs(CHANGE);
+pub(super) const RESUME: Guarded<api::Resume> = needs(CHANGE);
+pub(super) const FLUSH: Guarded<api::Flush> = needs(Needs::PipelineAndTopics);
+pub(super) const RESET: Guarded<api::Reset> = needs(Needs::PipelineAndTopics);
+pub(super) const PAUSE_STAGE: Guarded<api::PauseStage> = needs(CHANGE);
+pub(super) const RESUME_STAGE: Guarded<api::ResumeStage> = needs(CHANGE);
+pub(super) const RESET_STAGE: Guarded<api::ResetStage> = needs(Needs::PipelineAndTopics);
 
-pub(super) const VERSIONS: Route = Route::get("/v1/versions", WATCH);
-pub(super) const DEPLOY: Route =
-    Route::post("/v1/pipelines/{pipeline}/plugins/{plugin}/deploy", Needs::PipelineAndTopics);
-pub(super) const ROLL_BACK: Route =
-    Route::post("/v1/pipelines/{pipeline}/plugins/{plugin}/rollback", Needs::PipelineAndTopics);
-pub(super) const PROMOTE: Route =
-    Route::post("/v1/pipelines/{pipeline}/plugins/{plugin}/promote", Needs::PipelineAndTopics);
-pub(super) const APPROVE: Route =
-    Route::post("/v1/pipelines/{pipeline}/plugins/{plugin}/approve", Needs::PipelineAndTopics);
-pub(super) const REJECT: Route = Route::post("/v1/pipelines/{pipeline}/plugins/{plugin}/reject", CHANGE);
+pub(super) const VERSIONS: Guarded<api::ListVersions> = needs(WATCH);
+pub(super) const DEPLOY: Guarded<api::Deploy> = needs(Needs::PipelineAndTopics);
+pub(super) const ROLL_BACK: Guarded<api::RollBack> = needs(Needs::PipelineAndTopics);
+pub(super) const PROMOTE: Guarded<api::Promote> = needs(Needs::PipelineAndTopics);
+pub(super) const APPROVE: Guarded<api::Approve> = needs(Needs::PipelineAndTopics);
+pub(super) const REJECT: Guarded<api::Reject> = needs(CHANGE);
 
 /// The handler leaves out what the client may not see. `limits set` reads this first, and its refusal must name ALTER.
-pub(super) const LIMITS: Route = Route::get("/v1/limits", Needs::Login);
-pub(super) const SET_LIMITS: Route = Route::put("/v1/limits/{prefix}", ALTER);
-pub(super) const DELETE_LIMITS: Route = Route::delete("/v1/limits/{prefix}", ALTER);
+pub(super) const LIMITS: Guarded<api::ListLimits> = needs(Needs::Login);
+pub(super) const SET_LIMITS: Guarded<api::SetLimits> = needs(ALTER);
+pub(super) const DELETE_LIMITS: Guarded<api::DeleteLimits> = needs(ALTER);
 
-pub(super) const CLUSTER: Route = Route::get("/v1/cluster", DESCRIBE);
-pub(super) const START_MOVES: Route = Route::post("/v1/cluster/moves", ALTER);
-pub(super) const CANCEL_MOVES: Route = Route::delete("/v1/cluster/moves", ALTER);
-pub(super) const PLAN_MOVES: Route = Route::post("/v1/cluster/moves/plan", DESCRIBE);
-pub(super) const LIFT_THROTTLE: Route = Route::delete("/v1/cluster/throttle", ALTER);
-pub(super) const ELECT: Route = Route::post("/v1/cluster/elections", ALTER);
-pub(super) const REMOVE_BROKER: Route = Route::delete("/v1/cluster/brokers/{id}", ALTER);
-pub(super) const CONTROLLERS: Route = Route::get("/v1/cluster/controllers", DESCRIBE);
-pub(super) const CHOOSE_CONTROLLERS: Route = Route::put("/v1/cluster/controllers", ALTER);
+pub(super) const CLUSTER: Guarded<api::GetCluster> = needs(DESCRIBE);
+pub(super) const START_MOVES: Guarded<api::StartMoves> = needs(ALTER);
+pub(super) const CANCEL_MOVES: Guarded<api::CancelMoves> = needs(ALTER);
+pub(super) const PLAN_MOVES: Guarded<api::PlanMoves> = needs(DESCRIBE);
+pub(super) const LIFT_THROTTLE: Guarded<api::LiftThrottle> = needs(ALTER);
+pub(super) const ELECT: Guarded<api::Elect> = needs(ALTER);
+pub(super) const REMOVE_BROKER: Guarded<api::RemoveBroker> = needs(ALTER);
+pub(super) const CONTROLLERS: Guarded<api::GetControllers> = needs(DESCRIBE);
+pub(super) const CHOOSE_CONTROLLERS: Guarded<api::ChooseControllers> = needs(ALTER);
 /// An invitation lets a new broker join, and a broker can read and change everything. So ALTER is not enough.
-pub(super) const INVITE: Route =
-    Route::post("/v1/cluster/invitations", Needs::Cluster(Operation::ClusterAction));
+pub(super) const INVITE: Guarded<api::Invite> = needs(Needs::Cluster(Operation::ClusterAction));
 
-pub(super) const LOG_IN: Route = Route::post("/v1/login", Needs::Login);
-pub(super) const LOG_OUT: Route = Route::delete("/v1/login", Needs::Login);
+pub(super) const LOG_IN: Guarded<api::LogIn> = needs(Needs::Login);
+pub(super) const LOG_OUT: Guarded<api::LogOut> = needs(Needs::Login);
 /// For tokens of other users, the handlers also require ALTER on the cluster.
-pub(super) const TOKENS: Route = Route::get("/v1/tokens", Needs::Login);
-pub(super) const REVOKE_TOKEN: Route = Route::delete("/v1/tokens/{id}", Needs::Login);
+pub(super) const TOKENS: Guarded<api::ListTokens> = needs(Needs::Login);
+pub(super) const REVOKE_TOKEN: Guarded<api::RevokeToken> = needs(Needs::Login);
 
-pub(super) const USERS: Route = Route::get("/v1/users", DESCRIBE);
-pub(super) const CREATE_USER: Route = Route::post("/v1/users", ALTER);
-pub(super) const SET_PASSWORD: Route = Route::put("/v1/users/{name}/password", ALTER);
-pub(super) const DELETE_USER: Route = Route::delete("/v1/users/{name}", ALTER);
+pub(super) const USERS: Guarded<api::ListUsers> = needs(DESCRIBE);
+pub(super) const CREATE_USER: Guarded<api::CreateUser> = needs(ALTER);
+pub(super) const SET_PASSWORD: Guarded<api::SetPassword> = needs(ALTER);
+pub(super) const DELETE_USER: Guarded<api::DeleteUser> = needs(ALTER);
 
-pub(super) const ACLS: Route = Route::get("/v1/acls", DESCRIBE);
-pub(super) const ADD_ACLS: Route = Route::post("/v1/acls", ALTER);
-pub(super) const REMOVE_ACLS: Route = Route::post("/v1/acls/remove", ALTER);
+pub(super) const ACLS: Guarded<api::ListAcls> = needs(DESCRIBE);
+pub(super) const ADD_ACLS: Guarded<api::AddAcls> = needs(ALTER);
+pub(super) const REMOVE_ACLS: Guarded<api::RemoveAcls> = needs(ALTER);
 
 /// The permission to read the state of the cluster.
 const DESCRIBE: Needs = Needs::Cluster(Operation::Describe);
@@ -122,6 +120,26 @@ pub(super) enum Needs {
     PipelineAndTopics,
 }
 
+impl Needs {
+    /// Describes the permission for the OpenAPI document; none if no login is needed.
+    fn text(self) -> Option<String> {
+        Some(match self {
+            Self::Nothing => return None,
+            Self::Login => "Needs a login.".to_owned(),
+            Self::Cluster(operation) => format!("Needs {operation} on the cluster."),
+            Self::AnyPipeline(operation) => {
+                format!("Needs at least {operation} on a pipeline, or on the cluster.")
+            }
+            Self::Pipeline(operation) => {
+                format!("Needs {operation} on the pipeline, or ALTER on the cluster.")
+            }
+            Self::PipelineAndTopics => {
+                "Needs ALTER on the pipeline, and the permissions that the pipeline uses.".to_owned()
+            }
+        })
+    }
+}
+
 /// The kind of a request's body. Unless it is `Unread`, the whole body is read before the handler runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Body {
@@ -130,35 +148,29 @@ enum Body {
     Component,
 }
 
-/// A method and a path, with the permission that requests need.
+/// The route `E`, with the permission that requests need.
+pub(super) struct Guarded<E> {
+    needs: Needs,
+    is_upload: bool,
+    endpoint: PhantomData<E>,
+}
+
+const fn needs<E>(needs: Needs) -> Guarded<E> {
+    Guarded { needs, is_upload: false, endpoint: PhantomData }
+}
+
+/// A route that is served.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Route {
-    method: MethodFilter,
-    path: &'static str,
+    description: Description,
     pub(super) needs: Needs,
     body: Body,
 }
 
 impl Route {
-    const fn get(path: &'static str, needs: Needs) -> Self {
-        Self { method: MethodFilter::GET, path, needs, body: Body::Unread }
-    }
-
-    const fn post(path: &'static str, needs: Needs) -> Self {
-        Self { method: MethodFilter::POST, path, needs, body: Body::Json }
-    }
-
-    const fn put(path: &'static str, needs: Needs) -> Self {
-        Self { method: MethodFilter::PUT, path, needs, body: Body::Json }
-    }
-
-    const fn delete(path: &'static str, needs: Needs) -> Self {
-        Self { method: MethodFilter::DELETE, path, needs, body: Body::Unread }
-    }
-
     /// Returns true if requests change something. The audit log contains each of these requests.
     pub(super) fn is_change(&self) -> bool {
-        self.method != MethodFilter::GET && self.needs != DESCRIBE
+        self.description.method != Method::Get && self.needs != DESCRIBE
     }
 }
 
@@ -167,13 +179,25 @@ impl Route {
 pub(super) struct Routes(Vec<(Route, MethodRouter<Parts>)>);
 
 impl Routes {
-    pub(super) fn serve<H, T>(mut self, route: Route, handler: H) -> Self
+    pub(super) fn serve<E: Endpoint, H, T, Args>(mut self, route: Guarded<E>, handler: H) -> Self
     where
-        H: Handler<T, Parts>,
+        H: Handler<T, Parts> + Handles<E, Args>,
         T: 'static,
     {
-        self.0.push((route, on(route.method, handler)));
+        let (method, body) = match E::METHOD {
+            Method::Get => (MethodFilter::GET, Body::Unread),
+            Method::Post => (MethodFilter::POST, Body::Json),
+            Method::Put => (MethodFilter::PUT, Body::Json),
+            Method::Delete => (MethodFilter::DELETE, Body::Unread),
+        };
+        let body = if route.is_upload { Body::Component } else { body };
+        self.0.push((Route { description: E::description(), needs: route.needs, body }, on(method, handler)));
         self
+    }
+
+    /// Returns the OpenAPI document of these routes.
+    pub(super) fn openapi(&self) -> serde_json::Value {
+        openapi::document(self.0.iter().map(|(route, _)| (route.description, route.needs.text())).collect())
     }
 
     /// Passes a value to all handlers that were added before.
@@ -202,7 +226,7 @@ impl Routes {
                 Body::Component => handler.route_layer(component.clone()).route_layer(few_uploads.clone()),
             };
             let check = middleware::from_fn_with_state((Arc::clone(gate), route), gate::check);
-            router = router.route(route.path, handler.route_layer(check));
+            router = router.route(route.description.path, handler.route_layer(check));
         }
         router
     }
@@ -216,13 +240,26 @@ mod tests {
         super::super::routes().0.into_iter().map(|(route, _)| route).collect()
     }
 
+    #[test]
+    fn the_openapi_document_has_each_route_and_no_other() {
+        let document = super::super::routes().openapi();
+        for Route { description: Description { id, method, path, .. }, .. } in all() {
+            let method = format!("{method:?}").to_lowercase();
+            assert_eq!(document["paths"][path][&method]["operationId"], id, "{method} {path}");
+        }
+        let served: Vec<&str> = all().iter().map(|route| route.description.id).collect();
+        for described in api::all() {
+            assert!(served.contains(&described.id), "{} is not served", described.id);
+        }
+    }
+
     /// A client that may only read can change nothing except its own tokens.
     #[test]
     fn each_change_needs_alter() {
         let mut others = Vec::new();
-        for Route { method, path, needs, .. } in all() {
+        for Route { description: Description { method, path, .. }, needs, .. } in all() {
             let alters = matches!(needs, ALTER | AUTHOR | CHANGE | Needs::PipelineAndTopics);
-            if method != MethodFilter::GET && !alters {
+            if method != Method::Get && !alters {
                 others.push(path);
             }
         }
@@ -241,7 +278,7 @@ mod tests {
     #[test]
     fn only_probes_need_no_login() {
         let open = all().into_iter().filter(|route| route.needs == Needs::Nothing);
-        assert_eq!(open.map(|route| route.path).collect::<Vec<_>>(), ["/healthz", "/readyz"]);
+        assert_eq!(open.map(|route| route.description.path).collect::<Vec<_>>(), ["/healthz", "/readyz"]);
     }
 
     /// The gate finds the pipeline by the name of this parameter.
@@ -250,7 +287,7 @@ mod tests {
         for route in
             all().iter().filter(|route| matches!(route.needs, Needs::Pipeline(_) | Needs::PipelineAndTopics))
         {
-            assert!(route.path.contains("{pipeline}"), "{}", route.path);
+            assert!(route.description.path.contains("{pipeline}"), "{}", route.description.path);
         }
     }
 }

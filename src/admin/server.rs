@@ -25,6 +25,7 @@ use hyper::server::conn::http1;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use millstream_api::route::{Endpoint as _, Healthz, Metrics, Readyz};
 use millstream_broker::run::{AdminConnection, AdminSecurity};
 use millstream_broker::security::Socket;
 use tokio::net::{TcpListener, TcpStream};
@@ -54,7 +55,7 @@ const STOP_TIME_MAX: Duration = Duration::from_secs(3);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How often certificates are checked for changes.
 const CERTIFICATES_INTERVAL: Duration = Duration::from_secs(5);
-const PROBES: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
+const PROBES: [&str; 3] = [Healthz::PATH, Readyz::PATH, Metrics::PATH];
 
 /// The state that all connections share. Clones refer to the same state.
 #[derive(Clone)]

@@ -5,24 +5,24 @@ use std::sync::Arc;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
-use axum::response::{IntoResponse as _, Response};
+use axum::response::Response;
 use axum::{Extension, Json};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use millstream_api::record_json::{RecordKey, RecordValue};
+use millstream_api::state::{
+    EntryPosition, StageId, StateParameters, StatePlaces, StoreEntry, StorePage, StoreParameters,
+};
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use tokio::sync::Semaphore;
 
 use super::gate::Caller;
 use super::route::{self, Routes};
 use super::viewer::NOW;
 use super::{Node, Refused, failed, refused};
-use crate::node::{
-    EntryPosition, MissingPartition, Parts, StageId, StateEntries, StatePlaces, StateScan, StoreId,
-    StoredEntry,
-};
-use crate::record_json::{key, value};
+use crate::node::{Parts, StateEntries, StateScan, StoreId, StoredEntry};
 
 /// The number of reads that are answered at a time. Others wait, because each needs memory for its entries.
 const READS_MAX: usize = 8;
@@ -31,14 +31,6 @@ const ENTRIES_MAX: usize = 1000;
 const ENTRIES: usize = 100;
 const STORE_NAME_BYTES_MAX: usize = 100;
 
-/// The stages whose partitions are listed; all if there are no names.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Selection {
-    pipeline: Option<String>,
-    stage: Option<String>,
-}
-
 #[derive(Debug, Deserialize)]
 struct StorePath {
     pipeline: String,
@@ -46,51 +38,11 @@ struct StorePath {
     store: String,
 }
 
-/// Keys that are not text are given in base64.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Parameters {
-    key: Option<String>,
-    key_base64: Option<String>,
-    prefix: Option<String>,
-    prefix_base64: Option<String>,
-    limit: Option<usize>,
-    /// The field `after` of an earlier answer, as JSON.
-    after: Option<String>,
-}
-
 /// The part of the state that a request reads.
 #[derive(Debug, PartialEq)]
 enum Wanted {
     Key(Vec<u8>),
     Entries { prefix: Vec<u8>, after: Option<EntryPosition>, at_most: usize },
-}
-
-/// Bytes that are not UTF-8 go into the `_base64` twin of their field.
-#[derive(Serialize)]
-struct ShownEntry<'a> {
-    partition: i32,
-    #[serde(flatten, serialize_with = "key")]
-    key: Option<&'a [u8]>,
-    #[serde(flatten, serialize_with = "value")]
-    value: Option<&'a [u8]>,
-    #[serde(skip_serializing_if = "is_zero")]
-    format: u32,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    expires_ms: Option<i64>,
-}
-
-#[derive(Serialize)]
-struct Shown<'a> {
-    entries: Vec<ShownEntry<'a>>,
-    /// The position for the next request; null if there are no more entries.
-    after: &'a Option<EntryPosition>,
-    /// Partitions that could not be read, with the reasons.
-    missing: &'a [MissingPartition],
-}
-
-fn is_zero(format: &u32) -> bool {
-    *format == 0
 }
 
 pub(super) fn routes() -> Routes {
@@ -101,7 +53,7 @@ pub(super) fn routes() -> Routes {
 async fn list(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    selection: Result<Query<Selection>, QueryRejection>,
+    selection: Result<Query<StateParameters>, QueryRejection>,
 ) -> Result<Json<StatePlaces>, Response> {
     let Query(selection) = selection.map_err(|error| failed(error.status(), error.body_text()))?;
     let stages = stages_of(&node, &caller, &selection)?;
@@ -109,8 +61,8 @@ async fn list(
 }
 
 /// Returns the selected stages that the client may describe, with or without state.
-fn stages_of(node: &Parts, caller: &Caller, selection: &Selection) -> Result<Vec<StageId>, Refused> {
-    let Selection { pipeline, stage } = selection;
+fn stages_of(node: &Parts, caller: &Caller, selection: &StateParameters) -> Result<Vec<StageId>, Refused> {
+    let StateParameters { pipeline, stage } = selection;
     let mut pipelines = pipeline.as_ref().map_or_else(|| node.pipelines.names(), |name| vec![name.clone()]);
     pipelines.retain(|name| caller.may(&node.broker, Operation::Describe, Resource::Pipeline(name)));
     let specs = pipelines.iter().filter_map(|name| Some((name, node.pipelines.spec(name)?)));
@@ -132,14 +84,14 @@ async fn entries(
     Extension(caller): Extension<Caller>,
     Extension(reads): Extension<Arc<Semaphore>>,
     store: Result<Path<StorePath>, PathRejection>,
-    parameters: Result<Query<Parameters>, QueryRejection>,
-) -> Result<Response, Response> {
+    parameters: Result<Query<StoreParameters>, QueryRejection>,
+) -> Result<Json<StorePage>, Response> {
     let Path(StorePath { pipeline, stage, store }) =
         store.map_err(|error| failed(error.status(), error.body_text()))?;
     let Query(parameters) = parameters.map_err(|error| failed(error.status(), error.body_text()))?;
     let store = StoreId { of: StageId { pipeline, stage }, store };
     permit(&node, &caller, &store)?;
-    let wanted = parameters.wanted()?;
+    let wanted = Wanted::new(parameters)?;
     let _turn = reads.acquire().await.expect("the semaphore is never closed");
     let read = match wanted {
         Wanted::Key(key) => {
@@ -151,7 +103,7 @@ async fn entries(
             node.queries.state_scan(&StateScan { store, prefix, after, at_most }).await
         }
     };
-    Ok(Json(Shown::from(&read)).into_response())
+    Ok(Json(page(read)))
 }
 
 /// Returns the refusal if there is no such state, or if the client may not read the topics from which it is made.
@@ -199,28 +151,20 @@ fn check_found(read: &StateEntries) -> Result<(), Refused> {
     Err(refused(StatusCode::SERVICE_UNAVAILABLE, why))
 }
 
-impl<'a> From<&'a StoredEntry> for ShownEntry<'a> {
-    fn from(entry: &'a StoredEntry) -> Self {
-        Self {
-            partition: entry.partition,
-            key: Some(&entry.key),
-            value: Some(&entry.value),
-            format: entry.format,
-            expires_ms: entry.expires_ms,
-        }
-    }
+fn page(StateEntries { entries, after, missing }: StateEntries) -> StorePage {
+    let shown = |StoredEntry { partition, key, value, format, expires_ms }| StoreEntry {
+        partition,
+        key: RecordKey::new(Some(&key)),
+        value: RecordValue::new(Some(&value)),
+        format,
+        expires_ms,
+    };
+    StorePage { entries: entries.into_iter().map(shown).collect(), after, missing }
 }
 
-impl<'a> From<&'a StateEntries> for Shown<'a> {
-    fn from(read: &'a StateEntries) -> Self {
-        let StateEntries { entries, after, missing } = read;
-        Self { entries: entries.iter().map(ShownEntry::from).collect(), after, missing }
-    }
-}
-
-impl Parameters {
-    fn wanted(self) -> Result<Wanted, Refused> {
-        let Self { key, key_base64, prefix, prefix_base64, limit, after } = self;
+impl Wanted {
+    fn new(parameters: StoreParameters) -> Result<Self, Refused> {
+        let StoreParameters { key, key_base64, prefix, prefix_base64, limit, after } = parameters;
         let key = bytes("key", key, key_base64)?;
         let prefix = bytes("prefix", prefix, prefix_base64)?;
         if let Some(key) = key {
@@ -260,13 +204,14 @@ fn invalid(why: impl ToString) -> Refused {
 
 #[cfg(test)]
 mod tests {
+    use millstream_api::state::MissingPartition;
     use serde_json::json;
 
     use super::*;
 
     fn wanted(query: serde_json::Value) -> Result<Wanted, String> {
-        let parameters: Parameters = serde_json::from_value(query).map_err(|error| error.to_string())?;
-        parameters.wanted().map_err(|Refused(_, why)| why)
+        let parameters: StoreParameters = serde_json::from_value(query).map_err(|error| error.to_string())?;
+        Wanted::new(parameters).map_err(|Refused(_, why)| why)
     }
 
     #[test]
@@ -324,6 +269,6 @@ mod tests {
             "after": null,
             "missing": [{"partition": 2, "reason": "restoring 35 %"}],
         });
-        assert_eq!(serde_json::to_value(Shown::from(&found)).unwrap(), expected);
+        assert_eq!(serde_json::to_value(page(found)).unwrap(), expected);
     }
 }

@@ -9,12 +9,11 @@ use axum::extract::{Query, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream;
+use millstream_api::tap::{self, TapLine, TapParameters};
 use millstream_broker::clock::SystemClock;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 use millstream_runtime::stage::{TapError, TapFate, TapFilter, TapSide};
-use serde::Deserialize;
-use serde_json::{Value, json};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::gate::{Caller, Login};
@@ -26,18 +25,6 @@ use crate::node::{ClusterQueries, ClusterTap, Parts, TapUpdate};
 /// The limit for open taps. Each tap occupies one of the requests that the listener answers at a time.
 const TAPS_MAX: usize = 16;
 
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Parameters {
-    pipeline: String,
-    stage: String,
-    side: Option<TapSide>,
-    partition: Option<i32>,
-    key: Option<String>,
-    value_contains: Option<String>,
-    fate: Option<TapFate>,
-}
-
 pub(super) fn routes() -> Routes {
     let permits = Arc::new(Semaphore::new(TAPS_MAX));
     Routes::default().serve(route::TAP, tap).with(&permits)
@@ -47,16 +34,17 @@ async fn tap(
     State(node): Node,
     Extension(permits): Extension<Arc<Semaphore>>,
     Extension(caller): Extension<Caller>,
-    parameters: Result<Query<Parameters>, QueryRejection>,
+    parameters: Result<Query<TapParameters>, QueryRejection>,
 ) -> Result<Response, Response> {
     let Query(parameters) = parameters.map_err(|error| failed(error.status(), error.body_text()))?;
     let reader = Reader::new(node.clone(), caller, &parameters)?;
-    let Parameters { pipeline, stage, side, partition, key, value_contains, fate } = parameters;
+    let TapParameters { pipeline, stage, side, partition, key, value_contains, fate } = parameters;
     let Ok(permit) = permits.try_acquire_owned() else {
         let message = format!("{TAPS_MAX} taps are open already: close one");
         return Err(failed(StatusCode::SERVICE_UNAVAILABLE, message));
     };
-    let filter = TapFilter { side, partition, key, fate, value_contains };
+    let filter =
+        TapFilter { side: side.map(side_of), partition, key, fate: fate.map(fate_of), value_contains };
     let opened = ClusterTap::open(Arc::clone(&node.queries), pipeline, stage, filter).await;
     let tap = opened.map_err(|error| match error {
         TapError::NoStage { .. } => failed(StatusCode::NOT_FOUND, error),
@@ -66,6 +54,23 @@ async fn tap(
     let lines = stream::unfold(Some(open), |open| async { Some(open?.next().await) });
     let body = Body::from_stream(lines);
     Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], body).into_response())
+}
+
+fn side_of(side: tap::TapSide) -> TapSide {
+    match side {
+        tap::TapSide::In => TapSide::In,
+        tap::TapSide::Out => TapSide::Out,
+    }
+}
+
+fn fate_of(fate: tap::TapFate) -> TapFate {
+    match fate {
+        tap::TapFate::Passed => TapFate::Passed,
+        tap::TapFate::Dropped => TapFate::Dropped,
+        tap::TapFate::Skipped => TapFate::Skipped,
+        tap::TapFate::DeadLettered => TapFate::DeadLettered,
+        tap::TapFate::Refused => TapFate::Refused,
+    }
 }
 
 /// The client of a tap, who must have READ on the topics whose records it sees, as long as the tap is open.
@@ -82,10 +87,11 @@ struct Reader {
 
 impl Reader {
     /// Returns the refusal if there is no such stage, or if the client may not read its topics.
-    fn new(node: Parts, caller: Caller, parameters: &Parameters) -> Result<Self, Refused> {
-        let Parameters { pipeline, stage, side, .. } = parameters;
+    fn new(node: Parts, caller: Caller, parameters: &TapParameters) -> Result<Self, Refused> {
+        let TapParameters { pipeline, stage, side, .. } = parameters;
         let (pipeline, stage) = (pipeline.clone(), stage.clone());
-        let mut reader = Self { node, caller, pipeline, stage, side: *side, version: 0, topics: Vec::new() };
+        let mut reader =
+            Self { node, caller, pipeline, stage, side: side.map(side_of), version: 0, topics: Vec::new() };
         if reader.caller.login == Login::Open {
             return Ok(reader);
         }
@@ -150,12 +156,11 @@ impl OpenTap {
             update = self.tap.next_update() => Some(update),
         };
         let Some(update) = update else {
-            return (Ok(text(vec![json!({"over": "the node stops"}).to_string()]).into()), None);
+            return (Ok(text(vec![over("the node stops")]).into()), None);
         };
         if !self.reader.may_go_on() {
             let why = "the stage was deleted, or your login or your permission to read its topics has ended";
-            let over = json!({ "over": why });
-            return (Ok(text(vec![over.to_string()]).into()), None);
+            return (Ok(text(vec![over(why)]).into()), None);
         }
         let is_over = update.over;
         (Ok(text(lines(update)).into()), (!is_over).then_some(self))
@@ -163,18 +168,26 @@ impl OpenTap {
 }
 
 fn lines(update: TapUpdate) -> Vec<String> {
-    let TapUpdate { mut lines, missed, unheard, over } = update;
-    let mut add = |line: Value| lines.push(line.to_string());
+    let TapUpdate { mut lines, missed, unheard, over: is_over } = update;
     if missed > 0 {
-        add(json!({"missed": missed}));
+        lines.push(json(&TapLine::Missed { missed }));
     }
     if let Some(unheard) = unheard {
-        add(json!({"unheard": unheard}));
+        lines.push(json(&TapLine::Unheard { unheard: unheard.into_iter().map(|broker| broker.0).collect() }));
     }
-    if over {
-        add(json!({"over": "the stage was stopped"}));
+    if is_over {
+        lines.push(over("the stage was stopped"));
     }
     lines
+}
+
+/// Returns the last line of a tap.
+fn over(reason: &str) -> String {
+    json(&TapLine::Over { over: reason.to_owned() })
+}
+
+fn json(line: &TapLine) -> String {
+    serde_json::to_string(line).expect("lines are texts, numbers and lists")
 }
 
 /// Returns at least a line break, because only a write detects that the client is gone.

@@ -4,38 +4,15 @@ use axum::Json;
 use axum::extract::rejection::{JsonRejection, PathRejection};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
+use millstream_api::users::{CreateUserRequest, ListedUser, PasswordRequest};
 use millstream_broker::admin::AccessError;
 use millstream_broker::metadata::ProposeError;
 use millstream_broker::security::ScramMechanism;
-use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use super::route::{self, Routes};
 use super::{Node, Refused, read, refused};
 use crate::node::Parts;
-
-/// A user in the list.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ListedUser {
-    pub(crate) user: String,
-    /// The SASL mechanisms that the user has a password for.
-    pub(crate) mechanisms: Vec<String>,
-}
-
-/// The body of `POST /v1/users`.
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct CreateUserRequest {
-    pub(crate) user: String,
-    pub(crate) password: String,
-}
-
-/// The body of `PUT /v1/users/{name}/password`.
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct PasswordRequest {
-    pub(crate) password: String,
-}
 
 pub(super) fn routes() -> Routes {
     Routes::default()

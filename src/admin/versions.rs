@@ -1,26 +1,28 @@
 //! Routes that list, deploy, promote, roll back, approve and reject versions of plugins.
 
-use std::collections::BTreeMap;
-
 use axum::extract::rejection::{JsonRejection, PathRejection};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use axum::{Extension, Json};
+use millstream_api::plugins::{
+    self, ApproveRequest, DeployOutcome, DeployRequest, ListedPlugin, ListedPlugins, RejectRequest,
+    RollbackRequest,
+};
+use millstream_runtime::grants::{Grants, HostGrant};
 use millstream_runtime::stage::plugin_principal;
-use serde::{Deserialize, Serialize};
 
 use super::gate::Caller;
 use super::route::{self, Routes};
 use super::team_access::{permit_grants, permit_topics};
 use super::viewer::Viewer;
 use super::{Node, Refused, pipeline_failed, read, refused};
-use crate::node::{
-    ApproveRequest, DeployOutcome, DeployRequest, Parts, RejectRequest, RollbackRequest, Versions,
-};
+use crate::node::{Parts, Version, Versions, WaitingVersion, to_api};
 
 /// The names of the pipeline and the plugin in a path.
 type Named = Result<Path<(String, String)>, PathRejection>;
+
+type Answer = (StatusCode, Json<DeployOutcome>);
 
 /// Returns the routes. Those that change versions take a body, which may be empty.
 pub(super) fn routes() -> Routes {
@@ -33,25 +35,13 @@ pub(super) fn routes() -> Routes {
         .serve(route::VERSIONS, list)
 }
 
-/// A plugin in the list of versions.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct ListedPlugin {
-    /// The principal that the plugin has for the broker's ACLs.
-    pub(crate) principal: String,
-    #[serde(flatten)]
-    pub(crate) versions: Versions,
-}
-
-/// The response to `GET /v1/versions`: plugins by the name of their pipeline, then by their own name.
-pub(crate) type ListedPlugins = BTreeMap<String, BTreeMap<String, ListedPlugin>>;
-
 async fn list(State(node): Node, Extension(caller): Extension<Caller>) -> Json<ListedPlugins> {
     let viewer = Viewer::new(&node, &caller);
     let listed = |pipeline: &str, (plugin, mut versions): (String, Versions)| {
         viewer.restrict_versions(pipeline, &plugin, &mut versions);
         versions.hide_passwords();
         let principal = plugin_principal(pipeline, &plugin);
-        (plugin, ListedPlugin { principal, versions })
+        (plugin, listed_plugin(principal, versions))
     };
     let seen = node.deployments.versions().into_iter().filter(|(pipeline, _)| viewer.sees(pipeline));
     let all = seen.map(|(pipeline, plugins)| {
@@ -66,11 +56,15 @@ async fn deploy(
     Extension(caller): Extension<Caller>,
     named: Named,
     request: Result<Json<DeployRequest>, JsonRejection>,
-) -> Result<Response, Response> {
+) -> Result<Answer, Response> {
     let (pipeline, plugin) = names(named)?;
     let request = read(request)?;
     let permit = || permit(&node, &caller, &pipeline, &plugin);
-    node.deployments.deploy(&pipeline, &plugin, request, permit).await.map(answer).map_err(pipeline_failed)
+    node.deployments
+        .deploy(&pipeline, &plugin, request.into(), permit)
+        .await
+        .map(answer)
+        .map_err(pipeline_failed)
 }
 
 async fn roll_back(
@@ -78,7 +72,7 @@ async fn roll_back(
     Extension(caller): Extension<Caller>,
     named: Named,
     request: Result<Json<RollbackRequest>, JsonRejection>,
-) -> Result<Response, Response> {
+) -> Result<Answer, Response> {
     let (pipeline, plugin) = names(named)?;
     let request = read(request)?;
     let permit = || permit(&node, &caller, &pipeline, &plugin);
@@ -90,19 +84,24 @@ async fn approve(
     Extension(caller): Extension<Caller>,
     named: Named,
     request: Result<Json<ApproveRequest>, JsonRejection>,
-) -> Result<Response, Response> {
+) -> Result<Answer, Response> {
     let (pipeline, plugin) = names(named)?;
-    let request = read(request)?;
-    permit_grants(&node, &caller, &request.grants)?;
+    let ApproveRequest { version, grants } = read(request)?;
+    let grants = parse_grants(grants)?;
+    permit_grants(&node, &caller, &grants)?;
     let permit = || permit(&node, &caller, &pipeline, &plugin);
-    node.deployments.approve(&pipeline, &plugin, request, permit).await.map(answer).map_err(pipeline_failed)
+    node.deployments
+        .approve(&pipeline, &plugin, version, grants, permit)
+        .await
+        .map(answer)
+        .map_err(pipeline_failed)
 }
 
 async fn reject(
     State(node): Node,
     named: Named,
     request: Result<Json<RejectRequest>, JsonRejection>,
-) -> Result<Response, Response> {
+) -> Result<Answer, Response> {
     let (pipeline, plugin) = names(named)?;
     let request = read(request)?;
     node.deployments.reject(&pipeline, &plugin, request).await.map(answer).map_err(pipeline_failed)
@@ -112,10 +111,68 @@ async fn promote(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     named: Named,
-) -> Result<Response, Response> {
+) -> Result<Answer, Response> {
     let (pipeline, plugin) = names(named)?;
     let permit = || permit(&node, &caller, &pipeline, &plugin);
     node.deployments.promote(&pipeline, &plugin, permit).await.map(answer).map_err(pipeline_failed)
+}
+
+fn listed_plugin(principal: String, all: Versions) -> ListedPlugin {
+    let Versions {
+        versions,
+        active,
+        active_since_ms,
+        previous,
+        canary,
+        granted,
+        waiting,
+        rejections,
+        watched_by,
+        watched,
+        shipped,
+        numbered,
+    } = all;
+    let waiting = waiting.map(|WaitingVersion { version, needs, partitions }| plugins::WaitingVersion {
+        version: listed_version(version),
+        needs: needs.into_iter().map(to_api::name_of).collect(),
+        partitions,
+    });
+    ListedPlugin {
+        principal,
+        versions: versions.into_iter().map(listed_version).collect(),
+        active,
+        active_since_ms,
+        previous,
+        canary: canary.map(|of| plugins::CanaryVersion { version: of.version, partitions: of.partitions }),
+        granted: granted.map(to_api::grants),
+        waiting,
+        rejections: rejections.into(),
+        watched_by,
+        watched,
+        shipped,
+        numbered,
+    }
+}
+
+fn listed_version(version: Version) -> plugins::Version {
+    let Version { number, sha256, config, limits, grants, deployed_ms, taken_back } = version;
+    let limits = serde_json::to_value(limits).and_then(serde_json::from_value);
+    plugins::Version {
+        number,
+        sha256,
+        config,
+        limits: limits.expect("limits are an object of numbers"),
+        grants: to_api::grants(grants),
+        deployed_ms,
+        taken_back: taken_back.map(|of| plugins::Rollback { at_ms: of.at_ms, reason: of.reason }),
+    }
+}
+
+fn parse_grants(plugins::Grants { secrets, files, http }: plugins::Grants) -> Result<Grants, Refused> {
+    let http = http.iter().map(|host| host.parse::<HostGrant>()).collect::<Result<_, _>>();
+    let http =
+        http.map_err(|error| refused(StatusCode::UNPROCESSABLE_ENTITY, format!("grants.http: {error}")))?;
+    Ok(Grants { secrets, files, http })
 }
 
 fn names(named: Named) -> Result<(String, String), Refused> {
@@ -130,7 +187,7 @@ fn permit(node: &Parts, caller: &Caller, pipeline: &str, plugin: &str) -> Result
         .map_err(|refused| refused.1)
 }
 
-fn answer(outcome: DeployOutcome) -> Response {
+fn answer(outcome: DeployOutcome) -> Answer {
     let status = if outcome.waiting.is_some() { StatusCode::ACCEPTED } else { StatusCode::OK };
-    (status, Json(outcome)).into_response()
+    (status, Json(outcome))
 }

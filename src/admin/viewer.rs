@@ -1,14 +1,15 @@
 //! Decides which pipelines a client sees, and whether it sees their configurations and the messages that may quote
 //! records.
 
+use millstream_api::stage::Stage;
+use millstream_api::status::{NotRunning, Status};
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 use millstream_runtime::grants::Grants;
-use serde_json::Value;
 
+use super::Refused;
 use super::gate::{Caller, Login};
 use super::hidden_names::HiddenNames;
-use super::{Refused, Status};
 use crate::node::{Lineage, Parts, Quoted, Versions};
 
 /// Replaces a message that may quote a record.
@@ -17,8 +18,6 @@ pub(super) const NEEDS_INPUTS: &str = "(hidden: needs READ on the topics that th
 const NEEDS_PIPELINE: &str = "(hidden: needs READ on the pipeline)";
 /// Replaces the error about a watched file, which may belong to any pipeline.
 const NEEDS_CLUSTER: &str = "(hidden: needs ALTER on the cluster)";
-/// The fields of a stage's status that may quote a record.
-const REASONS: [&str; 4] = ["reason", "last_rejection", "last_rollback", "last_failure"];
 /// The beginning of the warnings that a plugin has written. They quote its configuration.
 const OF_PLUGIN: &str = "plugin ";
 /// The time of a message about a stage as it runs now.
@@ -75,14 +74,17 @@ impl<'a> Viewer<'a> {
     pub(super) fn restrict_status(&self, status: &mut Status) {
         status.pipelines.retain(|pipeline| self.sees(pipeline));
         status.waiting.retain(|waiting| self.sees(&waiting.pipeline));
-        status.stages.retain(|stage| self.sees(text(stage, "pipeline")));
+        status.stages.retain(|stage| self.sees(&stage.pipeline));
         status.stages.iter_mut().for_each(|stage| self.restrict_stage(stage));
         self.restrict_not_running(&mut status.not_running);
         if !self.caller.is_administrator(&self.node.broker) {
             status.not_deployed.iter_mut().for_each(|file| NEEDS_CLUSTER.clone_into(&mut file.error));
         }
         let Some(hidden) = HiddenNames::of(self.node, self.caller, "") else { return };
-        status.stages.iter_mut().chain(&mut status.not_running).for_each(|value| hidden.hide_in(value, ""));
+        status.stages.iter_mut().for_each(|stage| hidden.hide_in_stage(stage));
+        for problem in status.not_running.iter_mut().flat_map(|entry| &mut entry.problems) {
+            hidden.hide_in_problem(problem);
+        }
         status.not_deployed.clear();
         status.problems.clear();
         let image = self.node.broker.metadata().image();
@@ -94,37 +96,34 @@ impl<'a> Viewer<'a> {
         status.partitions = partitions.iter().sum();
     }
 
-    fn restrict_stage(&self, stage: &mut Value) {
-        if self.reads(text(stage, "pipeline"), text(stage, "stage"), NOW) {
+    fn restrict_stage(&self, stage: &mut Stage) {
+        if self.reads(&stage.pipeline, &stage.stage, NOW) {
             return;
         }
-        let sees_config = self.may(Operation::Read, Resource::Pipeline(text(stage, "pipeline")));
-        let Some(fields) = stage.as_object_mut() else { return };
-        fields.remove("backtrace");
-        let warnings = fields.get_mut("warnings").and_then(Value::as_array_mut).into_iter().flatten();
-        for warning in warnings.filter(|_| !sees_config) {
-            if warning.as_str().is_some_and(|warning| warning.starts_with(OF_PLUGIN)) {
-                *warning = NEEDS_PIPELINE.into();
-            }
+        if let Some(failure) = &mut stage.failure {
+            failure.backtrace.clear();
         }
-        for (field, value) in fields {
-            if REASONS.contains(&field.as_str()) && !value.is_null() {
-                *value = NEEDS_INPUTS.into();
-            }
+        if !self.may(Operation::Read, Resource::Pipeline(&stage.pipeline)) {
+            let of_plugins = stage.warnings.iter_mut().filter(|warning| warning.starts_with(OF_PLUGIN));
+            of_plugins.for_each(|warning| NEEDS_PIPELINE.clone_into(warning));
+        }
+        // These texts may quote a record.
+        let Stage { reason, last_rejection, last_rollback, last_failure, .. } = stage;
+        for text in [reason, last_rejection, last_rollback, last_failure].into_iter().flatten() {
+            NEEDS_INPUTS.clone_into(text);
         }
     }
 
     /// Restricts the list of pipelines that can't start. Their problems may quote configurations.
-    pub(super) fn restrict_not_running(&self, not_running: &mut Vec<Value>) {
-        not_running.retain(|entry| self.sees(text(entry, "pipeline")));
+    pub(super) fn restrict_not_running(&self, not_running: &mut Vec<NotRunning>) {
+        not_running.retain(|entry| self.sees(&entry.pipeline));
         for entry in not_running {
-            if self.may(Operation::Read, Resource::Pipeline(text(entry, "pipeline"))) {
+            if self.may(Operation::Read, Resource::Pipeline(&entry.pipeline)) {
                 continue;
             }
-            let problems = entry.get_mut("problems").and_then(Value::as_array_mut);
-            for problem in problems.into_iter().flatten().filter_map(Value::as_object_mut) {
-                problem.insert("message".to_owned(), NEEDS_PIPELINE.into());
-                problem.insert("remedy".to_owned(), Value::Null);
+            for problem in &mut entry.problems {
+                NEEDS_PIPELINE.clone_into(&mut problem.message);
+                problem.remedy = None;
             }
         }
     }
@@ -153,9 +152,4 @@ impl<'a> Viewer<'a> {
     fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
         self.caller.may(&self.node.broker, operation, resource)
     }
-}
-
-/// Returns a field of an object, or an empty text.
-pub(super) fn text<'a>(object: &'a Value, field: &str) -> &'a str {
-    object[field].as_str().unwrap_or_default()
 }

@@ -4,13 +4,13 @@ mod options;
 
 use clap::{Args, Subcommand};
 
+use millstream_api::acls::{AclEntry, AclOutcomes};
+use millstream_api::route;
+
 use self::options::{EntryArgs, ResourceArgs};
 use super::admin_client::{AdminClient, AdminConnection};
 use super::failure::Failure;
 use super::output::{Output, Table, remark, safe};
-use crate::admin::acls::{AclEntry, AclOutcomes};
-
-const PATH: &str = "/v1/acls";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AclCommand {
@@ -52,13 +52,13 @@ pub(crate) fn run(command: AclCommand, output: &mut Output) -> Result<(), Failur
         AclCommand::Add(args) => {
             options::check_hosts(&args.entries)?;
             let entries = options::added(&args.resources, &args.entries)?;
-            let outcomes = AdminClient::new(&args.connection).post(PATH, &entries)?;
+            let outcomes = AdminClient::new(&args.connection).send(&route::AddAcls::request(), &entries)?;
             report(&outcomes, "added", output)
         }
         AclCommand::Remove(args) => {
             let selections = options::removed(&args.resources, &args.entries)?;
             let client = AdminClient::new(&args.connection);
-            let outcomes = client.post(&format!("{PATH}/remove"), &selections)?;
+            let outcomes = client.send(&route::RemoveAcls::request(), &selections)?;
             report(&outcomes, "removed", output)
         }
         AclCommand::List(args) => list(&args, output),
@@ -85,7 +85,7 @@ fn report(outcomes: &AclOutcomes, done: &str, output: &mut Output) -> Result<(),
 
 fn list(args: &AclListArgs, output: &mut Output) -> Result<(), Failure> {
     let selections = options::listed(&args.resources, &args.principal);
-    let mut entries: Vec<AclEntry> = AdminClient::new(&args.connection).get(PATH)?;
+    let mut entries = AdminClient::new(&args.connection).call(&route::ListAcls::request())?;
     entries.retain(|entry| selections.iter().any(|selection| selection.selects(entry)));
     if output.json() {
         return output.document(&entries);

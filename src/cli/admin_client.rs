@@ -8,18 +8,22 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use clap::Args;
+use millstream_api::error::{ErrorBody, FileProblem, Severity};
+use millstream_api::plugins::SIGNATURE_HEADER;
+use millstream_api::request::{Empty, Lines, Request};
+use millstream_api::route::{self, Endpoint as _, Method};
+use millstream_api::users::{LoginRequest, NewLogin};
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 use ureq::http::StatusCode;
 use ureq::http::header::AUTHORIZATION;
 use zeroize::Zeroizing;
 
 use super::connection::first_reachable;
-use super::credentials::{NodeAccess, PROBES, authority_of_environment, header, url_of};
+use super::credentials::{NodeAccess, authority_of_environment, header, url_of};
 use super::failure::Failure;
 use super::{output, progress};
 use crate::https;
-use crate::signature::{SIGNATURE_HEADER, read_beside, signature_path};
+use crate::signature::{read_beside, signature_path};
 
 /// How long a node may take to answer: some answers need many look-ups.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -107,14 +111,18 @@ impl AdminClient {
     /// Checks that a node answers at the address, before a password is asked for and sent. A listener with TLS refuses
     /// an address without `https://` here, so that the password does not travel as plain text.
     pub(super) fn greet(&self) -> Result<(), Failure> {
-        let mut answer =
-            self.agent.get(self.url(PROBES[0])?).call().map_err(|error| self.unreachable(&error))?;
+        let mut answer = self
+            .agent
+            .get(self.url(route::Healthz::PATH)?)
+            .call()
+            .map_err(|error| self.unreachable(&error))?;
         if answer.status().is_success() { Ok(()) } else { Err(self.refused(&mut answer)) }
     }
 
     /// Revokes a token. Succeeds if the cluster does not take the token any more.
-    pub(super) fn revoke(&self, token: &str, path: &str) -> Result<(), Failure> {
-        let request = self.agent.delete(self.url(path)?).header(AUTHORIZATION, header("Bearer", token)?);
+    pub(super) fn revoke(&self, token: &str) -> Result<(), Failure> {
+        let request =
+            self.agent.delete(self.url(route::LogOut::PATH)?).header(AUTHORIZATION, header("Bearer", token)?);
         let mut response = request.call().map_err(|error| self.unreachable(&error))?;
         match response.status() {
             status if status.is_success() || status == StatusCode::UNAUTHORIZED => Ok(()),
@@ -122,27 +130,49 @@ impl AdminClient {
         }
     }
 
-    /// Sends a POST with a user and a password in place of a token.
-    pub(super) fn post_as<T: DeserializeOwned>(
+    /// Gets a token for a user and a password.
+    pub(super) fn log_in(
         &self,
         user: &str,
         password: &str,
-        path: &str,
-        body: &impl serde::Serialize,
-    ) -> Result<T, Failure> {
+        body: &LoginRequest,
+    ) -> Result<NewLogin, Failure> {
         let login = Zeroizing::new(format!("{user}:{password}"));
         let login = Zeroizing::new(BASE64_STANDARD.encode(login.as_bytes()));
-        let request = self.agent.post(self.url(path)?).header(AUTHORIZATION, header("Basic", &login)?);
+        let request =
+            self.agent.post(self.url(route::LogIn::PATH)?).header(AUTHORIZATION, header("Basic", &login)?);
         self.answer(request.send_json(body))
     }
 
-    pub(super) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
+    /// Sends a request that has no body.
+    pub(super) fn call<Q, R: DeserializeOwned>(&self, request: &Request<Q, Empty, R>) -> Result<R, Failure> {
+        self.send(request, &Empty {})
+    }
+
+    pub(super) fn send<Q, B: serde::Serialize, R: DeserializeOwned>(
+        &self,
+        request: &Request<Q, B, R>,
+        body: &B,
+    ) -> Result<R, Failure> {
+        let path = &request.path;
+        match request.method {
+            Method::Get => self.get(path),
+            Method::Post => self.post(path, body),
+            Method::Put => self.answer(self.agent.put(self.url(path)?).send_json(body)),
+            Method::Delete => self.answer(self.agent.delete(self.url(path)?).call()),
+        }
+    }
+
+    fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
         self.answer(self.agent.get(self.url(path)?).call())
     }
 
     /// Returns the body of a response that does not end before the client stops reading.
-    pub(super) fn stream(&self, path: &str) -> Result<impl Read + use<>, Failure> {
-        let config = self.agent.get(self.url(path)?).config();
+    pub(super) fn stream<T>(
+        &self,
+        request: &Request<Empty, Empty, Lines<T>>,
+    ) -> Result<impl Read + use<T>, Failure> {
+        let config = self.agent.get(self.url(&request.path)?).config();
         let sent = config.timeout_global(None).timeout_recv_response(Some(TIMEOUT)).build().call();
         let mut response = sent.map_err(|error| self.unreachable(&error))?;
         match response.status().is_success() {
@@ -151,11 +181,7 @@ impl AdminClient {
         }
     }
 
-    pub(super) fn post<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        body: &impl serde::Serialize,
-    ) -> Result<T, Failure> {
+    fn post<T: DeserializeOwned>(&self, path: &str, body: &impl serde::Serialize) -> Result<T, Failure> {
         let request =
             self.agent.post(self.url(path)?).config().timeout_global(Some(COMPILING_TIMEOUT)).build();
         let waiting = progress::waiting(format!("waiting for {}", self.address()));
@@ -164,29 +190,10 @@ impl AdminClient {
         self.answer(sent)
     }
 
-    pub(super) fn put<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        body: &impl serde::Serialize,
-    ) -> Result<T, Failure> {
-        self.answer(self.agent.put(self.url(path)?).send_json(body))
-    }
-
-    /// Sends a DELETE whose answer has no body.
-    pub(super) fn delete_only(&self, path: &str) -> Result<(), Failure> {
-        let mut response =
-            self.agent.delete(self.url(path)?).call().map_err(|error| self.unreachable(&error))?;
-        if response.status().is_success() { Ok(()) } else { Err(self.refused(&mut response)) }
-    }
-
-    pub(super) fn delete<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
-        self.answer(self.agent.delete(self.url(path)?).call())
-    }
-
     /// Uploads a plugin under the hash of its bytes, with the signature from the file beside it.
     pub(super) fn put_plugin(&self, sha256: &str, bytes: &[u8], file: &Path) -> Result<(), Failure> {
         let unreadable = |source| Failure::Input { path: signature_path(file), source };
-        let mut request = self.agent.put(self.url(&format!("/v1/plugins/{sha256}"))?);
+        let mut request = self.agent.put(self.url(&route::Upload::request(sha256).path)?);
         if let Some(signature) = read_beside(file).map_err(unreadable)? {
             request = request.header(SIGNATURE_HEADER, BASE64_STANDARD.encode(signature));
         }
@@ -232,7 +239,7 @@ impl AdminClient {
     }
 
     fn is_ready(&self, address: &str) -> bool {
-        let request = self.agent.get(url_of(address) + "/readyz").config();
+        let request = self.agent.get(url_of(address) + route::Readyz::PATH).config();
         let answer = request.timeout_global(Some(READY_TIME_MAX)).build().call();
         answer.is_ok_and(|answer| answer.status().is_success())
     }
@@ -245,8 +252,11 @@ impl AdminClient {
         if !response.status().is_success() {
             return Err(self.refused(&mut response));
         }
-        let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX);
-        body.read_json().map_err(|error| Failure::Admin {
+        let answer = match response.status() {
+            StatusCode::NO_CONTENT => serde_json::from_str("{}").map_err(ureq::Error::from),
+            _ => response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_json(),
+        };
+        answer.map_err(|error| Failure::Admin {
             address: self.address().to_owned(),
             reason: format!("the answer can't be read ({error}); is this a Millstream admin listener?"),
         })
@@ -254,11 +264,11 @@ impl AdminClient {
 
     fn refused(&self, response: &mut ureq::http::Response<ureq::Body>) -> Failure {
         let status = response.status();
-        let body: Value = response.body_mut().read_json().unwrap_or_default();
-        if let Err(failure) = report_problems(body["problems"].as_array().map_or(&[][..], Vec::as_slice)) {
+        let ErrorBody { error, problems } = response.body_mut().read_json().unwrap_or_default();
+        if let Err(failure) = report_problems(&problems) {
             return failure;
         }
-        let reason = body["error"].as_str().map_or_else(|| status.to_string(), str::to_owned);
+        let reason = if error.is_empty() { status.to_string() } else { error };
         let address = self.address().to_owned();
         match status {
             StatusCode::SERVICE_UNAVAILABLE => Failure::Busy { address, reason },
@@ -323,46 +333,23 @@ fn unreachable(address: String, reason: String) -> Failure {
     Failure::Unreachable { address, reason, option: "--admin" }
 }
 
-/// Encodes a name as a segment of a URL's path.
-pub(super) fn path_segment(name: &str) -> String {
-    name.bytes().fold(String::new(), |mut segment, byte| {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
-                segment.push(char::from(byte))
-            }
-            _ => segment.push_str(&format!("%{byte:02X}")),
-        }
-        segment
-    })
-}
-
 /// Prints the warnings among the problems of a pipeline file, and fails with the errors.
-pub(super) fn report_problems(problems: &[Value]) -> Result<(), Failure> {
-    let warnings = problems.iter().filter(|problem| problem["severity"] == "warning");
-    warnings.for_each(|warning| output::remark(problem_text(warning)));
+pub(super) fn report_problems(problems: &[FileProblem]) -> Result<(), Failure> {
+    let warnings = problems.iter().filter(|problem| problem.severity == Severity::Warning);
+    warnings.for_each(output::remark);
     refuse_errors(problems)
 }
 
 /// Fails with the errors among the problems of a pipeline file.
-pub(super) fn refuse_errors(problems: &[Value]) -> Result<(), Failure> {
-    let errors = problems.iter().filter(|problem| problem["severity"] != "warning");
-    let errors: Vec<String> = errors.map(problem_text).collect();
+pub(super) fn refuse_errors(problems: &[FileProblem]) -> Result<(), Failure> {
+    let errors = problems.iter().filter(|problem| problem.severity == Severity::Error);
+    let errors: Vec<String> = errors.map(ToString::to_string).collect();
     if errors.is_empty() { Ok(()) } else { Err(Failure::Problems(errors)) }
 }
 
-/// Formats a problem of a pipeline file as a compiler would print it.
-pub(super) fn problem_text(problem: &Value) -> String {
-    let text = |key: &str| problem[key].as_str().unwrap_or_default().to_owned();
-    let number = |key: &str| problem[key].as_u64().unwrap_or_default();
-    let place = match number("line") {
-        0 => text("file"),
-        line => format!("{}:{line}:{}", text("file"), number("column")),
-    };
-    let remedy = match text("remedy") {
-        remedy if remedy.is_empty() => String::new(),
-        remedy => format!("; {remedy}"),
-    };
-    format!("{place}: {}: {}{remedy}", text("severity"), text("message"))
+/// Prints the warnings of a change that has succeeded.
+pub(super) fn report_warnings(warnings: &[FileProblem]) {
+    warnings.iter().for_each(output::remark);
 }
 
 #[cfg(test)]
@@ -372,15 +359,22 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
+    use serde_json::Value;
+
     use super::*;
 
     /// Symptom: `apply` printed `error: p.yaml: warning: …`.
     #[test]
     fn a_warning_is_no_part_of_a_failure() {
-        let problem = |severity| serde_json::json!({"severity": severity, "file": "p.yaml", "message": "m"});
-        let failure = refuse_errors(&[problem("warning"), problem("error")]).unwrap_err();
+        let problem = |severity| FileProblem {
+            severity,
+            file: "p.yaml".into(),
+            message: "m".into(),
+            ..FileProblem::default()
+        };
+        let failure = refuse_errors(&[problem(Severity::Warning), problem(Severity::Error)]).unwrap_err();
         assert_eq!(failure.to_string(), "p.yaml: error: m");
-        assert!(refuse_errors(&[problem("warning")]).is_ok());
+        assert!(refuse_errors(&[problem(Severity::Warning)]).is_ok());
     }
 
     /// Starts a listener that answers `ready` to `/readyz` and `answer` to every other request. Returns its address and
@@ -443,7 +437,7 @@ mod tests {
         let ended = "HTTP/1.1 401 Unauthorized\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{}";
         for (answer, is_revoked) in [(OK, true), (ended, true), (NOT_YET, false)] {
             let (address, _) = server(OK, answer);
-            assert_eq!(client(&[&address]).revoke("mst_x", "/").is_ok(), is_revoked, "{answer}");
+            assert_eq!(client(&[&address]).revoke("mst_x").is_ok(), is_revoked, "{answer}");
         }
     }
 

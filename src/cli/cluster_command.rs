@@ -5,10 +5,12 @@ mod moves;
 mod partitions;
 mod status;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+
+use millstream_api::cluster::{ChooseRequest, ElectRequest, Outcomes, Partitions, RemoveBrokerParameters};
+use millstream_api::route;
 
 use self::partitions::PartitionsOf;
 pub(super) use self::status::print_problems;
@@ -16,8 +18,6 @@ use super::admin_client::{AdminClient, AdminConnection, StatusArgs};
 use super::clock::Stopwatch;
 use super::failure::Failure;
 use super::output::{Output, remark};
-use crate::admin::cluster::{ChooseRequest, Controllers, ElectRequest, Invitation, Outcomes, Partitions};
-use millstream_broker::ids::BrokerId;
 
 /// How long to wait until the new brokers vote. A new voter first catches up, and then the voters are changed in two
 /// steps.
@@ -101,7 +101,7 @@ fn elect(args: ElectArgs, output: &mut Output) -> Result<(), Failure> {
     let partitions: Vec<Partitions> = args.partitions.into_iter().map(|named| named.0).collect();
     let partitions = (!partitions.is_empty()).then_some(partitions);
     let request = ElectRequest { partitions, unclean: args.unclean };
-    let outcomes: Outcomes = AdminClient::new(&args.connection).post("/v1/cluster/elections", &request)?;
+    let outcomes = AdminClient::new(&args.connection).send(&route::Elect::request(), &request)?;
     match (output.json(), outcomes.done) {
         (true, _) => output.document(&outcomes)?,
         (false, 0) if outcomes.refused.is_empty() => {
@@ -129,9 +129,7 @@ fn complete(outcomes: &Outcomes) -> Result<(), Failure> {
 }
 
 fn invite(args: &StatusArgs, output: &mut Output) -> Result<(), Failure> {
-    let request = serde_json::json!({});
-    let invitation: Invitation =
-        AdminClient::new(&args.connection).post("/v1/cluster/invitations", &request)?;
+    let invitation = AdminClient::new(&args.connection).call(&route::Invite::request())?;
     if output.json() {
         return output.document(&invitation);
     }
@@ -146,8 +144,9 @@ fn invite(args: &StatusArgs, output: &mut Output) -> Result<(), Failure> {
 }
 
 fn remove(args: &RemoveArgs, output: &mut Output) -> Result<(), Failure> {
-    let query = if args.replaced { "?replaced=true" } else { "" };
-    AdminClient::new(&args.connection).delete_only(&format!("/v1/cluster/brokers/{}{query}", args.id))?;
+    let parameters = RemoveBrokerParameters { replaced: args.replaced };
+    let request = route::RemoveBroker::request(&args.id.to_string()).query(&parameters);
+    AdminClient::new(&args.connection).call(&request)?;
     match output.json() {
         true => output.document(&serde_json::json!({ "removed": args.id })),
         false if args.replaced => output.line(format_args!(
@@ -160,12 +159,12 @@ fn remove(args: &RemoveArgs, output: &mut Output) -> Result<(), Failure> {
 
 fn controllers(args: &ControllersArgs, output: &mut Output) -> Result<(), Failure> {
     let client = AdminClient::new(&args.connection);
-    let path = "/v1/cluster/controllers";
-    let mut found: Controllers = client.get(path)?;
+    let get = route::GetControllers::request();
+    let mut found = client.call(&get)?;
     if args.automatic || !args.ids.is_empty() {
-        let controllers: BTreeSet<BrokerId> = args.ids.iter().copied().map(BrokerId).collect();
+        let controllers = args.ids.iter().copied().collect();
         let request = ChooseRequest { controllers };
-        found = client.put(path, &request)?;
+        found = client.send(&route::ChooseControllers::request(), &request)?;
         let waiting = Stopwatch::start();
         let wanted = request.controllers;
         while !wanted.is_empty() && !wanted.iter().eq(&found.voters) {
@@ -175,7 +174,7 @@ fn controllers(args: &ControllersArgs, output: &mut Output) -> Result<(), Failur
                 return Err(Failure::Incomplete(format!("not all of these brokers are voters yet: {why}")));
             }
             std::thread::sleep(POLL);
-            found = client.get(path)?;
+            found = client.call(&get)?;
         }
     }
     if output.json() {

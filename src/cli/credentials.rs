@@ -14,6 +14,7 @@ use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
+use millstream_api::route::{Endpoint as _, Healthz, Readyz};
 use millstream_broker::security::{ExpectedName, Identity, Passwords, TlsError, Trust, certificates};
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
@@ -32,7 +33,7 @@ const TOKEN: &str = "MILLSTREAM_TOKEN";
 const AUTHORITY: &str = "MILLSTREAM_ADMIN_CA";
 const CERTIFICATE: &str = "MILLSTREAM_ADMIN_CERT";
 /// Requests that need no login. They also find out whether a node is the right one to send a login to.
-pub(super) const PROBES: [&str; 2] = ["/healthz", "/readyz"];
+pub(super) const PROBES: [&str; 2] = [Healthz::PATH, Readyz::PATH];
 
 /// The permissions of all users except the owner.
 const OTHERS: u32 = 0o077;

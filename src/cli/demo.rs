@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use millstream_api::pipelines::ApplyRequest;
 use millstream_broker::config::BrokerConfig;
 use millstream_runtime::stage::{StageState, StageStatus};
 
@@ -21,7 +22,7 @@ use super::failure::Failure;
 use super::interrupt::Interrupt;
 use super::output::Output;
 use super::up::{chain, runtime};
-use crate::node::{ApplyRequest, Node, SECURITY_DIR};
+use crate::node::{Node, SECURITY_DIR};
 
 const PIPELINE_FILE: &str = "examples/access-log/pipeline.yaml";
 const PIPELINE_NAME: &str = "access-log";

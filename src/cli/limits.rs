@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use clap::{ArgGroup, Args, Subcommand};
-use millstream_runtime::limits::PrefixLimits;
+use millstream_api::limits::PrefixLimits;
+use millstream_api::route;
 use millstream_units::{Unit, UnitError, size_text};
 use serde_json::json;
 
-use super::admin_client::{AdminClient, AdminConnection, StatusArgs, path_segment};
+use super::admin_client::{AdminClient, AdminConnection, StatusArgs};
 use super::failure::Failure;
 use super::output::{Output, Table};
 
-const PATH: &str = "/v1/limits";
 /// Stands for no limit.
 const NONE: &str = "none";
 
@@ -82,14 +82,16 @@ fn size(text: &str) -> Result<Limit<u64>, UnitError> {
 pub(super) fn run(command: LimitsCommand, output: &mut Output) -> Result<(), Failure> {
     match command {
         LimitsCommand::Set(args) => set(&args, output),
-        LimitsCommand::List(args) => show(&AdminClient::new(&args.connection).get(PATH)?, output),
+        LimitsCommand::List(args) => {
+            show(&AdminClient::new(&args.connection).call(&route::ListLimits::request())?, output)
+        }
         LimitsCommand::Delete(args) => delete(&args, output),
     }
 }
 
 fn set(args: &SetArgs, output: &mut Output) -> Result<(), Failure> {
     let (client, prefix) = (AdminClient::new(&args.of.connection), &args.of.prefix);
-    let all: BTreeMap<String, PrefixLimits> = client.get(PATH)?;
+    let all = client.call(&route::ListLimits::request())?;
     let before = all.get(prefix).copied().unwrap_or_default();
     let limits = PrefixLimits {
         cpu_percent_max: args.cpu.map_or(before.cpu_percent_max, |limit| limit.0),
@@ -99,12 +101,12 @@ fn set(args: &SetArgs, output: &mut Output) -> Result<(), Failure> {
     if limits == PrefixLimits::default() {
         return delete(&args.of, output);
     }
-    let limits = client.put(&format!("{PATH}/{}", path_segment(prefix)), &limits)?;
+    let limits = client.send(&route::SetLimits::request(prefix), &limits)?;
     show(&BTreeMap::from([(prefix.clone(), limits)]), output)
 }
 
 fn delete(args: &PrefixArgs, output: &mut Output) -> Result<(), Failure> {
-    AdminClient::new(&args.connection).delete_only(&format!("{PATH}/{}", path_segment(&args.prefix)))?;
+    AdminClient::new(&args.connection).call(&route::DeleteLimits::request(&args.prefix))?;
     match output.json() {
         true => output.document(&json!({ "deleted": args.prefix })),
         false => output.line(format_args!("deleted the limits of {}*", args.prefix)),

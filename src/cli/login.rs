@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
+use millstream_api::route;
+use millstream_api::users::LoginRequest;
 use serde_json::json;
 
 use super::admin_client::{AdminClient, AdminConnection};
@@ -12,10 +14,7 @@ use super::failure::Failure;
 use super::output::Output;
 use super::password::PasswordArgs;
 use super::units;
-use crate::admin::login::{LoginRequest, NewLogin};
 use crate::timestamp;
-
-const PATH: &str = "/v1/login";
 
 /// `millstream login`.
 #[derive(Debug, Args)]
@@ -60,7 +59,7 @@ pub(super) fn login(args: &LoginArgs, output: &mut Output) -> Result<(), Failure
     client.greet()?;
     let password = args.password.read(&args.user)?;
     let request = LoginRequest { lifetime_ms: args.valid_for };
-    let login: NewLogin = client.post_as(&args.user, &password, PATH, &request)?;
+    let login = client.log_in(&args.user, &password, &request)?;
     if args.print {
         return match output.json() {
             true => output.document(&login),
@@ -91,12 +90,12 @@ pub(super) fn logout(args: &LogoutArgs, output: &mut Output) -> Result<(), Failu
     known.retain(|known, _| client.urls().any(|url| url == *known));
     if known.is_empty() {
         // No login is stored for these addresses. The request revokes the token in MILLSTREAM_TOKEN, which scripts use.
-        client.delete_only(PATH)?;
+        client.call(&route::LogOut::request())?;
     } else {
         StoredCredentials::change(|stored| stored.retain(|url, _| !known.contains_key(url)))?;
         // The addresses of a cluster may have the same token or different ones.
         let tokens: BTreeSet<&str> = known.values().map(|known| known.token.as_str()).collect();
-        let mut revoked = tokens.into_iter().map(|token| client.revoke(token, PATH));
+        let mut revoked = tokens.into_iter().map(|token| client.revoke(token));
         revoked.try_for_each(|revoked| revoked).map_err(|failure| {
             let why = "the login is deleted here, but its token stays valid until it expires";
             Failure::Incomplete(format!("{why}: {failure}"))

@@ -10,13 +10,14 @@ use std::fmt;
 use std::str::FromStr;
 
 use clap::Subcommand;
-use serde::Deserialize as _;
-use serde_json::Value;
 
-use super::admin_client::path_segment;
+use millstream_api::request::{Empty, Request};
+use millstream_api::route;
+use millstream_api::stage::Stage;
+use millstream_api::state::{StateSize, StorePage, StoreParameters, restoring};
+
 use super::failure::Failure;
 use super::output::{Output, human_bytes};
-use crate::stage_state::{PartitionState, STATE_PARTITIONS, StateSize, restoring};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum StateCommand {
@@ -48,11 +49,8 @@ struct StoreName {
 }
 
 impl StoreName {
-    /// Returns the path of the store at the admin listener.
-    fn path(&self) -> String {
-        let [pipeline, stage, store] =
-            [&self.pipeline, &self.stage, &self.store].map(|name| path_segment(name));
-        format!("/v1/pipelines/{pipeline}/stages/{stage}/state/{store}")
+    fn request(&self, parameters: &StoreParameters) -> Request<Empty, Empty, StorePage> {
+        route::ReadStore::request(&self.pipeline, &self.stage, &self.store).query(parameters)
     }
 }
 
@@ -77,31 +75,22 @@ impl fmt::Display for StoreName {
     }
 }
 
-/// Returns a query parameter with bytes that the user has given as text or as base64.
-fn parameter(name: &str, bytes: &str, is_base64: bool) -> String {
-    let suffix = if is_base64 { "_base64" } else { "" };
-    format!("{name}{suffix}={}", path_segment(bytes))
-}
-
-/// Returns the text of an entry's key or value, or its base64 if it is not text.
-fn text_of(entry: &Value, name: &str) -> String {
-    match entry[name].as_str() {
-        Some(text) => text.to_owned(),
-        None => format!("base64 {}", entry[format!("{name}_base64")].as_str().unwrap_or_default()),
-    }
+/// Returns the values of the two query parameters for bytes that the user has given as text or as base64.
+fn text_or_base64(bytes: Option<String>, is_base64: bool) -> (Option<String>, Option<String>) {
+    if is_base64 { (None, bytes) } else { (bytes, None) }
 }
 
 /// Formats the size of a stage's state in the answer of `GET /v1/status`. Returns none if the stage has no state.
-pub(super) fn size_in_status(stage: &Value) -> Option<String> {
-    let partitions = Vec::<PartitionState>::deserialize(&stage[STATE_PARTITIONS]).ok()?;
-    let StateSize { keys, bytes, restoring: share } = StateSize::of(&partitions)?;
+pub(super) fn size_in_status(stage: &Stage) -> Option<String> {
+    let StateSize { keys, bytes, restoring: share } = StateSize::of(&stage.state_partitions)?;
     let restoring = share.map_or_else(String::new, |share| format!(", {}", restoring(share)));
     Some(format!("{keys} keys, {}{restoring}", human_bytes(bytes)))
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use millstream_api::state::StoreEntry;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -109,8 +98,11 @@ mod tests {
     fn a_store_has_three_names() {
         let store: StoreName = "p/s/counts".parse().unwrap();
         assert_eq!((store.to_string().as_str(), store.store.as_str()), ("p/s/counts", "counts"));
-        assert_eq!(store.path(), "/v1/pipelines/p/stages/s/state/counts");
-        assert_eq!("p/s/a b".parse::<StoreName>().unwrap().path(), "/v1/pipelines/p/stages/s/state/a%20b");
+        assert_eq!(store.request(&StoreParameters::default()).path, "/v1/pipelines/p/stages/s/state/counts");
+        assert_eq!(
+            "p/s/a b".parse::<StoreName>().unwrap().request(&StoreParameters::default()).path,
+            "/v1/pipelines/p/stages/s/state/a%20b"
+        );
         for wrong in ["", "p", "p/s", "p/s/", "p//x", "p/s/x/y"] {
             assert!(wrong.parse::<StoreName>().is_err(), "{wrong}");
         }
@@ -118,13 +110,19 @@ mod tests {
 
     #[test]
     fn bytes_that_are_not_text_are_shown_as_base64() {
-        let entry = json!({"key_base64": "/w==", "value": "{\"a\": 1}"});
+        let entry = json!({"partition": 0, "key_base64": "/w==", "value": "{\"a\": 1}"});
+        let entry: StoreEntry = serde_json::from_value(entry).unwrap();
         assert_eq!(
-            (text_of(&entry, "key"), text_of(&entry, "value")),
+            (entry.key.to_string(), entry.value.to_string()),
             ("base64 /w==".into(), "{\"a\": 1}".into())
         );
-        assert_eq!(parameter("key", "a&b", false), "key=a%26b");
-        assert_eq!(parameter("key", "/w==", true), "key_base64=%2Fw%3D%3D");
+        let (key, key_base64) = text_or_base64(Some("/w==".to_owned()), true);
+        let request = "p/s/x".parse::<StoreName>().unwrap().request(&StoreParameters {
+            key,
+            key_base64,
+            ..Default::default()
+        });
+        assert!(request.path.ends_with("/x?key_base64=%2Fw%3D%3D"), "{}", request.path);
     }
 
     #[test]
@@ -133,11 +131,13 @@ mod tests {
             let (keys, bytes) = (600, 6_150_000);
             json!({"partition": 0, "broker": 1, "keys": keys, "bytes": bytes, "restoring": restoring})
         };
-        let shown = |partitions: Value| size_in_status(&json!({ "state_partitions": partitions }));
+        let shown = |partitions: Value| {
+            size_in_status(&serde_json::from_value(json!({ "state_partitions": partitions })).unwrap())
+        };
         let complete = shown(json!([partition(Value::Null), partition(Value::Null)]));
         assert_eq!(complete.as_deref(), Some("1200 keys, 12.3 MB"));
         let half = shown(json!([partition(Value::Null), partition(json!(0.5))]));
         assert_eq!(half.as_deref(), Some("1200 keys, 12.3 MB, restoring 75 %"));
-        assert_eq!(size_in_status(&json!({"state": "running"})), None);
+        assert_eq!(size_in_status(&Stage::default()), None);
     }
 }

@@ -4,10 +4,14 @@ use std::io::{BufRead as _, BufReader};
 use std::str::FromStr;
 
 use clap::{Args, ValueEnum};
+use millstream_api::request::{Empty, Lines, Request, WithJson};
+use millstream_api::route;
+use millstream_api::tap::{TapFate, TapLine, TapParameters, TapRecord, TapSide};
 use millstream_runtime::printable::printable;
-use serde_json::Value;
+use serde::Deserialize as _;
+use serde::de::value::{Error as NameError, StrDeserializer};
 
-use super::admin_client::{AdminClient, AdminConnection, path_segment};
+use super::admin_client::{AdminClient, AdminConnection};
 use super::failure::Failure;
 use super::following::{SilentBrokers, retry_until_answered};
 use super::interrupt::Interrupt;
@@ -65,33 +69,41 @@ impl FromStr for TapTarget {
     }
 }
 
-/// The name and the value of a query parameter that filters records.
+/// A condition that records must meet.
 #[derive(Clone, Debug, PartialEq)]
-struct TapCondition(&'static str, String);
+enum TapCondition {
+    Partition(i32),
+    Key(String),
+    Contains(String),
+    Fate(TapFate),
+}
 
 impl FromStr for TapCondition {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         let Some((name, value)) = text.split_once('=') else { return Err(CONDITIONS.to_owned()) };
-        let name = match name {
-            "partition" if value.parse::<i32>().is_ok_and(|partition| partition >= 0) => "partition",
-            "partition" => return Err(format!("{value:?} is no partition")),
-            "key" => "key",
-            "contains" if !value.is_empty() => "value_contains",
-            "fate" if FATES.contains(&value) => "fate",
-            "fate" => return Err(format!("a record is {}", FATES.join(", "))),
-            _ => return Err(CONDITIONS.to_owned()),
-        };
-        Ok(Self(name, value.to_owned()))
+        match name {
+            "partition" => match value.parse() {
+                Ok(partition @ 0..) => Ok(Self::Partition(partition)),
+                _ => Err(format!("{value:?} is no partition")),
+            },
+            "key" => Ok(Self::Key(value.to_owned())),
+            "contains" if !value.is_empty() => Ok(Self::Contains(value.to_owned())),
+            "fate" => {
+                let fate = TapFate::deserialize(StrDeserializer::<NameError>::new(value));
+                fate.map(Self::Fate).map_err(|_| FATES.to_owned())
+            }
+            _ => Err(CONDITIONS.to_owned()),
+        }
     }
 }
 
 const CONDITIONS: &str = "write partition=N, key=TEXT, contains=TEXT or fate=FATE";
-const FATES: [&str; 5] = ["passed", "dropped", "skipped", "dead_lettered", "refused"];
+const FATES: &str = "a record is passed, dropped, skipped, dead_lettered, refused";
 
 pub(crate) fn run(args: &TapArgs, output: &mut Output) -> Result<(), Failure> {
-    let path = path(args)?;
+    let request = request(args)?;
     let interrupt = Interrupt::watch().map_err(Failure::Signals)?;
     let client = AdminClient::new(&args.connection);
     let mut shown = 0;
@@ -99,7 +111,7 @@ pub(crate) fn run(args: &TapArgs, output: &mut Output) -> Result<(), Failure> {
         return Ok(());
     }
     let mut silent = SilentBrokers::default();
-    let mut stream = client.stream(&path)?;
+    let mut stream = client.stream(&request)?;
     tracing::debug!("the tap is open");
     loop {
         let mut lines = BufReader::new(stream);
@@ -111,26 +123,25 @@ pub(crate) fn run(args: &TapArgs, output: &mut Output) -> Result<(), Failure> {
                 Ok(bytes) if bytes > 0 => {}
                 _ => break,
             }
-            let Ok(message) = serde_json::from_str::<Value>(&line) else { continue };
-            if let Some(reason) = message["over"].as_str() {
-                output.flush()?;
-                remark(format_args!("the end: {reason}"));
-                return Ok(());
-            }
-            if let Some(brokers) = message["unheard"].as_array() {
-                output.flush()?;
-                let ids = brokers.iter().filter_map(|broker| i32::try_from(broker.as_i64()?).ok());
-                silent.report(ids);
-                continue;
-            }
-            if let Some(missed) = message["missed"].as_u64() {
-                output.flush()?;
-                remark(format_args!("{missed} records came too fast and are not shown"));
-                continue;
-            }
+            let Ok(message) = serde_json::from_str::<WithJson<TapLine>>(&line) else { continue };
+            let record = match &*message {
+                TapLine::Record(record) => record,
+                TapLine::Over { over } => {
+                    remark(format_args!("the end: {over}"));
+                    return Ok(());
+                }
+                TapLine::Unheard { unheard } => {
+                    silent.report(unheard.iter().copied());
+                    continue;
+                }
+                TapLine::Missed { missed } => {
+                    remark(format_args!("{missed} records came too fast and are not shown"));
+                    continue;
+                }
+            };
             match output.json() {
                 true => output.document(&message)?,
-                false => output.line(text(&message))?,
+                false => output.line(text(record))?,
             }
             output.flush()?;
             shown += 1;
@@ -143,50 +154,53 @@ pub(crate) fn run(args: &TapArgs, output: &mut Output) -> Result<(), Failure> {
         }
         // The admin listener closes connections that are ten minutes old.
         remark("the connection was cut: records that pass until the next one are not shown");
-        let Some(next) = retry_until_answered(|| client.stream(&path), &interrupt)? else { return Ok(()) };
+        let Some(next) = retry_until_answered(|| client.stream(&request), &interrupt)? else { return Ok(()) };
         stream = next;
     }
 }
 
-fn path(args: &TapArgs) -> Result<String, Failure> {
-    let TapTarget { pipeline, stage } = &args.of;
-    let mut path = format!("/v1/tap?pipeline={}&stage={}", path_segment(pipeline), path_segment(stage));
-    match args.side {
-        Side::In => path += "&side=in",
-        Side::Out => path += "&side=out",
-        Side::Both => {}
-    }
-    for (at, TapCondition(name, value)) in args.filters.iter().enumerate() {
-        if args.filters[..at].iter().any(|TapCondition(before, _)| before == name) {
+fn request(args: &TapArgs) -> Result<Request<Empty, Empty, Lines<TapLine>>, Failure> {
+    let TapTarget { pipeline, stage } = args.of.clone();
+    let side = match args.side {
+        Side::In => Some(TapSide::In),
+        Side::Out => Some(TapSide::Out),
+        Side::Both => None,
+    };
+    let mut parameters = TapParameters { pipeline, stage, side, ..TapParameters::default() };
+    for condition in args.filters.iter().cloned() {
+        let is_repeated = match condition {
+            TapCondition::Partition(partition) => parameters.partition.replace(partition).is_some(),
+            TapCondition::Key(key) => parameters.key.replace(key).is_some(),
+            TapCondition::Contains(text) => parameters.value_contains.replace(text).is_some(),
+            TapCondition::Fate(fate) => parameters.fate.replace(fate).is_some(),
+        };
+        if is_repeated {
             return Err(Failure::Usage("each condition of --filter can be given once".to_owned()));
         }
-        path += &format!("&{name}={}", path_segment(value));
     }
-    Ok(path)
+    Ok(route::Tap::request().query(&parameters))
 }
 
 /// Formats a record as one line.
-fn text(record: &Value) -> String {
-    let text = |key: &str| record[key].as_str().map(|text| printable(text, SHOWN_BYTES_MAX));
-    let bytes = |key: &str| {
-        let base64 = text(&format!("{key}_base64")).map(|base64| format!("base64 {base64}"));
-        text(key).or(base64).unwrap_or_else(|| "null".to_owned())
+fn text(record: &TapRecord) -> String {
+    let TapRecord { topic, partition, offset, .. } = record;
+    let short = |text: &str| printable(text, SHOWN_BYTES_MAX);
+    let place = format!("{}-{partition}", short(topic));
+    let side = match (record.fate.as_deref(), record.outputs) {
+        (Some("passed"), Some(outputs)) if outputs != 1 => format!("in  {place} {offset} passed x{outputs}"),
+        (Some(fate), _) => format!("in  {place} {offset} {}", short(fate)),
+        (None, _) => format!("out {place} of {offset}"),
     };
-    let place = format!("{}-{}", text("topic").unwrap_or_default(), record["partition"]);
-    let offset = &record["offset"];
-    let side = match text("fate") {
-        Some(fate) if fate == "passed" && record["outputs"] != 1 => {
-            format!("in  {place} {offset} passed x{}", record["outputs"])
-        }
-        Some(fate) => format!("in  {place} {offset} {fate}"),
-        None => format!("out {place} of {offset}"),
-    };
-    let why = text("reason").map_or_else(String::new, |reason| {
-        let by = text("plugin").map_or_else(String::new, |plugin| format!("{plugin}: "));
-        format!("  ({by}{reason})")
+    let why = record.reason.as_ref().map_or_else(String::new, |reason| {
+        let by = record.plugin.as_ref().map_or_else(String::new, |plugin| format!("{}: ", short(plugin)));
+        format!("  ({by}{})", short(reason))
     });
-    let broker = record["broker"].as_i64().map_or_else(String::new, |broker| format!("broker {broker} "));
-    format!("{broker}{side}  key={}  {}{why}", bytes("key"), bytes("value"))
+    let broker = record.broker.map_or_else(String::new, |broker| format!("broker {broker} "));
+    format!(
+        "{broker}{side}  key={}  {}{why}",
+        short(&record.key.to_string()),
+        short(&record.value.to_string())
+    )
 }
 
 #[cfg(test)]
@@ -197,6 +211,12 @@ mod tests {
 
     #[test]
     fn a_record_is_one_line() {
+        let text = |fields: &serde_json::Value| {
+            let mut record = json!({"side": "in", "timestamp": 0, "headers": [], "cut": false});
+            record.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+            let Ok(TapLine::Record(record)) = serde_json::from_value(record) else { panic!("{fields}") };
+            text(&record)
+        };
         let record = json!({"side": "in", "topic": "in", "partition": 0, "offset": 7, "fate": "dead_lettered",
             "outputs": 0, "plugin": "check", "reason": "no\x1b", "key": null, "value": "v"});
         assert_eq!(text(&record), "in  in-0 7 dead_lettered  key=null  v  (check: no\u{fffd})");
@@ -211,8 +231,8 @@ mod tests {
     #[test]
     fn invalid_conditions_are_refused() {
         let condition = |text: &str| text.parse::<TapCondition>();
-        assert_eq!(condition("key=a=b"), Ok(TapCondition("key", "a=b".into())));
-        assert_eq!(condition("contains=x"), Ok(TapCondition("value_contains", "x".into())));
+        assert_eq!(condition("key=a=b"), Ok(TapCondition::Key("a=b".into())));
+        assert_eq!(condition("contains=x"), Ok(TapCondition::Contains("x".into())));
         for wrong in ["", "key", "partition=-1", "partition=x", "contains=", "fate=lost", "colour=red"] {
             assert!(condition(wrong).is_err(), "{wrong}");
         }

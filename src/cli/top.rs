@@ -11,11 +11,12 @@ use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use clap::Args;
+use millstream_api::route;
 
 use self::frame::{Frame, Style};
 use self::rows::Rows;
 use self::screen::Screen;
-use self::status::Status;
+use self::status::Sample;
 use super::admin_client::{AdminClient, AdminConnection};
 use super::clock::Stopwatch;
 use super::failure::Failure;
@@ -76,13 +77,13 @@ pub(crate) fn run(args: &TopArgs, output: &mut Output) -> Result<(), Failure> {
 struct Samples<'a> {
     client: &'a AdminClient,
     watch: Stopwatch,
-    last: Option<Status>,
+    last: Option<Sample>,
 }
 
 impl Samples<'_> {
     fn take(&mut self) -> Result<Rows, Failure> {
-        let status: Status = self.client.get("/v1/status")?;
-        let mut status = status.taken_at(self.watch.seconds());
+        let status = self.client.call(&route::GetStatus::request())?;
+        let mut status = Sample::new(status, self.watch.seconds());
         let rows = Rows::new(self.last.as_ref(), &status);
         if let Some(before) = self.last.take() {
             status.remember(before);

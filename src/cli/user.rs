@@ -2,17 +2,15 @@
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
+use millstream_api::route;
+use millstream_api::users::{CreateUserRequest, ListedToken, ListedUser, PasswordRequest};
 use serde_json::json;
 
-use super::admin_client::{AdminClient, AdminConnection, StatusArgs, path_segment};
+use super::admin_client::{AdminClient, AdminConnection, StatusArgs};
 use super::failure::Failure;
 use super::output::{Output, Table};
 use super::password::PasswordArgs;
-use crate::admin::login::ListedToken;
-use crate::admin::users::{CreateUserRequest, ListedUser, PasswordRequest};
 use crate::timestamp;
-
-const PATH: &str = "/v1/users";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum UserCommand {
@@ -68,8 +66,7 @@ pub(crate) fn run(command: UserCommand, output: &mut Output) -> Result<(), Failu
         UserCommand::Create(args) => create(&args, output),
         UserCommand::Passwd(args) => set_password(&args, output),
         UserCommand::Delete(args) => {
-            let path = format!("{PATH}/{}", path_segment(&args.user));
-            AdminClient::new(&args.connection).delete_only(&path)?;
+            AdminClient::new(&args.connection).call(&route::DeleteUser::request(&args.user))?;
             match output.json() {
                 true => output.document(&json!({ "deleted": args.user })),
                 false => output.line(format_args!("deleted {}", args.user)),
@@ -80,7 +77,7 @@ pub(crate) fn run(command: UserCommand, output: &mut Output) -> Result<(), Failu
         UserCommand::Revoke(args) => {
             let client = AdminClient::new(&args.connection);
             for id in &args.ids {
-                client.delete_only(&format!("/v1/tokens/{}", path_segment(id)))?;
+                client.call(&route::RevokeToken::request(id))?;
             }
             match output.json() {
                 true => output.document(&json!({ "revoked": args.ids })),
@@ -93,7 +90,7 @@ pub(crate) fn run(command: UserCommand, output: &mut Output) -> Result<(), Failu
 fn create(args: &PasswordOfArgs, output: &mut Output) -> Result<(), Failure> {
     let password = args.password.read_new(&args.user)?;
     let request = CreateUserRequest { user: args.user.clone(), password: password.to_string() };
-    let user: ListedUser = AdminClient::new(&args.connection).post(PATH, &request)?;
+    let user = AdminClient::new(&args.connection).send(&route::CreateUser::request(), &request)?;
     match output.json() {
         true => output.document(&user),
         false => output.line(format_args!("created {}", user.user)),
@@ -103,8 +100,7 @@ fn create(args: &PasswordOfArgs, output: &mut Output) -> Result<(), Failure> {
 fn set_password(args: &PasswordOfArgs, output: &mut Output) -> Result<(), Failure> {
     let password = args.password.read_new(&args.user)?;
     let request = PasswordRequest { password: password.to_string() };
-    let path = format!("{PATH}/{}/password", path_segment(&args.user));
-    let user: ListedUser = AdminClient::new(&args.connection).put(&path, &request)?;
+    let user = AdminClient::new(&args.connection).send(&route::SetPassword::request(&args.user), &request)?;
     match output.json() {
         true => output.document(&user),
         false => output.line(format_args!("changed the password of {}, who must log in again", user.user)),
@@ -112,7 +108,7 @@ fn set_password(args: &PasswordOfArgs, output: &mut Output) -> Result<(), Failur
 }
 
 fn list(args: &StatusArgs, output: &mut Output) -> Result<(), Failure> {
-    let users: Vec<ListedUser> = AdminClient::new(&args.connection).get(PATH)?;
+    let users = AdminClient::new(&args.connection).call(&route::ListUsers::request())?;
     if output.json() {
         return output.document(&users);
     }
@@ -124,7 +120,7 @@ fn list(args: &StatusArgs, output: &mut Output) -> Result<(), Failure> {
 }
 
 fn tokens(args: &StatusArgs, output: &mut Output) -> Result<(), Failure> {
-    let tokens: Vec<ListedToken> = AdminClient::new(&args.connection).get("/v1/tokens")?;
+    let tokens = AdminClient::new(&args.connection).call(&route::ListTokens::request())?;
     if output.json() {
         return output.document(&tokens);
     }

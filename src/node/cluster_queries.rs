@@ -12,21 +12,20 @@ mod taps;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_api::status::NotRunning;
 use millstream_base::own_problems::OwnProblems;
 use millstream_runtime::runtime::Runtime;
 use millstream_runtime::stage::StageStatus;
 use tokio_util::sync::CancellationToken;
 
 use self::taps::OpenTaps;
-use super::run_state::{NotRunning, RunState};
+use super::run_state::RunState;
 use crate::node::backend::{Documents, Peers};
 use crate::node::services::Dependencies;
 
 pub(super) use self::broker_query::BrokerQuery;
-pub(crate) use self::logs::{Logs, LogsPosition, LogsQuery};
-pub(crate) use self::state::{
-    EntryPosition, MissingPartition, StageId, StateEntries, StatePlaces, StateScan, StoreId, StoredEntry,
-};
+pub(crate) use self::logs::LogsQuery;
+pub(crate) use self::state::{StateEntries, StateScan, StoreId, StoredEntry};
 pub(crate) use self::taps::{ClusterTap, TapUpdate};
 
 /// Sends queries to the other brokers, and answers theirs.

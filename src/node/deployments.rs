@@ -7,6 +7,7 @@ mod watch;
 
 use std::sync::Arc;
 
+use millstream_api::status::NotDeployed;
 use millstream_runtime::clock::SharedClock;
 use tokio_util::sync::CancellationToken;
 
@@ -18,10 +19,6 @@ use crate::node::pipelines::apply::Applier;
 use crate::node::pipelines::check::Checker;
 use crate::node::services::Dependencies;
 
-pub(crate) use self::deploy::{
-    ApproveRequest, DeployOutcome, DeployRequest, RejectRequest, RollbackRequest, Waiting,
-};
-pub(crate) use self::watch::NotDeployed;
 pub(crate) use self::watch::WatchedFiles;
 
 /// Deploys plugins, and records their versions.

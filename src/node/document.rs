@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use millstream_api::pipelines::ApplyRequest;
 use millstream_runtime::grants::Grants;
 use millstream_runtime::pipeline::{
     PipelineSpec, Place, Problem, Severity, parse, parse_level_1, parse_yaml_1_1,
@@ -21,17 +22,6 @@ pub(crate) const PAUSES: &str = "pipeline-pauses";
 const YAML_1_2: &str = "# applied as YAML 1.2\n";
 /// The second line of a text that has the meaning of cluster level 2, in which more stages are repartitioned.
 const LEVEL_2: &str = "# applied at level 2\n";
-
-/// A pipeline file, with the plugins that it names, which were uploaded before.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ApplyRequest {
-    /// The file's name, for messages.
-    pub(crate) file: String,
-    pub(crate) text: String,
-    /// The sha-256 of each plugin, by the path that the file names.
-    pub(crate) plugins: BTreeMap<String, String>,
-}
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -45,6 +45,9 @@ pub(crate) mod views;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use millstream_api::pipelines::{
+    ApplyOutcome, ApplyRequest, FlushOutcome, PauseOutcome, RemoveOutcome, ResetOutcome, ResetRequest,
+};
 use millstream_runtime::environment::Environment;
 use millstream_runtime::grants::Grants;
 use millstream_runtime::pipeline::{PipelineSpec, Problem};
@@ -52,18 +55,18 @@ use millstream_runtime::pipeline::{PipelineSpec, Problem};
 use crate::node::backend::Documents;
 use crate::node::checks::CheckError;
 use crate::node::cluster_queries::ClusterQueries;
-use crate::node::document::{ApplyRequest, PIPELINE};
+use crate::node::document::PIPELINE;
 use crate::node::flows::NodeFlows;
-use crate::node::pipelines::apply::{Applier, ApplyOutcome, RemoveOutcome};
+use crate::node::pipelines::apply::Applier;
 use crate::node::pipelines::attempts::ChangeLock;
 use crate::node::pipelines::check::Checker;
 use crate::node::pipelines::documents::{find_spec, grants_of};
 use crate::node::pipelines::error::PipelineError;
-use crate::node::pipelines::flush::{FlushOutcome, Flushes};
+use crate::node::pipelines::flush::Flushes;
 use crate::node::pipelines::lineage::Lineage;
-use crate::node::pipelines::pauses::{PauseOutcome, Pauser};
+use crate::node::pipelines::pauses::Pauser;
 use crate::node::pipelines::renames::spec_of_file;
-use crate::node::pipelines::reset::{ResetOutcome, ResetRequest, Resets};
+use crate::node::pipelines::reset::Resets;
 use crate::node::pipelines::resume::{OnRun, Runner};
 use crate::node::pipelines::stage_topics::StageTopics;
 use crate::node::pipelines::stalled::StalledLag;

@@ -10,11 +10,10 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use millstream_api::plugins::{StoredPlugin, plugin_hash};
 use millstream_runtime::engine::LoadError;
 use millstream_runtime::limits::COMPONENT_BYTES_MAX;
 use millstream_runtime::loader::PluginEngine;
-use serde::Serialize;
-use sha2::{Digest as _, Sha256};
 
 use crate::hex::{self, SHA256_DIGITS};
 use crate::signature::{Signature, SignatureError, signature_path};
@@ -42,13 +41,6 @@ pub(crate) enum PluginStoreError {
     Unknown(String),
     #[error(transparent)]
     Signature(#[from] SignatureError),
-}
-
-/// A stored plugin.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct StoredPlugin {
-    pub(crate) sha256: String,
-    pub(crate) bytes: u64,
 }
 
 /// The unused plugins that stay when others are removed.
@@ -208,13 +200,8 @@ impl PluginStore {
     }
 }
 
-/// Returns the sha-256 of bytes, in lower-case hexadecimal.
-pub(crate) fn hash(bytes: &[u8]) -> String {
-    hex::encode(Sha256::digest(bytes))
-}
-
 fn check_hash(bytes: &[u8], expected: &str) -> Result<(), PluginStoreError> {
-    let found = hash(bytes);
+    let found = plugin_hash(bytes);
     match found == expected {
         true => Ok(()),
         false => Err(PluginStoreError::Hash { expected: expected.to_owned(), found }),
@@ -244,7 +231,7 @@ mod tests {
     fn plugin(number: u8) -> (String, Vec<u8>) {
         let mut bytes = fs::read(FILTER).unwrap();
         bytes.extend([0, 3, 1, b'n', number]);
-        (hash(&bytes), bytes)
+        (plugin_hash(&bytes), bytes)
     }
 
     fn store() -> (tempfile::TempDir, PluginStore) {
@@ -279,7 +266,7 @@ mod tests {
     fn bytes_that_are_no_plugin_are_refused() {
         let (_dir, store) = store();
         for bytes in [&b"noise"[..], b"\0asm\x0d\0\x01\0"] {
-            let refused = store.put(&hash(bytes), bytes, None, 1);
+            let refused = store.put(&plugin_hash(bytes), bytes, None, 1);
             assert!(matches!(refused, Err(PluginStoreError::NotAPlugin(_))), "{refused:?}");
         }
         assert_eq!(store.list().unwrap(), []);

@@ -7,9 +7,10 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use millstream_api::plugins::plugin_hash;
 use millstream_runtime::clock::SharedClock;
 
-use super::plugin_store::{self, PluginStore, PluginStoreError};
+use super::plugin_store::{PluginStore, PluginStoreError};
 use crate::builtin;
 use crate::signature::{Signature, SignaturePolicy};
 
@@ -30,7 +31,7 @@ impl Plugins {
         signatures: SignaturePolicy,
         clock: SharedClock,
     ) -> Result<Self, PluginStoreError> {
-        let shipped = builtin::BUILTINS.iter().map(|builtin| plugin_store::hash(builtin.component)).collect();
+        let shipped = builtin::BUILTINS.iter().map(|builtin| plugin_hash(builtin.component)).collect();
         Ok(Self { store: PluginStore::open(dir)?, shipped, signatures, clock })
     }
 

@@ -17,7 +17,7 @@ use tokio_util::task::TaskTracker;
 
 use self::failover::evict_fenced;
 use self::placement::ReplicaPlacement;
-use super::plugin_store;
+use super::plugin_hash;
 use super::state_stores::StateStores;
 use crate::client::{
     ClientPort, ClusterChangelogs, Connector, NODE_MARK, PortConfig, StreamTransport, Target, Transport,
@@ -73,7 +73,7 @@ impl PortFactory for LocalPorts {
 /// turns. Then comes a hash that orders the nodes differently for each stage, so that a single partition is not
 /// always assigned to the same node.
 fn instance_id(client_id: &str, task: u32, node_id: BrokerId) -> String {
-    let order = plugin_store::hash(format!("{client_id} {node_id}").as_bytes());
+    let order = plugin_hash(format!("{client_id} {node_id}").as_bytes());
     format!("{client_id}-task-{task}-{}{NODE_MARK}{node_id}", &order[..4])
 }
 

@@ -3,10 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
+use millstream_api::status::NotRunning;
 use millstream_base::ids::BrokerId;
 use millstream_runtime::pipeline::{Problem, Severity};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
+
+use super::to_api;
 
 /// The state of a pipeline on one broker, which other brokers can query.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,15 +24,6 @@ pub(crate) struct Progress {
     pub(crate) pauses: u64,
     /// The problems that keep the broker from running the newest document that it knows.
     pub(crate) problems: Vec<String>,
-}
-
-/// A pipeline that was applied and does not run on a broker.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct NotRunning {
-    /// The broker that should run it.
-    pub(crate) broker: BrokerId,
-    pub(crate) pipeline: String,
-    pub(crate) problems: Vec<Problem>,
 }
 
 /// The versions of a pipeline's documents that run on this node.
@@ -144,9 +138,9 @@ impl RunState {
         let states = self.lock();
         let tried = states.iter().filter(|(_, pending)| !pending.problems.is_empty());
         let not_running = |(name, pending): (&String, &PendingChange)| NotRunning {
-            broker,
+            broker: broker.0,
             pipeline: name.clone(),
-            problems: pending.problems.clone(),
+            problems: to_api::problems(pending.problems.clone()),
         };
         tried.map(not_running).collect()
     }

@@ -6,6 +6,7 @@ use std::io;
 use std::panic::resume_unwind;
 use std::sync::Arc;
 
+use millstream_api::plugins::StoredPlugin;
 use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::pipeline::{self, BUILTIN, PipelineSpec, PluginSource, Problem, Severity};
 
@@ -13,7 +14,7 @@ use super::document::PipelineDocument;
 use super::plugin_store::Unused;
 use super::plugins::Plugins;
 use super::versions::Versions;
-use super::{PluginStoreError, StoredPlugin, plugin_hash};
+use super::{PluginStoreError, plugin_hash};
 use crate::builtin;
 use crate::node::backend::{Documents, Peers};
 use crate::node::services::Dependencies;

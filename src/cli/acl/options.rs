@@ -2,12 +2,12 @@
 //! is an entry for each combination of their values.
 
 use clap::{Args, ValueEnum};
-use millstream_broker::security::acl::{
-    AclRule, CLUSTER_NAME, Operation, PatternType, Permission, ResourcePattern, ResourceType, WILDCARD,
-    is_host,
+use millstream_api::acls::{
+    AclEntry, AclRule, AclSelection, Operation, PatternType, Permission, ResourcePattern, ResourceType,
+    SelectedPatterns,
 };
+use millstream_broker::security::acl::{self, CLUSTER_NAME, WILDCARD, is_host};
 
-use crate::admin::acls::{AclEntry, AclSelection, SelectedPatterns};
 use crate::cli::failure::Failure;
 
 #[derive(Debug, Default, Args)]
@@ -85,7 +85,7 @@ pub(super) struct EntryArgs {
     deny_host: Vec<String>,
 
     /// An operation, like read, write, create or describe; may be repeated [default: all]
-    #[arg(long, value_name = "OPERATION")]
+    #[arg(long, value_name = "OPERATION", value_parser = operation)]
     operation: Vec<Operation>,
 
     /// All that a producer needs: WRITE, DESCRIBE and CREATE on the topics, WRITE and DESCRIBE on the transactional ids
@@ -200,9 +200,11 @@ pub(super) fn added(resources: &ResourceArgs, entries: &EntryArgs) -> Result<Vec
     }
     let mut added = Vec::new();
     for ((resource_type, name), operations) in operations {
-        let known = Operation::of(resource_type);
-        if let Some(unknown) = operations.iter().find(|one| **one != Operation::All && !known.contains(one)) {
-            let known: Vec<&str> = known.iter().map(|operation| operation.as_str()).collect();
+        let known = resource_type.to_string().parse().map_or(&[][..], acl::Operation::of);
+        let known: Vec<String> = known.iter().map(ToString::to_string).collect();
+        if let Some(unknown) =
+            operations.iter().find(|one| **one != Operation::All && !known.contains(&one.to_string()))
+        {
             let known = known.join(", ");
             return Err(usage(&format!(
                 "{resource_type} has no operation {unknown}; valid are ALL, {known}"
@@ -320,6 +322,11 @@ fn exactly(AclEntry { pattern, rule }: AclEntry) -> AclSelection {
         operation: Some(rule.operation),
         permission: Some(rule.permission),
     }
+}
+
+/// Parses an operation as Kafka's tools do: in any case, with or without `_`.
+fn operation(text: &str) -> Result<Operation, Box<dyn std::error::Error + Send + Sync>> {
+    Ok(text.parse::<acl::Operation>()?.as_str().parse()?)
 }
 
 fn usage(why: &str) -> Failure {

@@ -5,11 +5,12 @@ mod arrivals;
 use std::num::NonZeroUsize;
 
 use clap::Args;
+use millstream_api::cluster::{Goal, Move, Outcomes, Plan, StartRequest};
+use millstream_api::route;
 
 use self::arrivals::watch;
 use super::complete;
 use super::partitions::PartitionsOf;
-use crate::admin::cluster::{Goal, Move, Outcomes, Plan, StartRequest};
 use crate::cli::admin_client::{AdminClient, AdminConnection};
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, Table, remark};
@@ -96,7 +97,7 @@ pub(super) fn run(args: &MoveArgs, output: &mut Output) -> Result<(), Failure> {
         }
         return watch(&args.connection, output);
     };
-    let plan: Plan = client.post("/v1/cluster/moves/plan", &goal)?;
+    let plan = client.send(&route::PlanMoves::request(), &goal)?;
     show(&plan, output)?;
     if args.dry_run || plan.moves.is_empty() {
         return Ok(());
@@ -105,7 +106,7 @@ pub(super) fn run(args: &MoveArgs, output: &mut Output) -> Result<(), Failure> {
     let mut outcomes = Outcomes::default();
     for moves in plan.moves.chunks(MOVES_PER_REQUEST) {
         let request = StartRequest { moves: moves.to_vec(), throttle: args.throttle };
-        let begun: Result<Outcomes, _> = client.post("/v1/cluster/moves", &request);
+        let begun = client.send(&route::StartMoves::request(), &request);
         let some = begun.inspect_err(|_| {
             remark(
                 "some of the moves may have begun, and a throttle may be set: `millstream cluster move` without arguments waits \
@@ -153,8 +154,8 @@ fn show(plan: &Plan, output: &mut Output) -> Result<(), Failure> {
 }
 
 fn cancel(client: &AdminClient, output: &mut Output) -> Result<(), Failure> {
-    let outcomes: Outcomes = client.delete("/v1/cluster/moves")?;
-    client.delete_only("/v1/cluster/throttle")?;
+    let outcomes = client.call(&route::CancelMoves::request())?;
+    client.call(&route::LiftThrottle::request())?;
     match output.json() {
         true => output.document(&outcomes)?,
         false => output.line(format_args!("{} moves were cancelled", outcomes.done))?,

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use crate::admin::cluster::Partitions;
+use millstream_api::cluster::Partitions;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct PartitionsOf(pub(super) Partitions);

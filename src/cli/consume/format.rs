@@ -2,6 +2,7 @@
 
 use std::str::FromStr;
 
+use millstream_api::record_json::{RecordHeader, key, value};
 use rdkafka::message::{BorrowedMessage, Message};
 use serde::Serialize;
 use thiserror::Error;
@@ -10,7 +11,6 @@ use crate::cli::escapes::escaped;
 use crate::cli::failure::Failure;
 use crate::cli::headers;
 use crate::cli::output::Output;
-use crate::record_json::{RecordHeader, key, value};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Format {

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use millstream_api::route;
+use millstream_api::status::{NotRunning, Status};
 use millstream_runtime::printable::printable;
 use serde::Serialize;
-use serde_json::Value;
 
 use super::letter::{Error, Letter};
 use super::reader::{self, Next};
@@ -78,9 +79,8 @@ struct Count {
 
 pub(super) fn run(args: &ListArgs, output: &mut Output) -> Result<(), Failure> {
     let interrupt = Interrupt::watch().map_err(Failure::Signals)?;
-    let status: Value = AdminClient::new(&args.admin).get("/v1/status")?;
-    for pipeline in status["not_running"].as_array().into_iter().flatten() {
-        let name = pipeline["pipeline"].as_str().unwrap_or_default();
+    let status = AdminClient::new(&args.admin).call(&route::GetStatus::request())?;
+    for NotRunning { pipeline: name, .. } in &status.not_running {
         remark(format_args!("pipeline {name} does not run: its dead letter topics are not known"));
     }
     let cluster = Cluster::connect(&args.connection)?;
@@ -98,14 +98,11 @@ pub(super) fn run(args: &ListArgs, output: &mut Output) -> Result<(), Failure> {
 }
 
 /// Returns the dead letter topics, each with the stages that write to it.
-fn letter_topics(status: &Value) -> BTreeMap<String, Vec<String>> {
+fn letter_topics(status: &Status) -> BTreeMap<String, Vec<String>> {
     let mut topics = BTreeMap::<String, Vec<String>>::new();
-    for stage in status["stages"].as_array().into_iter().flatten() {
-        let text = |key: &str| stage[key].as_str();
-        if let (Some(topic), Some(pipeline), Some(name)) =
-            (text("dead_letter"), text("pipeline"), text("stage"))
-        {
-            topics.entry(topic.to_owned()).or_default().push(format!("{pipeline}.{name}"));
+    for stage in &status.stages {
+        if let Some(topic) = &stage.dead_letter {
+            topics.entry(topic.clone()).or_default().push(format!("{}.{}", stage.pipeline, stage.stage));
         }
     }
     topics
@@ -240,7 +237,7 @@ mod tests {
             {"pipeline": "p", "stage": "b", "dead_letter": null},
             {"pipeline": "q", "stage": "c", "dead_letter": "dead"},
         ]});
-        let topics = letter_topics(&status);
+        let topics = letter_topics(&serde_json::from_value(status).unwrap());
         assert_eq!(topics, BTreeMap::from([("dead".to_owned(), vec!["p.a".to_owned(), "q.c".to_owned()])]));
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use clap::Args;
+use millstream_api::record_json::{self, RecordHeader, key, value};
 use millstream_runtime::printable::printable;
 use serde::Serialize;
 
@@ -16,7 +17,6 @@ use crate::cli::interrupt::Interrupt;
 use crate::cli::output::Output;
 use crate::cli::position::Position;
 use crate::cli::timestamp;
-use crate::record_json::{self, RecordHeader, key, value};
 
 /// Longest part of a key, a value or a header in the text output. JSON has all of it.
 const SHOWN_BYTES_MAX: usize = 4096;

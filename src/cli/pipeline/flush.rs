@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::{Value, json};
+use millstream_api::route;
 
-use crate::cli::admin_client::{AdminClient, AdminConnection, path_segment, problem_text};
+use crate::cli::admin_client::{AdminClient, AdminConnection, report_warnings};
 use crate::cli::failure::Failure;
-use crate::cli::output::{self, Output};
+use crate::cli::output::Output;
 
 /// The node gives up before this time.
 const TIMEOUT: Duration = Duration::from_secs(10 * 60);
@@ -23,15 +23,12 @@ pub(crate) struct PipelineFlushArgs {
 
 pub(super) fn run(args: &PipelineFlushArgs, output: &mut Output) -> Result<(), Failure> {
     let (client, name) = (AdminClient::with_timeout(&args.connection, TIMEOUT), &args.name);
-    let outcome: Value = client.post(&format!("/v1/pipelines/{}/flush", path_segment(name)), &json!({}))?;
-    for warning in outcome["warnings"].as_array().into_iter().flatten() {
-        output::remark(problem_text(warning));
-    }
+    let outcome = client.call(&route::Flush::request(name).with_json())?;
+    report_warnings(&outcome.warnings);
     if output.json() {
         return output.document(&outcome);
     }
-    let stages: Vec<&str> =
-        outcome["flushed"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+    let stages = &outcome.flushed;
     match stages.is_empty() {
         true => output.line(format_args!("flushed {name}: nothing lags")),
         false => output.line(format_args!(

@@ -1,13 +1,14 @@
 //! `millstream pipeline pause|resume|reset`.
 
 use clap::Args;
-use serde_json::{Value, json};
+use millstream_api::pipelines::{PauseOutcome, ResetOffset, ResetRequest};
+use millstream_api::position::Position;
+use millstream_api::request::{Empty, Request, WithJson};
+use millstream_api::route;
 
-use crate::cli::admin_client::{AdminClient, AdminConnection, path_segment, problem_text};
+use crate::cli::admin_client::{AdminClient, AdminConnection, report_warnings};
 use crate::cli::failure::Failure;
 use crate::cli::output::{self, Output, Table};
-use crate::node::ResetRequest;
-use crate::position::Position;
 
 /// The name of a pipeline, or of one of its stages, sources or sinks.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,7 +66,7 @@ pub(crate) struct PipelineResetArgs {
 }
 
 pub(super) fn pause(args: &PipelinePauseArgs, output: &mut Output) -> Result<(), Failure> {
-    let outcome = change(args, "pause")?;
+    let outcome = change(args, pause_request(&args.name))?;
     if output.json() {
         return output.document(&outcome);
     }
@@ -73,8 +74,8 @@ pub(super) fn pause(args: &PipelinePauseArgs, output: &mut Output) -> Result<(),
     if stage.is_some() {
         return output.line(format_args!("paused {}", display(&args.name)));
     }
-    output.line(format_args!("paused {pipeline}: {}", names(&outcome["paused"])))?;
-    match names(&outcome["not_paused"]) {
+    output.line(format_args!("paused {pipeline}: {}", outcome.paused.join(", ")))?;
+    match outcome.not_paused.join(", ") {
         inlines if inlines.is_empty() => Ok(()),
         inlines => {
             output.line(format_args!("  not paused, as they are in the path of produce and fetch: {inlines}"))
@@ -83,19 +84,25 @@ pub(super) fn pause(args: &PipelinePauseArgs, output: &mut Output) -> Result<(),
 }
 
 pub(super) fn resume(args: &PipelinePauseArgs, output: &mut Output) -> Result<(), Failure> {
-    let outcome = change(args, "resume")?;
+    let StageName { pipeline, stage } = &args.name;
+    let request = match stage {
+        Some(stage) => route::ResumeStage::request(pipeline, stage),
+        None => route::Resume::request(pipeline),
+    };
+    let outcome = change(args, request)?;
     match output.json() {
         true => output.document(&outcome),
         false => output.line(format_args!("resumed {}", display(&args.name))),
     }
 }
 
-fn change(args: &PipelinePauseArgs, action: &str) -> Result<Value, Failure> {
+fn change(
+    args: &PipelinePauseArgs,
+    request: Request<Empty, Empty, PauseOutcome>,
+) -> Result<WithJson<PauseOutcome>, Failure> {
     let client = AdminClient::new(&args.connection);
-    let outcome: Value = client.post(&path_of(&args.name, action), &json!({}))?;
-    for warning in outcome["warnings"].as_array().into_iter().flatten() {
-        output::remark(problem_text(warning));
-    }
+    let outcome = client.call(&request.with_json())?;
+    report_warnings(&outcome.warnings);
     Ok(outcome)
 }
 
@@ -103,37 +110,36 @@ pub(super) fn reset(args: &PipelineResetArgs, output: &mut Output) -> Result<(),
     let request =
         ResetRequest { to: args.to, topics: args.topics.clone(), partitions: args.partitions.clone() };
     let client = AdminClient::new(&args.connection);
-    let outcome: Value = client.post(&path_of(&args.name, "reset"), &request)?;
-    for warning in outcome["warnings"].as_array().into_iter().flatten() {
-        output::remark(problem_text(warning));
-    }
+    let route = match &args.name.stage {
+        Some(stage) => route::ResetStage::request(&args.name.pipeline, stage),
+        None => route::Reset::request(&args.name.pipeline),
+    };
+    let outcome = client.send(&route.with_json(), &request)?;
+    report_warnings(&outcome.warnings);
     if output.json() {
         return output.document(&outcome);
     }
     let mut table = Table::new(["STAGE", "TOPIC", "PARTITION", "FROM", "TO"]);
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    for stage in outcome["stages"].as_array().into_iter().flatten() {
-        let name = text(&stage["stage"]);
-        if stage["partitions"].as_array().is_none_or(Vec::is_empty) {
+    for stage in &outcome.stages {
+        let name = stage.stage.clone();
+        if stage.partitions.is_empty() {
             // A source has its own position instead of offsets. Topics that do not exist yet will be read from their
             // beginning.
             let nothing = || "-".to_owned();
             table.row([name, nothing(), nothing(), nothing(), "beginning".to_owned()]);
             continue;
         }
-        for offset in stage["partitions"].as_array().into_iter().flatten() {
-            let from = offset["from"].as_i64().map_or_else(|| "-".to_owned(), |from| from.to_string());
-            let (partition, to) = (offset["partition"].to_string(), offset["to"].to_string());
-            table.row([name.clone(), text(&offset["topic"]), partition, from, to]);
+        for ResetOffset { topic, partition, from, to } in &stage.partitions {
+            let from = from.map_or_else(|| "-".to_owned(), |from| from.to_string());
+            table.row([name.clone(), topic.clone(), partition.to_string(), from, to.to_string()]);
         }
     }
     output.table(&table)?;
     output.flush()?;
-    let stages = outcome["stages"].as_array().into_iter().flatten();
-    for stage in stages.filter(|stage| stage["state_deleted"] == true) {
-        output::remark(format_args!("deleted the state of {}, which goes back", text(&stage["stage"])));
+    for stage in outcome.stages.iter().filter(|stage| stage.state_deleted) {
+        output::remark(format_args!("deleted the state of {}, which goes back", stage.stage));
     }
-    let rewritten = names(&outcome["rewritten"]);
+    let rewritten = outcome.rewritten.join(", ");
     if !rewritten.is_empty() {
         output::remark(format_args!("skipped the records of {rewritten}: the pipeline writes them again"));
     }
@@ -141,11 +147,10 @@ pub(super) fn reset(args: &PipelineResetArgs, output: &mut Output) -> Result<(),
     Ok(())
 }
 
-fn path_of(name: &StageName, action: &str) -> String {
-    let pipeline = path_segment(&name.pipeline);
-    match &name.stage {
-        Some(stage) => format!("/v1/pipelines/{pipeline}/stages/{}/{action}", path_segment(stage)),
-        None => format!("/v1/pipelines/{pipeline}/{action}"),
+fn pause_request(StageName { pipeline, stage }: &StageName) -> Request<Empty, Empty, PauseOutcome> {
+    match stage {
+        Some(stage) => route::PauseStage::request(pipeline, stage),
+        None => route::Pause::request(pipeline),
     }
 }
 
@@ -156,11 +161,6 @@ fn display(StageName { pipeline, stage }: &StageName) -> String {
     }
 }
 
-fn names(names: &Value) -> String {
-    let names = names.as_array().into_iter().flatten().filter_map(Value::as_str);
-    names.collect::<Vec<_>>().join(", ")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -169,7 +169,7 @@ mod tests {
     fn a_name_is_that_of_a_pipeline_or_of_a_stage() {
         let check = |text: &str, path: Option<&str>| {
             let name = text.parse::<StageName>().ok();
-            assert_eq!(name.map(|name| path_of(&name, "pause")).as_deref(), path, "{text}");
+            assert_eq!(name.map(|name| pause_request(&name).path).as_deref(), path, "{text}");
         };
         check("p", Some("/v1/pipelines/p/pause"));
         check("p/s t", Some("/v1/pipelines/p/stages/s%20t/pause"));

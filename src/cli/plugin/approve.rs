@@ -1,13 +1,14 @@
 //! `millstream plugin approve|reject`: decides about a version that needs more than its plugin is granted.
 
 use clap::Args;
-use millstream_runtime::grants::{Grants, HostGrant};
+use millstream_api::plugins::{ApproveRequest, Grants, RejectRequest};
+use millstream_api::route;
+use millstream_runtime::grants::HostGrant;
 
-use super::versions::{PluginName, path_of, report};
+use super::versions::{PluginName, report};
 use crate::cli::admin_client::{AdminClient, AdminConnection};
 use crate::cli::failure::Failure;
 use crate::cli::output::Output;
-use crate::node::{ApproveRequest, RejectRequest};
 
 /// `millstream plugin reject`. `approve` names the waiting version with the same arguments.
 #[derive(Debug, Args)]
@@ -55,16 +56,18 @@ pub(super) fn approve(args: &PluginApproveArgs, output: &mut Output) -> Result<(
     let grants = Grants {
         secrets: args.secrets.iter().cloned().collect(),
         files: args.files.iter().cloned().collect(),
-        http: args.http.iter().cloned().collect(),
+        http: args.http.iter().map(ToString::to_string).collect(),
     };
     let PluginRejectArgs { connection, name, version } = &args.waiting;
     let request = ApproveRequest { version: *version, grants };
-    let outcome = AdminClient::new(connection).post(&path_of(name, "approve"), &request)?;
+    let route = route::Approve::request(&name.pipeline, &name.plugin).with_json();
+    let outcome = AdminClient::new(connection).send(&route, &request)?;
     report(name, &outcome, "is approved", output)
 }
 
 pub(super) fn reject(args: &PluginRejectArgs, output: &mut Output) -> Result<(), Failure> {
     let request = RejectRequest { version: args.version };
-    let outcome = AdminClient::new(&args.connection).post(&path_of(&args.name, "reject"), &request)?;
+    let route = route::Reject::request(&args.name.pipeline, &args.name.plugin).with_json();
+    let outcome = AdminClient::new(&args.connection).send(&route, &request)?;
     report(&args.name, &outcome, "is rejected", output)
 }

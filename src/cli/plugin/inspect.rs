@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use millstream_api::plugins::plugin_hash;
 use millstream_builtin::{Builtin, Setting};
 use millstream_runtime::engine::{Contract, PluginForm};
 use millstream_runtime::grants::Capability;
@@ -65,7 +66,7 @@ impl Findings {
         Ok(Self {
             file: file.to_owned(),
             bytes: bytes.len(),
-            sha256: crate::node::plugin_hash(bytes),
+            sha256: plugin_hash(bytes),
             form: plugin.form(),
             contract: plugin.contract(),
             needs: plugin.needs().clone(),

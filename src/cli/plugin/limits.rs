@@ -1,15 +1,16 @@
 //! `millstream plugin limits`: shows the limits of a plugin, and changes them while it runs.
 
 use clap::Args;
+use millstream_api::plugins::DeployRequest;
+use millstream_api::route;
 use millstream_runtime::limits::PluginLimits;
 use millstream_units::{Unit, has_suffix};
 use serde_json::Value;
 
-use super::versions::{PluginName, find, path_of, report};
+use super::versions::{PluginName, find, report};
 use crate::cli::admin_client::{AdminClient, AdminConnection};
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, Table};
-use crate::node::DeployRequest;
 
 /// `millstream plugin limits`.
 #[derive(Debug, Args)]
@@ -47,17 +48,20 @@ pub(super) fn run(args: &PluginLimitsArgs, output: &mut Output) -> Result<(), Fa
     if !args.changes.is_empty() {
         let limits = Some(args.changes.iter().cloned().collect());
         let request = DeployRequest { limits, ..DeployRequest::default() };
-        let outcome = AdminClient::new(&args.connection).post(&path_of(&args.name, "deploy"), &request)?;
+        let route = route::Deploy::request(&args.name.pipeline, &args.name.plugin).with_json();
+        let outcome = AdminClient::new(&args.connection).send(&route, &request)?;
         return report(&args.name, &outcome, "runs", output);
     }
-    let versions = find(&args.connection, &args.name)?.versions;
-    let limits = &versions.active().limits;
+    let listed = find(&args.connection, &args.name)?;
+    let defaults = PluginLimits::default().by_name();
+    // The node leaves out some limits that have their defaults.
+    let mut limits = defaults.clone();
+    limits.extend(listed.active().into_iter().flat_map(|active| active.limits.clone()));
     if output.json() {
-        return output.document(&limits.by_name());
+        return output.document(&limits);
     }
     let mut table = Table::new(["LIMIT", "VALUE", "DEFAULT"]);
-    let defaults = PluginLimits::default().by_name();
-    for (name, value) in limits.by_name() {
+    for (name, value) in limits {
         let default = defaults.get(&name).map(Value::to_string).unwrap_or_default();
         table.row([name, value.to_string(), default]);
     }

@@ -1,10 +1,10 @@
 //! `millstream plugin logs`: prints the log lines of plugins.
 
 use clap::Args;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use millstream_api::logs::{LogLine, Logs, LogsParameters};
+use millstream_api::route;
 
-use crate::cli::admin_client::{AdminClient, AdminConnection, path_segment};
+use crate::cli::admin_client::{AdminClient, AdminConnection};
 use crate::cli::failure::Failure;
 use crate::cli::following::{SilentBrokers, retry_until_answered};
 use crate::cli::interrupt::Interrupt;
@@ -56,37 +56,12 @@ pub(crate) struct PluginLogsArgs {
     pub(crate) follow: bool,
 }
 
-#[derive(Debug, Deserialize)]
-struct Answer {
-    lines: Vec<Line>,
-    /// The position at which the next request continues, in the node's own format.
-    after: Value,
-    lost: u64,
-    /// Brokers that did not answer, so that their lines are missing.
-    unheard: Vec<i32>,
-}
-
-#[derive(Debug, Deserialize, Serialize)]
-struct Line {
-    /// None if the cluster has only one broker.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    broker: Option<i32>,
-    seq: u64,
-    time_ms: i64,
-    level: String,
-    pipeline: String,
-    stage: String,
-    plugin: String,
-    version: u32,
-    text: String,
-}
-
 pub(super) fn run(args: &PluginLogsArgs, output: &mut Output) -> Result<(), Failure> {
     let interrupt = Interrupt::watch().map_err(Failure::Signals)?;
     let client = AdminClient::new(&args.connection);
-    let question = format!("/v1/logs?{}&newest={}", query_of(&args.of), args.lines);
+    let mut parameters = LogsParameters { newest: Some(args.lines as usize), ..parameters_of(&args.of) };
     let mut silent = SilentBrokers::default();
-    let mut answer: Answer = client.get(&question)?;
+    let mut answer = client.call(&route::GetLogs::request().query(&parameters))?;
     silent.report(answer.unheard.iter().copied());
     if answer.lines.is_empty() && !args.follow {
         remark("there are no lines: `millstream plugin list` shows the plugins that run");
@@ -94,8 +69,10 @@ pub(super) fn run(args: &PluginLogsArgs, output: &mut Output) -> Result<(), Fail
     print(&answer, output)?;
     while args.follow && !interrupt.requested() {
         output.flush()?;
-        let next = format!("{question}&after={}&wait_ms={WAIT_MS}", path_segment(&answer.after.to_string()));
-        let Some(next) = retry_until_answered(|| client.get(&next), &interrupt)? else { break };
+        parameters.after = Some(serde_json::to_string(&answer.after).expect("positions are JSON"));
+        parameters.wait_ms = Some(WAIT_MS);
+        let next = route::GetLogs::request().query(&parameters);
+        let Some(next) = retry_until_answered(|| client.call(&next), &interrupt)? else { break };
         answer = next;
         silent.report(answer.unheard.iter().copied());
         print(&answer, output)?;
@@ -103,18 +80,17 @@ pub(super) fn run(args: &PluginLogsArgs, output: &mut Output) -> Result<(), Fail
     Ok(())
 }
 
-fn query_of(of: &LogsOf) -> String {
+fn parameters_of(of: &LogsOf) -> LogsParameters {
     let LogsOf { pipeline, stage, plugin } = of;
-    let mut query = format!("pipeline={}", path_segment(pipeline));
-    for (name, value) in [("stage", stage), ("plugin", plugin)] {
-        if let Some(value) = value {
-            query += &format!("&{name}={}", path_segment(value));
-        }
+    LogsParameters {
+        pipeline: Some(pipeline.clone()),
+        stage: stage.clone(),
+        plugin: plugin.clone(),
+        ..LogsParameters::default()
     }
-    query
 }
 
-fn print(answer: &Answer, output: &mut Output) -> Result<(), Failure> {
+fn print(answer: &Logs, output: &mut Output) -> Result<(), Failure> {
     if answer.lost > 0 {
         output.flush()?;
         remark(format_args!("{} lines, of these plugins or others, came too fast and are lost", answer.lost));
@@ -124,7 +100,7 @@ fn print(answer: &Answer, output: &mut Output) -> Result<(), Failure> {
             output.document(line)?;
             continue;
         }
-        let Line { broker, time_ms, level, stage, plugin, version, text, .. } = line;
+        let LogLine { broker, time_ms, level, stage, plugin, version, text, .. } = line;
         let (time, level) = (timestamp::format(*time_ms), level.to_uppercase());
         let broker = broker.map_or_else(String::new, |broker| format!("broker {broker} "));
         output.line(format_args!("{time} {level:<5} {broker}{stage}/{plugin}@v{version}: {text}"))?;
@@ -140,7 +116,11 @@ mod tests {
     fn names_become_a_query() {
         let check = |text: &str, expected: Result<&str, ()>| {
             let of = text.parse::<LogsOf>().map_err(|_| ());
-            assert_eq!(of.map(|of| query_of(&of)), expected.map(str::to_owned), "{text}");
+            assert_eq!(
+                of.map(|of| route::GetLogs::request().query(&parameters_of(&of)).path),
+                expected.map(|query| format!("/v1/logs?{query}")),
+                "{text}"
+            );
         };
         check("p", Ok("pipeline=p"));
         check("p/s", Ok("pipeline=p&stage=s"));

@@ -3,21 +3,21 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use millstream_api::plugins::{
+    DeployOutcome, DeployRequest, Grants, ListedPlugin, RollbackRequest, Version, Waiting, plugin_hash,
+};
+use millstream_api::request::WithJson;
+use millstream_api::route;
 use millstream_runtime::pipeline::{yaml_error, yaml_options};
-use serde_json::{Value, json};
 
 use super::builtin;
 use super::project::Project;
-use crate::admin::{ListedPlugin, ListedPlugins};
-use crate::cli::admin_client::{AdminClient, AdminConnection, path_segment, problem_text};
+use crate::cli::admin_client::{AdminClient, AdminConnection, report_warnings};
 use crate::cli::failure::Failure;
-use crate::cli::output::{self, Output, Table};
-use crate::cli::pipeline;
+use crate::cli::output::{Output, Table};
 use crate::cli::pipeline::ApplyArgs;
 use crate::cli::text_input::read_text;
-use crate::cli::timestamp;
-use crate::cli::units;
-use crate::node::{DeployRequest, RollbackRequest, Version, plugin_hash};
+use crate::cli::{pipeline, timestamp, units};
 
 /// Number of characters of a hash in the text output.
 const HASH_SHOWN: usize = 12;
@@ -114,13 +114,13 @@ fn json(text: &str) -> Result<serde_json::Value, String> {
 }
 
 pub(super) fn list(args: &PluginListArgs, output: &mut Output) -> Result<(), Failure> {
-    let all: ListedPlugins = AdminClient::new(&args.connection).get("/v1/versions")?;
+    let all = AdminClient::new(&args.connection).call(&route::ListVersions::request())?;
     if output.json() {
         return output.document(&all);
     }
     let mut table = Table::new(["PLUGIN", "VERSION", "SHA-256", "SINCE", "PREVIOUS", "TRIED", "WAITS"]);
     for (pipeline, plugins) in &all {
-        for (plugin, ListedPlugin { versions, .. }) in plugins {
+        for (plugin, versions) in plugins {
             let number = |number: Option<u32>| number.map_or_else(|| "-".to_owned(), |n| n.to_string());
             let tried = versions.canary.as_ref().map_or_else(
                 || "-".to_owned(),
@@ -129,7 +129,7 @@ pub(super) fn list(args: &PluginListArgs, output: &mut Output) -> Result<(), Fai
             table.row([
                 format!("{pipeline}/{plugin}"),
                 versions.active.to_string(),
-                short(&versions.active().sha256),
+                versions.active().map_or_else(String::new, |active| short(&active.sha256)),
                 timestamp::format(versions.active_since_ms),
                 number(versions.previous),
                 tried,
@@ -141,14 +141,13 @@ pub(super) fn list(args: &PluginListArgs, output: &mut Output) -> Result<(), Fai
 }
 
 pub(super) fn versions(args: &PluginVersionsArgs, output: &mut Output) -> Result<(), Failure> {
-    let listed = find(&args.connection, &args.name)?;
+    let versions = find(&args.connection, &args.name)?;
     if output.json() {
-        return output.document(&listed);
+        return output.document(&versions);
     }
-    let versions = listed.versions;
     let mut table = Table::new(["VERSION", "SHA-256", "DEPLOYED", "CONFIG", "GRANTS", "STATE"]);
     let mut row = |version: &Version, state: String| {
-        let grants = version.grants.texts().join(", ");
+        let grants = grant_texts(&version.grants).join(", ");
         table.row([
             version.number.to_string(),
             short(&version.sha256),
@@ -173,7 +172,7 @@ pub(super) fn versions(args: &PluginVersionsArgs, output: &mut Output) -> Result
         row(version, state);
     }
     if let Some(waiting) = &versions.waiting {
-        row(&waiting.version, format!("waits for approval: it needs {}", waiting.needs_text()));
+        row(&waiting.version, format!("waits for approval: it needs {}", waiting.needs.join(", ")));
     }
     output.table(&table)
 }
@@ -181,7 +180,7 @@ pub(super) fn versions(args: &PluginVersionsArgs, output: &mut Output) -> Result
 /// Returns the entry of a plugin in the node's list.
 pub(super) fn find(connection: &AdminConnection, name: &PluginName) -> Result<ListedPlugin, Failure> {
     let client = AdminClient::new(connection);
-    let mut all: ListedPlugins = client.get("/v1/versions")?;
+    let mut all = client.call(&route::ListVersions::request())?;
     let PluginName { pipeline, plugin } = name;
     let listed = all.get_mut(pipeline).and_then(|plugins| plugins.remove(plugin));
     listed.ok_or_else(|| Failure::Admin {
@@ -202,8 +201,8 @@ pub(super) fn deploy(args: &PluginDeployArgs, output: &mut Output) -> Result<(),
     let partitions = args.partitions.as_ref().map(|partitions| partitions.iter().copied().collect());
     let config = args.config.clone();
     let wait_ms = args.wait;
-    let request = DeployRequest { sha256, config, partitions, wait_ms, ..DeployRequest::default() };
-    let outcome = client.post(&path_of(name, "deploy"), &request)?;
+    let request = DeployRequest { sha256, config, partitions, wait_ms, limits: None };
+    let outcome = client.send(&route::Deploy::request(&name.pipeline, &name.plugin).with_json(), &request)?;
     let done = if args.partitions.is_some() { "is tried" } else { "runs" };
     report(name, &outcome, done, output)
 }
@@ -218,32 +217,31 @@ fn upload(args: &PluginDeployArgs, client: &AdminClient) -> Result<String, Failu
 }
 
 pub(super) fn promote(args: &PluginVersionsArgs, output: &mut Output) -> Result<(), Failure> {
-    let outcome = AdminClient::new(&args.connection).post(&path_of(&args.name, "promote"), &json!({}))?;
+    let route = route::Promote::request(&args.name.pipeline, &args.name.plugin).with_json();
+    let outcome = AdminClient::new(&args.connection).call(&route)?;
     report(&args.name, &outcome, "runs", output)
 }
 
 pub(super) fn roll_back(args: &PluginRollbackArgs, output: &mut Output) -> Result<(), Failure> {
     let request = RollbackRequest { to: args.to };
-    let outcome = AdminClient::new(&args.connection).post(&path_of(&args.name, "rollback"), &request)?;
+    let route = route::RollBack::request(&args.name.pipeline, &args.name.plugin).with_json();
+    let outcome = AdminClient::new(&args.connection).send(&route, &request)?;
     report(&args.name, &outcome, "runs", output)
 }
 
 pub(super) fn report(
     name: &PluginName,
-    outcome: &Value,
+    outcome: &WithJson<DeployOutcome>,
     done: &str,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    for warning in outcome["warnings"].as_array().into_iter().flatten() {
-        output::remark(problem_text(warning));
-    }
+    report_warnings(&outcome.applied.warnings);
     let PluginName { pipeline, plugin } = name;
     if output.json() {
         output.document(outcome)?;
     }
-    if let Value::Object(waiting) = &outcome["waiting"] {
-        let text = |key: &str| waiting.get(key).and_then(Value::as_str).unwrap_or_default();
-        let (needs, approve, version) = (text("needs"), text("approve"), &outcome["version"]);
+    let version = outcome.version;
+    if let Some(Waiting { needs, approve, .. }) = &outcome.waiting {
         return Err(Failure::Waiting(format!(
             "{pipeline}/{plugin}: version {version} waits for approval: it imports {needs}, which the plugin is not \
              granted; the version before keeps running. To run it: `{approve}`; to drop it: `millstream plugin reject \
@@ -253,26 +251,22 @@ pub(super) fn report(
     if output.json() {
         return Ok(());
     }
-    output.line(format_args!("{pipeline}/{plugin}: version {} {done}", outcome["version"]))?;
+    output.line(format_args!("{pipeline}/{plugin}: version {version} {done}"))?;
+    let stages = &outcome.applied.stages;
     let done = [
-        ("swapped", "swapped in"),
-        ("restarted", "restarted"),
-        ("started", "started"),
-        ("paused", "still paused"),
+        (&stages.swapped, "swapped in"),
+        (&stages.restarted, "restarted"),
+        (&stages.started, "started"),
+        (&stages.paused, "still paused"),
     ];
-    for (key, text) in done {
-        let stages = outcome[key].as_array().into_iter().flatten().filter_map(Value::as_str);
-        let stages = stages.collect::<Vec<_>>().join(", ");
-        if !stages.is_empty() {
-            output.line(format_args!("  {text}: {stages}"))?;
-        }
-    }
-    Ok(())
+    pipeline::print_changes(&done, output)
 }
 
-pub(super) fn path_of(name: &PluginName, action: &str) -> String {
-    let PluginName { pipeline, plugin } = name;
-    format!("/v1/pipelines/{}/plugins/{}/{action}", path_segment(pipeline), path_segment(plugin))
+/// Returns the grants as texts, such as "secret token".
+fn grant_texts(Grants { secrets, files, http }: &Grants) -> Vec<String> {
+    let secrets = secrets.iter().map(|name| format!("secret {name}"));
+    let files = files.iter().map(|(name, path)| format!("file {name}={path}"));
+    secrets.chain(files).chain(http.iter().map(|host| format!("host {host}"))).collect()
 }
 
 fn short(sha256: &str) -> String {

@@ -2,6 +2,8 @@
 
 use clap::Args;
 
+use millstream_api::state::StoreParameters;
+
 use super::StoreName;
 use super::pages::Pages;
 use crate::cli::admin_client::{AdminClient, AdminConnection};
@@ -20,7 +22,7 @@ pub(crate) struct ExportArgs {
 
 pub(super) fn run(args: &ExportArgs, output: &mut Output) -> Result<(), Failure> {
     let client = AdminClient::new(&args.connection);
-    let mut pages = Pages::new(&client, &args.store, String::new());
+    let mut pages = Pages::new(&client, &args.store, StoreParameters::default());
     while let Some(entries) = pages.read(usize::MAX)? {
         entries.iter().try_for_each(|entry| output.document(entry))?;
     }

@@ -1,10 +1,11 @@
 //! `millstream state get`.
 
 use clap::Args;
+use millstream_api::state::{StorePage, StoreParameters};
 use millstream_runtime::printable::printable;
 
-use super::pages::{Page, describe};
-use super::{StoreName, parameter, text_of};
+use super::pages::describe;
+use super::{StoreName, text_or_base64};
 use crate::cli::admin_client::{AdminClient, AdminConnection};
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, remark};
@@ -28,8 +29,9 @@ pub(crate) struct GetArgs {
 
 pub(super) fn run(args: &GetArgs, output: &mut Output) -> Result<(), Failure> {
     let GetArgs { connection, store, key, base64 } = args;
-    let path = format!("{}?{}", store.path(), parameter("key", key, *base64));
-    let Page { entries, missing, .. } = AdminClient::new(connection).get(&path)?;
+    let (text, key_base64) = text_or_base64(Some(key.clone()), *base64);
+    let request = store.request(&StoreParameters { key: text, key_base64, ..StoreParameters::default() });
+    let StorePage { entries, missing, .. } = AdminClient::new(connection).call(&request)?;
     if entries.is_empty() {
         let action = format!("read {key:?} of {store}");
         let reason = format!("there is no such key: `millstream state scan {store}` shows those that exist");
@@ -40,10 +42,10 @@ pub(super) fn run(args: &GetArgs, output: &mut Output) -> Result<(), Failure> {
             output.document(entry)?;
             continue;
         }
-        let value = whole(&text_of(entry, "value"));
+        let value = whole(&entry.value.to_string());
         match entries.len() {
             1 => output.line(value)?,
-            _ => output.line(format_args!("partition {}: {value}", entry["partition"]))?,
+            _ => output.line(format_args!("partition {}: {value}", entry.partition))?,
         }
     }
     if !missing.is_empty() {

@@ -1,14 +1,15 @@
 //! `millstream state list`.
 
 use clap::Args;
-use serde::{Deserialize, Serialize};
+use millstream_api::request::{Empty, Request};
+use millstream_api::route;
+use millstream_api::state::{StageId, StandbyPlace, StateParameters, StatePlace, StatePlaces, restoring};
 
-use crate::cli::admin_client::{AdminClient, AdminConnection, path_segment};
+use crate::cli::admin_client::{AdminClient, AdminConnection};
 use crate::cli::failure::Failure;
 use crate::cli::following::SilentBrokers;
 use crate::cli::output::{Output, Table, human_bytes, remark};
 use crate::cli::pipeline::StageName;
-use crate::stage_state::restoring;
 
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
@@ -20,37 +21,8 @@ pub(crate) struct ListArgs {
     of: Option<StageName>,
 }
 
-#[derive(Debug, Deserialize)]
-struct Answer {
-    partitions: Vec<Row>,
-    /// Brokers that did not answer.
-    unheard: Vec<i32>,
-}
-
-#[derive(Debug, Deserialize, Serialize)]
-struct Row {
-    pipeline: String,
-    stage: String,
-    partition: i32,
-    /// None if no broker that answers has the partition.
-    broker: Option<i32>,
-    keys: Option<u64>,
-    bytes: Option<u64>,
-    /// The share that is restored; none if the partition is complete.
-    restoring: Option<f64>,
-    standbys: Vec<Standby>,
-}
-
-#[derive(Debug, Deserialize, Serialize)]
-struct Standby {
-    broker: i32,
-    /// None if the copy has caught up.
-    restoring: Option<f64>,
-    error: Option<String>,
-}
-
 pub(super) fn run(args: &ListArgs, output: &mut Output) -> Result<(), Failure> {
-    let answer: Answer = AdminClient::new(&args.connection).get(&path(args.of.as_ref()))?;
+    let answer = AdminClient::new(&args.connection).call(&request(args.of.as_ref()))?;
     SilentBrokers::default().report(answer.unheard);
     if output.json() {
         return output.document(&answer.partitions);
@@ -59,8 +31,8 @@ pub(super) fn run(args: &ListArgs, output: &mut Output) -> Result<(), Failure> {
         remark("there is no state: the plugins of these stages keep none");
         return Ok(());
     }
-    for Row { pipeline, stage, partition, standbys, .. } in &answer.partitions {
-        for Standby { broker, error, .. } in standbys {
+    for StatePlace { of: StageId { pipeline, stage }, partition, standbys, .. } in &answer.partitions {
+        for StandbyPlace { broker, error, .. } in standbys {
             if let Some(error) = error {
                 remark(format!(
                     "broker {broker} can't update its standby of {pipeline}/{stage}, partition {partition}: {error}"
@@ -71,13 +43,13 @@ pub(super) fn run(args: &ListArgs, output: &mut Output) -> Result<(), Failure> {
     output.table(&table(answer.partitions))
 }
 
-fn path(of: Option<&StageName>) -> String {
-    let Some(StageName { pipeline, stage }) = of else { return "/v1/state".to_owned() };
-    let stage = stage.as_ref().map_or_else(String::new, |stage| format!("&stage={}", path_segment(stage)));
-    format!("/v1/state?pipeline={}{stage}", path_segment(pipeline))
+fn request(of: Option<&StageName>) -> Request<Empty, Empty, StatePlaces> {
+    let pipeline = of.map(|of| of.pipeline.clone());
+    let stage = of.and_then(|of| of.stage.clone());
+    route::ListState::request().query(&StateParameters { pipeline, stage })
 }
 
-fn table(rows: Vec<Row>) -> Table {
+fn table(rows: Vec<StatePlace>) -> Table {
     let mut table =
         Table::new(["PIPELINE", "STAGE", "PARTITION", "BROKER", "KEYS", "SIZE", "STANDBYS", "STATE"]);
     let some = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
@@ -87,14 +59,14 @@ fn table(rows: Vec<Row>) -> Table {
             (Some(_), Some(share)) => restoring(share),
             (Some(_), None) => "complete".to_owned(),
         };
-        let standby = |standby: &Standby| match standby.restoring {
+        let standby = |standby: &StandbyPlace| match standby.restoring {
             Some(share) => format!("{} ({})", standby.broker, restoring(share)),
             None => standby.broker.to_string(),
         };
         let standbys: Vec<String> = row.standbys.iter().map(standby).collect();
         table.row([
-            row.pipeline,
-            row.stage,
+            row.of.pipeline,
+            row.of.stage,
             row.partition.to_string(),
             some(row.broker.map(|broker| broker.to_string())),
             some(row.keys.map(|keys| keys.to_string())),
@@ -133,9 +105,9 @@ mod tests {
 
     #[test]
     fn names_become_a_query() {
-        let path = |text: &str| path(Some(&text.parse().unwrap()));
+        let path = |text: &str| request(Some(&text.parse().unwrap())).path;
         assert_eq!(path("p"), "/v1/state?pipeline=p");
         assert_eq!(path("p&a/s"), "/v1/state?pipeline=p%26a&stage=s");
-        assert_eq!(super::path(None), "/v1/state");
+        assert_eq!(request(None).path, "/v1/state");
     }
 }

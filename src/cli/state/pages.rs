@@ -1,64 +1,49 @@
 //! Reads the entries of a store, one answer after the other.
 
-use serde::Deserialize;
-use serde_json::Value;
+use millstream_api::request::{Empty, Request};
+use millstream_api::state::{EntryPosition, MissingPartition, StoreEntry, StorePage, StoreParameters};
 
 use super::StoreName;
-use crate::cli::admin_client::{AdminClient, path_segment};
+use crate::cli::admin_client::AdminClient;
 use crate::cli::failure::Failure;
 
 /// Most entries of an answer.
 const PAGE: usize = 1000;
 
-/// An answer of the admin listener.
-#[derive(Debug, Deserialize)]
-pub(super) struct Page {
-    pub(super) entries: Vec<Value>,
-    /// The position for the next request, in the node's own format.
-    after: Option<Value>,
-    pub(super) missing: Vec<Missing>,
-}
-
-/// A partition that could not be read.
-#[derive(Debug, Deserialize)]
-pub(super) struct Missing {
-    partition: i32,
-    reason: String,
-}
-
 pub(super) struct Pages<'a> {
     client: &'a AdminClient,
     store: &'a StoreName,
-    /// Query parameters, each with an ampersand behind it.
-    parameters: String,
-    after: Option<Value>,
+    parameters: StoreParameters,
+    after: Option<EntryPosition>,
     has_more: bool,
-    missing: Vec<Missing>,
+    missing: Vec<MissingPartition>,
 }
 
 impl<'a> Pages<'a> {
-    pub(super) fn new(client: &'a AdminClient, store: &'a StoreName, parameters: String) -> Self {
+    pub(super) fn new(client: &'a AdminClient, store: &'a StoreName, parameters: StoreParameters) -> Self {
         Self { client, store, parameters, after: None, has_more: true, missing: Vec::new() }
     }
 
     /// Returns the next entries, or none if there are no more.
-    pub(super) fn read(&mut self, at_most: usize) -> Result<Option<Vec<Value>>, Failure> {
+    pub(super) fn read(&mut self, at_most: usize) -> Result<Option<Vec<StoreEntry>>, Failure> {
         if !self.has_more {
             return Ok(None);
         }
-        let page: Page = self.client.get(&self.path(at_most))?;
+        let page = self.client.call(&self.request(at_most))?;
         self.has_more = page.after.is_some();
         self.after = page.after;
         self.missing.extend(page.missing);
         Ok(Some(page.entries))
     }
 
-    fn path(&self, at_most: usize) -> String {
-        let mut path = format!("{}?{}limit={}", self.store.path(), self.parameters, at_most.min(PAGE));
-        if let Some(after) = &self.after {
-            path += &format!("&after={}", path_segment(&after.to_string()));
-        }
-        path
+    fn request(&self, at_most: usize) -> Request<Empty, Empty, StorePage> {
+        let after =
+            self.after.as_ref().map(|after| serde_json::to_string(after).expect("a position is JSON"));
+        self.store.request(&StoreParameters {
+            limit: Some(at_most.min(PAGE)),
+            after,
+            ..self.parameters.clone()
+        })
     }
 
     /// False if all entries were read.
@@ -76,7 +61,7 @@ impl<'a> Pages<'a> {
     }
 }
 
-pub(super) fn describe(missing: &[Missing]) -> String {
+pub(super) fn describe(missing: &[MissingPartition]) -> String {
     let missing = missing.iter().map(|of| format!("partition {}: {}", of.partition, of.reason));
     missing.collect::<Vec<_>>().join("; ")
 }
@@ -92,10 +77,15 @@ mod tests {
     fn the_next_request_continues_where_the_answer_ended() {
         let client = AdminClient::new(&AdminConnection { admin: "127.0.0.1:1".to_owned() });
         let store = "p/s/counts".parse().unwrap();
-        let mut pages = Pages::new(&client, &store, "prefix=a&".to_owned());
-        assert_eq!(pages.path(7), "/v1/pipelines/p/stages/s/state/counts?prefix=a&limit=7");
-        pages.after = Some(json!({"partition": 3}));
-        assert!(pages.path(5000).ends_with("?prefix=a&limit=1000&after=%7B%22partition%22%3A3%7D"));
+        let mut pages = Pages::new(
+            &client,
+            &store,
+            StoreParameters { prefix: Some("a".to_owned()), ..StoreParameters::default() },
+        );
+        assert_eq!(pages.request(7).path, "/v1/pipelines/p/stages/s/state/counts?prefix=a&limit=7");
+        pages.after = Some(EntryPosition { partition: 3, key: Vec::new() });
+        let after = "%7B%22partition%22%3A3%2C%22key%22%3A%22%22%7D";
+        assert!(pages.request(5000).path.ends_with(&format!("?prefix=a&limit=1000&after={after}")));
     }
 
     #[test]
@@ -104,11 +94,11 @@ mod tests {
             "entries": [], "after": null,
             "missing": [{"partition": 2, "reason": "broker 1: restoring 35 %"}],
         });
-        let page: Page = serde_json::from_value(answer).unwrap();
+        let page: StorePage = serde_json::from_value(answer).unwrap();
         assert!(page.after.is_none());
         let client = AdminClient::new(&AdminConnection { admin: "127.0.0.1:1".to_owned() });
         let store = "p/s/counts".parse().unwrap();
-        let mut pages = Pages::new(&client, &store, String::new());
+        let mut pages = Pages::new(&client, &store, StoreParameters::default());
         assert!(pages.check_missing().is_ok());
         pages.missing = page.missing;
         let failure = pages.check_missing().unwrap_err();

@@ -1,12 +1,12 @@
 //! `millstream state scan`.
 
 use clap::Args;
+use millstream_api::state::{StoreEntry, StoreParameters};
 use millstream_runtime::printable::printable;
 use serde::de::IgnoredAny;
-use serde_json::Value;
 
 use super::pages::Pages;
-use super::{StoreName, parameter, text_of};
+use super::{StoreName, text_or_base64};
 use crate::cli::admin_client::{AdminClient, AdminConnection};
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, Table, remark};
@@ -42,9 +42,10 @@ pub(crate) struct ScanArgs {
 
 pub(super) fn run(args: &ScanArgs, output: &mut Output) -> Result<(), Failure> {
     let ScanArgs { connection, store, prefix, base64, limit } = args;
-    let prefix = prefix.as_ref().map(|prefix| parameter("prefix", prefix, *base64) + "&");
+    let (prefix, prefix_base64) = text_or_base64(prefix.clone(), *base64);
     let client = AdminClient::new(connection);
-    let mut pages = Pages::new(&client, store, prefix.unwrap_or_default());
+    let mut pages =
+        Pages::new(&client, store, StoreParameters { prefix, prefix_base64, ..StoreParameters::default() });
     let (mut entries, limit) = (Vec::new(), *limit as usize);
     while entries.len() < limit
         && let Some(more) = pages.read(limit - entries.len())?
@@ -68,12 +69,12 @@ pub(super) fn run(args: &ScanArgs, output: &mut Output) -> Result<(), Failure> {
     Ok(())
 }
 
-fn table(entries: &[Value]) -> Table {
+fn table(entries: &[StoreEntry]) -> Table {
     let mut table = Table::new(["PARTITION", "KEY", "EXPIRES", "VALUE"]);
-    let expires = |entry: &Value| entry["expires_ms"].as_i64().map(timestamp::format);
+    let expires = |entry: &StoreEntry| entry.expires_ms.map(timestamp::format);
     for entry in entries {
-        let [key, value] = ["key", "value"].map(|name| short(&text_of(entry, name)));
-        table.row([entry["partition"].to_string(), key, expires(entry).unwrap_or_default(), value]);
+        let [key, value] = [entry.key.to_string(), entry.value.to_string()].map(|text| short(&text));
+        table.row([entry.partition.to_string(), key, expires(entry).unwrap_or_default(), value]);
     }
     let is_shown = entries.iter().any(|entry| expires(entry).is_some());
     if is_shown { table } else { table.without("EXPIRES") }
@@ -92,7 +93,7 @@ fn short(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -106,10 +107,11 @@ mod tests {
 
     #[test]
     fn entries_are_a_table() {
-        let mut entries = vec![
+        let entries = [
             json!({"partition": 0, "key": "al\x1bice", "value": "{\"n\": 7}"}),
             json!({"partition": 12, "key_base64": "/w==", "value": "x".repeat(500)}),
         ];
+        let mut entries = entries.map(|entry| serde_json::from_value::<StoreEntry>(entry).unwrap());
         let lines = table(&entries).lines();
         assert_eq!(
             lines[..2],
@@ -117,7 +119,7 @@ mod tests {
         );
         let expected = format!("12         base64 /w==  {}\u{2026}", "x".repeat(400));
         assert_eq!(lines[2], expected);
-        entries[0]["expires_ms"] = json!(1000);
+        entries[0].expires_ms = Some(1000);
         assert!(table(&entries).lines()[1].contains("1970-01-01T00:00:01Z"));
     }
 }

@@ -1,9 +1,10 @@
 //! Formats rows as lines of text.
 
+use millstream_api::state::{StateSize, restoring};
+
 use super::rows::{Row, Rows};
 use crate::cli::output::{Table, human_bytes};
 use crate::cli::pipeline::{event_time, silent};
-use crate::stage_state::{StateSize, restoring};
 
 /// The contents of the screen.
 #[derive(Debug, PartialEq)]

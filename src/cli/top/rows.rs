@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use millstream_api::stage::{BrokerPart, Plugin, PluginPart, Stage};
+use millstream_api::state::StateSize;
+use millstream_api::status::Status;
 use serde::Serialize;
 
-use super::status::{Part, Plugin, PluginPart, Stage, Status};
+use super::status::{Sample, TimedPart};
 use crate::cli::pipeline::places;
-use crate::stage_state::StateSize;
 
 /// The contents of one frame.
 #[derive(Debug, PartialEq, Serialize)]
@@ -62,24 +64,24 @@ pub(super) struct Row {
 }
 
 impl Rows {
-    pub(super) fn new(before: Option<&Status>, now: &Status) -> Self {
+    pub(super) fn new(before: Option<&Sample>, now: &Sample) -> Self {
         let mut rows = Vec::new();
-        for stage in &now.stages {
-            let before = before.and_then(|before| before.stages.iter().find(|before| before.is(stage)));
-            let rates = Rates { before: before.map_or(&[], |before| &before.brokers), now: &stage.brokers };
+        for stage in &now.status.stages {
+            let rates =
+                Rates { before: before.map_or(&[], |before| before.parts(stage)), now: now.parts(stage) };
             rows.push(rates.stage(stage));
             rows.extend(stage.plugins.iter().map(|plugin| rates.plugin(stage, plugin)));
         }
-        let Status { node_id, version, kafka, .. } = now;
+        let Status { node_id, version, kafka, .. } = &now.status;
         // Several brokers may report the same pipeline.
         let not_running: BTreeSet<&str> =
-            now.not_running.iter().map(|pipeline| pipeline.pipeline.as_str()).collect();
+            now.status.not_running.iter().map(|pipeline| pipeline.pipeline.as_str()).collect();
         Self {
             node: format!("node {node_id}, version {version}, Kafka clients on {kafka}"),
             seconds: before.map(|before| now.taken_at - before.taken_at),
             rows,
             not_running: not_running.into_iter().map(str::to_owned).collect(),
-            silent_brokers: now.silent_brokers.clone(),
+            silent_brokers: now.status.silent_brokers.clone(),
         }
     }
 }
@@ -87,19 +89,19 @@ impl Rows {
 /// The counters of a stage on each broker, in this answer and in the previous one. Each broker is compared with itself,
 /// because some brokers may be missing from an answer.
 struct Rates<'a> {
-    before: &'a [Part],
-    now: &'a [Part],
+    before: &'a [TimedPart],
+    now: &'a [TimedPart],
 }
 
 impl Rates<'_> {
     fn stage(&self, stage: &Stage) -> Row {
-        let rate = |count: fn(&Part) -> u64| self.rate(|part| Some(count(part)));
-        let parts = self.now.iter().map(|part| (part.broker, part.state.as_str()));
+        let rate = |count: fn(&BrokerPart) -> u64| self.rate(|part| Some(count(part)));
+        let parts = self.now.iter().map(|(_, part)| (part.broker, &part.state));
         Row {
             pipeline: stage.pipeline.clone(),
             stage: stage.stage.clone(),
             position: stage.position.clone(),
-            state: Some(stage.state.clone()),
+            state: Some(stage.state.to_string()),
             brokers: (self.now.len() > 1).then(|| places(parts)),
             records_in_per_s: rate(|part| part.records_in),
             records_out_per_s: rate(|part| part.records_out),
@@ -109,7 +111,7 @@ impl Rates<'_> {
             event_time_ms: stage.event_time_ms,
             held_back_by: stage.held_back_by.clone(),
             errors: stage.errors,
-            lag: (stage.position == "stream").then_some(stage.lag),
+            lag: (stage.position == "stream").then(|| stage.lag.try_into().unwrap_or(0)),
             cpu_share: rate(|part| part.plugins.iter().map(|plugin| plugin.cpu_us).sum()).map(share),
             memory_bytes: stage.plugins.iter().map(|plugin| plugin.usage.memory_bytes).sum(),
             stored: StateSize::of(&stage.state_partitions),
@@ -147,11 +149,11 @@ impl Rates<'_> {
     /// Returns the rate per second, summed over all brokers. None if no broker has an earlier count, or if all have
     /// restarted since.
     #[expect(clippy::cast_precision_loss, reason = "a few digits are shown")]
-    fn rate(&self, count: impl Fn(&Part) -> Option<u64>) -> Option<f64> {
-        let of_broker = |now: &Part| {
-            let before = self.before.iter().find(|before| before.broker == now.broker)?;
+    fn rate(&self, count: impl Fn(&BrokerPart) -> Option<u64>) -> Option<f64> {
+        let of_broker = |(taken_at, now): &TimedPart| {
+            let (earlier, before) = self.before.iter().find(|(_, before)| before.broker == now.broker)?;
             let more = count(now)?.checked_sub(count(before)?)?;
-            let seconds = now.taken_at - before.taken_at;
+            let seconds = taken_at - earlier;
             (seconds > 0.0).then(|| more as f64 / seconds)
         };
         self.now.iter().filter_map(of_broker).reduce(|all, rate| all + rate)
@@ -170,7 +172,7 @@ mod tests {
     use super::*;
 
     /// Creates a status. `brokers` has the id, the records and the CPU time of each broker.
-    fn status(taken_at: f64, brokers: &[(i32, u64, u64)]) -> Status {
+    fn status(taken_at: f64, brokers: &[(i32, u64, u64)]) -> Sample {
         let usage = json!({
             "calls": 4, "failed_calls": 1, "memory_bytes": 65_536, "call_us_p50": 20, "call_us_p99": 90,
         });
@@ -193,7 +195,7 @@ mod tests {
                 "brokers": brokers.iter().map(part).collect::<Vec<_>>(),
             }],
         });
-        serde_json::from_value::<Status>(status).unwrap().taken_at(taken_at)
+        Sample::new(serde_json::from_value(status).unwrap(), taken_at)
     }
 
     #[test]
@@ -219,7 +221,7 @@ mod tests {
     fn a_counter_without_an_earlier_value_has_no_rate() {
         let now = status(2.0, &[(1, 100, 1000)]);
         // There is no earlier answer; the stage is new; the stage has restarted.
-        for before in [None, Some(&Status::default()), Some(&status(1.0, &[(1, 200, 2000)]))] {
+        for before in [None, Some(&Sample::default()), Some(&status(1.0, &[(1, 200, 2000)]))] {
             let rows = Rows::new(before, &now);
             let rates = |row: &Row| (row.records_in_per_s, row.records_out_per_s, row.cpu_share);
             assert!(rows.rows.iter().all(|row| rates(row) == (None, None, None)), "{rows:?}");
@@ -230,7 +232,7 @@ mod tests {
     #[test]
     fn a_missing_broker_does_not_change_the_rates_of_the_others() {
         let mut last = status(1.0, &[(1, 100, 0), (2, 10_000, 0)]);
-        let mut rates = |now: Status| {
+        let mut rates = |now: Sample| {
             let rows = Rows::new(Some(&last), &now);
             let before = std::mem::replace(&mut last, now);
             last.remember(before);
@@ -245,7 +247,7 @@ mod tests {
     fn the_status_of_an_older_node_is_accepted() {
         let status: Status =
             serde_json::from_value(json!({"stages": [{"plugins": [{"name": "a"}]}]})).unwrap();
-        let rows = Rows::new(None, &status);
+        let rows = Rows::new(None, &Sample::new(status, 0.0));
         assert_eq!((rows.rows.len(), rows.rows[1].call_us_p50), (2, None));
     }
 }

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use clap::Args;
+use millstream_api::pipelines::Growth;
+use millstream_api::route;
 use rdkafka::admin::NewPartitions;
 use rdkafka::error::RDKafkaErrorCode;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::{admin_options, refusal, wait};
-use crate::cli::admin_client::{AdminClient, AdminConnection, path_segment};
+use crate::cli::admin_client::{AdminClient, AdminConnection};
 use crate::cli::cluster::Cluster;
 use crate::cli::connection::Connection;
 use crate::cli::failure::Failure;
@@ -48,11 +50,6 @@ struct Altered<'a> {
     warnings: Option<Vec<String>>,
 }
 
-#[derive(Deserialize)]
-struct Growth {
-    warnings: Vec<String>,
-}
-
 pub(super) fn run(args: &AlterArgs, output: &mut Output) -> Result<(), Failure> {
     let cluster = Cluster::connect(&args.connection)?;
     let partitions = args.partitions.unsigned_abs() as usize;
@@ -87,8 +84,7 @@ pub(super) fn run(args: &AlterArgs, output: &mut Output) -> Result<(), Failure> 
 
 /// Prints the warnings about the stages that use the topic, and returns them.
 fn warn(admin: &AdminConnection, topic: &str) -> Option<Vec<String>> {
-    let path = format!("/v1/topics/{}/growth", path_segment(topic));
-    match AdminClient::with_timeout(admin, ADMIN_TIMEOUT).get(&path) {
+    match AdminClient::with_timeout(admin, ADMIN_TIMEOUT).call(&route::CheckGrowth::request(topic)) {
         Ok(Growth { warnings }) => {
             warnings.iter().for_each(|warning| remark(format!("warning: {warning}")));
             Some(warnings)

@@ -3,13 +3,14 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use millstream_api::state::StageId;
+use millstream_api::status::NotRunning;
 use millstream_base::ids::BrokerId;
-use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::ClusterQueries;
 use super::logs::LogsQuery;
-use super::state::{KeyQuery, ScanQuery, StageId};
+use super::state::{KeyQuery, ScanQuery};
 use super::taps::TapQuery;
 
 #[derive(Debug, Clone, PartialEq)]
@@ -146,13 +147,13 @@ impl ClusterQueries {
 
     /// Returns the brokers of the cluster that don't answer soon. All releases know the query.
     pub(crate) async fn silent_brokers(&self) -> Vec<BrokerId> {
-        self.query_all::<Value>(&BrokerQuery::NotRunning).await.1
+        self.query_all::<IgnoredAny>(&BrokerQuery::NotRunning).await.1
     }
 
     /// Returns the pipelines that can't be started, with an entry for each broker.
-    pub(crate) async fn not_running_everywhere(&self) -> Vec<Value> {
-        let own = self.not_running().into_iter().filter_map(|own| serde_json::to_value(own).ok());
-        let others = self.query_others::<Vec<Value>>(&BrokerQuery::NotRunning).await;
+    pub(crate) async fn not_running_everywhere(&self) -> Vec<NotRunning> {
+        let own = self.not_running().into_iter();
+        let others = self.query_others::<Vec<NotRunning>>(&BrokerQuery::NotRunning).await;
         own.chain(others.into_iter().flat_map(|(_, theirs)| theirs)).collect()
     }
 }

@@ -1,5 +1,6 @@
 //! Collects the problems that only each broker itself knows of, for `status` and `cluster status`.
 
+use millstream_api::error::ClusterProblem;
 use millstream_base::own_problems::Problem;
 
 use super::{BrokerQuery, ClusterQueries};
@@ -12,12 +13,15 @@ impl ClusterQueries {
 
     /// Returns the problems of all brokers that answer soon, each with its broker's id in front. Brokers of older
     /// releases report none.
-    pub(crate) async fn problems_everywhere(&self) -> Vec<Problem> {
-        let (mut answers, _) = self.query_all::<Vec<Problem>>(&BrokerQuery::Problems).await;
+    pub(crate) async fn problems_everywhere(&self) -> Vec<ClusterProblem> {
+        let (mut answers, _) = self.query_all::<Vec<ClusterProblem>>(&BrokerQuery::Problems).await;
         answers.sort_by_key(|(id, _)| *id);
         let mut all = Vec::new();
         for (id, problems) in answers {
-            let named = |Problem { what, remedy }| Problem { what: format!("broker {id}: {what}"), remedy };
+            let named = |ClusterProblem { what, remedy }| ClusterProblem {
+                what: format!("broker {id}: {what}"),
+                remedy,
+            };
             all.extend(problems.into_iter().map(named));
         }
         all

@@ -1,13 +1,16 @@
 //! Reads the state of stages on all brokers. Each broker reads the partitions that it has, and the broker that a client
 //! has queried combines the answers. It names the partitions that could not be read: a key may be in one of them.
 
-mod base64_bytes;
 mod own;
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
 
+use millstream_api::base64_bytes;
+use millstream_api::state::{
+    EntryPosition, MissingPartition, StageId, StandbyPlace, StatePlace, StatePlaces,
+};
 use millstream_base::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 
@@ -18,12 +21,6 @@ use crate::node::document::changelog_of;
 
 /// An answer ends after the entry that exceeds this number of bytes. The client continues with another query.
 const ANSWER_BYTES_MAX: usize = 1024 * 1024;
-
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct StageId {
-    pub(crate) pipeline: String,
-    pub(crate) stage: String,
-}
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct StoreId {
@@ -83,14 +80,6 @@ pub(crate) struct StateScan {
     pub(crate) at_most: usize,
 }
 
-/// The position of an entry in a store: entries are in the order of their partitions, and then of their keys.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct EntryPosition {
-    partition: i32,
-    #[serde(with = "base64_bytes")]
-    key: Vec<u8>,
-}
-
 /// Entries from all brokers.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct StateEntries {
@@ -98,44 +87,6 @@ pub(crate) struct StateEntries {
     /// The position of the last entry, if there may be more.
     pub(crate) after: Option<EntryPosition>,
     pub(crate) missing: Vec<MissingPartition>,
-}
-
-/// A partition that could not be read.
-#[derive(Debug, PartialEq, Serialize)]
-pub(crate) struct MissingPartition {
-    pub(crate) partition: i32,
-    pub(crate) reason: String,
-}
-
-/// The partitions of several stages.
-#[derive(Debug, PartialEq, Serialize)]
-pub(crate) struct StatePlaces {
-    partitions: Vec<StatePlace>,
-    /// Brokers that don't answer.
-    unheard: Vec<BrokerId>,
-}
-
-/// A partition of a stage's state, and the broker that has it.
-#[derive(Debug, PartialEq, Serialize)]
-struct StatePlace {
-    #[serde(flatten)]
-    of: StageId,
-    partition: i32,
-    /// None if no broker that answers has the partition. Its size is unknown then.
-    broker: Option<BrokerId>,
-    keys: Option<u64>,
-    bytes: Option<u64>,
-    restoring: Option<f64>,
-    standbys: Vec<StandbyPlace>,
-}
-
-/// A broker that keeps a copy of a partition, to take it over.
-#[derive(Debug, PartialEq, Serialize)]
-struct StandbyPlace {
-    broker: BrokerId,
-    /// None if the copy has caught up.
-    restoring: Option<f64>,
-    error: Option<String>,
 }
 
 impl ClusterQueries {
@@ -150,7 +101,7 @@ impl ClusterQueries {
         let counts: Vec<i32> = stages.iter().map(|of| self.state_partition_count(of)).collect();
         let query = BrokerQuery::StatePartitions(stages.clone());
         let (answers, unheard) = self.query_all_blocking::<Vec<OwnState>>(&query).await;
-        StatePlaces::new(stages.into_iter().zip(counts), &answers, unheard)
+        places(stages.into_iter().zip(counts), &answers, unheard)
     }
 
     /// Looks a key up in all partitions. Several can have it if the stage's input is not partitioned by this key.
@@ -164,6 +115,7 @@ impl ClusterQueries {
     /// Reads entries, one partition after the other.
     pub(crate) async fn state_scan(self: &Arc<Self>, scan: &StateScan) -> StateEntries {
         let StatePlaces { partitions, unheard } = self.state_places(vec![scan.store.of.clone()]).await;
+        let unheard: Vec<BrokerId> = unheard.into_iter().map(BrokerId).collect();
         let first = scan.after.as_ref().map_or(0, |after| after.partition);
         let mut read = StateEntries::default();
         for StatePlace { partition, broker, .. } in partitions {
@@ -172,7 +124,7 @@ impl ClusterQueries {
             }
             let query = scan.of_partition(partition, scan.at_most - read.entries.len());
             let answer = match broker {
-                Some(broker) => self.scan_on(broker, query).await,
+                Some(broker) => self.scan_on(BrokerId(broker), query).await,
                 None => Err(nowhere(&unheard)),
             };
             let has_more = read.add(partition, answer);
@@ -249,47 +201,43 @@ impl StateEntries {
     }
 }
 
-impl StatePlaces {
-    /// `stages` has the number of partitions of each stage. An answer has the partitions of each stage, in this order.
-    fn new(
-        stages: impl Iterator<Item = (StageId, i32)>,
-        answers: &[(BrokerId, Vec<OwnState>)],
-        unheard: Vec<BrokerId>,
-    ) -> Self {
-        let mut partitions = Vec::new();
-        for (index, (of, count)) in stages.enumerate() {
-            for partition in 0..count {
-                let copy = |(broker, stages): &(BrokerId, Vec<OwnState>)| {
-                    let copy =
-                        stages.get(index)?.partitions.iter().find(|copy| copy.partition == partition)?;
-                    Some((*broker, copy.clone()))
-                };
-                // While a partition moves, two brokers may have it.
-                let copies = answers.iter().filter_map(copy);
-                let (broker, copy) =
-                    copies.min_by_key(|(broker, copy)| (copy.restoring.is_some(), *broker)).unzip();
-                let standby = |(broker, stages): &(BrokerId, Vec<OwnState>)| {
-                    let standby =
-                        stages.get(index)?.standbys.iter().find(|copy| copy.partition == partition)?;
-                    Some(StandbyPlace {
-                        broker: *broker,
-                        restoring: standby.restoring,
-                        error: standby.error.clone(),
-                    })
-                };
-                partitions.push(StatePlace {
-                    of: of.clone(),
-                    partition,
-                    broker,
-                    keys: copy.as_ref().map(|copy| copy.keys),
-                    bytes: copy.as_ref().map(|copy| copy.bytes),
-                    restoring: copy.and_then(|copy| copy.restoring),
-                    standbys: answers.iter().filter_map(standby).collect(),
-                });
-            }
+/// `stages` has the number of partitions of each stage. An answer has the partitions of each stage, in this order.
+fn places(
+    stages: impl Iterator<Item = (StageId, i32)>,
+    answers: &[(BrokerId, Vec<OwnState>)],
+    unheard: Vec<BrokerId>,
+) -> StatePlaces {
+    let mut partitions = Vec::new();
+    for (index, (of, count)) in stages.enumerate() {
+        for partition in 0..count {
+            let copy = |(broker, stages): &(BrokerId, Vec<OwnState>)| {
+                let copy = stages.get(index)?.partitions.iter().find(|copy| copy.partition == partition)?;
+                Some((broker.0, copy.clone()))
+            };
+            // While a partition moves, two brokers may have it.
+            let copies = answers.iter().filter_map(copy);
+            let (broker, copy) =
+                copies.min_by_key(|(broker, copy)| (copy.restoring.is_some(), *broker)).unzip();
+            let standby = |(broker, stages): &(BrokerId, Vec<OwnState>)| {
+                let standby = stages.get(index)?.standbys.iter().find(|copy| copy.partition == partition)?;
+                Some(StandbyPlace {
+                    broker: broker.0,
+                    restoring: standby.restoring,
+                    error: standby.error.clone(),
+                })
+            };
+            partitions.push(StatePlace {
+                of: of.clone(),
+                partition,
+                broker,
+                keys: copy.as_ref().map(|copy| copy.keys),
+                bytes: copy.as_ref().map(|copy| copy.bytes),
+                restoring: copy.and_then(|copy| copy.restoring),
+                standbys: answers.iter().filter_map(standby).collect(),
+            });
         }
-        Self { partitions, unheard }
     }
+    StatePlaces { partitions, unheard: unheard.into_iter().map(|broker| broker.0).collect() }
 }
 
 /// Returns the first possible key after this one.

@@ -4,23 +4,21 @@
 //! A change calls its `permit` under the lock, after it has read the document. If another broker replaces that document,
 //! the write fails and the change begins again. So the permissions hold for the pipeline that is changed.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_api::pipelines::ApplyOutcome;
+use millstream_api::plugins::{DeployOutcome, DeployRequest, RejectRequest, RollbackRequest, Waiting};
 use millstream_base::ids::BrokerId;
 use millstream_runtime::grants::Grants;
 use millstream_runtime::passwords::has_password;
 use millstream_runtime::pipeline::{PipelineSpec, unknown_tables};
-use millstream_runtime::runtime::Applied;
 use millstream_runtime::stage::{RolledBack, StageEvent};
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::Value;
 use tokio::sync::OwnedMutexGuard;
 
 use super::Deployments;
 use crate::node::document::{Basis, PipelineDocument};
-use crate::node::pipelines::apply::ApplyOutcome;
 use crate::node::pipelines::attempts::{retry_overtaken, retry_until_possible};
 use crate::node::pipelines::check::Checked;
 use crate::node::pipelines::documents::{find_spec, read_document};
@@ -30,127 +28,61 @@ use crate::node::versions::{Content, PluginVersions, Version, VersionError, Vers
 /// The longest time for which a deployment waits to see whether the version crashes.
 const CRASH_WAIT_MAX: Duration = Duration::from_secs(5 * 60);
 
-/// A request to deploy a version. Absent fields keep the values of the active version.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct DeployRequest {
-    /// The sha-256 of a component that was uploaded before.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) sha256: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) config: Option<Value>,
-    /// The limits that change, by their names.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) limits: Option<Map<String, Value>>,
-    /// Runs the version as a canary, on these partitions of the stages' input only.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) partitions: Option<BTreeSet<i32>>,
-    /// Waits for this time, and fails if the version crashes in the meantime.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) wait_ms: Option<u32>,
-    /// The broker whose watched directory has the component. Clients can't set this.
-    #[serde(skip)]
+/// A request to deploy a version, from a client or from a watched directory.
+#[derive(Debug)]
+pub(crate) struct Deployment {
+    pub(crate) wanted: DeployRequest,
+    /// The broker whose watched directory has the component.
     pub(crate) watched_by: Option<BrokerId>,
 }
 
-/// A request to roll a plugin back.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct RollbackRequest {
-    /// The version to return to. Absent: the previous version, or the end of the canary.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) to: Option<u32>,
+impl From<DeployRequest> for Deployment {
+    fn from(wanted: DeployRequest) -> Self {
+        Self { wanted, watched_by: None }
+    }
 }
 
-/// A request to approve the version that waits.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ApproveRequest {
-    /// The version that was reviewed. Absent: any version that waits.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) version: Option<u32>,
-    /// The grants in addition to those of the active version.
-    #[serde(default)]
-    pub(crate) grants: Grants,
-}
-
-/// A request to reject the version that waits.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct RejectRequest {
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) version: Option<u32>,
-}
-
-/// A version that waits for approval.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct Waiting {
-    pub(crate) pipeline: String,
-    pub(crate) plugin: String,
-    pub(crate) version: u32,
-    pub(crate) sha256: String,
-    /// The interfaces that it imports and is not granted.
-    pub(crate) needs: String,
-    /// The command that approves it.
-    pub(crate) approve: String,
-}
-
-/// The result of a change of versions.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct DeployOutcome {
-    pub(crate) plugin: String,
-    /// The version that the change was about.
-    pub(crate) version: u32,
-    /// Set if the version waits for approval. Then nothing else has changed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) waiting: Option<Waiting>,
-    #[serde(flatten)]
-    pub(crate) applied: ApplyOutcome,
-}
-
-impl DeployRequest {
+impl Deployment {
     /// True if the component and the configuration are those of the active version.
     fn is_about_limits(&self) -> bool {
-        self.sha256.is_none() && self.config.is_none()
+        self.wanted.sha256.is_none() && self.wanted.config.is_none()
     }
 
     /// Records that the component lies in a watched directory, for the next start of the node.
     fn record_watched(&self, versions: &mut Versions) {
-        if let (Some(broker), Some(sha256)) = (self.watched_by, &self.sha256) {
+        if let (Some(broker), Some(sha256)) = (self.watched_by, &self.wanted.sha256) {
             versions.record_watched(broker, sha256);
         }
     }
 
     fn content(&self, active: &Version) -> Result<Content, VersionError> {
         let mut content = active.content();
-        if let Some(sha256) = &self.sha256 {
+        if let Some(sha256) = &self.wanted.sha256 {
             content.sha256.clone_from(sha256);
         }
-        if let Some(config) = &self.config {
+        if let Some(config) = &self.wanted.config {
             if has_password(&config.to_string()) {
                 return Err(VersionError::Password);
             }
             content.config.clone_from(config);
         }
-        match &self.limits {
+        match &self.wanted.limits {
             Some(changes) => content.with_limits(changes),
             None => Ok(content),
         }
     }
 }
 
-impl Waiting {
-    fn new(pipeline: &str, plugin: &str, waiting: &WaitingVersion) -> Self {
-        let version = waiting.version.number;
-        let options = waiting.options();
-        Self {
-            pipeline: pipeline.to_owned(),
-            plugin: plugin.to_owned(),
-            version,
-            sha256: waiting.version.sha256.clone(),
-            needs: waiting.needs_text(),
-            approve: format!("millstream plugin approve {pipeline}/{plugin} --version {version} {options}"),
-        }
+fn waiting_of(pipeline: &str, plugin: &str, waiting: &WaitingVersion) -> Waiting {
+    let version = waiting.version.number;
+    let options = waiting.options();
+    Waiting {
+        pipeline: pipeline.to_owned(),
+        plugin: plugin.to_owned(),
+        version,
+        sha256: waiting.version.sha256.clone(),
+        needs: waiting.needs_text(),
+        approve: format!("millstream plugin approve {pipeline}/{plugin} --version {version} {options}"),
     }
 }
 
@@ -168,11 +100,11 @@ impl Deployments {
         &self,
         pipeline: &str,
         plugin: &str,
-        request: DeployRequest,
+        request: Deployment,
         permit: impl Fn() -> Result<(), String> + Send + Sync,
     ) -> Result<DeployOutcome, PipelineError> {
         let outcome = retry_overtaken(|| self.try_deploy(pipeline, plugin, &request, &permit)).await?;
-        if let Some(wait_ms) = request.wait_ms.filter(|_| outcome.waiting.is_none()) {
+        if let Some(wait_ms) = request.wanted.wait_ms.filter(|_| outcome.waiting.is_none()) {
             let time = Duration::from_millis(wait_ms.into()).min(CRASH_WAIT_MAX);
             self.watch_for_crash(pipeline, plugin, outcome.version, time).await?;
         }
@@ -183,19 +115,19 @@ impl Deployments {
         &self,
         pipeline: &str,
         plugin: &str,
-        request: &DeployRequest,
+        request: &Deployment,
         permit: &(impl Fn() -> Result<(), String> + Sync),
     ) -> Result<DeployOutcome, PipelineError> {
         let now_ms = self.clock.wall_ms();
         let applying = self.applier.applying.lock().await;
-        if let Some(config) = &request.config {
+        if let Some(config) = &request.wanted.config {
             self.check_config_has_effect(pipeline, plugin)?;
             self.check_tables(pipeline, plugin, config)?;
         }
         let change = |versions: &mut Versions| {
             let content = request.content(versions.active())?;
             request.record_watched(versions);
-            match request.partitions.clone() {
+            match request.wanted.partitions.clone() {
                 None if request.is_about_limits() => Ok(versions.change_limits(content, now_ms)),
                 None => Ok(versions.deploy(content, now_ms)),
                 Some(partitions) => versions.start_canary(content, partitions, now_ms),
@@ -210,8 +142,8 @@ impl Deployments {
         let versions = document.versions.get_mut(plugin).expect("it was changed before");
         let content = request.content(versions.active())?;
         request.record_watched(versions);
-        let version = versions.wait(content, needs, request.partitions.clone(), now_ms);
-        let waiting = versions.waiting.as_ref().map(|waiting| Waiting::new(pipeline, plugin, waiting));
+        let version = versions.wait(content, needs, request.wanted.partitions.clone(), now_ms);
+        let waiting = versions.waiting.as_ref().map(|waiting| waiting_of(pipeline, plugin, waiting));
         self.applier.write_document(applying, pipeline, document, changed.checked.basis).await?;
         tracing::warn!(
             pipeline,
@@ -227,11 +159,11 @@ impl Deployments {
         &self,
         pipeline: &str,
         plugin: &str,
-        request: ApproveRequest,
+        version: Option<u32>,
+        grants: Grants,
         permit: impl Fn() -> Result<(), String> + Send + Sync,
     ) -> Result<DeployOutcome, PipelineError> {
         let now_ms = self.clock.wall_ms();
-        let ApproveRequest { version, grants } = request;
         let change = |versions: &mut Versions| versions.approve(version, &grants, now_ms);
         self.change_versions(pipeline, plugin, permit, change).await
     }
@@ -328,7 +260,7 @@ impl Deployments {
         let mut all = Vec::new();
         for (pipeline, plugins) in self.versions() {
             for (plugin, versions) in plugins {
-                all.extend(versions.waiting.map(|waiting| Waiting::new(&pipeline, &plugin, &waiting)));
+                all.extend(versions.waiting.map(|waiting| waiting_of(&pipeline, &plugin, &waiting)));
             }
         }
         all
@@ -470,12 +402,6 @@ fn versions_of<'a>(
 
 /// Returns the outcome of a change that does not affect what runs.
 fn unchanged(pipeline: &str, plugin: &str, version: u32) -> DeployOutcome {
-    let applied = ApplyOutcome {
-        pipeline: pipeline.to_owned(),
-        created_topics: Vec::new(),
-        stages: Applied::default(),
-        elsewhere: Vec::new(),
-        warnings: Vec::new(),
-    };
+    let applied = ApplyOutcome { pipeline: pipeline.to_owned(), ..ApplyOutcome::default() };
     DeployOutcome { plugin: plugin.to_owned(), version, waiting: None, applied }
 }

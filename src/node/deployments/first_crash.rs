@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
+use millstream_api::stage::{Plugin, Stage, StageState};
 use tokio::time::Instant;
 
 use super::Deployments;
@@ -44,29 +44,30 @@ impl Deployments {
 }
 
 /// Returns the reason why a stage with this version has stopped, from the status of all stages.
-fn stopped_by(stages: &[Value], pipeline: &str, plugin: &str, version: u32) -> Option<String> {
-    let runs = |stage: &&Value| {
-        let plugins = stage["plugins"].as_array().into_iter().flatten();
-        let mut versions = plugins.filter(|of| of["name"] == plugin);
-        versions.any(|of| of["number"] == version || of["canary"]["number"] == version)
+fn stopped_by(stages: &[Stage], pipeline: &str, plugin: &str, version: u32) -> Option<String> {
+    let is_version = |of: &Plugin| {
+        of.name == plugin
+            && (of.number == version || of.canary.as_ref().is_some_and(|canary| canary.number == version))
     };
     let mut failed =
-        stages.iter().filter(|stage| stage["pipeline"] == pipeline && stage["state"] == "failed");
-    let stage = failed.find(|stage| stage["plugin"] == plugin && runs(stage))?;
-    let text = |key: &str| stage[key].as_str().unwrap_or_default();
-    Some(match text("topic") {
-        "" => format!("{} has stopped: {}", text("stage"), text("reason")),
-        topic => {
-            let place =
-                format!("topic {topic}, partition {}, offset {}", stage["partition"], stage["offset"]);
-            format!("{} has stopped at {place}: {}", text("stage"), text("reason"))
-        }
+        stages.iter().filter(|stage| stage.pipeline == pipeline && stage.state == StageState::Failed);
+    failed.find_map(|Stage { stage, reason, failure, plugins, .. }| {
+        let failure = failure.as_ref().filter(|failure| failure.plugin.as_deref() == Some(plugin))?;
+        let reason = reason.as_deref().unwrap_or_default();
+        plugins.iter().any(is_version).then(|| match failure.place() {
+            None => format!("{stage} has stopped: {reason}"),
+            Some((topic, partition, offset)) => {
+                format!(
+                    "{stage} has stopped at topic {topic}, partition {partition}, offset {offset}: {reason}"
+                )
+            }
+        })
     })
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -75,11 +76,12 @@ mod tests {
         let stage = |pipeline: &str, state: &str, number: u32| {
             json!({
                 "pipeline": pipeline, "stage": "s", "state": state, "plugin": "f", "reason": "boom",
-                "topic": "in", "partition": 0, "offset": 7,
+                "kind": "trap", "topic": "in", "partition": 0, "offset": 7,
                 "plugins": [{"name": "f", "number": number, "canary": {"number": 5}}],
             })
         };
-        let stopped = |stage: Value, version| stopped_by(&[stage], "p", "f", version);
+        let stopped =
+            |stage: Value, version| stopped_by(&[serde_json::from_value(stage).unwrap()], "p", "f", version);
         let expected = "s has stopped at topic in, partition 0, offset 7: boom";
         assert_eq!(stopped(stage("p", "failed", 2), 2).as_deref(), Some(expected));
         assert_eq!(stopped(stage("p", "failed", 2), 5).as_deref(), Some(expected), "it is the canary");

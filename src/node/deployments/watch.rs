@@ -22,14 +22,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use millstream_api::plugins::DeployRequest;
+use millstream_api::status::NotDeployed;
 use millstream_runtime::limits::COMPONENT_BYTES_MAX;
-use serde::Serialize;
 use tokio::sync::Notify;
 
 use self::listing::{Found, Listing, Stamp, list};
 use self::writes::WriteWatcher;
 use super::Deployments;
-use super::deploy::DeployRequest;
+use super::deploy::Deployment;
 use crate::node::pipelines::error::PipelineError;
 use crate::node::versions::Versions;
 use crate::node::{PluginStoreError, plugin_hash, versions};
@@ -43,13 +44,6 @@ const QUIET: Duration = Duration::from_millis(300);
 const QUIET_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The interval of additional checks, because not every file system reports changes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
-
-/// A file that was not deployed, or a folder that could not be read.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct NotDeployed {
-    pub(crate) file: PathBuf,
-    pub(crate) error: String,
-}
 
 /// The files in the watched directory, with the result of each. The mutexes are never held across an await.
 #[derive(Debug, Default)]
@@ -232,8 +226,8 @@ impl Deployments {
                 versions::ComponentState::Ignored(reason) => return Err(reason.to_owned().into()),
             }
         }
-        let request =
-            DeployRequest { sha256: Some(sha256), watched_by: Some(broker), ..DeployRequest::default() };
+        let wanted = DeployRequest { sha256: Some(sha256), ..DeployRequest::default() };
+        let request = Deployment { wanted, watched_by: Some(broker) };
         let deployed = self.deploy(pipeline, plugin, request, || Ok(())).await?;
         if deployed.waiting.is_some() {
             // The status shows that it waits for approval.

@@ -2,12 +2,13 @@
 
 use std::sync::atomic::AtomicU64;
 
+use millstream_api::state::StateSize;
 use millstream_runtime::runtime::Runtime;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 
-use crate::stage_state::{PartitionState, StateSize};
+use crate::node::to_api;
 
 type Labels = Vec<(&'static str, String)>;
 
@@ -47,7 +48,7 @@ impl StateMetrics {
 /// Returns the size of each state on this node. Blocks on the disk.
 pub(super) fn sizes(runtime: &Runtime) -> Vec<(Labels, StateSize)> {
     let stages = runtime.status().into_iter().filter_map(|stage| {
-        let size = StateSize::of(&PartitionState::on_node(runtime, &stage.pipeline, &stage.stage))?;
+        let size = StateSize::of(&to_api::state_partitions(runtime, &stage.pipeline, &stage.stage))?;
         Some((vec![("pipeline", stage.pipeline), ("stage", stage.stage)], size))
     });
     stages.collect()

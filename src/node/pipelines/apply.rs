@@ -8,17 +8,17 @@
 
 use std::sync::Arc;
 
+use millstream_api::pipelines::{ApplyOutcome, ApplyRequest, RemoveOutcome};
 use millstream_runtime::clock::SharedClock;
-use millstream_runtime::pipeline::{Problem, Validated};
+use millstream_runtime::pipeline::Validated;
 use millstream_runtime::runtime::Applied;
-use serde::Serialize;
 use tokio::sync::OwnedMutexGuard;
 use tokio_util::task::TaskTracker;
 
 use crate::node::backend::{DocumentError, Documents};
 use crate::node::bindings::Bindings;
 use crate::node::cluster_queries::ClusterQueries;
-use crate::node::document::{ApplyRequest, Basis, PIPELINE, PipelineDocument};
+use crate::node::document::{Basis, PIPELINE, PipelineDocument};
 use crate::node::pipelines::attempts::{ChangeLock, retry_overtaken, run_to_completion};
 use crate::node::pipelines::check::{Checked, Checker};
 use crate::node::pipelines::documents::{applied_specs, find_spec};
@@ -29,27 +29,8 @@ use crate::node::pipelines::resume::Runner;
 use crate::node::pipelines::stage_topics::{StageTopics, is_source};
 use crate::node::plugin_store::Unused;
 use crate::node::services::Dependencies;
+use crate::node::to_api;
 use crate::node::uploads::Uploads;
-
-/// The result of applying a pipeline, with the warnings about its file.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct ApplyOutcome {
-    pub(crate) pipeline: String,
-    pub(crate) created_topics: Vec<String>,
-    #[serde(flatten)]
-    pub(crate) stages: Applied,
-    /// The sources that another broker runs.
-    pub(crate) elsewhere: Vec<String>,
-    pub(crate) warnings: Vec<Problem>,
-}
-
-/// The result of deleting a pipeline.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct RemoveOutcome {
-    #[serde(flatten)]
-    pub(crate) stages: Applied,
-    pub(crate) warnings: Vec<Problem>,
-}
 
 /// Writes the documents of pipelines, and runs them on this node.
 pub(crate) struct Applier {
@@ -139,14 +120,15 @@ impl Applier {
             state.runner.update_views().await;
             let (stages, not_running) = state.runner.run(&pipeline, version).await;
             state.stage_topics.retirement.retire_topics_of(before);
-            let warnings = problems.into_iter().chain(not_running).collect();
+            let warnings = to_api::problems(problems.into_iter().chain(not_running));
             let sources = pipeline.stages.iter().filter(|stage| is_source(stage));
             let elsewhere = not_here(sources.map(|source| source.name.as_str()), &stages);
             let pipeline = pipeline.name;
+            let stages = to_api::stage_changes(stages);
             Ok::<_, PipelineError>(ApplyOutcome { pipeline, created_topics, stages, elsewhere, warnings })
         });
         let mut outcome = made.await?;
-        outcome.warnings.extend(self.queries.run_everywhere(&outcome.pipeline).await);
+        outcome.warnings.extend(to_api::problems(self.queries.run_everywhere(&outcome.pipeline).await));
         Ok(outcome)
     }
 
@@ -177,7 +159,7 @@ impl Applier {
             state.runner.update_views().await;
             let removed = state.runner.remove(&name).await;
             state.stage_topics.retirement.retire_topics_of(before);
-            Ok(RemoveOutcome { stages: removed, warnings })
+            Ok(RemoveOutcome { stages: to_api::stage_changes(removed), warnings: to_api::problems(warnings) })
         })
         .await
     }

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use millstream_api::pipelines::ApplyRequest;
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::environment::Environment;
 use millstream_runtime::loader::PluginEngine;
@@ -17,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use crate::client::Connector;
 use crate::node::backend::{Documents, Peers, Snapshot, Topics};
 use crate::node::checks::{CheckError, Checks};
-use crate::node::document::{ApplyRequest, Basis, PIPELINE, PipelineDocument};
+use crate::node::document::{Basis, PIPELINE, PipelineDocument};
 use crate::node::pipelines::aggregates::check_changed_aggregates;
 use crate::node::pipelines::documents::{applied_specs, find_spec};
 use crate::node::pipelines::duplicates::check_duplicates;

@@ -4,12 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_api::pipelines::FlushOutcome;
+use millstream_api::stage::StageState;
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity};
 use millstream_runtime::runtime::Runtime;
 use millstream_runtime::time::{Flow, FlowInput, FlowStage, Flows as _, Reading, Readings, TimeNote};
-use serde::Serialize;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -23,6 +24,7 @@ use crate::node::pipelines::documents::{applied_spec, has_changelog};
 use crate::node::pipelines::error::PipelineError;
 use crate::node::pipelines::level::BelowLevel2;
 use crate::node::services::Dependencies;
+use crate::node::to_api;
 
 /// The longest time of a flush. The admin listener ends a connection after ten minutes.
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(8 * 60);
@@ -54,14 +56,6 @@ pub(crate) enum FlushError {
     Stopping,
     #[error("{0}")]
     Level(String),
-}
-
-#[derive(Debug, Serialize)]
-pub(crate) struct FlushOutcome {
-    pipeline: String,
-    /// The stages with state, in the order in which they have closed their windows.
-    flushed: Vec<String>,
-    warnings: Vec<Problem>,
 }
 
 /// Flushes pipelines.
@@ -121,7 +115,7 @@ impl Flushes {
             run_to_completion(&self.tasks, async move { state.close_windows(&flow, until).await }).await?;
             flushed.push(stage.name.clone());
         }
-        Ok(FlushOutcome { pipeline: pipeline.to_owned(), flushed, warnings })
+        Ok(FlushOutcome { pipeline: pipeline.to_owned(), flushed, warnings: to_api::problems(warnings) })
     }
 
     /// Waits until no more records come. Returns a warning if producers go on writing.
@@ -288,13 +282,13 @@ impl Flushes {
 
     async fn check_running(&self, stage: &FlowStage) -> Result<(), FlushError> {
         let stages = self.queries.stages_everywhere().await;
-        let status = stages
-            .iter()
-            .find(|status| status["pipeline"] == *stage.pipeline && status["stage"] == *stage.name);
-        let text = |key: &str| status.and_then(|status| status[key].as_str()).unwrap_or_default();
-        match text("state") {
-            "paused" => Err(FlushError::Paused(name_of(stage))),
-            "failed" => Err(FlushError::Failed { stage: name_of(stage), reason: text("reason").to_owned() }),
+        let found = stages.into_iter().find(|of| of.pipeline == stage.pipeline && of.stage == stage.name);
+        let Some(status) = found else { return Ok(()) };
+        match status.state {
+            StageState::Paused => Err(FlushError::Paused(name_of(stage))),
+            StageState::Failed => {
+                Err(FlushError::Failed { stage: name_of(stage), reason: status.reason.unwrap_or_default() })
+            }
             _ => Ok(()),
         }
     }

@@ -9,12 +9,11 @@
 
 use std::sync::Arc;
 
+use millstream_api::pipelines::PauseOutcome;
 use millstream_runtime::batch::Position;
 use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity, StageDefinition};
-use millstream_runtime::runtime::Pauses;
-use millstream_runtime::runtime::Runtime;
+use millstream_runtime::runtime::{Pauses, Runtime};
 use millstream_runtime::stage::{StageState, StoredName};
-use serde::Serialize;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio_util::task::TaskTracker;
 
@@ -26,6 +25,7 @@ use crate::node::pipelines::documents::applied_spec;
 use crate::node::pipelines::error::{PipelineError, list};
 use crate::node::run_state::RunState;
 use crate::node::services::Dependencies;
+use crate::node::to_api;
 
 /// The reason why a part of a pipeline can't be paused, resumed or reset.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -49,16 +49,6 @@ pub(crate) enum PauseError {
          `millstream pipeline pause {0}`"
     )]
     Unreadable(String),
-}
-
-/// The parts of a pipeline that are paused, and those that are not, after a change.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct PauseOutcome {
-    pub(crate) pipeline: String,
-    pub(crate) paused: Vec<String>,
-    /// Includes the ingests and views.
-    pub(crate) not_paused: Vec<String>,
-    pub(crate) warnings: Vec<Problem>,
 }
 
 /// Writes the pauses of pipelines, and applies them on this node.
@@ -125,7 +115,12 @@ impl Pauser {
         })
         .await?;
         let warnings = self.queries.run_everywhere(pipeline).await;
-        Ok(PauseOutcome { pipeline: pipeline.to_owned(), paused, not_paused, warnings })
+        Ok(PauseOutcome {
+            pipeline: pipeline.to_owned(),
+            paused,
+            not_paused,
+            warnings: to_api::problems(warnings),
+        })
     }
 
     async fn put_pauses(&self, pipeline: &str, pauses: &Pauses, replaces: u64) -> Result<(), PipelineError> {

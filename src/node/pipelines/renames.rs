@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use millstream_api::pipelines::ApplyRequest;
 use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity, parse};
 use millstream_runtime::stage::StoredName;
 
 use crate::node::backend::Snapshot;
-use crate::node::document::ApplyRequest;
 use crate::node::pipelines::flow::Part;
 use crate::node::pipelines::history::History;
 

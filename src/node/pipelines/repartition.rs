@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use millstream_api::pipelines::ResetOffset;
 use millstream_runtime::pipeline::{
     Pipeline, PipelineSpec, Place, Problem, Repartition, Severity, StageDefinition, TopicSpec,
 };
@@ -21,8 +22,7 @@ use crate::node::pipelines::error::PipelineError;
 use crate::node::pipelines::key_moves::key_fields;
 use crate::node::pipelines::pauses::pauses_of;
 use crate::node::pipelines::renames::name_before;
-use crate::node::pipelines::reset::commit;
-use crate::node::pipelines::reset::{RETRY_TIME_MAX, ResetOffset};
+use crate::node::pipelines::reset::{RETRY_TIME_MAX, commit};
 use crate::node::pipelines::stage_topics::partitions_of;
 use crate::node::services::Dependencies;
 

@@ -9,6 +9,8 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_api::pipelines::ResetOffset;
+use millstream_api::position::Position;
 use millstream_record::RecordBatch;
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{Problem, Severity, StageDefinition};
@@ -22,9 +24,8 @@ use crate::node::document::problem_of;
 use crate::node::pipelines::error::{PipelineError, list};
 use crate::node::pipelines::flow::{Flow, Part, PartKind};
 use crate::node::pipelines::history::{History, change_history};
-use crate::node::pipelines::reset::{Planned, RETRY_TIME_MAX, ResetError, ResetOffset};
+use crate::node::pipelines::reset::{Planned, RETRY_TIME_MAX, ResetError};
 use crate::node::pipelines::stage_topics::partitions_of;
-use crate::position::Position;
 
 /// How long the topics between stages are searched for the records of producers.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(30);

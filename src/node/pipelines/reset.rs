@@ -9,13 +9,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_api::pipelines::{ResetOffset, ResetOutcome, ResetRequest, ResetStage};
+use millstream_api::position::Position;
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::grants::RunnerKind;
-use millstream_runtime::pipeline::{Problem, StageDefinition};
+use millstream_runtime::pipeline::StageDefinition;
 use millstream_runtime::runner::{POSITIONS_TOPIC, position_tombstone};
 use millstream_runtime::runtime::Pauses;
 use millstream_runtime::stage::{Commit, CommittedOffset, PortError, StagePort as _, TopicPartition};
-use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
@@ -30,12 +31,11 @@ use crate::node::document::pauses_version;
 use crate::node::pipelines::attempts::{ChangeLock, run_to_completion};
 use crate::node::pipelines::documents::{applied_spec, has_changelog};
 use crate::node::pipelines::error::{PipelineError, list};
-use crate::node::pipelines::pauses::stages;
-use crate::node::pipelines::pauses::{Pauser, pauses_of};
+use crate::node::pipelines::pauses::{Pauser, pauses_of, stages};
 use crate::node::pipelines::replay::{note_duplicates, plan_replay};
 use crate::node::pipelines::stage_topics::{StageTopics, partitions_of};
 use crate::node::services::Dependencies;
-use crate::position::Position;
+use crate::node::to_api;
 
 pub(crate) const CLIENT_ID: &str = "millstream-reset";
 /// How long a request is retried while leaders and coordinators move.
@@ -43,63 +43,6 @@ pub(crate) const RETRY_TIME_MAX: Duration = Duration::from_secs(15);
 /// How long the members of a stage that has just been paused may take to leave its group.
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(5);
 const LEAVE_INTERVAL: Duration = Duration::from_millis(200);
-
-/// The position from which paused stages continue when they are resumed.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ResetRequest {
-    pub(crate) to: Position,
-    /// The topics to reset. Empty stands for all topics that the stage reads.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) topics: Vec<String>,
-    /// The partitions to reset. Empty stands for all partitions.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) partitions: Vec<i32>,
-}
-
-impl ResetRequest {
-    /// True if all topics and partitions are to be reset.
-    fn is_for_all(&self) -> bool {
-        self.topics.is_empty() && self.partitions.is_empty()
-    }
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct ResetOutcome {
-    pub(crate) pipeline: String,
-    pub(crate) stages: Vec<ResetStage>,
-    /// The topics between stages, whose readers skip what is there because it is written again.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) rewritten: Vec<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) warnings: Vec<Problem>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct ResetStage {
-    pub(crate) stage: String,
-    /// None for a source, whose position was deleted.
-    pub(crate) group: Option<String>,
-    pub(crate) partitions: Vec<ResetOffset>,
-    /// True if the stage had state, and starts over without it.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) state_deleted: bool,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct ResetOffset {
-    pub(crate) topic: String,
-    pub(crate) partition: i32,
-    /// None if nothing was committed.
-    pub(crate) from: Option<i64>,
-    pub(crate) to: i64,
-}
-
-impl ResetOffset {
-    pub(crate) fn goes_back(&self) -> bool {
-        self.from.is_some_and(|from| self.to < from)
-    }
-}
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ResetError {
@@ -274,7 +217,12 @@ impl Resets {
             let mut stages = state.reset_planned(&pipeline, planned).await?;
             stages.sort_by_key(|reset| spec.stages.iter().position(|stage| stage.name == reset.stage));
             let rewritten = replay.rewritten.into_iter().collect();
-            Ok::<_, ResetError>(ResetOutcome { pipeline, stages, rewritten, warnings: replay.warnings })
+            Ok::<_, ResetError>(ResetOutcome {
+                pipeline,
+                stages,
+                rewritten,
+                warnings: to_api::problems(replay.warnings),
+            })
         });
         Ok(made.await?)
     }

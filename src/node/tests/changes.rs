@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 use std::fs;
 
+use millstream_api::pipelines::ApplyRequest;
+use millstream_api::plugins::{DeployRequest, RollbackRequest};
 use millstream_broker::ids::PartitionIndex;
 use millstream_broker::metadata::{Command, PartitionChange};
 use millstream_runtime::runner::POSITIONS_TOPIC;
 use serde_json::json;
 
 use super::test_node::{STAGE, TOPICS, TestNode, until};
+use crate::node::PipelineError;
 use crate::node::testing::{Basis, PAUSES, PIPELINE};
-use crate::node::{ApplyRequest, DeployRequest, PipelineError, RollbackRequest};
 
 /// Symptom: after a deployment and its rollback through one broker, others kept running the version that had been
 /// rolled back. A pipeline also kept running that was deleted just after it was applied. Cause: when the first
@@ -47,7 +49,7 @@ async fn concurrent_changes_are_both_made() {
     let hold = node.hold_checks().await;
     let request =
         DeployRequest { config: Some(json!({"field": "b", "exists": true})), ..DeployRequest::default() };
-    let deploy = node.node.parts.deployments.deploy("p", "f", request, || Ok(()));
+    let deploy = node.node.parts.deployments.deploy("p", "f", request.into(), || Ok(()));
     let others = async {
         node.until_applying().await;
         node.change_elsewhere().await;
@@ -142,7 +144,7 @@ async fn permissions_hold_for_the_document_that_is_changed() {
     let deployments = &node.node.parts.deployments;
     let request =
         DeployRequest { config: Some(json!({"field": "b", "exists": true})), ..DeployRequest::default() };
-    deployments.deploy("p", "f", request, || Ok(())).await.unwrap();
+    deployments.deploy("p", "f", request.into(), || Ok(())).await.unwrap();
 
     let (hold, permitted) = (node.hold_checks().await, node.version("p"));
     let permit = || if node.version("p") == permitted { Ok(()) } else { Err("refused".to_owned()) };

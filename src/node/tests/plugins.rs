@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::fs;
 
+use millstream_api::pipelines::ApplyRequest;
+
 use super::test_node::{FILE, FILTER, STAGE, TOPICS, TestNode, until};
+use crate::node::plugin_hash;
 use crate::node::testing::{PIPELINE, PluginStore};
-use crate::node::{ApplyRequest, plugin_hash};
 
 /// Symptom: a broker with a damaged copy of a plugin never ran it, though others had it and it was uploaded again.
 /// Also, the disks of brokers without uploads filled with old plugins. Cause: an existing file counted as undamaged,

@@ -1,10 +1,10 @@
 //! Tests of views, changelogs and repartition topics.
 
+use millstream_api::pipelines::ResetRequest;
+use millstream_api::position::Position;
 use millstream_runtime::stage::StageSpec;
 
 use super::test_node::{STAGE, TOPICS, TestNode, stage_with_state, until};
-use crate::node::ResetRequest;
-use crate::position::Position;
 
 /// Symptom: a topic could not be deleted, because it had a view that no pipeline defined. Cause: a broker had died,
 /// or lost its controller, after it wrote only one of view and document. Fix: views follow the documents.

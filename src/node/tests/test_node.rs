@@ -5,6 +5,7 @@ use std::fs;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use millstream_api::pipelines::ApplyRequest;
 use millstream_broker::config::BrokerConfig;
 use millstream_broker::run::RunningBroker;
 use millstream_record::{BatchBuilder, Compression};
@@ -22,7 +23,7 @@ use crate::node::backend::Snapshot;
 use crate::node::broker_backend::snapshot_of;
 use crate::node::ports::NodeConnector;
 use crate::node::testing::{Internals, PIPELINE, PipelineDocument};
-use crate::node::{ApplyRequest, ClusterQueries, Node, Parts, Pipelines, plugin_hash};
+use crate::node::{ClusterQueries, Node, Parts, Pipelines, plugin_hash};
 
 /// Long enough for a debug build on a busy machine.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);

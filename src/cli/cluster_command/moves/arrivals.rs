@@ -3,9 +3,11 @@
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use millstream_api::cluster::{ClusterHealth, ElectRequest};
+use millstream_api::error::ClusterProblem;
+use millstream_api::route;
+use serde_json::json;
 
-use crate::admin::cluster::{ElectRequest, Outcomes};
 use crate::cli::admin_client::{AdminClient, AdminConnection};
 use crate::cli::clock::Stopwatch;
 use crate::cli::failure::Failure;
@@ -13,7 +15,6 @@ use crate::cli::interrupt::Interrupt;
 use crate::cli::output::{Output, human_bytes, remark};
 use crate::cli::progress;
 
-const CLUSTER: &str = "/v1/cluster";
 const POLL: Duration = Duration::from_millis(300);
 /// How long a broker may take to answer. After that, the query is repeated.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
@@ -28,7 +29,7 @@ const STALLED_SECONDS: f64 = 30.0;
 pub(super) fn watch(connection: &AdminConnection, output: &mut Output) -> Result<(), Failure> {
     let client = AdminClient::with_timeout(connection, ANSWER_TIME_MAX);
     let interrupt = Interrupt::watch().map_err(Failure::Signals)?;
-    let mut health: Value = client.get(CLUSTER)?;
+    let mut health = client.call(&route::GetCluster::request())?;
     let watched = match wait_for_moves(&client, &mut health, &interrupt) {
         Ok(Some(total)) => finish(&AdminClient::new(connection)).map(|()| total),
         Ok(None) => {
@@ -52,7 +53,7 @@ pub(super) fn watch(connection: &AdminConnection, output: &mut Output) -> Result
 /// Waits until no partition moves. Returns the number of partitions that moved; none if the user interrupts.
 fn wait_for_moves(
     client: &AdminClient,
-    health: &mut Value,
+    health: &mut ClusterHealth,
     interrupt: &Interrupt,
 ) -> Result<Option<u64>, Failure> {
     let is_terminal = std::io::stderr().is_terminal();
@@ -75,7 +76,7 @@ fn wait_for_moves(
             return Ok(None);
         }
         std::thread::sleep(POLL);
-        match client.get(CLUSTER) {
+        match client.call(&route::GetCluster::request()) {
             Ok(now) => {
                 *health = now;
                 patience.update(moving(health), clock.seconds());
@@ -95,27 +96,26 @@ fn wait_for_moves(
 }
 
 fn finish(client: &AdminClient) -> Result<(), Failure> {
-    client.delete_only("/v1/cluster/throttle")?;
+    client.call(&route::LiftThrottle::request())?;
     let all = ElectRequest { partitions: None, unclean: false };
     // Some preferred leaders can't lead yet. The controller elects them later.
-    client.post::<Outcomes>("/v1/cluster/elections", &all).map(drop)
+    client.send(&route::Elect::request(), &all).map(drop)
 }
 
-fn moving(health: &Value) -> u64 {
-    health["moving"]["count"].as_u64().unwrap_or_default()
+fn moving(health: &ClusterHealth) -> u64 {
+    health.moving.count as u64
 }
 
-fn report_problems(health: &Value) {
+fn report_problems(health: &ClusterHealth) {
     remark(format_args!("nothing has arrived for {STALLED_SECONDS} s"));
-    for problem in health["problems"].as_array().into_iter().flatten() {
-        let text = |key: &str| problem[key].as_str().unwrap_or_default();
-        remark(format_args!("! {}\n  -> {}", text("what"), text("remedy")));
+    for ClusterProblem { what, remedy } in &health.problems {
+        remark(format_args!("! {what}\n  -> {remedy}"));
     }
 }
 
 /// Warns if a throttle stays. It would also slow down replicas that have nothing to do with the moves.
-fn report_throttle(health: &Value) {
-    if let Some(rate) = health["throttle"].as_u64() {
+fn report_throttle(health: &ClusterHealth) {
+    if let Some(rate) = health.throttle {
         remark(format_args!(
             "replication stays throttled to {}/s per broker: `millstream cluster move` without arguments \
              waits for the remaining moves, and removes the throttle",

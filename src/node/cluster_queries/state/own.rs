@@ -1,5 +1,6 @@
 //! The part of this node: it reads the partitions that it has. All functions block on the disk.
 
+use millstream_api::state::{PartitionState, restoring};
 use millstream_runtime::state::StateStandby;
 use serde::{Deserialize, Serialize};
 
@@ -7,7 +8,7 @@ use super::{
     ANSWER_BYTES_MAX, KeyQuery, PartitionValue, ScanQuery, StageId, StoreId, StoredEntry, bytes_of, next_key,
 };
 use crate::node::cluster_queries::ClusterQueries;
-use crate::stage_state::{PartitionState, restoring};
+use crate::node::to_api;
 
 /// The number of entries that are read at a time. Values can be large, and their size is known only afterwards.
 const STEP: usize = 16;
@@ -38,7 +39,7 @@ impl ClusterQueries {
     }
 
     fn own_partitions(&self, of: &StageId) -> Vec<PartitionState> {
-        PartitionState::on_node(&self.runtime, &of.pipeline, &of.stage)
+        to_api::state_partitions(&self.runtime, &of.pipeline, &of.stage)
     }
 
     pub(in crate::node::cluster_queries) fn own_values(&self, query: &KeyQuery) -> Vec<PartitionValue> {

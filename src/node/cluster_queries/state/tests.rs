@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use millstream_api::state::PartitionState;
 use millstream_runtime::state::StateStandby;
 
 use super::own::scan;
 use super::*;
-use crate::stage_state::PartitionState;
 
 const ONE: BrokerId = BrokerId(1);
 const TWO: BrokerId = BrokerId(2);
@@ -49,12 +49,13 @@ fn a_key_is_missing_only_if_all_partitions_were_read() {
 
 #[test]
 fn a_partition_is_listed_at_the_broker_that_has_all_of_it() {
-    let copy = |partition, restoring| PartitionState { partition, keys: 3, bytes: 10, restoring };
+    let copy =
+        |partition, restoring| PartitionState { broker: None, partition, keys: 3, bytes: 10, restoring };
     let one = OwnState { partitions: vec![copy(0, Some(0.5)), copy(1, Some(0.5))], standbys: Vec::new() };
     let standbys = vec![StateStandby { partition: 1, restoring: None, error: None }];
     let answers = [(ONE, vec![one]), (TWO, vec![OwnState { partitions: vec![copy(0, None)], standbys }])];
-    let places = StatePlaces::new([(store().of, 3)].into_iter(), &answers, Vec::new());
-    let place = |partition, broker: Option<BrokerId>, restoring| StatePlace {
+    let places = places([(store().of, 3)].into_iter(), &answers, Vec::new());
+    let place = |partition, broker: Option<i32>, restoring| StatePlace {
         of: store().of,
         partition,
         broker,
@@ -62,12 +63,12 @@ fn a_partition_is_listed_at_the_broker_that_has_all_of_it() {
         bytes: broker.map(|_| 10),
         restoring,
         standbys: Vec::from_iter((partition == 1).then_some(StandbyPlace {
-            broker: TWO,
+            broker: 2,
             restoring: None,
             error: None,
         })),
     };
-    let expected = [place(0, Some(TWO), None), place(1, Some(ONE), Some(0.5)), place(2, None, None)];
+    let expected = [place(0, Some(2), None), place(1, Some(1), Some(0.5)), place(2, None, None)];
     assert_eq!(places.partitions, expected);
     let json = serde_json::to_value(&places.partitions[1]).unwrap();
     let expected = serde_json::json!({

@@ -1,54 +1,34 @@
 //! Writes a record that has passed a stage as a line of JSON.
 
+use millstream_api::record_json::{RecordKey, RecordValue};
+use millstream_api::tap::{self, TapHeader};
 use millstream_base::ids::BrokerId;
-use millstream_runtime::stage::{TapFate, TapRecord, TapSide};
-use serde::Serialize;
+use millstream_runtime::stage::{TapRecord, TapSide};
 
-use crate::record_json::{RecordHeader, key, value};
-
-#[derive(Serialize)]
-struct Line<'a> {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    broker: Option<BrokerId>,
-    side: TapSide,
-    topic: &'a str,
-    partition: i32,
-    offset: i64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    fate: Option<TapFate>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    outputs: Option<usize>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    plugin: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    reason: Option<&'a str>,
-    timestamp: i64,
-    #[serde(flatten, serialize_with = "key")]
-    key: Option<&'a [u8]>,
-    #[serde(flatten, serialize_with = "value")]
-    value: Option<&'a [u8]>,
-    headers: Vec<RecordHeader<'a>>,
-    /// True if the key, the value or the headers were cut because they are too long.
-    cut: bool,
-}
+use crate::node::to_api::name_of;
 
 /// Returns the line of a record. `broker` is the broker where it passed, if the cluster has several.
 pub(super) fn line(record: &TapRecord, broker: Option<BrokerId>) -> String {
     let headers = record.headers.iter();
-    let line = Line {
-        broker,
-        side: record.side,
-        topic: &record.topic,
+    let line = tap::TapRecord {
+        broker: broker.map(|broker| broker.0),
+        side: match record.side {
+            TapSide::In => tap::TapSide::In,
+            TapSide::Out => tap::TapSide::Out,
+        },
+        topic: record.topic.to_string(),
         partition: record.partition,
         offset: record.offset,
-        fate: record.fate,
+        fate: record.fate.map(name_of),
         outputs: record.fate.map(|_| record.outputs),
-        plugin: record.plugin.as_deref(),
-        reason: record.reason.as_deref(),
+        plugin: record.plugin.clone(),
+        reason: record.reason.clone(),
         timestamp: record.timestamp,
-        key: record.key.as_deref(),
-        value: record.value.as_deref(),
-        headers: headers.map(|(key, value)| RecordHeader { key, value: value.as_deref() }).collect(),
+        key: RecordKey::new(record.key.as_deref()),
+        value: RecordValue::new(record.value.as_deref()),
+        headers: headers
+            .map(|(key, value)| TapHeader { key: key.clone(), value: RecordValue::new(value.as_deref()) })
+            .collect(),
         cut: record.cut,
     };
     serde_json::to_string(&line).expect("records are texts, numbers and lists")
@@ -56,6 +36,8 @@ pub(super) fn line(record: &TapRecord, broker: Option<BrokerId>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use millstream_runtime::stage::TapFate;
+
     use super::*;
 
     fn record() -> TapRecord {

@@ -8,7 +8,7 @@ use thiserror::Error;
 #[error(
     "not a time: write 2026-01-31T12:00, 2026-01-31T12:00:00+01:00, or seconds or milliseconds since 1970"
 )]
-pub(crate) struct NotATime;
+pub struct NotATime;
 
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 /// The calendar repeats after 400 years.
@@ -19,7 +19,7 @@ const MS_MAX: i64 = 253_402_300_799_999;
 const SECONDS: std::ops::Range<i64> = 100_000_000..100_000_000_000;
 
 /// Parses `text`. Returns milliseconds since 1970.
-pub(crate) fn parse(text: &str) -> Result<i64, NotATime> {
+pub fn parse(text: &str) -> Result<i64, NotATime> {
     if let Some(since_epoch_ms) = since_epoch(text) {
         return if since_epoch_ms <= MS_MAX { Ok(since_epoch_ms) } else { Err(NotATime) };
     }
@@ -61,7 +61,7 @@ fn since_epoch(text: &str) -> Option<i64> {
 }
 
 /// Formats milliseconds since 1970 as RFC 3339, without fractions of a second.
-pub(crate) fn format(ms: i64) -> String {
+pub fn format(ms: i64) -> String {
     // Jiff ends with the year 9999, but a record may have any timestamp.
     let time = EPOCH + SignedDuration::from_millis(ms.rem_euclid(CYCLE_MS));
     let year = i64::from(time.year()) + 400 * ms.div_euclid(CYCLE_MS);

@@ -3,15 +3,16 @@
 use std::fmt;
 use std::str::FromStr;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::timestamp;
 
-/// A position in a partition that is not yet resolved to an offset.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+/// A position in a partition: `beginning`, `end`, an offset, or `@` and a time.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(into = "String", try_from = "String")]
-pub(crate) enum Position {
+pub enum Position {
     Beginning,
     End,
     Offset(i64),
@@ -22,7 +23,7 @@ pub(crate) enum Position {
 impl Position {
     /// Clamps an offset to those of a partition, from `start` to `end`. A consumer would reset an offset outside this
     /// range.
-    pub(crate) fn within(offset: i64, start: i64, end: i64) -> i64 {
+    pub fn within(offset: i64, start: i64, end: i64) -> i64 {
         offset.clamp(start, end.max(start))
     }
 }
@@ -31,7 +32,7 @@ impl Position {
 #[error(
     "not a position: write `beginning`, `end`, an offset, or @TIME, like @2026-01-31T12:00+01:00 or @$(date +%s)"
 )]
-pub(crate) struct NotAPosition;
+pub struct NotAPosition;
 
 impl FromStr for Position {
     type Err = NotAPosition;

@@ -1,0 +1,29 @@
+//! The routes, requests and responses of the admin listener. The node and the command line share these types, and the
+//! OpenAPI document is derived from them. [`route`] has the table of the routes.
+//!
+//! Brokers and clients of different releases talk to each other. So a response may lack fields, which then have their
+//! defaults, and it may have unknown ones. Doc comments of types and fields become descriptions in the document.
+
+pub mod acls;
+pub mod base64_bytes;
+pub mod cluster;
+pub mod error;
+pub mod limits;
+pub mod logs;
+pub mod openapi;
+pub mod pipelines;
+pub mod plugins;
+pub mod position;
+pub mod record_json;
+pub mod request;
+pub mod route;
+pub mod stage;
+pub mod state;
+pub mod status;
+pub mod tap;
+pub mod timestamp;
+pub mod users;
+
+fn is_zero(number: &u32) -> bool {
+    *number == 0
+}

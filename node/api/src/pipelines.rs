@@ -1,0 +1,146 @@
+//! Applying, deleting, pausing, flushing and resetting pipelines.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::error::FileProblem;
+use crate::position::Position;
+
+/// A pipeline file, with the plugins that it names, which were uploaded before.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ApplyRequest {
+    /// The file's name, for messages.
+    pub file: String,
+    pub text: String,
+    /// The sha-256 of each plugin, by the path that the file names.
+    pub plugins: BTreeMap<String, String>,
+}
+
+/// The stages that an `apply` or a `delete` has changed or left alone, by their names.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct StageChanges {
+    pub started: Vec<String>,
+    /// Restarted because they were changed, had failed or were stopped.
+    pub restarted: Vec<String>,
+    /// Still running, with other versions of their plugins.
+    pub swapped: Vec<String>,
+    pub unchanged: Vec<String>,
+    /// Still paused. A resumed stage runs as it was last applied.
+    pub paused: Vec<String>,
+    pub removed: Vec<String>,
+}
+
+/// The result of applying a pipeline, with the warnings about its file.
+#[derive(Debug, Default, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ApplyOutcome {
+    pub pipeline: String,
+    pub created_topics: Vec<String>,
+    #[serde(flatten)]
+    pub stages: StageChanges,
+    /// The sources that another broker runs.
+    pub elsewhere: Vec<String>,
+    pub warnings: Vec<FileProblem>,
+}
+
+/// The result of deleting a pipeline.
+#[derive(Debug, Default, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct RemoveOutcome {
+    #[serde(flatten)]
+    pub stages: StageChanges,
+    pub warnings: Vec<FileProblem>,
+}
+
+/// The parts of a pipeline that are paused, and those that are not, after a change.
+#[derive(Debug, Default, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct PauseOutcome {
+    pub pipeline: String,
+    pub paused: Vec<String>,
+    /// Includes the ingests and views.
+    pub not_paused: Vec<String>,
+    pub warnings: Vec<FileProblem>,
+}
+
+/// The result of flushing a pipeline.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct FlushOutcome {
+    pub pipeline: String,
+    /// The stages with state, in the order in which they have closed their windows.
+    pub flushed: Vec<String>,
+    pub warnings: Vec<FileProblem>,
+}
+
+/// The position from which paused stages continue when they are resumed.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ResetRequest {
+    pub to: Position,
+    /// The topics to reset. Empty stands for all topics that the stage reads.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub topics: Vec<String>,
+    /// The partitions to reset. Empty stands for all partitions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub partitions: Vec<i32>,
+}
+
+impl ResetRequest {
+    /// True if all topics and partitions are to be reset.
+    pub fn is_for_all(&self) -> bool {
+        self.topics.is_empty() && self.partitions.is_empty()
+    }
+}
+
+#[derive(Debug, Default, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ResetOutcome {
+    pub pipeline: String,
+    pub stages: Vec<ResetStage>,
+    /// The topics between stages, whose readers skip what is there because it is written again.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub rewritten: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<FileProblem>,
+}
+
+#[derive(Debug, Default, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ResetStage {
+    pub stage: String,
+    /// None for a source, whose position was deleted.
+    pub group: Option<String>,
+    pub partitions: Vec<ResetOffset>,
+    /// True if the stage had state, and starts over without it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub state_deleted: bool,
+}
+
+#[derive(Debug, Default, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ResetOffset {
+    pub topic: String,
+    pub partition: i32,
+    /// None if nothing was committed.
+    pub from: Option<i64>,
+    pub to: i64,
+}
+
+impl ResetOffset {
+    pub fn goes_back(&self) -> bool {
+        self.from.is_some_and(|from| self.to < from)
+    }
+}
+
+/// The effects that more partitions of a topic would have.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Growth {
+    /// A text for each stage that would stop.
+    pub warnings: Vec<String>,
+}

@@ -1,0 +1,100 @@
+//! Requests to a route, which carry the types of its parameters, its body and its response.
+
+use std::fmt::Write as _;
+use std::marker::PhantomData;
+use std::ops::Deref;
+
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::Value;
+
+use crate::route::Method;
+
+/// No query parameters, no body, or a response without a body. Clients send it as `{}`.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct Empty {}
+
+/// A body that is a WebAssembly component.
+#[derive(Debug)]
+pub struct Component;
+
+/// A response in plain text.
+#[derive(Debug)]
+pub struct Text;
+
+/// A response that goes on, with a `T` as JSON on each line that is not empty.
+#[derive(Debug)]
+pub struct Lines<T>(PhantomData<T>);
+
+/// The method and the path of a request that takes the parameters `Q` and the body `B`, and is answered with `R`.
+#[derive(Debug)]
+pub struct Request<Q, B, R> {
+    pub method: Method,
+    /// Includes the query.
+    pub path: String,
+    types: PhantomData<fn(Q, B) -> R>,
+}
+
+impl<Q, B, R> Request<Q, B, R> {
+    pub(crate) fn new(method: Method, path: String) -> Self {
+        Self { method, path, types: PhantomData }
+    }
+
+    /// Adds the query parameters.
+    pub fn query(self, parameters: &Q) -> Request<Empty, B, R>
+    where
+        Q: Serialize,
+    {
+        let query = serde_urlencoded::to_string(parameters).expect("parameters are texts and numbers");
+        let separator = if query.is_empty() { "" } else { "?" };
+        Request::new(self.method, format!("{}{separator}{query}", self.path))
+    }
+
+    /// Keeps the JSON of the response beside its fields.
+    pub fn with_json(self) -> Request<Q, B, WithJson<R>> {
+        Request::new(self.method, self.path)
+    }
+}
+
+/// A response that is serialized as it was received: with the fields of a later release, and without those that an
+/// earlier one lacks.
+#[derive(Debug)]
+pub struct WithJson<T> {
+    json: Value,
+    typed: T,
+}
+
+impl<T> Deref for WithJson<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.typed
+    }
+}
+
+impl<T> Serialize for WithJson<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.json.serialize(serializer)
+    }
+}
+
+impl<'de, T: DeserializeOwned> Deserialize<'de> for WithJson<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let json = Value::deserialize(deserializer)?;
+        let typed = T::deserialize(&json).map_err(D::Error::custom)?;
+        Ok(Self { json, typed })
+    }
+}
+
+/// Encodes a name as a segment of a URL's path.
+pub(crate) fn path_segment(name: &str) -> String {
+    let mut segment = String::new();
+    for byte in name.bytes() {
+        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+            segment.push(char::from(byte));
+        } else {
+            write!(segment, "%{byte:02X}").expect("a string takes any text");
+        }
+    }
+    segment
+}

@@ -1,0 +1,313 @@
+//! The table of the admin listener's routes. Each route is a type that names its query parameters, its body and its
+//! response. The node can serve a route only with a handler of these types, and clients make requests with `request`.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use crate::acls::{AclEntry, AclOutcomes, AclSelection};
+use crate::cluster::{
+    ChooseRequest, ClusterHealth, Controllers, ElectRequest, Goal, Invitation, Outcomes, Plan,
+    RemoveBrokerParameters, StartRequest,
+};
+use crate::error::FileProblem;
+use crate::limits::PrefixLimits;
+use crate::logs::{Logs, LogsParameters};
+use crate::openapi::{Content, Description};
+use crate::pipelines::{
+    ApplyOutcome, ApplyRequest, FlushOutcome, Growth, PauseOutcome, RemoveOutcome, ResetOutcome, ResetRequest,
+};
+use crate::plugins::{
+    ApproveRequest, DeployOutcome, DeployRequest, ListedPlugins, RejectRequest, RollbackRequest, StoredPlugin,
+};
+use crate::request::{Component, Empty, Lines, Request, Text, path_segment};
+use crate::state::{StateParameters, StatePlaces, StorePage, StoreParameters};
+use crate::status::Status;
+use crate::tap::{TapLine, TapParameters};
+use crate::users::{CreateUserRequest, ListedToken, ListedUser, LoginRequest, NewLogin, PasswordRequest};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Method {
+    Get,
+    Post,
+    Put,
+    Delete,
+}
+
+/// A method and a path, with the types of its requests and responses.
+pub trait Endpoint {
+    type Query;
+    type Body;
+    type Response;
+    const METHOD: Method;
+    /// Parameters stand in braces.
+    const PATH: &'static str;
+
+    fn description() -> Description;
+}
+
+/// Defines routes. Each has a summary, a name with the parameters of its path, a method, a path, the types of its query,
+/// its body and its response, and the status codes of a success.
+macro_rules! routes {
+    ($(
+        $summary:literal
+        $name:ident($($parameter:ident),*): $method:ident $path:literal,
+            $query:ty, $body:ty => $response:ty, $statuses:expr;
+    )*) => {
+        $(
+            #[doc = concat!($summary, ".")]
+            #[derive(Debug)]
+            pub struct $name;
+
+            impl $name {
+                pub fn request($($parameter: &str),*) -> Request<$query, $body, $response> {
+                    Request::new(Method::$method, format!($path $(, $parameter = path_segment($parameter))*))
+                }
+            }
+
+            impl Endpoint for $name {
+                type Query = $query;
+                type Body = $body;
+                type Response = $response;
+                const METHOD: Method = Method::$method;
+                const PATH: &'static str = $path;
+
+                fn description() -> Description {
+                    Description {
+                        id: stringify!($name),
+                        summary: $summary,
+                        method: Method::$method,
+                        path: $path,
+                        statuses: &$statuses,
+                        query: <$query>::content,
+                        body: <$body>::content,
+                        response: <$response>::content,
+                    }
+                }
+            }
+        )*
+
+        /// Returns the descriptions of all routes.
+        pub fn all() -> Vec<Description> {
+            vec![$($name::description()),*]
+        }
+    };
+}
+
+routes! {
+    "Answers while the process lives"
+    Healthz(): Get "/healthz",
+        Empty, Empty => Text, [200];
+
+    "Answers while the node accepts records"
+    Readyz(): Get "/readyz",
+        Empty, Empty => Text, [200];
+
+    "Returns the metrics of this node for Prometheus"
+    Metrics(): Get "/metrics",
+        Empty, Empty => Text, [200];
+
+    "Returns the OpenAPI document of these routes"
+    GetOpenApi(): Get "/v1/openapi.json",
+        Empty, Empty => Value, [200];
+
+    "Returns the status of the node and of all stages of the cluster"
+    GetStatus(): Get "/v1/status",
+        Empty, Empty => Status, [200];
+
+    "Returns the log lines of plugins, from all brokers"
+    GetLogs(): Get "/v1/logs",
+        LogsParameters, Empty => Logs, [200];
+
+    "Streams the records that pass a stage, from all brokers"
+    Tap(): Get "/v1/tap",
+        TapParameters, Empty => Lines<TapLine>, [200];
+
+    "Lists the partitions of the state of stages"
+    ListState(): Get "/v1/state",
+        StateParameters, Empty => StatePlaces, [200];
+
+    "Reads entries of a store, from all brokers"
+    ReadStore(pipeline, stage, store): Get "/v1/pipelines/{pipeline}/stages/{stage}/state/{store}",
+        StoreParameters, Empty => StorePage, [200];
+
+    "Lists the topics with their numbers of partitions"
+    ListTopics(): Get "/v1/topics",
+        Empty, Empty => BTreeMap<String, i32>, [200];
+
+    "Names the stages that more partitions of a topic would stop"
+    CheckGrowth(name): Get "/v1/topics/{name}/growth",
+        Empty, Empty => Growth, [200];
+
+    "Lists the uploaded components"
+    ListUploads(): Get "/v1/plugins",
+        Empty, Empty => Vec<StoredPlugin>, [200];
+
+    "Uploads a component"
+    Upload(sha256): Put "/v1/plugins/{sha256}",
+        Empty, Component => Empty, [204];
+
+    "Lists the names of the pipelines"
+    ListPipelines(): Get "/v1/pipelines",
+        Empty, Empty => Vec<String>, [200];
+
+    "Applies a pipeline's file"
+    Apply(): Post "/v1/pipelines",
+        Empty, ApplyRequest => ApplyOutcome, [200];
+
+    "Returns the problems of a pipeline's file"
+    Validate(): Post "/v1/pipelines/validate",
+        Empty, ApplyRequest => Vec<FileProblem>, [200];
+
+    "Deletes a pipeline"
+    DeletePipeline(pipeline): Delete "/v1/pipelines/{pipeline}",
+        Empty, Empty => RemoveOutcome, [200];
+
+    "Pauses a pipeline"
+    Pause(pipeline): Post "/v1/pipelines/{pipeline}/pause",
+        Empty, Empty => PauseOutcome, [200];
+
+    "Resumes a pipeline"
+    Resume(pipeline): Post "/v1/pipelines/{pipeline}/resume",
+        Empty, Empty => PauseOutcome, [200];
+
+    "Waits until a pipeline has no lag, and closes its windows"
+    Flush(pipeline): Post "/v1/pipelines/{pipeline}/flush",
+        Empty, Empty => FlushOutcome, [200];
+
+    "Resets the offsets of a paused pipeline"
+    Reset(pipeline): Post "/v1/pipelines/{pipeline}/reset",
+        Empty, ResetRequest => ResetOutcome, [200];
+
+    "Pauses a stage, source or sink"
+    PauseStage(pipeline, stage): Post "/v1/pipelines/{pipeline}/stages/{stage}/pause",
+        Empty, Empty => PauseOutcome, [200];
+
+    "Resumes a stage, source or sink"
+    ResumeStage(pipeline, stage): Post "/v1/pipelines/{pipeline}/stages/{stage}/resume",
+        Empty, Empty => PauseOutcome, [200];
+
+    "Resets the offsets of a paused stage, source or sink"
+    ResetStage(pipeline, stage): Post "/v1/pipelines/{pipeline}/stages/{stage}/reset",
+        Empty, ResetRequest => ResetOutcome, [200];
+
+    "Lists the versions of all plugins, by pipeline and plugin"
+    ListVersions(): Get "/v1/versions",
+        Empty, Empty => ListedPlugins, [200];
+
+    "Deploys a version of a plugin; 202 if the version waits for approval"
+    Deploy(pipeline, plugin): Post "/v1/pipelines/{pipeline}/plugins/{plugin}/deploy",
+        Empty, DeployRequest => DeployOutcome, [200, 202];
+
+    "Rolls a plugin back to an earlier version"
+    RollBack(pipeline, plugin): Post "/v1/pipelines/{pipeline}/plugins/{plugin}/rollback",
+        Empty, RollbackRequest => DeployOutcome, [200];
+
+    "Makes the canary the active version"
+    Promote(pipeline, plugin): Post "/v1/pipelines/{pipeline}/plugins/{plugin}/promote",
+        Empty, Empty => DeployOutcome, [200];
+
+    "Approves the version that waits"
+    Approve(pipeline, plugin): Post "/v1/pipelines/{pipeline}/plugins/{plugin}/approve",
+        Empty, ApproveRequest => DeployOutcome, [200];
+
+    "Rejects the version that waits"
+    Reject(pipeline, plugin): Post "/v1/pipelines/{pipeline}/plugins/{plugin}/reject",
+        Empty, RejectRequest => DeployOutcome, [200];
+
+    "Lists the limits of prefixes"
+    ListLimits(): Get "/v1/limits",
+        Empty, Empty => BTreeMap<String, PrefixLimits>, [200];
+
+    "Replaces the limits of a prefix"
+    SetLimits(prefix): Put "/v1/limits/{prefix}",
+        Empty, PrefixLimits => PrefixLimits, [200];
+
+    "Deletes the limits of a prefix"
+    DeleteLimits(prefix): Delete "/v1/limits/{prefix}",
+        Empty, Empty => Empty, [204];
+
+    "Returns the brokers and the problems of the cluster"
+    GetCluster(): Get "/v1/cluster",
+        Empty, Empty => ClusterHealth, [200];
+
+    "Starts moves of replicas"
+    StartMoves(): Post "/v1/cluster/moves",
+        Empty, StartRequest => Outcomes, [200];
+
+    "Cancels all moves of replicas"
+    CancelMoves(): Delete "/v1/cluster/moves",
+        Empty, Empty => Outcomes, [200];
+
+    "Plans moves of replicas, and moves nothing"
+    PlanMoves(): Post "/v1/cluster/moves/plan",
+        Empty, Goal => Plan, [200];
+
+    "Removes every throttle of replication"
+    LiftThrottle(): Delete "/v1/cluster/throttle",
+        Empty, Empty => Empty, [204];
+
+    "Elects leaders of partitions"
+    Elect(): Post "/v1/cluster/elections",
+        Empty, ElectRequest => Outcomes, [200];
+
+    "Removes a stopped broker from the cluster"
+    RemoveBroker(id): Delete "/v1/cluster/brokers/{id}",
+        RemoveBrokerParameters, Empty => Empty, [204];
+
+    "Lists the brokers that vote on the metadata"
+    GetControllers(): Get "/v1/cluster/controllers",
+        Empty, Empty => Controllers, [200];
+
+    "Chooses the brokers that vote on the metadata"
+    ChooseControllers(): Put "/v1/cluster/controllers",
+        Empty, ChooseRequest => Controllers, [200];
+
+    "Creates a token with which one new broker joins"
+    Invite(): Post "/v1/cluster/invitations",
+        Empty, Empty => Invitation, [200];
+
+    "Creates a token for the user and the password of this request"
+    LogIn(): Post "/v1/login",
+        Empty, LoginRequest => NewLogin, [200];
+
+    "Revokes the token of this request"
+    LogOut(): Delete "/v1/login",
+        Empty, Empty => Empty, [204];
+
+    "Lists the valid tokens"
+    ListTokens(): Get "/v1/tokens",
+        Empty, Empty => Vec<ListedToken>, [200];
+
+    "Revokes a token"
+    RevokeToken(id): Delete "/v1/tokens/{id}",
+        Empty, Empty => Empty, [204];
+
+    "Lists the users"
+    ListUsers(): Get "/v1/users",
+        Empty, Empty => Vec<ListedUser>, [200];
+
+    "Creates a user"
+    CreateUser(): Post "/v1/users",
+        Empty, CreateUserRequest => ListedUser, [201];
+
+    "Sets the password of a user, whose tokens end"
+    SetPassword(name): Put "/v1/users/{name}/password",
+        Empty, PasswordRequest => ListedUser, [200];
+
+    "Deletes a user"
+    DeleteUser(name): Delete "/v1/users/{name}",
+        Empty, Empty => Empty, [204];
+
+    "Lists the access control entries"
+    ListAcls(): Get "/v1/acls",
+        Empty, Empty => Vec<AclEntry>, [200];
+
+    "Adds access control entries"
+    AddAcls(): Post "/v1/acls",
+        Empty, Vec<AclEntry> => AclOutcomes, [200];
+
+    "Removes the selected access control entries"
+    RemoveAcls(): Post "/v1/acls/remove",
+        Empty, Vec<AclSelection> => AclOutcomes, [200];
+}

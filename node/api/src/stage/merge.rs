@@ -1,0 +1,278 @@
+//! Merges the parts that brokers report into one status for each stage.
+//!
+//! The patterns in the `add` functions have no `..`, so a new field does not compile until it has a rule.
+
+use super::{BrokerPart, Plugin, PluginPart, Stage, StageFailure, StageState, Usage};
+
+/// Merges the stages of several brokers, which come with their ids.
+pub fn merge(reports: Vec<(i32, Vec<Stage>)>) -> Vec<Stage> {
+    let mut stages: Vec<Stage> = Vec::new();
+    for (broker, theirs) in reports {
+        for mut stage in theirs {
+            stage.mark_broker(broker);
+            match stages.iter_mut().find(|known| known.is(&stage)) {
+                Some(known) => known.merge(stage),
+                None => stages.push(stage),
+            }
+        }
+    }
+    stages.iter_mut().for_each(Stage::settle_warnings);
+    stages
+}
+
+impl Stage {
+    /// Returns true if both are a status of the same stage.
+    fn is(&self, other: &Self) -> bool {
+        self.pipeline == other.pipeline && self.stage == other.stage
+    }
+
+    /// Names the broker in everything that stays separate in the merged stage.
+    fn mark_broker(&mut self, broker: i32) {
+        let part = |Plugin { name, usage, .. }: &Plugin| PluginPart {
+            name: name.clone(),
+            records_in: usage.records_in,
+            records_out: usage.records_out,
+            cpu_us: usage.cpu_us,
+            throttled_us: usage.throttled_us,
+        };
+        self.brokers = vec![BrokerPart {
+            broker,
+            state: self.state.clone(),
+            versions: self
+                .plugins
+                .iter()
+                .map(|plugin| (plugin.number > 0).then_some(plugin.number))
+                .collect(),
+            records_in: self.records_in,
+            records_out: self.records_out,
+            bytes_in: self.bytes_in,
+            plugins: self.plugins.iter().map(part).collect(),
+        }];
+        self.state_partitions.iter_mut().for_each(|partition| partition.broker = Some(broker));
+        self.tables.iter_mut().for_each(|table| table.broker = Some(broker));
+    }
+
+    /// Merges the part of another broker. The part with the more urgent state describes the merged stage.
+    fn merge(&mut self, mut other: Self) {
+        let urgency = |state: &StageState| (!matches!(state, StageState::Unknown(_))).then(|| state.clone());
+        if urgency(&other.state) < urgency(&self.state) {
+            std::mem::swap(self, &mut other);
+            // The lists keep the order of the brokers.
+            std::mem::swap(&mut self.warnings, &mut other.warnings);
+            std::mem::swap(&mut self.brokers, &mut other.brokers);
+            std::mem::swap(&mut self.state_partitions, &mut other.state_partitions);
+            std::mem::swap(&mut self.tables, &mut other.tables);
+        }
+        self.add(other);
+    }
+
+    /// Adds up the counters, joins the lists, and fills in the values that this part lacks.
+    fn add(&mut self, other: Self) {
+        let Self {
+            pipeline: _,
+            stage: _,
+            position: _,
+            runner: _,
+            group: _,
+            from: _,
+            to: _,
+            dead_letter,
+            plugins,
+            parallelism: _,
+            state: _,
+            reason: _,
+            failure,
+            since_ms: _,
+            records_in,
+            records_out,
+            records_rejected,
+            records_late,
+            bytes_in,
+            bytes_out,
+            batches_in,
+            commits,
+            errors,
+            lag,
+            event_time_ms,
+            held_back_by,
+            last_rejection,
+            last_rollback,
+            last_failure,
+            warnings,
+            refuted_warnings,
+            brokers,
+            state_partitions,
+            tables,
+        } = other;
+        self.records_in = self.records_in.saturating_add(records_in);
+        self.records_out = self.records_out.saturating_add(records_out);
+        self.records_rejected = self.records_rejected.saturating_add(records_rejected);
+        self.records_late = self.records_late.saturating_add(records_late);
+        self.bytes_in = self.bytes_in.saturating_add(bytes_in);
+        self.bytes_out = self.bytes_out.saturating_add(bytes_out);
+        self.batches_in = self.batches_in.saturating_add(batches_in);
+        self.commits = self.commits.saturating_add(commits);
+        self.errors = self.errors.saturating_add(errors);
+        self.lag = self.lag.saturating_add(lag);
+        fill(&mut self.dead_letter, dead_letter);
+        fill(&mut self.event_time_ms, event_time_ms);
+        fill(&mut self.held_back_by, held_back_by);
+        fill(&mut self.last_rejection, last_rejection);
+        fill(&mut self.last_rollback, last_rollback);
+        fill(&mut self.last_failure, last_failure);
+        self.warnings.extend(warnings);
+        self.refuted_warnings.extend(refuted_warnings);
+        self.brokers.extend(brokers);
+        self.state_partitions.extend(state_partitions);
+        self.tables.extend(tables);
+
+        if let (Some(known), Some(failure)) = (&mut self.failure, failure) {
+            known.add(failure);
+        }
+        // The plugins are in the same order on all brokers.
+        for (known, plugin) in self.plugins.iter_mut().zip(plugins) {
+            known.add(plugin);
+        }
+    }
+
+    /// Keeps each warning once, unless a broker has refuted it.
+    fn settle_warnings(&mut self) {
+        let refuted = std::mem::take(&mut self.refuted_warnings);
+        for warning in std::mem::take(&mut self.warnings) {
+            if !refuted.contains(&warning) && !self.warnings.contains(&warning) {
+                self.warnings.push(warning);
+            }
+        }
+    }
+}
+
+impl StageFailure {
+    fn add(&mut self, other: Self) {
+        let Self { kind: _, plugin, topic, partition, offset, backtrace: _ } = other;
+        fill(&mut self.plugin, plugin);
+        fill(&mut self.topic, topic);
+        fill(&mut self.partition, partition);
+        fill(&mut self.offset, offset);
+    }
+}
+
+impl Plugin {
+    fn add(&mut self, other: Self) {
+        let Self { name: _, principal: _, number: _, version: _, form: _, contract, usage, canary: _ } =
+            other;
+        fill(&mut self.contract, contract);
+        self.usage.add(usage);
+    }
+}
+
+impl Usage {
+    fn add(&mut self, other: Self) {
+        let Self {
+            calls,
+            failed_calls,
+            records_in,
+            records_out,
+            cpu_us,
+            throttled_us,
+            instances,
+            memory_bytes,
+            call_us_p50,
+            call_us_p99,
+        } = other;
+        self.calls = self.calls.saturating_add(calls);
+        self.failed_calls = self.failed_calls.saturating_add(failed_calls);
+        self.records_in = self.records_in.saturating_add(records_in);
+        self.records_out = self.records_out.saturating_add(records_out);
+        self.cpu_us = self.cpu_us.saturating_add(cpu_us);
+        self.throttled_us = self.throttled_us.saturating_add(throttled_us);
+        self.instances = self.instances.saturating_add(instances);
+        self.memory_bytes = self.memory_bytes.saturating_add(memory_bytes);
+        // The percentiles are those of the slowest broker.
+        self.call_us_p50 = self.call_us_p50.max(call_us_p50);
+        self.call_us_p99 = self.call_us_p99.max(call_us_p99);
+    }
+}
+
+fn fill<T>(known: &mut Option<T>, other: Option<T>) {
+    if known.is_none() {
+        *known = other;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Merges the parts of brokers 1, 2 and so on, as they travel between brokers.
+    fn merged<const N: usize>(parts: [Value; N]) -> Value {
+        let reports = (1..).zip(parts.map(|part| vec![serde_json::from_value(part).unwrap()]));
+        let [stage] = &merge(reports.collect())[..] else { panic!("the parts are one stage") };
+        serde_json::to_value(stage).unwrap()
+    }
+
+    #[test]
+    fn the_parts_of_several_brokers_are_one_stage() {
+        let part = |state: &str, records: u64, p99: u64, rejection: Option<&str>| {
+            json!({
+                "state": state, "records_in": records, "parallelism": 2, "last_rejection": rejection,
+                "plugins": [{"name": "a", "number": 7, "usage": {"calls": records, "call_us_p99": p99, "cpu_us": 5}}],
+            })
+        };
+        let stage = merged([part("running", 3, 10, Some("no JSON")), part("waiting", 4, 7, None)]);
+        assert_eq!(stage["state"], "waiting");
+        assert_eq!(stage["records_in"], 7);
+        assert_eq!(stage["parallelism"], 2);
+        assert_eq!(stage["last_rejection"], "no JSON");
+        let usage = &stage["plugins"][0]["usage"];
+        assert_eq!([&usage["calls"], &usage["call_us_p99"], &usage["cpu_us"]], [7, 10, 10]);
+        let first = json!({
+            "broker": 1, "state": "running", "versions": [7], "records_in": 3, "records_out": 0, "bytes_in": 0,
+            "plugins": [{"name": "a", "records_in": 0, "records_out": 0, "cpu_us": 5, "throttled_us": 0}],
+        });
+        assert_eq!(stage["brokers"][0], first);
+        assert_eq!(stage["brokers"][1]["state"], "waiting");
+    }
+
+    #[test]
+    fn only_a_failed_stage_has_the_fields_of_a_failure() {
+        let running = || json!({"state": "running"});
+        let failed =
+            merged([running(), json!({"state": "failed", "kind": "trap", "reason": "boom", "offset": 7})]);
+        assert_eq!([&failed["kind"], &failed["reason"]], ["trap", "boom"]);
+        assert_eq!(failed["offset"], 7);
+        assert_eq!(failed.get("topic"), Some(&Value::Null));
+        let running = merged([running()]);
+        for field in ["kind", "reason", "topic", "backtrace", "runner", "state_partitions", "tables"] {
+            assert_eq!(running.get(field), None, "{field}");
+        }
+    }
+
+    #[test]
+    fn states_and_fields_of_a_later_release_are_read() {
+        let stage = merged([json!({"state": "running"}), json!({"state": "draining", "new": 1})]);
+        assert_eq!(stage["state"], "draining");
+        assert_eq!(StageState::Unknown("draining".to_owned()).to_string(), "draining");
+        assert_eq!(StageState::Paused.to_string(), "paused");
+    }
+
+    #[test]
+    fn a_stage_has_the_warnings_of_all_brokers_that_none_has_refuted() {
+        let stage = merged([
+            json!({"state": "running", "warnings": ["a", "b"]}),
+            json!({"state": "failed", "warnings": ["c", "a"], "refuted_warnings": ["b"]}),
+            json!({"state": "running"}),
+        ]);
+        assert_eq!(stage["warnings"], json!(["a", "c"]));
+        assert_eq!(stage.get("refuted_warnings"), None);
+    }
+
+    #[test]
+    fn the_state_of_a_stage_has_the_partitions_of_all_brokers() {
+        let part = |state: &str, partition: i32| json!({"state": state, "state_partitions": [{"partition": partition}]});
+        let stage = merged([part("running", 1), json!({"state": "running"}), part("failed", 0)]);
+        let partition = |partition: i32, broker: i32| json!({"broker": broker, "partition": partition, "keys": 0, "bytes": 0, "restoring": null});
+        assert_eq!(stage["state_partitions"], json!([partition(1, 1), partition(0, 3)]));
+    }
+}

@@ -1,0 +1,206 @@
+//! Converts the runtime's types to those of the admin listener. The patterns have no `..`, so a new field of the
+//! runtime does not compile until it is handled here.
+
+use millstream_api::error::{self, FileProblem};
+use millstream_api::logs;
+use millstream_api::pipelines::StageChanges;
+use millstream_api::plugins;
+use millstream_api::stage::{self, Canary, Plugin, Stage, Usage};
+use millstream_api::state::PartitionState;
+use millstream_runtime::grants::Grants;
+use millstream_runtime::pipeline::{Place, Problem, Severity};
+use millstream_runtime::plugin::{LineOrigin, LogLine, UsageStatus};
+use millstream_runtime::runtime::{Applied, Runtime};
+use millstream_runtime::stage::{CanaryStatus, PluginStatus, StageFailure, StageState, StageStatus};
+use millstream_runtime::state::{StatePartition, TableCopy};
+use serde::Serialize;
+use serde_json::Value;
+
+/// Returns the name that a variant without fields has in JSON.
+pub(crate) fn name_of(variant: impl Serialize) -> String {
+    match serde_json::to_value(variant) {
+        Ok(Value::String(name)) => name,
+        other => unreachable!("{other:?} is not the name of a variant"),
+    }
+}
+
+pub(crate) fn problems(problems: impl IntoIterator<Item = Problem>) -> Vec<FileProblem> {
+    let convert = |Problem { severity, file, place: Place { line, column }, message, remedy }| {
+        let severity = match severity {
+            Severity::Error => error::Severity::Error,
+            Severity::Warning => error::Severity::Warning,
+        };
+        FileProblem { severity, file, line, column, message, remedy }
+    };
+    problems.into_iter().map(convert).collect()
+}
+
+pub(super) fn stage_changes(applied: Applied) -> StageChanges {
+    let Applied { started, restarted, swapped, unchanged, paused, removed } = applied;
+    StageChanges { started, restarted, swapped, unchanged, paused, removed }
+}
+
+pub(crate) fn grants(Grants { secrets, files, http }: Grants) -> plugins::Grants {
+    plugins::Grants { secrets, files, http: http.iter().map(ToString::to_string).collect() }
+}
+
+pub(super) fn log_line(LogLine { seq, time_ms, level, origin, text }: LogLine) -> logs::LogLine {
+    let LineOrigin { pipeline, stage, plugin, version } = LineOrigin::clone(&origin);
+    logs::LogLine {
+        broker: None,
+        seq,
+        time_ms,
+        level: name_of(level),
+        pipeline,
+        stage,
+        plugin,
+        version,
+        text,
+    }
+}
+
+/// Returns the partitions of a stage's state that this node has. Blocks on the disk.
+pub(crate) fn state_partitions(runtime: &Runtime, pipeline: &str, stage: &str) -> Vec<PartitionState> {
+    let convert = |StatePartition { partition, keys, bytes, restoring }| PartitionState {
+        broker: None,
+        partition,
+        keys,
+        bytes,
+        restoring,
+    };
+    runtime.state_partitions(pipeline, stage).into_iter().map(convert).collect()
+}
+
+/// Returns this node's part of a stage, with the partitions of its state and its tables. Blocks on the disk.
+pub(super) fn stage(runtime: &Runtime, status: StageStatus) -> Stage {
+    let StageStatus {
+        pipeline,
+        stage,
+        position,
+        runner,
+        group,
+        from,
+        to,
+        dead_letter,
+        plugins,
+        parallelism,
+        state,
+        since_ms,
+        records_in,
+        records_out,
+        records_rejected,
+        records_late,
+        bytes_in,
+        bytes_out,
+        batches_in,
+        commits,
+        errors,
+        lag,
+        event_time_ms,
+        held_back_by,
+        last_rejection,
+        last_rollback,
+        last_failure,
+        warnings,
+        refuted_warnings,
+    } = status;
+    let (state, reason, failure) = stage_state(state);
+    Stage {
+        state_partitions: state_partitions(runtime, &pipeline, &stage),
+        tables: runtime.table_copies(&pipeline, &stage).into_iter().map(table_copy).collect(),
+        brokers: Vec::new(),
+        pipeline,
+        stage,
+        position: name_of(position),
+        runner: runner.map(name_of),
+        group,
+        from,
+        to,
+        dead_letter,
+        plugins: plugins.into_iter().map(plugin).collect(),
+        parallelism,
+        state,
+        reason,
+        failure,
+        since_ms,
+        records_in,
+        records_out,
+        records_rejected,
+        records_late,
+        bytes_in,
+        bytes_out,
+        batches_in,
+        commits,
+        errors,
+        lag,
+        event_time_ms,
+        held_back_by,
+        last_rejection,
+        last_rollback,
+        last_failure,
+        warnings,
+        refuted_warnings,
+    }
+}
+
+/// Returns the state, its reason, and the failure.
+fn stage_state(state: StageState) -> (stage::StageState, Option<String>, Option<stage::StageFailure>) {
+    match state {
+        StageState::Starting => (stage::StageState::Starting, None, None),
+        StageState::Running => (stage::StageState::Running, None, None),
+        StageState::Stopped => (stage::StageState::Stopped, None, None),
+        StageState::Paused => (stage::StageState::Paused, None, None),
+        StageState::Finished => (stage::StageState::Finished, None, None),
+        StageState::Waiting { reason } => (stage::StageState::Waiting, Some(reason), None),
+        StageState::Failed(StageFailure { kind, reason, plugin, topic, partition, offset, backtrace }) => {
+            let failure =
+                stage::StageFailure { kind: kind.to_owned(), plugin, topic, partition, offset, backtrace };
+            (stage::StageState::Failed, Some(reason), Some(failure))
+        }
+    }
+}
+
+fn plugin(status: PluginStatus) -> Plugin {
+    let PluginStatus { name, principal, number, version, form, contract, usage, canary } = status;
+    let UsageStatus {
+        calls,
+        failed_calls,
+        records_in,
+        records_out,
+        cpu_us,
+        throttled_us,
+        instances,
+        memory_bytes,
+        call_us_p50,
+        call_us_p99,
+    } = usage;
+    Plugin {
+        name,
+        principal,
+        number,
+        version,
+        form: name_of(form),
+        contract: contract.map(name_of),
+        usage: Usage {
+            calls,
+            failed_calls,
+            records_in,
+            records_out,
+            cpu_us,
+            throttled_us,
+            instances,
+            memory_bytes,
+            call_us_p50,
+            call_us_p99,
+        },
+        canary: canary.map(|CanaryStatus { number, version, partitions }| Canary {
+            number,
+            version,
+            partitions,
+        }),
+    }
+}
+
+fn table_copy(TableCopy { name, topic, partitions, keys, bytes, behind }: TableCopy) -> stage::TableCopy {
+    stage::TableCopy { broker: None, name, topic, partitions, keys, bytes, behind }
+}
