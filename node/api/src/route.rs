@@ -46,8 +46,8 @@ pub trait Endpoint {
     fn description() -> Description;
 }
 
-/// Defines routes. Each has a summary, a name with the parameters of its path, a method, a path, the types of its query,
-/// its body and its response, and the status codes of a success.
+/// Defines routes. Each has a summary, a name with the parameters of its path, a method, a path, the types of its
+/// query, its body and its response, and the status codes of a success.
 macro_rules! routes {
     ($(
         $summary:literal

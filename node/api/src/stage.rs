@@ -179,8 +179,8 @@ pub struct Usage {
     pub call_us_p99: u64,
 }
 
-/// One broker's part of a stage. Clients compute rates from these counters: a rate of the sums would be wrong whenever a
-/// broker does not answer.
+/// One broker's part of a stage. Clients compute rates from these counters: a rate of the sums would be wrong whenever
+/// a broker does not answer.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct BrokerPart {
