@@ -47,7 +47,7 @@ fn silent_problem(id: BrokerId) -> ClusterProblem {
 fn not_running_problem(NotRunning { broker, pipeline, problems }: NotRunning) -> ClusterProblem {
     let first = problems.into_iter().next().unwrap_or_default();
     let what = format!("pipeline {pipeline} does not run as applied on broker {broker}: {}", first.message);
-    let again = "it is tried again by itself; `millstream status` says all that is wrong";
+    let again = "the broker retries by itself; `millstream status` lists all problems";
     let remedy = match first.remedy.as_deref() {
         None | Some("") => again.to_owned(),
         Some(remedy) => format!("{remedy}; {again}"),
