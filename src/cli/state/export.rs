@@ -24,7 +24,7 @@ pub(super) fn run(args: &ExportArgs, output: &mut Output) -> Result<(), Failure>
     let client = AdminClient::new(&args.connection);
     let mut pages = Pages::new(&client, &args.store, StoreParameters::default());
     while let Some(entries) = pages.read(usize::MAX)? {
-        entries.iter().try_for_each(|entry| output.document(entry))?;
+        entries.iter().try_for_each(|entry| output.document(&serde_json::json!(entry)))?;
     }
     output.flush()?;
     pages.check_missing()

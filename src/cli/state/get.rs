@@ -39,7 +39,7 @@ pub(super) fn run(args: &GetArgs, output: &mut Output) -> Result<(), Failure> {
     }
     for entry in &entries {
         if output.json() {
-            output.document(entry)?;
+            output.document(&serde_json::json!(entry))?;
             continue;
         }
         let value = whole(&entry.value.to_string());

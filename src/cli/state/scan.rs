@@ -53,7 +53,7 @@ pub(super) fn run(args: &ScanArgs, output: &mut Output) -> Result<(), Failure> {
         entries.extend(more);
     }
     if output.json() {
-        entries.iter().try_for_each(|entry| output.document(entry))?;
+        entries.iter().try_for_each(|entry| output.document(&serde_json::json!(entry)))?;
     } else if !entries.is_empty() {
         output.table(&table(&entries))?;
     }
