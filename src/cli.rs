@@ -47,14 +47,13 @@ use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use tracing_subscriber::EnvFilter;
-
 use millstream_api::{position, timestamp};
+use millstream_node::compile_plugin;
+use tracing_subscriber::EnvFilter;
 
 use self::failure::Failure;
 use self::log_lines::LogLines;
 use self::output::Output;
-use crate::compile_plugin;
 
 const EXIT_CODES: &str = "Exit codes: 0 success, 1 failure, 2 wrong command line, 3 waiting for approval.";
 

@@ -52,6 +52,7 @@ use millstream_api::plugins::{SIGNATURE_HEADER, StoredPlugin};
 use millstream_api::status::Status;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
+use millstream_pipelines::{CheckError, PipelineError, PluginStoreError, VersionError, to_api};
 use serde_json::Value;
 
 use self::gate::{Caller, Gate, Login};
@@ -61,7 +62,7 @@ use self::route::Routes;
 use self::team_access::permit_file;
 use self::typed::Encoded;
 use self::viewer::Viewer;
-use crate::node::{CheckError, Parts, PipelineError, PluginStoreError, VersionError, to_api};
+use crate::Parts;
 
 pub(crate) use self::listener::AdminListener;
 pub(crate) use self::own_names::OwnNames;
@@ -321,7 +322,7 @@ mod tests {
     use millstream_broker::metadata::{ProposeError, Rejection};
 
     use super::*;
-    use crate::node::broker_backend::{document_error, topic_error};
+    use crate::broker_backend::{document_error, topic_error};
 
     #[test]
     fn an_error_that_may_pass_is_answered_as_unavailable_with_its_cause() {

@@ -12,12 +12,11 @@ use millstream_broker::metadata::{
 };
 use millstream_broker::run::RunningBroker;
 use millstream_broker::security::acl::AclFilter;
-use uuid::Uuid;
-
-use crate::node::backend::{
+use millstream_pipelines::backend::{
     BrokerInfo, ClusterLevel, ClusterState, Document, DocumentError, Documents, Peers, Snapshot, TopicError,
     TopicInfo, Topics, ViewInfo, Watch,
 };
+use uuid::Uuid;
 
 pub(crate) struct BrokerBackend(pub(crate) Arc<RunningBroker>);
 

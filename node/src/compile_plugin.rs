@@ -10,7 +10,7 @@ use std::time::Duration;
 use millstream_runtime::engine::compile_in_child;
 
 /// The subcommand, which `--help` does not show.
-pub(crate) const COMMAND: &str = "compile-plugin";
+pub const COMMAND: &str = "compile-plugin";
 
 /// The running binary, even after an upgrade has replaced it on disk.
 #[cfg(not(test))]
@@ -18,18 +18,18 @@ const THIS_BINARY: &str = "/proc/self/exe";
 
 /// Returns the compiler for an engine. Each plugin may use at most `cpu_time_max` of CPU time.
 #[cfg(not(test))]
-pub(crate) fn compiler(cpu_time_max: Duration) -> millstream_runtime::engine::ChildCompiler {
+pub fn compiler(cpu_time_max: Duration) -> millstream_runtime::engine::ChildCompiler {
     millstream_runtime::engine::ChildCompiler::new(THIS_BINARY, [COMMAND.into()], cpu_time_max)
 }
 
 /// Returns a compiler for this process, because the test binary has no such subcommand.
 #[cfg(test)]
-pub(crate) fn compiler(_cpu_time_max: Duration) -> millstream_runtime::engine::InProcessCompiler {
+pub fn compiler(_cpu_time_max: Duration) -> millstream_runtime::engine::InProcessCompiler {
     millstream_runtime::engine::InProcessCompiler
 }
 
 /// Runs the child: reads a component from standard input and writes its machine code to standard output.
-pub(crate) fn run() -> ExitCode {
+pub fn run() -> ExitCode {
     match compile_in_child(io::stdin().lock(), io::stdout().lock()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(message) => {

@@ -8,7 +8,7 @@ use millstream_broker::metadata::is_member_dir;
 use tokio::net::TcpListener;
 
 /// The directory in `data.dir` with the certificates and the settings of a node that was started with `--secure`.
-pub(crate) const SECURITY_DIR: &str = "security";
+pub const SECURITY_DIR: &str = "security";
 
 /// A listener that everyone on the network could use.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -16,7 +16,7 @@ pub(crate) const SECURITY_DIR: &str = "security";
     "{setting} needs no authentication, and other machines can reach it: secure the node with `millstream up --secure \
      {flag} {address}`, or pass --insecure if everyone there may read, change and delete all data"
 )]
-pub(crate) struct OpenListener {
+pub struct OpenListener {
     setting: String,
     flag: &'static str,
     address: String,

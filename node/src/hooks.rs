@@ -6,17 +6,15 @@ use std::sync::{Arc, OnceLock, Weak};
 use futures_util::future::BoxFuture;
 use millstream_broker::hooks::{BatchHooks, IngestBinding, PeerRequests, TopicRules, UrlFetcher, View};
 use millstream_broker::metadata::{ManagedTopics, MetadataImage, TopicImage, ViewImage};
+use millstream_pipelines::{
+    Bindings, BrokerQuery, ClusterQueries, Plugins, is_node_topic, use_of_topic, written_topics,
+};
 use millstream_runtime::state::CHANGELOG_PREFIX;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
-use super::bindings::Bindings;
 use super::broker_backend::snapshot_of;
-use super::cluster_queries::{BrokerQuery, ClusterQueries};
 use super::fetch_url::fetch_url;
 use super::inline_hooks::{ingest_hook, view_hook};
-use super::plugins::Plugins;
-use crate::node::pipelines::history::written_topics;
-use crate::node::pipelines::stage_topics::{is_node_topic, use_of_topic};
 
 /// Implements the broker's hooks with the parts of the node.
 pub(super) struct NodeHooks {

@@ -29,13 +29,13 @@ const SYSTEM_AUTHORITIES: [&str; 4] = [
 const AUTHORITIES_VARIABLE: &str = "SSL_CERT_FILE";
 
 /// Returns the file with the authorities that this machine trusts.
-pub(crate) fn system_authorities_file() -> Option<PathBuf> {
+pub fn system_authorities_file() -> Option<PathBuf> {
     let named = std::env::var_os(AUTHORITIES_VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from);
     named.or_else(|| SYSTEM_AUTHORITIES.into_iter().map(PathBuf::from).find(|path| path.exists()))
 }
 
 /// Returns the TLS configuration of a client, which shows `identity` if the server asks for a certificate.
-pub(crate) fn tls_config(trust: Trust, name: ExpectedName, identity: Option<Identity>) -> ClientConfig {
+pub fn tls_config(trust: Trust, name: ExpectedName, identity: Option<Identity>) -> ClientConfig {
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
     let builder = builder.with_safe_default_protocol_versions().expect("ring has ciphers for every version");
     let builder =
@@ -47,7 +47,7 @@ pub(crate) fn tls_config(trust: Trust, name: ExpectedName, identity: Option<Iden
 }
 
 /// Returns an agent that uses `tls` for addresses with `https://`.
-pub(crate) fn agent(config: Config, tls: ClientConfig) -> Agent {
+pub fn agent(config: Config, tls: ClientConfig) -> Agent {
     let connector = ().chain(ConnectProxyConnector::default()).chain(TcpConnector::default());
     Agent::with_parts(config, connector.chain(TlsConnector(Arc::new(tls))), DefaultResolver::default())
 }

@@ -8,12 +8,11 @@ use millstream_broker::hooks::{
     Ingest, IngestBinding, IngestOutcome, IngestRequest, RecordRefusal, Rewrite, View, ViewError,
     ViewRequest, Viewed,
 };
+use millstream_pipelines::IngestState;
 use millstream_record::RecordBody;
 use millstream_runtime::inline::{
     DeadLetterError, Inline, InlineAnswer, InlineBatch, InlineError, InlineRecords, OnFailure,
 };
-
-use crate::node::bindings::IngestState;
 
 pub(super) fn ingest_hook(ingest: IngestState) -> IngestBinding {
     match ingest {

@@ -1,50 +1,28 @@
-//! A node: the broker, the plugin runtime and the admin listener, started and stopped in order.
+//! A node: the broker, the pipelines and the admin listener, started and stopped in order.
 //!
-//! The broker does not depend on WebAssembly, nor the runtime on Kafka: only this module connects them. A pipeline is
-//! a document in the cluster's metadata, and its plugins are files named by their hash. The metadata decides what
-//! runs, also after a restart.
+//! The broker does not depend on WebAssembly, nor do pipelines on the broker: only this crate connects them.
 //!
 //! ```text
-//! deployments ──> pipelines ──> uploads             the components that this node stores
-//!      └───────────────┴──────> cluster_queries     the state of the other brokers
+//! admin ──> pipelines ──> broker_backend ──> broker     documents, topics and the other nodes
+//!           stages ─────> ports ───────────> broker     records and offsets, through a Kafka client
+//!           plugins <──── hooks <─────────── broker     ingests, views, and the queries of other nodes
 //! ```
-//!
-//! Each of these parts owns its state. Other parts change it only through the part's methods.
 
-mod allocator;
-mod backend;
-mod bindings;
-pub(crate) mod broker_backend;
-mod checks;
-mod client_ids;
-mod cluster_queries;
+mod admin;
+mod broker_backend;
+pub mod compile_plugin;
 mod config;
-mod deployments;
-mod document;
 mod exposure;
 mod fetch_url;
 mod file_links;
-mod flows;
 mod hooks;
+pub mod https;
 mod inline_hooks;
-mod memory;
 mod metrics;
 mod open_files;
-mod pipelines;
-mod plugin_store;
-mod plugins;
 mod ports;
-pub(crate) mod prefix_limits;
-mod run_state;
-mod services;
-mod state_stores;
-#[cfg(test)]
-mod testing;
 #[cfg(test)]
 mod tests;
-pub(crate) mod to_api;
-mod uploads;
-mod versions;
 
 use std::fs::DirBuilder;
 use std::io;
@@ -54,12 +32,17 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use millstream_api::plugins::plugin_hash;
+use futures_util::future::LocalBoxFuture;
 use millstream_broker::clock::SystemClock;
 use millstream_broker::config::BrokerConfig;
 use millstream_broker::hooks::Hooks;
 use millstream_broker::run::{AdminSecurity, Listeners, RunningBroker, StartError, Starting};
 use millstream_broker::security::certificate_names;
+use millstream_pipelines::signature::SignaturePolicy;
+use millstream_pipelines::{
+    Bindings, ClusterQueries, Dependencies, Deployments, Limits, NodeFlows, Pipelines, PluginStoreError,
+    Plugins, Services, StateStores, Uploads, memory,
+};
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::engine::{EngineConfig, machine_cores, register_metrics};
 use millstream_runtime::environment::Environment;
@@ -73,43 +56,21 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use self::bindings::Bindings;
 use self::broker_backend::BrokerBackend;
 use self::config::NodeConfig;
-use self::flows::NodeFlows;
 use self::hooks::NodeHooks;
 use self::metrics::{NodeMetrics, ProcessMetrics};
-use self::plugins::Plugins;
 use self::ports::{LocalPorts, NodeConnector, state_backend};
-use self::prefix_limits::Limits;
-use self::services::{Dependencies, Services};
-use self::state_stores::StateStores;
-use self::uploads::Uploads;
 use crate::admin::{AdminListener, OwnNames};
-use crate::compile_plugin;
-use crate::signature::SignaturePolicy;
 
-pub(crate) use self::checks::CheckError;
-pub(crate) use self::cluster_queries::{
-    ClusterQueries, ClusterTap, LogsQuery, StateEntries, StateScan, StoreId, StoredEntry, TapUpdate,
-};
-pub(crate) use self::deployments::Deployments;
-pub(crate) use self::exposure::{OpenListener, SECURITY_DIR};
-pub(crate) use self::pipelines::Pipelines;
-pub(crate) use self::pipelines::error::PipelineError;
-pub(crate) use self::pipelines::flush::FlushError;
-pub(crate) use self::pipelines::lineage::{Lineage, Quoted};
-pub(crate) use self::pipelines::pauses::PauseError;
-pub(crate) use self::pipelines::reset::ResetError;
-pub(crate) use self::plugin_store::PluginStoreError;
-pub(crate) use self::versions::{Version, VersionError, Versions, WaitingVersion};
+pub use self::exposure::{OpenListener, SECURITY_DIR};
 
 /// How long the answer to a change waits for the other brokers, which compile the plugins. Clients wait for this time
 /// in addition to that of the check.
 const PEER_WAIT_MAX: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 15 });
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum NodeError {
+pub enum NodeError {
     #[error("can't listen on {address}: {}", bind_remedy(.source, .flag))]
     Bind { address: String, flag: &'static str, source: io::Error },
     #[error(transparent)]
@@ -128,8 +89,8 @@ pub(crate) enum NodeError {
     OpenListener(#[from] OpenListener),
 }
 
-pub(crate) struct Node {
-    pub(crate) parts: Parts,
+pub struct Node {
+    pub parts: Parts,
     runtime: Arc<Runtime>,
     admin: AdminListener,
     tasks: TaskTracker,
@@ -140,19 +101,23 @@ pub(crate) struct Node {
 
 /// The parts of a node that its admin listener and its hooks use. Clones share their state.
 #[derive(Clone)]
-pub(crate) struct Parts {
-    pub(crate) broker: Arc<RunningBroker>,
+pub struct Parts {
+    pub broker: Arc<RunningBroker>,
     pub(crate) uploads: Arc<Uploads>,
-    pub(crate) pipelines: Arc<Pipelines>,
+    pub pipelines: Arc<Pipelines>,
     pub(crate) deployments: Arc<Deployments>,
-    pub(crate) queries: Arc<ClusterQueries>,
+    pub queries: Arc<ClusterQueries>,
     pub(crate) limits: Arc<Limits>,
     pub(crate) metrics: Arc<NodeMetrics>,
 }
 
 impl Node {
     /// Opens the data directory, serves clients and the admin listener, and starts the pipelines that were applied.
-    pub(crate) async fn start(mut config: BrokerConfig) -> Result<Self, NodeError> {
+    pub fn start(config: BrokerConfig) -> LocalBoxFuture<'static, Result<Self, NodeError>> {
+        Box::pin(Self::open(config))
+    }
+
+    async fn open(mut config: BrokerConfig) -> Result<Self, NodeError> {
         let open_files = open_files::divide(config.max_connections);
         config.max_connections = open_files.connections_max;
         let path = config.data_dir.clone();
@@ -221,22 +186,22 @@ impl Node {
     }
 
     /// Returns the address for Kafka clients.
-    pub(crate) fn kafka_address(&self) -> SocketAddr {
+    pub fn kafka_address(&self) -> SocketAddr {
         self.parts.broker.address()
     }
 
     /// Returns the address of the admin listener.
-    pub(crate) fn admin_address(&self) -> SocketAddr {
+    pub fn admin_address(&self) -> SocketAddr {
         self.admin.address
     }
 
     /// Returns the URL of the admin listener.
-    pub(crate) fn admin_url(&self) -> String {
+    pub fn admin_url(&self) -> String {
         self.admin.url()
     }
 
     /// Stops the stages, then the admin listener, then the broker. Cancels the checks of pipelines.
-    pub(crate) async fn stop(self) {
+    pub async fn stop(self) {
         self.stop.cancel();
         self.runtime.shutdown().await;
         self.stop_reading.cancel();
@@ -365,7 +330,7 @@ fn bind_remedy(error: &io::Error, flag: &str) -> String {
 }
 
 /// Binds a listener. `flag` is the command-line flag that sets its address.
-pub(crate) async fn bind(address: &str, flag: &'static str) -> Result<TcpListener, NodeError> {
+pub async fn bind(address: &str, flag: &'static str) -> Result<TcpListener, NodeError> {
     // An empty host stands for all interfaces.
     let wanted = if address.starts_with(':') { format!("0.0.0.0{address}") } else { address.to_owned() };
     let bound = TcpListener::bind(&wanted).await.map_err(|source| NodeError::Bind {

@@ -2,12 +2,12 @@
 
 mod state;
 
-use std::fmt;
-use std::fs;
 use std::sync::{Arc, Mutex};
+use std::{fmt, fs};
 
 use millstream_broker::clock::SystemClock;
 use millstream_broker::run::RunningBroker;
+use millstream_pipelines::memory;
 use millstream_runtime::runtime::Runtime;
 use prometheus_client::encoding::text::{encode_eof, encode_registry};
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -19,7 +19,6 @@ use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
 use self::state::StateMetrics;
-use super::memory;
 
 /// Returns the registry of a node, with the version as its first metric.
 pub(super) fn registry() -> Registry {

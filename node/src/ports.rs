@@ -8,8 +8,14 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use millstream_api::plugins::plugin_hash;
 use millstream_broker::ids::{BrokerId, Principal};
 use millstream_broker::run::{LocalConnection, RunningBroker};
+use millstream_client::{
+    ClientPort, ClusterChangelogs, Connector, NODE_MARK, PortConfig, StreamTransport, Target, Transport,
+    TransportError,
+};
+use millstream_pipelines::{StateStores, TRANSACTIONAL_ID_PREFIX, client_id_of};
 use millstream_runtime::stage::{Delivery, PortError, PortFactory, PortRequest};
 use millstream_runtime::state::StateBackend;
 use tokio_util::sync::CancellationToken;
@@ -17,13 +23,6 @@ use tokio_util::task::TaskTracker;
 
 use self::failover::evict_fenced;
 use self::placement::ReplicaPlacement;
-use super::plugin_hash;
-use super::state_stores::StateStores;
-use crate::client::{
-    ClientPort, ClusterChangelogs, Connector, NODE_MARK, PortConfig, StreamTransport, Target, Transport,
-    TransportError,
-};
-use crate::node::client_ids::{TRANSACTIONAL_ID_PREFIX, client_id_of};
 
 /// The size of the length field in front of each response.
 const LENGTH_BYTES: usize = 4;

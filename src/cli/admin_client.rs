@@ -13,6 +13,8 @@ use millstream_api::plugins::SIGNATURE_HEADER;
 use millstream_api::request::{Empty, Lines, Request};
 use millstream_api::route::{self, Endpoint as _, Method};
 use millstream_api::users::{LoginRequest, NewLogin};
+use millstream_node::https;
+use millstream_pipelines::signature::{read_beside, signature_path};
 use serde::de::DeserializeOwned;
 use ureq::http::StatusCode;
 use ureq::http::header::AUTHORIZATION;
@@ -22,8 +24,6 @@ use super::connection::first_reachable;
 use super::credentials::{NodeAccess, authority_of_environment, header, url_of};
 use super::failure::Failure;
 use super::{output, progress};
-use crate::https;
-use crate::signature::{read_beside, signature_path};
 
 /// How long a node may take to answer: some answers need many look-ups.
 const TIMEOUT: Duration = Duration::from_secs(120);

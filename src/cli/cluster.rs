@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use millstream_client::decode_assignment;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::error::{IsError, RDKafkaErrorCode};
 use rdkafka::groups::GroupInfo;
@@ -13,7 +14,6 @@ use super::clock::Stopwatch;
 use super::connection::{Connection, LogToTracing, REQUEST_TIMEOUT};
 use super::failure::Failure;
 use super::position::Position;
-use crate::client::decode_assignment;
 
 /// Most partitions in one ListOffsets or OffsetFetch query, so that requests have a bounded size.
 const PARTITIONS_PER_QUESTION: usize = 5_000;

@@ -16,6 +16,8 @@ use std::path::{Path, PathBuf};
 
 use millstream_api::route::{Endpoint as _, Healthz, Readyz};
 use millstream_broker::security::{ExpectedName, Identity, Passwords, TlsError, Trust, certificates};
+use millstream_node::https::tls_config;
+use millstream_pipelines::regular_file;
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 use tokio_rustls::rustls::ClientConfig;
@@ -26,8 +28,6 @@ use ureq::{Body, SendBody};
 use zeroize::{Zeroize as _, Zeroizing};
 
 use super::failure::Failure;
-use crate::https::tls_config;
-use crate::regular_file;
 
 const TOKEN: &str = "MILLSTREAM_TOKEN";
 const AUTHORITY: &str = "MILLSTREAM_ADMIN_CA";

@@ -12,6 +12,7 @@ use std::time::Duration;
 use clap::Args;
 use millstream_api::pipelines::ApplyRequest;
 use millstream_broker::config::BrokerConfig;
+use millstream_node::{Node, SECURITY_DIR};
 use millstream_runtime::stage::{StageState, StageStatus};
 
 use self::feed::{ErrorRecord, Follower, HourRecord, MinuteRecord, Sent, send_lines};
@@ -22,7 +23,6 @@ use super::failure::Failure;
 use super::interrupt::Interrupt;
 use super::output::Output;
 use super::up::{chain, runtime};
-use crate::node::{Node, SECURITY_DIR};
 
 const PIPELINE_FILE: &str = "examples/access-log/pipeline.yaml";
 const PIPELINE_NAME: &str = "access-log";

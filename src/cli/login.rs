@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
-use millstream_api::route;
 use millstream_api::users::LoginRequest;
+use millstream_api::{route, timestamp};
 use serde_json::json;
 
 use super::admin_client::{AdminClient, AdminConnection};
@@ -14,7 +14,6 @@ use super::failure::Failure;
 use super::output::Output;
 use super::password::PasswordArgs;
 use super::units;
-use crate::timestamp;
 
 /// `millstream login`.
 #[derive(Debug, Args)]

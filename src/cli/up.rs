@@ -12,6 +12,7 @@ use std::time::Duration;
 use clap::Args;
 use millstream_broker::config::BrokerConfig;
 use millstream_broker::run::StartError;
+use millstream_node::{Node, NodeError};
 use serde::Serialize;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
@@ -19,7 +20,6 @@ use tokio::sync::oneshot;
 use self::secure::{FirstLogin, LoginDocument, Security};
 use super::failure::Failure;
 use super::output::Output;
-use crate::node::{Node, NodeError};
 
 /// Most threads for sockets. Disks, plugins and long reads have their own threads.
 const WORKER_THREADS_MAX: usize = 8;

@@ -2,15 +2,14 @@
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use millstream_api::route;
 use millstream_api::users::{CreateUserRequest, ListedToken, ListedUser, PasswordRequest};
+use millstream_api::{route, timestamp};
 use serde_json::json;
 
 use super::admin_client::{AdminClient, AdminConnection, StatusArgs};
 use super::failure::Failure;
 use super::output::{Output, Table};
 use super::password::PasswordArgs;
-use crate::timestamp;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum UserCommand {

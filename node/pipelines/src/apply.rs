@@ -2,7 +2,7 @@
 //! nodes.
 //!
 //! ```text
-//! millstream apply (cli/pipeline.rs) ── POST /v1/pipelines ──> apply (admin.rs) ──> Applier::apply_if
+//! millstream apply ── POST /v1/pipelines ──> the admin listener ──> Pipelines ──> Applier::apply_if
 //! Applier::apply_if ──> Checker ──> run_checked: StageTopics::create, put_document, Runner::run ──> run_everywhere
 //! ```
 
@@ -15,22 +15,22 @@ use millstream_runtime::runtime::Applied;
 use tokio::sync::OwnedMutexGuard;
 use tokio_util::task::TaskTracker;
 
-use crate::node::backend::{DocumentError, Documents};
-use crate::node::bindings::Bindings;
-use crate::node::cluster_queries::ClusterQueries;
-use crate::node::document::{Basis, PIPELINE, PipelineDocument};
-use crate::node::pipelines::attempts::{ChangeLock, retry_overtaken, run_to_completion};
-use crate::node::pipelines::check::{Checked, Checker};
-use crate::node::pipelines::documents::{applied_specs, find_spec};
-use crate::node::pipelines::error::PipelineError;
-use crate::node::pipelines::history::remember_parts;
-use crate::node::pipelines::pauses::Pauser;
-use crate::node::pipelines::resume::Runner;
-use crate::node::pipelines::stage_topics::{StageTopics, is_source};
-use crate::node::plugin_store::Unused;
-use crate::node::services::Dependencies;
-use crate::node::to_api;
-use crate::node::uploads::Uploads;
+use crate::attempts::{ChangeLock, retry_overtaken, run_to_completion};
+use crate::backend::{DocumentError, Documents};
+use crate::check::{Checked, Checker};
+use crate::cluster_queries::ClusterQueries;
+use crate::error::PipelineError;
+use crate::pauses::Pauser;
+use crate::plugins::store::Unused;
+use crate::plugins::uploads::Uploads;
+use crate::run::Runner;
+use crate::run::bindings::Bindings;
+use crate::services::Dependencies;
+use crate::stage_topics::{StageTopics, is_source};
+use crate::stored::document::{Basis, PIPELINE, PipelineDocument};
+use crate::stored::history::remember_parts;
+use crate::stored::{applied_specs, find_spec};
+use crate::to_api;
 
 /// Writes the documents of pipelines, and runs them on this node.
 pub(crate) struct Applier {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio_util::task::TaskTracker;
 
-use crate::node::pipelines::error::PipelineError;
+use crate::error::PipelineError;
 
 /// How often a change may be overtaken. Each time, another change has succeeded.
 const OVERTAKEN_MAX: usize = 16;
@@ -79,7 +79,7 @@ mod tests {
     use std::cell::RefCell;
 
     use super::*;
-    use crate::node::backend::DocumentError;
+    use crate::backend::DocumentError;
 
     fn overtaken() -> PipelineError {
         PipelineError::Overtaken("p".to_owned())

@@ -14,7 +14,7 @@ mod peers;
 mod snapshot;
 mod topics;
 
-pub(crate) use self::documents::{DocumentError, Documents, Watch};
-pub(crate) use self::peers::{ClusterLevel, Peers};
-pub(crate) use self::snapshot::{BrokerInfo, ClusterState, Document, Snapshot, TopicInfo, ViewInfo};
-pub(crate) use self::topics::{TopicError, Topics};
+pub use self::documents::{DocumentError, Documents, Watch};
+pub use self::peers::{ClusterLevel, Peers};
+pub use self::snapshot::{BrokerInfo, ClusterState, Document, Snapshot, TopicInfo, ViewInfo};
+pub use self::topics::{TopicError, Topics};

@@ -1,10 +1,18 @@
 //! Checks a pipeline as a whole before it is applied or started: its file, its topics, its plugins, and the effects
 //! that the change would have on state and outputs.
 
+pub(crate) mod aggregates;
+pub(crate) mod duplicates;
+pub(crate) mod level;
+pub(crate) mod losses;
+pub(crate) mod new_topics;
+pub(crate) mod queue;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use millstream_api::pipelines::ApplyRequest;
+use millstream_client::Connector;
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::environment::Environment;
 use millstream_runtime::loader::PluginEngine;
@@ -15,21 +23,20 @@ use millstream_runtime::pipeline::{
 use millstream_runtime::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
-use crate::client::Connector;
-use crate::node::backend::{Documents, Peers, Snapshot, Topics};
-use crate::node::checks::{CheckError, Checks};
-use crate::node::document::{Basis, PIPELINE, PipelineDocument};
-use crate::node::pipelines::aggregates::check_changed_aggregates;
-use crate::node::pipelines::documents::{applied_specs, find_spec};
-use crate::node::pipelines::duplicates::check_duplicates;
-use crate::node::pipelines::level::BelowLevel2;
-use crate::node::pipelines::losses::Losses;
-use crate::node::pipelines::new_topics::end_other_versions;
-use crate::node::pipelines::renames::{check_stored_names, name_before, stored_names};
-use crate::node::pipelines::stage_topics::{StageTopics, is_node_topic};
-use crate::node::services::Dependencies;
-use crate::node::uploads::{Needed, Uploaded, Uploads};
-use crate::node::versions::Versions;
+use crate::backend::{Documents, Peers, Snapshot, Topics};
+use crate::check::aggregates::check_changed_aggregates;
+use crate::check::duplicates::check_duplicates;
+use crate::check::level::BelowLevel2;
+use crate::check::losses::Losses;
+use crate::check::new_topics::end_other_versions;
+use crate::check::queue::{CheckError, Checks};
+use crate::plugins::uploads::{Needed, Uploaded, Uploads};
+use crate::services::Dependencies;
+use crate::stage_topics::{StageTopics, is_node_topic};
+use crate::stored::document::{Basis, PIPELINE, PipelineDocument};
+use crate::stored::renames::{check_stored_names, name_before, stored_names};
+use crate::stored::{applied_specs, find_spec};
+use crate::versions::Versions;
 
 /// Checks pipelines, one at a time. A check changes nothing but the stored plugins.
 pub(crate) struct Checker {

@@ -4,9 +4,9 @@
 pub(crate) const PRINCIPAL: &str = "User:millstream";
 
 /// The transactional ids of all tasks begin with this.
-pub(crate) const TRANSACTIONAL_ID_PREFIX: &str = "millstream/";
+pub const TRANSACTIONAL_ID_PREFIX: &str = "millstream/";
 
 /// Returns the client id of a stage's consumers and producers.
-pub(crate) fn client_id_of(pipeline: &str, stage: &str) -> String {
+pub fn client_id_of(pipeline: &str, stage: &str) -> String {
     format!("millstream-{pipeline}-{stage}")
 }

@@ -6,8 +6,8 @@ mod logs;
 mod problems;
 mod progress;
 mod stages;
-mod state;
-mod taps;
+pub(crate) mod state;
+pub(crate) mod taps;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,17 +19,17 @@ use millstream_runtime::stage::StageStatus;
 use tokio_util::sync::CancellationToken;
 
 use self::taps::OpenTaps;
-use super::run_state::RunState;
-use crate::node::backend::{Documents, Peers};
-use crate::node::services::Dependencies;
+use crate::backend::{Documents, Peers};
+use crate::run::state::RunState;
+use crate::services::Dependencies;
 
-pub(super) use self::broker_query::BrokerQuery;
-pub(crate) use self::logs::LogsQuery;
-pub(crate) use self::state::{StateEntries, StateScan, StoreId, StoredEntry};
-pub(crate) use self::taps::{ClusterTap, TapUpdate};
+pub use self::broker_query::BrokerQuery;
+pub use self::logs::LogsQuery;
+pub use self::state::{StateEntries, StateScan, StoreId, StoredEntry};
+pub use self::taps::{ClusterTap, TapUpdate};
 
 /// Sends queries to the other brokers, and answers theirs.
-pub(crate) struct ClusterQueries {
+pub struct ClusterQueries {
     documents: Arc<dyn Documents>,
     peers: Arc<dyn Peers>,
     problems: OwnProblems,
@@ -42,7 +42,7 @@ pub(crate) struct ClusterQueries {
 }
 
 impl ClusterQueries {
-    pub(super) fn new(dependencies: &Dependencies, run_state: Arc<RunState>) -> Self {
+    pub(crate) fn new(dependencies: &Dependencies, run_state: Arc<RunState>) -> Self {
         Self {
             documents: Arc::clone(&dependencies.documents),
             peers: Arc::clone(&dependencies.peers),
@@ -56,17 +56,17 @@ impl ClusterQueries {
     }
 
     /// Returns the stages of this node.
-    pub(crate) fn stages(&self) -> Vec<StageStatus> {
+    pub fn stages(&self) -> Vec<StageStatus> {
         self.runtime.status()
     }
 
     /// Returns the pipelines that were applied and could not be started here.
-    pub(crate) fn not_running(&self) -> Vec<NotRunning> {
+    pub fn not_running(&self) -> Vec<NotRunning> {
         self.run_state.not_running(self.peers.own_id())
     }
 
     /// Waits until the node begins to stop.
-    pub(crate) async fn stopping(&self) {
+    pub async fn stopping(&self) {
         self.stop.cancelled().await;
     }
 }

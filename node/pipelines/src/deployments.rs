@@ -1,7 +1,7 @@
 //! The versions of plugins that pipelines run: those that clients deploy, those from the watched directory, and
 //! automatic rollbacks by stages.
 
-mod deploy;
+pub(crate) mod deploy;
 mod first_crash;
 mod watch;
 
@@ -13,16 +13,16 @@ use tokio_util::sync::CancellationToken;
 
 use super::cluster_queries::ClusterQueries;
 use super::pipelines::Pipelines;
-use super::uploads::Uploads;
-use crate::node::backend::{Documents, Peers};
-use crate::node::pipelines::apply::Applier;
-use crate::node::pipelines::check::Checker;
-use crate::node::services::Dependencies;
+use crate::apply::Applier;
+use crate::backend::{Documents, Peers};
+use crate::check::Checker;
+use crate::plugins::uploads::Uploads;
+use crate::services::Dependencies;
 
 pub(crate) use self::watch::WatchedFiles;
 
 /// Deploys plugins, and records their versions.
-pub(crate) struct Deployments {
+pub struct Deployments {
     documents: Arc<dyn Documents>,
     peers: Arc<dyn Peers>,
     clock: SharedClock,
@@ -57,7 +57,7 @@ impl Deployments {
     }
 
     /// Returns the files in the watched directory that were not deployed.
-    pub(crate) fn not_deployed(&self) -> Vec<NotDeployed> {
+    pub fn not_deployed(&self) -> Vec<NotDeployed> {
         self.watched.not_deployed()
     }
 }

@@ -3,15 +3,15 @@
 use millstream_runtime::pipeline::{Problem, Severity};
 use millstream_runtime::stage::PortError;
 
-use crate::node::backend::{DocumentError, TopicError};
-use crate::node::checks::CheckError;
-use crate::node::pipelines::flush::FlushError;
-use crate::node::pipelines::pauses::PauseError;
-use crate::node::pipelines::reset::ResetError;
-use crate::node::versions::VersionError;
+use crate::backend::{DocumentError, TopicError};
+use crate::check::queue::CheckError;
+use crate::flush::FlushError;
+use crate::pauses::PauseError;
+use crate::reset::ResetError;
+use crate::versions::VersionError;
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum PipelineError {
+pub enum PipelineError {
     #[error("pipeline has {} problem(s)", .0.len())]
     Problems(Vec<Problem>),
     #[error("can't create topic {name}: {source}")]
@@ -61,7 +61,7 @@ pub(crate) enum PipelineError {
 
 impl PipelineError {
     /// True if the same change may succeed later.
-    pub(crate) fn may_pass(&self) -> bool {
+    pub fn may_pass(&self) -> bool {
         match self {
             Self::Write(error) => error.may_pass(),
             Self::Topic { source: TopicError::Unavailable(_), .. }
@@ -73,7 +73,7 @@ impl PipelineError {
     }
 
     /// Returns the error in one line, including all problems but warnings.
-    pub(crate) fn to_text(&self) -> String {
+    pub fn to_text(&self) -> String {
         match self {
             Self::Problems(problems) => {
                 let errors = problems.iter().filter(|problem| problem.severity == Severity::Error);

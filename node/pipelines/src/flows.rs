@@ -4,22 +4,22 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join_all};
+use millstream_client::{
+    ClientError, Cluster, Connector, GroupClient, NotedOffsets, PortConfig, TIMESTAMP_EARLIEST,
+    high_watermarks, offsets_at, retry,
+};
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::pipeline::{PipelineSpec, flow_to};
 use millstream_runtime::stage::TopicPartition;
 use millstream_runtime::time::{Flow, Flows, Reading, Readings, TimeNote};
 use serde::{Deserialize, Serialize};
 
-use super::document::PIPELINE;
-use crate::client::{
-    ClientError, Cluster, Connector, GroupClient, NotedOffsets, PortConfig, TIMESTAMP_EARLIEST,
-    high_watermarks, offsets_at, retry,
-};
-use crate::node::backend::{Documents, Snapshot};
-use crate::node::client_ids::PRINCIPAL;
-use crate::node::pipelines::documents::applied_specs;
-use crate::node::pipelines::pauses::pauses_of;
-use crate::node::pipelines::stage_topics::partitions_of;
+use crate::backend::{Documents, Snapshot};
+use crate::client_ids::PRINCIPAL;
+use crate::pauses::pauses_of;
+use crate::stage_topics::partitions_of;
+use crate::stored::applied_specs;
+use crate::stored::document::PIPELINE;
 
 /// The kind of the document that asks a stage to close its windows. Its name is `PIPELINE/STAGE`, and its version is the number
 /// of the flush.
@@ -40,7 +40,7 @@ pub(crate) struct FlushDocument {
 type ParsedPipelines = ((usize, u64), Arc<[PipelineSpec]>);
 
 /// Reads the offsets and the event times of the stages of all pipelines.
-pub(crate) struct NodeFlows {
+pub struct NodeFlows {
     documents: Arc<dyn Documents>,
     cluster: Arc<Cluster>,
     clock: SharedClock,
@@ -50,11 +50,7 @@ pub(crate) struct NodeFlows {
 impl NodeFlows {
     /// The connections of `connector` stay open as long as the flows exist. The node reads the offsets as itself, because
     /// a stage may not read the groups of other pipelines.
-    pub(crate) fn new(
-        documents: Arc<dyn Documents>,
-        connector: Arc<dyn Connector>,
-        clock: SharedClock,
-    ) -> Self {
+    pub fn new(documents: Arc<dyn Documents>, connector: Arc<dyn Connector>, clock: SharedClock) -> Self {
         let cluster = Arc::new(Cluster::new(connector, CLIENT_ID, PRINCIPAL));
         Self { documents, cluster, clock, parsed: Mutex::default() }
     }

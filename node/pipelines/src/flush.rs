@@ -15,16 +15,16 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::node::backend::{Documents, Peers};
-use crate::node::cluster_queries::ClusterQueries;
-use crate::node::document::problem_of;
-use crate::node::flows::{FLUSH, FlushDocument, NodeFlows};
-use crate::node::pipelines::attempts::run_to_completion;
-use crate::node::pipelines::documents::{applied_spec, has_changelog};
-use crate::node::pipelines::error::PipelineError;
-use crate::node::pipelines::level::BelowLevel2;
-use crate::node::services::Dependencies;
-use crate::node::to_api;
+use crate::attempts::run_to_completion;
+use crate::backend::{Documents, Peers};
+use crate::check::level::BelowLevel2;
+use crate::cluster_queries::ClusterQueries;
+use crate::error::PipelineError;
+use crate::flows::{FLUSH, FlushDocument, NodeFlows};
+use crate::services::Dependencies;
+use crate::stored::document::problem_of;
+use crate::stored::{applied_spec, has_changelog};
+use crate::to_api;
 
 /// The longest time of a flush. The admin listener ends a connection after ten minutes.
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(8 * 60);
@@ -41,7 +41,7 @@ const AHEAD_MS: i64 = 60_000;
 
 /// The reason why windows are not closed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum FlushError {
+pub enum FlushError {
     #[error("can't flush: stage {0} is paused: run `millstream pipeline resume {0}` first")]
     Paused(String),
     #[error("can't flush: stage {stage} has failed: {reason}")]
@@ -219,7 +219,7 @@ impl Flushes {
             .max()
             .filter(|latest| *latest > self.clock.wall_ms() + AHEAD_MS)
         {
-            let time = crate::timestamp::format(latest);
+            let time = millstream_api::timestamp::format(latest);
             let message = format!(
                 "stage {:?} has had a record of {time}, so records before that time are late from now on",
                 own.name

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 /// Returns the memory of the machine in bytes, or a smaller limit of the process' control groups, which are nested.
 /// None if the system does not report any of them.
-pub(super) fn of_process() -> Option<u64> {
+pub fn of_process() -> Option<u64> {
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     // A group without a limit has the text "max".
     let of_group = |path: PathBuf| fs::read_to_string(path).ok()?.trim().parse().ok();
@@ -15,12 +15,12 @@ pub(super) fn of_process() -> Option<u64> {
 }
 
 /// Returns the memory that this process has, without what is swapped out.
-pub(super) fn resident() -> Option<u64> {
+pub(crate) fn resident() -> Option<u64> {
     entry(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
 }
 
 /// Returns the default of `state.memory.bytes.max`.
-pub(super) fn state_bytes_default() -> u64 {
+pub fn state_bytes_default() -> u64 {
     const BYTES_MAX: u64 = 1 << 30;
     of_process().map_or(BYTES_MAX, |bytes| (bytes / 4).min(BYTES_MAX))
 }
@@ -40,7 +40,7 @@ fn limit_files(line: &str) -> Vec<PathBuf> {
 }
 
 /// Returns the bytes of an entry in `/proc/meminfo` or `/proc/self/status`, which have KiB.
-pub(super) fn entry(text: &str, name: &str) -> Option<u64> {
+pub fn entry(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     let kib: u64 = line.trim().strip_suffix("kB")?.trim_end().parse().ok()?;
     kib.checked_mul(1024)

@@ -17,19 +17,19 @@ use millstream_runtime::stage::{StageState, StoredName};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio_util::task::TaskTracker;
 
-use crate::node::backend::{DocumentError, Documents, Snapshot};
-use crate::node::cluster_queries::ClusterQueries;
-use crate::node::document::{PAUSES, PIPELINE, pauses_version, problem_of};
-use crate::node::pipelines::attempts::{retry_overtaken, run_to_completion};
-use crate::node::pipelines::documents::applied_spec;
-use crate::node::pipelines::error::{PipelineError, list};
-use crate::node::run_state::RunState;
-use crate::node::services::Dependencies;
-use crate::node::to_api;
+use crate::attempts::{retry_overtaken, run_to_completion};
+use crate::backend::{DocumentError, Documents, Snapshot};
+use crate::cluster_queries::ClusterQueries;
+use crate::error::{PipelineError, list};
+use crate::run::state::RunState;
+use crate::services::Dependencies;
+use crate::stored::applied_spec;
+use crate::stored::document::{PAUSES, PIPELINE, pauses_version, problem_of};
+use crate::to_api;
 
 /// The reason why a part of a pipeline can't be paused, resumed or reset.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum PauseError {
+pub enum PauseError {
     #[error("pipeline {pipeline:?} has no stage, source or sink {stage:?}; it has {}", list(.known))]
     UnknownStage { pipeline: String, stage: String, known: Vec<String> },
     #[error(

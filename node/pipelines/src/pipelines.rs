@@ -14,34 +14,6 @@
 //! lock `pausing`, which a change holds only while its checked pipeline starts. A change that needs both locks takes
 //! `applying` first.
 
-pub(crate) mod aggregates;
-pub(crate) mod apply;
-pub(crate) mod attempts;
-pub(crate) mod changelogs;
-pub(crate) mod check;
-pub(crate) mod documents;
-pub(crate) mod duplicates;
-pub(crate) mod error;
-pub(crate) mod flow;
-pub(crate) mod flush;
-pub(crate) mod growth;
-pub(crate) mod history;
-pub(crate) mod key_moves;
-pub(crate) mod level;
-pub(crate) mod lineage;
-pub(crate) mod losses;
-pub(crate) mod new_topics;
-pub(crate) mod pauses;
-pub(crate) mod renames;
-pub(crate) mod repartition;
-pub(crate) mod replay;
-pub(crate) mod reset;
-pub(crate) mod resume;
-pub(crate) mod retire;
-pub(crate) mod stage_topics;
-pub(crate) mod stalled;
-pub(crate) mod views;
-
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -52,30 +24,30 @@ use millstream_runtime::environment::Environment;
 use millstream_runtime::grants::Grants;
 use millstream_runtime::pipeline::{PipelineSpec, Problem};
 
-use crate::node::backend::Documents;
-use crate::node::checks::CheckError;
-use crate::node::cluster_queries::ClusterQueries;
-use crate::node::document::PIPELINE;
-use crate::node::flows::NodeFlows;
-use crate::node::pipelines::apply::Applier;
-use crate::node::pipelines::attempts::ChangeLock;
-use crate::node::pipelines::check::Checker;
-use crate::node::pipelines::documents::{find_spec, grants_of};
-use crate::node::pipelines::error::PipelineError;
-use crate::node::pipelines::flush::Flushes;
-use crate::node::pipelines::lineage::Lineage;
-use crate::node::pipelines::pauses::Pauser;
-use crate::node::pipelines::renames::spec_of_file;
-use crate::node::pipelines::reset::Resets;
-use crate::node::pipelines::resume::{OnRun, Runner};
-use crate::node::pipelines::stage_topics::StageTopics;
-use crate::node::pipelines::stalled::StalledLag;
-use crate::node::run_state::RunState;
-use crate::node::services::Dependencies;
-use crate::node::uploads::Uploads;
+use crate::apply::Applier;
+use crate::attempts::ChangeLock;
+use crate::backend::Documents;
+use crate::check::Checker;
+use crate::check::queue::CheckError;
+use crate::cluster_queries::ClusterQueries;
+use crate::error::PipelineError;
+use crate::flows::NodeFlows;
+use crate::flush::Flushes;
+use crate::pauses::Pauser;
+use crate::plugins::uploads::Uploads;
+use crate::reset::Resets;
+use crate::run::stalled::StalledLag;
+use crate::run::state::RunState;
+use crate::run::{OnRun, Runner};
+use crate::services::Dependencies;
+use crate::stage_topics::StageTopics;
+use crate::stored::document::PIPELINE;
+use crate::stored::lineage::Lineage;
+use crate::stored::renames::spec_of_file;
+use crate::stored::{find_spec, grants_of};
 
 /// Applies, pauses, resets, flushes and removes pipelines.
-pub(crate) struct Pipelines {
+pub struct Pipelines {
     documents: Arc<dyn Documents>,
     flows: Arc<NodeFlows>,
     environment: Environment,
@@ -128,18 +100,18 @@ impl Pipelines {
     }
 
     /// Checks a pipeline without any change to it. Returns its errors and warnings.
-    pub(crate) fn validate(&self, request: ApplyRequest) -> BoxFuture<'_, Result<Vec<Problem>, CheckError>> {
+    pub fn validate(&self, request: ApplyRequest) -> BoxFuture<'_, Result<Vec<Problem>, CheckError>> {
         Box::pin(async move { Ok(self.checker.checked_file(request).await?.validated.problems) })
     }
 
     /// Runs the pipeline as its file says. If that is impossible, or if this future is dropped during the check,
     /// nothing changes. Once a change has begun, it is completed.
-    pub(crate) fn apply(&self, request: ApplyRequest) -> BoxFuture<'_, Result<ApplyOutcome, PipelineError>> {
+    pub fn apply(&self, request: ApplyRequest) -> BoxFuture<'_, Result<ApplyOutcome, PipelineError>> {
         Box::pin(async move { self.apply_if(&request, Box::new(|| Ok(()))).await })
     }
 
     /// Does the same, unless `permit` refuses it. No other change of a pipeline comes between `permit` and this one.
-    pub(crate) fn apply_if<'a>(
+    pub fn apply_if<'a>(
         &'a self,
         request: &'a ApplyRequest,
         permit: Box<dyn Fn() -> Result<(), String> + Send + Sync + 'a>,
@@ -148,13 +120,13 @@ impl Pipelines {
     }
 
     /// Stops and deletes a pipeline. Its topics and offsets stay.
-    pub(crate) fn remove(&self, name: String) -> BoxFuture<'_, Result<RemoveOutcome, PipelineError>> {
+    pub fn remove(&self, name: String) -> BoxFuture<'_, Result<RemoveOutcome, PipelineError>> {
         Box::pin(self.applier.remove(name))
     }
 
     /// Pauses or resumes a stage, a source or a sink, or all of a pipeline. Returns when the paused stages have left
     /// their groups on all live brokers. Warnings name the brokers where they have not.
-    pub(crate) fn pause<'a>(
+    pub fn pause<'a>(
         &'a self,
         pipeline: &'a str,
         stage: Option<&'a str>,
@@ -165,7 +137,7 @@ impl Pipelines {
 
     /// Moves the committed offsets of a stage or a sink, or of a whole pipeline, which must be paused. Once the first
     /// offset is moved, all are, even if this future is dropped. `permit` is called under the lock.
-    pub(crate) fn reset<'a>(
+    pub fn reset<'a>(
         &'a self,
         pipeline: &'a str,
         stage: Option<&'a str>,
@@ -176,51 +148,48 @@ impl Pipelines {
     }
 
     /// Returns when the results of all records that were written before are in their topics.
-    pub(crate) fn flush<'a>(
-        &'a self,
-        pipeline: &'a str,
-    ) -> BoxFuture<'a, Result<FlushOutcome, PipelineError>> {
+    pub fn flush<'a>(&'a self, pipeline: &'a str) -> BoxFuture<'a, Result<FlushOutcome, PipelineError>> {
         Box::pin(self.flushes.flush(pipeline))
     }
 
     /// Returns the names of the applied pipelines.
-    pub(crate) fn names(&self) -> Vec<String> {
+    pub fn names(&self) -> Vec<String> {
         self.documents.snapshot().documents(PIPELINE).map(|(name, _)| name.to_owned()).collect()
     }
 
     /// Returns the definition of a pipeline; None if there is no such pipeline, or if its document can't be read.
-    pub(crate) fn spec(&self, pipeline: &str) -> Option<PipelineSpec> {
+    pub fn spec(&self, pipeline: &str) -> Option<PipelineSpec> {
         find_spec(&self.documents.snapshot(), pipeline)
     }
 
     /// Returns the pipeline that a file would become now; none if the file can't be parsed.
-    pub(crate) fn spec_of(&self, request: &ApplyRequest) -> Option<PipelineSpec> {
+    pub fn spec_of(&self, request: &ApplyRequest) -> Option<PipelineSpec> {
         spec_of_file(&self.documents.snapshot(), request)
     }
 
     /// Returns the version of a pipeline's document; 0 if there is none.
-    pub(crate) fn version(&self, pipeline: &str) -> u64 {
+    pub fn version(&self, pipeline: &str) -> u64 {
         self.documents.snapshot().document(PIPELINE, pipeline).map_or(0, |document| document.version)
     }
 
     /// Returns the grants of a plugin. It has none if its pipeline can't be read.
-    pub(crate) fn grants(&self, pipeline: &str, plugin: &str) -> Grants {
+    pub fn grants(&self, pipeline: &str, plugin: &str) -> Grants {
         grants_of(&self.documents.snapshot(), pipeline, plugin)
     }
 
     /// Returns the name that a granted file has in access control entries.
-    pub(crate) fn file_name(&self, path: &str) -> String {
+    pub fn file_name(&self, path: &str) -> String {
         self.environment.file_name(path)
     }
 
     /// Returns the applied and the former parts of all pipelines.
-    pub(crate) fn lineage(&self) -> Lineage {
+    pub fn lineage(&self) -> Lineage {
         let snapshot = self.documents.snapshot();
         Lineage::new(self.flows.pipelines(&snapshot), snapshot)
     }
 
     /// Returns a warning for each stage that more partitions of this topic would affect.
-    pub(crate) fn growth_warnings(&self, topic: &str) -> Vec<String> {
+    pub fn growth_warnings(&self, topic: &str) -> Vec<String> {
         self.stage_topics.growth.warnings(topic)
     }
 }

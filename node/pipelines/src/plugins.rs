@@ -4,20 +4,23 @@
 //! A component that ships with a broker's binary needs no signature, because it is trusted like the binary. A node
 //! knows the components of its own binary. Those of other releases are marked in the pipelines' documents.
 
+pub(crate) mod store;
+pub(crate) mod uploads;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use millstream_api::plugins::plugin_hash;
+use millstream_builtin as builtin;
 use millstream_runtime::clock::SharedClock;
 
-use super::plugin_store::{PluginStore, PluginStoreError};
-use crate::builtin;
+use crate::plugins::store::{PluginStore, PluginStoreError};
 use crate::signature::{Signature, SignaturePolicy};
 
 /// The size of the first field of a packed plugin: the length of the signature, which follows.
 const LENGTH_BYTES: usize = 4;
 
-pub(crate) struct Plugins {
+pub struct Plugins {
     pub(crate) store: PluginStore,
     /// The sha-256 of the components that ship with this binary.
     pub(crate) shipped: BTreeSet<String>,
@@ -26,7 +29,7 @@ pub(crate) struct Plugins {
 }
 
 impl Plugins {
-    pub(crate) fn open(
+    pub fn open(
         dir: &Path,
         signatures: SignaturePolicy,
         clock: SharedClock,
@@ -67,7 +70,7 @@ impl Plugins {
     }
 
     /// Packs a plugin and its signature for another node.
-    pub(crate) fn pack(&self, sha256: &str) -> Result<Vec<u8>, PluginStoreError> {
+    pub fn pack(&self, sha256: &str) -> Result<Vec<u8>, PluginStoreError> {
         let signature =
             self.store.signature(sha256)?.map(|signature| signature.to_text()).unwrap_or_default();
         let length = u32::try_from(signature.len()).expect("a signature is short").to_le_bytes();
@@ -75,7 +78,7 @@ impl Plugins {
     }
 
     /// Stores a plugin that another node has packed, if it has this hash and an accepted signature.
-    pub(crate) fn unpack(&self, sha256: &str, packed: &[u8]) -> Result<(), String> {
+    pub fn unpack(&self, sha256: &str, packed: &[u8]) -> Result<(), String> {
         let (signature, bytes) = split(packed)?;
         self.put(sha256, bytes, signature).map_err(|error| error.to_string())
     }

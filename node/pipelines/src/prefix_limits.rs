@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use millstream_runtime::limits::PrefixLimits;
 use millstream_runtime::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
-use crate::node::backend::{DocumentError, Documents, Peers, Snapshot, Watch};
-use crate::node::services::Dependencies;
+use crate::backend::{DocumentError, Documents, Peers, Snapshot, Watch};
+use crate::services::Dependencies;
 
 /// The kind of the documents. The name of each is its prefix.
 const PREFIX_LIMITS: &str = "prefix-limits";
@@ -19,7 +20,7 @@ const LEVEL: i32 = 3;
 const PREFIX_BYTES_MAX: usize = 100;
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum PrefixLimitsError {
+pub enum PrefixLimitsError {
     #[error(
         "no pipeline's name can begin with {0:?}: use 1 to {PREFIX_BYTES_MAX} of a-z, A-Z, 0-9, \".\", \"_\" and \"-\", as in \"shop.\""
     )]
@@ -37,7 +38,7 @@ pub(crate) enum PrefixLimitsError {
 }
 
 /// Reads and writes the limits of prefixes.
-pub(crate) struct Limits {
+pub struct Limits {
     documents: Arc<dyn Documents>,
     peers: Arc<dyn Peers>,
 }
@@ -48,37 +49,45 @@ impl Limits {
     }
 
     /// Returns the limits of all prefixes.
-    pub(crate) fn all(&self) -> BTreeMap<String, PrefixLimits> {
+    pub fn all(&self) -> BTreeMap<String, PrefixLimits> {
         all(&self.documents.snapshot())
     }
 
     /// Replaces the limits of a prefix.
-    pub(crate) async fn set(&self, prefix: &str, limits: PrefixLimits) -> Result<(), PrefixLimitsError> {
-        let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-        if !(1..=PREFIX_BYTES_MAX).contains(&prefix.len()) || !prefix.bytes().all(is_legal) {
-            return Err(PrefixLimitsError::Prefix(prefix.to_owned()));
-        }
-        if limits == PrefixLimits::default() {
-            return Err(PrefixLimitsError::Empty(prefix.to_owned()));
-        }
-        let PrefixLimits { cpu_percent_max, memory_bytes_max, state_bytes_max } = limits;
-        if [cpu_percent_max.map(u64::from), memory_bytes_max, state_bytes_max].contains(&Some(0)) {
-            return Err(PrefixLimitsError::Zero);
-        }
-        let level = self.peers.cluster_level();
-        if level.current < LEVEL {
-            return Err(PrefixLimitsError::Level { level: level.current, remedy: level.remedy });
-        }
-        let bytes = serde_json::to_vec(&limits).expect("numbers are JSON");
-        self.documents.put(PREFIX_LIMITS, prefix, bytes, None).await?;
-        Ok(())
+    pub fn set<'a>(
+        &'a self,
+        prefix: &'a str,
+        limits: PrefixLimits,
+    ) -> BoxFuture<'a, Result<(), PrefixLimitsError>> {
+        Box::pin(async move {
+            let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+            if !(1..=PREFIX_BYTES_MAX).contains(&prefix.len()) || !prefix.bytes().all(is_legal) {
+                return Err(PrefixLimitsError::Prefix(prefix.to_owned()));
+            }
+            if limits == PrefixLimits::default() {
+                return Err(PrefixLimitsError::Empty(prefix.to_owned()));
+            }
+            let PrefixLimits { cpu_percent_max, memory_bytes_max, state_bytes_max } = limits;
+            if [cpu_percent_max.map(u64::from), memory_bytes_max, state_bytes_max].contains(&Some(0)) {
+                return Err(PrefixLimitsError::Zero);
+            }
+            let level = self.peers.cluster_level();
+            if level.current < LEVEL {
+                return Err(PrefixLimitsError::Level { level: level.current, remedy: level.remedy });
+            }
+            let bytes = serde_json::to_vec(&limits).expect("numbers are JSON");
+            self.documents.put(PREFIX_LIMITS, prefix, bytes, None).await?;
+            Ok(())
+        })
     }
 
-    pub(crate) async fn delete(&self, prefix: &str) -> Result<(), PrefixLimitsError> {
-        if self.documents.snapshot().document(PREFIX_LIMITS, prefix).is_none() {
-            return Err(PrefixLimitsError::Unknown(prefix.to_owned()));
-        }
-        Ok(self.documents.delete(PREFIX_LIMITS, prefix, None).await?)
+    pub fn delete<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<(), PrefixLimitsError>> {
+        Box::pin(async move {
+            if self.documents.snapshot().document(PREFIX_LIMITS, prefix).is_none() {
+                return Err(PrefixLimitsError::Unknown(prefix.to_owned()));
+            }
+            Ok(self.documents.delete(PREFIX_LIMITS, prefix, None).await?)
+        })
     }
 }
 
@@ -93,7 +102,7 @@ fn all(snapshot: &Snapshot) -> BTreeMap<String, PrefixLimits> {
 
 /// Passes the limits to the runtime at once, so that no stage starts without them. The future passes later changes on, until
 /// `stop` is cancelled.
-pub(super) fn follow(
+pub(crate) fn follow(
     mut watch: Box<dyn Watch>,
     runtime: Arc<Runtime>,
     stop: CancellationToken,

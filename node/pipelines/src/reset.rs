@@ -6,11 +6,17 @@
 //! A stage with `by` is two stages, with a topic between them. If the writer is reset, that topic is emptied, and the
 //! reader starts over with what the writer sends.
 
+pub(crate) mod replay;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_api::pipelines::{ResetOffset, ResetOutcome, ResetRequest, ResetStage};
 use millstream_api::position::Position;
+use millstream_client::{
+    ClientError, ClientPort, Cluster, Connector, GroupClient, Offsets, PortConfig, TIMESTAMP_EARLIEST,
+    TIMESTAMP_LATEST, offsets_at, retry,
+};
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::StageDefinition;
@@ -20,22 +26,18 @@ use millstream_runtime::stage::{Commit, CommittedOffset, PortError, StagePort as
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
-use crate::client::{
-    ClientError, ClientPort, Cluster, Connector, GroupClient, Offsets, PortConfig, TIMESTAMP_EARLIEST,
-    TIMESTAMP_LATEST, offsets_at, retry,
-};
-use crate::node::backend::Documents;
-use crate::node::client_ids::PRINCIPAL;
-use crate::node::cluster_queries::ClusterQueries;
-use crate::node::document::pauses_version;
-use crate::node::pipelines::attempts::{ChangeLock, run_to_completion};
-use crate::node::pipelines::documents::{applied_spec, has_changelog};
-use crate::node::pipelines::error::{PipelineError, list};
-use crate::node::pipelines::pauses::{Pauser, pauses_of, stages};
-use crate::node::pipelines::replay::{note_duplicates, plan_replay};
-use crate::node::pipelines::stage_topics::{StageTopics, partitions_of};
-use crate::node::services::Dependencies;
-use crate::node::to_api;
+use crate::attempts::{ChangeLock, run_to_completion};
+use crate::backend::Documents;
+use crate::client_ids::PRINCIPAL;
+use crate::cluster_queries::ClusterQueries;
+use crate::error::{PipelineError, list};
+use crate::pauses::{Pauser, pauses_of, stages};
+use crate::reset::replay::{note_duplicates, plan_replay};
+use crate::services::Dependencies;
+use crate::stage_topics::{StageTopics, partitions_of};
+use crate::stored::document::pauses_version;
+use crate::stored::{applied_spec, has_changelog};
+use crate::to_api;
 
 pub(crate) const CLIENT_ID: &str = "millstream-reset";
 /// How long a request is retried while leaders and coordinators move.
@@ -45,7 +47,7 @@ const LEAVE_TIME_MAX: Duration = Duration::from_secs(5);
 const LEAVE_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ResetError {
+pub enum ResetError {
     /// A stage, a source, a sink or a pipeline, and its name for the command line.
     #[error("{kind} {name} is not paused: pause it first: `millstream pipeline pause {name}`")]
     NotPaused { kind: &'static str, name: String },
@@ -95,7 +97,7 @@ pub(crate) enum ResetError {
 }
 
 impl ResetError {
-    pub(crate) fn of(stage: &StageDefinition, error: PortError) -> Self {
+    pub fn of(stage: &StageDefinition, error: PortError) -> Self {
         match error {
             PortError::Fenced(_) => Self::GroupInUse(stage.group.clone()),
             error => Self::Unavailable { stage: stage.name.clone(), error },

@@ -21,31 +21,34 @@
 //! `resume_all` may be busy for minutes, because it compiles plugins. A third task, `follow_stops`, does not wait for
 //! that: it applies pauses, and stops the sources that another node runs now.
 
+pub(crate) mod bindings;
+pub(crate) mod stalled;
+pub(crate) mod state;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use millstream_runtime::inline::InlineSpec;
 use millstream_runtime::pipeline::{Pipeline, Problem, Severity, Validated};
 use millstream_runtime::runner::POSITIONS_TOPIC;
-use millstream_runtime::runtime::Applied;
-use millstream_runtime::runtime::Runtime;
+use millstream_runtime::runtime::{Applied, Runtime};
 use tokio_util::sync::CancellationToken;
 
-use crate::node::backend::{Documents, Peers, Snapshot, Topics};
-use crate::node::bindings::Bindings;
-use crate::node::document::{PAUSES, PIPELINE, PipelineDocument, pauses_version, problem_of};
-use crate::node::pipelines::attempts::{ChangeLock, RETRY_WAIT_MAX, RETRY_WAIT_MIN};
-use crate::node::pipelines::check::Checker;
-use crate::node::pipelines::documents::applied_specs;
-use crate::node::pipelines::key_moves::with_partitioners;
-use crate::node::pipelines::pauses::Pauser;
-use crate::node::pipelines::stage_topics::is_source;
-use crate::node::pipelines::views::Views;
-use crate::node::plugin_store::Unused;
-use crate::node::run_state::{RunState, RunningHere};
-use crate::node::services::Dependencies;
-use crate::node::state_stores::StateStores;
-use crate::node::uploads::Uploads;
+use crate::attempts::{ChangeLock, RETRY_WAIT_MAX, RETRY_WAIT_MIN};
+use crate::backend::{Documents, Peers, Snapshot, Topics};
+use crate::check::Checker;
+use crate::pauses::Pauser;
+use crate::plugins::store::Unused;
+use crate::plugins::uploads::Uploads;
+use crate::run::bindings::Bindings;
+use crate::run::state::{RunState, RunningHere};
+use crate::services::Dependencies;
+use crate::stage_topics::is_source;
+use crate::stage_topics::key_moves::with_partitioners;
+use crate::stage_topics::views::Views;
+use crate::state_stores::StateStores;
+use crate::stored::applied_specs;
+use crate::stored::document::{PAUSES, PIPELINE, PipelineDocument, pauses_version, problem_of};
 
 /// Called with the name of each pipeline that runs something new.
 pub(crate) type OnRun = Box<dyn Fn(&str) + Send + Sync>;

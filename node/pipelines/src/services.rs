@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_base::own_problems::OwnProblems;
+use millstream_client::Connector;
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::environment::Environment;
 use millstream_runtime::loader::PluginEngine;
@@ -12,60 +13,60 @@ use millstream_runtime::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::client::Connector;
-use crate::node::backend::{Documents, Peers, Topics};
-use crate::node::bindings::Bindings;
-use crate::node::cluster_queries::ClusterQueries;
-use crate::node::deployments::{Deployments, WatchedFiles};
-use crate::node::flows::NodeFlows;
-use crate::node::pipelines::Pipelines;
-use crate::node::pipelines::documents::applied_specs;
-use crate::node::plugin_store::Unused;
-use crate::node::plugins::Plugins;
-use crate::node::prefix_limits::{self, Limits};
-use crate::node::run_state::RunState;
-use crate::node::state_stores::StateStores;
-use crate::node::uploads::Uploads;
+use crate::backend::{Documents, Peers, Topics};
+use crate::cluster_queries::ClusterQueries;
+use crate::deployments::{Deployments, WatchedFiles};
+use crate::flows::NodeFlows;
+use crate::pipelines::Pipelines;
+use crate::plugins::Plugins;
+use crate::plugins::store::Unused;
+use crate::plugins::uploads::Uploads;
+use crate::prefix_limits;
+use crate::prefix_limits::Limits;
+use crate::run::bindings::Bindings;
+use crate::run::state::RunState;
+use crate::state_stores::StateStores;
+use crate::stored::applied_specs;
 
 /// Everything that pipelines get from the node. Each job keeps only the parts that it uses.
-pub(crate) struct Dependencies {
-    pub(crate) documents: Arc<dyn Documents>,
-    pub(crate) topics: Arc<dyn Topics>,
-    pub(crate) peers: Arc<dyn Peers>,
+pub struct Dependencies {
+    pub documents: Arc<dyn Documents>,
+    pub topics: Arc<dyn Topics>,
+    pub peers: Arc<dyn Peers>,
     /// Connects Kafka clients to the brokers.
-    pub(crate) connector: Arc<dyn Connector>,
-    pub(crate) runtime: Arc<Runtime>,
-    pub(crate) flows: Arc<NodeFlows>,
-    pub(crate) engine: Arc<PluginEngine>,
-    pub(crate) clock: SharedClock,
+    pub connector: Arc<dyn Connector>,
+    pub runtime: Arc<Runtime>,
+    pub flows: Arc<NodeFlows>,
+    pub engine: Arc<PluginEngine>,
+    pub clock: SharedClock,
     /// The files, secrets and HTTP client that plugins of this node can be granted.
-    pub(crate) environment: Environment,
-    pub(crate) bindings: Bindings,
-    pub(crate) plugins: Arc<Plugins>,
-    pub(crate) state_stores: Arc<StateStores>,
+    pub environment: Environment,
+    pub bindings: Bindings,
+    pub plugins: Arc<Plugins>,
+    pub state_stores: Arc<StateStores>,
     /// The problems of this node that `status` shows.
-    pub(crate) problems: OwnProblems,
+    pub problems: OwnProblems,
     /// The longest time for which the answer to a change waits until the other nodes run the change.
-    pub(crate) peer_wait_max: Duration,
+    pub peer_wait_max: Duration,
     /// The node waits for these tasks when it stops.
-    pub(crate) tasks: TaskTracker,
+    pub tasks: TaskTracker,
     /// Fires when the node stops.
-    pub(crate) stop: CancellationToken,
+    pub stop: CancellationToken,
 }
 
 /// The services that the admin listener calls.
 #[derive(Clone)]
-pub(crate) struct Services {
-    pub(crate) uploads: Arc<Uploads>,
-    pub(crate) pipelines: Arc<Pipelines>,
-    pub(crate) deployments: Arc<Deployments>,
-    pub(crate) queries: Arc<ClusterQueries>,
-    pub(crate) limits: Arc<Limits>,
+pub struct Services {
+    pub uploads: Arc<Uploads>,
+    pub pipelines: Arc<Pipelines>,
+    pub deployments: Arc<Deployments>,
+    pub queries: Arc<ClusterQueries>,
+    pub limits: Arc<Limits>,
 }
 
 impl Services {
     /// Creates the services. No pipeline runs before [`Self::spawn_tasks`].
-    pub(crate) fn new(dependencies: &Dependencies) -> Self {
+    pub fn new(dependencies: &Dependencies) -> Self {
         dependencies.bindings.expect(&applied_specs(&dependencies.documents.snapshot()));
         let uploads = Arc::new(Uploads::new(dependencies));
         let run_state = Arc::new(RunState::default());
@@ -80,14 +81,14 @@ impl Services {
     }
 
     /// Deletes the plugins and the local state that no pipeline needs. Call it before clients can upload plugins.
-    pub(crate) fn remove_unused(&self) {
+    pub fn remove_unused(&self) {
         self.uploads.sweep(Unused::None);
         self.pipelines.runner.sweep_state();
     }
 
     /// Starts the applied pipelines, and the tasks that run as long as the node. Plugins that are put into `watch_dir`
     /// are deployed.
-    pub(crate) fn spawn_tasks(&self, dependencies: &Dependencies, watch_dir: Option<PathBuf>) {
+    pub fn spawn_tasks(&self, dependencies: &Dependencies, watch_dir: Option<PathBuf>) {
         let Dependencies { documents, runtime, state_stores, problems, tasks, stop, .. } = dependencies;
         tasks.spawn(prefix_limits::follow(documents.watch(), Arc::clone(runtime), stop.clone()));
         tasks.spawn(Arc::clone(state_stores).keep(problems.clone(), stop.clone()));

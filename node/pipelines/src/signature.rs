@@ -28,8 +28,8 @@ use base64::prelude::BASE64_STANDARD;
 use ed25519_dalek::{SIGNATURE_LENGTH, VerifyingKey};
 use sha2::{Digest as _, Sha256};
 
-pub(crate) use self::private_key::PrivateKey;
-pub(crate) use self::trusted_keys::{KeysError, TrustedKeys, is_key_name};
+pub use self::private_key::PrivateKey;
+pub use self::trusted_keys::{KeysError, TrustedKeys, is_key_name};
 use crate::hex::{self, SHA256_DIGITS};
 use crate::regular_file;
 
@@ -43,7 +43,7 @@ const KEY_ID_BYTES: usize = 8;
 
 /// Identifies a key: the start of the public key's sha-256, in hexadecimal.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct KeyId(String);
+pub struct KeyId(String);
 
 impl KeyId {
     fn of(key: &VerifyingKey) -> Self {
@@ -59,7 +59,7 @@ impl fmt::Display for KeyId {
 
 /// A signature of a component, parsed but not verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Signature {
+pub struct Signature {
     key: KeyId,
     sha256: String,
     bytes: [u8; SIGNATURE_LENGTH],
@@ -67,7 +67,7 @@ pub(crate) struct Signature {
 
 /// The reason why a component does not count as signed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum SignatureError {
+pub enum SignatureError {
     #[error("the signature has {0} bytes, more than {SIGNATURE_BYTES_MAX}: this is not a signature file")]
     TooLarge(usize),
     #[error(
@@ -94,7 +94,7 @@ pub(crate) enum SignatureError {
 
 impl Signature {
     /// Parses a signature file. Accepts only the exact form that this release writes.
-    pub(crate) fn parse(text: &[u8]) -> Result<Self, SignatureError> {
+    pub fn parse(text: &[u8]) -> Result<Self, SignatureError> {
         if text.len() > SIGNATURE_BYTES_MAX {
             return Err(SignatureError::TooLarge(text.len()));
         }
@@ -125,18 +125,18 @@ impl Signature {
     }
 
     /// Returns the text of the signature file.
-    pub(crate) fn to_text(&self) -> String {
+    pub fn to_text(&self) -> String {
         let Self { key, sha256, bytes } = self;
         let bytes = BASE64_STANDARD.encode(bytes);
         format!("millstream-plugin-signature: {FORMAT}\nkey: {key}\nsha256: {sha256}\nsignature: {bytes}\n")
     }
 
-    pub(crate) fn key(&self) -> &KeyId {
+    pub fn key(&self) -> &KeyId {
         &self.key
     }
 
     /// Returns an error if the signature names another hash than that of the component.
-    pub(crate) fn check_file(&self, sha256: &str) -> Result<(), SignatureError> {
+    pub fn check_file(&self, sha256: &str) -> Result<(), SignatureError> {
         match self.sha256 == sha256 {
             true => Ok(()),
             false => Err(SignatureError::OtherFile(self.sha256.clone())),
@@ -144,11 +144,7 @@ impl Signature {
     }
 
     /// Returns the name of the trusted key that signed the component with this hash.
-    pub(crate) fn verify<'k>(
-        &self,
-        sha256: &str,
-        trusted: &'k TrustedKeys,
-    ) -> Result<&'k str, SignatureError> {
+    pub fn verify<'k>(&self, sha256: &str, trusted: &'k TrustedKeys) -> Result<&'k str, SignatureError> {
         self.check_file(sha256)?;
         let (name, key) = trusted.find(&self.key).ok_or(SignatureError::UnknownKey(self.key.clone()))?;
         let signature = ed25519_dalek::Signature::from_bytes(&self.bytes);
@@ -161,13 +157,13 @@ impl Signature {
 
 /// The signatures that a node requires.
 #[derive(Debug, Clone)]
-pub(crate) struct SignaturePolicy {
+pub struct SignaturePolicy {
     /// The file that lists the trusted keys, if every plugin must be signed with one of them.
     required: Option<PathBuf>,
 }
 
 impl SignaturePolicy {
-    pub(crate) fn new(required: Option<PathBuf>) -> Self {
+    pub fn new(required: Option<PathBuf>) -> Self {
         Self { required }
     }
 
@@ -177,27 +173,27 @@ impl SignaturePolicy {
 
     /// Returns an error if a component with this hash and signature may not be stored or started. Reads the list of
     /// trusted keys again for each check.
-    pub(crate) fn check(&self, sha256: &str, signature: Option<&Signature>) -> Result<(), SignatureError> {
+    pub fn check(&self, sha256: &str, signature: Option<&Signature>) -> Result<(), SignatureError> {
         let Some(keys) = &self.required else { return Ok(()) };
         let signature = signature.ok_or(SignatureError::Missing)?;
         signature.verify(sha256, &TrustedKeys::read(keys)?).map(drop)
     }
 
     /// Returns an error if the list of trusted keys can't be read.
-    pub(crate) fn check_keys(&self) -> Result<(), KeysError> {
+    pub fn check_keys(&self) -> Result<(), KeysError> {
         self.required.as_deref().map_or(Ok(()), |keys| TrustedKeys::read(keys).map(drop))
     }
 }
 
 /// Returns the path of the signature file that belongs to a component's file.
-pub(crate) fn signature_path(component: &Path) -> PathBuf {
+pub fn signature_path(component: &Path) -> PathBuf {
     let mut path = component.as_os_str().to_owned();
     path.push(SUFFIX);
     path.into()
 }
 
 /// Reads the signature file that belongs to a component's file. Returns None if there is none.
-pub(crate) fn read_beside(component: &Path) -> io::Result<Option<Vec<u8>>> {
+pub fn read_beside(component: &Path) -> io::Result<Option<Vec<u8>>> {
     match regular_file::read(&signature_path(component), SIGNATURE_BYTES_MAX) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         text => text.map(Some),

@@ -1,6 +1,13 @@
 //! The topics of a pipeline: those that its file defines, and those that its stages need for their positions, their
 //! state and their `by`.
 
+pub(crate) mod changelogs;
+pub(crate) mod growth;
+pub(crate) mod key_moves;
+pub(crate) mod repartition;
+pub(crate) mod retire;
+pub(crate) mod views;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -10,17 +17,17 @@ use millstream_runtime::runner::POSITIONS_TOPIC;
 use millstream_runtime::stage::{REPARTITION_PREFIX, StageSpec, TopicPartition};
 use millstream_runtime::state::CHANGELOG_PREFIX;
 
-use crate::node::backend::{Snapshot, Topics};
-use crate::node::pipelines::attempts::ChangeLock;
-use crate::node::pipelines::changelogs::ChangelogTopics;
-use crate::node::pipelines::documents::applied_specs;
-use crate::node::pipelines::error::PipelineError;
-use crate::node::pipelines::growth::Growth;
-use crate::node::pipelines::key_moves::KeyMoves;
-use crate::node::pipelines::repartition::RepartitionTopics;
-use crate::node::pipelines::retire::Retirement;
-use crate::node::pipelines::views::Views;
-use crate::node::services::Dependencies;
+use crate::attempts::ChangeLock;
+use crate::backend::{Snapshot, Topics};
+use crate::error::PipelineError;
+use crate::services::Dependencies;
+use crate::stage_topics::changelogs::ChangelogTopics;
+use crate::stage_topics::growth::Growth;
+use crate::stage_topics::key_moves::KeyMoves;
+use crate::stage_topics::repartition::RepartitionTopics;
+use crate::stage_topics::retire::Retirement;
+use crate::stage_topics::views::Views;
+use crate::stored::applied_specs;
 
 /// Checks and creates the topics of a pipeline, with one job for each kind of topic.
 pub(crate) struct StageTopics {
@@ -92,14 +99,14 @@ pub(crate) fn is_source(stage: &StageSpec) -> bool {
 
 /// True for the names of the topics in which the node stores the positions of sources, the state of stages, and the
 /// records of stages with `by`. No pipeline may use them as topics of its own.
-pub(crate) fn is_node_topic(topic: &str) -> bool {
+pub fn is_node_topic(topic: &str) -> bool {
     let prefixes = [CHANGELOG_PREFIX, REPARTITION_PREFIX];
     topic == POSITIONS_TOPIC || prefixes.iter().any(|prefix| topic.starts_with(prefix))
 }
 
 /// Returns the reason why a topic must not be deleted, if an applied stage needs the topic. Without its changelog or
 /// the topic of its `by`, a stage would continue without its state.
-pub(crate) fn use_of_topic(snapshot: &Snapshot, topic: &str) -> Option<String> {
+pub fn use_of_topic(snapshot: &Snapshot, topic: &str) -> Option<String> {
     if !is_node_topic(topic) {
         return None;
     }

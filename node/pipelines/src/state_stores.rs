@@ -4,6 +4,7 @@
 //! These files are caches. The changelog has all that they contain, so a file that is damaged, outdated or of another
 //! topic is deleted, and the runtime reads the changelog from its beginning.
 
+mod allocator;
 mod file;
 mod files;
 mod metrics;
@@ -26,7 +27,6 @@ use millstream_runtime::state::{
 use self::file::CopyOf;
 use self::files::Files;
 use self::store::Store;
-use super::allocator;
 
 /// Compaction keeps the tombstones of a changelog for this time: `delete.retention.ms`.
 pub(crate) const TOMBSTONES_KEPT_MS: i64 = 7 * 24 * 60 * 60 * 1000;
@@ -37,7 +37,7 @@ const EXTENSION: &str = ".redb";
 
 const FULL_DISK_REMEDY: &str = "free space on that disk, or enlarge it";
 
-pub(crate) struct StateStores {
+pub struct StateStores {
     dir: PathBuf,
     clock: SharedClock,
     budget: Arc<StateBudget>,
@@ -48,7 +48,7 @@ pub(crate) struct StateStores {
 
 impl StateStores {
     /// The stores share `memory_bytes_max` of memory, and no more than `open_max` of their files stay open.
-    pub(crate) fn new(data_dir: &Path, memory_bytes_max: u64, open_max: usize, clock: SharedClock) -> Self {
+    pub fn new(data_dir: &Path, memory_bytes_max: u64, open_max: usize, clock: SharedClock) -> Self {
         let budget = Arc::new(StateBudget::new(memory_bytes_max));
         let files = Arc::new(Files::new(Arc::clone(budget.caches()), open_max));
         Self { dir: data_dir.join("state"), clock, budget, files, first_open: Once::new() }

@@ -1,11 +1,17 @@
 //! Reads the applied pipelines from their documents in a snapshot.
 
+pub(crate) mod document;
+pub(crate) mod history;
+pub(crate) mod lineage;
+pub(crate) mod parts;
+pub(crate) mod renames;
+
 use millstream_runtime::grants::Grants;
 use millstream_runtime::pipeline::PipelineSpec;
 
-use crate::node::backend::Snapshot;
-use crate::node::document::{Basis, PIPELINE, PipelineDocument, changelog_of};
-use crate::node::pipelines::error::PipelineError;
+use crate::backend::Snapshot;
+use crate::error::PipelineError;
+use crate::stored::document::{Basis, PIPELINE, PipelineDocument, changelog_of};
 
 /// Returns the applied pipelines. If the file of a pipeline can't be read, it is left out: it does not run either.
 pub(crate) fn applied_specs(snapshot: &Snapshot) -> Vec<PipelineSpec> {

@@ -2,11 +2,10 @@
 //! runtime does not compile until it is handled here.
 
 use millstream_api::error::{self, FileProblem};
-use millstream_api::logs;
 use millstream_api::pipelines::StageChanges;
-use millstream_api::plugins;
 use millstream_api::stage::{self, Canary, Plugin, Stage, Usage};
 use millstream_api::state::PartitionState;
+use millstream_api::{logs, plugins};
 use millstream_runtime::grants::Grants;
 use millstream_runtime::pipeline::{Place, Problem, Severity};
 use millstream_runtime::plugin::{LineOrigin, LogLine, UsageStatus};
@@ -17,14 +16,14 @@ use serde::Serialize;
 use serde_json::Value;
 
 /// Returns the name that a variant without fields has in JSON.
-pub(crate) fn name_of(variant: impl Serialize) -> String {
+pub fn name_of(variant: impl Serialize) -> String {
     match serde_json::to_value(variant) {
         Ok(Value::String(name)) => name,
         other => unreachable!("{other:?} is not the name of a variant"),
     }
 }
 
-pub(crate) fn problems(problems: impl IntoIterator<Item = Problem>) -> Vec<FileProblem> {
+pub fn problems(problems: impl IntoIterator<Item = Problem>) -> Vec<FileProblem> {
     let convert = |Problem { severity, file, place: Place { line, column }, message, remedy }| {
         let severity = match severity {
             Severity::Error => error::Severity::Error,
@@ -35,16 +34,16 @@ pub(crate) fn problems(problems: impl IntoIterator<Item = Problem>) -> Vec<FileP
     problems.into_iter().map(convert).collect()
 }
 
-pub(super) fn stage_changes(applied: Applied) -> StageChanges {
+pub(crate) fn stage_changes(applied: Applied) -> StageChanges {
     let Applied { started, restarted, swapped, unchanged, paused, removed } = applied;
     StageChanges { started, restarted, swapped, unchanged, paused, removed }
 }
 
-pub(crate) fn grants(Grants { secrets, files, http }: Grants) -> plugins::Grants {
+pub fn grants(Grants { secrets, files, http }: Grants) -> plugins::Grants {
     plugins::Grants { secrets, files, http: http.iter().map(ToString::to_string).collect() }
 }
 
-pub(super) fn log_line(LogLine { seq, time_ms, level, origin, text }: LogLine) -> logs::LogLine {
+pub(crate) fn log_line(LogLine { seq, time_ms, level, origin, text }: LogLine) -> logs::LogLine {
     let LineOrigin { pipeline, stage, plugin, version } = LineOrigin::clone(&origin);
     logs::LogLine {
         broker: None,
@@ -60,7 +59,7 @@ pub(super) fn log_line(LogLine { seq, time_ms, level, origin, text }: LogLine) -
 }
 
 /// Returns the partitions of a stage's state that this node has. Blocks on the disk.
-pub(crate) fn state_partitions(runtime: &Runtime, pipeline: &str, stage: &str) -> Vec<PartitionState> {
+pub fn state_partitions(runtime: &Runtime, pipeline: &str, stage: &str) -> Vec<PartitionState> {
     let convert = |StatePartition { partition, keys, bytes, restoring }| PartitionState {
         broker: None,
         partition,
@@ -72,7 +71,7 @@ pub(crate) fn state_partitions(runtime: &Runtime, pipeline: &str, stage: &str) -
 }
 
 /// Returns this node's part of a stage, with the partitions of its state and its tables. Blocks on the disk.
-pub(super) fn stage(runtime: &Runtime, status: StageStatus) -> Stage {
+pub fn stage(runtime: &Runtime, status: StageStatus) -> Stage {
     let StageStatus {
         pipeline,
         stage,

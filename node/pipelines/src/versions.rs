@@ -26,7 +26,7 @@ use millstream_runtime::pipeline::{self, PASSWORD_REMEDY, PluginSpec, PluginVers
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-pub(crate) use self::waiting::WaitingVersion;
+pub use self::waiting::WaitingVersion;
 pub(crate) use self::watched::ComponentState;
 
 /// The limit for stored versions. Versions that run are never deleted.
@@ -35,86 +35,86 @@ const VERSIONS_MAX: usize = 32;
 const PROBATION_MS: i64 = 60 * 60 * 1000;
 
 /// The versions of a pipeline's plugins, by the plugins' names.
-pub(crate) type PluginVersions = BTreeMap<String, Versions>;
+pub type PluginVersions = BTreeMap<String, Versions>;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Versions {
+pub struct Versions {
     /// Sorted by number.
-    pub(crate) versions: Vec<Version>,
+    pub versions: Vec<Version>,
     /// The number of the version that runs.
-    pub(crate) active: u32,
+    pub active: u32,
     /// The time when it began to run, in milliseconds since the Unix epoch. A change that only affects limits does
     /// not reset it as long as crashes roll back to `previous`.
-    pub(crate) active_since_ms: i64,
+    pub active_since_ms: i64,
     /// The version that a rollback returns to.
-    pub(crate) previous: Option<u32>,
-    pub(crate) canary: Option<CanaryVersion>,
+    pub previous: Option<u32>,
+    pub canary: Option<CanaryVersion>,
     /// All grants that the plugin has now. None in a document from before versions had grants, until it is parsed.
     #[serde(default)]
-    pub(crate) granted: Option<Grants>,
+    pub granted: Option<Grants>,
     /// The version that needs more grants than that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) waiting: Option<WaitingVersion>,
+    pub waiting: Option<WaitingVersion>,
     /// The sha-256 of the components that were rejected last. If one still lies in a watched directory, it does not
     /// request approval again.
     #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
-    pub(crate) rejections: VecDeque<String>,
+    pub rejections: VecDeque<String>,
     /// The sha-256 of the component that was last handled in each broker's watched directory. The keys are broker ids
     /// as text, because a flattened struct can't parse JSON's keys as numbers.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) watched_by: BTreeMap<String, String>,
+    pub watched_by: BTreeMap<String, String>,
     /// The same for all brokers, in a document from before there were separate entries. It applies to brokers without
     /// an entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) watched: Option<String>,
+    pub watched: Option<String>,
     /// The sha-256 of components that ship with a broker's binary. They need no signature on any broker, even after
     /// an upgrade.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub(crate) shipped: BTreeSet<String>,
+    pub shipped: BTreeSet<String>,
     /// The highest number that was assigned. Numbers are never reused, because somebody may have reviewed the version
     /// with that number.
     #[serde(default)]
-    pub(crate) numbered: u32,
+    pub numbered: u32,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Version {
-    pub(crate) number: u32,
-    pub(crate) sha256: String,
-    pub(crate) config: Value,
-    pub(crate) limits: PluginLimits,
+pub struct Version {
+    pub number: u32,
+    pub sha256: String,
+    pub config: Value,
+    pub limits: PluginLimits,
     #[serde(default)]
-    pub(crate) grants: Grants,
-    pub(crate) deployed_ms: i64,
+    pub grants: Grants,
+    pub deployed_ms: i64,
     /// Set if the version crashed and was rolled back for it.
-    pub(crate) taken_back: Option<TakenBack>,
+    pub taken_back: Option<TakenBack>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct TakenBack {
-    pub(crate) at_ms: i64,
-    pub(crate) reason: String,
+pub struct TakenBack {
+    pub at_ms: i64,
+    pub reason: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct CanaryVersion {
-    pub(crate) version: u32,
+pub struct CanaryVersion {
+    pub version: u32,
     /// The partitions of the stage's input topics on which the canary runs.
-    pub(crate) partitions: BTreeSet<i32>,
+    pub partitions: BTreeSet<i32>,
 }
 
 /// The content of a version. Different content makes a different version.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Content {
-    pub(crate) sha256: String,
-    pub(crate) config: Value,
-    pub(crate) limits: PluginLimits,
-    pub(crate) grants: Grants,
+pub struct Content {
+    pub sha256: String,
+    pub config: Value,
+    pub limits: PluginLimits,
+    pub grants: Grants,
 }
 
 /// The reason why versions can't be changed as requested.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum VersionError {
+pub enum VersionError {
     #[error("there is no version {0}: `millstream plugin versions` lists them")]
     Unknown(u32),
     #[error("version {0} runs already")]
@@ -150,7 +150,7 @@ pub(crate) enum VersionError {
 
 impl Content {
     /// Returns the content that the pipeline's file defines.
-    pub(crate) fn of(plugin: &PluginSpec, sha256: &str) -> Self {
+    pub fn of(plugin: &PluginSpec, sha256: &str) -> Self {
         let PluginSpec { config, limits, grants, .. } = plugin.clone();
         Self { sha256: sha256.to_owned(), config, limits, grants }
     }
@@ -164,7 +164,7 @@ impl Content {
 
 impl Versions {
     /// Hides the passwords in URLs before the versions are shown. An older release has accepted such configurations.
-    pub(crate) fn hide_passwords(&mut self) {
+    pub fn hide_passwords(&mut self) {
         let waiting = self.waiting.iter_mut().map(|waiting| &mut waiting.version);
         for version in self.versions.iter_mut().chain(waiting) {
             version.config = hide_passwords_in(&version.config);
@@ -172,7 +172,7 @@ impl Versions {
     }
 
     /// Returns the versions of a new plugin.
-    pub(crate) fn first(content: Content, now_ms: i64) -> Self {
+    pub fn first(content: Content, now_ms: i64) -> Self {
         let granted = Some(content.grants.clone());
         let versions = vec![Version::new(1, content, now_ms)];
         Self {
@@ -200,7 +200,7 @@ impl Versions {
     }
 
     /// Applies the pipeline's file, which defines the active version and all grants.
-    pub(crate) fn apply(&mut self, content: Content, now_ms: i64) {
+    pub fn apply(&mut self, content: Content, now_ms: i64) {
         self.granted = Some(content.grants.clone());
         // If the plugin is unchanged, its canary continues.
         if !self.active().has_content(&content) {
@@ -212,7 +212,7 @@ impl Versions {
     }
 
     /// Makes the version with this content the active one. If it is the canary, the canary ends.
-    pub(crate) fn deploy(&mut self, content: Content, now_ms: i64) -> u32 {
+    pub fn deploy(&mut self, content: Content, now_ms: i64) -> u32 {
         let number = self.number_of(content, now_ms);
         self.activate(number, now_ms);
         number
@@ -243,7 +243,7 @@ impl Versions {
     }
 
     /// Makes the canary the active version.
-    pub(crate) fn promote(&mut self, now_ms: i64) -> Result<u32, VersionError> {
+    pub fn promote(&mut self, now_ms: i64) -> Result<u32, VersionError> {
         let canary = self.canary.take().ok_or(VersionError::NoCanary)?;
         self.activate(canary.version, now_ms);
         Ok(canary.version)
@@ -251,7 +251,7 @@ impl Versions {
 
     /// Returns to a version, by default to the previous one. If a canary runs and no version is named, only the
     /// canary ends.
-    pub(crate) fn roll_back(&mut self, to: Option<u32>, now_ms: i64) -> Result<u32, VersionError> {
+    pub fn roll_back(&mut self, to: Option<u32>, now_ms: i64) -> Result<u32, VersionError> {
         if to.is_none() && self.canary.take().is_some() {
             return Ok(self.active);
         }
@@ -291,11 +291,11 @@ impl Versions {
         true
     }
 
-    pub(crate) fn version(&self, number: u32) -> Option<&Version> {
+    pub fn version(&self, number: u32) -> Option<&Version> {
         self.versions.iter().find(|version| version.number == number)
     }
 
-    pub(crate) fn active(&self) -> &Version {
+    pub fn active(&self) -> &Version {
         self.version(self.active).expect("the active version is never forgotten")
     }
 
@@ -314,7 +314,7 @@ impl Versions {
     }
 
     /// Returns the versions that run, and the one to which a stage would roll back after a crash.
-    pub(crate) fn running(&self) -> impl Iterator<Item = &Version> {
+    pub fn running(&self) -> impl Iterator<Item = &Version> {
         let canary = self.canary.as_ref().map(|canary| canary.version);
         let numbers = [Some(self.active), self.previous, canary];
         self.versions.iter().filter(move |version| numbers.contains(&Some(version.number)))
@@ -412,7 +412,7 @@ impl Version {
         Content { sha256, config, limits, grants }
     }
 
-    pub(super) fn has_content(&self, content: &Content) -> bool {
+    pub(crate) fn has_content(&self, content: &Content) -> bool {
         let Content { sha256, config, limits, grants } = content;
         self.sha256 == *sha256 && self.config == *config && self.limits == *limits && self.grants == *grants
     }

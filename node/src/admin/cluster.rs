@@ -208,7 +208,7 @@ async fn invite(State(node): Node) -> Answer<Invitation> {
         };
         if status.is_server_error() {
             // The answer leaves out the causes.
-            tracing::warn!(error = &error as &dyn std::error::Error, "can't invite a broker");
+            tracing::warn!(target: "millstream::admin", error = &error as &dyn std::error::Error, "can't invite a broker");
         }
         refused(status, error)
     })?;

@@ -24,7 +24,7 @@ use super::hidden_names::HiddenNames;
 use super::route::{Needs, Route};
 use super::team_access::permit_topics;
 use super::{Refused, failed, refused, tokens};
-use crate::node::Parts;
+use crate::Parts;
 
 /// The number of passwords that are checked at the same time. Each check takes milliseconds of a core. Kafka clients
 /// that log in with passwords need the same cores, and must not wait because somebody guesses passwords here.

@@ -9,11 +9,11 @@ use millstream_api::error::ClusterProblem;
 use millstream_api::status::NotRunning;
 use millstream_broker::admin::{self, BrokerState, Problem};
 use millstream_broker::ids::BrokerId;
+use millstream_pipelines::to_api::name_of;
 
 use super::Node;
 use super::gate::Caller;
 use super::viewer::Viewer;
-use crate::node::to_api::name_of;
 
 pub(super) async fn health(State(node): Node, Extension(caller): Extension<Caller>) -> Json<ClusterHealth> {
     let (health, of_brokers, mut not_running, silent) = tokio::join!(

@@ -17,7 +17,7 @@ use serde_json::Value;
 use super::failed;
 use super::gate::Caller;
 use super::typed::{Encoded, Responds};
-use crate::node::Parts;
+use crate::Parts;
 
 const HIDDEN: &str = "(hidden)";
 /// Replaces a remedy that names something hidden, because the client could not follow it.

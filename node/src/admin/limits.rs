@@ -9,12 +9,12 @@ use axum::{Extension, Json};
 use millstream_api::limits::PrefixLimits;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
+use millstream_pipelines::PrefixLimitsError;
 use millstream_runtime::limits;
 
 use super::gate::Caller;
 use super::route::{self, Routes};
 use super::{Node, Refused, read, refused};
-use crate::node::prefix_limits::PrefixLimitsError;
 
 type Prefix = Result<Path<String>, PathRejection>;
 

@@ -23,7 +23,7 @@ use super::gate::Gate;
 use super::guard::{Guard, refuse_foreign_pages};
 use super::server::{self, Serving};
 use super::{OwnNames, failed, is_alive, router};
-use crate::node::Parts;
+use crate::Parts;
 
 /// Stops when it is dropped. Open requests have a moment to end.
 pub(crate) struct AdminListener {

@@ -16,7 +16,7 @@ use super::gate::{Caller, Login};
 use super::route::{self, Routes};
 use super::tokens::{self, KnownToken, TokenError};
 use super::{Node, Refused, refused};
-use crate::node::Parts;
+use crate::Parts;
 
 /// How long a token is valid, unless the request asks for less.
 const TOKEN_TIME_MAX_MS: i64 = 7 * 24 * 60 * 60 * 1000;

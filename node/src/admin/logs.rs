@@ -10,6 +10,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Json};
 use millstream_api::logs::{LogLine, Logs, LogsParameters, LogsPosition};
+use millstream_pipelines::LogsQuery;
 use millstream_runtime::plugin::ANSWER_LINES_MAX;
 use tokio::sync::Semaphore;
 
@@ -17,7 +18,7 @@ use super::gate::Caller;
 use super::route::{self, Routes};
 use super::viewer::Viewer;
 use super::{Node, failed};
-use crate::node::{LogsQuery, Parts};
+use crate::Parts;
 
 /// The limit for requests that wait for lines. Each occupies one of the requests that the listener answers at a time.
 const WAITERS_MAX: usize = 16;

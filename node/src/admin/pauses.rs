@@ -6,6 +6,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Json};
 use millstream_api::pipelines::{FlushOutcome, PauseOutcome, ResetOutcome, ResetRequest};
+use millstream_pipelines::{FlushError, PauseError, PipelineError, ResetError};
 use serde::Deserialize;
 
 use super::gate::Caller;
@@ -13,7 +14,6 @@ use super::route::{self, Routes};
 use super::team_access::permit_topics;
 use super::viewer::{NEEDS_INPUTS, NOW, Viewer};
 use super::{Node, failed, pipeline_failed};
-use crate::node::{FlushError, PauseError, PipelineError, ResetError};
 
 /// The pipeline or the stage that a path names.
 #[derive(Debug, Deserialize)]

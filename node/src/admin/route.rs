@@ -16,7 +16,7 @@ use millstream_runtime::limits::COMPONENT_BYTES_MAX;
 use super::body;
 use super::gate::{self, Gate};
 use super::typed::Handles;
-use crate::node::Parts;
+use crate::Parts;
 
 pub(super) const HEALTHZ: Guarded<api::Healthz> = needs(Needs::Nothing);
 pub(super) const READYZ: Guarded<api::Readyz> = needs(Needs::Nothing);

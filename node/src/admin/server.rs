@@ -120,7 +120,7 @@ pub(super) async fn serve(listener: TcpListener, serving: Serving) {
                     connections.spawn(connection(stream, peer.ip(), slot, serving.clone()));
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "the admin listener can't accept a connection");
+                    tracing::warn!(target: "millstream::admin", %error, "the admin listener can't accept a connection");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
             }
@@ -188,14 +188,14 @@ async fn connection(stream: TcpStream, address: IpAddr, slot: ConnectionSlot, se
             tokio::time::timeout(STOP_TIME_MAX, connection).await
         }
         () = slot.evicted() => {
-            tracing::debug!("an idle connection to the admin listener made room for another");
+            tracing::debug!(target: "millstream::admin", "an idle connection to the admin listener made room for another");
             return;
         }
         ended = tokio::time::timeout(CONNECTION_TIME_MAX, connection.as_mut()) => ended,
     };
     // No warning: the peer went away, or did not send HTTP.
     if let Ok(Err(error)) = ended {
-        tracing::debug!(%error, "a connection to the admin listener ended");
+        tracing::debug!(target: "millstream::admin", %error, "a connection to the admin listener ended");
     }
 }
 

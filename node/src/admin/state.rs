@@ -15,6 +15,7 @@ use millstream_api::state::{
 };
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
+use millstream_pipelines::{StateEntries, StateScan, StoreId, StoredEntry};
 use serde::Deserialize;
 use tokio::sync::Semaphore;
 
@@ -22,7 +23,7 @@ use super::gate::Caller;
 use super::route::{self, Routes};
 use super::viewer::NOW;
 use super::{Node, Refused, failed, refused};
-use crate::node::{Parts, StateEntries, StateScan, StoreId, StoredEntry};
+use crate::Parts;
 
 /// The number of reads that are answered at a time. Others wait, because each needs memory for its entries.
 const READS_MAX: usize = 8;

@@ -13,6 +13,7 @@ use millstream_api::tap::{self, TapLine, TapParameters};
 use millstream_broker::clock::SystemClock;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
+use millstream_pipelines::{ClusterQueries, ClusterTap, TapUpdate};
 use millstream_runtime::stage::{TapError, TapFate, TapFilter, TapSide};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -20,7 +21,7 @@ use super::gate::{Caller, Login};
 use super::pipeline_access::shown_by;
 use super::route::{self, Routes};
 use super::{Node, Refused, failed, refused};
-use crate::node::{ClusterQueries, ClusterTap, Parts, TapUpdate};
+use crate::Parts;
 
 /// The limit for open taps. Each tap occupies one of the requests that the listener answers at a time.
 const TAPS_MAX: usize = 16;

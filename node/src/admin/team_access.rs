@@ -10,7 +10,7 @@ use millstream_runtime::pipeline::PipelineSpec;
 use super::Refused;
 use super::gate::Caller;
 use super::pipeline_access::used_by;
-use crate::node::Parts;
+use crate::Parts;
 
 /// Returns the refusal if the client may not apply the file of this pipeline.
 pub(super) fn permit_file(node: &Parts, caller: &Caller, spec: &PipelineSpec) -> Result<(), Refused> {

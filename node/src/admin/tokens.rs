@@ -12,8 +12,6 @@ use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
-use crate::hex;
-
 /// The kind of document that a token is. Its name is the token's id.
 const TOKEN: &str = "token";
 /// Tools that search for secrets recognise a token by this.

@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 
 use super::route::{self, Routes};
 use super::{Node, Refused, read, refused};
-use crate::node::Parts;
+use crate::Parts;
 
 pub(super) fn routes() -> Routes {
     Routes::default()

@@ -9,6 +9,7 @@ use millstream_api::plugins::{
     self, ApproveRequest, DeployOutcome, DeployRequest, ListedPlugin, ListedPlugins, RejectRequest,
     RollbackRequest,
 };
+use millstream_pipelines::{Version, Versions, WaitingVersion, to_api};
 use millstream_runtime::grants::{Grants, HostGrant};
 use millstream_runtime::stage::plugin_principal;
 
@@ -17,7 +18,7 @@ use super::route::{self, Routes};
 use super::team_access::{permit_grants, permit_topics};
 use super::viewer::Viewer;
 use super::{Node, Refused, pipeline_failed, read, refused};
-use crate::node::{Parts, Version, Versions, WaitingVersion, to_api};
+use crate::Parts;
 
 /// The names of the pipeline and the plugin in a path.
 type Named = Result<Path<(String, String)>, PathRejection>;

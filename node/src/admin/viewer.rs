@@ -5,12 +5,13 @@ use millstream_api::stage::Stage;
 use millstream_api::status::{NotRunning, Status};
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
+use millstream_pipelines::{Lineage, Quoted, Versions};
 use millstream_runtime::grants::Grants;
 
 use super::Refused;
 use super::gate::{Caller, Login};
 use super::hidden_names::HiddenNames;
-use crate::node::{Lineage, Parts, Quoted, Versions};
+use crate::Parts;
 
 /// Replaces a message that may quote a record.
 pub(super) const NEEDS_INPUTS: &str = "(hidden: needs READ on the topics that the stage reads)";

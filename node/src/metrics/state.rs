@@ -3,12 +3,11 @@
 use std::sync::atomic::AtomicU64;
 
 use millstream_api::state::StateSize;
+use millstream_pipelines::to_api;
 use millstream_runtime::runtime::Runtime;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
-
-use crate::node::to_api;
 
 type Labels = Vec<(&'static str, String)>;
 

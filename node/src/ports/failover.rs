@@ -9,10 +9,10 @@ use std::sync::Arc;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use millstream_broker::ids::BrokerId;
 use millstream_broker::metadata::{BrokerEpoch, Metadata, MetadataImage};
+use millstream_client::Eviction;
 use millstream_runtime::stage::PortRequest;
 
 use super::{NodeConnector, client_id_of, instance_id, transactional_id};
-use crate::client::Eviction;
 
 /// Evicts the counterparts of a task on brokers that are fenced now or later, until the metadata stops.
 pub(super) async fn evict_fenced(connector: Arc<NodeConnector>, task: PortRequest, eviction: Eviction) {

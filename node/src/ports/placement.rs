@@ -1,12 +1,12 @@
 //! Tells stages with state which partitions belong on this node. The group's leader assigns them by the same rule
-//! (`client/replica_assignor.rs`).
+//! (`replica_assignor.rs` of the client).
 
 use millstream_broker::ids::PartitionIndex;
 use millstream_broker::metadata::Metadata;
+use millstream_pipelines::grows_with_input;
 use millstream_runtime::state::{Changelog, Placement};
 
-use crate::node::document::{PIPELINE, PipelineDocument};
-use crate::node::pipelines::growth::only_reads_tables;
+use crate::broker_backend::snapshot_of;
 
 pub(super) struct ReplicaPlacement(pub(super) Metadata);
 
@@ -22,10 +22,6 @@ impl Placement for ReplicaPlacement {
     }
 
     fn grows_with_input(&self, of: &Changelog) -> bool {
-        let image = self.0.image();
-        let document = image.document(PIPELINE, &of.pipeline);
-        document.and_then(|document| PipelineDocument::spec_in(&document.bytes)).is_some_and(|spec| {
-            spec.stages.iter().any(|stage| stage.name == of.stage && only_reads_tables(&spec, stage))
-        })
+        grows_with_input(&snapshot_of(self.0.image()), &of.pipeline, &of.stage)
     }
 }

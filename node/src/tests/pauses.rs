@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use millstream_api::pipelines::ResetRequest;
 use millstream_api::position::Position;
+use millstream_client::{Cluster, retry};
+use millstream_pipelines::testing::PAUSES;
 use millstream_runtime::stage::{StageFailure, StageState};
 
 use super::test_node::{PATIENCE, STAGE, TOPICS, TestNode, until};
-use crate::client::{Cluster, retry};
-use crate::node::testing::PAUSES;
 
 /// A pause applies to all brokers, and lasts until the stage is resumed or the pipeline is deleted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -6,11 +6,11 @@ use std::time::Duration;
 use millstream_api::pipelines::ResetRequest;
 use millstream_api::position::Position;
 use millstream_broker::metadata::Command;
+use millstream_client::{ClientPort, PortConfig};
+use millstream_pipelines::testing::PAUSES;
 use millstream_runtime::stage::{StagePort as _, StageState};
 
 use super::test_node::{PATIENCE, STAGE, TOPICS, TestNode, stage_with_state};
-use crate::client::{ClientPort, PortConfig};
-use crate::node::testing::PAUSES;
 
 /// Symptom: a source continued at its old position after a reset. Cause: its broker had not applied the pause yet, and
 /// saved that position after the reset. Fix: the reset waits until all brokers have paused the source.

@@ -6,8 +6,13 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use millstream_api::pipelines::ApplyRequest;
+use millstream_api::plugins::plugin_hash;
 use millstream_broker::config::BrokerConfig;
 use millstream_broker::run::RunningBroker;
+use millstream_client::{ClientPort, Connector, PortConfig};
+use millstream_pipelines::backend::Snapshot;
+use millstream_pipelines::testing::{Internals, PIPELINE, PipelineDocument};
+use millstream_pipelines::{ClusterQueries, Pipelines};
 use millstream_record::{BatchBuilder, Compression};
 use millstream_runtime::batch;
 use millstream_runtime::clock::SystemClock;
@@ -18,12 +23,9 @@ use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::client::{ClientPort, Connector, PortConfig};
-use crate::node::backend::Snapshot;
-use crate::node::broker_backend::snapshot_of;
-use crate::node::ports::NodeConnector;
-use crate::node::testing::{Internals, PIPELINE, PipelineDocument};
-use crate::node::{ClusterQueries, Node, Parts, Pipelines, plugin_hash};
+use crate::broker_backend::snapshot_of;
+use crate::ports::NodeConnector;
+use crate::{Node, Parts};
 
 /// Long enough for a debug build on a busy machine.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);

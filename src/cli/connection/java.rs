@@ -5,11 +5,11 @@ use std::path::Path;
 use millstream_broker::config::{JaasConfig, Property, parse_jaas};
 use millstream_broker::security::authority::pem;
 use millstream_broker::security::{Passwords, StoreFormat, in_lines, read_keystore, read_truststore};
+use millstream_pipelines::regular_file;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
 use super::file::Mistake;
-use crate::regular_file;
 
 /// Beginnings of settings that only Java's clients know.
 const JAVA_ONLY: [&str; 10] = [

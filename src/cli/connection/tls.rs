@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use millstream_broker::security::{
     ExpectedName, Identity, Passwords, TlsError, Trust, certificates, private_key,
 };
+use millstream_node::https::{system_authorities_file, tls_config};
+use millstream_pipelines::regular_file;
 use tokio_rustls::rustls::ClientConfig;
 use zeroize::Zeroizing;
 
 use super::settings::ClientSettings;
 use crate::cli::failure::Failure;
-use crate::https::{system_authorities_file, tls_config};
-use crate::regular_file;
 
 /// The value of `ssl.ca.location` with which librdkafka looks for the system's authorities.
 const PROBE: &str = "probe";

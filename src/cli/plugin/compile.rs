@@ -5,14 +5,13 @@ use std::env;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use millstream_runtime::engine::EngineConfig;
+use millstream_runtime::engine::{Compiler, EngineConfig, InProcessCompiler};
 use millstream_runtime::limits::INSTANCES_MAX;
 use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::plugin::Plugin;
 
 use crate::cli::failure::Failure;
 use crate::cli::up::chain;
-use crate::compile_plugin;
 
 /// Most CPU time for compiling a plugin. It is far more than a node allows by default, because a slow laptop is
 /// no reason to refuse a plugin here.
@@ -23,7 +22,11 @@ const KEPT_MAX: usize = 8;
 /// Compiles the component `bytes`. `file` is its path, for error messages. The error says why a node would refuse the
 /// plugin.
 pub(super) fn load(file: &Path, bytes: &[u8]) -> Result<Plugin, Failure> {
-    let compiler = Box::new(compile_plugin::compiler(CPU_TIME_MAX));
+    let compiler: Box<dyn Compiler> = match cfg!(test) {
+        // The test binary has no subcommand that compiles.
+        true => Box::new(InProcessCompiler),
+        false => Box::new(millstream_node::compile_plugin::compiler(CPU_TIME_MAX)),
+    };
     let cache_dir = user_cache().map(|cache| cache.join("millstream/compiled"));
     let engine = PluginEngine::new(EngineConfig {
         compiler,

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use millstream_api::plugins::plugin_hash;
 use millstream_builtin::{Builtin, Setting};
+use millstream_pipelines::signature::{Signature, SignatureError, TrustedKeys, read_beside, signature_path};
 use millstream_runtime::engine::{Contract, PluginForm};
 use millstream_runtime::grants::Capability;
 use serde::Serialize;
@@ -14,7 +15,6 @@ use super::{builtin, compile};
 use crate::cli::admin_client::AdminConnection;
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, human_bytes};
-use crate::signature::{Signature, SignatureError, TrustedKeys, read_beside, signature_path};
 
 #[derive(Debug, Args)]
 pub(crate) struct PluginInspectArgs {

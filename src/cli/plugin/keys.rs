@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use millstream_api::plugins::plugin_hash;
+use millstream_pipelines::signature::{PrivateKey, is_key_name, signature_path};
 use millstream_runtime::limits::COMPONENT_BYTES_MAX;
 use serde_json::json;
 
 use crate::cli::failure::Failure;
 use crate::cli::output::Output;
-use crate::signature::{PrivateKey, is_key_name, signature_path};
 
 /// `millstream plugin keygen`.
 #[derive(Debug, Args)]

@@ -1,6 +1,7 @@
 //! `millstream txn describe`.
 
 use clap::Args;
+use millstream_api::timestamp;
 use millstream_wire::describe_transactions_request::DescribeTransactionsRequest;
 use millstream_wire::describe_transactions_response::{TopicData, TransactionState};
 use serde::Serialize;
@@ -9,7 +10,6 @@ use super::brokers::Brokers;
 use crate::cli::connection::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, Table, safe};
-use crate::timestamp;
 
 const VERSION: i16 = 0;
 

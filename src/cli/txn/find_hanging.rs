@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
+use millstream_api::timestamp;
 use millstream_wire::ErrorCode;
 use millstream_wire::list_transactions_request::ListTransactionsRequest;
 
@@ -18,7 +19,6 @@ use crate::cli::cluster::{Topic, TopicPartition};
 use crate::cli::connection::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, Table, remark};
-use crate::timestamp;
 
 /// Most partitions in one request, so that its answer has a bounded size.
 const PARTITIONS_PER_REQUEST: usize = 1_000;

@@ -13,6 +13,7 @@ use std::process::{Command, ExitStatus};
 
 use millstream_broker::config::{BrokerConfig, ENVIRONMENT_PREFIX, HostPort, Listener};
 use millstream_broker::metadata::is_member_dir;
+use millstream_node::NodeError;
 use zeroize::Zeroizing;
 
 use self::processes::{Event, Processes};
@@ -20,7 +21,6 @@ use super::secure::{FirstLogin, Security};
 use super::{ReadyDocument, StopSignals, UpArgs, chain};
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, remark};
-use crate::node::{self, NodeError};
 
 /// Settings that need a different value for each broker, and a text that says what the brokers use instead.
 const SETTINGS_OF_ONE: [(&str, &str); 4] = [
@@ -142,7 +142,7 @@ async fn check_ports(brokers: &[Broker]) -> Result<(), Failure> {
         ];
         for (address, flag) in addresses {
             let failed = |error: NodeError| Failure::Node(format!("broker {}: {}", broker.id, chain(&error)));
-            bound.push(node::bind(&address.to_string(), flag).await.map_err(failed)?);
+            bound.push(millstream_node::bind(&address.to_string(), flag).await.map_err(failed)?);
         }
     }
     Ok(())

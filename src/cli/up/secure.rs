@@ -28,17 +28,18 @@ use millstream_broker::security::{
     Authority, AuthorityError, CertificateUsage, JoinError, StoreFormat, authorities, days_left,
     join_with_names,
 };
+use millstream_node::SECURITY_DIR;
+use millstream_pipelines::regular_file;
 use zeroize::Zeroizing;
 
 use self::first_login::ADMIN;
-pub(super) use self::first_login::{FirstLogin, LoginDocument};
 use super::configuration::is_token;
 use super::local_cluster::is_cluster_dir;
 use super::{UpArgs, chain};
 use crate::cli::failure::Failure;
 use crate::cli::text_input::read_text;
-use crate::node::SECURITY_DIR;
-use crate::regular_file;
+
+pub(super) use self::first_login::{FirstLogin, LoginDocument};
 
 const AUTHORITY: &str = "authority.pem";
 const AUTHORITIES: &str = "authorities.pem";

@@ -6,7 +6,7 @@ use super::Snapshot;
 
 /// A small replicated store with compare-and-set. All nodes see the writes in the same order. When a write returns,
 /// the snapshots of this node include it. A write may take effect although its future was dropped.
-pub(crate) trait Documents: Send + Sync {
+pub trait Documents: Send + Sync {
     /// Returns the newest state that this node knows.
     fn snapshot(&self) -> Snapshot;
 
@@ -43,7 +43,7 @@ pub(crate) trait Documents: Send + Sync {
 }
 
 /// Follows the changes of documents, topics and brokers. It may skip intermediate snapshots.
-pub(crate) trait Watch: Send {
+pub trait Watch: Send {
     /// Returns the newest snapshot, and marks it as seen.
     fn snapshot(&mut self) -> Snapshot;
 
@@ -53,7 +53,7 @@ pub(crate) trait Watch: Send {
 
 /// The reason why a document was not written or deleted, with the backend's message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum DocumentError {
+pub enum DocumentError {
     /// Another write came first.
     #[error("{0}")]
     Conflict(String),
@@ -70,7 +70,7 @@ pub(crate) enum DocumentError {
 
 impl DocumentError {
     /// True if the same write may succeed later.
-    pub(crate) fn may_pass(&self) -> bool {
+    pub fn may_pass(&self) -> bool {
         matches!(self, Self::Unavailable(_))
     }
 }

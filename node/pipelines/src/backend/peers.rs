@@ -5,7 +5,7 @@ use millstream_base::ids::BrokerId;
 
 /// The nodes of a cluster. The implementation passes the queries and files that it receives to `ClusterQueries` and
 /// `Plugins`.
-pub(crate) trait Peers: Send + Sync {
+pub trait Peers: Send + Sync {
     /// Returns the id of this node.
     fn own_id(&self) -> BrokerId;
 
@@ -39,8 +39,8 @@ pub(crate) trait Peers: Send + Sync {
 
 /// The features that all nodes of a cluster understand. The level never falls.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ClusterLevel {
-    pub(crate) current: i32,
+pub struct ClusterLevel {
+    pub current: i32,
     /// The steps that raise the level, for a message.
-    pub(crate) remedy: String,
+    pub remedy: String,
 }

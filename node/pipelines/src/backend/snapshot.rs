@@ -6,11 +6,11 @@ use millstream_base::ids::BrokerId;
 use uuid::Uuid;
 
 /// The state of the cluster as this node knew it at one moment. It never changes, and is cheap to take and to clone.
-pub(crate) type Snapshot = Arc<dyn ClusterState>;
+pub type Snapshot = Arc<dyn ClusterState>;
 
 /// The content of a [`Snapshot`]. If it has a document, it also has the topics that were created before the document
 /// was written, unless they have been deleted since.
-pub(crate) trait ClusterState: Send + Sync {
+pub trait ClusterState: Send + Sync {
     fn document(&self, kind: &str, name: &str) -> Option<Document<'_>>;
 
     /// Returns the documents of a kind, sorted by name.
@@ -46,31 +46,31 @@ pub(crate) trait ClusterState: Send + Sync {
 
 /// Bytes that the cluster stores without interpreting them.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Document<'a> {
+pub struct Document<'a> {
     /// More than 0, and higher than the version of every document that was written before, of any kind or name.
-    pub(crate) version: u64,
-    pub(crate) bytes: &'a [u8],
+    pub version: u64,
+    pub bytes: &'a [u8],
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct TopicInfo<'a> {
-    pub(crate) name: &'a str,
+pub struct TopicInfo<'a> {
+    pub name: &'a str,
     /// A topic that is deleted and created again has another id.
-    pub(crate) id: Uuid,
-    pub(crate) partitions: i32,
+    pub id: Uuid,
+    pub partitions: i32,
     /// The replication factor.
-    pub(crate) replicas: usize,
+    pub replicas: usize,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct ViewInfo<'a> {
-    pub(crate) name: &'a str,
+pub struct ViewInfo<'a> {
+    pub name: &'a str,
     /// The id of the topic whose records the view shows.
-    pub(crate) source_id: Uuid,
+    pub source_id: Uuid,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct BrokerInfo {
-    pub(crate) id: BrokerId,
-    pub(crate) is_alive: bool,
+pub struct BrokerInfo {
+    pub id: BrokerId,
+    pub is_alive: bool,
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::BoxFuture;
 
 /// The administration of topics. When a change returns, the snapshots of this node include it.
-pub(crate) trait Topics: Send + Sync {
+pub trait Topics: Send + Sync {
     /// Returns the effective value of a topic's configuration; none if there is no such topic or key. Must not block.
     fn config(&self, topic: &str, key: &str) -> Option<String>;
 
@@ -51,7 +51,7 @@ pub(crate) trait Topics: Send + Sync {
 
 /// The reason why a topic or a view was not changed, with the backend's message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum TopicError {
+pub enum TopicError {
     /// The same change would be refused again.
     #[error("{0}")]
     Refused(String),

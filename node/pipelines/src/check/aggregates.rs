@@ -10,11 +10,11 @@ use millstream_runtime::runtime::Runtime;
 use millstream_runtime::state::UsedFormats;
 use serde_json::Value;
 
-use crate::node::backend::Snapshot;
-use crate::node::document::{PipelineDocument, problem_of};
-use crate::node::pipelines::documents::has_changelog;
-use crate::node::pipelines::renames::name_before;
-use crate::node::versions::Versions;
+use crate::backend::Snapshot;
+use crate::stored::document::{PipelineDocument, problem_of};
+use crate::stored::has_changelog;
+use crate::stored::renames::name_before;
+use crate::versions::Versions;
 
 const AGGREGATE: &str = "builtin:aggregate";
 

@@ -5,15 +5,15 @@
 
 use std::sync::Arc;
 
+use millstream_client::{Cluster, Connector, GroupClient, PortConfig};
 use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity};
 
-use crate::client::{Cluster, Connector, GroupClient, PortConfig};
-use crate::node::backend::Snapshot;
-use crate::node::client_ids::PRINCIPAL;
-use crate::node::pipelines::flow::{Flow, Part, PartKind};
-use crate::node::pipelines::history::History;
-use crate::node::pipelines::reset::CLIENT_ID;
-use crate::node::pipelines::stage_topics::partitions_of;
+use crate::backend::Snapshot;
+use crate::client_ids::PRINCIPAL;
+use crate::reset::CLIENT_ID;
+use crate::stage_topics::partitions_of;
+use crate::stored::history::History;
+use crate::stored::parts::{Flow, Part, PartKind};
 
 /// A part of the new file that would repeat the work of another one.
 struct Repeat<'a> {

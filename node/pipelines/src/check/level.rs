@@ -5,14 +5,14 @@
 
 use std::collections::BTreeMap;
 
+use millstream_api::plugins::plugin_hash;
+use millstream_builtin as builtin;
 use millstream_runtime::pipeline::{
     BUILTIN, PipelineSpec, Place, Problem, Severity, needs_of_level_2, parse_level_1,
 };
 
-use crate::builtin;
-use crate::node::backend::{ClusterLevel, Peers};
-use crate::node::document::PipelineDocument;
-use crate::node::plugin_hash;
+use crate::backend::{ClusterLevel, Peers};
+use crate::stored::document::PipelineDocument;
 
 /// The built-in plugins whose components of this release need level 2.
 const NEW_STATE: [&str; 2] = ["aggregate", "join"];

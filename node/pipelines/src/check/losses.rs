@@ -5,20 +5,20 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_client::{Cluster, Connector, each_keyed_record};
 use millstream_runtime::pipeline::{BUILTIN, Pipeline, PipelineSpec, Problem, Severity, StageDefinition};
 use millstream_runtime::runtime::Runtime;
 use millstream_runtime::state::is_event_timer;
 use tokio::time::{Instant, timeout_at};
 
-use crate::client::{Cluster, Connector, each_keyed_record};
-use crate::node::backend::Documents;
-use crate::node::client_ids::PRINCIPAL;
-use crate::node::document::problem_of;
-use crate::node::pipelines::documents::has_changelog;
-use crate::node::pipelines::flow::Part;
-use crate::node::pipelines::reset::CLIENT_ID;
-use crate::node::pipelines::stage_topics::partitions_of;
-use crate::node::services::Dependencies;
+use crate::backend::Documents;
+use crate::client_ids::PRINCIPAL;
+use crate::reset::CLIENT_ID;
+use crate::services::Dependencies;
+use crate::stage_topics::partitions_of;
+use crate::stored::document::problem_of;
+use crate::stored::has_changelog;
+use crate::stored::parts::Part;
 
 /// How long the changelogs of a pipeline are searched for timers.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(10);

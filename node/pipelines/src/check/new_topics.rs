@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 
 use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec, Problem, Severity};
 
-use crate::node::backend::Peers;
-use crate::node::document::{PipelineDocument, problem_of};
+use crate::backend::Peers;
+use crate::stored::document::{PipelineDocument, problem_of};
 
 /// Ends the canary and forgets the previous version of each plugin that gets a new topic. Returns a warning for each.
 pub(super) fn end_other_versions(

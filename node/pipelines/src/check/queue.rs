@@ -20,7 +20,7 @@ const CHECK_TIME_MAX: Duration = Duration::from_secs(4 * 60);
 const CHECKS_MAX: usize = 16;
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum CheckError {
+pub enum CheckError {
     #[error("{CHECKS_MAX} pipelines are being checked or wait for it: try again later")]
     Busy,
     #[error("can't start a thread for the check: {0}")]

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use millstream_api::state::StageId;
 use millstream_api::status::NotRunning;
 use millstream_base::ids::BrokerId;
@@ -14,7 +15,7 @@ use super::state::{KeyQuery, ScanQuery};
 use super::taps::TapQuery;
 
 #[derive(Debug, Clone, PartialEq)]
-pub(in crate::node) enum BrokerQuery {
+pub enum BrokerQuery {
     Stages,
     /// The pipelines that can't be started.
     NotRunning,
@@ -53,7 +54,7 @@ impl BrokerQuery {
     }
 
     /// Parses a query. Returns None for an unknown name or an invalid argument.
-    pub(in crate::node) fn parse(name: &str, argument: &[u8]) -> Option<Self> {
+    pub fn parse(name: &str, argument: &[u8]) -> Option<Self> {
         match name {
             "stages" => Some(Self::Stages),
             "not-running" => Some(Self::NotRunning),
@@ -71,7 +72,7 @@ impl BrokerQuery {
 
 impl ClusterQueries {
     /// Returns this node's part of the answer. Blocks on the disk if the query is about state.
-    pub(in crate::node) fn answer(&self, query: &BrokerQuery) -> serde_json::Result<Vec<u8>> {
+    pub fn answer(&self, query: &BrokerQuery) -> serde_json::Result<Vec<u8>> {
         match query {
             BrokerQuery::Stages => serde_json::to_vec(&self.stages_with_state()),
             BrokerQuery::NotRunning => serde_json::to_vec(&self.not_running()),
@@ -146,15 +147,17 @@ impl ClusterQueries {
     }
 
     /// Returns the brokers of the cluster that don't answer soon. All releases know the query.
-    pub(crate) async fn silent_brokers(&self) -> Vec<BrokerId> {
-        self.query_all::<IgnoredAny>(&BrokerQuery::NotRunning).await.1
+    pub fn silent_brokers(&self) -> BoxFuture<'_, Vec<BrokerId>> {
+        Box::pin(async move { self.query_all::<IgnoredAny>(&BrokerQuery::NotRunning).await.1 })
     }
 
     /// Returns the pipelines that can't be started, with an entry for each broker.
-    pub(crate) async fn not_running_everywhere(&self) -> Vec<NotRunning> {
-        let own = self.not_running().into_iter();
-        let others = self.query_others::<Vec<NotRunning>>(&BrokerQuery::NotRunning).await;
-        own.chain(others.into_iter().flat_map(|(_, theirs)| theirs)).collect()
+    pub fn not_running_everywhere(&self) -> BoxFuture<'_, Vec<NotRunning>> {
+        Box::pin(async move {
+            let own = self.not_running().into_iter();
+            let others = self.query_others::<Vec<NotRunning>>(&BrokerQuery::NotRunning).await;
+            own.chain(others.into_iter().flat_map(|(_, theirs)| theirs)).collect()
+        })
     }
 }
 

@@ -1,6 +1,7 @@
 //! The lines that plugins have logged on all brokers. Each broker reports its own lines, and the broker that a client
 //! has queried puts them in order.
 
+use futures_util::future::BoxFuture;
 use millstream_api::logs::{LogLine, Logs, LogsPosition};
 use millstream_base::ids::BrokerId;
 use millstream_runtime::plugin::{ANSWER_LINES_MAX, LineFilter};
@@ -8,17 +9,17 @@ use serde::{Deserialize, Serialize};
 
 use super::ClusterQueries;
 use super::broker_query::{BrokerQuery, by_time};
-use crate::node::to_api;
+use crate::to_api;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct LogsQuery {
-    pub(crate) pipeline: Option<String>,
-    pub(crate) stage: Option<String>,
-    pub(crate) plugin: Option<String>,
+pub struct LogsQuery {
+    pub pipeline: Option<String>,
+    pub stage: Option<String>,
+    pub plugin: Option<String>,
     /// The number of last lines to return, if no lines were read before.
-    pub(crate) newest: usize,
+    pub newest: usize,
     /// The position up to which each broker's lines were read. Only later lines are returned.
-    pub(crate) after: Vec<LogsPosition>,
+    pub after: Vec<LogsPosition>,
 }
 
 /// The lines of one broker.
@@ -45,9 +46,11 @@ impl ClusterQueries {
         BrokerLogs { begun_ms, lines, after: kept.after, lost: kept.lost }
     }
 
-    pub(crate) async fn logs_everywhere(&self, query: &LogsQuery) -> Logs {
-        let (answers, unheard) = self.query_all(&BrokerQuery::Logs(query.clone())).await;
-        merge(query, answers, unheard)
+    pub fn logs_everywhere<'a>(&'a self, query: &'a LogsQuery) -> BoxFuture<'a, Logs> {
+        Box::pin(async move {
+            let (answers, unheard) = self.query_all(&BrokerQuery::Logs(query.clone())).await;
+            merge(query, answers, unheard)
+        })
     }
 }
 

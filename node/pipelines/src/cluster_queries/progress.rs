@@ -5,14 +5,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use millstream_base::ids::BrokerId;
 use millstream_runtime::pipeline::{Problem, Severity};
 
 use super::ClusterQueries;
 use super::broker_query::BrokerQuery;
-use crate::node::backend::Snapshot;
-use crate::node::document::{PIPELINE, pauses_version, problem_of};
-use crate::node::run_state::Progress;
+use crate::backend::Snapshot;
+use crate::run::state::Progress;
+use crate::stored::document::{PIPELINE, pauses_version, problem_of};
 
 const INTERVAL: Duration = Duration::from_millis(50);
 
@@ -29,7 +30,7 @@ struct Behind {
 impl ClusterQueries {
     /// Waits until every live broker runs the newest version of the pipeline or reports why it can't. Returns
     /// warnings that name the brokers that don't run it.
-    pub(in crate::node) async fn run_everywhere(&self, pipeline: &str) -> Vec<Problem> {
+    pub(crate) async fn run_everywhere(&self, pipeline: &str) -> Vec<Problem> {
         let behind = self.wait_for_others(pipeline, |snapshot, others, answers| {
             // The pipeline was deleted.
             let Some(document) = snapshot.document(PIPELINE, pipeline) else { return Behind::default() };
@@ -40,12 +41,14 @@ impl ClusterQueries {
 
     /// Waits until every other live broker has applied this version of the pipeline's pauses. Returns the brokers that
     /// don't report it in time: the paused stages may still run there.
-    pub(in crate::node) async fn not_paused(&self, pipeline: &str, pauses: u64) -> Vec<BrokerId> {
-        let behind = self.wait_for_others(pipeline, |_, mut others, answers| {
-            others.retain(|id| !answers.get(id).is_some_and(|progress| progress.has_paused(pauses)));
-            Behind { unheard: others, ..Behind::default() }
-        });
-        behind.await.unheard
+    pub(crate) fn not_paused<'a>(&'a self, pipeline: &'a str, pauses: u64) -> BoxFuture<'a, Vec<BrokerId>> {
+        Box::pin(async move {
+            let behind = self.wait_for_others(pipeline, |_, mut others, answers| {
+                others.retain(|id| !answers.get(id).is_some_and(|progress| progress.has_paused(pauses)));
+                Behind { unheard: others, ..Behind::default() }
+            });
+            behind.await.unheard
+        })
     }
 
     /// Queries the state of a pipeline on all other live brokers until `compare` finds none of them behind, or until

@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use millstream_api::stage::{Stage, merge};
 use millstream_base::ids::BrokerId;
 
 use super::ClusterQueries;
 use super::broker_query::BrokerQuery;
-use crate::node::to_api;
+use crate::to_api;
 
 impl ClusterQueries {
     /// Returns the stages of all brokers that answer soon, as `GET /v1/status` shows them.
@@ -17,9 +18,11 @@ impl ClusterQueries {
     }
 
     /// Returns the same, and the brokers whose stages are missing because they have not answered.
-    pub(crate) async fn stages_and_silent_brokers(self: &Arc<Self>) -> (Vec<Stage>, Vec<BrokerId>) {
-        let (answers, silent) = self.query_all_blocking::<Vec<Stage>>(&BrokerQuery::Stages).await;
-        (merge(answers.into_iter().map(|(broker, stages)| (broker.0, stages)).collect()), silent)
+    pub fn stages_and_silent_brokers(self: &Arc<Self>) -> BoxFuture<'_, (Vec<Stage>, Vec<BrokerId>)> {
+        Box::pin(async move {
+            let (answers, silent) = self.query_all_blocking::<Vec<Stage>>(&BrokerQuery::Stages).await;
+            (merge(answers.into_iter().map(|(broker, stages)| (broker.0, stages)).collect()), silent)
+        })
     }
 
     /// Returns the stages of this node, each with the partitions of its state and its tables. Blocks on the disk.

@@ -7,6 +7,7 @@ mod tests;
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use millstream_api::base64_bytes;
 use millstream_api::state::{
     EntryPosition, MissingPartition, StageId, StandbyPlace, StatePlace, StatePlaces,
@@ -17,20 +18,20 @@ use serde::{Deserialize, Serialize};
 use self::own::{OwnState, PartitionEntries};
 use super::ClusterQueries;
 use super::broker_query::BrokerQuery;
-use crate::node::document::changelog_of;
+use crate::stored::document::changelog_of;
 
 /// An answer ends after the entry that exceeds this number of bytes. The client continues with another query.
 const ANSWER_BYTES_MAX: usize = 1024 * 1024;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct StoreId {
-    pub(crate) of: StageId,
-    pub(crate) store: String,
+pub struct StoreId {
+    pub of: StageId,
+    pub store: String,
 }
 
 /// A query for a key in all partitions of one broker.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(in crate::node) struct KeyQuery {
+pub struct KeyQuery {
     store: StoreId,
     #[serde(with = "base64_bytes")]
     key: Vec<u8>,
@@ -38,7 +39,7 @@ pub(in crate::node) struct KeyQuery {
 
 /// A query for entries of one partition, in the order of their keys.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(in crate::node) struct ScanQuery {
+pub struct ScanQuery {
     store: StoreId,
     partition: i32,
     /// The first key that may be returned.
@@ -50,15 +51,15 @@ pub(in crate::node) struct ScanQuery {
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct StoredEntry {
-    pub(crate) partition: i32,
+pub struct StoredEntry {
+    pub partition: i32,
     #[serde(with = "base64_bytes")]
-    pub(crate) key: Vec<u8>,
+    pub key: Vec<u8>,
     #[serde(with = "base64_bytes")]
-    pub(crate) value: Vec<u8>,
+    pub value: Vec<u8>,
     /// The format that the plugin gave the value.
-    pub(crate) format: u32,
-    pub(crate) expires_ms: Option<i64>,
+    pub format: u32,
+    pub expires_ms: Option<i64>,
 }
 
 /// The value of a key in one partition; none if the partition does not have the key. The error says why the partition
@@ -71,69 +72,75 @@ pub(super) struct PartitionValue {
 
 /// The entries that a client reads with one request.
 #[derive(Debug)]
-pub(crate) struct StateScan {
-    pub(crate) store: StoreId,
-    pub(crate) prefix: Vec<u8>,
+pub struct StateScan {
+    pub store: StoreId,
+    pub prefix: Vec<u8>,
     /// The last entry that was read before.
-    pub(crate) after: Option<EntryPosition>,
+    pub after: Option<EntryPosition>,
     /// At least 1.
-    pub(crate) at_most: usize,
+    pub at_most: usize,
 }
 
 /// Entries from all brokers.
 #[derive(Debug, Default, PartialEq)]
-pub(crate) struct StateEntries {
-    pub(crate) entries: Vec<StoredEntry>,
+pub struct StateEntries {
+    pub entries: Vec<StoredEntry>,
     /// The position of the last entry, if there may be more.
-    pub(crate) after: Option<EntryPosition>,
-    pub(crate) missing: Vec<MissingPartition>,
+    pub after: Option<EntryPosition>,
+    pub missing: Vec<MissingPartition>,
 }
 
 impl ClusterQueries {
     /// Returns the number of partitions of a stage's state; 0 if the stage has never kept any.
-    pub(crate) fn state_partition_count(&self, of: &StageId) -> i32 {
+    pub fn state_partition_count(&self, of: &StageId) -> i32 {
         let snapshot = self.documents.snapshot();
         snapshot.topic(&changelog_of(&snapshot, &of.pipeline, &of.stage)).map_or(0, |topic| topic.partitions)
     }
 
     /// Returns the partitions of these stages. Stages without state have none.
-    pub(crate) async fn state_places(self: &Arc<Self>, stages: Vec<StageId>) -> StatePlaces {
-        let counts: Vec<i32> = stages.iter().map(|of| self.state_partition_count(of)).collect();
-        let query = BrokerQuery::StatePartitions(stages.clone());
-        let (answers, unheard) = self.query_all_blocking::<Vec<OwnState>>(&query).await;
-        places(stages.into_iter().zip(counts), &answers, unheard)
+    pub fn state_places(self: &Arc<Self>, stages: Vec<StageId>) -> BoxFuture<'_, StatePlaces> {
+        Box::pin(async move {
+            let counts: Vec<i32> = stages.iter().map(|of| self.state_partition_count(of)).collect();
+            let query = BrokerQuery::StatePartitions(stages.clone());
+            let (answers, unheard) = self.query_all_blocking::<Vec<OwnState>>(&query).await;
+            places(stages.into_iter().zip(counts), &answers, unheard)
+        })
     }
 
     /// Looks a key up in all partitions. Several can have it if the stage's input is not partitioned by this key.
-    pub(crate) async fn state_get(self: &Arc<Self>, store: StoreId, key: Vec<u8>) -> StateEntries {
-        let count = self.state_partition_count(&store.of);
-        let query = BrokerQuery::StateKey(KeyQuery { store, key });
-        let (answers, unheard) = self.query_all_blocking::<Vec<PartitionValue>>(&query).await;
-        StateEntries::of_key(count, &answers, &unheard)
+    pub fn state_get(self: &Arc<Self>, store: StoreId, key: Vec<u8>) -> BoxFuture<'_, StateEntries> {
+        Box::pin(async move {
+            let count = self.state_partition_count(&store.of);
+            let query = BrokerQuery::StateKey(KeyQuery { store, key });
+            let (answers, unheard) = self.query_all_blocking::<Vec<PartitionValue>>(&query).await;
+            StateEntries::of_key(count, &answers, &unheard)
+        })
     }
 
     /// Reads entries, one partition after the other.
-    pub(crate) async fn state_scan(self: &Arc<Self>, scan: &StateScan) -> StateEntries {
-        let StatePlaces { partitions, unheard } = self.state_places(vec![scan.store.of.clone()]).await;
-        let unheard: Vec<BrokerId> = unheard.into_iter().map(BrokerId).collect();
-        let first = scan.after.as_ref().map_or(0, |after| after.partition);
-        let mut read = StateEntries::default();
-        for StatePlace { partition, broker, .. } in partitions {
-            if partition < first {
-                continue;
+    pub fn state_scan<'a>(self: &'a Arc<Self>, scan: &'a StateScan) -> BoxFuture<'a, StateEntries> {
+        Box::pin(async move {
+            let StatePlaces { partitions, unheard } = self.state_places(vec![scan.store.of.clone()]).await;
+            let unheard: Vec<BrokerId> = unheard.into_iter().map(BrokerId).collect();
+            let first = scan.after.as_ref().map_or(0, |after| after.partition);
+            let mut read = StateEntries::default();
+            for StatePlace { partition, broker, .. } in partitions {
+                if partition < first {
+                    continue;
+                }
+                let query = scan.of_partition(partition, scan.at_most - read.entries.len());
+                let answer = match broker {
+                    Some(broker) => self.scan_on(BrokerId(broker), query).await,
+                    None => Err(nowhere(&unheard)),
+                };
+                let has_more = read.add(partition, answer);
+                if has_more || read.is_full(scan.at_most) {
+                    read.after = read.last();
+                    break;
+                }
             }
-            let query = scan.of_partition(partition, scan.at_most - read.entries.len());
-            let answer = match broker {
-                Some(broker) => self.scan_on(BrokerId(broker), query).await,
-                None => Err(nowhere(&unheard)),
-            };
-            let has_more = read.add(partition, answer);
-            if has_more || read.is_full(scan.at_most) {
-                read.after = read.last();
-                break;
-            }
-        }
-        read
+            read
+        })
     }
 
     async fn scan_on(

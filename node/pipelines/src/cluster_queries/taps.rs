@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use millstream_base::ids::BrokerId;
 use millstream_runtime::stage::{Tap, TapError, TapFilter, TapRecord};
 use serde::{Deserialize, Serialize};
@@ -30,7 +31,7 @@ const GONE_POLLS: u32 = 20;
 const UNREAD_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(in crate::node) struct TapQuery {
+pub struct TapQuery {
     /// Later queries with the same id read the same tap.
     id: Uuid,
     pipeline: String,
@@ -72,7 +73,7 @@ impl OpenTaps {
 
 impl ClusterQueries {
     /// Closes unread taps every few seconds, until the node stops.
-    pub(in crate::node) async fn close_unread_taps(self: Arc<Self>) {
+    pub(crate) async fn close_unread_taps(self: Arc<Self>) {
         while self.stop.run_until_cancelled(tokio::time::sleep(UNREAD_MAX)).await.is_some() {
             self.taps.close_unread();
         }
@@ -104,7 +105,7 @@ impl ClusterQueries {
 }
 
 /// Reads the records of a stage, an ingest or a view on all brokers that run it.
-pub(crate) struct ClusterTap {
+pub struct ClusterTap {
     queries: Arc<ClusterQueries>,
     query: TapQuery,
     /// The records of the first answers.
@@ -116,19 +117,19 @@ pub(crate) struct ClusterTap {
 }
 
 #[derive(Debug, Default, PartialEq)]
-pub(crate) struct TapUpdate {
+pub struct TapUpdate {
     /// The records, as JSON.
-    pub(crate) lines: Vec<String>,
+    pub lines: Vec<String>,
     /// The number of records that came too fast to be shown.
-    pub(crate) missed: u64,
+    pub missed: u64,
     /// The brokers that don't answer, if they differ from those of the update before.
-    pub(crate) unheard: Option<Vec<BrokerId>>,
+    pub unheard: Option<Vec<BrokerId>>,
     /// True if no broker runs the stage any more.
-    pub(crate) over: bool,
+    pub over: bool,
 }
 
 impl ClusterTap {
-    pub(crate) async fn open(
+    pub async fn open(
         queries: Arc<ClusterQueries>,
         pipeline: String,
         stage: String,
@@ -147,25 +148,27 @@ impl ClusterTap {
         Ok(tap)
     }
 
-    /// Waits for records or another change. Returns an empty update if there is none for [`QUIET_MAX`].
-    pub(crate) async fn next_update(&mut self) -> TapUpdate {
-        if let Some(first) = self.first.take().filter(|first| *first != TapUpdate::default()) {
-            return first;
-        }
-        let begun = Instant::now();
-        while begun.elapsed() < QUIET_MAX {
-            // Queries a busy stage again at once, because a tap buffers only a few records.
-            if !self.is_busy {
-                tokio::time::sleep(POLL).await;
+    /// Waits for records or another change. Returns an empty update if there is none for a second.
+    pub fn next_update(&mut self) -> BoxFuture<'_, TapUpdate> {
+        Box::pin(async move {
+            if let Some(first) = self.first.take().filter(|first| *first != TapUpdate::default()) {
+                return first;
             }
-            let (answers, unheard) = self.query().await;
-            let update = self.merge(answers, unheard);
-            self.is_busy = !update.lines.is_empty();
-            if update != TapUpdate::default() {
-                return update;
+            let begun = Instant::now();
+            while begun.elapsed() < QUIET_MAX {
+                // Queries a busy stage again at once, because a tap buffers only a few records.
+                if !self.is_busy {
+                    tokio::time::sleep(POLL).await;
+                }
+                let (answers, unheard) = self.query().await;
+                let update = self.merge(answers, unheard);
+                self.is_busy = !update.lines.is_empty();
+                if update != TapUpdate::default() {
+                    return update;
+                }
             }
-        }
-        TapUpdate::default()
+            TapUpdate::default()
+        })
     }
 
     async fn query(&self) -> (Vec<Result<PassedRecords, TapError>>, Vec<BrokerId>) {

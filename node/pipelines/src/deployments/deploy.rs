@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use millstream_api::pipelines::ApplyOutcome;
 use millstream_api::plugins::{DeployOutcome, DeployRequest, RejectRequest, RollbackRequest, Waiting};
 use millstream_base::ids::BrokerId;
@@ -18,22 +19,22 @@ use serde_json::Value;
 use tokio::sync::OwnedMutexGuard;
 
 use super::Deployments;
-use crate::node::document::{Basis, PipelineDocument};
-use crate::node::pipelines::attempts::{retry_overtaken, retry_until_possible};
-use crate::node::pipelines::check::Checked;
-use crate::node::pipelines::documents::{find_spec, read_document};
-use crate::node::pipelines::error::PipelineError;
-use crate::node::versions::{Content, PluginVersions, Version, VersionError, Versions, WaitingVersion};
+use crate::attempts::{retry_overtaken, retry_until_possible};
+use crate::check::Checked;
+use crate::error::PipelineError;
+use crate::stored::document::{Basis, PipelineDocument};
+use crate::stored::{find_spec, read_document};
+use crate::versions::{Content, PluginVersions, Version, VersionError, Versions, WaitingVersion};
 
 /// The longest time for which a deployment waits to see whether the version crashes.
 const CRASH_WAIT_MAX: Duration = Duration::from_secs(5 * 60);
 
 /// A request to deploy a version, from a client or from a watched directory.
 #[derive(Debug)]
-pub(crate) struct Deployment {
-    pub(crate) wanted: DeployRequest,
+pub struct Deployment {
+    pub wanted: DeployRequest,
     /// The broker whose watched directory has the component.
-    pub(crate) watched_by: Option<BrokerId>,
+    pub watched_by: Option<BrokerId>,
 }
 
 impl From<DeployRequest> for Deployment {
@@ -96,7 +97,7 @@ struct Change {
 
 impl Deployments {
     /// Runs a version. A version that needs more grants than the plugin has is only stored, and waits for approval.
-    pub(crate) async fn deploy(
+    pub async fn deploy(
         &self,
         pipeline: &str,
         plugin: &str,
@@ -155,7 +156,7 @@ impl Deployments {
     }
 
     /// Grants what the waiting version needs, and runs it, as a canary if it was deployed as one.
-    pub(crate) async fn approve(
+    pub async fn approve(
         &self,
         pipeline: &str,
         plugin: &str,
@@ -169,20 +170,22 @@ impl Deployments {
     }
 
     /// Deletes the version that waits.
-    pub(crate) async fn reject(
-        &self,
-        pipeline: &str,
-        plugin: &str,
+    pub fn reject<'a>(
+        &'a self,
+        pipeline: &'a str,
+        plugin: &'a str,
         request: RejectRequest,
-    ) -> Result<DeployOutcome, PipelineError> {
-        retry_overtaken(async || {
-            let applying = self.applier.applying.lock().await;
-            let (mut document, basis) = read_document(&self.documents.snapshot(), pipeline)?;
-            let version = versions_of(&mut document, pipeline, plugin)?.reject(request.version)?;
-            self.applier.write_document(applying, pipeline, document, basis).await?;
-            Ok(unchanged(pipeline, plugin, version))
+    ) -> BoxFuture<'a, Result<DeployOutcome, PipelineError>> {
+        Box::pin(async move {
+            retry_overtaken(async || {
+                let applying = self.applier.applying.lock().await;
+                let (mut document, basis) = read_document(&self.documents.snapshot(), pipeline)?;
+                let version = versions_of(&mut document, pipeline, plugin)?.reject(request.version)?;
+                self.applier.write_document(applying, pipeline, document, basis).await?;
+                Ok(unchanged(pipeline, plugin, version))
+            })
+            .await
         })
-        .await
     }
 
     /// Records that a component in the watched directory was handled, so that it is not deployed again when another
@@ -206,7 +209,7 @@ impl Deployments {
         .await
     }
 
-    pub(crate) async fn promote(
+    pub async fn promote(
         &self,
         pipeline: &str,
         plugin: &str,
@@ -221,7 +224,7 @@ impl Deployments {
         self.change_versions(pipeline, plugin, permit, change).await
     }
 
-    pub(crate) async fn roll_back(
+    pub async fn roll_back(
         &self,
         pipeline: &str,
         plugin: &str,
@@ -249,14 +252,14 @@ impl Deployments {
     }
 
     /// Returns the plugins' versions of all pipelines whose documents can be read.
-    pub(crate) fn versions(&self) -> Vec<(String, PluginVersions)> {
+    pub fn versions(&self) -> Vec<(String, PluginVersions)> {
         let snapshot = self.documents.snapshot();
         let documents = PipelineDocument::all(&snapshot);
         documents.filter_map(|(name, document)| Some((name.to_owned(), document.ok()?.versions))).collect()
     }
 
     /// Returns the versions that wait for approval.
-    pub(crate) fn waiting(&self) -> Vec<Waiting> {
+    pub fn waiting(&self) -> Vec<Waiting> {
         let mut all = Vec::new();
         for (pipeline, plugins) in self.versions() {
             for (plugin, versions) in plugins {
@@ -355,10 +358,7 @@ impl Deployments {
     }
 
     /// Records the automatic rollbacks of stages, until the node stops.
-    pub(in crate::node) async fn follow_stages(
-        self: Arc<Self>,
-        mut events: tokio::sync::mpsc::Receiver<StageEvent>,
-    ) {
+    pub(crate) async fn follow_stages(self: Arc<Self>, mut events: tokio::sync::mpsc::Receiver<StageEvent>) {
         while let Some(Some(event)) = self.stop.run_until_cancelled(events.recv()).await {
             let recorded = retry_until_possible(|| self.record_rollback(&event));
             let recorded = self.stop.run_until_cancelled(recorded);

@@ -6,7 +6,7 @@ use millstream_api::stage::{Plugin, Stage, StageState};
 use tokio::time::Instant;
 
 use super::Deployments;
-use crate::node::pipelines::error::PipelineError;
+use crate::error::PipelineError;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 

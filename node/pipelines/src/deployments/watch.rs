@@ -23,6 +23,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use millstream_api::plugins::DeployRequest;
+use millstream_api::plugins::plugin_hash;
 use millstream_api::status::NotDeployed;
 use millstream_runtime::limits::COMPONENT_BYTES_MAX;
 use tokio::sync::Notify;
@@ -31,11 +32,11 @@ use self::listing::{Found, Listing, Stamp, list};
 use self::writes::WriteWatcher;
 use super::Deployments;
 use super::deploy::Deployment;
-use crate::node::pipelines::error::PipelineError;
-use crate::node::versions::Versions;
-use crate::node::{PluginStoreError, plugin_hash, versions};
-use crate::regular_file;
+use crate::error::PipelineError;
+use crate::plugins::store::PluginStoreError;
 use crate::signature::{read_beside, signature_path};
+use crate::versions::Versions;
+use crate::{regular_file, versions};
 
 /// Files are read when nothing was written for this time, because writing a file takes a moment.
 const QUIET: Duration = Duration::from_millis(300);
@@ -95,7 +96,7 @@ impl WatchedFiles {
     }
 
     /// Lets the failed files of a pipeline be tried again, because the pipeline has changed.
-    pub(in crate::node) fn retry(&self, pipeline: &str) {
+    pub(crate) fn retry(&self, pipeline: &str) {
         let is_of = |path: &Path| path.parent().and_then(Path::file_name).is_some_and(|dir| dir == pipeline);
         let mut seen = self.lock();
         self.retries.fetch_add(1, Ordering::Relaxed);
@@ -156,7 +157,7 @@ impl WatchedFiles {
 
 impl Deployments {
     /// Deploys the files that are put into the directory, until the node stops.
-    pub(in crate::node) async fn watch_plugins(self: Arc<Self>, dir: PathBuf) {
+    pub(crate) async fn watch_plugins(self: Arc<Self>, dir: PathBuf) {
         let changed = Arc::clone(&self.watched.changed);
         let mut writes = WriteWatcher::watch(&dir, &changed);
         let mut is_quiet = true;

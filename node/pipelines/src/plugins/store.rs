@@ -26,7 +26,7 @@ const SUFFIX: &str = ".wasm";
 const PART_SUFFIX: &str = ".part";
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum PluginStoreError {
+pub enum PluginStoreError {
     #[error("can't {action} {}: {source}", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
     #[error("the plugin has more than the {COMPONENT_BYTES_MAX} bytes that one may have")]
@@ -52,12 +52,12 @@ pub(crate) enum Unused {
     Recent,
 }
 
-pub(crate) struct PluginStore {
+pub struct PluginStore {
     dir: PathBuf,
 }
 
 impl PluginStore {
-    pub(crate) fn open(dir: &Path) -> Result<Self, PluginStoreError> {
+    pub fn open(dir: &Path) -> Result<Self, PluginStoreError> {
         fs::create_dir_all(dir).map_err(failed("create", dir))?;
         let fail = failed("clear", dir);
         for entry in fs::read_dir(dir).map_err(&fail)? {
@@ -73,7 +73,7 @@ impl PluginStore {
     /// Stores the bytes if they hash to `sha256` and may be a plugin. The plugin counts as uploaded at `now_ms`, even
     /// if an undamaged copy is stored already. A new signature replaces the stored one. Without a new signature, the
     /// stored one stays.
-    pub(crate) fn put(
+    pub fn put(
         &self,
         sha256: &str,
         bytes: &[u8],
@@ -100,7 +100,7 @@ impl PluginStore {
     }
 
     /// Returns the stored signature of a plugin.
-    pub(crate) fn signature(&self, sha256: &str) -> Result<Option<Signature>, PluginStoreError> {
+    pub fn signature(&self, sha256: &str) -> Result<Option<Signature>, PluginStoreError> {
         let path = signature_path(&self.path(sha256)?);
         match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -124,7 +124,7 @@ impl PluginStore {
     }
 
     /// Returns the bytes of a plugin, after checking their hash.
-    pub(crate) fn get(&self, sha256: &str) -> Result<Vec<u8>, PluginStoreError> {
+    pub fn get(&self, sha256: &str) -> Result<Vec<u8>, PluginStoreError> {
         let path = self.path(sha256)?;
         let bytes = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -166,7 +166,7 @@ impl PluginStore {
         Ok(kept)
     }
 
-    pub(crate) fn list(&self) -> Result<Vec<StoredPlugin>, PluginStoreError> {
+    pub fn list(&self) -> Result<Vec<StoredPlugin>, PluginStoreError> {
         let mut found: Vec<_> = self.files()?.into_iter().map(|(plugin, _)| plugin).collect();
         found.sort_by(|a, b| a.sha256.cmp(&b.sha256));
         Ok(found)

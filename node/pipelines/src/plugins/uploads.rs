@@ -7,20 +7,20 @@ use std::panic::resume_unwind;
 use std::sync::Arc;
 
 use millstream_api::plugins::StoredPlugin;
+use millstream_api::plugins::plugin_hash;
+use millstream_builtin as builtin;
 use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::pipeline::{self, BUILTIN, PipelineSpec, PluginSource, Problem, Severity};
 
-use super::document::PipelineDocument;
-use super::plugin_store::Unused;
-use super::plugins::Plugins;
-use super::versions::Versions;
-use super::{PluginStoreError, plugin_hash};
-use crate::builtin;
-use crate::node::backend::{Documents, Peers};
-use crate::node::services::Dependencies;
+use crate::backend::{Documents, Peers};
+use crate::plugins::Plugins;
+use crate::plugins::store::{PluginStoreError, Unused};
+use crate::services::Dependencies;
+use crate::stored::document::PipelineDocument;
+use crate::versions::Versions;
 
 /// Stores and removes plugins, and exchanges them with other nodes.
-pub(crate) struct Uploads {
+pub struct Uploads {
     plugins: Arc<Plugins>,
     documents: Arc<dyn Documents>,
     peers: Arc<dyn Peers>,
@@ -52,12 +52,7 @@ impl Uploads {
     }
 
     /// Stores a plugin for a pipeline that is applied next. `signature` is the text of the signature file.
-    pub(crate) fn put(
-        &self,
-        sha256: &str,
-        bytes: &[u8],
-        signature: Option<&[u8]>,
-    ) -> Result<(), PluginStoreError> {
+    pub fn put(&self, sha256: &str, bytes: &[u8], signature: Option<&[u8]>) -> Result<(), PluginStoreError> {
         self.plugins.put(sha256, bytes, signature)?;
         self.sweep(Unused::Recent);
         Ok(())
@@ -86,7 +81,7 @@ impl Uploads {
         Ok(())
     }
 
-    pub(crate) fn list(&self) -> Result<Vec<StoredPlugin>, PluginStoreError> {
+    pub fn list(&self) -> Result<Vec<StoredPlugin>, PluginStoreError> {
         self.plugins.store.list()
     }
 

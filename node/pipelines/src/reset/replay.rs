@@ -11,21 +11,21 @@ use std::time::Duration;
 
 use millstream_api::pipelines::ResetOffset;
 use millstream_api::position::Position;
+use millstream_client::{ClientError, Cluster, each_batch, high_watermarks, retry, transactional_ids};
 use millstream_record::RecordBatch;
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{Problem, Severity, StageDefinition};
 use millstream_runtime::stage::TopicPartition;
 use tokio::time::{Instant, timeout_at};
 
-use crate::client::{ClientError, Cluster, each_batch, high_watermarks, retry, transactional_ids};
-use crate::node::backend::Documents;
-use crate::node::client_ids::TRANSACTIONAL_ID_PREFIX;
-use crate::node::document::problem_of;
-use crate::node::pipelines::error::{PipelineError, list};
-use crate::node::pipelines::flow::{Flow, Part, PartKind};
-use crate::node::pipelines::history::{History, change_history};
-use crate::node::pipelines::reset::{Planned, RETRY_TIME_MAX, ResetError};
-use crate::node::pipelines::stage_topics::partitions_of;
+use crate::backend::Documents;
+use crate::client_ids::TRANSACTIONAL_ID_PREFIX;
+use crate::error::{PipelineError, list};
+use crate::reset::{Planned, RETRY_TIME_MAX, ResetError};
+use crate::stage_topics::partitions_of;
+use crate::stored::document::problem_of;
+use crate::stored::history::{History, change_history};
+use crate::stored::parts::{Flow, Part, PartKind};
 
 /// How long the topics between stages are searched for the records of producers.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(30);

@@ -16,7 +16,7 @@ use millstream_runtime::pipeline::PipelineSpec;
 
 /// The ingests and views of all pipelines. Clones share their state.
 #[derive(Clone, Default)]
-pub(crate) struct Bindings(Arc<RwLock<State>>);
+pub struct Bindings(Arc<RwLock<State>>);
 
 #[derive(Default)]
 struct State {
@@ -33,7 +33,7 @@ struct Bound {
 }
 
 /// The ingest of a topic.
-pub(crate) enum IngestState {
+pub enum IngestState {
     /// The topic has no ingest.
     None,
     /// The topic has an ingest that does not run yet, or may have one. No record may pass.
@@ -86,7 +86,7 @@ impl Bindings {
     }
 
     /// Returns the ingest that the topic's batches pass.
-    pub(crate) fn ingest(&self, topic: &str) -> IngestState {
+    pub fn ingest(&self, topic: &str) -> IngestState {
         let state = self.read();
         if !state.is_known {
             return IngestState::Pending;
@@ -99,7 +99,7 @@ impl Bindings {
     }
 
     /// Returns the plugin chain that produces the view's batches. None if it does not run.
-    pub(crate) fn view(&self, view: &str) -> Option<Inline> {
+    pub fn view(&self, view: &str) -> Option<Inline> {
         self.read().bound.get(&(VIEW, view.to_owned()))?.inline.clone()
     }
 

@@ -4,18 +4,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_client::{
+    ClientError, Cluster, Connector, GroupClient, PortConfig, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST,
+    offsets_at,
+};
 use millstream_runtime::runtime::Runtime;
 use millstream_runtime::stage::{StageState, StageStatus, TopicPartition, consumer_lag};
 use tokio_util::sync::CancellationToken;
 
-use crate::client::{
-    ClientError, Cluster, Connector, GroupClient, PortConfig, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST,
-    offsets_at,
-};
-use crate::node::backend::{Documents, Peers};
-use crate::node::client_ids::PRINCIPAL;
-use crate::node::pipelines::stage_topics::partitions_of;
-use crate::node::services::Dependencies;
+use crate::backend::{Documents, Peers};
+use crate::client_ids::PRINCIPAL;
+use crate::services::Dependencies;
+use crate::stage_topics::partitions_of;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 const CLIENT_ID: &str = "millstream-lag";

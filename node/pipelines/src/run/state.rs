@@ -9,21 +9,21 @@ use millstream_runtime::pipeline::{Problem, Severity};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use super::to_api;
+use crate::to_api;
 
 /// The state of a pipeline on one broker, which other brokers can query.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Progress {
+pub struct Progress {
     /// The version of the newest document of any pipeline that the broker has taken into account.
-    pub(crate) known: u64,
+    pub known: u64,
     /// The version of the pipeline's document that the broker runs; 0 if none.
-    pub(crate) runs: u64,
+    pub runs: u64,
     /// The version of the document with the pipeline's pauses that the broker has applied; 0 from a broker of a
     /// release without pauses.
     #[serde(default)]
-    pub(crate) pauses: u64,
+    pub pauses: u64,
     /// The problems that keep the broker from running the newest document that it knows.
-    pub(crate) problems: Vec<String>,
+    pub problems: Vec<String>,
 }
 
 /// The versions of a pipeline's documents that run on this node.
@@ -180,7 +180,7 @@ mod tests {
     use millstream_runtime::pipeline::Severity;
 
     use super::*;
-    use crate::node::document::problem_of;
+    use crate::stored::document::problem_of;
 
     #[test]
     fn a_pipeline_that_runs_incompletely_is_pending_and_has_its_problems() {

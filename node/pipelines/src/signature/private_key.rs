@@ -19,10 +19,10 @@ const OWNER_ONLY: u32 = 0o600;
 /// The permissions of all users except the owner.
 const OTHERS: u32 = 0o077;
 
-pub(crate) struct PrivateKey(SigningKey);
+pub struct PrivateKey(SigningKey);
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum PrivateKeyError {
+pub enum PrivateKeyError {
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error("the system has no random numbers: {0}")]
@@ -34,13 +34,13 @@ pub(crate) enum PrivateKeyError {
 }
 
 impl PrivateKey {
-    pub(crate) fn generate() -> Result<Self, PrivateKeyError> {
+    pub fn generate() -> Result<Self, PrivateKeyError> {
         let mut seed = [0; SECRET_KEY_LENGTH];
         getrandom::fill(&mut seed).map_err(PrivateKeyError::Random)?;
         Ok(Self(SigningKey::from_bytes(&seed)))
     }
 
-    pub(crate) fn read(path: &Path) -> Result<Self, PrivateKeyError> {
+    pub fn read(path: &Path) -> Result<Self, PrivateKeyError> {
         let file = regular_file::open(path)?;
         if file.metadata()?.permissions().mode() & OTHERS != 0 {
             return Err(PrivateKeyError::Readable);
@@ -55,23 +55,23 @@ impl PrivateKey {
     }
 
     /// Writes the key to a new file. Fails if the file exists.
-    pub(crate) fn write(&self, path: &Path) -> io::Result<()> {
+    pub fn write(&self, path: &Path) -> io::Result<()> {
         let mut file = OpenOptions::new().write(true).create_new(true).mode(OWNER_ONLY).open(path)?;
         writeln!(file, "{FORMAT}\nkey: {}", BASE64_STANDARD.encode(self.0.as_bytes()))?;
         file.sync_all()
     }
 
     /// Returns the line of the public key for the list of trusted keys.
-    pub(crate) fn public_line(&self, name: &str) -> String {
+    pub fn public_line(&self, name: &str) -> String {
         format!("{name} {}\n", BASE64_STANDARD.encode(self.0.verifying_key().as_bytes()))
     }
 
-    pub(crate) fn id(&self) -> KeyId {
+    pub fn id(&self) -> KeyId {
         KeyId::of(&self.0.verifying_key())
     }
 
     /// Signs the component with this hash.
-    pub(crate) fn sign(&self, sha256: &str) -> Signature {
+    pub fn sign(&self, sha256: &str) -> Signature {
         let bytes = self.0.sign(&message(sha256)).to_bytes();
         Signature { key: self.id(), sha256: sha256.to_owned(), bytes }
     }

@@ -16,11 +16,11 @@ const NAME_BYTES_MAX: usize = 100;
 
 /// The name and the public key of each trusted key, by its id.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct TrustedKeys(BTreeMap<KeyId, (String, VerifyingKey)>);
+pub struct TrustedKeys(BTreeMap<KeyId, (String, VerifyingKey)>);
 
 /// The reason why a list of trusted keys can't be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum KeysError {
+pub enum KeysError {
     #[error("can't read the trusted keys in {}: {reason}", path.display())]
     Read { path: PathBuf, reason: String },
     #[error("{}, line {line}: {reason}", path.display())]
@@ -30,7 +30,7 @@ pub(crate) enum KeysError {
 }
 
 impl TrustedKeys {
-    pub(crate) fn read(path: &Path) -> Result<Self, KeysError> {
+    pub fn read(path: &Path) -> Result<Self, KeysError> {
         let failed = |reason: String| KeysError::Read { path: path.to_owned(), reason };
         let text = regular_file::read(path, FILE_BYTES_MAX).map_err(|error| failed(error.to_string()))?;
         if text.len() > FILE_BYTES_MAX {
@@ -52,7 +52,7 @@ impl TrustedKeys {
         Ok(keys)
     }
 
-    pub(super) fn find(&self, id: &KeyId) -> Option<(&str, &VerifyingKey)> {
+    pub fn find(&self, id: &KeyId) -> Option<(&str, &VerifyingKey)> {
         self.0.get(id).map(|(name, key)| (name.as_str(), key))
     }
 
@@ -79,7 +79,7 @@ impl TrustedKeys {
     }
 }
 
-pub(crate) fn is_key_name(name: &str) -> bool {
+pub fn is_key_name(name: &str) -> bool {
     let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-@".contains(&byte);
     (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_legal)
 }

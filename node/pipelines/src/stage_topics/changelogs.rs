@@ -10,12 +10,12 @@ use std::sync::Arc;
 use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem, Severity, StageDefinition, TopicSpec};
 use millstream_runtime::stage::StageSpec;
 
-use crate::node::backend::{Documents, TopicError, Topics};
-use crate::node::document::problem_of;
-use crate::node::pipelines::documents::applied_specs;
-use crate::node::pipelines::error::PipelineError;
-use crate::node::services::Dependencies;
-use crate::node::state_stores::TOMBSTONES_KEPT_MS;
+use crate::backend::{Documents, TopicError, Topics};
+use crate::error::PipelineError;
+use crate::services::Dependencies;
+use crate::state_stores::TOMBSTONES_KEPT_MS;
+use crate::stored::applied_specs;
+use crate::stored::document::problem_of;
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const COMPACT: &str = "compact";
@@ -121,7 +121,7 @@ impl ChangelogTopics {
              pipeline, run `millstream topic delete {changelog}`, and apply the pipeline again"
         );
         let has = existing.partitions;
-        // An input with more partitions has another remedy: see `check_growth`.
+        // An input with more partitions has another remedy: see `Growth::check`.
         if has > partitions {
             let message = format!(
                 "the state of stage {name:?} is in topic {changelog} with {has} partition(s), but its input has \

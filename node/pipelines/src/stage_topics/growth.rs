@@ -15,10 +15,10 @@ use millstream_runtime::runtime::Runtime;
 use millstream_runtime::stage::{GrownInput, REPARTITION_PREFIX};
 use tokio_util::sync::CancellationToken;
 
-use crate::node::backend::{Documents, Snapshot, TopicError, Topics};
-use crate::node::document::problem_of;
-use crate::node::pipelines::documents::{applied_specs, find_spec, has_changelog};
-use crate::node::services::Dependencies;
+use crate::backend::{Documents, Snapshot, TopicError, Topics};
+use crate::services::Dependencies;
+use crate::stored::document::{PIPELINE, PipelineDocument, problem_of};
+use crate::stored::{applied_specs, find_spec, has_changelog};
 
 /// The plugin that is known to have no state of its own.
 const ENRICH: &str = "builtin:enrich";
@@ -151,8 +151,16 @@ impl Growth {
     }
 }
 
+/// True if the changelog of an applied stage gets the partitions that are added to the stage's input.
+pub fn grows_with_input(snapshot: &Snapshot, pipeline: &str, stage: &str) -> bool {
+    let document = snapshot.document(PIPELINE, pipeline);
+    document
+        .and_then(|document| PipelineDocument::spec_in(document.bytes))
+        .is_some_and(|spec| spec.stages.iter().any(|of| of.name == stage && only_reads_tables(&spec, of)))
+}
+
 /// True if the results of the stage don't depend on the partition that a record is in.
-pub(crate) fn only_reads_tables(spec: &PipelineSpec, stage: &StageDefinition) -> bool {
+fn only_reads_tables(spec: &PipelineSpec, stage: &StageDefinition) -> bool {
     // Only one plugin of a stage can have state.
     let is_enrich =
         |name: &str| spec.plugins.iter().any(|plugin| plugin.name == name && plugin.file == ENRICH);

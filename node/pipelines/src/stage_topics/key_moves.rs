@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_client::{ClientError, Cluster, ClusterChangelogs, Connector, high_watermarks, retry};
 use millstream_record::{RecordBatch, RecordIter};
 use millstream_runtime::batch::UNCOMPRESSED_BYTES_MAX;
 use millstream_runtime::partitioner::Partitioner;
@@ -17,18 +18,16 @@ use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::client::{ClientError, Cluster, ClusterChangelogs, Connector, high_watermarks, retry};
-use crate::node::backend::{Documents, Snapshot};
-use crate::node::client_ids::PRINCIPAL;
-use crate::node::document::problem_of;
-use crate::node::pipelines::documents::find_spec;
-use crate::node::pipelines::error::PipelineError;
-use crate::node::pipelines::history::History;
-use crate::node::pipelines::repartition::CLIENT_ID;
-use crate::node::pipelines::repartition::group_client;
-use crate::node::pipelines::reset::RETRY_TIME_MAX;
-use crate::node::pipelines::stage_topics::partitions_of;
-use crate::node::services::Dependencies;
+use crate::backend::{Documents, Snapshot};
+use crate::client_ids::PRINCIPAL;
+use crate::error::PipelineError;
+use crate::reset::RETRY_TIME_MAX;
+use crate::services::Dependencies;
+use crate::stage_topics::partitions_of;
+use crate::stage_topics::repartition::{CLIENT_ID, group_client};
+use crate::stored::document::problem_of;
+use crate::stored::find_spec;
+use crate::stored::history::History;
 
 /// The kind of the document with the partitioner of a repartition topic. It has the topic's name, and stays when the pipeline is
 /// deleted, like the state that needs it.

@@ -5,26 +5,26 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millstream_api::pipelines::ResetOffset;
+use millstream_client::{
+    ClientError, Cluster, Connector, GroupClient, PortConfig, TIMESTAMP_EARLIEST, high_watermarks,
+    offsets_at, retry,
+};
 use millstream_runtime::pipeline::{
     Pipeline, PipelineSpec, Place, Problem, Repartition, Severity, StageDefinition, TopicSpec,
 };
 use millstream_runtime::stage::{REPARTITION_PREFIX, StageSpec, TopicPartition, consumer_lag};
 
-use crate::client::{
-    ClientError, Cluster, Connector, GroupClient, PortConfig, TIMESTAMP_EARLIEST, high_watermarks,
-    offsets_at, retry,
-};
-use crate::node::backend::{Documents, Snapshot, TopicError, Topics};
-use crate::node::client_ids::PRINCIPAL;
-use crate::node::document::problem_of;
-use crate::node::pipelines::documents::{find_spec, has_changelog};
-use crate::node::pipelines::error::PipelineError;
-use crate::node::pipelines::key_moves::key_fields;
-use crate::node::pipelines::pauses::pauses_of;
-use crate::node::pipelines::renames::name_before;
-use crate::node::pipelines::reset::{RETRY_TIME_MAX, commit};
-use crate::node::pipelines::stage_topics::partitions_of;
-use crate::node::services::Dependencies;
+use crate::backend::{Documents, Snapshot, TopicError, Topics};
+use crate::client_ids::PRINCIPAL;
+use crate::error::PipelineError;
+use crate::pauses::pauses_of;
+use crate::reset::{RETRY_TIME_MAX, commit};
+use crate::services::Dependencies;
+use crate::stage_topics::key_moves::key_fields;
+use crate::stage_topics::partitions_of;
+use crate::stored::document::problem_of;
+use crate::stored::renames::name_before;
+use crate::stored::{find_spec, has_changelog};
 
 pub(crate) const CLIENT_ID: &str = "millstream-repartition";
 const TIMESTAMP_AFTER_MAX: &str = "message.timestamp.after.max.ms";

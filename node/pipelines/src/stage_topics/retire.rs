@@ -7,20 +7,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_client::{ClientError, Cluster, Connector};
 use millstream_runtime::pipeline::{PipelineSpec, Repartition, StageDefinition};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::client::{ClientError, Cluster, Connector};
-use crate::node::backend::{Documents, TopicError, Topics};
-use crate::node::client_ids::{PRINCIPAL, client_id_of};
-use crate::node::document::PIPELINE;
-use crate::node::pipelines::attempts::ChangeLock;
-use crate::node::pipelines::documents::applied_specs;
-use crate::node::pipelines::repartition::CLIENT_ID;
-use crate::node::pipelines::repartition::{group_client, unprocessed};
-use crate::node::services::Dependencies;
+use crate::attempts::ChangeLock;
+use crate::backend::{Documents, TopicError, Topics};
+use crate::client_ids::{PRINCIPAL, client_id_of};
+use crate::services::Dependencies;
+use crate::stage_topics::repartition::{CLIENT_ID, group_client, unprocessed};
+use crate::stored::applied_specs;
+use crate::stored::document::PIPELINE;
 
 /// How long the old stages may take to stop on all brokers. The consumers of a broker that has died count as members
 /// until their session ends.

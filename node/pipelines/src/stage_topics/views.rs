@@ -10,10 +10,10 @@ use std::sync::Arc;
 use millstream_runtime::batch::Position;
 use millstream_runtime::pipeline::Pipeline;
 
-use crate::node::backend::{Documents, Snapshot, Topics, ViewInfo};
-use crate::node::document::PipelineDocument;
-use crate::node::pipelines::error::PipelineError;
-use crate::node::services::Dependencies;
+use crate::backend::{Documents, Snapshot, Topics, ViewInfo};
+use crate::error::PipelineError;
+use crate::services::Dependencies;
+use crate::stored::document::PipelineDocument;
 
 /// Creates and deletes the views of pipelines.
 pub(crate) struct Views {

@@ -7,7 +7,7 @@
 )]
 
 /// Limits the freed memory that the allocator keeps at the end of each thread's heap, which [`return_free_memory`] can't reach.
-pub(super) fn limit_kept_memory() {
+pub(crate) fn limit_kept_memory() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     // SAFETY: the calls take no pointers. They set thresholds that the allocator itself changes while threads run.
     unsafe {
@@ -17,7 +17,7 @@ pub(super) fn limit_kept_memory() {
 }
 
 /// Returns the free pages between blocks in use. Blocks for some milliseconds.
-pub(super) fn return_free_memory() {
+pub(crate) fn return_free_memory() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     // SAFETY: the call takes no pointers, is thread-safe, and touches only free memory.
     unsafe {

@@ -11,7 +11,7 @@ use prometheus_client::registry::{Registry, Unit};
 use super::StateStores;
 
 impl StateStores {
-    pub(in crate::node) fn register_metrics(self: &Arc<Self>, registry: &mut Registry) {
+    pub fn register_metrics(self: &Arc<Self>, registry: &mut Registry) {
         registry.register_collector(Box::new(StoreMetrics(Arc::clone(self))));
     }
 }

@@ -10,13 +10,13 @@ use millstream_runtime::pipeline::{
 use millstream_runtime::stage::StoredName;
 use serde::{Deserialize, Serialize};
 
-use super::versions::{Content, PluginVersions, Versions};
-use crate::node::backend::Snapshot;
+use crate::backend::Snapshot;
+use crate::versions::{Content, PluginVersions, Versions};
 
 /// The kind of a pipeline's document in the metadata.
-pub(crate) const PIPELINE: &str = "pipeline";
+pub const PIPELINE: &str = "pipeline";
 /// The kind of the document with a pipeline's pauses. It has the name of the pipeline.
-pub(crate) const PAUSES: &str = "pipeline-pauses";
+pub const PAUSES: &str = "pipeline-pauses";
 /// The first line of a text that was applied as YAML 1.2. Older releases read YAML 1.1, and stored the text without
 /// this line. It is a comment, because they refuse documents with additional fields.
 const YAML_1_2: &str = "# applied as YAML 1.2\n";
@@ -25,34 +25,34 @@ const LEVEL_2: &str = "# applied at level 2\n";
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct PipelineDocument {
+pub struct PipelineDocument {
     /// The file's name, for messages.
-    pub(crate) file: String,
+    pub file: String,
     /// The text of the file, after the lines `YAML_1_2` and `LEVEL_2` if it was applied as that.
-    pub(crate) text: String,
+    pub text: String,
     /// The sha-256 of each plugin as it was applied last, by the path that the file names.
-    pub(crate) plugins: BTreeMap<String, String>,
+    pub plugins: BTreeMap<String, String>,
     /// The versions of each plugin. Empty in a document from before there were versions.
     #[serde(default)]
-    pub(crate) versions: PluginVersions,
+    pub versions: PluginVersions,
     /// The stored names of renamed parts, by their names in the file. Older releases refuse this field, and `was`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) stored_as: BTreeMap<String, StoredName>,
+    pub stored_as: BTreeMap<String, StoredName>,
 }
 
 /// The versions of the documents from which a new document was made. If these have changed, the new one is outdated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Basis {
+pub struct Basis {
     /// The version of the document that is replaced; 0 if there was none.
-    pub(crate) replaces: u64,
+    pub replaces: u64,
     /// The newest version of all pipelines' documents, if the new document was checked against the other pipelines.
     /// None if it changes only the versions of plugins, which does not affect other pipelines.
-    pub(crate) newest: Option<u64>,
+    pub newest: Option<u64>,
 }
 
 impl PipelineDocument {
     /// Returns the grants that a plugin has in the file, and those that were approved since.
-    pub(crate) fn grants(&self, plugin: &str) -> Grants {
+    pub fn grants(&self, plugin: &str) -> Grants {
         let granted = self.versions.get(plugin).and_then(|versions| versions.granted.clone());
         // A document from before there were versions has only the file.
         let of_file = || Some(self.spec().ok()?.plugins.into_iter().find(|of| of.name == plugin)?.grants);
@@ -60,7 +60,7 @@ impl PipelineDocument {
     }
 
     /// Returns the document of a pipeline, and its version in the metadata; 0 if there is none.
-    pub(crate) fn find(snapshot: &Snapshot, name: &str) -> (Result<Option<Self>, serde_json::Error>, u64) {
+    pub fn find(snapshot: &Snapshot, name: &str) -> (Result<Option<Self>, serde_json::Error>, u64) {
         match snapshot.document(PIPELINE, name) {
             None => (Ok(None), 0),
             Some(document) => (Self::read(document.bytes).map(Some), document.version),
@@ -88,7 +88,7 @@ impl PipelineDocument {
 
     /// Returns the pipeline that a document defines. Ignores everything else in it, which a newer release may have
     /// changed. None if the pipeline can't be read.
-    pub(crate) fn spec_in(bytes: &[u8]) -> Option<PipelineSpec> {
+    pub fn spec_in(bytes: &[u8]) -> Option<PipelineSpec> {
         #[derive(Deserialize)]
         struct PipelineFile {
             file: String,
@@ -100,11 +100,11 @@ impl PipelineDocument {
         Some(parse_stored(&file, &text).ok()?.with_stored_names(&stored_as))
     }
 
-    pub(crate) fn to_bytes(&self) -> Vec<u8> {
+    pub fn to_bytes(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("maps of strings and numbers are JSON")
     }
 
-    pub(crate) fn spec(&self) -> Result<PipelineSpec, Vec<Problem>> {
+    pub fn spec(&self) -> Result<PipelineSpec, Vec<Problem>> {
         Ok(parse_stored(&self.file, &self.text)?.with_stored_names(&self.stored_as))
     }
 

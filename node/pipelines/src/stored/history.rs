@@ -7,9 +7,9 @@ use millstream_runtime::pipeline::PipelineSpec;
 use millstream_runtime::stage::REPARTITION_PREFIX;
 use serde::{Deserialize, Serialize};
 
-use crate::node::backend::{DocumentError, Documents, Snapshot};
-use crate::node::pipelines::error::PipelineError;
-use crate::node::pipelines::flow::{Ending, Part, PartKind};
+use crate::backend::{DocumentError, Documents, Snapshot};
+use crate::error::PipelineError;
+use crate::stored::parts::{Ending, Part, PartKind};
 
 /// The kind of the document. It has the name of the pipeline.
 const HISTORY: &str = "pipeline-history";
@@ -90,7 +90,7 @@ pub(crate) async fn change_history(
 }
 
 /// Returns the topics that pipelines write or have written.
-pub(crate) fn written_topics(snapshot: &Snapshot) -> BTreeSet<String> {
+pub fn written_topics(snapshot: &Snapshot) -> BTreeSet<String> {
     let parts = [Part::applied(snapshot), History::of_all(snapshot).parts].concat();
     let own = snapshot
         .topics()

@@ -7,15 +7,15 @@ use std::sync::Arc;
 use millstream_runtime::pipeline::PipelineSpec;
 use millstream_runtime::stage::{StoredName, repartition_topic};
 
-use crate::node::backend::Snapshot;
-use crate::node::pipelines::flow::{Ending, Part, PartKind};
-use crate::node::pipelines::history::History;
+use crate::backend::Snapshot;
+use crate::stored::history::History;
+use crate::stored::parts::{Ending, Part, PartKind};
 
 /// How long a part may still run on some broker after its pipeline has changed.
 const STOP_TIME_MS: i64 = 60_000;
 
 /// The applied parts of all pipelines, and the former ones.
-pub(crate) struct Lineage {
+pub struct Lineage {
     snapshot: Snapshot,
     specs: Arc<[PipelineSpec]>,
     applied: Vec<Part>,
@@ -24,31 +24,31 @@ pub(crate) struct Lineage {
 
 /// The work of earlier parts that a pipeline file would continue.
 #[derive(Debug, Default)]
-pub(crate) struct Inheritance {
+pub struct Inheritance {
     /// The pipelines whose offsets, state or positions it would take over.
-    pub(crate) pipelines: BTreeSet<String>,
+    pub pipelines: BTreeSet<String>,
     /// The topics from which that state was made, except for `former_inputs`.
-    pub(crate) topics: BTreeSet<String>,
+    pub topics: BTreeSet<String>,
     /// The topics from which an applied stage of this pipeline has state, and which it no longer reads.
-    pub(crate) former_inputs: BTreeSet<String>,
+    pub former_inputs: BTreeSet<String>,
     /// Changelogs and repartition topics whose origin is not known.
-    pub(crate) orphans: BTreeSet<String>,
+    pub orphans: BTreeSet<String>,
 }
 
 /// The topics whose records the messages of a part may quote.
 #[derive(Debug, Default)]
-pub(crate) struct Quoted {
-    pub(crate) inputs: BTreeSet<String>,
+pub struct Quoted {
+    pub inputs: BTreeSet<String>,
     /// The outputs of a source, which has no inputs.
-    pub(crate) outputs: BTreeSet<String>,
+    pub outputs: BTreeSet<String>,
 }
 
 /// The names that belong to a part.
-pub(crate) struct PartNames<'a> {
-    pub(crate) pipeline: &'a str,
-    pub(crate) part: &'a str,
+pub struct PartNames<'a> {
+    pub pipeline: &'a str,
+    pub part: &'a str,
     /// Its topics and its group.
-    pub(crate) resources: Vec<String>,
+    pub resources: Vec<String>,
 }
 
 impl Lineage {
@@ -59,12 +59,12 @@ impl Lineage {
     }
 
     /// Returns the definition of an applied pipeline.
-    pub(crate) fn spec(&self, pipeline: &str) -> Option<&PipelineSpec> {
+    pub fn spec(&self, pipeline: &str) -> Option<&PipelineSpec> {
         self.specs.iter().find(|spec| spec.name == pipeline)
     }
 
     /// Returns what the pipeline of a file would inherit if the file was applied.
-    pub(crate) fn inheritance(&self, spec: &PipelineSpec) -> Inheritance {
+    pub fn inheritance(&self, spec: &PipelineSpec) -> Inheritance {
         let mut found = Inheritance::default();
         for part in Part::all_of(spec).into_iter().filter(Part::has_progress) {
             let stored = &part.stored_as;
@@ -93,7 +93,7 @@ impl Lineage {
 
     /// Returns the topics whose records a part may quote in its state, and in its messages from `time_ms` on. None if
     /// there is no such part.
-    pub(crate) fn quoted(&self, pipeline: &str, stage: &str, time_ms: i64) -> Option<Quoted> {
+    pub fn quoted(&self, pipeline: &str, stage: &str, time_ms: i64) -> Option<Quoted> {
         let applied = self.spec(pipeline).and_then(|spec| spec.stages.iter().find(|of| of.name == stage));
         let name = applied.map_or(stage, |of| of.name_in_file());
         let has_run = |part: &&Part| {
@@ -113,7 +113,7 @@ impl Lineage {
     }
 
     /// Returns the names of all applied and former parts.
-    pub(crate) fn names(&self) -> impl Iterator<Item = PartNames<'_>> {
+    pub fn names(&self) -> impl Iterator<Item = PartNames<'_>> {
         self.applied.iter().chain(&self.former).map(|part| {
             let named = part.from.iter().chain(part.outputs()).chain(&part.tables).chain([&part.group]);
             let resources = named.cloned().chain(stores(&part.stored_as)).collect();

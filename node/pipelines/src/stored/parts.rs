@@ -8,8 +8,8 @@ use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec, Place, Repartition
 use millstream_runtime::stage::{Delivery, REPARTITION_PREFIX, StoredName};
 use serde::{Deserialize, Serialize};
 
-use crate::node::backend::Snapshot;
-use crate::node::pipelines::documents::applied_specs;
+use crate::backend::Snapshot;
+use crate::stored::applied_specs;
 
 /// A source, stage, sink, ingest or view. A stage with `by` is one part, without its repartition topics.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

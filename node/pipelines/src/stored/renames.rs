@@ -7,9 +7,9 @@ use millstream_api::pipelines::ApplyRequest;
 use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity, parse};
 use millstream_runtime::stage::StoredName;
 
-use crate::node::backend::Snapshot;
-use crate::node::pipelines::flow::Part;
-use crate::node::pipelines::history::History;
+use crate::backend::Snapshot;
+use crate::stored::history::History;
+use crate::stored::parts::Part;
 
 /// Returns the stored names that differ from the names in a file that was just parsed.
 pub(crate) fn stored_names(spec: &PipelineSpec, snapshot: &Snapshot) -> BTreeMap<String, StoredName> {

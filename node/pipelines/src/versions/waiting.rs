@@ -12,14 +12,14 @@ use super::{CanaryVersion, Content, Version, VersionError, Versions};
 const REJECTED_MAX: usize = 16;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct WaitingVersion {
+pub struct WaitingVersion {
     #[serde(flatten)]
-    pub(crate) version: Version,
+    pub version: Version,
     /// The interfaces that it imports and is not granted.
-    pub(crate) needs: BTreeSet<Capability>,
+    pub needs: BTreeSet<Capability>,
     /// The partitions on which it runs as a canary once it is approved. Absent: it becomes the active version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) partitions: Option<BTreeSet<i32>>,
+    pub partitions: Option<BTreeSet<i32>>,
 }
 
 impl WaitingVersion {
@@ -38,7 +38,7 @@ impl WaitingVersion {
 
 impl Versions {
     /// Stores a version that waits for approval. Returns its number, which stays the same if its content does.
-    pub(crate) fn wait(
+    pub fn wait(
         &mut self,
         content: Content,
         needs: BTreeSet<Capability>,
@@ -59,7 +59,7 @@ impl Versions {
     /// Approves the version that waits. It gets the grants of the active version and `grants`, and becomes the active
     /// version, or a canary if it was deployed as one. `number` is the version that was reviewed; None stands for
     /// any.
-    pub(crate) fn approve(
+    pub fn approve(
         &mut self,
         number: Option<u32>,
         grants: &Grants,
@@ -84,7 +84,7 @@ impl Versions {
     }
 
     /// Deletes the version that waits, and remembers that it was rejected.
-    pub(crate) fn reject(&mut self, number: Option<u32>) -> Result<u32, VersionError> {
+    pub fn reject(&mut self, number: Option<u32>) -> Result<u32, VersionError> {
         let WaitingVersion { version, .. } = self.take_waiting(number)?;
         if self.rejections.len() == REJECTED_MAX {
             self.rejections.pop_front();

@@ -6,7 +6,7 @@ use std::path::Path;
 use millstream_broker::config::BrokerConfig;
 
 use super::*;
-use crate::node::Node;
+use crate::Node;
 
 const BASE_UNITS: [&str; 10] =
     ["amperes", "bytes", "celsius", "grams", "joules", "kelvin", "meters", "metres", "seconds", "volts"];

@@ -144,7 +144,7 @@ async fn the_reference_matches_the_metrics() {
     let node = new_node(dir.path()).await;
     let expected = reference(&node.parts.metrics.text().await.unwrap(), &node.parts.metrics.registered());
     node.stop().await;
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/METRICS.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/METRICS.md");
     if std::env::var_os("MILLSTREAM_UPDATE").is_some() {
         std::fs::write(&path, &expected).unwrap();
     }

@@ -5,6 +5,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+use millstream_node::Node;
 use serde::Serialize;
 use zeroize::Zeroizing;
 
@@ -12,7 +13,6 @@ use super::{Security, private_files};
 use crate::cli::failure::Failure;
 use crate::cli::output::Output;
 use crate::cli::up::chain;
-use crate::node::Node;
 
 /// The user who may do everything in a new cluster.
 pub(super) const ADMIN: &str = "admin";

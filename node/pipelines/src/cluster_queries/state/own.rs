@@ -7,15 +7,15 @@ use serde::{Deserialize, Serialize};
 use super::{
     ANSWER_BYTES_MAX, KeyQuery, PartitionValue, ScanQuery, StageId, StoreId, StoredEntry, bytes_of, next_key,
 };
-use crate::node::cluster_queries::ClusterQueries;
-use crate::node::to_api;
+use crate::cluster_queries::ClusterQueries;
+use crate::to_api;
 
 /// The number of entries that are read at a time. Values can be large, and their size is known only afterwards.
 const STEP: usize = 16;
 
 /// Entries of one partition.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(in crate::node::cluster_queries) struct PartitionEntries {
+pub(in crate::cluster_queries) struct PartitionEntries {
     pub(super) entries: Vec<StoredEntry>,
     /// True if the partition has no more of them.
     pub(super) is_end: bool,
@@ -23,14 +23,14 @@ pub(in crate::node::cluster_queries) struct PartitionEntries {
 
 /// The state of a stage on one node.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(in crate::node::cluster_queries) struct OwnState {
+pub(in crate::cluster_queries) struct OwnState {
     pub(super) partitions: Vec<PartitionState>,
     pub(super) standbys: Vec<StateStandby>,
 }
 
 impl ClusterQueries {
     /// Returns the partitions of each stage that this node has.
-    pub(in crate::node::cluster_queries) fn own_state(&self, stages: &[StageId]) -> Vec<OwnState> {
+    pub(in crate::cluster_queries) fn own_state(&self, stages: &[StageId]) -> Vec<OwnState> {
         let own = |of: &StageId| OwnState {
             partitions: self.own_partitions(of),
             standbys: self.runtime.state_standbys(&of.pipeline, &of.stage),
@@ -42,7 +42,7 @@ impl ClusterQueries {
         to_api::state_partitions(&self.runtime, &of.pipeline, &of.stage)
     }
 
-    pub(in crate::node::cluster_queries) fn own_values(&self, query: &KeyQuery) -> Vec<PartitionValue> {
+    pub(in crate::cluster_queries) fn own_values(&self, query: &KeyQuery) -> Vec<PartitionValue> {
         let before = self.own_partitions(&query.store.of);
         let look_up = |of: &PartitionState| {
             let found = check(&before, of.partition).and_then(|()| self.look_up(query, of.partition));
@@ -65,7 +65,7 @@ impl ClusterQueries {
         Ok(first.filter(|entry| entry.key == *key))
     }
 
-    pub(in crate::node::cluster_queries) fn own_entries(
+    pub(in crate::cluster_queries) fn own_entries(
         &self,
         query: &ScanQuery,
     ) -> Result<PartitionEntries, String> {

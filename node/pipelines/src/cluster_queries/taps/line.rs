@@ -5,7 +5,7 @@ use millstream_api::tap::{self, TapHeader};
 use millstream_base::ids::BrokerId;
 use millstream_runtime::stage::{TapRecord, TapSide};
 
-use crate::node::to_api::name_of;
+use crate::to_api::name_of;
 
 /// Returns the line of a record. `broker` is the broker where it passed, if the cluster has several.
 pub(super) fn line(record: &TapRecord, broker: Option<BrokerId>) -> String {

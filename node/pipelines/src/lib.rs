@@ -1,0 +1,80 @@
+//! The life of pipelines: they are checked, stored, run, paused, reset and deployed here.
+//!
+//! This crate does not depend on the broker. It reaches its cluster through the three traits of [`backend`], and
+//! through a Kafka client. A pipeline is a document in the cluster, and its plugins are files named by their hash. The
+//! documents decide what runs, also after a restart.
+//!
+//! ```text
+//! services        builds everything below from `Dependencies`
+//! deployments     versions of plugins: deploy, canary, roll back, approve
+//! pipelines       the front for apply, pauses, reset and flush
+//!   check           checks a file and compiles its plugins
+//!   stage_topics    changelogs, repartition topics and views
+//!   run             makes this node run what the documents say
+//!   stored          the documents, and the history of their parts
+//! cluster_queries status, logs, taps and state of all nodes
+//! plugins         the components that this node stores, and their signatures
+//! state_stores    the local copies of the state of stages
+//! ```
+//!
+//! Each job owns its state. Other jobs change it only through the job's methods.
+
+mod apply;
+mod attempts;
+pub mod backend;
+mod check;
+mod client_ids;
+mod cluster_queries;
+mod deployments;
+mod error;
+mod flows;
+mod flush;
+mod hex;
+pub mod memory;
+mod pauses;
+mod pipelines;
+mod plugins;
+mod prefix_limits;
+pub mod regular_file;
+mod reset;
+mod run;
+mod services;
+pub mod signature;
+mod stage_topics;
+mod state_stores;
+mod stored;
+#[doc(hidden)]
+pub mod testing;
+pub mod to_api;
+mod versions;
+
+pub use self::check::queue::CheckError;
+pub use self::client_ids::{TRANSACTIONAL_ID_PREFIX, client_id_of};
+pub use self::cluster_queries::state::{KeyQuery, ScanQuery};
+pub use self::cluster_queries::taps::TapQuery;
+pub use self::cluster_queries::{
+    BrokerQuery, ClusterQueries, ClusterTap, LogsQuery, StateEntries, StateScan, StoreId, StoredEntry,
+    TapUpdate,
+};
+pub use self::deployments::Deployments;
+pub use self::deployments::deploy::Deployment;
+pub use self::error::PipelineError;
+pub use self::flows::NodeFlows;
+pub use self::flush::FlushError;
+pub use self::pauses::PauseError;
+pub use self::pipelines::Pipelines;
+pub use self::plugins::Plugins;
+pub use self::plugins::store::PluginStoreError;
+pub use self::plugins::uploads::Uploads;
+pub use self::prefix_limits::{Limits, PrefixLimitsError};
+pub use self::reset::ResetError;
+pub use self::run::bindings::{Bindings, IngestState};
+pub use self::services::{Dependencies, Services};
+pub use self::stage_topics::growth::grows_with_input;
+pub use self::stage_topics::{is_node_topic, use_of_topic};
+pub use self::state_stores::StateStores;
+pub use self::stored::history::written_topics;
+pub use self::stored::lineage::{Inheritance, Lineage, PartNames, Quoted};
+pub use self::versions::{
+    CanaryVersion, Content, PluginVersions, TakenBack, Version, VersionError, Versions, WaitingVersion,
+};
