@@ -69,7 +69,7 @@ impl ListenerSettings {
     }
 
     /// Takes a setting; false if it is not one that a listener can have.
-    pub(super) fn set(&mut self, key: &str, setting: Setting) -> Result<bool, ConfigError> {
+    pub(super) fn set(&mut self, key: &str, mut setting: Setting) -> Result<bool, ConfigError> {
         let KeyParts { listener: Some(listener), mechanism, name } = KeyParts::of(key) else {
             return Ok(false);
         };
@@ -85,7 +85,7 @@ impl ListenerSettings {
             }
         };
         let Some(def) = broker_config(name).ok().filter(|_| is_own) else { return Ok(false) };
-        let keys = match (def.validate(&setting.value), mechanism) {
+        let keys = match (def.convert_and_validate(&mut setting.value), mechanism) {
             (Ok(()), None) => &mut own.or_default().keys,
             (Ok(()), Some(mechanism)) => {
                 own.or_default().of_mechanisms.entry(mechanism.as_str()).or_default()

@@ -370,6 +370,8 @@ fn times_and_sizes_with_units_become_numbers() {
     let config = load("tail.cache.bytes=50MiB\nlog.retention.hours=7d").unwrap();
     assert_eq!(config.explicit_value("tail.cache.bytes"), Some("52428800"));
     assert_eq!(config.explicit_value("log.retention.hours"), Some("168"));
+    let config = load("listener.name.a.connections.max.reauth.ms=1h").unwrap();
+    assert_eq!(config.of_listener("A").connections_max_reauth_ms, 3_600_000);
     let error = load("log.retention.hours=90m").unwrap_err().to_string();
     assert!(error.ends_with("log.retention.hours: the value must be a whole number of hours"), "{error}");
 }
