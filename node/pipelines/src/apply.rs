@@ -17,20 +17,20 @@ use tokio_util::task::TaskTracker;
 
 use crate::attempts::{ChangeLock, retry_overtaken, run_to_completion};
 use crate::backend::{DocumentError, Documents};
+use crate::bindings::Bindings;
 use crate::check::{Checked, Checker};
 use crate::cluster_queries::ClusterQueries;
+use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
 use crate::pauses::Pauser;
 use crate::plugins::store::Unused;
-use crate::plugins::uploads::Uploads;
 use crate::run::Runner;
-use crate::run::bindings::Bindings;
-use crate::services::Dependencies;
 use crate::stage_topics::{StageTopics, is_source};
 use crate::stored::document::{Basis, PIPELINE, PipelineDocument};
 use crate::stored::history::remember_parts;
 use crate::stored::{applied_specs, find_spec};
 use crate::to_api;
+use crate::uploads::Uploads;
 
 /// Writes the documents of pipelines, and runs them on this node.
 pub(crate) struct Applier {

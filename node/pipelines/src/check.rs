@@ -6,7 +6,6 @@ pub(crate) mod duplicates;
 pub(crate) mod level;
 pub(crate) mod losses;
 pub(crate) mod new_topics;
-pub(crate) mod queue;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,13 +28,13 @@ use crate::check::duplicates::check_duplicates;
 use crate::check::level::BelowLevel2;
 use crate::check::losses::Losses;
 use crate::check::new_topics::end_other_versions;
-use crate::check::queue::{CheckError, Checks};
-use crate::plugins::uploads::{Needed, Uploaded, Uploads};
-use crate::services::Dependencies;
+use crate::check_queue::{CheckError, Checks};
+use crate::dependencies::Dependencies;
 use crate::stage_topics::{StageTopics, is_node_topic};
 use crate::stored::document::{Basis, PIPELINE, PipelineDocument};
 use crate::stored::renames::{check_stored_names, name_before, stored_names};
 use crate::stored::{applied_specs, find_spec};
+use crate::uploads::{Needed, Uploaded, Uploads};
 use crate::versions::Versions;
 
 /// Checks pipelines, one at a time. A check changes nothing but the stored plugins.

@@ -20,8 +20,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::taps::OpenTaps;
 use crate::backend::{Documents, Peers};
-use crate::run::state::RunState;
-use crate::services::Dependencies;
+use crate::dependencies::Dependencies;
+use crate::run_state::RunState;
 
 pub use self::broker_query::BrokerQuery;
 pub use self::logs::LogsQuery;

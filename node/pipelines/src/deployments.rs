@@ -16,8 +16,8 @@ use super::pipelines::Pipelines;
 use crate::apply::Applier;
 use crate::backend::{Documents, Peers};
 use crate::check::Checker;
-use crate::plugins::uploads::Uploads;
-use crate::services::Dependencies;
+use crate::dependencies::Dependencies;
+use crate::uploads::Uploads;
 
 pub(crate) use self::watch::WatchedFiles;
 

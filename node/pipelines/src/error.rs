@@ -1,13 +1,11 @@
 //! The reasons why a pipeline is not changed.
 
-use millstream_runtime::pipeline::{Problem, Severity};
+use millstream_api::pipelines::ResetStage;
+use millstream_runtime::pipeline::{Problem, Severity, StageDefinition};
 use millstream_runtime::stage::PortError;
 
 use crate::backend::{DocumentError, TopicError};
-use crate::check::queue::CheckError;
-use crate::flush::FlushError;
-use crate::pauses::PauseError;
-use crate::reset::ResetError;
+use crate::check_queue::CheckError;
 use crate::versions::VersionError;
 
 #[derive(Debug, thiserror::Error)]
@@ -87,4 +85,114 @@ impl PipelineError {
 
 pub(crate) fn list(names: &[String]) -> String {
     if names.is_empty() { "none".to_owned() } else { names.join(", ") }
+}
+
+/// The reason why a part of a pipeline can't be paused, resumed or reset.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum PauseError {
+    #[error("pipeline {pipeline:?} has no stage, source or sink {stage:?}; it has {}", list(.known))]
+    UnknownStage { pipeline: String, stage: String, known: Vec<String> },
+    #[error(
+        "ingest {0:?} can't be paused or reset: it is in the path of produce; to do without it, take it out of the pipeline's file"
+    )]
+    Ingest(String),
+    #[error(
+        "view {0:?} can't be paused or reset: it is in the path of fetch; to do without it, take it out of the pipeline's file"
+    )]
+    View(String),
+    #[error(
+        "pipeline {0:?} has only ingests and views, which can't be paused or reset: they are in the path of produce and fetch"
+    )]
+    NoStages(String),
+    #[error(
+        "can't read which stages of pipeline {0:?} are paused: pause or resume the whole pipeline first: \
+         `millstream pipeline pause {0}`"
+    )]
+    Unreadable(String),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ResetError {
+    /// A stage, a source, a sink or a pipeline, and its name for the command line.
+    #[error("{kind} {name} is not paused: pause it first: `millstream pipeline pause {name}`")]
+    NotPaused { kind: &'static str, name: String },
+    #[error(
+        "can't reset the whole pipeline to an offset, or by topic or partition: name one stage: `millstream \
+         pipeline reset {0}/STAGE --to POSITION`"
+    )]
+    NeedsStage(String),
+    #[error("source {0:?} reads no topics: reset it with `--to beginning` and no other option")]
+    Source(String),
+    #[error("{0:?} does not read all of these topics and partitions")]
+    NoPartition(String),
+    #[error(
+        "group {0:?} has active members: stop its other consumers; if a broker does not answer, try again in a minute"
+    )]
+    GroupInUse(String),
+    #[error("{stage:?} can't be reset now: {error}")]
+    Unavailable { stage: String, error: PortError },
+    /// A source that still runs would save its old position over the reset one.
+    #[error(
+        "pipeline {pipeline:?} can't be reset now: broker(s) {} did not report in time that its stages are \
+         paused there; `millstream cluster status` shows the state of these brokers",
+        list(.brokers)
+    )]
+    NotPausedEverywhere { pipeline: String, brokers: Vec<String> },
+    #[error(
+        "stage {0:?} has state, which can only be deleted as a whole: to go back, reset all of its topics and partitions"
+    )]
+    PartOfState(String),
+    #[error("this reset would give wrong results: {0}")]
+    Grown(String),
+    #[error(
+        "the offsets of stage {stage:?} were not moved, but state may be deleted already: {error}; before you resume it, \
+         reset it again, and apply the pipeline again"
+    )]
+    OffsetsRemain { stage: String, error: String },
+    #[error(
+        "the offsets of stage {stage:?} were moved, but the records that it has sent on were not deleted: {error}; \
+         before you resume it, reset it again"
+    )]
+    RecordsRemain { stage: String, error: String },
+    #[error("pipeline {0:?} was not reset, because somebody has just changed which of its stages are paused")]
+    PausesChanged(String),
+    /// Other stages of the pipeline were reset before the error.
+    #[error("{error}; already reset: {}", list(.done))]
+    InPart { done: Vec<String>, error: Box<ResetError> },
+}
+
+impl ResetError {
+    pub(crate) fn of(stage: &StageDefinition, error: PortError) -> Self {
+        match error {
+            PortError::Fenced(_) => Self::GroupInUse(stage.group.clone()),
+            error => Self::Unavailable { stage: stage.name.clone(), error },
+        }
+    }
+
+    pub(crate) fn after(self, done: &[ResetStage]) -> Self {
+        if done.is_empty() {
+            return self;
+        }
+        let done = done.iter().map(|reset| reset.stage.clone()).collect();
+        Self::InPart { done, error: Box::new(self) }
+    }
+}
+
+/// The reason why windows are not closed.
+#[derive(Debug, thiserror::Error)]
+pub enum FlushError {
+    #[error("can't flush: stage {0} is paused: run `millstream pipeline resume {0}` first")]
+    Paused(String),
+    #[error("can't flush: stage {stage} has failed: {reason}")]
+    Failed { stage: String, reason: String },
+    #[error(
+        "can't flush: stage {stage} has open windows, whose results would be late: run `millstream pipeline flush {pipeline}` first"
+    )]
+    Upstream { stage: String, pipeline: String },
+    #[error("the flush is not complete in time, because {0}: run it again")]
+    NotDone(String),
+    #[error("the flush is not complete, because the node is stopping: run it again")]
+    Stopping,
+    #[error("{0}")]
+    Level(String),
 }

@@ -16,10 +16,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::backend::{Documents, Snapshot};
 use crate::client_ids::PRINCIPAL;
-use crate::pauses::pauses_of;
-use crate::stage_topics::partitions_of;
-use crate::stored::applied_specs;
+use crate::offsets::partitions_of;
 use crate::stored::document::PIPELINE;
+use crate::stored::{applied_specs, pauses_of};
 
 /// The kind of the document that asks a stage to close its windows. Its name is `PIPELINE/STAGE`, and its version is the number
 /// of the flush.

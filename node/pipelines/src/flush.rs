@@ -19,9 +19,9 @@ use crate::attempts::run_to_completion;
 use crate::backend::{Documents, Peers};
 use crate::check::level::BelowLevel2;
 use crate::cluster_queries::ClusterQueries;
-use crate::error::PipelineError;
+use crate::dependencies::Dependencies;
+use crate::error::{FlushError, PipelineError};
 use crate::flows::{FLUSH, FlushDocument, NodeFlows};
-use crate::services::Dependencies;
 use crate::stored::document::problem_of;
 use crate::stored::{applied_spec, has_changelog};
 use crate::to_api;
@@ -38,25 +38,6 @@ const SOURCES_QUIET: Duration = Duration::from_secs(3);
 const PRODUCERS_TIME_MAX: Duration = Duration::from_secs(5);
 /// A record that is further ahead of the node's clock has a wrong time.
 const AHEAD_MS: i64 = 60_000;
-
-/// The reason why windows are not closed.
-#[derive(Debug, thiserror::Error)]
-pub enum FlushError {
-    #[error("can't flush: stage {0} is paused: run `millstream pipeline resume {0}` first")]
-    Paused(String),
-    #[error("can't flush: stage {stage} has failed: {reason}")]
-    Failed { stage: String, reason: String },
-    #[error(
-        "can't flush: stage {stage} has open windows, whose results would be late: run `millstream pipeline flush {pipeline}` first"
-    )]
-    Upstream { stage: String, pipeline: String },
-    #[error("the flush is not complete in time, because {0}: run it again")]
-    NotDone(String),
-    #[error("the flush is not complete, because the node is stopping: run it again")]
-    Stopping,
-    #[error("{0}")]
-    Level(String),
-}
 
 /// Flushes pipelines.
 pub(crate) struct Flushes {

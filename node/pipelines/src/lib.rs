@@ -5,16 +5,16 @@
 //! documents decide what runs, also after a restart.
 //!
 //! ```text
-//! services        builds everything below from `Dependencies`
-//! deployments     versions of plugins: deploy, canary, roll back, approve
-//! pipelines       the front for apply, pauses, reset and flush
+//! services          builds everything below from `Dependencies`
+//! deployments       versions of plugins: deploy, canary, roll back, approve
+//! pipelines         the front for apply, pauses, reset and flush
 //!   check           checks a file and compiles its plugins
 //!   stage_topics    changelogs, repartition topics and views
 //!   run             makes this node run what the documents say
 //!   stored          the documents, and the history of their parts
-//! cluster_queries status, logs, taps and state of all nodes
-//! plugins         the components that this node stores, and their signatures
-//! state_stores    the local copies of the state of stages
+//! cluster_queries   status, logs, taps and state of all nodes
+//! uploads, plugins  the components that this node stores, and their signatures
+//! state_stores      the local copies of the state of stages
 //! ```
 //!
 //! Each job owns its state. Other jobs change it only through the job's methods.
@@ -22,15 +22,19 @@
 mod apply;
 mod attempts;
 pub mod backend;
+mod bindings;
 mod check;
+mod check_queue;
 mod client_ids;
 mod cluster_queries;
+mod dependencies;
 mod deployments;
 mod error;
 mod flows;
 mod flush;
 mod hex;
 pub mod memory;
+mod offsets;
 mod pauses;
 mod pipelines;
 mod plugins;
@@ -38,6 +42,7 @@ mod prefix_limits;
 pub mod regular_file;
 mod reset;
 mod run;
+mod run_state;
 mod services;
 pub mod signature;
 mod stage_topics;
@@ -46,9 +51,11 @@ mod stored;
 #[doc(hidden)]
 pub mod testing;
 pub mod to_api;
+mod uploads;
 mod versions;
 
-pub use self::check::queue::CheckError;
+pub use self::bindings::{Bindings, IngestState};
+pub use self::check_queue::CheckError;
 pub use self::client_ids::{TRANSACTIONAL_ID_PREFIX, client_id_of};
 pub use self::cluster_queries::state::{KeyQuery, ScanQuery};
 pub use self::cluster_queries::taps::TapQuery;
@@ -56,25 +63,22 @@ pub use self::cluster_queries::{
     BrokerQuery, ClusterQueries, ClusterTap, LogsQuery, StateEntries, StateScan, StoreId, StoredEntry,
     TapUpdate,
 };
+pub use self::dependencies::Dependencies;
 pub use self::deployments::Deployments;
 pub use self::deployments::deploy::Deployment;
-pub use self::error::PipelineError;
+pub use self::error::{FlushError, PauseError, PipelineError, ResetError};
 pub use self::flows::NodeFlows;
-pub use self::flush::FlushError;
-pub use self::pauses::PauseError;
 pub use self::pipelines::Pipelines;
 pub use self::plugins::Plugins;
 pub use self::plugins::store::PluginStoreError;
-pub use self::plugins::uploads::Uploads;
 pub use self::prefix_limits::{Limits, PrefixLimitsError};
-pub use self::reset::ResetError;
-pub use self::run::bindings::{Bindings, IngestState};
-pub use self::services::{Dependencies, Services};
+pub use self::services::Services;
 pub use self::stage_topics::growth::grows_with_input;
 pub use self::stage_topics::{is_node_topic, use_of_topic};
 pub use self::state_stores::StateStores;
 pub use self::stored::history::written_topics;
 pub use self::stored::lineage::{Inheritance, Lineage, PartNames, Quoted};
+pub use self::uploads::Uploads;
 pub use self::versions::{
     CanaryVersion, Content, PluginVersions, TakenBack, Version, VersionError, Versions, WaitingVersion,
 };

@@ -18,38 +18,14 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio_util::task::TaskTracker;
 
 use crate::attempts::{retry_overtaken, run_to_completion};
-use crate::backend::{DocumentError, Documents, Snapshot};
+use crate::backend::{DocumentError, Documents};
 use crate::cluster_queries::ClusterQueries;
-use crate::error::{PipelineError, list};
-use crate::run::state::RunState;
-use crate::services::Dependencies;
-use crate::stored::applied_spec;
+use crate::dependencies::Dependencies;
+use crate::error::{PauseError, PipelineError};
+use crate::run_state::RunState;
 use crate::stored::document::{PAUSES, PIPELINE, pauses_version, problem_of};
+use crate::stored::{applied_spec, pauses_of};
 use crate::to_api;
-
-/// The reason why a part of a pipeline can't be paused, resumed or reset.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum PauseError {
-    #[error("pipeline {pipeline:?} has no stage, source or sink {stage:?}; it has {}", list(.known))]
-    UnknownStage { pipeline: String, stage: String, known: Vec<String> },
-    #[error(
-        "ingest {0:?} can't be paused or reset: it is in the path of produce; to do without it, take it out of the pipeline's file"
-    )]
-    Ingest(String),
-    #[error(
-        "view {0:?} can't be paused or reset: it is in the path of fetch; to do without it, take it out of the pipeline's file"
-    )]
-    View(String),
-    #[error(
-        "pipeline {0:?} has only ingests and views, which can't be paused or reset: they are in the path of produce and fetch"
-    )]
-    NoStages(String),
-    #[error(
-        "can't read which stages of pipeline {0:?} are paused: pause or resume the whole pipeline first: \
-         `millstream pipeline pause {0}`"
-    )]
-    Unreadable(String),
-}
 
 /// Writes the pauses of pipelines, and applies them on this node.
 pub(crate) struct Pauser {
@@ -222,13 +198,6 @@ impl Pauser {
         }
         pauses
     }
-}
-
-/// Returns the pauses of a pipeline, and the version of their document.
-pub(crate) fn pauses_of(snapshot: &Snapshot, pipeline: &str) -> (Result<Pauses, PauseError>, u64) {
-    let Some(document) = snapshot.document(PAUSES, pipeline) else { return (Ok(Pauses::default()), 0) };
-    let pauses = serde_json::from_slice(document.bytes);
-    (pauses.map_err(|_| PauseError::Unreadable(pipeline.to_owned())), document.version)
 }
 
 /// Returns the stages, sources and sinks of a pipeline, or only the one with this name.

@@ -28,23 +28,23 @@ use crate::apply::Applier;
 use crate::attempts::ChangeLock;
 use crate::backend::Documents;
 use crate::check::Checker;
-use crate::check::queue::CheckError;
+use crate::check_queue::CheckError;
 use crate::cluster_queries::ClusterQueries;
+use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
 use crate::flows::NodeFlows;
 use crate::flush::Flushes;
 use crate::pauses::Pauser;
-use crate::plugins::uploads::Uploads;
 use crate::reset::Resets;
 use crate::run::stalled::StalledLag;
-use crate::run::state::RunState;
 use crate::run::{OnRun, Runner};
-use crate::services::Dependencies;
+use crate::run_state::RunState;
 use crate::stage_topics::StageTopics;
 use crate::stored::document::PIPELINE;
 use crate::stored::lineage::Lineage;
 use crate::stored::renames::spec_of_file;
 use crate::stored::{find_spec, grants_of};
+use crate::uploads::Uploads;
 
 /// Applies, pauses, resets, flushes and removes pipelines.
 pub struct Pipelines {

@@ -5,7 +5,6 @@
 //! knows the components of its own binary. Those of other releases are marked in the pipelines' documents.
 
 pub(crate) mod store;
-pub(crate) mod uploads;
 
 use std::collections::BTreeSet;
 use std::path::Path;

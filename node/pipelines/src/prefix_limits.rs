@@ -10,7 +10,7 @@ use millstream_runtime::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
 use crate::backend::{DocumentError, Documents, Peers, Snapshot, Watch};
-use crate::services::Dependencies;
+use crate::dependencies::Dependencies;
 
 /// The kind of the documents. The name of each is its prefix.
 const PREFIX_LIMITS: &str = "prefix-limits";

@@ -9,7 +9,6 @@
 pub(crate) mod replay;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use millstream_api::pipelines::{ResetOffset, ResetOutcome, ResetRequest, ResetStage};
 use millstream_api::position::Position;
@@ -22,96 +21,22 @@ use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::StageDefinition;
 use millstream_runtime::runner::{POSITIONS_TOPIC, position_tombstone};
 use millstream_runtime::runtime::Pauses;
-use millstream_runtime::stage::{Commit, CommittedOffset, PortError, StagePort as _, TopicPartition};
-use tokio::time::Instant;
+use millstream_runtime::stage::{Commit, PortError, StagePort as _, TopicPartition};
 use tokio_util::task::TaskTracker;
 
 use crate::attempts::{ChangeLock, run_to_completion};
 use crate::backend::Documents;
-use crate::client_ids::PRINCIPAL;
+use crate::client_ids::{PRINCIPAL, RESET_CLIENT_ID};
 use crate::cluster_queries::ClusterQueries;
-use crate::error::{PipelineError, list};
-use crate::pauses::{Pauser, pauses_of, stages};
+use crate::dependencies::Dependencies;
+use crate::error::{PipelineError, ResetError};
+use crate::offsets::{RETRY_TIME_MAX, commit, partitions_of};
+use crate::pauses::{Pauser, stages};
 use crate::reset::replay::{note_duplicates, plan_replay};
-use crate::services::Dependencies;
-use crate::stage_topics::{StageTopics, partitions_of};
+use crate::stage_topics::StageTopics;
 use crate::stored::document::pauses_version;
-use crate::stored::{applied_spec, has_changelog};
+use crate::stored::{applied_spec, has_changelog, pauses_of};
 use crate::to_api;
-
-pub(crate) const CLIENT_ID: &str = "millstream-reset";
-/// How long a request is retried while leaders and coordinators move.
-pub(crate) const RETRY_TIME_MAX: Duration = Duration::from_secs(15);
-/// How long the members of a stage that has just been paused may take to leave its group.
-const LEAVE_TIME_MAX: Duration = Duration::from_secs(5);
-const LEAVE_INTERVAL: Duration = Duration::from_millis(200);
-
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ResetError {
-    /// A stage, a source, a sink or a pipeline, and its name for the command line.
-    #[error("{kind} {name} is not paused: pause it first: `millstream pipeline pause {name}`")]
-    NotPaused { kind: &'static str, name: String },
-    #[error(
-        "can't reset the whole pipeline to an offset, or by topic or partition: name one stage: `millstream \
-         pipeline reset {0}/STAGE --to POSITION`"
-    )]
-    NeedsStage(String),
-    #[error("source {0:?} reads no topics: reset it with `--to beginning` and no other option")]
-    Source(String),
-    #[error("{0:?} does not read all of these topics and partitions")]
-    NoPartition(String),
-    #[error(
-        "group {0:?} has active members: stop its other consumers; if a broker does not answer, try again in a minute"
-    )]
-    GroupInUse(String),
-    #[error("{stage:?} can't be reset now: {error}")]
-    Unavailable { stage: String, error: PortError },
-    /// A source that still runs would save its old position over the reset one.
-    #[error(
-        "pipeline {pipeline:?} can't be reset now: broker(s) {} did not report in time that its stages are \
-         paused there; `millstream cluster status` shows the state of these brokers",
-        list(.brokers)
-    )]
-    NotPausedEverywhere { pipeline: String, brokers: Vec<String> },
-    #[error(
-        "stage {0:?} has state, which can only be deleted as a whole: to go back, reset all of its topics and partitions"
-    )]
-    PartOfState(String),
-    #[error("this reset would give wrong results: {0}")]
-    Grown(String),
-    #[error(
-        "the offsets of stage {stage:?} were not moved, but state may be deleted already: {error}; before you resume it, \
-         reset it again, and apply the pipeline again"
-    )]
-    OffsetsRemain { stage: String, error: String },
-    #[error(
-        "the offsets of stage {stage:?} were moved, but the records that it has sent on were not deleted: {error}; \
-         before you resume it, reset it again"
-    )]
-    RecordsRemain { stage: String, error: String },
-    #[error("pipeline {0:?} was not reset, because somebody has just changed which of its stages are paused")]
-    PausesChanged(String),
-    /// Other stages of the pipeline were reset before the error.
-    #[error("{error}; already reset: {}", list(.done))]
-    InPart { done: Vec<String>, error: Box<ResetError> },
-}
-
-impl ResetError {
-    pub fn of(stage: &StageDefinition, error: PortError) -> Self {
-        match error {
-            PortError::Fenced(_) => Self::GroupInUse(stage.group.clone()),
-            error => Self::Unavailable { stage: stage.name.clone(), error },
-        }
-    }
-
-    fn after(self, done: &[ResetStage]) -> Self {
-        if done.is_empty() {
-            return self;
-        }
-        let done = done.iter().map(|reset| reset.stage.clone()).collect();
-        Self::InPart { done, error: Box::new(self) }
-    }
-}
 
 /// The reset of a stage.
 pub(crate) struct Planned {
@@ -178,7 +103,7 @@ impl Resets {
         let (pauses, version) = pauses_of(&self.documents.snapshot(), pipeline);
         check_reset(pipeline, stage, &stages, &pauses?, request)?;
         self.wait_until_paused(pipeline, version).await?;
-        let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), CLIENT_ID, PRINCIPAL));
+        let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), RESET_CLIENT_ID, PRINCIPAL));
         let is_replayed = stage.is_none() && request.to != Position::End;
         let mut replay = plan_replay(&*self.documents, &cluster, pipeline, is_replayed).await?;
         stages.retain(|stage| !replay.keeps(stage));
@@ -191,7 +116,7 @@ impl Resets {
                 return Err(ResetError::Grown(format!("{grown}; {}", grown.remedy())).into());
             }
             let reader = stages.iter().find(|reader| stage.repartitions_for(reader)).copied();
-            let config = Arc::new(PortConfig::new(CLIENT_ID, &stage.group, Vec::new()));
+            let config = Arc::new(PortConfig::new(RESET_CLIENT_ID, &stage.group, Vec::new()));
             let group = GroupClient { cluster: Arc::clone(&cluster), config };
             let offsets = self.plan(&group, stage, request).await?;
             if !request.is_for_all() {
@@ -382,7 +307,7 @@ impl Resets {
         let now_ms = self.clock.wall_ms();
         let stored = source.stored_name(pipeline);
         let tombstone = position_tombstone(&stored.pipeline, &stored.stage, topic.partitions, now_ms);
-        let mut config = PortConfig::new(CLIENT_ID, "", Vec::new());
+        let mut config = PortConfig::new(RESET_CLIENT_ID, "", Vec::new());
         PRINCIPAL.clone_into(&mut config.writes_as);
         let port = ClientPort::open(Arc::clone(&self.connector), config, &self.tasks);
         let written = port.commit(Commit { position: Some(tombstone), ..Commit::default() }).await;
@@ -443,27 +368,4 @@ async fn targets(
         Position::Timestamp(_) => found.get(of).copied().filter(|offset| *offset >= 0).unwrap_or(ends[of]),
     };
     Ok(partitions.iter().map(target).collect())
-}
-
-pub(crate) async fn commit(group: &GroupClient, offsets: &[ResetOffset]) -> Result<(), ClientError> {
-    if offsets.is_empty() {
-        return Ok(());
-    }
-    let committed = |offset: &ResetOffset| CommittedOffset {
-        topic: offset.topic.as_str().into(),
-        partition: offset.partition,
-        next_offset: offset.to,
-        metadata: "".into(),
-    };
-    let offsets: Vec<_> = offsets.iter().map(committed).collect();
-    let began = Instant::now();
-    loop {
-        let committed = retry(RETRY_TIME_MAX, || group.commit_to_empty_group(&offsets)).await;
-        let has_members =
-            committed.as_ref().is_err_and(|error| matches!(error.to_port_error(), PortError::Fenced(_)));
-        if !has_members || began.elapsed() >= LEAVE_TIME_MAX {
-            return committed;
-        }
-        tokio::time::sleep(LEAVE_INTERVAL).await;
-    }
 }

@@ -21,9 +21,7 @@
 //! `resume_all` may be busy for minutes, because it compiles plugins. A third task, `follow_stops`, does not wait for
 //! that: it applies pauses, and stops the sources that another node runs now.
 
-pub(crate) mod bindings;
 pub(crate) mod stalled;
-pub(crate) mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,19 +34,19 @@ use tokio_util::sync::CancellationToken;
 
 use crate::attempts::{ChangeLock, RETRY_WAIT_MAX, RETRY_WAIT_MIN};
 use crate::backend::{Documents, Peers, Snapshot, Topics};
+use crate::bindings::Bindings;
 use crate::check::Checker;
+use crate::dependencies::Dependencies;
 use crate::pauses::Pauser;
 use crate::plugins::store::Unused;
-use crate::plugins::uploads::Uploads;
-use crate::run::bindings::Bindings;
-use crate::run::state::{RunState, RunningHere};
-use crate::services::Dependencies;
+use crate::run_state::{RunState, RunningHere};
 use crate::stage_topics::is_source;
 use crate::stage_topics::key_moves::with_partitioners;
 use crate::stage_topics::views::Views;
 use crate::state_stores::StateStores;
 use crate::stored::applied_specs;
 use crate::stored::document::{PAUSES, PIPELINE, PipelineDocument, pauses_version, problem_of};
+use crate::uploads::Uploads;
 
 /// Called with the name of each pipeline that runs something new.
 pub(crate) type OnRun = Box<dyn Fn(&str) + Send + Sync>;

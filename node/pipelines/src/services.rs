@@ -2,57 +2,17 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
-use millstream_base::own_problems::OwnProblems;
-use millstream_client::Connector;
-use millstream_runtime::clock::SharedClock;
-use millstream_runtime::environment::Environment;
-use millstream_runtime::loader::PluginEngine;
-use millstream_runtime::runtime::Runtime;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
-
-use crate::backend::{Documents, Peers, Topics};
 use crate::cluster_queries::ClusterQueries;
+use crate::dependencies::Dependencies;
 use crate::deployments::{Deployments, WatchedFiles};
-use crate::flows::NodeFlows;
 use crate::pipelines::Pipelines;
-use crate::plugins::Plugins;
 use crate::plugins::store::Unused;
-use crate::plugins::uploads::Uploads;
 use crate::prefix_limits;
 use crate::prefix_limits::Limits;
-use crate::run::bindings::Bindings;
-use crate::run::state::RunState;
-use crate::state_stores::StateStores;
+use crate::run_state::RunState;
 use crate::stored::applied_specs;
-
-/// Everything that pipelines get from the node. Each job keeps only the parts that it uses.
-pub struct Dependencies {
-    pub documents: Arc<dyn Documents>,
-    pub topics: Arc<dyn Topics>,
-    pub peers: Arc<dyn Peers>,
-    /// Connects Kafka clients to the brokers.
-    pub connector: Arc<dyn Connector>,
-    pub runtime: Arc<Runtime>,
-    pub flows: Arc<NodeFlows>,
-    pub engine: Arc<PluginEngine>,
-    pub clock: SharedClock,
-    /// The files, secrets and HTTP client that plugins of this node can be granted.
-    pub environment: Environment,
-    pub bindings: Bindings,
-    pub plugins: Arc<Plugins>,
-    pub state_stores: Arc<StateStores>,
-    /// The problems of this node that `status` shows.
-    pub problems: OwnProblems,
-    /// The longest time for which the answer to a change waits until the other nodes run the change.
-    pub peer_wait_max: Duration,
-    /// The node waits for these tasks when it stops.
-    pub tasks: TaskTracker,
-    /// Fires when the node stops.
-    pub stop: CancellationToken,
-}
+use crate::uploads::Uploads;
 
 /// The services that the admin listener calls.
 #[derive(Clone)]

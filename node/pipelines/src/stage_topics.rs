@@ -14,13 +14,13 @@ use std::sync::Arc;
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem, StageDefinition};
 use millstream_runtime::runner::POSITIONS_TOPIC;
-use millstream_runtime::stage::{REPARTITION_PREFIX, StageSpec, TopicPartition};
+use millstream_runtime::stage::{REPARTITION_PREFIX, StageSpec};
 use millstream_runtime::state::CHANGELOG_PREFIX;
 
 use crate::attempts::ChangeLock;
 use crate::backend::{Snapshot, Topics};
+use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
-use crate::services::Dependencies;
 use crate::stage_topics::changelogs::ChangelogTopics;
 use crate::stage_topics::growth::Growth;
 use crate::stage_topics::key_moves::KeyMoves;
@@ -120,19 +120,4 @@ pub fn use_of_topic(snapshot: &Snapshot, topic: &str) -> Option<String> {
              {name}/{stage} --to beginning`, or else delete the pipeline first"
         ))
     })
-}
-
-/// Returns all partitions of these topics and views.
-pub(crate) fn partitions_of<'a>(
-    snapshot: &Snapshot,
-    topics: impl Iterator<Item = &'a str>,
-) -> Vec<TopicPartition> {
-    let mut partitions = Vec::new();
-    for topic in topics {
-        let count = snapshot.partition_count(topic).unwrap_or(0);
-        let topic: Arc<str> = topic.into();
-        partitions
-            .extend((0..count).map(|partition| TopicPartition { topic: Arc::clone(&topic), partition }));
-    }
-    partitions
 }

@@ -8,10 +8,11 @@ pub(crate) mod renames;
 
 use millstream_runtime::grants::Grants;
 use millstream_runtime::pipeline::PipelineSpec;
+use millstream_runtime::runtime::Pauses;
 
 use crate::backend::Snapshot;
-use crate::error::PipelineError;
-use crate::stored::document::{Basis, PIPELINE, PipelineDocument, changelog_of};
+use crate::error::{PauseError, PipelineError};
+use crate::stored::document::{Basis, PAUSES, PIPELINE, PipelineDocument, changelog_of};
 
 /// Returns the applied pipelines. If the file of a pipeline can't be read, it is left out: it does not run either.
 pub(crate) fn applied_specs(snapshot: &Snapshot) -> Vec<PipelineSpec> {
@@ -49,4 +50,11 @@ pub(crate) fn grants_of(snapshot: &Snapshot, pipeline: &str, plugin: &str) -> Gr
 /// True if a stage of an applied pipeline has a changelog.
 pub(crate) fn has_changelog(snapshot: &Snapshot, pipeline: &str, stage: &str) -> bool {
     snapshot.topic(&changelog_of(snapshot, pipeline, stage)).is_some()
+}
+
+/// Returns the pauses of a pipeline, and the version of their document.
+pub(crate) fn pauses_of(snapshot: &Snapshot, pipeline: &str) -> (Result<Pauses, PauseError>, u64) {
+    let Some(document) = snapshot.document(PAUSES, pipeline) else { return (Ok(Pauses::default()), 0) };
+    let pauses = serde_json::from_slice(document.bytes);
+    (pauses.map_err(|_| PauseError::Unreadable(pipeline.to_owned())), document.version)
 }

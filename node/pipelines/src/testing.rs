@@ -10,12 +10,12 @@ use tokio::sync::OwnedMutexGuard;
 use tokio_util::sync::CancellationToken;
 
 use crate::backend::Snapshot;
-use crate::check::queue::CheckError;
+use crate::check_queue::CheckError;
 use crate::error::PipelineError;
 use crate::pipelines::Pipelines;
 
 pub use crate::plugins::store::PluginStore;
-pub use crate::run::state::Progress;
+pub use crate::run_state::Progress;
 pub use crate::stored::document::{Basis, PAUSES, PIPELINE, PipelineDocument};
 
 /// The steps of pipelines that tests hold back, repeat or call by themselves.

@@ -9,9 +9,8 @@ use millstream_client::{Cluster, Connector, GroupClient, PortConfig};
 use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity};
 
 use crate::backend::Snapshot;
-use crate::client_ids::PRINCIPAL;
-use crate::reset::CLIENT_ID;
-use crate::stage_topics::partitions_of;
+use crate::client_ids::{PRINCIPAL, RESET_CLIENT_ID};
+use crate::offsets::partitions_of;
 use crate::stored::history::History;
 use crate::stored::parts::{Flow, Part, PartKind};
 
@@ -59,9 +58,9 @@ async fn has_offsets(snapshot: &Snapshot, connector: &Arc<dyn Connector>, part: 
     if partitions.is_empty() {
         return part.kind == PartKind::Source;
     }
-    let cluster = Arc::new(Cluster::new(Arc::clone(connector), CLIENT_ID, PRINCIPAL));
+    let cluster = Arc::new(Cluster::new(Arc::clone(connector), RESET_CLIENT_ID, PRINCIPAL));
     let group =
-        GroupClient { cluster, config: Arc::new(PortConfig::new(CLIENT_ID, &part.group, Vec::new())) };
+        GroupClient { cluster, config: Arc::new(PortConfig::new(RESET_CLIENT_ID, &part.group, Vec::new())) };
     !group.committed(&partitions).await.is_ok_and(|offsets| offsets.is_empty())
 }
 

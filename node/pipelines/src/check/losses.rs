@@ -12,10 +12,9 @@ use millstream_runtime::state::is_event_timer;
 use tokio::time::{Instant, timeout_at};
 
 use crate::backend::Documents;
-use crate::client_ids::PRINCIPAL;
-use crate::reset::CLIENT_ID;
-use crate::services::Dependencies;
-use crate::stage_topics::partitions_of;
+use crate::client_ids::{PRINCIPAL, RESET_CLIENT_ID};
+use crate::dependencies::Dependencies;
+use crate::offsets::partitions_of;
 use crate::stored::document::problem_of;
 use crate::stored::has_changelog;
 use crate::stored::parts::Part;
@@ -143,7 +142,7 @@ impl Losses {
     /// True if a changelog has timers that wait for event time; none if it can't be read. The changelog tells that
     /// also while the stage is paused, or runs on other brokers.
     async fn has_event_timers(&self, changelog: &str) -> Option<bool> {
-        let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), CLIENT_ID, PRINCIPAL));
+        let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), RESET_CLIENT_ID, PRINCIPAL));
         let partitions = partitions_of(&self.documents.snapshot(), std::iter::once(changelog));
         for partition in partitions {
             let mut timers = HashSet::new();

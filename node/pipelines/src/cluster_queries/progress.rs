@@ -12,7 +12,7 @@ use millstream_runtime::pipeline::{Problem, Severity};
 use super::ClusterQueries;
 use super::broker_query::BrokerQuery;
 use crate::backend::Snapshot;
-use crate::run::state::Progress;
+use crate::run_state::Progress;
 use crate::stored::document::{PIPELINE, pauses_version, problem_of};
 
 const INTERVAL: Duration = Duration::from_millis(50);

@@ -20,9 +20,9 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::backend::Documents;
 use crate::client_ids::TRANSACTIONAL_ID_PREFIX;
-use crate::error::{PipelineError, list};
-use crate::reset::{Planned, RETRY_TIME_MAX, ResetError};
-use crate::stage_topics::partitions_of;
+use crate::error::{PipelineError, ResetError, list};
+use crate::offsets::{RETRY_TIME_MAX, partitions_of};
+use crate::reset::Planned;
 use crate::stored::document::problem_of;
 use crate::stored::history::{History, change_history};
 use crate::stored::parts::{Flow, Part, PartKind};

@@ -14,8 +14,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::backend::{Documents, Peers};
 use crate::client_ids::PRINCIPAL;
-use crate::services::Dependencies;
-use crate::stage_topics::partitions_of;
+use crate::dependencies::Dependencies;
+use crate::offsets::partitions_of;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 const CLIENT_ID: &str = "millstream-lag";

@@ -11,8 +11,8 @@ use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem, Severity, St
 use millstream_runtime::stage::StageSpec;
 
 use crate::backend::{Documents, TopicError, Topics};
+use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
-use crate::services::Dependencies;
 use crate::state_stores::TOMBSTONES_KEPT_MS;
 use crate::stored::applied_specs;
 use crate::stored::document::problem_of;

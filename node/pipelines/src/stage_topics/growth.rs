@@ -16,7 +16,7 @@ use millstream_runtime::stage::{GrownInput, REPARTITION_PREFIX};
 use tokio_util::sync::CancellationToken;
 
 use crate::backend::{Documents, Snapshot, TopicError, Topics};
-use crate::services::Dependencies;
+use crate::dependencies::Dependencies;
 use crate::stored::document::{PIPELINE, PipelineDocument, problem_of};
 use crate::stored::{applied_specs, find_spec, has_changelog};
 

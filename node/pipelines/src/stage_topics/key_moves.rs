@@ -20,10 +20,9 @@ use tokio_util::task::TaskTracker;
 
 use crate::backend::{Documents, Snapshot};
 use crate::client_ids::PRINCIPAL;
+use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
-use crate::reset::RETRY_TIME_MAX;
-use crate::services::Dependencies;
-use crate::stage_topics::partitions_of;
+use crate::offsets::{RETRY_TIME_MAX, partitions_of};
 use crate::stage_topics::repartition::{CLIENT_ID, group_client};
 use crate::stored::document::problem_of;
 use crate::stored::find_spec;

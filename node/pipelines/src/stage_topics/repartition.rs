@@ -16,15 +16,13 @@ use millstream_runtime::stage::{REPARTITION_PREFIX, StageSpec, TopicPartition, c
 
 use crate::backend::{Documents, Snapshot, TopicError, Topics};
 use crate::client_ids::PRINCIPAL;
+use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
-use crate::pauses::pauses_of;
-use crate::reset::{RETRY_TIME_MAX, commit};
-use crate::services::Dependencies;
+use crate::offsets::{RETRY_TIME_MAX, commit, partitions_of};
 use crate::stage_topics::key_moves::key_fields;
-use crate::stage_topics::partitions_of;
 use crate::stored::document::problem_of;
 use crate::stored::renames::name_before;
-use crate::stored::{find_spec, has_changelog};
+use crate::stored::{find_spec, has_changelog, pauses_of};
 
 pub(crate) const CLIENT_ID: &str = "millstream-repartition";
 const TIMESTAMP_AFTER_MAX: &str = "message.timestamp.after.max.ms";

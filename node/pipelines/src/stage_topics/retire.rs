@@ -16,7 +16,7 @@ use tokio_util::task::TaskTracker;
 use crate::attempts::ChangeLock;
 use crate::backend::{Documents, TopicError, Topics};
 use crate::client_ids::{PRINCIPAL, client_id_of};
-use crate::services::Dependencies;
+use crate::dependencies::Dependencies;
 use crate::stage_topics::repartition::{CLIENT_ID, group_client, unprocessed};
 use crate::stored::applied_specs;
 use crate::stored::document::PIPELINE;

@@ -11,8 +11,8 @@ use millstream_runtime::batch::Position;
 use millstream_runtime::pipeline::Pipeline;
 
 use crate::backend::{Documents, Snapshot, Topics, ViewInfo};
+use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
-use crate::services::Dependencies;
 use crate::stored::document::PipelineDocument;
 
 /// Creates and deletes the views of pipelines.

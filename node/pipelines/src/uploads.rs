@@ -6,16 +6,15 @@ use std::io;
 use std::panic::resume_unwind;
 use std::sync::Arc;
 
-use millstream_api::plugins::StoredPlugin;
-use millstream_api::plugins::plugin_hash;
+use millstream_api::plugins::{StoredPlugin, plugin_hash};
 use millstream_builtin as builtin;
 use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::pipeline::{self, BUILTIN, PipelineSpec, PluginSource, Problem, Severity};
 
 use crate::backend::{Documents, Peers};
+use crate::dependencies::Dependencies;
 use crate::plugins::Plugins;
 use crate::plugins::store::{PluginStoreError, Unused};
-use crate::services::Dependencies;
 use crate::stored::document::PipelineDocument;
 use crate::versions::Versions;
 

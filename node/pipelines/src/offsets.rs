@@ -1,0 +1,56 @@
+//! Lists the partitions of topics, and commits offsets for the group of a stage that does not run.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use millstream_api::pipelines::ResetOffset;
+use millstream_client::{ClientError, GroupClient, retry};
+use millstream_runtime::stage::{CommittedOffset, PortError, TopicPartition};
+use tokio::time::Instant;
+
+use crate::backend::Snapshot;
+
+/// How long a request is retried while leaders and coordinators move.
+pub(crate) const RETRY_TIME_MAX: Duration = Duration::from_secs(15);
+/// How long the members of a stage that has just been paused may take to leave its group.
+const LEAVE_TIME_MAX: Duration = Duration::from_secs(5);
+const LEAVE_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Returns all partitions of these topics and views.
+pub(crate) fn partitions_of<'a>(
+    snapshot: &Snapshot,
+    topics: impl Iterator<Item = &'a str>,
+) -> Vec<TopicPartition> {
+    let mut partitions = Vec::new();
+    for topic in topics {
+        let count = snapshot.partition_count(topic).unwrap_or(0);
+        let topic: Arc<str> = topic.into();
+        partitions
+            .extend((0..count).map(|partition| TopicPartition { topic: Arc::clone(&topic), partition }));
+    }
+    partitions
+}
+
+/// Commits the new offsets. Waits a moment if the group still has members.
+pub(crate) async fn commit(group: &GroupClient, offsets: &[ResetOffset]) -> Result<(), ClientError> {
+    if offsets.is_empty() {
+        return Ok(());
+    }
+    let committed = |offset: &ResetOffset| CommittedOffset {
+        topic: offset.topic.as_str().into(),
+        partition: offset.partition,
+        next_offset: offset.to,
+        metadata: "".into(),
+    };
+    let offsets: Vec<_> = offsets.iter().map(committed).collect();
+    let began = Instant::now();
+    loop {
+        let committed = retry(RETRY_TIME_MAX, || group.commit_to_empty_group(&offsets)).await;
+        let has_members =
+            committed.as_ref().is_err_and(|error| matches!(error.to_port_error(), PortError::Fenced(_)));
+        if !has_members || began.elapsed() >= LEAVE_TIME_MAX {
+            return committed;
+        }
+        tokio::time::sleep(LEAVE_INTERVAL).await;
+    }
+}
