@@ -15,7 +15,7 @@ use millstream_runtime::runtime::Applied;
 use tokio::sync::OwnedMutexGuard;
 use tokio_util::task::TaskTracker;
 
-use crate::attempts::{ChangeLock, retry_overtaken, run_to_completion};
+use crate::attempts::{ChangeLock, Permit, retry_overtaken, run_to_completion};
 use crate::backend::{DocumentError, Documents};
 use crate::bindings::Bindings;
 use crate::check::{Checked, Checker};
@@ -72,11 +72,12 @@ impl Applier {
         }
     }
 
-    /// Runs a pipeline as its file says, unless `permit` refuses it. No other change of a pipeline comes between `permit` and this one.
+    /// Runs a pipeline as its file says, unless `permit` refuses it. No other change of a pipeline comes between
+    /// `permit` and this one.
     pub(crate) async fn apply_if(
         self: &Arc<Self>,
         request: &ApplyRequest,
-        permit: Box<dyn Fn() -> Result<(), String> + Send + Sync + '_>,
+        permit: Permit<'_>,
     ) -> Result<ApplyOutcome, PipelineError> {
         retry_overtaken(async || {
             let applying = self.applying.lock().await;

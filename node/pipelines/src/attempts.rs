@@ -16,6 +16,9 @@ const OVERTAKEN_MAX: usize = 16;
 pub(crate) const RETRY_WAIT_MIN: Duration = Duration::from_secs(1);
 pub(crate) const RETRY_WAIT_MAX: Duration = Duration::from_secs(60);
 
+/// Checks the permissions of a client again, under the lock for changes. The error is the refusal's message.
+pub type Permit<'a> = Box<dyn Fn() -> Result<(), String> + Send + Sync + 'a>;
+
 /// The lock that lets one change of pipelines run at a time on this node. Clones share it.
 #[derive(Clone, Default)]
 pub(crate) struct ChangeLock(Arc<Mutex<()>>);

@@ -54,6 +54,7 @@ pub mod to_api;
 mod uploads;
 mod versions;
 
+pub use self::attempts::Permit;
 pub use self::bindings::{Bindings, IngestState};
 pub use self::check_queue::CheckError;
 pub use self::client_ids::{TRANSACTIONAL_ID_PREFIX, client_id_of};

@@ -25,7 +25,7 @@ use millstream_runtime::grants::Grants;
 use millstream_runtime::pipeline::{PipelineSpec, Problem};
 
 use crate::apply::Applier;
-use crate::attempts::ChangeLock;
+use crate::attempts::{ChangeLock, Permit};
 use crate::backend::Documents;
 use crate::check::Checker;
 use crate::check_queue::CheckError;
@@ -114,7 +114,7 @@ impl Pipelines {
     pub fn apply_if<'a>(
         &'a self,
         request: &'a ApplyRequest,
-        permit: Box<dyn Fn() -> Result<(), String> + Send + Sync + 'a>,
+        permit: Permit<'a>,
     ) -> BoxFuture<'a, Result<ApplyOutcome, PipelineError>> {
         Box::pin(self.applier.apply_if(request, permit))
     }
@@ -142,7 +142,7 @@ impl Pipelines {
         pipeline: &'a str,
         stage: Option<&'a str>,
         request: &'a ResetRequest,
-        permit: Box<dyn Fn() -> Result<(), String> + Send + Sync + 'a>,
+        permit: Permit<'a>,
     ) -> BoxFuture<'a, Result<ResetOutcome, PipelineError>> {
         Box::pin(self.resets.reset(pipeline, stage, request, permit))
     }

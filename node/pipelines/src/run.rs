@@ -2,8 +2,8 @@
 //! through another node, and stops pipelines that were deleted there.
 //!
 //! ```text
-//! compare            compares what runs with the newest snapshot: at each new snapshot, and after each start and stop,
-//!       |            because the snapshot may have changed meanwhile. It never waits, so that an ingest is pending
+//! compare            compares what runs with the newest snapshot: at each new one, and after each start and stop,
+//!       |            because a newer one may have come meanwhile. It never waits, so that an ingest is pending
 //!       |            before its plugin runs
 //!       | the pipelines that differ
 //!       v
@@ -108,7 +108,7 @@ impl Runner {
         }
     }
 
-    /// Records what runs of a pipeline, or None if it was stopped. The newest snapshot may have changed in the meantime,
+    /// Records what runs of a pipeline, or None if it was stopped. A newer snapshot may have come in the meantime,
     /// so this compares again.
     fn record_running(&self, pipeline: &str, running: Option<RunningHere>) {
         self.run_state.record_running(pipeline, running);

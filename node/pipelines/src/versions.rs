@@ -200,7 +200,7 @@ impl Versions {
     }
 
     /// Applies the pipeline's file, which defines the active version and all grants.
-    pub fn apply(&mut self, content: Content, now_ms: i64) {
+    pub(crate) fn apply(&mut self, content: Content, now_ms: i64) {
         self.granted = Some(content.grants.clone());
         // If the plugin is unchanged, its canary continues.
         if !self.active().has_content(&content) {
@@ -212,7 +212,7 @@ impl Versions {
     }
 
     /// Makes the version with this content the active one. If it is the canary, the canary ends.
-    pub fn deploy(&mut self, content: Content, now_ms: i64) -> u32 {
+    pub(crate) fn deploy(&mut self, content: Content, now_ms: i64) -> u32 {
         let number = self.number_of(content, now_ms);
         self.activate(number, now_ms);
         number
@@ -243,7 +243,7 @@ impl Versions {
     }
 
     /// Makes the canary the active version.
-    pub fn promote(&mut self, now_ms: i64) -> Result<u32, VersionError> {
+    pub(crate) fn promote(&mut self, now_ms: i64) -> Result<u32, VersionError> {
         let canary = self.canary.take().ok_or(VersionError::NoCanary)?;
         self.activate(canary.version, now_ms);
         Ok(canary.version)
@@ -251,7 +251,7 @@ impl Versions {
 
     /// Returns to a version, by default to the previous one. If a canary runs and no version is named, only the
     /// canary ends.
-    pub fn roll_back(&mut self, to: Option<u32>, now_ms: i64) -> Result<u32, VersionError> {
+    pub(crate) fn roll_back(&mut self, to: Option<u32>, now_ms: i64) -> Result<u32, VersionError> {
         if to.is_none() && self.canary.take().is_some() {
             return Ok(self.active);
         }
@@ -314,7 +314,7 @@ impl Versions {
     }
 
     /// Returns the versions that run, and the one to which a stage would roll back after a crash.
-    pub fn running(&self) -> impl Iterator<Item = &Version> {
+    pub(crate) fn running(&self) -> impl Iterator<Item = &Version> {
         let canary = self.canary.as_ref().map(|canary| canary.version);
         let numbers = [Some(self.active), self.previous, canary];
         self.versions.iter().filter(move |version| numbers.contains(&Some(version.number)))

@@ -62,7 +62,7 @@ async fn deploy(
     let request = read(request)?;
     let permit = || permit(&node, &caller, &pipeline, &plugin);
     node.deployments
-        .deploy(&pipeline, &plugin, request.into(), permit)
+        .deploy(&pipeline, &plugin, request.into(), Box::new(permit))
         .await
         .map(answer)
         .map_err(pipeline_failed)
@@ -77,7 +77,11 @@ async fn roll_back(
     let (pipeline, plugin) = names(named)?;
     let request = read(request)?;
     let permit = || permit(&node, &caller, &pipeline, &plugin);
-    node.deployments.roll_back(&pipeline, &plugin, request, permit).await.map(answer).map_err(pipeline_failed)
+    node.deployments
+        .roll_back(&pipeline, &plugin, request, Box::new(permit))
+        .await
+        .map(answer)
+        .map_err(pipeline_failed)
 }
 
 async fn approve(
@@ -92,7 +96,7 @@ async fn approve(
     permit_grants(&node, &caller, &grants)?;
     let permit = || permit(&node, &caller, &pipeline, &plugin);
     node.deployments
-        .approve(&pipeline, &plugin, version, grants, permit)
+        .approve(&pipeline, &plugin, version, grants, Box::new(permit))
         .await
         .map(answer)
         .map_err(pipeline_failed)
@@ -115,7 +119,7 @@ async fn promote(
 ) -> Result<Answer, Response> {
     let (pipeline, plugin) = names(named)?;
     let permit = || permit(&node, &caller, &pipeline, &plugin);
-    node.deployments.promote(&pipeline, &plugin, permit).await.map(answer).map_err(pipeline_failed)
+    node.deployments.promote(&pipeline, &plugin, Box::new(permit)).await.map(answer).map_err(pipeline_failed)
 }
 
 fn listed_plugin(principal: String, all: Versions) -> ListedPlugin {

@@ -49,7 +49,7 @@ async fn concurrent_changes_are_both_made() {
     let hold = node.hold_checks().await;
     let request =
         DeployRequest { config: Some(json!({"field": "b", "exists": true})), ..DeployRequest::default() };
-    let deploy = node.node.parts.deployments.deploy("p", "f", request.into(), || Ok(()));
+    let deploy = node.node.parts.deployments.deploy("p", "f", request.into(), Box::new(|| Ok(())));
     let others = async {
         node.until_applying().await;
         node.change_elsewhere().await;
@@ -144,7 +144,7 @@ async fn permissions_hold_for_the_document_that_is_changed() {
     let deployments = &node.node.parts.deployments;
     let request =
         DeployRequest { config: Some(json!({"field": "b", "exists": true})), ..DeployRequest::default() };
-    deployments.deploy("p", "f", request.into(), || Ok(())).await.unwrap();
+    deployments.deploy("p", "f", request.into(), Box::new(|| Ok(()))).await.unwrap();
 
     let (hold, permitted) = (node.hold_checks().await, node.version("p"));
     let permit = || if node.version("p") == permitted { Ok(()) } else { Err("refused".to_owned()) };
@@ -154,7 +154,7 @@ async fn permissions_hold_for_the_document_that_is_changed() {
         drop(hold);
     };
     let (refused, ()) =
-        tokio::join!(deployments.roll_back("p", "f", RollbackRequest::default(), permit), others);
+        tokio::join!(deployments.roll_back("p", "f", RollbackRequest::default(), Box::new(permit)), others);
     assert!(matches!(refused, Err(PipelineError::Forbidden(_))), "{refused:?}");
     assert_eq!(node.document().0.versions["f"].active, 2);
     node.node.stop().await;

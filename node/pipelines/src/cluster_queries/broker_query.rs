@@ -199,7 +199,7 @@ mod tests {
             let query = BrokerQuery::parse(name, argument).unwrap();
             assert_eq!(query.to_message(), (name, argument.to_vec()));
         }
-        // The hash of a plugin is no query.
+        // The hash of a plugin is not a query.
         assert_eq!(BrokerQuery::parse(&"0a".repeat(32), b""), None);
     }
 }

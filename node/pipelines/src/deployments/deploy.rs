@@ -19,7 +19,7 @@ use serde_json::Value;
 use tokio::sync::OwnedMutexGuard;
 
 use super::Deployments;
-use crate::attempts::{retry_overtaken, retry_until_possible};
+use crate::attempts::{Permit, retry_overtaken, retry_until_possible};
 use crate::check::Checked;
 use crate::error::PipelineError;
 use crate::stored::document::{Basis, PipelineDocument};
@@ -97,19 +97,21 @@ struct Change {
 
 impl Deployments {
     /// Runs a version. A version that needs more grants than the plugin has is only stored, and waits for approval.
-    pub async fn deploy(
-        &self,
-        pipeline: &str,
-        plugin: &str,
+    pub fn deploy<'a>(
+        &'a self,
+        pipeline: &'a str,
+        plugin: &'a str,
         request: Deployment,
-        permit: impl Fn() -> Result<(), String> + Send + Sync,
-    ) -> Result<DeployOutcome, PipelineError> {
-        let outcome = retry_overtaken(|| self.try_deploy(pipeline, plugin, &request, &permit)).await?;
-        if let Some(wait_ms) = request.wanted.wait_ms.filter(|_| outcome.waiting.is_none()) {
-            let time = Duration::from_millis(wait_ms.into()).min(CRASH_WAIT_MAX);
-            self.watch_for_crash(pipeline, plugin, outcome.version, time).await?;
-        }
-        Ok(outcome)
+        permit: Permit<'a>,
+    ) -> BoxFuture<'a, Result<DeployOutcome, PipelineError>> {
+        Box::pin(async move {
+            let outcome = retry_overtaken(|| self.try_deploy(pipeline, plugin, &request, &permit)).await?;
+            if let Some(wait_ms) = request.wanted.wait_ms.filter(|_| outcome.waiting.is_none()) {
+                let time = Duration::from_millis(wait_ms.into()).min(CRASH_WAIT_MAX);
+                self.watch_for_crash(pipeline, plugin, outcome.version, time).await?;
+            }
+            Ok(outcome)
+        })
     }
 
     async fn try_deploy(
@@ -156,17 +158,19 @@ impl Deployments {
     }
 
     /// Grants what the waiting version needs, and runs it, as a canary if it was deployed as one.
-    pub async fn approve(
-        &self,
-        pipeline: &str,
-        plugin: &str,
+    pub fn approve<'a>(
+        &'a self,
+        pipeline: &'a str,
+        plugin: &'a str,
         version: Option<u32>,
         grants: Grants,
-        permit: impl Fn() -> Result<(), String> + Send + Sync,
-    ) -> Result<DeployOutcome, PipelineError> {
-        let now_ms = self.clock.wall_ms();
-        let change = |versions: &mut Versions| versions.approve(version, &grants, now_ms);
-        self.change_versions(pipeline, plugin, permit, change).await
+        permit: Permit<'a>,
+    ) -> BoxFuture<'a, Result<DeployOutcome, PipelineError>> {
+        Box::pin(async move {
+            let now_ms = self.clock.wall_ms();
+            let change = |versions: &mut Versions| versions.approve(version, &grants, now_ms);
+            self.change_versions(pipeline, plugin, permit, change).await
+        })
     }
 
     /// Deletes the version that waits.
@@ -209,40 +213,44 @@ impl Deployments {
         .await
     }
 
-    pub async fn promote(
-        &self,
-        pipeline: &str,
-        plugin: &str,
-        permit: impl Fn() -> Result<(), String> + Send + Sync,
-    ) -> Result<DeployOutcome, PipelineError> {
-        let now_ms = self.clock.wall_ms();
-        let seen = self.seen_versions(pipeline, plugin);
-        let change = |versions: &mut Versions| match seen {
-            Some((_, canary)) if canary != versions.seen().1 => Err(VersionError::OtherCanary),
-            _ => versions.promote(now_ms),
-        };
-        self.change_versions(pipeline, plugin, permit, change).await
+    pub fn promote<'a>(
+        &'a self,
+        pipeline: &'a str,
+        plugin: &'a str,
+        permit: Permit<'a>,
+    ) -> BoxFuture<'a, Result<DeployOutcome, PipelineError>> {
+        Box::pin(async move {
+            let now_ms = self.clock.wall_ms();
+            let seen = self.seen_versions(pipeline, plugin);
+            let change = |versions: &mut Versions| match seen {
+                Some((_, canary)) if canary != versions.seen().1 => Err(VersionError::OtherCanary),
+                _ => versions.promote(now_ms),
+            };
+            self.change_versions(pipeline, plugin, permit, change).await
+        })
     }
 
-    pub async fn roll_back(
-        &self,
-        pipeline: &str,
-        plugin: &str,
+    pub fn roll_back<'a>(
+        &'a self,
+        pipeline: &'a str,
+        plugin: &'a str,
         request: RollbackRequest,
-        permit: impl Fn() -> Result<(), String> + Send + Sync,
-    ) -> Result<DeployOutcome, PipelineError> {
-        let now_ms = self.clock.wall_ms();
-        // After a concurrent rollback, this one would return to a version that nobody has requested.
-        let seen = self.seen_versions(pipeline, plugin).filter(|_| request.to.is_none());
-        let change = |versions: &mut Versions| {
-            let (active, canary) = versions.seen();
-            match seen {
-                Some((before, _)) if before != active => Err(VersionError::Replaced { before, active }),
-                Some((_, before)) if before != canary => Err(VersionError::OtherCanary),
-                _ => versions.roll_back(request.to, now_ms),
-            }
-        };
-        self.change_versions(pipeline, plugin, permit, change).await
+        permit: Permit<'a>,
+    ) -> BoxFuture<'a, Result<DeployOutcome, PipelineError>> {
+        Box::pin(async move {
+            let now_ms = self.clock.wall_ms();
+            // After a concurrent rollback, this one would return to a version that nobody has requested.
+            let seen = self.seen_versions(pipeline, plugin).filter(|_| request.to.is_none());
+            let change = |versions: &mut Versions| {
+                let (active, canary) = versions.seen();
+                match seen {
+                    Some((before, _)) if before != active => Err(VersionError::Replaced { before, active }),
+                    Some((_, before)) if before != canary => Err(VersionError::OtherCanary),
+                    _ => versions.roll_back(request.to, now_ms),
+                }
+            };
+            self.change_versions(pipeline, plugin, permit, change).await
+        })
     }
 
     /// Returns the active version and the canary at the time of a request, which may have to wait for other changes.

@@ -229,7 +229,7 @@ impl Deployments {
         }
         let wanted = DeployRequest { sha256: Some(sha256), ..DeployRequest::default() };
         let request = Deployment { wanted, watched_by: Some(broker) };
-        let deployed = self.deploy(pipeline, plugin, request, || Ok(())).await?;
+        let deployed = self.deploy(pipeline, plugin, request, Box::new(|| Ok(()))).await?;
         if deployed.waiting.is_some() {
             // The status shows that it waits for approval.
             return Ok(());

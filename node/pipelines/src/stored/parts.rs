@@ -131,7 +131,7 @@ impl Part {
         !self.group.is_empty()
     }
 
-    /// Returns all that it writes.
+    /// Returns all topics that the part writes.
     pub(crate) fn outputs(&self) -> impl Iterator<Item = &String> {
         self.to.iter().chain(&self.dead_letter)
     }
