@@ -6,7 +6,7 @@
 //!
 //! The records' own timestamps are authoritative. Some clients write a wrong maxTimestamp into the header. It is
 //! corrected if the batch is uncompressed or decompressed; otherwise retention decompresses the batch before deleting
-//! it (`log/retention.rs`).
+//! it (`broker/log/src/retention.rs`).
 //!
 //! A transactional batch is checked like any other, and must have a producer. Whether it may begin its transaction is
 //! decided later (`partition/producers.rs`).

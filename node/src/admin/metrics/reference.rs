@@ -10,7 +10,7 @@ use super::promlint::{new_node, registered};
 const INTRODUCTION: &str = "\
 # Metrics
 
-This page is written from the metrics of a new node by a test: `MILLSTREAM_UPDATE=1 cargo test --bin millstream metrics::reference` writes it again.
+This page is written from the metrics of a new node by a test: `MILLSTREAM_UPDATE=1 cargo test -p millstream-node --lib metrics::reference` writes it again.
 
 `GET /metrics` on the admin listener shows the metrics of one broker, and `promtool check metrics` accepts all of them. [OPERATING.md](OPERATING.md#alerts) names those to alert on. A metric without a unit counts the things that its meaning names. A histogram has a series for each bucket (`_bucket`), the sum (`_sum`) and the number of observations (`_count`).
 
