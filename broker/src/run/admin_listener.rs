@@ -1,4 +1,4 @@
-//! The security of the admin listener: TLS, and the principals that clients' certificates name. The root crate serves
+//! The security of the admin listener: TLS, and the principals that clients' certificates name. The node serves
 //! HTTP on the connections, and checks passwords and tokens.
 
 use std::sync::Arc;

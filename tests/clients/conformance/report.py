@@ -26,7 +26,7 @@ INTRODUCTION = """# Conformance
 
 These are the test suites that other projects wrote for their own clients, run against Millstream. `kafka-tools` and
 `kafka-connect` are exceptions: Millstream's scripts drive Apache Kafka's programs there. confluent-kafka-python is
-missing, because no package registry has its integration tests; [Millstream's own tests](tests/clients/README.md) use it.
+missing, because no package registry has its integration tests; [our own tests](tests/clients/README.md) use it.
 
 [tests/clients/conformance/run.sh](tests/clients/conformance/run.sh) writes this page. A run of one suite changes only
 its part.
