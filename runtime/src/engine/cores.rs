@@ -67,6 +67,8 @@ pub(crate) struct HeldTime {
     /// Total CPU time that the instance took before, in nanoseconds. It is less than `nanos` if the operating
     /// system runs other threads meanwhile.
     cpu_nanos: AtomicU64,
+    /// Time in which the host has read state for the present call, in nanoseconds.
+    state_nanos: AtomicU64,
 }
 
 /// How long an instance has held a core, and the CPU time that it took meanwhile.
@@ -76,6 +78,11 @@ struct Held {
 }
 
 const NOT_HELD: u64 = u64::MAX;
+/// Reads of state may take this many times a call's time limit, beside that limit. A plugin can't know whether a read needs
+/// the disk. Without a bound, a plugin that reads in a loop would never be interrupted.
+const STATE_TIME_FACTOR: u32 = 10;
+/// Well below the time that a consumer group waits for a member in a rebalance.
+const STATE_TIME_MAX: Duration = Duration::from_secs(10);
 /// Maximum of `compute_debt`: after a rest of this length an instance counts as short, however long it has computed.
 const COMPUTE_DEBT_MAX: Duration = Duration::from_millis(100);
 
@@ -105,6 +112,7 @@ impl Cores {
             nanos: AtomicU64::new(0),
             cpu_began: AtomicU64::new(0),
             cpu_nanos: AtomicU64::new(0),
+            state_nanos: AtomicU64::new(0),
         };
         Place {
             cores: Arc::clone(self),
@@ -156,6 +164,7 @@ impl Place {
 
     pub(crate) fn computing(&mut self) -> Computing<'_> {
         self.waited = Duration::ZERO;
+        self.held.state_nanos.store(0, Ordering::Relaxed);
         Computing(self)
     }
 
@@ -243,6 +252,21 @@ impl HeldTime {
         Duration::from_nanos(self.cpu_nanos.load(Ordering::Relaxed)).saturating_add(current)
     }
 
+    /// Runs a read of state, and measures its time.
+    pub(crate) fn read_state<T>(&self, read: impl FnOnce() -> T) -> T {
+        let began = self.clock.monotonic();
+        let found = read();
+        let time = self.clock.monotonic().saturating_sub(began);
+        self.state_nanos.fetch_add(nanoseconds(time), Ordering::Relaxed);
+        found
+    }
+
+    /// Returns the time by which reads of state have extended the present call, whose time limit is `budget`.
+    pub(crate) fn state_time(&self, budget: Duration) -> Duration {
+        let time = Duration::from_nanos(self.state_nanos.load(Ordering::Relaxed));
+        time.min(budget.saturating_mul(STATE_TIME_FACTOR)).min(STATE_TIME_MAX)
+    }
+
     pub(crate) fn slice_min(&self) -> Duration {
         self.slice_min
     }
@@ -307,6 +331,22 @@ mod tests {
     fn cores(max: u32) -> (Arc<Cores>, Arc<ManualClock>) {
         let clock = Arc::new(ManualClock::default());
         (Cores::new(max, Arc::clone(&clock) as SharedClock, SLICE), clock)
+    }
+
+    #[test]
+    fn reads_of_state_extend_a_call_up_to_a_bound() {
+        let (cores, clock) = cores(1);
+        let mut place = cores.place();
+        let held = place.held();
+        let budget = Duration::from_millis(100);
+        clock.advance(budget);
+        held.read_state(|| clock.advance(3 * budget));
+        assert_eq!(held.state_time(budget), 3 * budget);
+        held.read_state(|| clock.advance(Duration::from_secs(60)));
+        assert_eq!(held.state_time(budget), STATE_TIME_FACTOR * budget);
+        assert_eq!(held.state_time(Duration::from_secs(5)), STATE_TIME_MAX);
+        drop(place.computing());
+        assert_eq!(held.state_time(budget), Duration::ZERO, "the next call begins anew");
     }
 
     #[derive(Default)]

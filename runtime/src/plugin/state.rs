@@ -94,7 +94,7 @@ impl stores::Host for HostState {
         keys: Vec<Vec<u8>>,
     ) -> Result<Result<Vec<Option<stores::Value>>, stores::Error>> {
         let found = match self.state.call() {
-            Ok(call) => call.get(&store, &keys),
+            Ok(call) => self.ticks.read_state(|| call.get(&store, &keys)),
             Err(error) => return Ok(Err(error)),
         };
         let value = |entry: crate::state::Entry| stores::Value { bytes: entry.bytes, format: entry.format };
@@ -110,7 +110,7 @@ impl stores::Host for HostState {
         at_most: u32,
     ) -> Result<Result<Vec<stores::Entry>, stores::Error>> {
         let found = match self.state.call() {
-            Ok(call) => call.scan(&store, &start, end.as_deref(), at_most),
+            Ok(call) => self.ticks.read_state(|| call.scan(&store, &start, end.as_deref(), at_most)),
             Err(error) => return Ok(Err(error)),
         };
         let entry = |(key, entry): (Vec<u8>, crate::state::Entry)| stores::Entry {

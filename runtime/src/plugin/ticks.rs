@@ -42,11 +42,16 @@ impl Ticks {
     /// Called whenever the epoch advances. The guest yields its core, so that others can compute, and its thread, so
     /// that the caller can drop it. A guest that has used up its budget is interrupted.
     pub(crate) fn tick(&self) -> Result<UpdateDeadline> {
-        if self.computed() > self.budget {
+        if self.computed() > self.budget + self.held.state_time(self.budget) {
             return Err(Trap::Interrupt.into());
         }
         // A tick that comes just after the guest got its core belongs to the previous holder.
         Ok(if self.held.is_slice_over() { UpdateDeadline::Yield(1) } else { UpdateDeadline::Continue(1) })
+    }
+
+    /// Runs a read of state, whose time does not count as the guest's.
+    pub(super) fn read_state<T>(&self, read: impl FnOnce() -> T) -> T {
+        self.held.read_state(read)
     }
 
     fn computed(&self) -> Duration {
