@@ -235,6 +235,11 @@ impl OpenAccount {
         *lock(&self.account.stored)
     }
 
+    /// Returns the bytes of the local store and of the changes that it lacks.
+    pub(super) fn bytes_at_most(&self) -> u64 {
+        self.account.bytes_at_most()
+    }
+
     pub(super) fn set_stored(&self, size: StoreSize) {
         *lock(&self.account.stored) = size;
     }

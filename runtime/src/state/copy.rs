@@ -447,6 +447,13 @@ impl LocalCopy {
         if is_wanted { self.save_if(is_due) } else { Ok(()) }
     }
 
+    /// Writes the local store, and builds its filter without waiting for look-ups in vain.
+    pub(super) fn build_filter(&self) -> Result<(), StateError> {
+        self.save()?;
+        let _writing = self.writing.lock().expect("no code panics while it holds this lock");
+        self.filter.build(&*self.store, &self.account.budget)
+    }
+
     /// Writes the local store, unless it has everything.
     pub(super) fn save(&self) -> Result<(), StateError> {
         self.save_if(Memory::has_news)

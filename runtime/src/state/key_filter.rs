@@ -2,7 +2,7 @@
 //!
 //! Each new key is looked up before it is written, and that costs as much as finding one. A Bloom filter of the store's keys
 //! answers most of these look-ups from memory. It is built by reading the whole store, so only after look-ups in vain have cost
-//! about as much. The same rule replaces a filter that has become too full.
+//! about as much. The same rule replaces a filter that has become too full. A table with many partitions gets its filters at once.
 
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicU64, Ordering};

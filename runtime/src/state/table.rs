@@ -24,6 +24,12 @@ use crate::clock::SharedClock;
 /// stage.
 const COMPLETE_FOR: Duration = Duration::from_millis(500);
 
+/// Each look-up asks all partitions of a table. With this many, nearly all of these questions are in vain, so the copies get
+/// their Bloom filters before the first look-up.
+const FILTERED_PARTITIONS_MIN: usize = 8;
+/// A smaller copy stays in its cache, and can wait for its filter.
+const FILTERED_BYTES_MIN: u64 = 256 << 10;
+
 /// A topic in which the plugins of a stage look values up.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StageTable {
@@ -225,9 +231,10 @@ impl Tables {
         partitions: std::ops::Range<i32>,
         stage: &Changelog,
     ) -> Result<Vec<Arc<TablePart>>, StateError> {
+        let needs_filter = partitions.len() >= FILTERED_PARTITIONS_MIN;
         let mut parts = Vec::new();
         for partition in partitions {
-            parts.push(self.open_part(table, partition, stage).await?);
+            parts.push(self.open_part(table, partition, stage, needs_filter).await?);
         }
         Ok(parts)
     }
@@ -237,6 +244,7 @@ impl Tables {
         table: &StageTable,
         partition: i32,
         stage: &Changelog,
+        needs_filter: bool,
     ) -> Result<Arc<TablePart>, StateError> {
         let place = self.place_of(table, partition);
         let (mut open, now) = (place.lock().await, self.clock.monotonic());
@@ -257,6 +265,14 @@ impl Tables {
         let part = Arc::new(TablePart::start(copy, self.copies.changelogs(), &self.tasks).await?);
         lock(&self.started).insert((Arc::clone(&table.topic), partition), Arc::downgrade(&part));
         self.reach(&part, &bounds.topic_id, bounds.end_offset).await?;
+        if needs_filter && part.copy.account.bytes_at_most() >= FILTERED_BYTES_MIN {
+            let copy = Arc::clone(&part.copy);
+            match blocking(move || copy.build_filter()).await {
+                // With a full disk, look-ups are only slower.
+                Ok(()) | Err(StateError::Unavailable(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
         *open = OpenPart { part: Arc::downgrade(&part), complete_at: now };
         Ok(part)
     }

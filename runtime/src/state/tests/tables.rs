@@ -102,3 +102,18 @@ async fn a_copy_without_timestamps_is_built_again() {
     open(&mut fixture).await;
     assert_eq!(fixture.get("names", &["a"]), [Some("Ann".to_owned())]);
 }
+
+#[tokio::test]
+async fn a_large_table_with_many_partitions_has_its_filters_before_the_first_look_up() {
+    let mut fixture = Fixture::new().await;
+    fixture.cluster.create_topic("names", 8);
+    let value = "x".repeat(300_000);
+    for partition in 0..8 {
+        write(&fixture, partition, 1, &format!("k{partition}"), Some(&value));
+    }
+    open(&mut fixture).await;
+    assert_eq!(fixture.stores.budget.filters().taken(), 8 * 2500);
+    write(&fixture, 2, 2, "k7", Some("moved"));
+    let found = seen(&fixture, &["k0", "k7", "k8"], 3).await;
+    assert_eq!((found.len(), found["k7"].as_str()), (8, "moved"));
+}
