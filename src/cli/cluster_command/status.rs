@@ -19,7 +19,7 @@ pub(crate) struct ClusterStatusArgs {
     #[command(flatten)]
     connection: AdminConnection,
 
-    /// Exit with 1 while there are problems. Warnings don't count
+    /// Exit with 1 while there are problems
     #[arg(long)]
     check: bool,
 }

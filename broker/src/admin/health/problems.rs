@@ -15,20 +15,17 @@ pub(super) fn problems(health: &ClusterHealth) -> Vec<Problem> {
     add_outages(health, &mut found);
     add_unwritable_disks(health, &mut found);
     add_missing_replicas(health, &mut found);
+    add_suggestions(health, &mut found);
     found
 }
 
 /// Returns the warnings. `signers` are the brokers that have the authority's key.
 pub(super) fn warnings(health: &ClusterHealth, signers: &[BrokerId]) -> Vec<Problem> {
-    let mut found = Vec::from_iter(only_signer(health, signers));
-    add_suggestions(health, &mut found);
-    found
-}
-
-fn only_signer(health: &ClusterHealth, signers: &[BrokerId]) -> Option<Problem> {
-    let [only] = signers else { return None };
-    let other = health.brokers.iter().map(|broker| broker.id).find(|id| id != only)?;
-    Some(Problem {
+    let [only] = signers else { return Vec::new() };
+    let Some(other) = health.brokers.iter().map(|broker| broker.id).find(|id| id != only) else {
+        return Vec::new();
+    };
+    vec![Problem {
         what: format!(
             "only broker {only} has the key of the authority: without it, no broker can join or renew its certificate"
         ),
@@ -37,7 +34,7 @@ fn only_signer(health: &ClusterHealth, signers: &[BrokerId]) -> Option<Problem> 
              {other}, with mode 600; add the line `ssl.authority.location=authority.pem` to its \
              security/broker.properties; and restart it"
         ),
-    })
+    }]
 }
 
 /// Adds the problems for which clients or administrators get errors.

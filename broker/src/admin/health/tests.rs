@@ -142,11 +142,6 @@ fn replicas_of_removed_brokers_and_unused_throttles_are_reported() {
         &[
             "2 partitions (a:0, a:1) have fewer replicas in sync than min.insync.replicas: producers with acks=all are refused",
             "broker 2 is not part of the cluster any more, and 2 replicas are still assigned to it",
-        ],
-    );
-    assert_eq!(
-        found.warnings.iter().map(|warning| warning.what.as_str()).collect::<Vec<_>>(),
-        [
             "replication is throttled, and nothing moves: a broker that comes back may be slow to catch up",
             "broker 3 has no replicas",
         ],
@@ -179,7 +174,7 @@ fn a_disk_that_refuses_records_is_reported() {
 fn topics_with_fewer_replicas_than_new_ones_are_reported_with_a_remedy() {
     let remedy = |replicas: &[&[i32]], more: &[Command]| {
         let mut health = health_by(-1, replicas, more, true);
-        let problem = health.warnings.pop().expect("there are too few replicas");
+        let problem = health.problems.pop().expect("there are too few replicas");
         (problem.what, problem.remedy)
     };
     let create = |name: &str, id: u128, replicas: &[i32]| Command::CreateTopic {
@@ -204,9 +199,7 @@ fn topics_with_fewer_replicas_than_new_ones_are_reported_with_a_remedy() {
         partition: PartitionIndex(0),
         replicas: Some([1, 2, 3].map(BrokerId).into()),
     };
-    let moving = health_by(-1, &[&[1, 2]], &[moves], true);
-    check(&moving, &[]);
-    assert_eq!(moving.warnings, []);
+    check(&health_by(-1, &[&[1, 2]], &[moves], true), &[]);
 }
 
 #[test]
