@@ -1,45 +1,28 @@
 //! The command line of `millstream`: the commands, and the module that runs each.
 //!
 //! `topic`, `produce`, `consume`, `group`, `txn` and `bench` are Kafka clients and work against any cluster that speaks
-//! the protocol. Commands print through [`output`]. A command that fails returns a [`failure::Failure`], which decides
+//! the protocol. Commands print through [`Output`]. A command that fails returns a [`Failure`], which decides
 //! the exit code: 0 for success, 1 for a failure, 2 for a wrong command line, 3 if approval is pending.
 
 mod acl;
-mod admin_client;
 mod bench;
-mod clock;
 mod cluster;
-mod cluster_command;
 mod completions;
-mod connection;
 mod consume;
-mod credentials;
-mod delivery;
 mod demo;
 mod dlq;
-mod escapes;
-mod failure;
-mod following;
 mod group;
-mod headers;
-mod interrupt;
 mod limits;
-mod log_lines;
 mod login;
-mod output;
-mod password;
 mod pipeline;
 mod plugin;
 mod produce;
-mod progress;
 mod state;
 mod storage;
 mod tap;
-mod text_input;
 mod top;
 mod topic;
 mod txn;
-mod units;
 mod up;
 mod user;
 
@@ -47,13 +30,13 @@ use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use millstream_api::{position, timestamp};
 use millstream_node::compile_plugin;
 use tracing_subscriber::EnvFilter;
 
-use self::failure::Failure;
-use self::log_lines::LogLines;
-use self::output::Output;
+use crate::admin::client::StatusArgs;
+use crate::terminal::failure::Failure;
+use crate::terminal::log_lines::LogLines;
+use crate::terminal::output::{self, Output};
 
 const EXIT_CODES: &str = "Exit codes: 0 success, 1 failure, 2 wrong command line, 3 waiting for approval.";
 
@@ -77,7 +60,7 @@ enum Command {
     Demo(demo::DemoArgs),
     /// Operate a cluster: show its state, move replicas, elect leaders, remove brokers
     #[command(subcommand)]
-    Cluster(cluster_command::ClusterCommand),
+    Cluster(cluster::ClusterCommand),
     /// Create, list, describe and delete topics
     #[command(subcommand)]
     Topic(topic::TopicCommand),
@@ -99,7 +82,7 @@ enum Command {
     /// Apply a pipeline file: the node runs the pipeline as the file describes it
     Apply(pipeline::ApplyArgs),
     /// Show the status of a node and of the stages of its pipelines
-    Status(admin_client::StatusArgs),
+    Status(StatusArgs),
     /// Watch pipelines, stages and plugins: rates, errors, lag, CPU time and memory
     Top(top::TopArgs),
     /// Show live records of a stage, an ingest or a view: its input, its output, and what happened to each record
@@ -199,7 +182,7 @@ pub(crate) fn run(cli: Cli) -> ExitCode {
 
 fn dispatch(command: Command, output: &mut Output) -> Result<(), Failure> {
     match command {
-        Command::Cluster(command) => cluster_command::run(command, output),
+        Command::Cluster(command) => cluster::run(command, output),
         Command::Topic(command) => topic::run(command, output),
         Command::Produce(args) => produce::run(&args, output),
         Command::Consume(args) => consume::run(&args, output),

@@ -8,9 +8,9 @@ use millstream_api::acls::{AclEntry, AclOutcomes};
 use millstream_api::route;
 
 use self::options::{EntryArgs, ResourceArgs};
-use super::admin_client::{AdminClient, AdminConnection};
-use super::failure::Failure;
-use super::output::{Output, Table, remark, safe};
+use crate::admin::client::{AdminClient, AdminConnection};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, Table, remark, safe};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AclCommand {

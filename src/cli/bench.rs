@@ -17,11 +17,11 @@ mod topic;
 use clap::{Args, Subcommand};
 use millstream_units::Unit;
 
-use super::connection::Connection;
-use super::failure::Failure;
-use super::output::Output;
 use super::produce::Delivery;
-use super::units::{self, within};
+use crate::input::units::{self, within};
+use crate::kafka::connection::Connection;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BenchCommand {

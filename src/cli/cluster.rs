@@ -1,377 +1,189 @@
-//! Queries to a Kafka cluster: topics, the first and last offsets of partitions, groups and their committed offsets.
+//! `millstream cluster`: shows the cluster's state, moves replicas, elects leaders, invites and removes brokers, and
+//! chooses the voters on the metadata.
 
-use std::collections::BTreeMap;
+mod moves;
+mod partitions;
+mod status;
+
 use std::time::Duration;
 
-use millstream_client::decode_assignment;
-use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
-use rdkafka::error::{IsError, RDKafkaErrorCode};
-use rdkafka::groups::GroupInfo;
-use rdkafka::metadata::MetadataTopic;
-use rdkafka::{Offset, TopicPartitionList};
+use clap::{Args, Subcommand};
 
-use super::clock::Stopwatch;
-use super::connection::{Connection, LogToTracing, REQUEST_TIMEOUT};
-use super::failure::Failure;
-use super::position::Position;
+use millstream_api::cluster::{ChooseRequest, ElectRequest, Outcomes, Partitions, RemoveBrokerParameters};
+use millstream_api::route;
 
-/// Most partitions in one ListOffsets or OffsetFetch query, so that requests have a bounded size.
-const PARTITIONS_PER_QUESTION: usize = 5_000;
+use self::partitions::PartitionsOf;
+pub(super) use self::status::print_problems;
+use crate::admin::client::{AdminClient, AdminConnection, StatusArgs};
+use crate::terminal::clock::Stopwatch;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, remark};
 
-/// Pause between two queries while partitions have no leader yet.
-const METADATA_POLL: Duration = Duration::from_millis(50);
+/// How long to wait until the new brokers vote. A new voter first catches up, and then the voters are changed in two
+/// steps.
+const VOTERS_TIME_MAX: Duration = Duration::from_secs(30);
+const POLL: Duration = Duration::from_millis(200);
 
-/// How long a query is retried while a leader or a coordinator moves.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// The time for the first attempt to get committed offsets.
-const FIRST_ATTEMPT: Duration = Duration::from_secs(3);
-
-/// A partition, by its topic's name and its index. Sorts in the order in which people list partitions.
-pub(crate) type TopicPartition = (String, i32);
-
-/// A topic as the cluster's metadata shows it.
-#[derive(Debug)]
-pub(crate) struct Topic {
-    pub(crate) name: String,
-    pub(crate) partitions: Vec<Partition>,
+#[derive(Debug, Subcommand)]
+pub(crate) enum ClusterCommand {
+    /// Show the brokers, the problems of the cluster, and what to do about them
+    Status(status::ClusterStatusArgs),
+    /// Move replicas to other brokers and show the progress. Without arguments: show the progress of moves that are
+    /// under way
+    Move(moves::MoveArgs),
+    /// Elect the preferred leaders of partitions
+    Elect(ElectArgs),
+    /// Print a token with which one new broker joins a secured cluster within an hour
+    Invite(StatusArgs),
+    /// Remove a stopped broker from the cluster
+    Remove(RemoveArgs),
+    /// Show the brokers that vote on the metadata, or choose 1, 3 or 5 of them
+    Controllers(ControllersArgs),
 }
 
-impl Topic {
-    /// Returns true for a topic that the brokers use themselves. By convention, its name begins with two underscores.
-    pub(crate) fn is_internal(&self) -> bool {
-        self.name.starts_with("__")
+#[derive(Debug, Args)]
+pub(crate) struct ElectArgs {
+    #[command(flatten)]
+    connection: AdminConnection,
+
+    /// Topics or single partitions [default: all]
+    #[arg(value_name = "TOPIC[:PARTITION]")]
+    partitions: Vec<PartitionsOf>,
+
+    /// If no in-sync replica is alive, elect any other one: RECORDS THAT IT LACKS ARE LOST
+    #[arg(long, requires = "partitions")]
+    unclean: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RemoveArgs {
+    #[command(flatten)]
+    connection: AdminConnection,
+
+    /// The broker's number
+    #[arg(value_name = "BROKER")]
+    id: u32,
+
+    /// Remove a broker that still has replicas. A new broker will take its number and get the replicas
+    #[arg(long)]
+    replaced: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ControllersArgs {
+    #[command(flatten)]
+    connection: AdminConnection,
+
+    /// The brokers that should vote, like 1,2,3
+    #[arg(value_name = "BROKERS", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
+    ids: Vec<i32>,
+
+    /// Let the cluster choose the voters again. It keeps three of them
+    #[arg(long, conflicts_with = "ids")]
+    automatic: bool,
+}
+
+pub(crate) fn run(command: ClusterCommand, output: &mut Output) -> Result<(), Failure> {
+    match command {
+        ClusterCommand::Status(args) => status::run(&args, output),
+        ClusterCommand::Move(args) => moves::run(&args, output),
+        ClusterCommand::Elect(args) => elect(args, output),
+        ClusterCommand::Invite(args) => invite(&args, output),
+        ClusterCommand::Remove(args) => remove(&args, output),
+        ClusterCommand::Controllers(args) => controllers(&args, output),
     }
+}
 
-    pub(crate) fn topic_partitions(&self) -> impl Iterator<Item = TopicPartition> {
-        self.partitions.iter().map(|partition| (self.name.clone(), partition.index))
+fn elect(args: ElectArgs, output: &mut Output) -> Result<(), Failure> {
+    if args.unclean {
+        remark("warning: an unclean election loses the records that only replicas on other brokers have");
     }
-}
-
-#[derive(Debug, serde::Serialize)]
-pub(crate) struct Partition {
-    #[serde(rename = "partition")]
-    pub(crate) index: i32,
-    /// Id of the leader; -1 if there is none.
-    pub(crate) leader: i32,
-    pub(crate) replicas: Vec<i32>,
-    pub(crate) isr: Vec<i32>,
-}
-
-/// A consumer group as its coordinator describes it.
-#[derive(Debug)]
-pub(crate) struct Group {
-    pub(crate) group_id: String,
-    pub(crate) state: String,
-    pub(crate) protocol_type: String,
-    pub(crate) protocol: String,
-    pub(crate) members: Vec<Member>,
-}
-
-#[derive(Debug)]
-pub(crate) struct Member {
-    pub(crate) member_id: String,
-    pub(crate) client_id: String,
-    pub(crate) client_host: String,
-    /// None if this is not a group of consumers, or if the member has no readable assignment.
-    pub(crate) assignment: Option<Vec<TopicPartition>>,
-}
-
-/// The offset that a group has committed for a partition.
-#[derive(Debug)]
-pub(crate) struct Committed {
-    pub(crate) offset: i64,
-    pub(crate) metadata: String,
-}
-
-/// A client for queries.
-pub(crate) struct Cluster {
-    consumer: BaseConsumer<LogToTracing>,
-    /// Empty unless it was made by [`Cluster::connect_for_group`].
-    group: String,
-}
-
-impl Cluster {
-    pub(crate) fn connect(connection: &Connection) -> Result<Self, Failure> {
-        Ok(Self { consumer: connection.consumer(&[], LogToTracing)?, group: String::new() })
-    }
-
-    /// Connects a client that can read and commit the offsets of `group` without joining it. It does not wait for open
-    /// transactions: it gets the offset that was committed last, and the end of a partition behind all records.
-    pub(crate) fn connect_for_group(connection: &Connection, group: &str) -> Result<Self, Failure> {
-        let settings =
-            [("group.id", group), ("enable.auto.commit", "false"), ("isolation.level", "read_uncommitted")];
-        Ok(Self { consumer: connection.consumer(&settings, LogToTracing)?, group: group.to_owned() })
-    }
-
-    /// Returns all topics, sorted by name.
-    pub(crate) fn topics(&self) -> Result<Vec<Topic>, Failure> {
-        let metadata = self
-            .consumer
-            .fetch_metadata(None, REQUEST_TIMEOUT)
-            .map_err(|error| Failure::kafka("list the topics", &error))?;
-        let mut topics: Vec<Topic> = metadata.topics().iter().map(topic_of).collect();
-        topics.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(topics)
-    }
-
-    /// Returns the topic; none if it does not exist. The query does not create it.
-    pub(crate) fn find_topic(&self, name: &str) -> Result<Option<Topic>, Failure> {
-        let action = || format!("look up topic {name}");
-        let metadata = self
-            .consumer
-            .fetch_metadata(Some(name), REQUEST_TIMEOUT)
-            .map_err(|error| Failure::kafka(action(), &error))?;
-        let Some(topic) = metadata.topics().iter().find(|topic| topic.name() == name) else {
-            return Ok(None);
-        };
-        match topic.error().filter(IsError::is_error).map(RDKafkaErrorCode::from) {
-            None | Some(RDKafkaErrorCode::LeaderNotAvailable) => Ok(Some(topic_of(topic))),
-            Some(RDKafkaErrorCode::UnknownTopicOrPartition) => Ok(None),
-            Some(code) => Err(Failure::Kafka { action: action(), code }),
+    let partitions: Vec<Partitions> = args.partitions.into_iter().map(|named| named.0).collect();
+    let partitions = (!partitions.is_empty()).then_some(partitions);
+    let request = ElectRequest { partitions, unclean: args.unclean };
+    let outcomes = AdminClient::new(&args.connection).send(&route::Elect::request(), &request)?;
+    match (output.json(), outcomes.done) {
+        (true, _) => output.document(&outcomes)?,
+        (false, 0) if outcomes.refused.is_empty() => {
+            output.line("every partition has its preferred leader")?
         }
+        (false, done) => output.line(format_args!("{done} partitions have another leader"))?,
     }
+    complete(&outcomes)
+}
 
-    pub(crate) fn topic(&self, name: &str) -> Result<Topic, Failure> {
-        self.find_topic(name)?.ok_or_else(|| Failure::UnknownTopic { topic: name.to_owned() })
+/// Returns an error that lists the refused partitions, if there are any.
+fn complete(outcomes: &Outcomes) -> Result<(), Failure> {
+    const SHOWN_MAX: usize = 10;
+    let Outcomes { refused, .. } = outcomes;
+    if refused.is_empty() {
+        return Ok(());
     }
-
-    /// Returns the addresses of the brokers by their ids. The query names a topic, or it would return all of them.
-    pub(crate) fn addresses(&self, topic: &str) -> Result<BTreeMap<i32, String>, Failure> {
-        let metadata = self
-            .consumer
-            .fetch_metadata(Some(topic), REQUEST_TIMEOUT)
-            .map_err(|error| Failure::kafka("list the brokers", &error))?;
-        let brokers = metadata.brokers().iter();
-        Ok(brokers.map(|broker| (broker.id(), format!("{}:{}", broker.host(), broker.port()))).collect())
+    let shown = refused.iter().take(SHOWN_MAX);
+    let mut lines: Vec<String> =
+        shown.map(|refusal| format!("{}:{}: {}", refusal.topic, refusal.partition, refusal.error)).collect();
+    if refused.len() > SHOWN_MAX {
+        lines.push(format!("... and {} more", refused.len() - SHOWN_MAX));
     }
+    Err(Failure::Problems(lines))
+}
 
-    /// Waits until each of the topic's partitions has a leader. After creation, this takes a moment.
-    pub(crate) fn wait_for_leaders(&self, name: &str, partitions: usize) -> Result<(), Failure> {
-        let waited = Stopwatch::start();
-        loop {
-            if let Some(topic) = self.find_topic(name)? {
-                let with_leader = topic.partitions.iter().filter(|partition| partition.leader >= 0).count();
-                if with_leader >= partitions {
-                    return Ok(());
-                }
+fn invite(args: &StatusArgs, output: &mut Output) -> Result<(), Failure> {
+    let invitation = AdminClient::new(&args.connection).call(&route::Invite::request())?;
+    if output.json() {
+        return output.document(&invitation);
+    }
+    // The token is alone on stdout, for scripts.
+    output.line(&invitation.token)?;
+    output.flush()?;
+    remark(
+        "one new broker can use this token within an hour: `millstream up --secure --node-id N --listen HOST:PORT \
+         --join TOKEN`",
+    );
+    Ok(())
+}
+
+fn remove(args: &RemoveArgs, output: &mut Output) -> Result<(), Failure> {
+    let parameters = RemoveBrokerParameters { replaced: args.replaced };
+    let request = route::RemoveBroker::request(&args.id.to_string()).query(&parameters);
+    AdminClient::new(&args.connection).call(&request)?;
+    match output.json() {
+        true => output.document(&serde_json::json!({ "removed": args.id })),
+        false if args.replaced => output.line(format_args!(
+            "broker {0} is not part of the cluster any more: start the new one with --node-id {0} and --join",
+            args.id
+        )),
+        false => output.line(format_args!("broker {} is not part of the cluster any more", args.id)),
+    }
+}
+
+fn controllers(args: &ControllersArgs, output: &mut Output) -> Result<(), Failure> {
+    let client = AdminClient::new(&args.connection);
+    let get = route::GetControllers::request();
+    let mut found = client.call(&get)?;
+    if args.automatic || !args.ids.is_empty() {
+        let controllers = args.ids.iter().copied().collect();
+        let request = ChooseRequest { controllers };
+        found = client.send(&route::ChooseControllers::request(), &request)?;
+        let waiting = Stopwatch::start();
+        let wanted = request.controllers;
+        while !wanted.is_empty() && !wanted.iter().eq(&found.voters) {
+            if waiting.seconds() > VOTERS_TIME_MAX.as_secs_f64() {
+                let why = "the cluster keeps trying: `millstream cluster status` shows whether a broker \
+                           is down or lags";
+                return Err(Failure::Incomplete(format!("not all of these brokers are voters yet: {why}")));
             }
-            if waited.seconds() > REQUEST_TIMEOUT.as_secs_f64() {
-                let action = format!("use topic {name}");
-                return Err(Failure::Kafka { action, code: RDKafkaErrorCode::LeaderNotAvailable });
-            }
-            std::thread::sleep(METADATA_POLL);
+            std::thread::sleep(POLL);
+            found = client.call(&get)?;
         }
     }
-
-    /// Returns the offset of `position` in each partition. For a time after the last record, that is the end.
-    pub(crate) fn offsets(
-        &self,
-        partitions: &[TopicPartition],
-        position: Position,
-    ) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
-        retrying(|| self.request_offsets(partitions, position))
+    if output.json() {
+        return output.document(&found);
     }
-
-    fn request_offsets(
-        &self,
-        partitions: &[TopicPartition],
-        position: Position,
-    ) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
-        let offset = match position {
-            Position::Offset(offset) => {
-                return Ok(partitions.iter().map(|partition| (partition.clone(), offset)).collect());
-            }
-            Position::Beginning => Offset::Beginning,
-            Position::End => Offset::End,
-            // For this query, librdkafka expects the time in the field of the offset.
-            Position::Timestamp(ms) => Offset::Offset(ms),
-        };
-        let mut offsets = BTreeMap::new();
-        let mut at_end = Vec::new();
-        for chunk in partitions.chunks(PARTITIONS_PER_QUESTION) {
-            let answer = self
-                .consumer
-                .offsets_for_times(list_of(chunk, offset)?, REQUEST_TIMEOUT)
-                .map_err(|error| Failure::kafka("ask for offsets", &error))?;
-            for element in answer.elements() {
-                let partition = (element.topic().to_owned(), element.partition());
-                element.error().map_err(|error| {
-                    Failure::kafka(format!("ask for the offsets of {}-{}", partition.0, partition.1), &error)
-                })?;
-                match element.offset() {
-                    Offset::Offset(offset) => drop(offsets.insert(partition, offset)),
-                    // No record is as new as the given time.
-                    _ => at_end.push(partition),
-                }
-            }
-        }
-        if position == Position::End && !at_end.is_empty() {
-            let action = "ask for offsets".to_owned();
-            return Err(Failure::Kafka { action, code: RDKafkaErrorCode::LeaderNotAvailable });
-        }
-        if !at_end.is_empty() {
-            offsets.extend(self.request_offsets(&at_end, Position::End)?);
-        }
-        Ok(offsets)
-    }
-
-    /// Returns all groups, or only the one with this id.
-    pub(crate) fn groups(&self, group: Option<&str>) -> Result<Vec<Group>, Failure> {
-        let list = self
-            .consumer
-            .fetch_group_list(group, REQUEST_TIMEOUT)
-            .map_err(|error| Failure::kafka("list the groups", &error))?;
-        let mut groups: Vec<Group> = list.groups().iter().map(group_of).collect();
-        groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
-        Ok(groups)
-    }
-
-    /// Returns the committed offsets of the group of [`Cluster::connect_for_group`]. Partitions without one are left
-    /// out.
-    pub(crate) fn committed(
-        &self,
-        partitions: &[TopicPartition],
-    ) -> Result<BTreeMap<TopicPartition, Committed>, Failure> {
-        retrying(|| self.request_committed(partitions))
-    }
-
-    fn request_committed(
-        &self,
-        partitions: &[TopicPartition],
-    ) -> Result<BTreeMap<TopicPartition, Committed>, Failure> {
-        let mut committed = BTreeMap::new();
-        for chunk in partitions.chunks(PARTITIONS_PER_QUESTION) {
-            let answer = self.ask_coordinator(chunk)?;
-            for element in answer.elements() {
-                let partition = (element.topic().to_owned(), element.partition());
-                element.error().map_err(|error| {
-                    Failure::kafka(format!("ask for the offset of {}-{}", partition.0, partition.1), &error)
-                })?;
-                if let Offset::Offset(offset) = element.offset() {
-                    let metadata = element.metadata().to_owned();
-                    committed.insert(partition, Committed { offset, metadata });
-                }
-            }
-        }
-        Ok(committed)
-    }
-
-    /// Asks for committed offsets. If the user has no right to the group, librdkafka waits for a coordinator until the time is
-    /// over, and reports the refusal only to a poll. So the first attempt is short.
-    fn ask_coordinator(&self, partitions: &[TopicPartition]) -> Result<TopicPartitionList, Failure> {
-        let failed =
-            |error| Failure::kafka(format!("ask for the committed offsets of group {}", self.group), &error);
-        if let Ok(answer) =
-            self.consumer.committed_offsets(list_of(partitions, Offset::Invalid)?, FIRST_ATTEMPT)
-        {
-            return Ok(answer);
-        }
-        let mut errors = std::iter::from_fn(|| self.consumer.poll(METADATA_POLL)?.err());
-        let refused = Some(RDKafkaErrorCode::GroupAuthorizationFailed);
-        match errors.find(|error| error.rdkafka_error_code() == refused) {
-            Some(error) => Err(failed(error)),
-            None => self
-                .consumer
-                .committed_offsets(list_of(partitions, Offset::Invalid)?, REQUEST_TIMEOUT)
-                .map_err(failed),
-        }
-    }
-
-    /// Commits offsets for the group of [`Cluster::connect_for_group`], which must have no members.
-    pub(crate) fn commit(&self, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), Failure> {
-        let mut list = TopicPartitionList::with_capacity(offsets.len());
-        for ((topic, partition), &offset) in offsets {
-            list.add_partition_offset(topic, *partition, Offset::Offset(offset))
-                .map_err(|error| Failure::kafka(format!("commit offset {offset}"), &error))?;
-        }
-        retrying(|| {
-            self.consumer
-                .commit(&list, CommitMode::Sync)
-                .map_err(|error| Failure::kafka("commit the new offsets", &error))
-        })
-    }
-}
-
-/// Repeats a query while leaders or coordinators move, such as after the creation of a topic.
-fn retrying<T>(mut query: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
-    let waited = Stopwatch::start();
-    loop {
-        match query() {
-            Err(Failure::Kafka { code, .. })
-                if is_transient(code) && waited.seconds() < RETRY_TIMEOUT.as_secs_f64() =>
-            {
-                std::thread::sleep(METADATA_POLL);
-            }
-            outcome => return outcome,
-        }
-    }
-}
-
-/// Returns true for an error that soon passes.
-fn is_transient(code: RDKafkaErrorCode) -> bool {
-    matches!(
-        code,
-        RDKafkaErrorCode::NotLeaderForPartition
-            | RDKafkaErrorCode::LeaderNotAvailable
-            | RDKafkaErrorCode::UnknownLeaderEpoch
-            | RDKafkaErrorCode::FencedLeaderEpoch
-            | RDKafkaErrorCode::CoordinatorLoadInProgress
-            | RDKafkaErrorCode::CoordinatorNotAvailable
-            | RDKafkaErrorCode::NotCoordinator
-    )
-}
-
-fn list_of(partitions: &[TopicPartition], offset: Offset) -> Result<TopicPartitionList, Failure> {
-    let mut list = TopicPartitionList::with_capacity(partitions.len());
-    for (topic, partition) in partitions {
-        list.add_partition_offset(topic, *partition, offset)
-            .map_err(|error| Failure::kafka(format!("ask about {topic}-{partition}"), &error))?;
-    }
-    Ok(list)
-}
-
-fn topic_of(topic: &MetadataTopic) -> Topic {
-    let mut partitions: Vec<Partition> = topic
-        .partitions()
-        .iter()
-        .map(|partition| Partition {
-            index: partition.id(),
-            leader: partition.leader(),
-            replicas: partition.replicas().to_vec(),
-            isr: partition.isr().to_vec(),
-        })
-        .collect();
-    partitions.sort_by_key(|partition| partition.index);
-    Topic { name: topic.name().to_owned(), partitions }
-}
-
-/// Decodes a member's assignment; none if the bytes are not that of a consumer.
-fn assigned(bytes: &[u8]) -> Option<Vec<TopicPartition>> {
-    if bytes.is_empty() {
-        return None;
-    }
-    let partitions = decode_assignment(bytes).ok()?;
-    Some(partitions.iter().map(|of| (of.topic.to_string(), of.partition)).collect())
-}
-
-fn group_of(group: &GroupInfo) -> Group {
-    let is_consumer_group = group.protocol_type() == "consumer";
-    let members = group
-        .members()
-        .iter()
-        .map(|member| Member {
-            member_id: member.id().to_owned(),
-            client_id: member.client_id().to_owned(),
-            client_host: member.client_host().to_owned(),
-            assignment: member.assignment().filter(|_| is_consumer_group).and_then(assigned),
-        })
-        .collect();
-    Group {
-        group_id: group.name().to_owned(),
-        state: group.state().to_owned(),
-        protocol_type: group.protocol_type().to_owned(),
-        protocol: group.protocol().to_owned(),
-        members,
-    }
+    let names: Vec<String> = found.voters.iter().map(ToString::to_string).collect();
+    let by = match found.chosen {
+        Some(_) => "as chosen; `--automatic` leaves it to the cluster again",
+        None => "chosen by the cluster itself",
+    };
+    output.line(format_args!("{} vote on the metadata, {by}", names.join(", ")))
 }

@@ -11,13 +11,13 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
 use self::format::{Format, NotAFormat};
 use self::source::{Source, check_stall};
-use super::clock::Stopwatch;
-use super::connection::Connection;
-use super::failure::Failure;
-use super::interrupt::Interrupt;
-use super::output::Output;
-use super::position::Position;
-use super::units;
+use crate::input::units;
+use crate::kafka::connection::Connection;
+use crate::terminal::clock::Stopwatch;
+use crate::terminal::failure::Failure;
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::output::Output;
+use millstream_api::position::Position;
 
 /// How long to wait for a record before checking interrupts and timeouts again.
 pub(super) const POLL: Duration = Duration::from_millis(100);

@@ -17,12 +17,12 @@ use millstream_runtime::stage::{StageState, StageStatus};
 
 use self::feed::{ErrorRecord, Follower, HourRecord, MinuteRecord, Sent, send_lines};
 use self::report::Report;
-use super::admin_client::DEFAULT_ADMIN;
-use super::clock::Stopwatch;
-use super::failure::Failure;
-use super::interrupt::Interrupt;
-use super::output::Output;
 use super::up::{chain, runtime};
+use crate::admin::client::DEFAULT_ADMIN;
+use crate::terminal::clock::Stopwatch;
+use crate::terminal::failure::Failure;
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::output::Output;
 
 const PIPELINE_FILE: &str = "examples/access-log/pipeline.yaml";
 const PIPELINE_NAME: &str = "access-log";

@@ -9,8 +9,8 @@ mod show;
 
 use clap::Subcommand;
 
-use super::failure::Failure;
-use super::output::Output;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum DlqCommand {

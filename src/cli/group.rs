@@ -7,9 +7,9 @@ mod reset;
 
 use clap::Subcommand;
 
-use super::cluster::{Cluster, Group};
-use super::failure::Failure;
-use super::output::Output;
+use crate::kafka::queries::{Cluster, Group};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum GroupCommand {

@@ -8,9 +8,9 @@ use millstream_api::route;
 use millstream_units::{Unit, UnitError, size_text};
 use serde_json::json;
 
-use super::admin_client::{AdminClient, AdminConnection, StatusArgs};
-use super::failure::Failure;
-use super::output::{Output, Table};
+use crate::admin::client::{AdminClient, AdminConnection, StatusArgs};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, Table};
 
 /// Stands for no limit.
 const NONE: &str = "none";

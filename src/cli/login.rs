@@ -8,12 +8,12 @@ use millstream_api::users::LoginRequest;
 use millstream_api::{route, timestamp};
 use serde_json::json;
 
-use super::admin_client::{AdminClient, AdminConnection};
-use super::credentials::{Credential, StoredCredentials, authority_of_environment, read_authority};
-use super::failure::Failure;
-use super::output::Output;
-use super::password::PasswordArgs;
-use super::units;
+use crate::admin::client::{AdminClient, AdminConnection};
+use crate::admin::credentials::{Credential, StoredCredentials, authority_of_environment, read_authority};
+use crate::input::password::PasswordArgs;
+use crate::input::units;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
 
 /// `millstream login`.
 #[derive(Debug, Args)]

@@ -19,12 +19,12 @@ use millstream_runtime::pipeline::{
     BUILTIN, DirPlugins, PipelineSpec, PluginSource as _, PluginSpec, parse, refuse_passwords,
 };
 
-use super::admin_client::{
+use crate::admin::client::{
     AdminClient, AdminConnection, StatusArgs, refuse_errors, report_problems, report_warnings,
 };
-use super::failure::Failure;
-use super::output::Output;
-use super::text_input::read_text;
+use crate::input::text::read_text;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
 
 pub(super) use self::pauses::StageName;
 pub(super) use self::status::{event_time, places, silent, status};

@@ -16,8 +16,8 @@ mod versions;
 
 use clap::Subcommand;
 
-use super::failure::Failure;
-use super::output::Output;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
 
 /// `millstream plugin`.
 #[derive(Debug, Subcommand)]

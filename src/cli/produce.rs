@@ -22,13 +22,13 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext, Pur
 use self::full_disk::Stall;
 use self::lines::{Line, LineSource};
 use self::summary::{Deliveries, Summary};
-use super::clock::Stopwatch;
-use super::cluster::Cluster;
-use super::connection::{Connection, name_and_value};
-use super::delivery::DeliveryContext;
-use super::failure::{Failure, explain};
-use super::interrupt::Interrupt;
-use super::output::Output;
+use crate::kafka::connection::{Connection, name_and_value};
+use crate::kafka::delivery::DeliveryContext;
+use crate::kafka::queries::Cluster;
+use crate::terminal::clock::Stopwatch;
+use crate::terminal::failure::{Failure, explain};
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::output::Output;
 
 /// How long to wait for input, or for room in the client's queue, before checking the delivery reports again.
 const POLL: Duration = Duration::from_millis(10);

@@ -16,8 +16,8 @@ use millstream_api::route;
 use millstream_api::stage::Stage;
 use millstream_api::state::{StateSize, StorePage, StoreParameters, restoring};
 
-use super::failure::Failure;
-use super::output::{Output, human_bytes};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, human_bytes};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum StateCommand {

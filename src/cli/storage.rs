@@ -5,15 +5,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
-use millstream_broker::clock::SystemClock;
-use millstream_broker::log::SegmentKind;
-use millstream_broker::log::disk::{Disk, FileDisk};
-use millstream_broker::log::inspect::{inspect, verify};
+use millstream_base::clock::SystemClock;
+use millstream_log::SegmentKind;
+use millstream_log::disk::{Disk, FileDisk};
+use millstream_log::inspect::{inspect, verify};
 use serde_json::json;
 
-use super::failure::Failure;
-use super::output::{Output, Table, human_bytes};
 use super::up::chain;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, Table, human_bytes};
 
 /// `millstream storage`: reads the log dirs of a stopped node.
 #[derive(Debug, Subcommand)]
@@ -49,7 +49,7 @@ fn dump(dir: &Path, output: &mut Output) -> Result<(), Failure> {
                 (true, SegmentKind::Compacted) => "compacted",
             };
             if output.json() {
-                let log = |log: &millstream_broker::log::inspect::LogReport| {
+                let log = |log: &millstream_log::inspect::LogReport| {
                     json!({
                         "log": log.log.0, "partition": log.partition.map(|id| id.to_string()),
                         "first_offset": log.first_offset.0, "end_offset": log.end_offset.0,

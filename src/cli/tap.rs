@@ -11,11 +11,11 @@ use millstream_runtime::printable::printable;
 use serde::Deserialize as _;
 use serde::de::value::{Error as NameError, StrDeserializer};
 
-use super::admin_client::{AdminClient, AdminConnection};
-use super::failure::Failure;
-use super::following::{SilentBrokers, retry_until_answered};
-use super::interrupt::Interrupt;
-use super::output::{Output, remark};
+use crate::admin::client::{AdminClient, AdminConnection};
+use crate::admin::following::{SilentBrokers, retry_until_answered};
+use crate::terminal::failure::Failure;
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::output::{Output, remark};
 
 /// Longest part of a key, a value or a reason in the text output. JSON has more.
 const SHOWN_BYTES_MAX: usize = 400;

@@ -17,12 +17,12 @@ use self::frame::{Frame, Style};
 use self::rows::Rows;
 use self::screen::Screen;
 use self::status::Sample;
-use super::admin_client::{AdminClient, AdminConnection};
-use super::clock::Stopwatch;
-use super::failure::Failure;
-use super::interrupt::Interrupt;
-use super::output::Output;
-use super::units;
+use crate::admin::client::{AdminClient, AdminConnection};
+use crate::input::units;
+use crate::terminal::clock::Stopwatch;
+use crate::terminal::failure::Failure;
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::output::Output;
 
 /// How long a node may take to answer. After that, the screen says that it does not answer.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);

@@ -11,9 +11,9 @@ mod refusal;
 use clap::Subcommand;
 use rdkafka::admin::AdminOptions;
 
-use super::connection::REQUEST_TIMEOUT;
-use super::failure::Failure;
-use super::output::Output;
+use crate::kafka::connection::REQUEST_TIMEOUT;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
 
 pub(crate) use self::create::{NewTopic, create_topic};
 pub(crate) use self::delete::delete_topic;

@@ -12,8 +12,8 @@ mod open_transaction;
 
 use clap::Subcommand;
 
-use super::failure::Failure;
-use super::output::Output;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TxnCommand {

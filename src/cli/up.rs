@@ -18,8 +18,8 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 
 use self::secure::{FirstLogin, LoginDocument, Security};
-use super::failure::Failure;
-use super::output::Output;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
 
 /// Most threads for sockets. Disks, plugins and long reads have their own threads.
 const WORKER_THREADS_MAX: usize = 8;

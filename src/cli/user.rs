@@ -6,10 +6,10 @@ use millstream_api::users::{CreateUserRequest, ListedToken, ListedUser, Password
 use millstream_api::{route, timestamp};
 use serde_json::json;
 
-use super::admin_client::{AdminClient, AdminConnection, StatusArgs};
-use super::failure::Failure;
-use super::output::{Output, Table};
-use super::password::PasswordArgs;
+use crate::admin::client::{AdminClient, AdminConnection, StatusArgs};
+use crate::input::password::PasswordArgs;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, Table};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum UserCommand {

@@ -6,9 +6,9 @@ use millstream_api::acls::{
     AclEntry, AclRule, AclSelection, Operation, PatternType, Permission, ResourcePattern, ResourceType,
     SelectedPatterns,
 };
-use millstream_broker::security::acl::{self, CLUSTER_NAME, WILDCARD, is_host};
+use millstream_auth::acl::{self, CLUSTER_NAME, WILDCARD, is_host};
 
-use crate::cli::failure::Failure;
+use crate::terminal::failure::Failure;
 
 #[derive(Debug, Default, Args)]
 pub(super) struct ResourceArgs {

@@ -20,14 +20,14 @@ use super::produce::{millis, seconds_between};
 use super::report::Report;
 use super::topic::{BenchTopic, with_topic};
 use super::{LoadArgs, TopicArgs};
-use crate::cli::clock::Stopwatch;
-use crate::cli::cluster::TopicPartition;
-use crate::cli::connection::LogToTracing;
-use crate::cli::failure::Failure;
-use crate::cli::interrupt::Interrupt;
-use crate::cli::output::Output;
-use crate::cli::position::Position;
-use crate::cli::progress::{self, RECORDS_PER_STEP};
+use crate::kafka::connection::LogToTracing;
+use crate::kafka::queries::TopicPartition;
+use crate::terminal::clock::Stopwatch;
+use crate::terminal::failure::Failure;
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::output::Output;
+use crate::terminal::progress::{self, RECORDS_PER_STEP};
+use millstream_api::position::Position;
 
 /// How long a consumer may receive no record before the bench gives up.
 const STALLED_SECONDS: f64 = 30.0;

@@ -21,14 +21,14 @@ use super::produce::{millis, seconds_between};
 use super::report::Report;
 use super::topic::{BenchTopic, with_topic};
 use super::{LoadArgs, TopicArgs};
-use crate::cli::clock::Stopwatch;
-use crate::cli::cluster::Cluster;
-use crate::cli::connection::LogToTracing;
-use crate::cli::failure::Failure;
-use crate::cli::interrupt::Interrupt;
-use crate::cli::output::Output;
-use crate::cli::position::Position;
-use crate::cli::progress;
+use crate::kafka::connection::LogToTracing;
+use crate::kafka::queries::Cluster;
+use crate::terminal::clock::Stopwatch;
+use crate::terminal::failure::Failure;
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::output::Output;
+use crate::terminal::progress;
+use millstream_api::position::Position;
 
 /// Share of the run that is warm-up. It is left out of the percentiles.
 const WARM_UP: f64 = 0.3;

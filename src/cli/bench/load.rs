@@ -15,12 +15,12 @@ use super::payload::{Key, Payload, Stamp};
 use super::percentiles::{Latencies, Percentiles};
 use super::topic::unique_name;
 use super::{LoadArgs, TopicArgs};
-use crate::cli::clock::Stopwatch;
-use crate::cli::delivery::{self, DeliveryContext};
-use crate::cli::failure::{Failure, explain};
-use crate::cli::interrupt::Interrupt;
 use crate::cli::produce::{Acks, not_sent};
-use crate::cli::progress::RECORDS_PER_STEP;
+use crate::kafka::delivery::{self, DeliveryContext};
+use crate::terminal::clock::Stopwatch;
+use crate::terminal::failure::{Failure, explain};
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::progress::RECORDS_PER_STEP;
 
 /// Number of records between two polls for delivery reports, if the sender has no time to spare.
 const RECORDS_PER_POLL: u64 = 64;

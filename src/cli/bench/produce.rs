@@ -9,11 +9,11 @@ use super::payload::Payload;
 use super::report::Report;
 use super::topic::with_topic;
 use super::{LoadArgs, TopicArgs};
-use crate::cli::clock::Stopwatch;
-use crate::cli::failure::Failure;
-use crate::cli::interrupt::Interrupt;
-use crate::cli::output::Output;
-use crate::cli::progress;
+use crate::terminal::clock::Stopwatch;
+use crate::terminal::failure::Failure;
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::output::Output;
+use crate::terminal::progress;
 
 #[derive(Debug, Args)]
 pub(crate) struct ProduceArgs {

@@ -5,8 +5,8 @@ use serde::Serialize;
 use super::load::Sent;
 use super::percentiles::Percentiles;
 use super::{LoadArgs, TopicArgs};
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, human_bytes};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, human_bytes};
 
 #[derive(Serialize)]
 pub(super) struct Report<'a> {

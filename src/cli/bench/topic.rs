@@ -3,10 +3,10 @@
 use std::hash::{BuildHasher, Hasher, RandomState};
 
 use super::TopicArgs;
-use crate::cli::cluster::{Cluster, TopicPartition};
-use crate::cli::failure::Failure;
-use crate::cli::output::remark;
 use crate::cli::topic::{NewTopic, create_topic, delete_topic};
+use crate::kafka::queries::{Cluster, TopicPartition};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::remark;
 
 pub(super) struct BenchTopic {
     pub(super) name: String,

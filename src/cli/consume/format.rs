@@ -7,10 +7,10 @@ use rdkafka::message::{BorrowedMessage, Message};
 use serde::Serialize;
 use thiserror::Error;
 
-use crate::cli::escapes::escaped;
-use crate::cli::failure::Failure;
-use crate::cli::headers;
-use crate::cli::output::Output;
+use crate::input::escapes::escaped;
+use crate::kafka::headers;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Format {

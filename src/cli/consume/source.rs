@@ -13,11 +13,11 @@ use rdkafka::message::BorrowedMessage;
 use rdkafka::{Offset, TopicPartitionList};
 
 use super::{ConsumeArgs, POLL};
-use crate::cli::clock::Stopwatch;
-use crate::cli::cluster::{Cluster, Topic, TopicPartition};
-use crate::cli::connection::{Connection, REQUEST_TIMEOUT, log_error, log_to_tracing};
-use crate::cli::failure::Failure;
-use crate::cli::position::Position;
+use crate::kafka::connection::{Connection, REQUEST_TIMEOUT, log_error, log_to_tracing};
+use crate::kafka::queries::{Cluster, Topic, TopicPartition};
+use crate::terminal::clock::Stopwatch;
+use crate::terminal::failure::Failure;
+use millstream_api::position::Position;
 
 /// How long a member that has printed its last record looks for the ends of its partitions.
 const SKIP_SECONDS_MAX: f64 = 3.0;

@@ -17,10 +17,10 @@ use rdkafka::{ClientContext, Offset, TopicPartitionList};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use crate::cli::failure::Failure;
-use crate::cli::interrupt::Interrupt;
 use crate::cli::produce::deliver_rest;
-use crate::cli::text_input::Utf8Reader;
+use crate::input::text::Utf8Reader;
+use crate::terminal::failure::Failure;
+use crate::terminal::interrupt::Interrupt;
 
 /// Longest line that is read. The broker refuses larger records anyway.
 const LINE_BYTES_MAX: u64 = 1_000_000;

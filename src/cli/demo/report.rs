@@ -6,8 +6,8 @@ use serde_json::json;
 
 use super::Counts;
 use super::feed::{ErrorRecord, HourRecord, MinuteRecord, Sent};
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table, human_bytes};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, Table, human_bytes};
 
 /// The first errors are all shown. After that, only one in `SHOWN_ONE_IN` is.
 const SHOWN_ALL: u64 = 40;
@@ -77,7 +77,7 @@ impl Report {
 
     pub(super) fn add(&mut self, HourRecord { status, start, requests }: HourRecord) {
         self.in_windows += requests;
-        self.by_hour.entry(crate::timestamp::format(start)).or_default().insert(status, requests);
+        self.by_hour.entry(millstream_api::timestamp::format(start)).or_default().insert(status, requests);
     }
 
     /// Returns the number of requests in the windows that have been received.

@@ -1,11 +1,11 @@
 //! A dead letter: the original record, and the error that its last block of headers describes.
 
-use millstream_broker::ids::TopicName;
+use millstream_base::ids::TopicName;
 use millstream_runtime::printable::printable;
 use millstream_runtime::stage::dead_letter_headers as names;
 use rdkafka::message::{BorrowedMessage, Message as _};
 
-use crate::cli::headers;
+use crate::kafka::headers;
 
 type Header = (String, Option<Vec<u8>>);
 

@@ -10,13 +10,13 @@ use serde::Serialize;
 
 use super::letter::{Error, Letter};
 use super::reader::{self, Next};
-use crate::cli::admin_client::{AdminClient, AdminConnection};
-use crate::cli::cluster::Cluster;
-use crate::cli::connection::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::interrupt::Interrupt;
-use crate::cli::output::{Output, Table, remark};
-use crate::cli::timestamp;
+use crate::admin::client::{AdminClient, AdminConnection};
+use crate::kafka::connection::Connection;
+use crate::kafka::queries::Cluster;
+use crate::terminal::failure::Failure;
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::output::{Output, Table, remark};
+use millstream_api::timestamp;
 
 /// Most causes that are counted separately. The others are counted as one.
 const CAUSES_MAX: usize = 200;

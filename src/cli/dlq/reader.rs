@@ -7,14 +7,14 @@ use rdkafka::Message as _;
 use rdkafka::error::KafkaError;
 
 use super::letter::Letter;
-use crate::cli::clock::Stopwatch;
-use crate::cli::cluster::{Cluster, TopicPartition};
-use crate::cli::connection::Connection;
 use crate::cli::consume::source::{Source, check_stall};
 use crate::cli::consume::{POLL, is_transient};
-use crate::cli::failure::Failure;
-use crate::cli::interrupt::Interrupt;
-use crate::cli::position::Position;
+use crate::kafka::connection::Connection;
+use crate::kafka::queries::{Cluster, TopicPartition};
+use crate::terminal::clock::Stopwatch;
+use crate::terminal::failure::Failure;
+use crate::terminal::interrupt::Interrupt;
+use millstream_api::position::Position;
 
 /// The most offsets that are read to count letters.
 const COUNTED_MAX: u64 = 10_000;

@@ -24,14 +24,14 @@ use self::filter::Filter;
 use self::report::Report;
 use super::letter::{Error, Letter};
 use super::reader::{self, Next};
-use crate::cli::cluster::{Cluster, TopicPartition};
-use crate::cli::connection::Connection;
-use crate::cli::delivery::DeliveryContext;
-use crate::cli::failure::Failure;
-use crate::cli::interrupt::Interrupt;
-use crate::cli::output::{Output, remark};
-use crate::cli::position::Position;
 use crate::cli::produce::{deliver_rest, fatal_reason, not_sent, producer};
+use crate::kafka::connection::Connection;
+use crate::kafka::delivery::DeliveryContext;
+use crate::kafka::queries::{Cluster, TopicPartition};
+use crate::terminal::failure::Failure;
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::output::{Output, remark};
+use millstream_api::position::Position;
 
 /// Most letters, and most bytes, that are sent before the replay waits for the cluster.
 const CHUNK_LETTERS_MAX: u64 = 500;

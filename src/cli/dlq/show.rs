@@ -10,13 +10,13 @@ use serde::Serialize;
 
 use super::letter::{Error, Letter};
 use super::reader::{self, Next};
-use crate::cli::cluster::Cluster;
-use crate::cli::connection::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::interrupt::Interrupt;
-use crate::cli::output::Output;
-use crate::cli::position::Position;
-use crate::cli::timestamp;
+use crate::kafka::connection::Connection;
+use crate::kafka::queries::Cluster;
+use crate::terminal::failure::Failure;
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::output::Output;
+use millstream_api::position::Position;
+use millstream_api::timestamp;
 
 /// Longest part of a key, a value or a header in the text output. JSON has all of it.
 const SHOWN_BYTES_MAX: usize = 4096;

@@ -4,10 +4,10 @@ use clap::Args;
 use rdkafka::error::RDKafkaErrorCode;
 use serde::Serialize;
 
-use crate::cli::connection::{Connection, REQUEST_TIMEOUT};
-use crate::cli::failure::Failure;
-use crate::cli::output::Output;
 use crate::cli::topic::wait;
+use crate::kafka::connection::{Connection, REQUEST_TIMEOUT};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
 
 #[derive(Debug, Args)]
 pub(crate) struct DeleteArgs {

@@ -7,11 +7,11 @@ use millstream_runtime::stage::consumer_lag;
 use serde::Serialize;
 
 use super::find;
-use crate::cli::cluster::{Cluster, Group, Member, TopicPartition};
-use crate::cli::connection::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table};
-use crate::cli::position::Position;
+use crate::kafka::connection::Connection;
+use crate::kafka::queries::{Cluster, Group, Member, TopicPartition};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, Table};
+use millstream_api::position::Position;
 
 #[derive(Debug, Args)]
 pub(crate) struct DescribeArgs {

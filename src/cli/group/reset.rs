@@ -6,11 +6,11 @@ use clap::Args;
 use serde::Serialize;
 
 use super::find;
-use crate::cli::cluster::{Cluster, Committed, TopicPartition};
-use crate::cli::connection::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table, remark};
-use crate::cli::position::Position;
+use crate::kafka::connection::Connection;
+use crate::kafka::queries::{Cluster, Committed, TopicPartition};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, Table, remark};
+use millstream_api::position::Position;
 
 #[derive(Debug, Args)]
 pub(crate) struct ResetArgs {

@@ -5,9 +5,9 @@ use std::time::Duration;
 use clap::Args;
 use millstream_api::route;
 
-use crate::cli::admin_client::{AdminClient, AdminConnection, report_warnings};
-use crate::cli::failure::Failure;
-use crate::cli::output::Output;
+use crate::admin::client::{AdminClient, AdminConnection, report_warnings};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
 
 /// The node gives up before this time.
 const TIMEOUT: Duration = Duration::from_secs(10 * 60);

@@ -6,9 +6,9 @@ use millstream_api::position::Position;
 use millstream_api::request::{Empty, Request, WithJson};
 use millstream_api::route;
 
-use crate::cli::admin_client::{AdminClient, AdminConnection, report_warnings};
-use crate::cli::failure::Failure;
-use crate::cli::output::{self, Output, Table};
+use crate::admin::client::{AdminClient, AdminConnection, report_warnings};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{self, Output, Table};
 
 /// The name of a pipeline, or of one of its stages, sources or sinks.
 #[derive(Debug, Clone, PartialEq, Eq)]

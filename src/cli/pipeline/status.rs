@@ -7,11 +7,11 @@ use millstream_api::route;
 use millstream_api::stage::{Stage, StageFailure, StageState, TableCopy};
 use millstream_api::status::{NotDeployed, NotRunning, Status};
 
-use crate::cli::admin_client::{AdminClient, StatusArgs};
-use crate::cli::cluster_command::print_problems;
-use crate::cli::failure::Failure;
-use crate::cli::output::{self, Output, Table};
+use crate::admin::client::{AdminClient, StatusArgs};
+use crate::cli::cluster::print_problems;
 use crate::cli::state::size_in_status;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{self, Output, Table};
 
 pub(in crate::cli) fn status(args: &StatusArgs, output: &mut Output) -> Result<(), Failure> {
     let status = AdminClient::new(&args.connection).call(&route::GetStatus::request().with_json())?;
@@ -98,7 +98,7 @@ pub(in crate::cli) fn places<'a>(parts: impl Iterator<Item = (impl Display, &'a 
 
 /// Describes the event time of a stage; none if it has none.
 pub(in crate::cli) fn event_time(time_ms: Option<i64>, held_back_by: Option<&str>) -> Option<String> {
-    let time = time_ms.map_or_else(|| "not known yet".to_owned(), crate::timestamp::format);
+    let time = time_ms.map_or_else(|| "not known yet".to_owned(), millstream_api::timestamp::format);
     match held_back_by {
         Some(input) => Some(format!("event time {time}, held back by {input}")),
         None => time_ms.map(|_| format!("event time {time}, all inputs are idle")),

@@ -6,9 +6,9 @@ use millstream_api::route;
 use millstream_runtime::grants::HostGrant;
 
 use super::versions::{PluginName, report};
-use crate::cli::admin_client::{AdminClient, AdminConnection};
-use crate::cli::failure::Failure;
-use crate::cli::output::Output;
+use crate::admin::client::{AdminClient, AdminConnection};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
 
 /// `millstream plugin reject`. `approve` names the waiting version with the same arguments.
 #[derive(Debug, Args)]

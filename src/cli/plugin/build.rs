@@ -16,8 +16,8 @@ use wit_parser::Resolve;
 
 use super::inspect::Findings;
 use super::project::Project;
-use crate::cli::failure::Failure;
-use crate::cli::output::{self, Output};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{self, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct PluginBuildArgs {

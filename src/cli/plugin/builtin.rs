@@ -7,8 +7,8 @@ use std::path::Path;
 use millstream_builtin::{BUILTINS, Builtin};
 use millstream_runtime::pipeline::{BUILTIN, unknown_builtin};
 
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, Table};
 
 pub(super) fn list(output: &mut Output) -> Result<(), Failure> {
     if output.json() {

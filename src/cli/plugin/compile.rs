@@ -10,8 +10,8 @@ use millstream_runtime::limits::INSTANCES_MAX;
 use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::plugin::Plugin;
 
-use crate::cli::failure::Failure;
 use crate::cli::up::chain;
+use crate::terminal::failure::Failure;
 
 /// Most CPU time for compiling a plugin. It is far more than a node allows by default, because a slow laptop is
 /// no reason to refuse a plugin here.

@@ -12,9 +12,9 @@ use millstream_runtime::grants::Capability;
 use serde::Serialize;
 
 use super::{builtin, compile};
-use crate::cli::admin_client::AdminConnection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, human_bytes};
+use crate::admin::client::AdminConnection;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, human_bytes};
 
 #[derive(Debug, Args)]
 pub(crate) struct PluginInspectArgs {

@@ -10,8 +10,8 @@ use millstream_pipelines::signature::{PrivateKey, is_key_name, signature_path};
 use millstream_runtime::limits::COMPONENT_BYTES_MAX;
 use serde_json::json;
 
-use crate::cli::failure::Failure;
-use crate::cli::output::Output;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
 
 /// `millstream plugin keygen`.
 #[derive(Debug, Args)]

@@ -8,9 +8,9 @@ use millstream_units::{Unit, has_suffix};
 use serde_json::Value;
 
 use super::versions::{PluginName, find, report};
-use crate::cli::admin_client::{AdminClient, AdminConnection};
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table};
+use crate::admin::client::{AdminClient, AdminConnection};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, Table};
 
 /// `millstream plugin limits`.
 #[derive(Debug, Args)]

@@ -4,12 +4,12 @@ use clap::Args;
 use millstream_api::logs::{LogLine, Logs, LogsParameters};
 use millstream_api::route;
 
-use crate::cli::admin_client::{AdminClient, AdminConnection};
-use crate::cli::failure::Failure;
-use crate::cli::following::{SilentBrokers, retry_until_answered};
-use crate::cli::interrupt::Interrupt;
-use crate::cli::output::{Output, remark};
-use crate::cli::timestamp;
+use crate::admin::client::{AdminClient, AdminConnection};
+use crate::admin::following::{SilentBrokers, retry_until_answered};
+use crate::terminal::failure::Failure;
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::output::{Output, remark};
+use millstream_api::timestamp;
 
 /// How long a request waits for a new line. Ctrl-C is checked between two requests.
 const WAIT_MS: u64 = 1000;

@@ -8,8 +8,8 @@ use clap::Args;
 use serde_json::json;
 
 use super::templates::{self, Language, NewName, Role};
-use crate::cli::failure::Failure;
-use crate::cli::output::Output;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
 
 #[derive(Debug, Args)]
 pub(crate) struct PluginNewArgs {

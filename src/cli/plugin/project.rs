@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 
-use crate::cli::failure::Failure;
-use crate::cli::text_input::read_text;
+use crate::input::text::read_text;
+use crate::terminal::failure::Failure;
 
 const FILE: &str = "plugin.toml";
 /// Directory of the plugin contract in a project.

@@ -26,9 +26,9 @@ use self::runs::RunCase;
 use self::transforms::TransformCase;
 use super::project::Project;
 use super::{builtin, compile};
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, human_bytes};
-use crate::cli::text_input::read_text;
+use crate::input::text::read_text;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, human_bytes};
 
 /// Directory of the case files, if the arguments name none.
 const CASES_DIR: &str = "cases";

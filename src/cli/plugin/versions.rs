@@ -12,12 +12,14 @@ use millstream_runtime::pipeline::{yaml_error, yaml_options};
 
 use super::builtin;
 use super::project::Project;
-use crate::cli::admin_client::{AdminClient, AdminConnection, report_warnings};
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table};
+use crate::admin::client::{AdminClient, AdminConnection, report_warnings};
+use crate::cli::pipeline;
 use crate::cli::pipeline::ApplyArgs;
-use crate::cli::text_input::read_text;
-use crate::cli::{pipeline, timestamp, units};
+use crate::input::text::read_text;
+use crate::input::units;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, Table};
+use millstream_api::timestamp;
 
 /// Number of characters of a hash in the text output.
 const HASH_SHOWN: usize = 12;

@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use millstream_broker::log::disk::Space;
+use millstream_log::disk::Space;
 use millstream_wire::ErrorCode;
 use millstream_wire::describe_log_dirs_request::{DescribableLogDirTopic, DescribeLogDirsRequest};
 use millstream_wire::describe_log_dirs_response::DescribeLogDirsResult;
 use rdkafka::producer::{BaseProducer, Producer as _, ProducerContext};
 
-use crate::cli::clock::Stopwatch;
-use crate::cli::connection::Connection;
+use crate::kafka::connection::Connection;
+use crate::terminal::clock::Stopwatch;
 
 const METADATA_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time limit for queries to leaders. They are queried one after the other.

@@ -8,9 +8,9 @@ use std::thread;
 use std::time::Duration;
 
 use super::csv::{Row, Rows};
-use crate::cli::escapes::unescape;
-use crate::cli::failure::Failure;
-use crate::cli::text_input::Utf8Reader;
+use crate::input::escapes::unescape;
+use crate::input::text::Utf8Reader;
+use crate::terminal::failure::Failure;
 
 /// Bytes read at once.
 const READ_BYTES: usize = 256 * 1024;

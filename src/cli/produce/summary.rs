@@ -6,9 +6,9 @@ use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::producer::DeliveryResult;
 use serde::Serialize;
 
-use crate::cli::delivery;
-use crate::cli::failure::{Failure, explain};
-use crate::cli::output::{Output, human_bytes};
+use crate::kafka::delivery;
+use crate::terminal::failure::{Failure, explain};
+use crate::terminal::output::{Output, human_bytes};
 
 /// Counters that the client updates as delivery reports arrive.
 #[derive(Debug, Default)]

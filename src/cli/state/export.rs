@@ -6,9 +6,9 @@ use millstream_api::state::StoreParameters;
 
 use super::StoreName;
 use super::pages::Pages;
-use crate::cli::admin_client::{AdminClient, AdminConnection};
-use crate::cli::failure::Failure;
-use crate::cli::output::Output;
+use crate::admin::client::{AdminClient, AdminConnection};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
 
 #[derive(Debug, Args)]
 pub(crate) struct ExportArgs {

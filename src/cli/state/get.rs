@@ -6,9 +6,9 @@ use millstream_runtime::printable::printable;
 
 use super::pages::describe;
 use super::{StoreName, text_or_base64};
-use crate::cli::admin_client::{AdminClient, AdminConnection};
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, remark};
+use crate::admin::client::{AdminClient, AdminConnection};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, remark};
 
 #[derive(Debug, Args)]
 pub(crate) struct GetArgs {

@@ -5,11 +5,11 @@ use millstream_api::request::{Empty, Request};
 use millstream_api::route;
 use millstream_api::state::{StageId, StandbyPlace, StateParameters, StatePlace, StatePlaces, restoring};
 
-use crate::cli::admin_client::{AdminClient, AdminConnection};
-use crate::cli::failure::Failure;
-use crate::cli::following::SilentBrokers;
-use crate::cli::output::{Output, Table, human_bytes, remark};
+use crate::admin::client::{AdminClient, AdminConnection};
+use crate::admin::following::SilentBrokers;
 use crate::cli::pipeline::StageName;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, Table, human_bytes, remark};
 
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {

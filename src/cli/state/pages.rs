@@ -4,8 +4,8 @@ use millstream_api::request::{Empty, Request};
 use millstream_api::state::{EntryPosition, MissingPartition, StoreEntry, StorePage, StoreParameters};
 
 use super::StoreName;
-use crate::cli::admin_client::AdminClient;
-use crate::cli::failure::Failure;
+use crate::admin::client::AdminClient;
+use crate::terminal::failure::Failure;
 
 /// Most entries of an answer.
 const PAGE: usize = 1000;
@@ -71,7 +71,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::cli::admin_client::AdminConnection;
+    use crate::admin::client::AdminConnection;
 
     #[test]
     fn the_next_request_continues_where_the_answer_ended() {

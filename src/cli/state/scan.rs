@@ -7,10 +7,10 @@ use serde::de::IgnoredAny;
 
 use super::pages::Pages;
 use super::{StoreName, text_or_base64};
-use crate::cli::admin_client::{AdminClient, AdminConnection};
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table, remark};
-use crate::cli::timestamp;
+use crate::admin::client::{AdminClient, AdminConnection};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, Table, remark};
+use millstream_api::timestamp;
 
 /// Longest part of a key or a value in the text output. `--json` has all of it.
 const SHOWN_BYTES_MAX: usize = 400;

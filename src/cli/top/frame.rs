@@ -3,8 +3,8 @@
 use millstream_api::state::{StateSize, restoring};
 
 use super::rows::{Row, Rows};
-use crate::cli::output::{Table, human_bytes};
 use crate::cli::pipeline::{event_time, silent};
+use crate::terminal::output::{Table, human_bytes};
 
 /// The contents of the screen.
 #[derive(Debug, PartialEq)]

@@ -13,8 +13,8 @@ use crossterm::terminal::{
 use crossterm::{cursor, queue};
 
 use super::frame::{Frame, Style};
-use crate::cli::failure::Failure;
-use crate::cli::output::Output;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
 
 const HELP: &str = "q ends";
 

@@ -10,11 +10,11 @@ use rdkafka::error::RDKafkaErrorCode;
 use serde::Serialize;
 
 use super::{admin_options, refusal, wait};
-use crate::cli::admin_client::{AdminClient, AdminConnection};
-use crate::cli::cluster::Cluster;
-use crate::cli::connection::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, remark};
+use crate::admin::client::{AdminClient, AdminConnection};
+use crate::kafka::connection::Connection;
+use crate::kafka::queries::Cluster;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, remark};
 
 /// How long the admin listener may take to name the stages. Other Kafka clusters have none.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(5);

@@ -9,8 +9,8 @@ use millstream_record::RecordBatch;
 use millstream_wire::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use millstream_wire::fetch_response::AbortedTransaction;
 
-use crate::cli::clock::Stopwatch;
-use crate::cli::connection::{Connection, Requests};
+use crate::kafka::connection::{Connection, Requests};
+use crate::terminal::clock::Stopwatch;
 
 /// A topic is not counted if it has more offsets or bytes, or if that takes longer.
 const OFFSETS_MAX: i64 = 2_000_000;

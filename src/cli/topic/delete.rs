@@ -6,9 +6,9 @@ use rdkafka::error::RDKafkaErrorCode;
 use serde::Serialize;
 
 use super::{admin_options, refusal, wait};
-use crate::cli::connection::{Connection, LogToTracing};
-use crate::cli::failure::Failure;
-use crate::cli::output::Output;
+use crate::kafka::connection::{Connection, LogToTracing};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
 
 #[derive(Debug, Args)]
 pub(crate) struct DeleteArgs {

@@ -8,11 +8,11 @@ use serde::Serialize;
 
 use super::count::{Uncounted, count};
 use super::{admin_options, wait};
-use crate::cli::cluster::{Cluster, Partition, TopicPartition};
-use crate::cli::connection::{Connection, LogToTracing};
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table};
-use crate::cli::position::Position;
+use crate::kafka::connection::{Connection, LogToTracing};
+use crate::kafka::queries::{Cluster, Partition, TopicPartition};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, Table};
+use millstream_api::position::Position;
 
 #[derive(Debug, Args)]
 pub(crate) struct DescribeArgs {

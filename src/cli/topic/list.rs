@@ -3,10 +3,10 @@
 use clap::Args;
 use serde::Serialize;
 
-use crate::cli::cluster::Cluster;
-use crate::cli::connection::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table};
+use crate::kafka::connection::Connection;
+use crate::kafka::queries::Cluster;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, Table};
 
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {

@@ -7,7 +7,7 @@ use millstream_wire::create_topics_request::{CreatableTopic, CreatableTopicConfi
 use millstream_wire::delete_topics_request::DeleteTopicsRequest;
 
 use super::NewTopic;
-use crate::cli::connection::Connection;
+use crate::kafka::connection::Connection;
 
 /// Version of CreateTopics and DeleteTopics. It is the first one in which DeleteTopics returns messages, and CreateTopics accepts -1
 /// for a default.

@@ -11,9 +11,9 @@ use serde_json::json;
 use super::brokers::Brokers;
 use super::describe::Transaction;
 use super::open_transaction::OpenTransactions;
-use crate::cli::connection::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, safe};
+use crate::kafka::connection::Connection;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, safe};
 
 const INIT_PRODUCER_ID_VERSION: i16 = 4;
 const WRITE_TXN_MARKERS_VERSION: i16 = 1;

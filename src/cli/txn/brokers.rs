@@ -5,10 +5,10 @@ use std::time::Duration;
 use millstream_client::{Coordinated, Target};
 use millstream_wire::{Api, ErrorCode, Request};
 
-use crate::cli::clock::Stopwatch;
-use crate::cli::cluster::Cluster;
-use crate::cli::connection::{Connection, Requests};
-use crate::cli::failure::Failure;
+use crate::kafka::connection::{Connection, Requests};
+use crate::kafka::queries::Cluster;
+use crate::terminal::clock::Stopwatch;
+use crate::terminal::failure::Failure;
 
 /// How often a request is sent if there is no answer. All requests about transactions may be repeated.
 const ATTEMPTS_MAX: usize = 3;

@@ -7,9 +7,9 @@ use millstream_wire::describe_transactions_response::{TopicData, TransactionStat
 use serde::Serialize;
 
 use super::brokers::Brokers;
-use crate::cli::connection::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table, safe};
+use crate::kafka::connection::Connection;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, Table, safe};
 
 const VERSION: i16 = 0;
 

@@ -15,10 +15,10 @@ use super::brokers::{Answer, Brokers, explain, retrying};
 use super::describe::{Partition, Transaction};
 use super::list::ListedTransaction;
 use super::open_transaction::{OpenTransaction, OpenTransactions};
-use crate::cli::cluster::{Topic, TopicPartition};
-use crate::cli::connection::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table, remark};
+use crate::kafka::connection::Connection;
+use crate::kafka::queries::{Topic, TopicPartition};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, Table, remark};
 
 /// Most partitions in one request, so that its answer has a bounded size.
 const PARTITIONS_PER_REQUEST: usize = 1_000;

@@ -5,10 +5,10 @@ use millstream_wire::list_transactions_request::ListTransactionsRequest;
 use serde::Serialize;
 
 use super::brokers::{Brokers, retrying};
-use crate::cli::connection::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table};
-use crate::cli::units;
+use crate::input::units;
+use crate::kafka::connection::Connection;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, Table};
 
 /// Kafka's names of the states.
 const STATES: [&str; 8] = [

@@ -8,8 +8,8 @@ use millstream_wire::describe_producers_response::{DescribeProducersResponse, Pr
 use serde::Serialize;
 
 use super::brokers::Brokers;
-use crate::cli::cluster::TopicPartition;
-use crate::cli::failure::Failure;
+use crate::kafka::queries::TopicPartition;
+use crate::terminal::failure::Failure;
 
 const VERSION: i16 = 0;
 

@@ -12,9 +12,9 @@ use super::local_cluster::first_broker_dir;
 use super::secure::{Security, SecuritySettings, with_protocol};
 use super::tolerated::Tolerated;
 use super::{UpArgs, chain};
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, remark};
-use crate::cli::text_input::read_settings;
+use crate::input::text::read_settings;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, remark};
 
 /// A value of `--join` that is at least this long and has no colon is a token, not an address.
 const TOKEN_BYTES_MIN: usize = 90;

@@ -19,8 +19,8 @@ use zeroize::Zeroizing;
 use self::processes::{Event, Processes};
 use super::secure::{FirstLogin, Security};
 use super::{ReadyDocument, StopSignals, UpArgs, chain};
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, remark};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, remark};
 
 /// Settings that need a different value for each broker, and a text that says what the brokers use instead.
 const SETTINGS_OF_ONE: [(&str, &str); 4] = [

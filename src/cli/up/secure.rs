@@ -36,8 +36,8 @@ use self::first_login::ADMIN;
 use super::configuration::is_token;
 use super::local_cluster::is_cluster_dir;
 use super::{UpArgs, chain};
-use crate::cli::failure::Failure;
-use crate::cli::text_input::read_text;
+use crate::input::text::read_text;
+use crate::terminal::failure::Failure;
 
 pub(super) use self::first_login::{FirstLogin, LoginDocument};
 

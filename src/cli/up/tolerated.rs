@@ -14,7 +14,7 @@ use millstream_broker::metadata::is_member_dir;
 
 use super::chain;
 use super::secure::private_files;
-use crate::cli::failure::Failure;
+use crate::terminal::failure::Failure;
 
 const FILE: &str = "tolerated-settings";
 const HEADER: &str =

@@ -8,11 +8,11 @@ use rdkafka::producer::{BaseProducer, Producer};
 
 use super::{Commits, Deliveries, NAP};
 use crate::cli::bench::percentiles::Latencies;
-use crate::cli::clock::Stopwatch;
-use crate::cli::connection::REQUEST_TIMEOUT;
-use crate::cli::delivery::DeliveryContext;
-use crate::cli::failure::Failure;
 use crate::cli::produce::fatal_reason;
+use crate::kafka::connection::REQUEST_TIMEOUT;
+use crate::kafka::delivery::DeliveryContext;
+use crate::terminal::clock::Stopwatch;
+use crate::terminal::failure::Failure;
 
 const NANOS_PER_MS: u64 = 1_000_000;
 

@@ -6,8 +6,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::producer::DeliveryResult;
 
-use crate::cli::delivery;
-use crate::cli::failure::explain;
+use crate::kafka::delivery;
+use crate::terminal::failure::explain;
 
 /// Counters that the client updates as delivery reports arrive.
 #[derive(Debug, Default)]

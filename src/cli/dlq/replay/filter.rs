@@ -3,7 +3,7 @@
 use clap::Args;
 
 use crate::cli::dlq::letter::Letter;
-use crate::cli::position::Position;
+use millstream_api::position::Position;
 
 /// Conditions that a letter must meet, all of them. Without any, a replay continues where the last one ended.
 #[derive(Debug, Default, Args)]

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use crate::cli::dlq::letter::{Error, Letter};
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, remark};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, remark};
 
 /// Most letters that are listed one by one.
 const NAMED_MAX: usize = 20;

@@ -20,7 +20,7 @@ use serde::Deserialize;
 use tokio::sync::mpsc;
 use zeroize::Zeroizing;
 
-use crate::cli::output::remark;
+use crate::terminal::output::remark;
 
 /// Longest line that is printed. Longer ones are split.
 const LINE_BYTES_MAX: u64 = 16 * 1024;

@@ -10,9 +10,9 @@ use serde::Serialize;
 use zeroize::Zeroizing;
 
 use super::{Security, private_files};
-use crate::cli::failure::Failure;
-use crate::cli::output::Output;
 use crate::cli::up::chain;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
 
 /// The user who may do everything in a new cluster.
 pub(super) const ADMIN: &str = "admin";

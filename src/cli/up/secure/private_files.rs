@@ -8,7 +8,7 @@ use std::path::Path;
 use tempfile::NamedTempFile;
 use zeroize::Zeroizing;
 
-use crate::cli::failure::Failure;
+use crate::terminal::failure::Failure;
 
 /// Creates the data directory, as the node does, and the private directory in it.
 pub(super) fn create_dir(data_dir: &Path, dir: &Path) -> Result<(), Failure> {

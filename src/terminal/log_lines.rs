@@ -4,10 +4,10 @@ use std::io::{self, Stderr, Write};
 
 /// Escapes the line breaks within an event. Clients choose the names of consumer groups and transactions, and could
 /// otherwise write lines of their own into the log.
-pub(super) struct LogLines<W>(W);
+pub(crate) struct LogLines<W>(W);
 
 impl LogLines<Stderr> {
-    pub(super) fn stderr() -> Self {
+    pub(crate) fn stderr() -> Self {
         Self(io::stderr())
     }
 }

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use millstream_broker::config::{JaasConfig, Property, parse_jaas};
-use millstream_broker::security::authority::pem;
-use millstream_broker::security::{Passwords, StoreFormat, in_lines, read_keystore, read_truststore};
+use millstream_auth::authority::pem;
+use millstream_auth::{JaasConfig, Property, parse_jaas};
+use millstream_auth::{Passwords, StoreFormat, in_lines, read_keystore, read_truststore};
 use millstream_pipelines::regular_file;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;

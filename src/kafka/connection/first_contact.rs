@@ -7,8 +7,8 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use millstream_broker::config::SecurityProtocol;
-use millstream_broker::security::ScramServerError;
+use millstream_auth::ScramServerError;
+use millstream_auth::SecurityProtocol;
 use rdkafka::ClientContext;
 use rdkafka::client::Client;
 use rdkafka::config::RDKafkaLogLevel;
@@ -17,7 +17,7 @@ use rdkafka::error::{KafkaError, KafkaResult};
 
 use super::log_to_tracing;
 use super::settings::ClientSettings;
-use crate::cli::clock::Stopwatch;
+use crate::terminal::clock::Stopwatch;
 
 /// How long the cluster may take. After that the command goes on, with the longer time limits of its own requests.
 const ANSWER_SECONDS_MAX: f64 = 5.0;

@@ -14,7 +14,7 @@ const READ_BYTES: usize = 64 * 1024;
 ///
 /// The reader of `encoding_rs_io` does not fit: it replaces invalid text silently, and waits for three bytes of a
 /// terminal.
-pub(super) struct Utf8Reader<R> {
+pub(crate) struct Utf8Reader<R> {
     source: R,
     state: State,
     decoded: io::Cursor<Vec<u8>>,
@@ -32,7 +32,7 @@ enum State {
 const BYTE_ORDER_MARKS: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
 
 /// Reads a text file in UTF-8, or in UTF-16 with a byte order mark.
-pub(super) fn read_text(path: &Path) -> io::Result<String> {
+pub(crate) fn read_text(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     Utf8Reader::new(File::open(path)?).read_to_end(&mut bytes)?;
     text(bytes).map_err(|reason| io::Error::new(io::ErrorKind::InvalidData, reason))
@@ -51,7 +51,7 @@ fn text(bytes: Vec<u8>) -> Result<String, String> {
 }
 
 /// Reads settings. If they are not in UTF-8, they are in Latin-1, as Java reads such files.
-pub(super) fn read_settings(source: impl Read) -> io::Result<String> {
+pub(crate) fn read_settings(source: impl Read) -> io::Result<String> {
     let mut bytes = Vec::new();
     Utf8Reader::new(source).read_to_end(&mut bytes)?;
     let is_text = bytes.iter().all(|byte| !byte.is_ascii_control() || byte.is_ascii_whitespace());
@@ -63,7 +63,7 @@ pub(super) fn read_settings(source: impl Read) -> io::Result<String> {
 }
 
 impl<R: Read> Utf8Reader<R> {
-    pub(super) fn new(source: R) -> Self {
+    pub(crate) fn new(source: R) -> Self {
         Self { source, state: State::Detecting(Vec::new()), decoded: io::Cursor::default() }
     }
 }

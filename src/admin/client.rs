@@ -20,10 +20,11 @@ use ureq::http::StatusCode;
 use ureq::http::header::AUTHORIZATION;
 use zeroize::Zeroizing;
 
-use super::connection::first_reachable;
-use super::credentials::{NodeAccess, authority_of_environment, header, url_of};
-use super::failure::Failure;
-use super::{output, progress};
+use crate::admin::credentials::{NodeAccess, authority_of_environment, header, url_of};
+use crate::kafka::connection::first_reachable;
+use crate::terminal::failure::Failure;
+use crate::terminal::output;
+use crate::terminal::progress;
 
 /// How long a node may take to answer: some answers need many look-ups.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -53,7 +54,7 @@ pub(crate) struct StatusArgs {
     pub(crate) connection: AdminConnection,
 }
 
-pub(super) struct AdminClient {
+pub(crate) struct AdminClient {
     agent: ureq::Agent,
     /// Addresses of brokers of one cluster, those of TLS listeners with `https://`. Each broker answers for the whole
     /// cluster.
@@ -65,18 +66,18 @@ pub(super) struct AdminClient {
 }
 
 impl AdminClient {
-    pub(super) fn new(connection: &AdminConnection) -> Self {
+    pub(crate) fn new(connection: &AdminConnection) -> Self {
         Self::with_timeout(connection, TIMEOUT)
     }
 
     /// Creates a client for requests that a node answers quickly.
-    pub(super) fn with_timeout(connection: &AdminConnection, timeout: Duration) -> Self {
+    pub(crate) fn with_timeout(connection: &AdminConnection, timeout: Duration) -> Self {
         let read = |addresses: &[String]| NodeAccess::read(addresses, authority_of_environment()?.as_deref());
         Self::with_access(connection, timeout, read)
     }
 
     /// Creates a client for a login. `authority` is that of the nodes' certificates, in PEM.
-    pub(super) fn with_authority(connection: &AdminConnection, authority: Option<&str>) -> Self {
+    pub(crate) fn with_authority(connection: &AdminConnection, authority: Option<&str>) -> Self {
         Self::with_access(connection, TIMEOUT, |addresses| NodeAccess::read(addresses, authority))
     }
 
@@ -104,13 +105,13 @@ impl AdminClient {
     }
 
     /// Returns the URLs of all given nodes.
-    pub(super) fn urls(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn urls(&self) -> impl Iterator<Item = String> {
         self.addresses.iter().map(|address| url_of(address))
     }
 
     /// Checks that a node answers at the address, before a password is asked for and sent. A listener with TLS refuses
     /// an address without `https://` here, so that the password does not travel as plain text.
-    pub(super) fn greet(&self) -> Result<(), Failure> {
+    pub(crate) fn greet(&self) -> Result<(), Failure> {
         let mut answer = self
             .agent
             .get(self.url(route::Healthz::PATH)?)
@@ -120,7 +121,7 @@ impl AdminClient {
     }
 
     /// Revokes a token. Succeeds if the cluster does not take the token any more.
-    pub(super) fn revoke(&self, token: &str) -> Result<(), Failure> {
+    pub(crate) fn revoke(&self, token: &str) -> Result<(), Failure> {
         let request =
             self.agent.delete(self.url(route::LogOut::PATH)?).header(AUTHORIZATION, header("Bearer", token)?);
         let mut response = request.call().map_err(|error| self.unreachable(&error))?;
@@ -131,7 +132,7 @@ impl AdminClient {
     }
 
     /// Gets a token for a user and a password.
-    pub(super) fn log_in(
+    pub(crate) fn log_in(
         &self,
         user: &str,
         password: &str,
@@ -145,11 +146,11 @@ impl AdminClient {
     }
 
     /// Sends a request that has no body.
-    pub(super) fn call<Q, R: DeserializeOwned>(&self, request: &Request<Q, Empty, R>) -> Result<R, Failure> {
+    pub(crate) fn call<Q, R: DeserializeOwned>(&self, request: &Request<Q, Empty, R>) -> Result<R, Failure> {
         self.send(request, &Empty {})
     }
 
-    pub(super) fn send<Q, B: serde::Serialize, R: DeserializeOwned>(
+    pub(crate) fn send<Q, B: serde::Serialize, R: DeserializeOwned>(
         &self,
         request: &Request<Q, B, R>,
         body: &B,
@@ -168,7 +169,7 @@ impl AdminClient {
     }
 
     /// Returns the body of a response that does not end before the client stops reading.
-    pub(super) fn stream<T>(
+    pub(crate) fn stream<T>(
         &self,
         request: &Request<Empty, Empty, Lines<T>>,
     ) -> Result<impl Read + use<T>, Failure> {
@@ -191,7 +192,7 @@ impl AdminClient {
     }
 
     /// Uploads a plugin under the hash of its bytes, with the signature from the file beside it.
-    pub(super) fn put_plugin(&self, sha256: &str, bytes: &[u8], file: &Path) -> Result<(), Failure> {
+    pub(crate) fn put_plugin(&self, sha256: &str, bytes: &[u8], file: &Path) -> Result<(), Failure> {
         let unreadable = |source| Failure::Input { path: signature_path(file), source };
         let mut request = self.agent.put(self.url(&route::Upload::request(sha256).path)?);
         if let Some(signature) = read_beside(file).map_err(unreadable)? {
@@ -214,7 +215,7 @@ impl AdminClient {
     }
 
     /// Returns the address that requests go to.
-    pub(super) fn address(&self) -> &str {
+    pub(crate) fn address(&self) -> &str {
         &self.addresses[self.current.get()]
     }
 
@@ -334,21 +335,21 @@ fn unreachable(address: String, reason: String) -> Failure {
 }
 
 /// Prints the warnings among the problems of a pipeline file, and fails with the errors.
-pub(super) fn report_problems(problems: &[FileProblem]) -> Result<(), Failure> {
+pub(crate) fn report_problems(problems: &[FileProblem]) -> Result<(), Failure> {
     let warnings = problems.iter().filter(|problem| problem.severity == Severity::Warning);
     warnings.for_each(output::remark);
     refuse_errors(problems)
 }
 
 /// Fails with the errors among the problems of a pipeline file.
-pub(super) fn refuse_errors(problems: &[FileProblem]) -> Result<(), Failure> {
+pub(crate) fn refuse_errors(problems: &[FileProblem]) -> Result<(), Failure> {
     let errors = problems.iter().filter(|problem| problem.severity == Severity::Error);
     let errors: Vec<String> = errors.map(ToString::to_string).collect();
     if errors.is_empty() { Ok(()) } else { Err(Failure::Problems(errors)) }
 }
 
 /// Prints the warnings of a change that has succeeded.
-pub(super) fn report_warnings(warnings: &[FileProblem]) {
+pub(crate) fn report_warnings(warnings: &[FileProblem]) {
     warnings.iter().for_each(output::remark);
 }
 

@@ -9,7 +9,7 @@ use std::io::{self, BufWriter, Write};
 use millstream_runtime::printable::printable;
 use serde::Serialize;
 
-use super::failure::Failure;
+use crate::terminal::failure::Failure;
 
 /// Size of the buffer in front of stdout: `consume` prints millions of lines.
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -156,7 +156,7 @@ pub(crate) fn prompt(question: &str) -> Result<(), Failure> {
 }
 
 /// Replaces control characters. A line may quote text from a broker or a record, which must not control the terminal.
-pub(super) fn safe(text: impl Display) -> String {
+pub(crate) fn safe(text: impl Display) -> String {
     let text = text.to_string();
     let lines: Vec<String> = text.split('\n').map(|line| printable(line, LINE_BYTES_MAX)).collect();
     lines.join("\n")
@@ -192,7 +192,7 @@ mod tests {
     use std::rc::Rc;
 
     use super::{Output, Table, human_bytes, safe};
-    use crate::cli::failure::Failure;
+    use crate::terminal::failure::Failure;
 
     #[derive(Clone, Default)]
     struct Shared(Rc<RefCell<Vec<u8>>>);

@@ -3,10 +3,10 @@
 
 use std::fmt;
 
-use millstream_broker::config::SecurityProtocol;
+use millstream_auth::SecurityProtocol;
 use rdkafka::ClientConfig;
 
-use crate::cli::failure::Failure;
+use crate::terminal::failure::Failure;
 
 pub(super) const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
 pub(super) const CLIENT_ID: &str = "millstream-cli";

@@ -2,16 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
-use millstream_broker::security::{
-    ExpectedName, Identity, Passwords, TlsError, Trust, certificates, private_key,
-};
+use millstream_auth::{ExpectedName, Identity, Passwords, TlsError, Trust, certificates, private_key};
 use millstream_node::https::{system_authorities_file, tls_config};
 use millstream_pipelines::regular_file;
 use tokio_rustls::rustls::ClientConfig;
 use zeroize::Zeroizing;
 
 use super::settings::ClientSettings;
-use crate::cli::failure::Failure;
+use crate::terminal::failure::Failure;
 
 /// The value of `ssl.ca.location` with which librdkafka looks for the system's authorities.
 const PROBE: &str = "probe";
@@ -108,7 +106,7 @@ fn unusable(error: TlsError) -> Failure {
 
 #[cfg(test)]
 mod tests {
-    use millstream_broker::security::{Authority, CertificateUsage};
+    use millstream_auth::{Authority, CertificateUsage};
 
     use super::super::settings::Setting;
     use super::*;

@@ -4,12 +4,12 @@ use clap::Args;
 use millstream_api::cluster::{Affected, ClusterHealth};
 use millstream_api::error::ClusterProblem;
 use millstream_api::route;
-use millstream_broker::ids::BrokerId;
+use millstream_base::ids::BrokerId;
 use millstream_broker::metadata::ClusterLevel;
 
-use crate::cli::admin_client::{AdminClient, AdminConnection};
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table};
+use crate::admin::client::{AdminClient, AdminConnection};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, Table};
 
 /// Most partitions that the text output lists for each problem.
 const SHOWN_MAX: usize = 10;
@@ -80,7 +80,7 @@ fn print(health: &ClusterHealth, output: &mut Output) -> Result<(), Failure> {
         partitions(affected, what, output)?;
     }
     if let Some(rate) = health.throttle {
-        let rate = crate::cli::output::human_bytes(rate);
+        let rate = crate::terminal::output::human_bytes(rate);
         output.line(format_args!("\nreplicas that are not in sync are throttled to {rate}/s per broker"))?;
     }
     Ok(())

@@ -8,12 +8,12 @@ use millstream_api::error::ClusterProblem;
 use millstream_api::route;
 use serde_json::json;
 
-use crate::cli::admin_client::{AdminClient, AdminConnection};
-use crate::cli::clock::Stopwatch;
-use crate::cli::failure::Failure;
-use crate::cli::interrupt::Interrupt;
-use crate::cli::output::{Output, human_bytes, remark};
-use crate::cli::progress;
+use crate::admin::client::{AdminClient, AdminConnection};
+use crate::terminal::clock::Stopwatch;
+use crate::terminal::failure::Failure;
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::output::{Output, human_bytes, remark};
+use crate::terminal::progress;
 
 const POLL: Duration = Duration::from_millis(300);
 /// How long a broker may take to answer. After that, the query is repeated.

@@ -15,7 +15,7 @@ use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use millstream_api::route::{Endpoint as _, Healthz, Readyz};
-use millstream_broker::security::{ExpectedName, Identity, Passwords, TlsError, Trust, certificates};
+use millstream_auth::{ExpectedName, Identity, Passwords, TlsError, Trust, certificates};
 use millstream_node::https::tls_config;
 use millstream_pipelines::regular_file;
 use serde::{Deserialize, Serialize};
@@ -27,13 +27,13 @@ use ureq::middleware::{Middleware, MiddlewareNext};
 use ureq::{Body, SendBody};
 use zeroize::{Zeroize as _, Zeroizing};
 
-use super::failure::Failure;
+use crate::terminal::failure::Failure;
 
 const TOKEN: &str = "MILLSTREAM_TOKEN";
 const AUTHORITY: &str = "MILLSTREAM_ADMIN_CA";
 const CERTIFICATE: &str = "MILLSTREAM_ADMIN_CERT";
 /// Requests that need no login. They also find out whether a node is the right one to send a login to.
-pub(super) const PROBES: [&str; 2] = [Healthz::PATH, Readyz::PATH];
+pub(crate) const PROBES: [&str; 2] = [Healthz::PATH, Readyz::PATH];
 
 /// The permissions of all users except the owner.
 const OTHERS: u32 = 0o077;
@@ -42,12 +42,12 @@ const FILE_BYTES_MAX: usize = 1024 * 1024;
 
 /// The login at one node.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Credential {
-    pub(super) user: String,
-    pub(super) token: String,
+pub(crate) struct Credential {
+    pub(crate) user: String,
+    pub(crate) token: String,
     /// The authority of the node's certificate, in PEM. None for a public one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) authority: Option<String>,
+    pub(crate) authority: Option<String>,
 }
 
 impl Drop for Credential {
@@ -59,7 +59,7 @@ impl Drop for Credential {
 /// The logins of this user, by the URLs of the nodes. Only the user may read their file.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(super) struct StoredCredentials(pub(super) BTreeMap<String, Credential>);
+pub(crate) struct StoredCredentials(pub(crate) BTreeMap<String, Credential>);
 
 impl StoredCredentials {
     /// Returns the file, in the directory for settings that the XDG specification names.
@@ -69,7 +69,7 @@ impl StoredCredentials {
         Some(settings.join("millstream/credentials.json"))
     }
 
-    pub(super) fn read() -> Result<Self, Failure> {
+    pub(crate) fn read() -> Result<Self, Failure> {
         match Self::path() {
             Some(path) => {
                 Self::read_from(&path).map_err(|source| Failure::Input { path: path.clone(), source })
@@ -92,7 +92,7 @@ impl StoredCredentials {
     }
 
     /// Changes the logins in the file. Other commands may do that at the same time.
-    pub(super) fn change(change: impl FnOnce(&mut BTreeMap<String, Credential>)) -> Result<(), Failure> {
+    pub(crate) fn change(change: impl FnOnce(&mut BTreeMap<String, Credential>)) -> Result<(), Failure> {
         let path = Self::path().ok_or_else(|| {
             Failure::Usage("HOME is not set: there is no place for the token; --print shows it".to_owned())
         })?;
@@ -121,7 +121,7 @@ impl StoredCredentials {
 }
 
 /// Returns the URL of a node, which has no path. `address` may be without `http://`.
-pub(super) fn url_of(address: &str) -> String {
+pub(crate) fn url_of(address: &str) -> String {
     match address.starts_with("https://") {
         true => address.to_owned(),
         false => format!("http://{address}"),
@@ -129,19 +129,19 @@ pub(super) fn url_of(address: &str) -> String {
 }
 
 /// The tokens and the certificate with which a client logs in, and the authorities that it trusts.
-pub(super) struct NodeAccess {
-    pub(super) tls: ClientConfig,
-    pub(super) tokens: Tokens,
+pub(crate) struct NodeAccess {
+    pub(crate) tls: ClientConfig,
+    pub(crate) tokens: Tokens,
 }
 
 /// Adds the token of the node to each request that has no other login.
 #[derive(Default)]
-pub(super) struct Tokens(BTreeMap<String, HeaderValue>);
+pub(crate) struct Tokens(BTreeMap<String, HeaderValue>);
 
 impl NodeAccess {
     /// Reads the access to nodes at these addresses from the environment, and from the logins of this user. `authority`
     /// is that of the nodes' certificates, in PEM.
-    pub(super) fn read(addresses: &[String], authority: Option<&str>) -> Result<Self, Failure> {
+    pub(crate) fn read(addresses: &[String], authority: Option<&str>) -> Result<Self, Failure> {
         let mut stored = StoredCredentials::read()?.0;
         stored.retain(|url, _| addresses.iter().any(|address| url_of(address) == *url));
         let mut authorities: Vec<&str> = authority.into_iter().collect();
@@ -169,13 +169,13 @@ impl NodeAccess {
     }
 
     /// Returns the access of a client that knows nothing, and trusts nobody.
-    pub(super) fn none() -> Self {
+    pub(crate) fn none() -> Self {
         Self { tls: tls_config(Trust::default(), ExpectedName::Host, None), tokens: Tokens::default() }
     }
 }
 
 /// Returns the value of an Authorization header.
-pub(super) fn header(scheme: &str, value: &str) -> Result<HeaderValue, Failure> {
+pub(crate) fn header(scheme: &str, value: &str) -> Result<HeaderValue, Failure> {
     let header = HeaderValue::from_str(&Zeroizing::new(format!("{scheme} {value}")));
     let mut header = header.map_err(|_| {
         Failure::Usage(format!("{TOKEN} is not a token: `millstream login --print` shows one"))
@@ -209,7 +209,7 @@ impl Tokens {
 }
 
 /// Reads the file of authorities that a user names, and checks that it has some.
-pub(super) fn read_authority(path: &Path) -> Result<String, Failure> {
+pub(crate) fn read_authority(path: &Path) -> Result<String, Failure> {
     let failed = |source| Failure::Input { path: path.to_owned(), source };
     let bytes = regular_file::read(path, FILE_BYTES_MAX).map_err(failed)?;
     match String::from_utf8(bytes) {
@@ -219,7 +219,7 @@ pub(super) fn read_authority(path: &Path) -> Result<String, Failure> {
 }
 
 /// Returns the text of the file that `MILLSTREAM_ADMIN_CA` names.
-pub(super) fn authority_of_environment() -> Result<Option<String>, Failure> {
+pub(crate) fn authority_of_environment() -> Result<Option<String>, Failure> {
     let path = env::var_os(AUTHORITY).filter(|path| !path.is_empty());
     path.map(|path| read_authority(Path::new(&path))).transpose()
 }

@@ -10,14 +10,14 @@ use crossterm::event::{self, Event, KeyCode, KeyEvent, KeyEventKind, KeyModifier
 use crossterm::terminal::{disable_raw_mode, enable_raw_mode};
 use zeroize::Zeroizing;
 
-use super::failure::Failure;
-use super::output::prompt;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::prompt;
 
 /// Longest password. The memory for it is never moved, so that it can be cleared.
 const PASSWORD_BYTES_MAX: usize = 1024;
 
 #[derive(Debug, Args)]
-pub(super) struct PasswordArgs {
+pub(crate) struct PasswordArgs {
     /// Read the password from the first line of this file, or of standard input (-) [default: ask on the terminal]
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
@@ -25,7 +25,7 @@ pub(super) struct PasswordArgs {
 
 impl PasswordArgs {
     /// Returns the present password of a user.
-    pub(super) fn read(&self, user: &str) -> Result<Zeroizing<String>, Failure> {
+    pub(crate) fn read(&self, user: &str) -> Result<Zeroizing<String>, Failure> {
         match &self.password_file {
             Some(_) => self.read_file(),
             None => ask(&format!("password of {user}: ")),
@@ -33,7 +33,7 @@ impl PasswordArgs {
     }
 
     /// Returns a new password of a user. On the terminal it is typed twice.
-    pub(super) fn read_new(&self, user: &str) -> Result<Zeroizing<String>, Failure> {
+    pub(crate) fn read_new(&self, user: &str) -> Result<Zeroizing<String>, Failure> {
         if self.password_file.is_some() {
             return self.read_file();
         }

@@ -16,7 +16,7 @@ use zeroize::Zeroizing;
 use super::first_contact::Problem;
 use super::settings::{CLIENT_ID, ClientSettings, MECHANISM};
 use super::{addresses, tls};
-use crate::cli::failure::Failure;
+use crate::terminal::failure::Failure;
 
 /// How long a broker may take to answer, in addition to the time for opening the connection.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -119,7 +119,7 @@ mod tests {
     use std::net::TcpListener;
     use std::thread::{self, JoinHandle};
 
-    use millstream_broker::security::{Authority, CertificateUsage, certificates, private_key};
+    use millstream_auth::{Authority, CertificateUsage, certificates, private_key};
     use millstream_wire::describe_log_dirs_request::DescribeLogDirsRequest;
     use tokio_rustls::rustls::crypto::ring;
     use tokio_rustls::rustls::{ServerConfig, ServerConnection};

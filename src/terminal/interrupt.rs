@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::output::remark;
+use crate::terminal::output::remark;
 
 /// Exit code of a process that the user interrupts twice: 128 + SIGINT, as shells report it.
 const EXIT_INTERRUPTED: i32 = 130;

@@ -31,7 +31,7 @@ use rdkafka::producer::{BaseProducer, ProducerContext};
 
 pub(crate) use self::requests::Requests;
 use self::settings::{ClientSettings, DEFAULT_BOOTSTRAP, Setting};
-use super::failure::Failure;
+use crate::terminal::failure::Failure;
 
 /// How long a bootstrap address may take to accept a connection before the next one is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -245,7 +245,7 @@ pub(crate) fn log_to_tracing(level: RDKafkaLogLevel, facility: &str, line: &str)
 }
 
 /// Returns the index of the first address that accepts a connection, or the reason why the last one does not.
-pub(super) fn first_reachable<'a>(
+pub(crate) fn first_reachable<'a>(
     addresses: impl Iterator<Item = &'a str>,
     default_port: u16,
 ) -> Result<usize, String> {

@@ -1,7 +1,7 @@
 //! Escape sequences in arguments, for characters that are hard to type, such as a tab.
 
 /// Returns the character that a backslash followed by `behind` stands for, if any.
-pub(super) fn escaped(behind: char) -> Option<char> {
+pub(crate) fn escaped(behind: char) -> Option<char> {
     match behind {
         'n' => Some('\n'),
         't' => Some('\t'),
@@ -11,7 +11,7 @@ pub(super) fn escaped(behind: char) -> Option<char> {
 }
 
 /// Replaces the escape sequences of a text. A backslash that begins none stays.
-pub(super) fn unescape(text: &str) -> String {
+pub(crate) fn unescape(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     let mut chars = text.chars().peekable();
     while let Some(char) = chars.next() {

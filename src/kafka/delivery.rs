@@ -8,7 +8,7 @@ use rdkafka::error::KafkaError;
 use rdkafka::producer::{DeliveryResult, ProducerContext};
 use rdkafka::util::IntoOpaque;
 
-use super::connection::{log_error, log_to_tracing};
+use crate::kafka::connection::{log_error, log_to_tracing};
 
 /// Receives the outcome of each record that was sent.
 pub(crate) trait Deliveries: Send + Sync + 'static {

@@ -11,10 +11,10 @@ use millstream_api::route;
 use self::arrivals::watch;
 use super::complete;
 use super::partitions::PartitionsOf;
-use crate::cli::admin_client::{AdminClient, AdminConnection};
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table, remark};
-use crate::cli::units;
+use crate::admin::client::{AdminClient, AdminConnection};
+use crate::input::units;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, Table, remark};
 
 /// Most moves that are started with one request.
 const MOVES_PER_REQUEST: usize = 5_000;

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use millstream_units::{Unit, UnitError, duration, in_unit_of_key};
 
-use super::connection::name_and_value;
+use crate::kafka::connection::name_and_value;
 
 /// Returns a parser of values in `range`. A number without a suffix counts in `unit`.
-pub(super) fn within(
+pub(crate) fn within(
     unit: Unit,
     range: RangeInclusive<u64>,
 ) -> impl Fn(&str) -> Result<u64, String> + Clone + Send + Sync + 'static {
@@ -20,7 +20,7 @@ pub(super) fn within(
 }
 
 /// Parses a time. A number without a suffix counts seconds, and may have any number of decimal places.
-pub(super) fn seconds(text: &str) -> Result<Duration, UnitError> {
+pub(crate) fn seconds(text: &str) -> Result<Duration, UnitError> {
     match text.parse::<f64>() {
         Ok(seconds) if seconds < 0.0 => Err(UnitError::Negative),
         Ok(seconds) if seconds.is_finite() => {
@@ -31,23 +31,23 @@ pub(super) fn seconds(text: &str) -> Result<Duration, UnitError> {
 }
 
 /// Parses a time as milliseconds. A number without a suffix counts seconds.
-pub(super) fn seconds_as_ms<T: TryFrom<u64>>(text: &str) -> Result<T, UnitError> {
+pub(crate) fn seconds_as_ms<T: TryFrom<u64>>(text: &str) -> Result<T, UnitError> {
     let suffix = if text.ends_with(char::is_alphabetic) { "" } else { "s" };
     T::try_from(Unit::Milliseconds.parse(&format!("{text}{suffix}"))?).map_err(|_| UnitError::TooLarge)
 }
 
 /// Parses a time as milliseconds. A number without a suffix counts milliseconds, and may have decimal places.
-pub(super) fn fractional_ms(text: &str) -> Result<f64, UnitError> {
+pub(crate) fn fractional_ms(text: &str) -> Result<f64, UnitError> {
     text.parse().or_else(|_| Unit::Milliseconds.parse(text).map(|ms| ms as f64))
 }
 
 /// Parses a time that needs a suffix, as milliseconds.
-pub(super) fn lifetime_ms(text: &str) -> Result<i64, String> {
+pub(crate) fn lifetime_ms(text: &str) -> Result<i64, String> {
     positive(Unit::Milliseconds.parse(text))
 }
 
 /// Parses bytes per second. The size may end with `/s`, and may lack its `B`: `50M` is 50 MB per second.
-pub(super) fn bytes_per_second(text: &str) -> Result<i64, String> {
+pub(crate) fn bytes_per_second(text: &str) -> Result<i64, String> {
     let text = text.to_ascii_lowercase();
     positive(Unit::Bytes.parse(&format!("{}b", text.trim_end_matches("/s").trim_end_matches('b'))))
 }
@@ -60,7 +60,7 @@ fn positive(parsed: Result<u64, UnitError>) -> Result<i64, String> {
 }
 
 /// Parses `NAME=VALUE` of a topic. Converts a value like that of `retention.ms=7d` to the number that Kafka takes.
-pub(super) fn topic_setting(text: &str) -> Result<(String, String), String> {
+pub(crate) fn topic_setting(text: &str) -> Result<(String, String), String> {
     let (name, value) = name_and_value(text)?;
     let number = in_unit_of_key(&name, &value).map_err(|error| error.to_string())?;
     Ok((name, number.map_or(value, |number| number.to_string())))

@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::failure::Failure;
-use super::interrupt::Interrupt;
-use super::output::remark;
+use crate::terminal::failure::Failure;
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::output::remark;
 
 /// Pause before a node that did not answer is queried again.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Repeats a query while the node can't be reached or is busy: it may be restarting, or have too many clients. Returns
 /// none if the user interrupts.
-pub(super) fn retry_until_answered<T>(
+pub(crate) fn retry_until_answered<T>(
     query: impl FnMut() -> Result<T, Failure>,
     interrupt: &Interrupt,
 ) -> Result<Option<T>, Failure> {
@@ -42,11 +42,11 @@ fn retry_every<T>(
 
 /// Brokers from which the queried broker gets no answer.
 #[derive(Default)]
-pub(super) struct SilentBrokers(BTreeSet<i32>);
+pub(crate) struct SilentBrokers(BTreeSet<i32>);
 
 impl SilentBrokers {
     /// Reports the brokers that have become silent since the last call.
-    pub(super) fn report(&mut self, now: impl IntoIterator<Item = i32>) {
+    pub(crate) fn report(&mut self, now: impl IntoIterator<Item = i32>) {
         for broker in self.new_among(now.into_iter().collect()) {
             remark(format_args!("broker {broker} does not answer: its data is not shown"));
         }

@@ -5,13 +5,13 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressStyle};
 
 /// Number of records between two updates of a bar.
-pub(super) const RECORDS_PER_STEP: u64 = 1024;
+pub(crate) const RECORDS_PER_STEP: u64 = 1024;
 
 /// Time between two updates of a spinner.
 const TICK: Duration = Duration::from_millis(100);
 
 /// Creates a bar for `records` records. It is invisible if stderr is not a terminal.
-pub(super) fn bar(verb: &'static str, records: u64) -> ProgressBar {
+pub(crate) fn bar(verb: &'static str, records: u64) -> ProgressBar {
     let bar = ProgressBar::new(records);
     let style = ProgressStyle::with_template("{msg} {wide_bar} {human_pos}/{human_len} {per_sec} {eta}");
     bar.set_style(style.expect("the template is valid"));
@@ -20,7 +20,7 @@ pub(super) fn bar(verb: &'static str, records: u64) -> ProgressBar {
 }
 
 /// Creates a bar for an upload of `bytes` bytes.
-pub(super) fn bytes(what: String, bytes: u64) -> ProgressBar {
+pub(crate) fn bytes(what: String, bytes: u64) -> ProgressBar {
     let bar = ProgressBar::new(bytes);
     let style = ProgressStyle::with_template("{msg} {wide_bar} {bytes}/{total_bytes}");
     bar.set_style(style.expect("the template is valid"));
@@ -29,7 +29,7 @@ pub(super) fn bytes(what: String, bytes: u64) -> ProgressBar {
 }
 
 /// Creates a spinner that shows `what` the command waits for, and the elapsed time.
-pub(super) fn waiting(what: String) -> ProgressBar {
+pub(crate) fn waiting(what: String) -> ProgressBar {
     let spinner = ProgressBar::new_spinner();
     let style = ProgressStyle::with_template("{spinner} {msg} {elapsed}");
     spinner.set_style(style.expect("the template is valid"));

@@ -9,15 +9,15 @@ use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use millstream_broker::config::{Property, parse_properties};
+use millstream_auth::{Property, parse_properties};
 use rdkafka::ClientConfig;
 use rdkafka::error::KafkaError;
 
 use super::java;
 use super::settings::Setting;
-use crate::cli::failure::Failure;
-use crate::cli::output::remark;
-use crate::cli::text_input::read_settings;
+use crate::input::text::read_settings;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::remark;
 
 /// Larger files hold no settings. A file of settings may contain certificates.
 const FILE_BYTES_MAX: u64 = 1 << 20;

@@ -1,0 +1,6 @@
+//! Reads the arguments, passwords and text files that users give to commands.
+
+pub(crate) mod escapes;
+pub(crate) mod password;
+pub(crate) mod text;
+pub(crate) mod units;

@@ -1,0 +1,377 @@
+//! Queries to a Kafka cluster: topics, the first and last offsets of partitions, groups and their committed offsets.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use millstream_client::decode_assignment;
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
+use rdkafka::error::{IsError, RDKafkaErrorCode};
+use rdkafka::groups::GroupInfo;
+use rdkafka::metadata::MetadataTopic;
+use rdkafka::{Offset, TopicPartitionList};
+
+use crate::kafka::connection::{Connection, LogToTracing, REQUEST_TIMEOUT};
+use crate::terminal::clock::Stopwatch;
+use crate::terminal::failure::Failure;
+use millstream_api::position::Position;
+
+/// Most partitions in one ListOffsets or OffsetFetch query, so that requests have a bounded size.
+const PARTITIONS_PER_QUESTION: usize = 5_000;
+
+/// Pause between two queries while partitions have no leader yet.
+const METADATA_POLL: Duration = Duration::from_millis(50);
+
+/// How long a query is retried while a leader or a coordinator moves.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The time for the first attempt to get committed offsets.
+const FIRST_ATTEMPT: Duration = Duration::from_secs(3);
+
+/// A partition, by its topic's name and its index. Sorts in the order in which people list partitions.
+pub(crate) type TopicPartition = (String, i32);
+
+/// A topic as the cluster's metadata shows it.
+#[derive(Debug)]
+pub(crate) struct Topic {
+    pub(crate) name: String,
+    pub(crate) partitions: Vec<Partition>,
+}
+
+impl Topic {
+    /// Returns true for a topic that the brokers use themselves. By convention, its name begins with two underscores.
+    pub(crate) fn is_internal(&self) -> bool {
+        self.name.starts_with("__")
+    }
+
+    pub(crate) fn topic_partitions(&self) -> impl Iterator<Item = TopicPartition> {
+        self.partitions.iter().map(|partition| (self.name.clone(), partition.index))
+    }
+}
+
+#[derive(Debug, serde::Serialize)]
+pub(crate) struct Partition {
+    #[serde(rename = "partition")]
+    pub(crate) index: i32,
+    /// Id of the leader; -1 if there is none.
+    pub(crate) leader: i32,
+    pub(crate) replicas: Vec<i32>,
+    pub(crate) isr: Vec<i32>,
+}
+
+/// A consumer group as its coordinator describes it.
+#[derive(Debug)]
+pub(crate) struct Group {
+    pub(crate) group_id: String,
+    pub(crate) state: String,
+    pub(crate) protocol_type: String,
+    pub(crate) protocol: String,
+    pub(crate) members: Vec<Member>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Member {
+    pub(crate) member_id: String,
+    pub(crate) client_id: String,
+    pub(crate) client_host: String,
+    /// None if this is not a group of consumers, or if the member has no readable assignment.
+    pub(crate) assignment: Option<Vec<TopicPartition>>,
+}
+
+/// The offset that a group has committed for a partition.
+#[derive(Debug)]
+pub(crate) struct Committed {
+    pub(crate) offset: i64,
+    pub(crate) metadata: String,
+}
+
+/// A client for queries.
+pub(crate) struct Cluster {
+    consumer: BaseConsumer<LogToTracing>,
+    /// Empty unless it was made by [`Cluster::connect_for_group`].
+    group: String,
+}
+
+impl Cluster {
+    pub(crate) fn connect(connection: &Connection) -> Result<Self, Failure> {
+        Ok(Self { consumer: connection.consumer(&[], LogToTracing)?, group: String::new() })
+    }
+
+    /// Connects a client that can read and commit the offsets of `group` without joining it. It does not wait for open
+    /// transactions: it gets the offset that was committed last, and the end of a partition behind all records.
+    pub(crate) fn connect_for_group(connection: &Connection, group: &str) -> Result<Self, Failure> {
+        let settings =
+            [("group.id", group), ("enable.auto.commit", "false"), ("isolation.level", "read_uncommitted")];
+        Ok(Self { consumer: connection.consumer(&settings, LogToTracing)?, group: group.to_owned() })
+    }
+
+    /// Returns all topics, sorted by name.
+    pub(crate) fn topics(&self) -> Result<Vec<Topic>, Failure> {
+        let metadata = self
+            .consumer
+            .fetch_metadata(None, REQUEST_TIMEOUT)
+            .map_err(|error| Failure::kafka("list the topics", &error))?;
+        let mut topics: Vec<Topic> = metadata.topics().iter().map(topic_of).collect();
+        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(topics)
+    }
+
+    /// Returns the topic; none if it does not exist. The query does not create it.
+    pub(crate) fn find_topic(&self, name: &str) -> Result<Option<Topic>, Failure> {
+        let action = || format!("look up topic {name}");
+        let metadata = self
+            .consumer
+            .fetch_metadata(Some(name), REQUEST_TIMEOUT)
+            .map_err(|error| Failure::kafka(action(), &error))?;
+        let Some(topic) = metadata.topics().iter().find(|topic| topic.name() == name) else {
+            return Ok(None);
+        };
+        match topic.error().filter(IsError::is_error).map(RDKafkaErrorCode::from) {
+            None | Some(RDKafkaErrorCode::LeaderNotAvailable) => Ok(Some(topic_of(topic))),
+            Some(RDKafkaErrorCode::UnknownTopicOrPartition) => Ok(None),
+            Some(code) => Err(Failure::Kafka { action: action(), code }),
+        }
+    }
+
+    pub(crate) fn topic(&self, name: &str) -> Result<Topic, Failure> {
+        self.find_topic(name)?.ok_or_else(|| Failure::UnknownTopic { topic: name.to_owned() })
+    }
+
+    /// Returns the addresses of the brokers by their ids. The query names a topic, or it would return all of them.
+    pub(crate) fn addresses(&self, topic: &str) -> Result<BTreeMap<i32, String>, Failure> {
+        let metadata = self
+            .consumer
+            .fetch_metadata(Some(topic), REQUEST_TIMEOUT)
+            .map_err(|error| Failure::kafka("list the brokers", &error))?;
+        let brokers = metadata.brokers().iter();
+        Ok(brokers.map(|broker| (broker.id(), format!("{}:{}", broker.host(), broker.port()))).collect())
+    }
+
+    /// Waits until each of the topic's partitions has a leader. After creation, this takes a moment.
+    pub(crate) fn wait_for_leaders(&self, name: &str, partitions: usize) -> Result<(), Failure> {
+        let waited = Stopwatch::start();
+        loop {
+            if let Some(topic) = self.find_topic(name)? {
+                let with_leader = topic.partitions.iter().filter(|partition| partition.leader >= 0).count();
+                if with_leader >= partitions {
+                    return Ok(());
+                }
+            }
+            if waited.seconds() > REQUEST_TIMEOUT.as_secs_f64() {
+                let action = format!("use topic {name}");
+                return Err(Failure::Kafka { action, code: RDKafkaErrorCode::LeaderNotAvailable });
+            }
+            std::thread::sleep(METADATA_POLL);
+        }
+    }
+
+    /// Returns the offset of `position` in each partition. For a time after the last record, that is the end.
+    pub(crate) fn offsets(
+        &self,
+        partitions: &[TopicPartition],
+        position: Position,
+    ) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
+        retrying(|| self.request_offsets(partitions, position))
+    }
+
+    fn request_offsets(
+        &self,
+        partitions: &[TopicPartition],
+        position: Position,
+    ) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
+        let offset = match position {
+            Position::Offset(offset) => {
+                return Ok(partitions.iter().map(|partition| (partition.clone(), offset)).collect());
+            }
+            Position::Beginning => Offset::Beginning,
+            Position::End => Offset::End,
+            // For this query, librdkafka expects the time in the field of the offset.
+            Position::Timestamp(ms) => Offset::Offset(ms),
+        };
+        let mut offsets = BTreeMap::new();
+        let mut at_end = Vec::new();
+        for chunk in partitions.chunks(PARTITIONS_PER_QUESTION) {
+            let answer = self
+                .consumer
+                .offsets_for_times(list_of(chunk, offset)?, REQUEST_TIMEOUT)
+                .map_err(|error| Failure::kafka("ask for offsets", &error))?;
+            for element in answer.elements() {
+                let partition = (element.topic().to_owned(), element.partition());
+                element.error().map_err(|error| {
+                    Failure::kafka(format!("ask for the offsets of {}-{}", partition.0, partition.1), &error)
+                })?;
+                match element.offset() {
+                    Offset::Offset(offset) => drop(offsets.insert(partition, offset)),
+                    // No record is as new as the given time.
+                    _ => at_end.push(partition),
+                }
+            }
+        }
+        if position == Position::End && !at_end.is_empty() {
+            let action = "ask for offsets".to_owned();
+            return Err(Failure::Kafka { action, code: RDKafkaErrorCode::LeaderNotAvailable });
+        }
+        if !at_end.is_empty() {
+            offsets.extend(self.request_offsets(&at_end, Position::End)?);
+        }
+        Ok(offsets)
+    }
+
+    /// Returns all groups, or only the one with this id.
+    pub(crate) fn groups(&self, group: Option<&str>) -> Result<Vec<Group>, Failure> {
+        let list = self
+            .consumer
+            .fetch_group_list(group, REQUEST_TIMEOUT)
+            .map_err(|error| Failure::kafka("list the groups", &error))?;
+        let mut groups: Vec<Group> = list.groups().iter().map(group_of).collect();
+        groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
+        Ok(groups)
+    }
+
+    /// Returns the committed offsets of the group of [`Cluster::connect_for_group`]. Partitions without one are left
+    /// out.
+    pub(crate) fn committed(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, Committed>, Failure> {
+        retrying(|| self.request_committed(partitions))
+    }
+
+    fn request_committed(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, Committed>, Failure> {
+        let mut committed = BTreeMap::new();
+        for chunk in partitions.chunks(PARTITIONS_PER_QUESTION) {
+            let answer = self.ask_coordinator(chunk)?;
+            for element in answer.elements() {
+                let partition = (element.topic().to_owned(), element.partition());
+                element.error().map_err(|error| {
+                    Failure::kafka(format!("ask for the offset of {}-{}", partition.0, partition.1), &error)
+                })?;
+                if let Offset::Offset(offset) = element.offset() {
+                    let metadata = element.metadata().to_owned();
+                    committed.insert(partition, Committed { offset, metadata });
+                }
+            }
+        }
+        Ok(committed)
+    }
+
+    /// Asks for committed offsets. If the user has no right to the group, librdkafka waits for a coordinator until the time is
+    /// over, and reports the refusal only to a poll. So the first attempt is short.
+    fn ask_coordinator(&self, partitions: &[TopicPartition]) -> Result<TopicPartitionList, Failure> {
+        let failed =
+            |error| Failure::kafka(format!("ask for the committed offsets of group {}", self.group), &error);
+        if let Ok(answer) =
+            self.consumer.committed_offsets(list_of(partitions, Offset::Invalid)?, FIRST_ATTEMPT)
+        {
+            return Ok(answer);
+        }
+        let mut errors = std::iter::from_fn(|| self.consumer.poll(METADATA_POLL)?.err());
+        let refused = Some(RDKafkaErrorCode::GroupAuthorizationFailed);
+        match errors.find(|error| error.rdkafka_error_code() == refused) {
+            Some(error) => Err(failed(error)),
+            None => self
+                .consumer
+                .committed_offsets(list_of(partitions, Offset::Invalid)?, REQUEST_TIMEOUT)
+                .map_err(failed),
+        }
+    }
+
+    /// Commits offsets for the group of [`Cluster::connect_for_group`], which must have no members.
+    pub(crate) fn commit(&self, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), Failure> {
+        let mut list = TopicPartitionList::with_capacity(offsets.len());
+        for ((topic, partition), &offset) in offsets {
+            list.add_partition_offset(topic, *partition, Offset::Offset(offset))
+                .map_err(|error| Failure::kafka(format!("commit offset {offset}"), &error))?;
+        }
+        retrying(|| {
+            self.consumer
+                .commit(&list, CommitMode::Sync)
+                .map_err(|error| Failure::kafka("commit the new offsets", &error))
+        })
+    }
+}
+
+/// Repeats a query while leaders or coordinators move, such as after the creation of a topic.
+fn retrying<T>(mut query: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
+    let waited = Stopwatch::start();
+    loop {
+        match query() {
+            Err(Failure::Kafka { code, .. })
+                if is_transient(code) && waited.seconds() < RETRY_TIMEOUT.as_secs_f64() =>
+            {
+                std::thread::sleep(METADATA_POLL);
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+/// Returns true for an error that soon passes.
+fn is_transient(code: RDKafkaErrorCode) -> bool {
+    matches!(
+        code,
+        RDKafkaErrorCode::NotLeaderForPartition
+            | RDKafkaErrorCode::LeaderNotAvailable
+            | RDKafkaErrorCode::UnknownLeaderEpoch
+            | RDKafkaErrorCode::FencedLeaderEpoch
+            | RDKafkaErrorCode::CoordinatorLoadInProgress
+            | RDKafkaErrorCode::CoordinatorNotAvailable
+            | RDKafkaErrorCode::NotCoordinator
+    )
+}
+
+fn list_of(partitions: &[TopicPartition], offset: Offset) -> Result<TopicPartitionList, Failure> {
+    let mut list = TopicPartitionList::with_capacity(partitions.len());
+    for (topic, partition) in partitions {
+        list.add_partition_offset(topic, *partition, offset)
+            .map_err(|error| Failure::kafka(format!("ask about {topic}-{partition}"), &error))?;
+    }
+    Ok(list)
+}
+
+fn topic_of(topic: &MetadataTopic) -> Topic {
+    let mut partitions: Vec<Partition> = topic
+        .partitions()
+        .iter()
+        .map(|partition| Partition {
+            index: partition.id(),
+            leader: partition.leader(),
+            replicas: partition.replicas().to_vec(),
+            isr: partition.isr().to_vec(),
+        })
+        .collect();
+    partitions.sort_by_key(|partition| partition.index);
+    Topic { name: topic.name().to_owned(), partitions }
+}
+
+/// Decodes a member's assignment; none if the bytes are not that of a consumer.
+fn assigned(bytes: &[u8]) -> Option<Vec<TopicPartition>> {
+    if bytes.is_empty() {
+        return None;
+    }
+    let partitions = decode_assignment(bytes).ok()?;
+    Some(partitions.iter().map(|of| (of.topic.to_string(), of.partition)).collect())
+}
+
+fn group_of(group: &GroupInfo) -> Group {
+    let is_consumer_group = group.protocol_type() == "consumer";
+    let members = group
+        .members()
+        .iter()
+        .map(|member| Member {
+            member_id: member.id().to_owned(),
+            client_id: member.client_id().to_owned(),
+            client_host: member.client_host().to_owned(),
+            assignment: member.assignment().filter(|_| is_consumer_group).and_then(assigned),
+        })
+        .collect();
+    Group {
+        group_id: group.name().to_owned(),
+        state: group.state().to_owned(),
+        protocol_type: group.protocol_type().to_owned(),
+        protocol: group.protocol().to_owned(),
+        members,
+    }
+}
