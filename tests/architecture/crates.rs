@@ -1,0 +1,129 @@
+//! Checks the dependencies of each crate against one table, and that no dependency is compiled twice.
+
+use std::collections::BTreeSet;
+
+use crate::workspace::{CRATES, assert_none, cargo_tree, reachable};
+
+/// Libraries that take long to compile, or that decide where a crate can run.
+const HEAVY: [&str; 8] = ["axum", "clap", "openraft", "openssl", "rdkafka", "redb", "tokio", "wasmtime"];
+
+/// All crates of the workspace, from the top. A row has a folder, the crates of ours that it may name as dependencies,
+/// and the heavy libraries that it may depend on, also indirectly. `*` stands for each crate without a row of its
+/// own.
+const TABLE: &[(&str, &str, &str)] = &[
+    // The command line.
+    (
+        ".",
+        "node node/pipelines node/api broker broker/client broker/auth broker/wire runtime plugins/builtin \
+         sdk/templates sdk/csv sdk/record sdk/units",
+        "axum clap openraft openssl rdkafka redb tokio wasmtime",
+    ),
+    // The only crate that composes broker, runtime and pipelines.
+    (
+        "node",
+        "node/pipelines node/api broker broker/client runtime sdk/record",
+        "axum clap openraft openssl redb tokio wasmtime",
+    ),
+    // Pipelines reach their cluster through traits and the client, never through the broker.
+    (
+        "node/pipelines",
+        "node/api broker/client broker/base runtime plugins/builtin sdk/record",
+        "openssl redb tokio wasmtime",
+    ),
+    ("node/api", "", ""),
+    // The broker knows no plugins. openraft brings clap along.
+    (
+        "broker",
+        "broker/auth broker/log broker/base broker/wire sdk/record sdk/units",
+        "clap openraft openssl redb tokio",
+    ),
+    ("broker/client", "broker/auth broker/wire runtime/port sdk/record", "openssl tokio"),
+    ("broker/auth", "broker/base", "openssl tokio"),
+    ("broker/log", "broker/base sdk/record", "redb tokio"),
+    ("broker/base", "", "tokio"),
+    ("broker/wire", "", ""),
+    // The runtime knows no Kafka protocol and no storage.
+    ("runtime", "runtime/port sdk/record sdk/units", "tokio wasmtime"),
+    ("runtime/port", "sdk/record", ""),
+    // Files that the binary embeds.
+    ("plugins/builtin", "", ""),
+    ("sdk/templates", "", ""),
+    ("tests/plugins", "", ""),
+    // Guests, and the code that they share with the host.
+    ("plugins/*", "plugins/http-endpoint sdk/rust sdk/csv", ""),
+    ("plugins/http-endpoint", "sdk/rust", ""),
+    ("tests/guests/*", "sdk/rust", ""),
+    ("sdk/conformance/*", "sdk/conformance/calls", ""),
+    ("sdk/conformance/calls", "", ""),
+    ("sdk/rust", "sdk/rust/macros sdk/record sdk/units", ""),
+    ("sdk/rust/macros", "", ""),
+    ("sdk/csv", "", ""),
+    ("sdk/record", "", ""),
+    ("sdk/units", "", ""),
+];
+
+fn matches(pattern: &str, folder: &str) -> bool {
+    pattern.strip_suffix('*').map_or(pattern == folder, |parent| folder.starts_with(parent))
+}
+
+#[test]
+fn crates_depend_only_on_what_the_table_allows() {
+    let mut violations = Vec::new();
+    for (name, folder) in &CRATES.folders {
+        let rows = TABLE.iter().filter(|(pattern, ..)| matches(pattern, folder));
+        let Some((_, ours, heavy)) = rows.min_by_key(|(pattern, ..)| pattern.ends_with('*')) else {
+            violations.push(format!("{folder} has no row in the table"));
+            continue;
+        };
+        let direct = CRATES.dependencies.get(name).into_iter().flatten();
+        for used in direct.filter_map(|dependency| CRATES.folders.get(dependency)) {
+            if !ours.split_whitespace().any(|allowed| allowed == used) {
+                violations.push(format!("{folder} must not depend on {used}"));
+            }
+        }
+        for library in reachable(&CRATES.dependencies, name) {
+            if HEAVY.contains(&library) && !heavy.split_whitespace().any(|allowed| allowed == library) {
+                violations.push(format!("{folder} must not depend on {library}"));
+            }
+        }
+    }
+    assert_none(&violations);
+}
+
+/// A name with a typo would forbid nothing. The order of the rows keeps indirect dependencies in bounds.
+#[test]
+fn the_table_names_real_crates_from_the_top_down() {
+    let mut violations = Vec::new();
+    let libraries = reachable(&CRATES.dependencies, "millstream");
+    for library in HEAVY.iter().filter(|library| !libraries.contains(*library)) {
+        violations.push(format!("no crate depends on {library}"));
+    }
+    for (row, (pattern, ours, _)) in TABLE.iter().enumerate() {
+        if !CRATES.folders.values().any(|folder| matches(pattern, folder)) {
+            violations.push(format!("{pattern} is not a crate"));
+        }
+        for allowed in ours.split_whitespace() {
+            if !TABLE[row + 1..].iter().any(|(below, ..)| *below == allowed) {
+                violations.push(format!("{pattern} may depend on {allowed}, which is not below it"));
+            }
+        }
+    }
+    assert_none(&violations);
+}
+
+/// Returns each crate of a registry with its features. A crate that build scripts use too may be there twice.
+fn features(arguments: &[&str]) -> BTreeSet<String> {
+    let tree = cargo_tree(&[arguments, &["--prefix", "none", "--format", "{p} [{f}]"]].concat());
+    let is_ours = |line: &str| line.split(' ').next().is_some_and(|name| CRATES.folders.contains_key(name));
+    let lines = tree.lines().filter(|line| !line.is_empty() && !is_ours(line));
+    lines.map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
+}
+
+/// Cargo compiles a crate again if its features differ, and with it all crates that depend on it.
+#[test]
+fn tests_compile_no_dependency_of_the_program_again() {
+    let program = features(&["--package", "millstream", "--edges", "normal,build"]);
+    let tests = features(&["--workspace", "--edges", "normal,build,dev"]);
+    let advice = "has more features in tests: turn them on at the end of [dependencies] in Cargo.toml";
+    assert_none(&program.difference(&tests).map(|line| format!("{line} {advice}")).collect::<Vec<_>>());
+}

@@ -1,0 +1,64 @@
+//! Checks the form of source files, and which files may name a library.
+
+use crate::workspace::{SOURCES, Source, assert_none};
+
+/// Longest source file, tests excluded.
+const FILE_LINES_MAX: usize = 600;
+
+/// Returns a violation for each file for which `is_wrong` returns true.
+fn files_that(violation: &str, is_wrong: impl Fn(&Source) -> bool) -> Vec<String> {
+    SOURCES.iter().filter(|file| is_wrong(file)).map(|file| format!("{} {violation}", file.path)).collect()
+}
+
+#[test]
+fn files_begin_with_their_purpose() {
+    assert_none(&files_that("does not begin with //!", |file| !file.text.starts_with("//!")));
+}
+
+#[test]
+fn files_have_a_limited_length() {
+    assert_none(&files_that(&format!("has more than {FILE_LINES_MAX} lines"), |file| {
+        let is_generated = file.is_in(&["sdk/rust/src/guest/bindings"]);
+        !file.is_test() && !is_generated && file.text.lines().count() > FILE_LINES_MAX
+    }));
+}
+
+/// Each of these libraries is used in few modules, so that it can be replaced.
+#[test]
+fn each_library_is_used_only_by_its_modules() {
+    let owners: [(&str, &[&str]); 4] = [
+        ("redb::", &["broker/log", "broker/src/metadata", "node/pipelines/src/state_stores"]),
+        ("openraft::", &["broker/src/metadata"]),
+        ("bincode::", &["broker/src/codec"]),
+        ("wasmtime::", &["runtime/src"]),
+    ];
+    let violations = owners.map(|(library, homes)| {
+        files_that(&format!("names {library}, which belongs to {homes:?}"), |file| {
+            let mut code = file.text.lines().filter(|line| !line.trim_start().starts_with("//"));
+            file.path.split('/').any(|name| name == "src")
+                && !file.is_in(homes)
+                && code.any(|line| line.contains(library))
+        })
+    });
+    assert_none(&violations.concat());
+}
+
+/// All other commands reach a node through its listeners, so they work with a node on another machine. They share two
+/// tools with the node, which need no running node: the HTTPS client, and the process that compiles plugins.
+#[test]
+fn only_commands_that_start_a_node_import_it() {
+    let homes = ["src/cli/up", "src/cli/demo"];
+    let is_tool = |path: &str| path.starts_with("::https") || path.starts_with("::compile_plugin");
+    let imports_node = |line: &str| !line.split("millstream_node").skip(1).all(is_tool);
+    assert_none(&files_that("imports the node: use millstream_api", |file| {
+        file.is_in(&["src"]) && !file.is_in(&homes) && file.code().any(imports_node)
+    }));
+}
+
+/// Rust compiles the body of a public async function again in each crate that calls it: see ARCHITECTURE.md.
+#[test]
+fn the_broker_has_no_public_async_functions() {
+    assert_none(&files_that("has a public async function: return a boxed future", |file| {
+        file.is_in(&["broker/src"]) && file.code().any(|line| line.trim_start().starts_with("pub async fn"))
+    }));
+}

@@ -1,0 +1,100 @@
+//! The layers of the two largest crates. `modules` checks the code against them.
+
+/// The layers of the broker, from the top. Each module has the list of modules that it imports, which must be in lower
+/// layers.
+pub(crate) const BROKER: &[(&str, &str)] = &[
+    // Starts all parts, so it imports nearly all modules. No module imports it.
+    (
+        "run",
+        "server connection api admin broker quotas security transaction_peers hooks replication group transaction \
+         coordinator partition metadata metrics peer memory log config codec clock blocking ids",
+    ),
+    // The path of a request.
+    ("server", "connection api broker security config refusals address_counts"),
+    ("connection", "api broker security log gathered_writes memory blocking refusals"),
+    (
+        "api",
+        "admin broker quotas security transaction_peers hooks partition metadata log group transaction memory \
+         config blocking ids",
+    ),
+    ("admin", "broker quotas security metadata log group transaction config own_problems ids"),
+    // The struct for request handlers. The modules below get only the parts that they use.
+    (
+        "broker",
+        "quotas security transaction_peers hooks replication partition metadata metrics group transaction memory \
+         config own_problems clock ids",
+    ),
+    ("quotas", "security metadata config ids"),
+    // Authenticates clients and brokers, and decides what clients may do.
+    ("security", "metadata peer refusals config clock blocking ids"),
+    // Carries transactions between their coordinators and the leaders of partitions.
+    ("transaction_peers", "group transaction partition metadata peer codec ids"),
+    ("hooks", "partition metadata metrics log memory config ids"),
+    ("replication", "partition metadata log peer gathered_writes config codec blocking ids"),
+    // Groups and transactions use the common part of coordinators.
+    ("group", "coordinator config clock ids"),
+    ("transaction", "coordinator config clock ids"),
+    ("coordinator", "partition log blocking clock ids"),
+    ("partition", "metadata log config clock ids"),
+    // Opens its file in the same way as the logs' files.
+    ("metadata", "log peer config codec durable_dir caught_panic clock ids"),
+    // Implements the log's trait for counters.
+    ("metrics", "log ids"),
+    ("peer", "refusals address_counts codec ids"),
+    // Modules with few imports, or none.
+    ("gathered_writes", "memory"),
+    ("memory", ""),
+    ("config", "ids"),
+    ("refusals", ""),
+    ("address_counts", ""),
+    ("codec", ""),
+    // The broker takes these from broker/log and broker/base.
+    ("log", ""),
+    ("own_problems", ""),
+    ("durable_dir", ""),
+    ("caught_panic", ""),
+    ("clock", ""),
+    ("blocking", ""),
+    ("ids", ""),
+];
+
+/// The layers of the runtime. A plugin is compiled, linked and started. Stages, sources and sinks run plugins, and
+/// pipelines consist of those.
+pub(crate) const RUNTIME: &[(&str, &str)] = &[
+    // Runs pipelines.
+    ("runtime", "clock environment inline limits pipeline plugin runner stage state time"),
+    // Makes stages, sources, sinks, ingests and views of a file. It loads and tries their plugins.
+    (
+        "pipeline",
+        "batch clock engine environment grants inline limits loader passwords plugin printable runner stage state time",
+    ),
+    // Runs a plugin without a cluster, for its developer.
+    ("trial", "batch clock environment grants inline limits outputs plugin runner stage state time"),
+    // Links the interfaces that the modules below offer to plugins.
+    ("loader", "engine plugin runner"),
+    // Plugins in the path of produce and fetch. Their dead letters are written in the same way as a runner's records.
+    ("inline", "batch limits plugin runner stage"),
+    // A source or a sink is a stage whose plugin runs by itself and calls the host, also for HTTP requests.
+    ("runner", "batch clock engine environment grants http limits outputs partitioner plugin stage"),
+    // Passes batches from a port through plugins to a port.
+    ("stage", "batch clock engine environment grants limits outputs partitioner plugin state time"),
+    // Runs on the engine, with its limits and grants. Its outputs are checked.
+    ("plugin", "batch clock engine environment grants limits outputs passwords printable state"),
+    // Values and timers of transforms. node/pipelines implements what it needs from disk and cluster.
+    ("state", "batch clock limits partitioner"),
+    // Parts of a plugin: its code, its grants, and its outputs. None of these modules imports `plugin`.
+    ("outputs", "batch limits printable"),
+    ("environment", "grants http"),
+    ("http", "grants limits"),
+    ("engine", "clock grants limits"),
+    // Modules that all others may use, and that import none.
+    ("time", ""),
+    ("batch", ""),
+    ("clock", ""),
+    ("grants", ""),
+    ("guests", ""),
+    ("limits", ""),
+    ("partitioner", ""),
+    ("passwords", ""),
+    ("printable", ""),
+];

@@ -1,0 +1,9 @@
+//! Checks rules of ARCHITECTURE.md that the compiler does not check: which crates and modules may import which, and the
+//! form of source files.
+
+mod crates;
+mod files;
+mod layers;
+mod messages;
+mod modules;
+mod workspace;
