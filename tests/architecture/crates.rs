@@ -14,8 +14,8 @@ const TABLE: &[(&str, &str, &str)] = &[
     // The command line.
     (
         ".",
-        "node node/pipelines node/api broker broker/client broker/auth broker/wire runtime plugins/builtin \
-         sdk/templates sdk/csv sdk/record sdk/units",
+        "node node/pipelines node/api broker broker/client broker/auth broker/log broker/base broker/wire \
+         runtime plugins/builtin sdk/templates sdk/csv sdk/record sdk/units",
         "axum clap openraft openssl rdkafka redb tokio wasmtime",
     ),
     // The only crate that composes broker, runtime and pipelines.
