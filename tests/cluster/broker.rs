@@ -54,6 +54,8 @@ impl Broker {
                 command.env_remove(variable);
             }
         }
+        // Otherwise each broker compiles each plugin, and meanwhile the others miss heartbeats.
+        command.env("MILLSTREAM_CONFIG_PLUGIN_CACHE_DIR", concat!(env!("CARGO_TARGET_TMPDIR"), "/compiled"));
         self.clock.apply_to(&mut command);
         command.stdout(File::create(self.stdout()).expect("the run's directory is writable"));
         command.stderr(stderr.expect("the run's directory is writable"));

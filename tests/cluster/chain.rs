@@ -19,7 +19,7 @@ use super::BROKERS;
 use super::cluster::Cluster;
 use super::network::on_a_network;
 use super::node::until;
-use super::pipelines::{answer, reader};
+use super::pipelines::{apply_everywhere, reader};
 
 const FILE: &str = "numbers";
 const PARTITIONS: i32 = 3;
@@ -106,8 +106,7 @@ fn plugins_of_all_kinds_continue_when_a_broker_dies() {
         let text = guests.iter().fold(PIPELINE.to_owned(), |text, (name, path)| text.replace(name, path));
         let pipeline = cluster.plugin_files().join("pipeline.yaml");
         fs::write(&pipeline, text).expect("the directory is writable");
-        let applied = answer(&mut cluster.command(2, &["apply", pipeline.to_str().expect("a path of ours")]));
-        assert_eq!(applied["warnings"], json!([]));
+        apply_everywhere(&mut cluster.command(2, &["apply", pipeline.to_str().expect("a path of ours")]));
 
         let reader = reader(&cluster.bootstrap(), "shown", PARTITIONS);
         let mut chain = Chain { file, written: 0, reader, missing: BTreeSet::new() };

@@ -43,6 +43,22 @@ pub(crate) fn answer(command: &mut Command) -> Value {
     read_answer(&ended)
 }
 
+/// Runs `apply` until all brokers run the pipeline. On a busy machine, an election or a slow broker can interrupt it.
+pub(crate) fn apply_everywhere(command: &mut Command) {
+    command.arg("--json");
+    let mut apply = || command.output().expect("the binary runs");
+    let is_whole =
+        |ended: &std::process::Output| ended.status.success() && read_answer(ended)["warnings"] == json!([]);
+    let mut ended = apply();
+    for _ in 0..2 {
+        if !is_whole(&ended) {
+            println!("applying again: {}", String::from_utf8_lossy(&ended.stderr));
+            ended = apply();
+        }
+    }
+    assert_eq!(read_answer(&ended)["warnings"], json!([]));
+}
+
 fn read_answer(ended: &std::process::Output) -> Value {
     assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stderr));
     serde_json::from_slice(&ended.stdout).expect("JSON")

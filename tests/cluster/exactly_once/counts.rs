@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use rdkafka::ClientConfig;
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer as _, ThreadedProducer};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::super::cluster::Cluster;
 use super::super::committed::{Reader, Record};
 use super::super::network::on_a_network;
 use super::super::node::{PATIENCE, until};
-use super::super::pipelines::answer;
+use super::super::pipelines::{answer, apply_everywhere};
 use super::super::{BROKERS, dice, rounds};
 use super::{INPUT, PARTITIONS, Progress, SetOnDrop, check, client, copy_during};
 
@@ -131,7 +131,7 @@ pub(super) fn apply(cluster: &Cluster<'_>, standby: u64) {
     let text = PIPELINE.replace("STANDBY", &standby.to_string()).replace("TALLY", test_plugins::TALLY);
     fs::write(&file, text).expect("the directory is writable");
     let file = file.to_str().expect("a path of ours");
-    assert_eq!(answer(&mut cluster.command(1, &["apply", file]))["warnings"], json!([]));
+    apply_everywhere(&mut cluster.command(1, &["apply", file]));
     cluster.wait_until_healthy();
 }
 
