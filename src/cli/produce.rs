@@ -22,7 +22,8 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext, Pur
 use self::full_disk::Stall;
 use self::lines::{Line, LineSource};
 use self::summary::{Deliveries, Summary};
-use crate::kafka::connection::{Connection, name_and_value};
+use crate::input::units::name_and_value;
+use crate::kafka::connection::Connection;
 use crate::kafka::delivery::DeliveryContext;
 use crate::kafka::queries::Cluster;
 use crate::terminal::clock::Stopwatch;

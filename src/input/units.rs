@@ -1,11 +1,17 @@
-//! Parsers of the flags that take a time like `30s` or a size like `50MiB`.
+//! Parsers of the flags that take a time like `30s`, a size like `50MiB`, or a setting like `retention.ms=7d`.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use millstream_units::{Unit, UnitError, duration, in_unit_of_key};
 
-use crate::kafka::connection::name_and_value;
+/// Parses `NAME=VALUE`. The value may contain more equals signs.
+pub(crate) fn name_and_value(text: &str) -> Result<(String, String), &'static str> {
+    match text.split_once('=') {
+        Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
+        _ => Err("write it as NAME=VALUE"),
+    }
+}
 
 /// Returns a parser of values in `range`. A number without a suffix counts in `unit`.
 pub(crate) fn within(
@@ -82,6 +88,14 @@ mod tests {
             "--batch-bytes" => within(Unit::Bytes, 1..=1 << 30)(text).ok().map(|bytes| bytes as f64),
             _ => unreachable!("{flag}"),
         }
+    }
+
+    #[test]
+    fn settings_are_names_and_values() {
+        assert_eq!(name_and_value("a=b=c"), Ok(("a".into(), "b=c".into())));
+        assert_eq!(name_and_value("a="), Ok(("a".into(), String::new())));
+        assert!(name_and_value("a").is_err());
+        assert!(name_and_value("=b").is_err());
     }
 
     #[test]

@@ -31,6 +31,7 @@ use rdkafka::producer::{BaseProducer, ProducerContext};
 
 pub(crate) use self::requests::Requests;
 use self::settings::{ClientSettings, DEFAULT_BOOTSTRAP, Setting};
+use crate::input::units::name_and_value;
 use crate::terminal::failure::Failure;
 
 /// How long a bootstrap address may take to accept a connection before the next one is tried.
@@ -278,14 +279,6 @@ fn connect(address: &str, default_port: u16, timeout: Duration) -> Result<TcpStr
     Err(reason)
 }
 
-/// Parses `NAME=VALUE`. The value may contain more equals signs.
-pub(crate) fn name_and_value(text: &str) -> Result<(String, String), &'static str> {
-    match text.split_once('=') {
-        Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
-        _ => Err("write it as NAME=VALUE"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::net::TcpListener;
@@ -323,14 +316,6 @@ mod tests {
             panic!("a name with blanks is no host")
         };
         assert_eq!(reason, "the host name can't be resolved");
-    }
-
-    #[test]
-    fn settings_are_names_and_values() {
-        assert_eq!(name_and_value("a=b=c"), Ok(("a".into(), "b=c".into())));
-        assert_eq!(name_and_value("a="), Ok(("a".into(), String::new())));
-        assert!(name_and_value("a").is_err());
-        assert!(name_and_value("=b").is_err());
     }
 
     #[test]

@@ -7,15 +7,11 @@ use crate::workspace::{CRATES, Graph, SOURCES, assert_none, reachable};
 
 /// Imports that close a circle: a crate, a module, and the modules above it that it imports. Remove rows, and add none.
 const TOLERATED: &[(&str, &str, &str)] = &[
-    (".", "input", "kafka"),
-    ("broker/auth", "acl", "hosts"),
     ("broker/log", "commit", "compaction"),
     ("broker/log", "dir", "recovery writer"),
     ("broker/log", "metrics", "compaction"),
     ("broker/log", "partition", "dir in_flight queue retention"),
     ("broker/log", "queue", "compaction"),
-    ("node/api", "openapi", "route"),
-    ("node/api", "request", "route"),
 ];
 
 #[test]

@@ -7,11 +7,10 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::hosts::Hosts;
+pub use crate::hosts::WILDCARD;
 
 /// The only name of a resource of the type CLUSTER.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
-/// Stands for every name in a literal pattern, and for every host.
-pub const WILDCARD: &str = "*";
 /// Stands for every principal.
 pub const EVERYONE: &str = "User:*";
 

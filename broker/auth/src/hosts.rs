@@ -2,7 +2,8 @@
 
 use std::net::IpAddr;
 
-use crate::acl::WILDCARD;
+/// Stands for every name in a literal pattern, and for every host.
+pub const WILDCARD: &str = "*";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Hosts {

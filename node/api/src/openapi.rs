@@ -6,8 +6,7 @@ use serde_json::{Value, json};
 
 use crate::error::ErrorBody;
 use crate::plugins::SIGNATURE_HEADER;
-use crate::request::{Component, Empty, Lines, Text};
-use crate::route::Method;
+use crate::request::{Component, Empty, Lines, Method, Text};
 
 const JSON: &str = "application/json";
 const WASM: &str = "application/wasm";

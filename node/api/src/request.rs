@@ -8,7 +8,13 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
-use crate::route::Method;
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Method {
+    Get,
+    Post,
+    Put,
+    Delete,
+}
 
 /// No query parameters, no body, or a response without a body. Clients send it as `{}`.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]

@@ -20,19 +20,12 @@ use crate::pipelines::{
 use crate::plugins::{
     ApproveRequest, DeployOutcome, DeployRequest, ListedPlugins, RejectRequest, RollbackRequest, StoredPlugin,
 };
+pub use crate::request::Method;
 use crate::request::{Component, Empty, Lines, Request, Text, path_segment};
 use crate::state::{StateParameters, StatePlaces, StorePage, StoreParameters};
 use crate::status::Status;
 use crate::tap::{TapLine, TapParameters};
 use crate::users::{CreateUserRequest, ListedToken, ListedUser, LoginRequest, NewLogin, PasswordRequest};
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Method {
-    Get,
-    Post,
-    Put,
-    Delete,
-}
 
 /// A method and a path, with the types of its requests and responses.
 pub trait Endpoint {
