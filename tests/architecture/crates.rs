@@ -48,7 +48,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     // Files that the binary embeds.
     ("plugins/builtin", "", ""),
     ("sdk/templates", "", ""),
-    ("tests/plugins", "", ""),
+    ("tests/plugins", "plugins/builtin", ""),
     // Guests, and the code that they share with the host.
     ("plugins/*", "plugins/http-endpoint sdk/rust sdk/csv", ""),
     ("plugins/http-endpoint", "sdk/rust", ""),
