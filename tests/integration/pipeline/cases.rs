@@ -154,7 +154,7 @@ const SOURCE: &str = "\
   files: {f: \"\"}
   found_position: here
   output: []
-  end: {failed: none of this plugin's}
+  end: {failed: not written by this plugin}
 ";
 
 #[test]
