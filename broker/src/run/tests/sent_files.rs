@@ -27,7 +27,8 @@ async fn exchange(
 async fn every_client_gets_the_same_bytes() {
     let node = Node::start_with(&[("tail.cache.bytes", "0"), ("block.cache.bytes", "0")]).await;
     node.create_topic("t", 1, &[]).await;
-    let value = "v".repeat(100_000);
+    // Batches of these values fill their pages. One with a small last piece would be copied.
+    let value = "v".repeat(130_000);
     for count in [1, 3, 2] {
         node.produce("t", batch(&vec![value.as_str(); count])).await;
         node.produce("t", batch(&["small"])).await;
