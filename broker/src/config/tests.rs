@@ -66,7 +66,7 @@ fn topic_values_are_checked() {
     let bad = |name, value, reason| check(name, value, Err(&invalid(name, value, reason)));
     bad("retention.ms", "-2", "the value must be at least -1");
     bad("retention.ms", "soon", "not a number of type long");
-    bad("max.message.bytes", "3000000000", "not a number of type int");
+    bad("max.message.bytes", "3000000000", "the value must be no more than 2147483647");
     bad("compression.lz4.level", "18", "the value must be no more than 17");
     bad("min.cleanable.dirty.ratio", "1.5", "the value must lie between 0 and 1");
     bad("min.cleanable.dirty.ratio", "NaN", "the value must lie between 0 and 1");

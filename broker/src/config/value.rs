@@ -26,12 +26,21 @@ impl ConfigValue for bool {
     }
 }
 
+/// Returns the reason why a text is not a number of this type.
+fn refuse_number(text: &str, of_type: ConfigType) -> InvalidValue {
+    match (of_type, text.parse::<u64>()) {
+        (ConfigType::Short, Ok(_)) => InvalidValue::TooLarge(i16::MAX.into()),
+        (ConfigType::Int, Ok(_)) => InvalidValue::TooLarge(i32::MAX.into()),
+        (of_type, _) => InvalidValue::NotANumber(of_type),
+    }
+}
+
 macro_rules! number {
     ($rust:ty, $kafka:ident) => {
         impl ConfigValue for $rust {
             const TYPE: ConfigType = ConfigType::$kafka;
             fn parse(text: &str) -> Result<Self, InvalidValue> {
-                text.trim().parse().map_err(|_| InvalidValue::NotANumber(ConfigType::$kafka))
+                text.trim().parse().map_err(|_| refuse_number(text.trim(), ConfigType::$kafka))
             }
         }
     };
