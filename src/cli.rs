@@ -33,7 +33,7 @@ use clap::{Parser, Subcommand};
 use millstream_node::compile_plugin;
 use tracing_subscriber::EnvFilter;
 
-use crate::admin::client::StatusArgs;
+use crate::admin::client::NodeAddressArgs;
 use crate::terminal::failure::Failure;
 use crate::terminal::log_lines::LogLines;
 use crate::terminal::output::{self, Output};
@@ -82,7 +82,7 @@ enum Command {
     /// Apply a pipeline file: the node runs the pipeline as the file describes it
     Apply(pipeline::ApplyArgs),
     /// Show the status of a node and of the stages of its pipelines
-    Status(StatusArgs),
+    Status(NodeAddressArgs),
     /// Watch pipelines, stages and plugins: rates, errors, lag, CPU time and memory
     Top(top::TopArgs),
     /// Show live records of a stage, an ingest or a view: its input, its output, and what happened to each record

@@ -49,7 +49,7 @@ pub(crate) struct AdminConnection {
 
 /// The arguments of a command that takes only the address of the node.
 #[derive(Debug, Args)]
-pub(crate) struct StatusArgs {
+pub(crate) struct NodeAddressArgs {
     #[command(flatten)]
     pub(crate) connection: AdminConnection,
 }

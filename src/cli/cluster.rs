@@ -14,7 +14,7 @@ use millstream_api::route;
 
 use self::partitions::PartitionsOf;
 pub(super) use self::status::print_problems;
-use crate::admin::client::{AdminClient, AdminConnection, StatusArgs};
+use crate::admin::client::{AdminClient, AdminConnection, NodeAddressArgs};
 use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, remark};
@@ -34,7 +34,7 @@ pub(crate) enum ClusterCommand {
     /// Elect the preferred leaders of partitions
     Elect(ElectArgs),
     /// Print a token with which one new broker joins a secured cluster within an hour
-    Invite(StatusArgs),
+    Invite(NodeAddressArgs),
     /// Remove a stopped broker from the cluster
     Remove(RemoveArgs),
     /// Show the brokers that vote on the metadata, or choose 1, 3 or 5 of them
@@ -128,7 +128,7 @@ fn complete(outcomes: &Outcomes) -> Result<(), Failure> {
     Err(Failure::Problems(lines))
 }
 
-fn invite(args: &StatusArgs, output: &mut Output) -> Result<(), Failure> {
+fn invite(args: &NodeAddressArgs, output: &mut Output) -> Result<(), Failure> {
     let invitation = AdminClient::new(&args.connection).call(&route::Invite::request())?;
     if output.json() {
         return output.document(&invitation);

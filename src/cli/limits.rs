@@ -8,7 +8,7 @@ use millstream_api::route;
 use millstream_units::{Unit, UnitError, size_text};
 use serde_json::json;
 
-use crate::admin::client::{AdminClient, AdminConnection, StatusArgs};
+use crate::admin::client::{AdminClient, AdminConnection, NodeAddressArgs};
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, Table};
 
@@ -20,7 +20,7 @@ pub(crate) enum LimitsCommand {
     /// Limit all pipelines whose names begin with a prefix, together, on each broker. Limits that you don't name stay
     Set(SetArgs),
     /// List the prefixes that have limits
-    List(StatusArgs),
+    List(NodeAddressArgs),
     /// Delete all limits of a prefix
     Delete(PrefixArgs),
 }

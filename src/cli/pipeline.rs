@@ -20,7 +20,7 @@ use millstream_runtime::pipeline::{
 };
 
 use crate::admin::client::{
-    AdminClient, AdminConnection, StatusArgs, refuse_errors, report_problems, report_warnings,
+    AdminClient, AdminConnection, NodeAddressArgs, refuse_errors, report_problems, report_warnings,
 };
 use crate::input::text::read_text;
 use crate::terminal::failure::Failure;
@@ -53,7 +53,7 @@ pub(crate) struct ApplyArgs {
 #[derive(Debug, Subcommand)]
 pub(crate) enum PipelineCommand {
     /// List the applied pipelines
-    List(StatusArgs),
+    List(NodeAddressArgs),
     /// Pause a stage, a source or a sink, or a whole pipeline, until it is resumed
     Pause(pauses::PipelinePauseArgs),
     /// Resume a paused stage, source or sink, or a whole pipeline, at the committed offsets

@@ -6,7 +6,7 @@ use millstream_api::users::{CreateUserRequest, ListedToken, ListedUser, Password
 use millstream_api::{route, timestamp};
 use serde_json::json;
 
-use crate::admin::client::{AdminClient, AdminConnection, StatusArgs};
+use crate::admin::client::{AdminClient, AdminConnection, NodeAddressArgs};
 use crate::input::password::PasswordArgs;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, Table};
@@ -20,9 +20,9 @@ pub(crate) enum UserCommand {
     /// Delete a user, and revoke the user's tokens. The access control entries stay
     Delete(DeleteArgs),
     /// List the users
-    List(StatusArgs),
+    List(NodeAddressArgs),
     /// List the tokens that `millstream login` has made: all of them if you may change users, otherwise your own
-    Tokens(StatusArgs),
+    Tokens(NodeAddressArgs),
     /// Revoke tokens
     Revoke(RevokeArgs),
 }
@@ -106,7 +106,7 @@ fn set_password(args: &PasswordOfArgs, output: &mut Output) -> Result<(), Failur
     }
 }
 
-fn list(args: &StatusArgs, output: &mut Output) -> Result<(), Failure> {
+fn list(args: &NodeAddressArgs, output: &mut Output) -> Result<(), Failure> {
     let users = AdminClient::new(&args.connection).call(&route::ListUsers::request())?;
     if output.json() {
         return output.document(&users);
@@ -118,7 +118,7 @@ fn list(args: &StatusArgs, output: &mut Output) -> Result<(), Failure> {
     output.table(&table)
 }
 
-fn tokens(args: &StatusArgs, output: &mut Output) -> Result<(), Failure> {
+fn tokens(args: &NodeAddressArgs, output: &mut Output) -> Result<(), Failure> {
     let tokens = AdminClient::new(&args.connection).call(&route::ListTokens::request())?;
     if output.json() {
         return output.document(&tokens);
