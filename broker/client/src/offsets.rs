@@ -242,7 +242,7 @@ fn committed_partition(offset: &CommittedOffset) -> OffsetCommitRequestPartition
 }
 
 /// Returns the first offset with at least this timestamp for each partition, or its beginning or end, as readers of
-/// committed records see it. A partition without such a record has [`NO_OFFSET`]. Fails if the offset of any partition
+/// committed records see it. A partition without such a record has `NO_OFFSET`. Fails if the offset of any partition
 /// is not known now: a sum over only some partitions would mislead.
 pub fn offsets_at<'a>(
     cluster: &'a Cluster,

@@ -40,7 +40,7 @@ impl Log {
         blocking(move || log.read_blocking(&request)).await
     }
 
-    /// Does the same as `read` for a client. `takes_files` is that of [`Log::read_stored`].
+    /// Does the same as `read` for a client. `takes_files` is that of `read_stored`.
     pub async fn fetch(
         self: &Arc<Self>,
         request: ReadRequest,

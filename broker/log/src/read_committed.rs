@@ -32,7 +32,7 @@ impl Log {
         Ok(is_complete.then(|| (outcome, search.finish())))
     }
 
-    /// Reads from the caches and from disk. Blocks. `takes_files` is that of [`Log::read_stored`].
+    /// Reads from the caches and from disk. Blocks. `takes_files` is that of `read_stored`.
     pub fn read_committed_blocking(
         &self,
         request: &ReadRequest,

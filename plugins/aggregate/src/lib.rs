@@ -17,7 +17,7 @@
 //! The output has the group as its key, here `404`, and a value like
 //! `{"status":404,"start":60000,"end":120000,"bytes":5120,"p99":231.8,"requests":12}`.
 //!
-//! Each value is made of [`Totals`], which several values can share: an average and a sum need the same ones. A
+//! Each value is made of `Totals`, which several values can share: an average and a sum need the same ones. A
 //! record's JSON is read once, by [`JsonFields`].
 
 mod config;

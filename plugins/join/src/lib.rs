@@ -11,9 +11,9 @@
 //!
 //! The output has the common key, and a value like `{"order":{"id":7},"payment":{"amount":12}}`.
 //!
-//! A record is joined with the [waiting](waiting) ones of the other topic, and then waits itself, until event time has
+//! A record is joined with the waiting ones of the other topic, and then waits itself, until event time has
 //! passed its timestamp, `within` and `grace`. So each pair is written by the record that begins to wait later. If the
-//! pairs of a record are more than a call has [room](room) for, the record is *unfinished*: timers write the rest, and
+//! pairs of a record are more than a call has room for, the record is *unfinished*: timers write the rest, and
 //! no record of its key is deleted until then.
 
 mod config;
