@@ -45,10 +45,10 @@ const TABLE: &[(&str, &str, &str)] = &[
     // The runtime knows no Kafka protocol and no storage.
     ("runtime", "runtime/port sdk/record sdk/units", "tokio wasmtime"),
     ("runtime/port", "sdk/record", ""),
-    // Files that the binary embeds.
+    // Files that the tests and the binary embed.
+    ("tests/plugins", "plugins/builtin", ""),
     ("plugins/builtin", "", ""),
     ("sdk/templates", "", ""),
-    ("tests/plugins", "plugins/builtin", ""),
     // Guests, and the code that they share with the host.
     ("plugins/*", "plugins/http-endpoint sdk/rust sdk/csv", ""),
     ("plugins/http-endpoint", "sdk/rust", ""),
