@@ -250,7 +250,13 @@ fn versions_are_swapped_without_a_rebalance_and_nothing_is_lost_or_duplicated() 
         let members = group["members"].as_array().cloned().unwrap_or_default();
         members.iter().map(|member| member["member_id"].clone()).collect::<Vec<_>>()
     };
-    assert!(until(|| rebalances() > 0 && members(&node).len() == 2), "{:?}", members(&node));
+    // If the consumer joins first, the second member starts a rebalance, which ends only while the consumer polls.
+    let is_stable = || {
+        let group = succeed(&admin_kafka(&node, &["group", "describe", "workers", "--json"]));
+        group["state"] == "Stable" && group["members"].as_array().is_some_and(|members| members.len() == 2)
+    };
+    let is_assigned = || other.assignment().is_ok_and(|assigned| assigned.count() > 0);
+    assert!(until(|| rebalances() > 0 && is_stable() && is_assigned()), "{:?}", members(&node));
     produce(&producer, "in", "first");
     producer.flush(PATIENCE).expect("everything is acknowledged");
     assert!(until(|| stored(&node, "out") == 1), "{:#}\n{}", status(&node), node.stderr());
