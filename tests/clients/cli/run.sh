@@ -150,9 +150,13 @@ test_mistakes_about_transactions() {
   equal 'no transaction hangs' "$(m txn find-hanging -t "$topic")"
 }
 
+# Other suites create topics meanwhile.
+bench_topics() { m topic list | sed -n 's/^\(millstream-bench-[0-9a-f]*\) .*/\1/p'; }
+has_bench_topics() { [ "$1" == "$(bench_topics)" ]; }
+
 test_the_benches_measure_and_clean_up() {
   local before
-  before=$(m topic list --json)
+  before=$(bench_topics)
   m bench produce -n 20000 -s 100 --json | grep -q '"records":20000,'
   m bench produce -n 2000 --rate 4000 --idempotent --json | grep -q '"delivery_ms":{"count":2000,'
   m bench produce -n 20000 -s 100 --transaction-ms 5 --json | grep -q '"commit_ms":{"count":'
@@ -160,7 +164,7 @@ test_the_benches_measure_and_clean_up() {
   m bench consume -n 20000 -s 100 --consumers 2 --json | grep -q '"records":20000,'
   m bench latency -n 2000 --rate 2000 --json | grep -q '"records":2000,'
   m bench latency -n 2000 --rate 2000 --transaction-ms 20 --json | grep -q '"records":2000,'
-  eventually test "$before" == "$(m topic list --json)"
+  eventually has_bench_topics "$before"
 }
 
 test_completions() {
