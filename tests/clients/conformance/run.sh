@@ -3,6 +3,8 @@
 #
 #   BOOTSTRAP=127.0.0.1:9092 tests/clients/conformance/run.sh [--gate] [SUITE ...]
 #
+# The broker needs num.partitions=4: librdkafka's tests count on it.
+#
 # Suites: franz-go librdkafka kafka-python kafka-tools kafka-streams kafka-connect; without
 # arguments, all of them. A run of some suites changes only their part of the page. With --gate, each suite runs a fixed
 # part that takes little time, and the page stays as it is.
