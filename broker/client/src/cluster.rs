@@ -4,6 +4,7 @@
 //! Known leaders and coordinators are cached until an error or a timeout shows that they may have changed.
 
 mod coordinators;
+mod first_contact;
 mod leaders;
 mod upgrade;
 
@@ -20,7 +21,8 @@ use millstream_wire::metadata_response::MetadataResponseBroker;
 use millstream_wire::{Api, ApiKey, Request};
 
 pub use self::coordinators::Coordinated;
-use super::connection::{CallError, Connection, REQUEST_TIMEOUT};
+pub use self::first_contact::ContactError;
+use super::connection::{CallError, CallLimits, Connection, REQUEST_TIMEOUT};
 use super::error::ClientError;
 use super::transport::{Connector, Target, TransportError};
 
@@ -51,7 +53,11 @@ impl Purpose {
             | ApiKey::LeaveGroup
             | ApiKey::OffsetCommit
             | ApiKey::OffsetFetch => Self::Group,
-            ApiKey::InitProducerId | ApiKey::TxnOffsetCommit | ApiKey::EndTxn => Self::Transaction,
+            ApiKey::InitProducerId
+            | ApiKey::AddPartitionsToTxn
+            | ApiKey::AddOffsetsToTxn
+            | ApiKey::TxnOffsetCommit
+            | ApiKey::EndTxn => Self::Transaction,
             _ => Self::Other,
         }
     }
@@ -73,6 +79,8 @@ pub struct Cluster {
 #[derive(Default)]
 struct Known {
     leaders: HashMap<TopicPartition, i32>,
+    /// In an external cluster: the last known leader of each partition, and its epoch.
+    leader_epochs: HashMap<TopicPartition, (i32, i32)>,
     coordinators: HashMap<Coordinated, i32>,
 }
 
@@ -87,6 +95,11 @@ impl Cluster {
             known: Mutex::default(),
             fetching_leaders: tokio::sync::Mutex::default(),
         }
+    }
+
+    /// True if this process is not a node of the cluster, which may then be Apache Kafka.
+    pub(crate) fn is_external(&self) -> bool {
+        self.connector.is_external()
     }
 
     /// Sends a request that any broker can answer.
@@ -146,12 +159,12 @@ impl Cluster {
     async fn call<'r, R: Request<'r>, O>(
         &self,
         to: Target,
-        timeout: Duration,
+        limits: impl Into<CallLimits>,
         request: &R,
         read: impl FnOnce(<R::Api as Api>::Response<'_>, &Bytes) -> O,
     ) -> Result<O, CallError> {
         let call = self.begin_call(to, R::API_KEY);
-        let answer = call.connection.call_within(timeout, request, read).await;
+        let answer = call.connection.call_within(limits.into(), request, read).await;
         call.end(answer)
     }
 

@@ -12,7 +12,7 @@ use millstream_wire::{
 use tokio::sync::OnceCell;
 
 use super::transport::{Transport, TransportError};
-use super::versions::{OfferedVersions, VersionError};
+use super::versions::{OfferedVersions, TransactionProtocol, VersionError};
 
 /// How long an answer may take, in addition to the time for which the request lets the broker wait.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -52,6 +52,20 @@ pub enum CallError {
     ApiVersions(ErrorCode),
 }
 
+/// The limits of one call. A duration alone is a timeout.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct CallLimits {
+    pub(crate) timeout: Duration,
+    /// Limits the version of a request that belongs to a transaction.
+    pub(crate) protocol: TransactionProtocol,
+}
+
+impl From<Duration> for CallLimits {
+    fn from(timeout: Duration) -> Self {
+        Self { timeout, protocol: TransactionProtocol::Implicit }
+    }
+}
+
 /// A transport to a broker, with the versions that the broker supports.
 pub(crate) struct Connection {
     transport: Box<dyn Transport>,
@@ -74,11 +88,11 @@ impl Connection {
     /// gets the frame, so that it can share parts of it without a copy.
     pub(crate) async fn call_within<'r, R: Request<'r>, O>(
         &self,
-        timeout: Duration,
+        CallLimits { timeout, protocol }: CallLimits,
         request: &R,
         read: impl FnOnce(<R::Api as Api>::Response<'_>, &Bytes) -> O,
     ) -> Result<O, CallError> {
-        let version = self.versions().await?.choose(R::API_KEY)?;
+        let version = self.versions().await?.choose(R::API_KEY)?.min(protocol.version_max(R::API_KEY));
         self.call_at(version, timeout, request, read).await
     }
 
@@ -88,7 +102,7 @@ impl Connection {
         Ok(())
     }
 
-    async fn versions(&self) -> Result<&OfferedVersions, CallError> {
+    pub(crate) async fn versions(&self) -> Result<&OfferedVersions, CallError> {
         // Another call may have begun to ask, and its caller may not poll it while it waits for this one.
         let (key, timeout) = (ApiKey::ApiVersions, REQUEST_TIMEOUT);
         let offered = tokio::time::timeout(timeout, self.versions.get_or_try_init(|| self.negotiate())).await;

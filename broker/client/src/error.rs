@@ -14,7 +14,7 @@ use super::transport::TransportError;
 /// Tells the user how to give a stage a permission that it lacks. The pipeline grants its stages all permissions that
 /// they need, so a missing one was denied by an access control entry.
 const DENIED: &str = ": an access control entry denies this to the stage or its plugin: remove the entry (`millstream acl list`), \
-                      and apply the pipeline again";
+                      and apply the pipeline again. With --bootstrap, start the worker again: it names the missing rights";
 
 /// The error of a client operation.
 #[derive(Debug, thiserror::Error)]
@@ -172,6 +172,28 @@ impl ClientError {
         }
     }
 
+    /// Names the setting of the brokers that has refused a request.
+    fn remedy(&self) -> Option<&'static str> {
+        if let Self::MemberFailed(error) = self {
+            return error.remedy();
+        }
+        Some(match self.code()? {
+            ErrorCode::INVALID_SESSION_TIMEOUT => {
+                "group.min.session.timeout.ms and group.max.session.timeout.ms of the brokers must allow the stage's \
+                 session, which is 10 s by default"
+            }
+            ErrorCode::INVALID_TRANSACTION_TIMEOUT => {
+                "raise transaction.max.timeout.ms of the brokers to 20000 or more"
+            }
+            ErrorCode::OFFSET_METADATA_TOO_LARGE => {
+                "raise offset.metadata.max.bytes of the brokers: a stage stores the versions of its plugins and its \
+                 clock with each offset"
+            }
+            ErrorCode::GROUP_MAX_SIZE_REACHED => "raise group.max.size of the brokers, or run fewer tasks",
+            _ => return None,
+        })
+    }
+
     /// Converts the error for a stage, which shows its text in the status.
     pub fn to_port_error(&self) -> PortError {
         let mut text = match self {
@@ -182,6 +204,9 @@ impl ClientError {
         };
         if self.is_denied() {
             text.push_str(DENIED);
+        }
+        if let Some(remedy) = self.remedy() {
+            text = format!("{text}: {remedy}");
         }
         if self.is_fenced() {
             PortError::Fenced(text)

@@ -14,6 +14,7 @@
 //!   topics, scan         a topic's partitions and rules, all records of a partition
 //!   topic_ids      the ids that the topics had when the member joined
 //!   changelog      the state of stages, read with a fetcher
+//! rights         finds the rights that a worker lacks in an external cluster
 //! cluster        leaders, coordinators, and the connections to the brokers
 //!   connection     one request and its answer, at a version that both sides support
 //!     transport      how bytes reach a broker
@@ -49,6 +50,7 @@ mod ownership;
 mod producer;
 mod range_assignor;
 mod replica_assignor;
+mod rights;
 mod scan;
 mod seeks;
 mod socket;
@@ -63,7 +65,7 @@ mod versions;
 
 pub use self::backoff::retry;
 pub use self::changelog::ClusterChangelogs;
-pub use self::cluster::{Cluster, Coordinated};
+pub use self::cluster::{Cluster, ContactError, Coordinated};
 pub use self::config::{PortConfig, TRANSACTION_TIMEOUT};
 pub use self::connection::CallError;
 pub use self::consumer_protocol::{ConsumerProtocolError, decode_assignment};
@@ -75,15 +77,18 @@ pub use self::offsets::{
     NotedOffsets, Offsets, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, high_watermarks, offsets_at,
 };
 pub use self::replica_assignor::NODE_MARK;
+pub use self::rights::{ResourceName, Rights, RightsError, check_rights};
 pub use self::scan::{each_batch, each_keyed_record};
 pub use self::socket::{
-    DEFAULT_PORT, Login, RefusedConnection, Security, SecurityError, SocketConnector, without_protocol,
+    DEFAULT_PORT, Login, RefusedConnection, Security, SecurityError, SocketConnector, TokenError,
+    TokenSource, without_protocol,
 };
 pub use self::stage_port::ClientPort;
 pub use self::stream_transport::StreamTransport;
 pub use self::transactional_ids::transactional_ids;
 pub use self::transport::{Connector, Target, Transport, TransportError};
-pub use self::versions::VersionError;
+pub use self::versions::{OLDEST_KAFKA, VersionError};
+pub use millstream_auth::acl::Operation;
 
 /// The target of all log lines of this crate. Users name it in `MILLSTREAM_LOG`.
 const LOG_TARGET: &str = "millstream::client";

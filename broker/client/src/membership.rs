@@ -5,7 +5,6 @@ mod after_error;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -19,7 +18,7 @@ use millstream_wire::{Api, ApiKey, ErrorCode, Request};
 
 use super::cluster::{Cluster, Coordinated};
 use super::config::{PortConfig, millis};
-use super::connection::REQUEST_TIMEOUT;
+use super::connection::{CallLimits, REQUEST_TIMEOUT};
 use super::consumer_protocol::{
     PROTOCOL_TYPE, RANGE, decode_assignment, decode_subscription, encode_assignment, encode_subscription,
 };
@@ -75,12 +74,12 @@ impl GroupClient {
     /// Sends a request to the group's coordinator.
     pub(super) async fn call<'r, R: Request<'r>, O>(
         &self,
-        timeout: Duration,
+        limits: impl Into<CallLimits>,
         request: &R,
         read: impl FnOnce(<R::Api as Api>::Response<'_>, &Bytes) -> Result<O, ClientError>,
     ) -> Result<O, ClientError> {
         let group = Coordinated::Group(self.config.group_id.clone());
-        self.cluster.call_coordinator(&group, timeout, request, read).await
+        self.cluster.call_coordinator(&group, limits, request, read).await
     }
 
     /// True if a consumer with this client id is a member of the group.

@@ -15,7 +15,6 @@ use millstream_wire::offset_fetch_request::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
 use millstream_wire::{ApiKey, ErrorCode};
-use uuid::Uuid;
 
 use super::by_topic::by_topic;
 use super::cluster::Cluster;
@@ -90,9 +89,9 @@ impl GroupClient {
             return Ok(NotedOffsets::new());
         }
         let topics = topics.into_iter().map(|(name, partition_indexes)| OffsetFetchRequestTopics {
+            name: Cow::Owned(name.as_ref().to_owned()),
             topic_id: ids.id(&name),
             partition_indexes,
-            ..Default::default()
         });
         // Member and epoch belong to the new consumer protocol. Classic groups leave them out.
         let group = OffsetFetchRequestGroup {
@@ -107,7 +106,7 @@ impl GroupClient {
             check(key, group.error_code)?;
             let mut offsets = NotedOffsets::new();
             for topic in group.topics {
-                let Some(name) = ids.name(topic.topic_id) else { continue };
+                let Some(name) = ids.name_in_answer(&topic.name, topic.topic_id) else { continue };
                 for found in topic.partitions {
                     let partition =
                         TopicPartition { topic: Arc::clone(name), partition: found.partition_index };
@@ -159,9 +158,9 @@ impl GroupClient {
         let ids = &membership.topics;
         let topics = by_topic(offsets.iter().map(|offset| (Arc::clone(&offset.topic), offset)));
         let topics = topics.iter().map(|(name, offsets)| OffsetCommitRequestTopic {
+            name: Cow::Borrowed(name),
             topic_id: ids.id(name),
             partitions: offsets.iter().copied().map(committed_partition).collect(),
-            ..Default::default()
         });
         let request = OffsetCommitRequest {
             group_id: Cow::Borrowed(&self.config.group_id),
@@ -173,8 +172,8 @@ impl GroupClient {
         };
         let answer = self.call(REQUEST_TIMEOUT, &request, |response, _| {
             let partitions = response.topics.into_iter().flat_map(|topic| {
-                let found = topic.partitions.into_iter();
-                found.map(move |found| (topic.topic_id, found.partition_index, found.error_code))
+                let name = ids.name_in_answer(&topic.name, topic.topic_id);
+                topic.partitions.into_iter().map(move |found| (name, found.partition_index, found.error_code))
             });
             StoredOffsets::read(key, ids, offsets.len(), partitions)
         });
@@ -190,26 +189,28 @@ pub(super) struct StoredOffsets {
 }
 
 impl StoredOffsets {
-    /// Reads the answers for partitions: the id of the topic, the partition, and its error code. Fails if a partition
+    /// Reads the answers for partitions: the topic, the partition, and its error code. Fails if a partition
     /// was refused, or is missing.
-    pub(super) fn read(
+    pub(super) fn read<'a>(
         key: ApiKey,
         ids: &TopicIds,
         expected: usize,
-        partitions: impl Iterator<Item = (Uuid, i32, ErrorCode)>,
+        partitions: impl Iterator<Item = (Option<&'a Arc<str>>, i32, ErrorCode)>,
     ) -> Result<Self, ClientError> {
         let (mut answered, mut stored) = (0, Self { has_any: false, unknown: None });
-        for (topic_id, partition, code) in partitions {
+        for (topic, partition, code) in partitions {
             answered += 1;
             if !code.is_error() {
                 stored.has_any = true;
                 continue;
             }
             ids.check_error(code);
-            let topic = ids.name(topic_id).cloned().unwrap_or_default();
+            let topic = topic.cloned().unwrap_or_default();
             let refused = refused(key, TopicPartition { topic, partition }, code);
             match code {
-                ErrorCode::UNKNOWN_TOPIC_ID => stored.unknown = Some(refused),
+                ErrorCode::UNKNOWN_TOPIC_ID | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
+                    stored.unknown = Some(refused)
+                }
                 _ => return Err(refused),
             }
         }

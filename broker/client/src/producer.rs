@@ -1,6 +1,7 @@
 //! Writes each batch exactly once, as long as the process lives: with an idempotent producer, which has a sequence for
 //! each partition. [`TransactionalProducer`] also writes the batches of a commit together or not at all.
 
+mod enlist;
 mod outcome;
 mod pending_batch;
 mod plan;
@@ -31,7 +32,7 @@ pub(crate) struct Producer {
 
 impl Producer {
     pub(crate) fn new(cluster: Arc<Cluster>) -> Self {
-        Self { writer: Writer { cluster, transactional_id: None }, identity: None }
+        Self { writer: Writer::new(cluster, None), identity: None }
     }
 
     /// Writes all batches, or fails. After an error, some batches may have been written.

@@ -16,15 +16,25 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{self, ClientConfig};
 
 pub use self::connector::{RefusedConnection, SocketConnector};
-pub use self::login::Login;
+pub use self::login::{Login, TokenError, TokenSource};
+use crate::stream_transport::Opened;
 
 /// The port of an address that names none.
 pub const DEFAULT_PORT: u16 = 9092;
 
-/// How long a broker may take to accept a connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long the TLS handshake and the login may take together.
-const SECURE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time limits for opening a socket.
+#[derive(Debug, Clone, Copy)]
+struct Timeouts {
+    /// How long a broker may take to accept a connection.
+    connect: Duration,
+    /// How long the TLS handshake and the login may take together.
+    secure: Duration,
+}
+
+impl Timeouts {
+    const OF_COMMAND: Self = Self { connect: Duration::from_secs(1), secure: Duration::from_secs(5) };
+    const OF_WORKER: Self = Self { connect: Duration::from_secs(5), secure: Duration::from_secs(20) };
+}
 
 trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -37,7 +47,7 @@ pub struct Security {
     pub login: Option<Login>,
 }
 
-/// The reason why the TLS handshake or the login has failed. Another attempt would fail, too.
+/// The reason why the TLS handshake or the login has failed. Another broker would not help.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SecurityError {
     #[error("{0:?} is not a host name")]
@@ -56,6 +66,8 @@ pub enum SecurityError {
     Login(String),
     #[error("the login failed: {0}")]
     Scram(ScramServerError),
+    #[error(transparent)]
+    Token(TokenError),
 }
 
 /// The reason why a socket can't be used.
@@ -74,34 +86,40 @@ impl From<SecurityError> for OpenError {
 
 impl Security {
     /// Returns how long it may take to open a socket to one address.
-    fn open_timeout(&self) -> Duration {
+    fn open_timeout(&self, timeouts: Timeouts) -> Duration {
         match self.tls.is_some() || self.login.is_some() {
-            true => CONNECT_TIMEOUT + SECURE_TIMEOUT,
-            false => CONNECT_TIMEOUT,
+            true => timeouts.connect + timeouts.secure,
+            false => timeouts.connect,
         }
     }
 
-    async fn open(&self, address: &str, client_id: &str) -> Result<Box<dyn Socket>, OpenError> {
+    async fn open(
+        &self,
+        address: &str,
+        client_id: &str,
+        timeouts: Timeouts,
+    ) -> Result<Opened<Box<dyn Socket>>, OpenError> {
         let (host, port) = host_and_port(address);
-        let socket = connect(host, port).await.ok_or(OpenError::NoAnswer)?;
+        let socket = connect(host, port, timeouts.connect).await.ok_or(OpenError::NoAnswer)?;
         let secured = async {
             let mut socket: Box<dyn Socket> = match &self.tls {
                 Some(config) => encrypt(socket, host, Arc::clone(config)).await?,
                 None => Box::new(socket),
             };
-            if let Some(login) = &self.login {
-                login.log_in(&mut socket, client_id).await?;
-            }
-            Ok(socket)
+            let renew_at = match &self.login {
+                Some(login) => login.log_in(&mut socket, client_id).await?,
+                None => None,
+            };
+            Ok(Opened { stream: socket, renew_at })
         };
-        timeout(SECURE_TIMEOUT, secured).await.unwrap_or(Err(OpenError::NoAnswer))
+        timeout(timeouts.secure, secured).await.unwrap_or(Err(OpenError::NoAnswer))
     }
 }
 
 /// Connects to the first IP address of the host that accepts the connection.
-async fn connect(host: &str, port: u16) -> Option<TcpStream> {
+async fn connect(host: &str, port: u16, time_max: Duration) -> Option<TcpStream> {
     for address in lookup_host((host, port)).await.ok()? {
-        if let Ok(Ok(socket)) = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
+        if let Ok(Ok(socket)) = timeout(time_max, TcpStream::connect(address)).await {
             socket.set_nodelay(true).ok()?;
             return Some(socket);
         }

@@ -3,6 +3,9 @@
 //!
 //! A task owns the stream, so that a cancelled call leaves neither half a request nor half an answer in it. The task
 //! ends with the stream or with the transport. The next call starts another task.
+//!
+//! A broker closes a connection whose login has expired. So before that, the task waits for the pending answers and
+//! continues on a new stream. Callers don't notice it.
 
 use std::collections::VecDeque;
 use std::io;
@@ -11,8 +14,10 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, TryFutureExt as _};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Mutex, mpsc, oneshot};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -31,7 +36,14 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An answer, or the error that has ended the stream. All pending calls share this error.
 type Answer = Result<Bytes, Arc<io::Error>>;
-type Open<S> = Box<dyn Fn() -> BoxFuture<'static, io::Result<S>> + Send + Sync>;
+type Open<S> = Arc<dyn Fn() -> BoxFuture<'static, io::Result<Opened<S>>> + Send + Sync>;
+
+/// A stream that is ready for requests.
+pub(crate) struct Opened<S> {
+    pub(crate) stream: S,
+    /// From this time on, requests need a new stream.
+    pub(crate) renew_at: Option<Instant>,
+}
 
 struct Call {
     request: Bytes,
@@ -54,8 +66,16 @@ impl<S: AsyncRead + AsyncWrite + Send + 'static> StreamTransport<S> {
         open: impl Fn() -> BoxFuture<'static, io::Result<S>> + Send + Sync + 'static,
         tasks: TaskTracker,
     ) -> Self {
+        Self::renewing(move || open().map_ok(|stream| Opened { stream, renew_at: None }).boxed(), tasks)
+    }
+
+    /// Returns a transport whose streams may be valid for a limited time.
+    pub(crate) fn renewing(
+        open: impl Fn() -> BoxFuture<'static, io::Result<Opened<S>>> + Send + Sync + 'static,
+        tasks: TaskTracker,
+    ) -> Self {
         Self {
-            open: Box::new(open),
+            open: Arc::new(open),
             open_timeout: CONNECT_TIMEOUT,
             tasks,
             calls: Mutex::new(None),
@@ -72,7 +92,7 @@ impl<S: AsyncRead + AsyncWrite + Send + 'static> StreamTransport<S> {
     /// Starts a task, which opens the stream. Until it is open, calls wait in the queue in their order.
     fn begin(&self) -> mpsc::Sender<Call> {
         let (sender, calls) = mpsc::channel(QUEUED_MAX);
-        let task = serve((self.open)(), self.open_timeout, calls);
+        let task = serve(Arc::clone(&self.open), self.open_timeout, calls);
         self.tasks.spawn(self.closed.clone().run_until_cancelled_owned(task));
         sender
     }
@@ -107,19 +127,26 @@ impl<S: AsyncRead + AsyncWrite + Send + 'static> Transport for StreamTransport<S
 
 /// Opens the stream and serves calls, until the stream or the transport ends.
 async fn serve<S: AsyncRead + AsyncWrite>(
-    open: BoxFuture<'static, io::Result<S>>,
+    open: Open<S>,
     open_timeout: Duration,
     mut calls: mpsc::Receiver<Call>,
 ) {
     let mut unanswered = VecDeque::new();
-    let ended = match tokio::time::timeout(open_timeout, open).await {
-        Ok(Ok(stream)) => exchange(stream, &mut calls, &mut unanswered).await,
-        Ok(Err(error)) => Err(error),
-        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the broker does not answer")),
+    let mut postponed = None;
+    let error = loop {
+        let ended = match tokio::time::timeout(open_timeout, open()).await {
+            Ok(Ok(opened)) => exchange(opened, &mut postponed, &mut calls, &mut unanswered).await,
+            Ok(Err(error)) => Err(error),
+            Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the broker does not answer")),
+        };
+        match ended {
+            Ok(()) if postponed.is_some() => {}
+            Ok(()) => return,
+            Err(error) => break Arc::new(error),
+        }
     };
-    let Err(error) = ended else { return };
-    let error = Arc::new(error);
     calls.close();
+    unanswered.extend(postponed.map(|call| call.answer));
     while let Ok(call) = calls.try_recv() {
         unanswered.push_back(call.answer);
     }
@@ -129,16 +156,32 @@ async fn serve<S: AsyncRead + AsyncWrite>(
     }
 }
 
-/// Writes requests and reads answers. Ends without an error when the transport is dropped.
+/// Writes requests and reads answers. Ends without an error when the transport is dropped, or when the stream has to be
+/// renewed. `postponed` is the first call of the next stream.
 async fn exchange<S: AsyncRead + AsyncWrite>(
-    stream: S,
+    Opened { stream, renew_at }: Opened<S>,
+    postponed: &mut Option<Call>,
     calls: &mut mpsc::Receiver<Call>,
     unanswered: &mut VecDeque<oneshot::Sender<Answer>>,
 ) -> io::Result<()> {
     let (mut reader, mut writer) = tokio::io::split(stream);
     let (waiting, mut answered) = mpsc::channel(UNANSWERED_MAX);
     let write = async {
-        while let Some(Call { request, answer }) = calls.recv().await {
+        let mut is_new = true;
+        loop {
+            let next = match postponed.take() {
+                Some(call) => Some(call),
+                None => calls.recv().await,
+            };
+            let Some(call) = next else { break };
+            // Each stream carries at least one request, however short its login is.
+            if !std::mem::take(&mut is_new) && renew_at.is_some_and(|at| at <= Instant::now()) {
+                *postponed = Some(call);
+                // The whole queue is free when all requests are answered.
+                let _ = waiting.reserve_many(UNANSWERED_MAX).await;
+                break;
+            }
+            let Call { request, answer } = call;
             if answer.is_closed() {
                 continue;
             }

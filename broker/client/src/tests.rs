@@ -2,5 +2,6 @@
 
 mod cluster;
 mod fake_broker;
+mod kafka_3;
 mod port;
 mod transactions;

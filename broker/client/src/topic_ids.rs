@@ -51,6 +51,11 @@ impl TopicIds {
         self.ids.iter().find(|(_, known)| **known == id).map(|(name, _)| name)
     }
 
+    /// Returns the name of a topic in an answer, which has either its name or its id.
+    pub(crate) fn name_in_answer(&self, name: &str, id: Uuid) -> Option<&Arc<str>> {
+        if name.is_empty() { self.name(id) } else { self.names.get(name) }
+    }
+
     /// Starts a check of the topics if the error means that one of them may have been deleted.
     pub(crate) fn check_error(&self, code: ErrorCode) {
         if matches!(code, ErrorCode::UNKNOWN_TOPIC_ID | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) {

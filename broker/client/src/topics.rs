@@ -25,8 +25,16 @@ const CLEANUP_POLICY: &str = "cleanup.policy";
 const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 const TIMESTAMP_BEFORE_MAX: &str = "message.timestamp.before.max.ms";
 const TIMESTAMP_AFTER_MAX: &str = "message.timestamp.after.max.ms";
-const RULES: [&str; 5] =
-    [BATCH_BYTES_MAX, CLEANUP_POLICY, TIMESTAMP_TYPE, TIMESTAMP_BEFORE_MAX, TIMESTAMP_AFTER_MAX];
+/// The limit in both directions, in Apache Kafka before 3.6.
+const TIMESTAMP_DIFFERENCE_MAX: &str = "message.timestamp.difference.max.ms";
+const RULES: [&str; 6] = [
+    BATCH_BYTES_MAX,
+    CLEANUP_POLICY,
+    TIMESTAMP_TYPE,
+    TIMESTAMP_BEFORE_MAX,
+    TIMESTAMP_AFTER_MAX,
+    TIMESTAMP_DIFFERENCE_MAX,
+];
 
 /// Returns the number of partitions of each topic that exists. Names that are invalid for topics count as missing.
 pub(crate) async fn partition_counts(
@@ -134,8 +142,9 @@ fn rules_of(described: &DescribeConfigsResult<'_>) -> TopicRules {
     }
     rules.needs_keys = value(CLEANUP_POLICY).is_some_and(|policy| policy.contains("compact"));
     if let Some((before, after)) = &mut rules.timestamp_ms_max {
-        *before = value(TIMESTAMP_BEFORE_MAX).and_then(|max| max.parse().ok()).unwrap_or(*before);
-        *after = value(TIMESTAMP_AFTER_MAX).and_then(|max| max.parse().ok()).unwrap_or(*after);
+        let limit = |name: &str| value(name).or_else(|| value(TIMESTAMP_DIFFERENCE_MAX));
+        *before = limit(TIMESTAMP_BEFORE_MAX).and_then(|max| max.parse().ok()).unwrap_or(*before);
+        *after = limit(TIMESTAMP_AFTER_MAX).and_then(|max| max.parse().ok()).unwrap_or(*after);
     }
     if value(TIMESTAMP_TYPE) == Some("LogAppendTime") {
         rules.timestamp_ms_max = None;

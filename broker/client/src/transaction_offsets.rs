@@ -10,7 +10,6 @@ use millstream_wire::txn_offset_commit_request::{
 };
 
 use super::by_topic::by_topic;
-use super::connection::REQUEST_TIMEOUT;
 use super::error::ClientError;
 use super::membership::{GroupClient, Membership};
 use super::offsets::StoredOffsets;
@@ -28,9 +27,9 @@ impl GroupClient {
         let ids = &membership.topics;
         let topics = by_topic(offsets.iter().map(|offset| (Arc::clone(&offset.topic), offset)));
         let topics = topics.iter().map(|(name, offsets)| TxnOffsetCommitRequestTopic {
+            name: Cow::Borrowed(name),
             topic_id: ids.id(name),
             partitions: offsets.iter().copied().map(stored_partition).collect(),
-            ..Default::default()
         });
         let request = TxnOffsetCommitRequest {
             transactional_id: Cow::Borrowed(&transaction.transactional_id),
@@ -42,10 +41,10 @@ impl GroupClient {
             group_instance_id: self.config.group_instance_id.as_deref().map(Cow::Borrowed),
             topics: topics.collect(),
         };
-        let answer = self.call(REQUEST_TIMEOUT, &request, |response, _| {
+        let answer = self.call(transaction.limits(), &request, |response, _| {
             let partitions = response.topics.into_iter().flat_map(|topic| {
-                let found = topic.partitions.into_iter();
-                found.map(move |found| (topic.topic_id, found.partition_index, found.error_code))
+                let name = ids.name_in_answer(&topic.name, topic.topic_id);
+                topic.partitions.into_iter().map(move |found| (name, found.partition_index, found.error_code))
             });
             StoredOffsets::read(ApiKey::TxnOffsetCommit, ids, offsets.len(), partitions)
         });

@@ -6,10 +6,15 @@ use std::ops::RangeInclusive;
 use millstream_wire::ApiKey;
 use millstream_wire::api_versions_response::ApiVersionsResponse;
 
-/// Returns the versions for which the client's requests and answers are written. Requests about offsets name topics by
-/// id (Fetch 13, OffsetCommit 10, OffsetFetch 10, TxnOffsetCommit 6), and Metadata 10 returns the ids. Produce names
-/// topics by name, and so stays below 13. From Produce 12 and EndTxn 5 on, the brokers add partitions to transactions
-/// by themselves, and each transaction has an epoch of its own (KIP-890).
+/// The oldest Apache Kafka that has all versions below: it brought Fetch 13.
+pub const OLDEST_KAFKA: &str = "3.1";
+
+/// The feature whose level 2 turns on [`TransactionProtocol::Implicit`].
+const TRANSACTION_FEATURE: &str = "transaction.version";
+
+/// Returns the versions for which the client's requests and answers are written. Fetch 13 names topics by id, and
+/// Metadata 10 returns the ids. Requests about offsets have both, and their version decides which is sent: the id from
+/// OffsetCommit 10, OffsetFetch 10 and TxnOffsetCommit 6 on. Produce names topics by name, and so stays below 13.
 pub(crate) const fn spoken_versions(key: ApiKey) -> Option<RangeInclusive<i16>> {
     Some(match key {
         ApiKey::ApiVersions => 0..=3,
@@ -19,13 +24,17 @@ pub(crate) const fn spoken_versions(key: ApiKey) -> Option<RangeInclusive<i16>> 
         ApiKey::SyncGroup => 3..=5,
         ApiKey::Heartbeat => 3..=4,
         ApiKey::LeaveGroup => 3..=5,
-        ApiKey::OffsetFetch => 10..=10,
-        ApiKey::OffsetCommit => 10..=10,
+        ApiKey::OffsetFetch => 8..=10,
+        ApiKey::OffsetCommit => 7..=10,
         ApiKey::ListOffsets => 2..=7,
         ApiKey::Fetch => 13..=13,
         ApiKey::InitProducerId => 0..=5,
-        ApiKey::TxnOffsetCommit => 6..=6,
-        ApiKey::EndTxn => 5..=5,
+        ApiKey::TxnOffsetCommit => 3..=6,
+        ApiKey::EndTxn => 3..=5,
+        // Later versions are for brokers.
+        ApiKey::AddPartitionsToTxn => 3..=3,
+        ApiKey::AddOffsetsToTxn => 3..=3,
+        ApiKey::CreateTopics => 5..=7,
         ApiKey::Produce => 3..=12,
         ApiKey::DescribeConfigs => 1..=4,
         // From version 6 on, a group that does not exist is an error.
@@ -33,6 +42,27 @@ pub(crate) const fn spoken_versions(key: ApiKey) -> Option<RangeInclusive<i16>> 
         ApiKey::ListTransactions => 0..=0,
         _ => return None,
     })
+}
+
+/// The way in which partitions and offsets become part of a transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TransactionProtocol {
+    /// The producer adds them with requests of their own, and keeps its epoch from one transaction to the next. For
+    /// Apache Kafka 3, and for later versions until `transaction.version` is raised to 2.
+    Explicit,
+    /// The brokers add them, and each transaction has an epoch of its own (KIP-890).
+    Implicit,
+}
+
+impl TransactionProtocol {
+    /// Returns the highest version of a request in this protocol. Brokers tell the protocol by the version.
+    pub(crate) const fn version_max(self, key: ApiKey) -> i16 {
+        match (self, key) {
+            (Self::Explicit, ApiKey::Produce) => 11,
+            (Self::Explicit, ApiKey::EndTxn | ApiKey::TxnOffsetCommit) => 4,
+            _ => i16::MAX,
+        }
+    }
 }
 
 /// The broker and this client have no common version of an API.
@@ -46,17 +76,33 @@ pub struct VersionError {
 
 /// The versions that a broker supports.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct OfferedVersions(HashMap<i16, RangeInclusive<i16>>);
+pub(crate) struct OfferedVersions {
+    apis: HashMap<i16, RangeInclusive<i16>>,
+    transaction_level: i16,
+}
 
 impl OfferedVersions {
     pub(crate) fn new(response: &ApiVersionsResponse<'_>) -> Self {
         let keys = response.api_keys.iter();
-        Self(keys.map(|offer| (offer.api_key, offer.min_version..=offer.max_version)).collect())
+        let feature = response.finalized_features.iter().find(|feature| feature.name == TRANSACTION_FEATURE);
+        Self {
+            apis: keys.map(|offer| (offer.api_key, offer.min_version..=offer.max_version)).collect(),
+            transaction_level: feature.map_or(0, |feature| feature.max_version_level),
+        }
+    }
+
+    /// Returns the protocol of transactions that all brokers of the cluster know.
+    pub(crate) fn transaction_protocol(&self) -> TransactionProtocol {
+        if self.transaction_level >= 2 {
+            TransactionProtocol::Implicit
+        } else {
+            TransactionProtocol::Explicit
+        }
     }
 
     /// Returns the highest version that both sides support.
     pub(crate) fn choose(&self, key: ApiKey) -> Result<i16, VersionError> {
-        let (offered, spoken) = (self.0.get(&i16::from(key)).cloned(), spoken_versions(key));
+        let (offered, spoken) = (self.apis.get(&i16::from(key)).cloned(), spoken_versions(key));
         if let (Some(offered), Some(spoken)) = (&offered, &spoken) {
             let highest = *offered.end().min(spoken.end());
             if highest >= *offered.start().max(spoken.start()) {

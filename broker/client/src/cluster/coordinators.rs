@@ -1,7 +1,6 @@
 //! Finds and calls the coordinators of groups and transactions.
 
 use std::borrow::Cow;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -9,9 +8,10 @@ use millstream_wire::find_coordinator_request::FindCoordinatorRequest;
 use millstream_wire::{Api, ApiKey, ErrorCode, Request};
 
 use super::{Cluster, Purpose, SILENCE_MAX, unless_replaced};
-use crate::connection::CallError;
+use crate::connection::{CallError, CallLimits};
 use crate::error::ClientError;
 use crate::transport::Target;
+use crate::versions::TransactionProtocol;
 
 /// The key types of FindCoordinator.
 const KEY_TYPE_GROUP: i8 = 0;
@@ -32,7 +32,7 @@ impl Cluster {
     pub(crate) async fn call_coordinator<'r, R: Request<'r>, O>(
         &self,
         coordinated: &Coordinated,
-        timeout: Duration,
+        limits: impl Into<CallLimits>,
         request: &R,
         read: impl FnOnce(<R::Api as Api>::Response<'_>, &Bytes) -> Result<O, ClientError>,
     ) -> Result<O, ClientError> {
@@ -41,7 +41,7 @@ impl Cluster {
             Some(coordinator) => coordinator,
             None => self.find_coordinator(coordinated).await?,
         };
-        let answer = self.call(Target::Broker(coordinator), timeout, request, read);
+        let answer = self.call(Target::Broker(coordinator), limits, request, read);
         let answer = unless_replaced(answer, self.until_replaced(coordinated, coordinator)).await.flatten();
         if answer.as_ref().is_err_and(ClientError::is_misdirected) {
             self.known().coordinators.remove(coordinated);
@@ -59,6 +59,14 @@ impl Cluster {
         let known = self.known().coordinators.get(coordinated).copied();
         let Some(coordinator) = known else { return Ok(()) };
         Ok(self.connection((Target::Broker(coordinator), Purpose::of(key))).check_offered(key).await?)
+    }
+
+    /// Returns the protocol in which a producer has to run its transactions.
+    pub(crate) async fn transaction_protocol(&self) -> Result<TransactionProtocol, CallError> {
+        if !self.is_external() {
+            return Ok(TransactionProtocol::Implicit);
+        }
+        Ok(self.connection((Target::Any, Purpose::Other)).versions().await?.transaction_protocol())
     }
 
     async fn until_replaced(&self, coordinated: &Coordinated, coordinator: i32) {

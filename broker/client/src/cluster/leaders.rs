@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use millstream_port::TopicPartition;
@@ -11,8 +10,12 @@ use millstream_wire::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use millstream_wire::{Api, ErrorCode, Request};
 
 use super::{Cluster, SILENCE_MAX, unless_replaced};
+use crate::connection::CallLimits;
 use crate::error::ClientError;
 use crate::transport::Target;
+
+/// Tells a broker not to check the epoch of the leader.
+const NO_LEADER_EPOCH: i32 = -1;
 
 impl Cluster {
     /// Returns the leader of each partition in the same order, or the reason why it has none now.
@@ -42,6 +45,16 @@ impl Cluster {
         Ok(partitions.iter().map(leader).collect())
     }
 
+    /// Returns the epoch in which a broker leads a partition. Apache Kafka answers a fetch without it also as a follower,
+    /// which may lag, or say that the offset is out of range. With it, a former leader refuses the fetch.
+    pub(crate) fn leader_epoch(&self, partition: &TopicPartition, leader: i32) -> i32 {
+        if !self.is_external() {
+            return NO_LEADER_EPOCH;
+        }
+        let known = self.known().leader_epochs.get(partition).copied();
+        known.filter(|(id, _)| *id == leader).map_or(NO_LEADER_EPOCH, |(_, epoch)| epoch)
+    }
+
     /// Removes the leaders of these partitions from the cache, so that they are fetched again before they are used.
     pub(crate) fn forget_leaders<'a>(&self, partitions: impl IntoIterator<Item = &'a TopicPartition>) {
         let mut known = self.known();
@@ -56,11 +69,11 @@ impl Cluster {
         &self,
         leader: i32,
         partitions: &[TopicPartition],
-        timeout: Duration,
+        limits: impl Into<CallLimits>,
         request: &R,
         read: impl FnOnce(<R::Api as Api>::Response<'_>, &Bytes) -> O,
     ) -> Result<O, ClientError> {
-        let answer = self.call(Target::Broker(leader), timeout, request, read);
+        let answer = self.call(Target::Broker(leader), limits, request, read);
         unless_replaced(answer, self.until_leader_changes(leader, partitions)).await
     }
 
@@ -110,13 +123,20 @@ impl Cluster {
                 let led = topic.partitions.iter().filter(|led| led.leader_id >= 0);
                 leaders.extend(led.map(|led| {
                     let partition = led.partition_index;
-                    (TopicPartition { topic: Arc::clone(&name), partition }, led.leader_id)
+                    (
+                        TopicPartition { topic: Arc::clone(&name), partition },
+                        (led.leader_id, led.leader_epoch),
+                    )
                 }));
             }
             (leaders, found)
         });
         let (leaders, found) = answer.await?;
-        self.known().leaders.extend(leaders);
+        let mut known = self.known();
+        if self.is_external() {
+            known.leader_epochs.extend(leaders.iter().cloned());
+        }
+        known.leaders.extend(leaders.into_iter().map(|(partition, (leader, _))| (partition, leader)));
         Ok(found)
     }
 }

@@ -67,7 +67,7 @@ impl LeaderRequest {
         let unknown: HashMap<_, _> =
             positions.iter().filter(|position| position.place.offset.is_none()).map(|p| asked(&p)).collect();
         if unknown.is_empty() {
-            let request = fetch_request(topics, positions, wait_max);
+            let request = fetch_request(topics, positions, wait_max, |of| cluster.leader_epoch(of, leader));
             let topics = Arc::clone(topics);
             let partitions: Vec<_> = positions.iter().map(|position| position.partition.clone()).collect();
             let answer = async move {
@@ -124,10 +124,16 @@ pub(super) async fn drive(requests: &mut [LeaderRequest]) -> std::convert::Infal
     .await
 }
 
-fn fetch_request(ids: &TopicIds, positions: &[&Position], wait_max: Duration) -> FetchRequest<'static> {
+fn fetch_request(
+    ids: &TopicIds,
+    positions: &[&Position],
+    wait_max: Duration,
+    leader_epoch: impl Fn(&TopicPartition) -> i32,
+) -> FetchRequest<'static> {
     let partitions = positions.iter().filter_map(|position| {
         let question = FetchPartition {
             partition: position.partition.partition,
+            current_leader_epoch: leader_epoch(&position.partition),
             fetch_offset: position.place.offset?,
             partition_max_bytes: FETCH_PARTITION_BYTES_MAX,
             ..Default::default()

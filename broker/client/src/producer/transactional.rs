@@ -1,4 +1,4 @@
-//! A producer of transactions, each with an epoch of its own (KIP-890).
+//! A producer of transactions, each with an epoch of its own (KIP-890) if the cluster supports that.
 //!
 //! ```text
 //!               +----------- next epoch ------------+
@@ -19,14 +19,16 @@ use millstream_wire::end_txn_request::EndTxnRequest;
 use millstream_wire::init_producer_id_request::InitProducerIdRequest;
 use millstream_wire::{ApiKey, ErrorCode};
 
+use super::enlist::Enlisting;
 use super::pending_batch::PendingBatch;
 use super::writer::{Identity, Writer};
 use crate::LOG_TARGET;
 use crate::backoff::Backoff;
 use crate::cluster::{Cluster, Coordinated};
 use crate::config::{ABORT_TIMEOUT, TRANSACTION_TIMEOUT, millis};
-use crate::connection::REQUEST_TIMEOUT;
+use crate::connection::{CallLimits, REQUEST_TIMEOUT};
 use crate::error::{ClientError, check};
+use crate::versions::TransactionProtocol;
 
 /// A transaction in progress, as the requests name it.
 #[derive(Debug, Clone)]
@@ -34,6 +36,14 @@ pub(crate) struct Transaction {
     pub(crate) transactional_id: String,
     pub(crate) producer_id: i64,
     pub(crate) producer_epoch: i16,
+    protocol: TransactionProtocol,
+}
+
+impl Transaction {
+    /// Returns the limits of a request to a coordinator in this transaction.
+    pub(crate) fn limits(&self) -> CallLimits {
+        CallLimits { timeout: REQUEST_TIMEOUT, protocol: self.protocol }
+    }
 }
 
 pub(crate) struct TransactionalProducer {
@@ -50,7 +60,7 @@ impl TransactionalProducer {
     pub(crate) fn new(cluster: Arc<Cluster>, transactional_id: &str) -> Self {
         let id = || transactional_id.to_owned();
         Self {
-            writer: Writer { cluster, transactional_id: Some(id()) },
+            writer: Writer::new(cluster, Some(id())),
             transactional_id: id(),
             coordinated: Coordinated::Transactions(id()),
             identity: None,
@@ -63,6 +73,12 @@ impl TransactionalProducer {
     pub(crate) async fn prepare(&mut self, backoff: &mut Backoff) -> Result<(), ClientError> {
         if self.identity.is_some() && !self.is_open {
             return Ok(());
+        }
+        if self.is_open && self.writer.cluster.is_external() {
+            self.request_abort(backoff).await?;
+            if !self.is_open {
+                return Ok(());
+            }
         }
         let current = self.identity.as_ref();
         let request = InitProducerIdRequest {
@@ -78,7 +94,8 @@ impl TransactionalProducer {
             }
         };
         match initialized {
-            Ok(identity) => {
+            Ok((identity, protocol)) => {
+                self.writer.protocol = protocol;
                 (self.identity, self.is_open) = (Some(identity), false);
                 Ok(())
             }
@@ -89,8 +106,48 @@ impl TransactionalProducer {
         }
     }
 
-    async fn init_producer_id(&self, request: &InitProducerIdRequest<'_>) -> Result<Identity, ClientError> {
+    /// Aborts the open transaction with EndTxn. If InitProducerId has to abort it, Apache Kafka fences the producer that
+    /// asks. A refusal leaves the decision to InitProducerId: the transaction may have ended, or never begun.
+    async fn request_abort(&mut self, backoff: &mut Backoff) -> Result<(), ClientError> {
+        loop {
+            match self.end_transaction(false).await {
+                Ok(next) if self.writer.protocol == TransactionProtocol::Implicit => {
+                    (self.identity, self.is_open) = (Some(next), false);
+                    return Ok(());
+                }
+                Err(error) if error.is_retriable() => {
+                    if !backoff.wait_after(&error).await {
+                        return Err(error);
+                    }
+                }
+                Ok(_) | Err(_) => return Ok(()),
+            }
+        }
+    }
+
+    /// Sends EndTxn once. In the implicit protocol, it returns the producer of the next transaction.
+    async fn end_transaction(&self, committed: bool) -> Result<Identity, ClientError> {
+        let transaction = self.transaction();
+        let request = EndTxnRequest {
+            transactional_id: Cow::Borrowed(&transaction.transactional_id),
+            producer_id: transaction.producer_id,
+            producer_epoch: transaction.producer_epoch,
+            committed,
+        };
+        let (cluster, limits) = (&self.writer.cluster, transaction.limits());
+        let answer = cluster.call_coordinator(&self.coordinated, limits, &request, |response, _| {
+            check(ApiKey::EndTxn, response.error_code)?;
+            Ok(Identity::new(response.producer_id, response.producer_epoch))
+        });
+        answer.await
+    }
+
+    async fn init_producer_id(
+        &self,
+        request: &InitProducerIdRequest<'_>,
+    ) -> Result<(Identity, TransactionProtocol), ClientError> {
         let cluster = &self.writer.cluster;
+        let protocol = cluster.transaction_protocol().await?;
         let answer = cluster.call_coordinator(&self.coordinated, REQUEST_TIMEOUT, request, |response, _| {
             check(ApiKey::InitProducerId, response.error_code)?;
             Ok(Identity::new(response.producer_id, response.producer_epoch))
@@ -98,14 +155,27 @@ impl TransactionalProducer {
         let identity = answer.await?;
         // Without this API, no transaction can be committed.
         cluster.check_offered(&self.coordinated, ApiKey::EndTxn).await?;
-        Ok(identity)
+        Ok((identity, protocol))
     }
 
-    /// Begins a transaction. The brokers learn of it with its first records or offsets.
-    pub(crate) async fn begin(&mut self, backoff: &mut Backoff) -> Result<Transaction, ClientError> {
+    /// Begins a transaction for these batches, and for offsets of the group. In the implicit protocol, the brokers learn
+    /// of it with its first records or offsets.
+    pub(crate) async fn begin(
+        &mut self,
+        batches: &[PendingBatch],
+        group_id: Option<&str>,
+        backoff: &mut Backoff,
+    ) -> Result<Transaction, ClientError> {
         self.prepare(backoff).await?;
         self.is_open = true;
-        Ok(self.transaction())
+        let transaction = self.transaction();
+        if transaction.protocol == TransactionProtocol::Explicit {
+            let Transaction { ref transactional_id, producer_id, producer_epoch, .. } = transaction;
+            let enlisting =
+                Enlisting { cluster: &self.writer.cluster, transactional_id, producer_id, producer_epoch };
+            enlisting.add(batches, group_id, backoff).await?;
+        }
+        Ok(transaction)
     }
 
     /// Writes batches in the transaction.
@@ -126,27 +196,11 @@ impl TransactionalProducer {
     /// Commits the transaction, which must have records or offsets. After any error but [`ClientError::Undecided`], it
     /// is not committed.
     pub(crate) async fn commit(&mut self, backoff: &mut Backoff) -> Result<(), ClientError> {
-        let Transaction { transactional_id, producer_id, producer_epoch } = self.transaction();
-        let request = EndTxnRequest {
-            transactional_id: Cow::Owned(transactional_id),
-            producer_id,
-            producer_epoch,
-            committed: true,
-        };
         let mut is_repeated = false;
         loop {
-            let answer = self.writer.cluster.call_coordinator(
-                &self.coordinated,
-                REQUEST_TIMEOUT,
-                &request,
-                |response, _| {
-                    check(ApiKey::EndTxn, response.error_code)?;
-                    Ok((response.producer_id, response.producer_epoch))
-                },
-            );
-            let error = match answer.await {
-                Ok((producer_id, producer_epoch)) => {
-                    (self.identity, self.is_open) = (Some(Identity::new(producer_id, producer_epoch)), false);
+            let error = match self.end_transaction(true).await {
+                Ok(next) => {
+                    self.continue_after_commit(next, is_repeated);
                     return Ok(());
                 }
                 Err(error) => error,
@@ -162,6 +216,18 @@ impl TransactionalProducer {
             // If a repeated request is refused, an earlier one may still have committed the transaction.
             let is_refusal = matches!(error, ClientError::Refused { .. }) && !is_repeated;
             return Err(if is_refusal { error } else { ClientError::Undecided(Box::new(error)) });
+        }
+    }
+
+    fn continue_after_commit(&mut self, next: Identity, is_repeated: bool) {
+        match (self.writer.protocol, &mut self.identity) {
+            (TransactionProtocol::Explicit, Some(identity)) => {
+                identity.continue_in_next_transaction();
+                // An earlier EndTxn may still be on its way. With the same epoch, it would commit half of the next
+                // transaction, so `prepare` has to raise the epoch.
+                self.is_open = is_repeated;
+            }
+            _ => (self.identity, self.is_open) = (Some(next), false),
         }
     }
 
@@ -185,7 +251,12 @@ impl TransactionalProducer {
     fn transaction(&self) -> Transaction {
         let Identity { producer_id, producer_epoch, .. } =
             *self.identity.as_ref().expect("a transaction has begun");
-        Transaction { transactional_id: self.transactional_id.clone(), producer_id, producer_epoch }
+        Transaction {
+            transactional_id: self.transactional_id.clone(),
+            producer_id,
+            producer_epoch,
+            protocol: self.writer.protocol,
+        }
     }
 
     /// Another producer has ended the transaction, if this one is fenced. The next transaction takes over again.

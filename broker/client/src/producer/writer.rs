@@ -27,9 +27,10 @@ use crate::backoff::Backoff;
 use crate::by_topic::by_topic;
 use crate::cluster::Cluster;
 use crate::config::millis;
-use crate::connection::REQUEST_TIMEOUT;
+use crate::connection::{CallLimits, REQUEST_TIMEOUT};
 use crate::error::ClientError;
 use crate::offsets::refused;
+use crate::versions::TransactionProtocol;
 
 /// All in-sync replicas.
 const ACKS_ALL: i16 = -1;
@@ -57,6 +58,12 @@ impl Identity {
     pub(super) fn new(producer_id: i64, producer_epoch: i16) -> Self {
         Self { producer_id, producer_epoch, next_sequences: HashMap::new(), written: HashSet::new() }
     }
+
+    /// Continues with the same epoch and sequence numbers in the next transaction. Its first batches are sent alone
+    /// again, because their leaders ask the coordinator before they append them.
+    pub(super) fn continue_in_next_transaction(&mut self) {
+        self.written.clear();
+    }
 }
 
 /// The error code and message for the batch of each partition.
@@ -71,10 +78,15 @@ struct Round {
 pub(super) struct Writer {
     pub(super) cluster: Arc<Cluster>,
     /// Set if all batches belong to transactions.
-    pub(super) transactional_id: Option<String>,
+    transactional_id: Option<String>,
+    pub(super) protocol: TransactionProtocol,
 }
 
 impl Writer {
+    pub(super) fn new(cluster: Arc<Cluster>, transactional_id: Option<String>) -> Self {
+        Self { cluster, transactional_id, protocol: TransactionProtocol::Implicit }
+    }
+
     /// Writes batches. Returns the batches that need a new producer id, but only after all other batches are written: a
     /// leader detects the duplicate of a retried batch only if the same producer sends it.
     ///
@@ -183,9 +195,9 @@ impl Writer {
             timeout_ms: millis(REPLICATION_TIMEOUT),
             topic_data: by_topic(data).into_iter().map(topic).collect(),
         };
-        let timeout = REPLICATION_TIMEOUT + REQUEST_TIMEOUT;
+        let limits = CallLimits { timeout: REPLICATION_TIMEOUT + REQUEST_TIMEOUT, protocol: self.protocol };
         let read = |response: ProduceResponse<'_>, _: &Bytes| read_answers(response);
-        self.cluster.call_leader(leader, &partitions, timeout, &request, read).await
+        self.cluster.call_leader(leader, &partitions, limits, &request, read).await
     }
 }
 

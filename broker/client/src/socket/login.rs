@@ -1,10 +1,14 @@
-//! The login (SASL) on a new socket: PLAIN or SCRAM.
+//! The login (SASL) on a new socket: PLAIN, SCRAM or OAUTHBEARER.
 
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
 use millstream_auth::{ScramClient, ScramMechanism};
 use millstream_wire::sasl_authenticate_request::SaslAuthenticateRequest;
 use millstream_wire::sasl_handshake_request::SaslHandshakeRequest;
 use millstream_wire::{Api, ErrorCode, Message, Reader, Request, decode_response_header, encode_request};
 use tokio::io::AsyncWriteExt;
+use tokio::time::Instant;
 use uuid::Uuid;
 use zeroize::Zeroizing;
 
@@ -15,28 +19,72 @@ use crate::stream_transport::read_frame;
 const HANDSHAKE_VERSION: i16 = 1;
 const AUTHENTICATE_VERSION: i16 = 2;
 
-/// A user with a password.
-pub struct Login {
-    /// None for the mechanism PLAIN.
-    pub scram: Option<ScramMechanism>,
-    pub user: String,
-    pub password: Zeroizing<String>,
+/// Separates the parts of an OAUTHBEARER message (RFC 7628).
+const SEPARATOR: &str = "\x01";
+
+/// The way in which a client proves who it is.
+pub enum Login {
+    Password {
+        /// None for the mechanism PLAIN.
+        scram: Option<ScramMechanism>,
+        user: String,
+        password: Zeroizing<String>,
+    },
+    /// The mechanism OAUTHBEARER.
+    Token {
+        source: Box<dyn TokenSource>,
+        /// Names and values that are sent with the token.
+        extensions: Vec<(String, String)>,
+    },
 }
 
+/// Gets the tokens of a client from its identity provider.
+pub trait TokenSource: Send + Sync {
+    /// Returns a token that is valid now.
+    fn token(&self) -> BoxFuture<'_, Result<Zeroizing<String>, TokenError>>;
+}
+
+/// The reason why there is no token, with its remedy.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("there is no token for the login: {0}")]
+pub struct TokenError(pub String);
+
 impl Login {
-    pub(super) async fn log_in(&self, socket: &mut impl Socket, client_id: &str) -> Result<(), OpenError> {
-        let mut session = Session { socket, client_id };
-        let Some(scram) = self.scram else {
-            session.choose("PLAIN").await?;
-            let message: [&[u8]; 4] = [b"\0", self.user.as_bytes(), b"\0", self.password.as_bytes()];
-            return session.exchange(&Zeroizing::new(message.concat())).await.map(drop);
-        };
-        session.choose(scram.as_str()).await?;
-        let client = ScramClient::new(scram, &self.user, Uuid::new_v4().simple().to_string());
-        let challenge = session.exchange(client.first_message().as_bytes()).await?;
-        let (answer, proof) = client.answer(&challenge, &self.password).map_err(SecurityError::Scram)?;
-        let last = session.exchange(answer.as_bytes()).await?;
-        Ok(proof.check(&last).map_err(SecurityError::Scram)?)
+    /// Returns the time at which the client has to log in again, if the broker limits the session.
+    pub(super) async fn log_in(
+        &self,
+        socket: &mut impl Socket,
+        client_id: &str,
+    ) -> Result<Option<Instant>, OpenError> {
+        let mut session = Session { socket, client_id, renew_at: None };
+        match self {
+            Self::Password { scram: None, user, password } => {
+                session.choose("PLAIN").await?;
+                let message: [&[u8]; 4] = [b"\0", user.as_bytes(), b"\0", password.as_bytes()];
+                session.exchange(&Zeroizing::new(message.concat())).await?;
+            }
+            Self::Password { scram: Some(scram), user, password } => {
+                session.choose(scram.as_str()).await?;
+                let client = ScramClient::new(*scram, user, Uuid::new_v4().simple().to_string());
+                let challenge = session.exchange(client.first_message().as_bytes()).await?;
+                let (answer, proof) = client.answer(&challenge, password).map_err(SecurityError::Scram)?;
+                let last = session.exchange(answer.as_bytes()).await?;
+                proof.check(&last).map_err(SecurityError::Scram)?;
+            }
+            Self::Token { source, extensions } => {
+                session.choose("OAUTHBEARER").await?;
+                let token = source.token().await.map_err(SecurityError::Token)?;
+                let extensions: String =
+                    extensions.iter().map(|(name, value)| format!("{name}={value}{SEPARATOR}")).collect();
+                let message = ["n,,", SEPARATOR, "auth=Bearer ", &token, SEPARATOR, &extensions, SEPARATOR];
+                let refusal = session.exchange(Zeroizing::new(message.concat()).as_bytes()).await?;
+                // A broker that refuses the token answers with the reason, and without an error code.
+                if !refusal.is_empty() {
+                    return Err(SecurityError::Login(String::from_utf8_lossy(&refusal).into_owned()).into());
+                }
+            }
+        }
+        Ok(session.renew_at)
     }
 }
 
@@ -44,6 +92,8 @@ impl Login {
 struct Session<'a, S> {
     socket: &'a mut S,
     client_id: &'a str,
+    /// The time at which three quarters of the session are over, if the broker limits it.
+    renew_at: Option<Instant>,
 }
 
 impl<S: Socket> Session<'_, S> {
@@ -61,14 +111,18 @@ impl<S: Socket> Session<'_, S> {
     /// Sends a message of the mechanism, and returns the broker's message.
     async fn exchange(&mut self, message: &[u8]) -> Result<Vec<u8>, OpenError> {
         let request = SaslAuthenticateRequest { auth_bytes: message.into() };
+        let sent_at = Instant::now();
         let answer = self.call(&request, AUTHENTICATE_VERSION, |response| match response.error_code {
-            ErrorCode::NONE => Ok(response.auth_bytes.into_owned()),
+            ErrorCode::NONE => Ok((response.auth_bytes.into_owned(), response.session_lifetime_ms)),
             code => {
                 let reason = response.error_message.as_deref().unwrap_or(code.message());
                 Err(SecurityError::Login(reason.to_owned()))
             }
         });
-        Ok(answer.await.ok_or(OpenError::NoAnswer)??)
+        let (message, lifetime_ms) = answer.await.ok_or(OpenError::NoAnswer)??;
+        let lifetime = u64::try_from(lifetime_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
+        self.renew_at = lifetime.and_then(|lifetime| sent_at.checked_add(lifetime / 4 * 3));
+        Ok(message)
     }
 
     /// Returns the result of `read` for the response; none if there is no valid response.
@@ -117,11 +171,15 @@ mod tests {
     /// Logs in as alice, whose password is `secret`. Returns the outcome, and what the broker has received.
     fn log_in_at(mechanism: &str, answers: Vec<u8>) -> (Result<(), OpenError>, String) {
         let scram = ScramMechanism::ALL.into_iter().find(|scram| scram.as_str() == mechanism);
-        let login = Login { scram, user: "alice".to_owned(), password: Zeroizing::new("secret".to_owned()) };
+        let login = Login::Password {
+            scram,
+            user: "alice".to_owned(),
+            password: Zeroizing::new("secret".to_owned()),
+        };
         let mut received = Vec::new();
         let mut broker = tokio::io::join(answers.as_slice(), &mut received);
         let outcome = login.log_in(&mut broker, "test").now_or_never().expect("the answers are ready");
-        (outcome, String::from_utf8_lossy(&received).into_owned())
+        (outcome.map(drop), String::from_utf8_lossy(&received).into_owned())
     }
 
     #[test]
@@ -136,6 +194,36 @@ mod tests {
         let refusal = authenticated(ErrorCode::SASL_AUTHENTICATION_FAILED, Some(message));
         let (outcome, _) = log_in_at("PLAIN", [known, refusal].concat());
         assert_eq!(outcome, Err(OpenError::Security(SecurityError::Login(message.to_owned()))));
+    }
+
+    struct FixedToken;
+
+    impl TokenSource for FixedToken {
+        fn token(&self) -> BoxFuture<'_, Result<Zeroizing<String>, TokenError>> {
+            std::future::ready(Ok(Zeroizing::new("a.b.c".to_owned()))).boxed()
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_token_is_sent_and_its_session_is_renewed_early() {
+        let extensions = vec![("pool".to_owned(), "7".to_owned())];
+        let login = Login::Token { source: Box::new(FixedToken), extensions };
+        let log_in = |answer: &'static [u8]| {
+            let response = SaslAuthenticateResponse {
+                auth_bytes: answer.into(),
+                session_lifetime_ms: 8000,
+                ..Default::default()
+            };
+            let answers = [chosen(ErrorCode::NONE, &[]), frame(&response, AUTHENTICATE_VERSION)].concat();
+            let mut received = Vec::new();
+            let mut broker = tokio::io::join(answers.as_slice(), &mut received);
+            let outcome = login.log_in(&mut broker, "test").now_or_never().expect("the answers are ready");
+            (outcome, String::from_utf8_lossy(&received).into_owned())
+        };
+        let (outcome, received) = log_in(b"");
+        assert_eq!(outcome, Ok(Some(Instant::now() + Duration::from_secs(6))));
+        assert!(received.contains("n,,\x01auth=Bearer a.b.c\x01pool=7\x01\x01"), "{received:?}");
+        assert_eq!(log_in(b"invalid_token").0, Err(SecurityError::Login("invalid_token".to_owned()).into()));
     }
 
     #[test]

@@ -43,7 +43,8 @@ impl ClientPort {
         backoff: &mut Backoff,
     ) -> Result<(), ClientError> {
         let owned = self.owner_of(offsets)?;
-        let transaction = producer.begin(backoff).await?;
+        let group_id = owned.as_ref().map(|_| self.group.config.group_id.as_str());
+        let transaction = producer.begin(batches, group_id, backoff).await?;
         let store_offsets = async {
             match &owned {
                 Some(owned) => self.commit_offsets(owned, offsets, Some(&transaction)).await,

@@ -56,6 +56,11 @@ impl PortProducer {
     ) -> Result<Self, ClientError> {
         let mut producer = TransactionalProducer::new(Arc::clone(cluster), transactional_id);
         let mut backoff = Backoff::new(RETRY_TIMEOUT);
+        // Only Millstream has had a release without transactions. An external cluster that refuses them is an error.
+        if cluster.is_external() {
+            producer.prepare(&mut backoff).await?;
+            return Ok(Self::Transactional(producer));
+        }
         let prepared = tokio::select! {
             biased;
             prepared = producer.prepare(&mut backoff) => Some(prepared),

@@ -120,6 +120,37 @@ async fn a_refused_connection_is_opened_again_by_the_next_call() {
     assert_eq!(join(call(&transport, "b"), broker).await.0, Ok("B".into()));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_stream_is_renewed_when_its_pending_calls_are_answered() {
+    let (opened, mut streams) = mpsc::unbounded_channel();
+    let session = Duration::from_secs(10);
+    let open = move || {
+        let (stream, theirs) = tokio::io::duplex(64);
+        opened.send(theirs).unwrap();
+        async move { Ok(Opened { stream, renew_at: Some(Instant::now() + session) }) }.boxed()
+    };
+    let transport = StreamTransport::renewing(open, TaskTracker::new());
+    let later = async {
+        tokio::time::sleep(2 * session).await;
+        join(call(&transport, "b"), call(&transport, "c")).await
+    };
+    let broker = async {
+        let mut first = streams.recv().await.unwrap();
+        expect(&mut first, "a").await;
+        tokio::time::sleep(3 * session).await;
+        assert!(streams.is_empty(), "b must not overtake a");
+        answer(&mut first, "A").await;
+        let mut second = streams.recv().await.unwrap();
+        for (request, text) in [("b", "B"), ("c", "C")] {
+            expect(&mut second, request).await;
+            answer(&mut second, text).await;
+        }
+        assert!(read_frame(&mut first).await.is_err(), "the first stream is closed");
+    };
+    let (a, (b, c), ()) = tokio::join!(call(&transport, "a"), later, broker);
+    assert_eq!([a, b, c], ["A", "B", "C"].map(|text| Ok(text.to_owned())));
+}
+
 #[tokio::test]
 async fn the_task_ends_with_the_transport() {
     let tasks = TaskTracker::new();

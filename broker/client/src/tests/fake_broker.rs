@@ -111,6 +111,12 @@ impl FakeBroker {
         self.state().outdated.remove(&id);
     }
 
+    /// Makes the cluster an external Apache Kafka 3: offsets name their topics, and producers add partitions to their
+    /// transactions.
+    pub(super) fn become_kafka_3(&self) {
+        self.state().is_kafka_3 = true;
+    }
+
     /// Deletes all records, so that the log is empty and begins at this offset.
     pub(super) fn truncate(&self, topic: &str, partition: usize, offset: i64) {
         let mut state = self.state();
@@ -180,6 +186,8 @@ impl FakeBroker {
         let version = header.request_api_version;
         let body = AnyRequest::decode(&mut reader, key, version).unwrap();
         self.state().principals.insert((key.to_string(), self.principal.clone()));
+        let is_implicit = matches!((key, version), (ApiKey::Produce, 12..) | (ApiKey::EndTxn, 5..));
+        assert!(!(is_implicit && self.is_external()), "{key} {version} belongs to the other protocol");
         let fault = self.state().next_fault(key);
         if let Some(Fault::Slow(by)) = fault {
             tokio::time::sleep(by).await;
@@ -218,5 +226,9 @@ impl Connector for FakeBroker {
     fn connect(&self, to: Target, _: &str, principal: &str) -> Box<dyn Transport> {
         let id = if let Target::Broker(id) = to { id } else { 0 };
         Box::new(Self { principal: principal.to_owned(), id, ..self.clone() })
+    }
+
+    fn is_external(&self) -> bool {
+        self.state().is_kafka_3
     }
 }

@@ -46,7 +46,7 @@ async fn joined(broker: &FakeBroker) -> ClientPort {
 }
 
 /// The outputs of three records, and their offset.
-fn unit() -> Commit {
+pub(super) fn unit() -> Commit {
     Commit { outputs: vec![output(0, 3)], offsets: vec![offset(0, 3)], position: None }
 }
 

@@ -56,6 +56,7 @@ pub(super) struct State {
     pub(super) gone: BTreeMap<i32, Gone>,
     /// The brokers of a release without transactions.
     pub(super) outdated: BTreeSet<i32>,
+    pub(super) is_kafka_3: bool,
     pub(super) committed: BTreeMap<(String, i32), i64>,
     generation_id: i32,
     members: i32,
@@ -85,6 +86,11 @@ impl State {
 
     pub(super) fn name(&self, id: Uuid) -> Option<String> {
         self.ids.iter().find(|(_, known)| **known == id).map(|(name, _)| name.clone())
+    }
+
+    /// Returns the topic that a request names by name or by id, if it exists.
+    pub(super) fn named(&self, name: &str, id: Uuid) -> Option<String> {
+        self.ids.contains_key(name).then(|| name.to_owned()).or_else(|| self.name(id))
     }
 
     pub(super) fn next_fault(&mut self, key: ApiKey) -> Option<Fault> {
@@ -160,6 +166,8 @@ impl State {
             AnyRequest::Fetch(request) => self.fetch(id, &request, code).into(),
             AnyRequest::InitProducerId(request) => self.init_producer_id(&request, code).into(),
             AnyRequest::TxnOffsetCommit(request) => self.txn_offset_commit(&request, code).into(),
+            AnyRequest::AddPartitionsToTxn(request) => self.add_partitions(&request, code).into(),
+            AnyRequest::AddOffsetsToTxn(request) => self.add_offsets(&request, code).into(),
             AnyRequest::EndTxn(request) => self.end_txn(&request, code).into(),
             AnyRequest::Produce(request) => self.produce(id, &request, code).into(),
             other => panic!("the client has no business with {}", other.api_key()),
@@ -171,7 +179,10 @@ impl State {
         let offers = ApiKey::ALL.iter().filter(is_served).map(|key| ApiVersion {
             api_key: i16::from(*key),
             min_version: *key.versions().start(),
-            max_version: *key.versions().end(),
+            max_version: match key {
+                ApiKey::OffsetFetch | ApiKey::OffsetCommit if self.is_kafka_3 => 8,
+                _ => *key.versions().end(),
+            },
         });
         ApiVersionsResponse { error_code, api_keys: offers.collect(), ..Default::default() }
     }
@@ -185,6 +196,7 @@ impl State {
             let partition = |partition_index| MetadataResponsePartition {
                 partition_index,
                 leader_id: self.leader(&name, partition_index),
+                leader_epoch: self.leader(&name, partition_index),
                 ..Default::default()
             };
             let partitions = (0..).take(logs.map_or(0, Vec::len)).map(partition).collect();
@@ -265,7 +277,7 @@ impl State {
         let generation = request.generation_id_or_member_epoch;
         let mut topics = Vec::new();
         for topic in &request.topics {
-            let name = self.name(topic.topic_id);
+            let name = self.named(&topic.name, topic.topic_id);
             let error_code = if name.is_some() { code } else { ErrorCode::UNKNOWN_TOPIC_ID };
             let name = name.unwrap_or_default();
             let mut partitions = Vec::new();
@@ -278,7 +290,7 @@ impl State {
                 partitions.push(commit::OffsetCommitResponsePartition { partition_index, error_code });
             }
             let topic_id = topic.topic_id;
-            topics.push(commit::OffsetCommitResponseTopic { topic_id, partitions, ..Default::default() });
+            topics.push(commit::OffsetCommitResponseTopic { name: name.into(), topic_id, partitions });
         }
         commit::OffsetCommitResponse { topics, ..Default::default() }
     }
@@ -293,7 +305,7 @@ impl State {
                 ..Default::default()
             };
             let (topic_id, partitions) = (self.ids[topic], vec![partition]);
-            committed::OffsetFetchResponseTopics { topic_id, partitions, ..Default::default() }
+            committed::OffsetFetchResponseTopics { name: topic.clone().into(), topic_id, partitions }
         });
         let topics = partitions.collect();
         let group = committed::OffsetFetchResponseGroup { topics, error_code: code, ..Default::default() };
@@ -349,7 +361,17 @@ impl State {
                     });
                     continue;
                 };
-                let leadership = self.leadership(id, name, asked.partition);
+                // Each broker leads in the epoch of its id. Kafka's followers answer a fetch without an epoch, and
+                // here they have no records.
+                let leadership = match self.leadership(id, name, asked.partition) {
+                    ErrorCode::NOT_LEADER_OR_FOLLOWER if self.is_kafka_3 => {
+                        match asked.current_leader_epoch {
+                            -1 => ErrorCode::OFFSET_OUT_OF_RANGE,
+                            _ => ErrorCode::FENCED_LEADER_EPOCH,
+                        }
+                    }
+                    code => code,
+                };
                 let log = self.log(name, usize::try_from(asked.partition).unwrap());
                 let in_range = (log.start..=log.end).contains(&asked.fetch_offset);
                 let own = if in_range { ErrorCode::NONE } else { ErrorCode::OFFSET_OUT_OF_RANGE };

@@ -1,9 +1,15 @@
-//! The transactions of the fake cluster. Each has an epoch of its own (KIP-890).
+//! The transactions of the fake cluster. Each has an epoch of its own (KIP-890), except in Kafka 3.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_record::RecordBatch;
 use millstream_wire::ErrorCode;
+use millstream_wire::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
+use millstream_wire::add_offsets_to_txn_response::AddOffsetsToTxnResponse;
+use millstream_wire::add_partitions_to_txn_request::AddPartitionsToTxnRequest;
+use millstream_wire::add_partitions_to_txn_response::{
+    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResponse, AddPartitionsToTxnTopicResult,
+};
 use millstream_wire::end_txn_request::EndTxnRequest;
 use millstream_wire::end_txn_response::EndTxnResponse;
 use millstream_wire::init_producer_id_request::InitProducerIdRequest;
@@ -27,6 +33,7 @@ pub(super) struct TransactionalId {
     /// that producer.
     previous: Option<(Producer, bool)>,
     is_open: bool,
+    has_group: bool,
     partitions: BTreeSet<(String, usize)>,
     /// The offsets that count if the transaction commits.
     offsets: BTreeMap<(String, i32), i64>,
@@ -72,14 +79,22 @@ impl State {
             self.transactions.insert(id.to_owned(), TransactionalId { producer, ..Default::default() });
             return Ok(producer);
         };
-        if known.previous.is_some_and(|(previous, _)| previous == current) {
+        if known.previous.is_some_and(|(previous, _)| previous == current) && !self.is_kafka_3 {
             return Ok(known.producer);
         }
         if current != NO_PRODUCER && current != known.producer {
             return Err(ErrorCode::PRODUCER_FENCED);
         }
+        // Apache Kafka fences the producer whose transaction it has to abort here.
+        let is_fenced = self.is_kafka_3 && known.is_open && current != NO_PRODUCER;
         self.end(id, false);
         let known = self.transactions.get_mut(id).unwrap();
+        if self.is_kafka_3 {
+            (known.producer.1, known.previous) = (known.producer.1 + 1, None);
+        }
+        if is_fenced {
+            return Err(ErrorCode::PRODUCER_FENCED);
+        }
         known.previous = known.previous.filter(|_| current != NO_PRODUCER);
         Ok(known.producer)
     }
@@ -95,9 +110,46 @@ impl State {
         if known.producer != (batch.producer_id(), batch.producer_epoch()) {
             return Some(ErrorCode::INVALID_PRODUCER_EPOCH);
         }
+        assert!(!self.is_kafka_3 || known.partitions.contains(&partition), "{partition:?} was not added");
         known.is_open = true;
         known.partitions.insert(partition);
         None
+    }
+
+    pub(super) fn add_partitions(
+        &mut self,
+        request: &AddPartitionsToTxnRequest<'_>,
+        code: ErrorCode,
+    ) -> AddPartitionsToTxnResponse<'static> {
+        let known = self.transactions.get_mut(&*request.v3_and_below_transactional_id).unwrap();
+        let mut results = Vec::new();
+        for topic in &request.v3_and_below_topics {
+            for &partition_index in &topic.partitions {
+                if !code.is_error() {
+                    known.is_open = true;
+                    known.partitions.insert((topic.name.to_string(), partition_index.try_into().unwrap()));
+                }
+                let result =
+                    AddPartitionsToTxnPartitionResult { partition_index, partition_error_code: code };
+                results.push(AddPartitionsToTxnTopicResult {
+                    name: topic.name.to_string().into(),
+                    results_by_partition: vec![result],
+                });
+            }
+        }
+        AddPartitionsToTxnResponse { results_by_topic_v3_and_below: results, ..Default::default() }
+    }
+
+    pub(super) fn add_offsets(
+        &mut self,
+        request: &AddOffsetsToTxnRequest<'_>,
+        error_code: ErrorCode,
+    ) -> AddOffsetsToTxnResponse {
+        if !error_code.is_error() {
+            let known = self.transactions.get_mut(&*request.transactional_id).unwrap();
+            (known.is_open, known.has_group) = (true, true);
+        }
+        AddOffsetsToTxnResponse { error_code, ..Default::default() }
     }
 
     pub(super) fn txn_offset_commit(
@@ -108,9 +160,10 @@ impl State {
         let (id, generation) = (&*request.transactional_id, request.generation_id_or_member_epoch);
         let is_current = self.transactions[id].producer == (request.producer_id, request.producer_epoch);
         let code = if is_current || code.is_error() { code } else { ErrorCode::INVALID_PRODUCER_EPOCH };
+        assert!(!self.is_kafka_3 || self.transactions[id].has_group, "the group was not added");
         let mut topics = Vec::new();
         for topic in &request.topics {
-            let name = self.name(topic.topic_id);
+            let name = self.named(&topic.name, topic.topic_id);
             let error_code = if name.is_some() { code } else { ErrorCode::UNKNOWN_TOPIC_ID };
             let name = name.unwrap_or_default();
             let mut partitions = Vec::new();
@@ -126,7 +179,7 @@ impl State {
                 partitions.push(TxnOffsetCommitResponsePartition { partition_index, error_code });
             }
             let topic_id = topic.topic_id;
-            topics.push(TxnOffsetCommitResponseTopic { topic_id, partitions, ..Default::default() });
+            topics.push(TxnOffsetCommitResponseTopic { name: name.into(), topic_id, partitions });
         }
         TxnOffsetCommitResponse { topics, ..Default::default() }
     }
@@ -155,7 +208,8 @@ impl State {
         let known = self.transactions.get_mut(id).unwrap();
         let producer = known.producer;
         (known.previous, known.is_open) = (Some((producer, committed)), false);
-        known.producer.1 += 1;
+        known.has_group = false;
+        known.producer.1 += i16::from(!self.is_kafka_3);
         let (partitions, offsets) =
             (std::mem::take(&mut known.partitions), std::mem::take(&mut known.offsets));
         for (topic, partition) in partitions {
