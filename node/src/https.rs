@@ -9,7 +9,9 @@ use std::sync::Arc;
 use millstream_broker::security::{ExpectedName, Identity, Trust, Verifier, explained};
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::ServerName;
-use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
+use tokio_rustls::rustls::{
+    ClientConfig, ClientConnection, DEFAULT_VERSIONS, StreamOwned, SupportedProtocolVersion,
+};
 use ureq::config::Config;
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{
@@ -36,8 +38,18 @@ pub fn system_authorities_file() -> Option<PathBuf> {
 
 /// Returns the TLS configuration of a client, which shows `identity` if the server asks for a certificate.
 pub fn tls_config(trust: Trust, name: ExpectedName, identity: Option<Identity>) -> ClientConfig {
+    tls_config_with(DEFAULT_VERSIONS, trust, name, identity)
+}
+
+/// Returns such a configuration for some versions of TLS, at least one.
+pub fn tls_config_with(
+    versions: &[&'static SupportedProtocolVersion],
+    trust: Trust,
+    name: ExpectedName,
+    identity: Option<Identity>,
+) -> ClientConfig {
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
-    let builder = builder.with_safe_default_protocol_versions().expect("ring has ciphers for every version");
+    let builder = builder.with_protocol_versions(versions).expect("ring has ciphers for every version");
     let builder =
         builder.dangerous().with_custom_certificate_verifier(Arc::new(Verifier::new(Arc::new(trust), name)));
     match identity {

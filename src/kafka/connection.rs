@@ -5,13 +5,16 @@
 //!
 //! Some requests do not go through librdkafka, because its binding for Rust lacks them. `requests` sends them with
 //! Millstream's own client and the same settings, for which `tls` reads the certificates.
+//! `worker` connects the stages of `millstream run` in the same way, and `oauth` gets their tokens.
 
 mod file;
 mod first_contact;
 mod java;
+mod oauth;
 mod requests;
 mod settings;
 mod tls;
+mod worker;
 
 use std::convert::Infallible;
 use std::net::{TcpStream, ToSocketAddrs};
@@ -31,6 +34,8 @@ use rdkafka::producer::{BaseProducer, ProducerContext};
 
 pub(crate) use self::requests::Requests;
 use self::settings::{ClientSettings, DEFAULT_BOOTSTRAP, Setting};
+#[allow(unused_imports, reason = "`run --bootstrap` calls it")]
+pub(crate) use self::worker::connect_worker;
 use crate::input::units::name_and_value;
 use crate::terminal::failure::Failure;
 

@@ -31,6 +31,9 @@ const SECRETS: [&str; 4] = ["password", "passphrase", "secret", "key.pem"];
 /// Beginnings of settings that are for other programs. Confluent writes them into the files of clients.
 const OF_OTHERS: [&str; 2] = ["schema.registry.", "basic.auth."];
 
+/// Beginnings of settings about tokens. librdkafka is built without them, and `oauth` reads them from the file.
+const OF_TOKENS: [&str; 2] = ["sasl.oauthbearer.", "https.ca."];
+
 /// A mistake in the file. The message has no value, which may be a secret.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {reason}")]
@@ -41,6 +44,11 @@ pub(super) struct Mistake {
 
 /// Reads the settings of a file, in the terms of librdkafka.
 pub(super) fn read(path: &Path) -> Result<Vec<Setting>, Failure> {
+    Ok(read_with_properties(path)?.0)
+}
+
+/// Reads the settings of a file, and also returns all its properties as they are written.
+pub(super) fn read_with_properties(path: &Path) -> Result<(Vec<Setting>, Vec<Property>), Failure> {
     let unreadable = |source| Failure::Input { path: path.to_owned(), source };
     let wrong = |reason: String| Failure::Usage(format!("{}: {reason}", path.display()));
     let file = File::open(path).map_err(unreadable)?;
@@ -50,29 +58,41 @@ pub(super) fn read(path: &Path) -> Result<Vec<Setting>, Failure> {
         return Err(wrong(format!("it is larger than {FILE_BYTES_MAX} bytes: is it a file of settings?")));
     }
     let settings = parse(&text).map_err(|mistake| wrong(mistake.to_string()))?;
-    let has_secret = settings.iter().any(|setting| SECRETS.iter().any(|end| setting.name.ends_with(end)));
+    let properties = properties(&text).map_err(|mistake| wrong(mistake.to_string()))?;
+    let names = settings.iter().map(|setting| &setting.name);
+    let mut names =
+        names.chain(properties.iter().map(|property| &property.key).filter(|key| is_of_tokens(key)));
+    let has_secret = names.any(|name| SECRETS.iter().any(|end| name.ends_with(end)))
+        || properties.iter().any(|property| property.value.contains("clientSecret"));
     if has_secret && metadata.is_file() && metadata.mode() & READABLE_BY_ALL != 0 {
         let path = path.display();
         remark(format_args!("every user can read the secrets in {path}: `chmod 600 {path}`"));
     }
-    Ok(settings)
+    Ok((settings, properties))
 }
 
 fn parse(text: &str) -> Result<Vec<Setting>, Mistake> {
-    let is_java = lines(text).any(|(_, line)| java::is_java_only(name_and_rest(line).0));
-    let properties: Vec<Property> = if is_java {
-        let parsed = parse_properties(text);
-        let parsed = parsed.map_err(|error| Mistake { line: error.line(), reason: error.to_string() })?;
-        java::translate(parsed.into_iter().map(without_quotes).collect())?
-    } else {
-        lines(text)
-            .map(|(line, text)| literal(line, text).map(without_quotes))
-            .collect::<Result<Vec<_>, _>>()?
-    };
-    let ours = properties
-        .into_iter()
-        .filter(|property| !OF_OTHERS.iter().any(|start| property.key.starts_with(start)));
-    ours.map(checked).collect()
+    let properties = properties(text)?;
+    let properties = if is_java(text) { java::translate(properties)? } else { properties };
+    let is_ours = |key: &str| !OF_OTHERS.iter().any(|start| key.starts_with(start)) && !is_of_tokens(key);
+    properties.into_iter().filter(|property| is_ours(&property.key)).map(checked).collect()
+}
+
+fn properties(text: &str) -> Result<Vec<Property>, Mistake> {
+    if !is_java(text) {
+        return lines(text).map(|(line, text)| literal(line, text).map(without_quotes)).collect();
+    }
+    let parsed = parse_properties(text);
+    let parsed = parsed.map_err(|error| Mistake { line: error.line(), reason: error.to_string() })?;
+    Ok(parsed.into_iter().map(without_quotes).collect())
+}
+
+fn is_java(text: &str) -> bool {
+    lines(text).any(|(_, line)| java::is_java_only(name_and_rest(line).0))
+}
+
+fn is_of_tokens(name: &str) -> bool {
+    OF_TOKENS.iter().any(|start| name.starts_with(start))
 }
 
 /// Returns the lines that are neither empty nor comments, with their numbers.

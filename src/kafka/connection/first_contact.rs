@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use millstream_auth::ScramServerError;
 use millstream_auth::SecurityProtocol;
+use millstream_client::TokenError;
 use rdkafka::ClientContext;
 use rdkafka::client::Client;
 use rdkafka::config::RDKafkaLogLevel;
@@ -92,6 +93,14 @@ pub(super) enum Problem {
 
     #[error("the login failed: {0}")]
     Scram(ScramServerError),
+
+    #[error(
+        "it refused the token ({0}): check the token's issuer, audience and scope; the broker's log has the reason"
+    )]
+    Token(String),
+
+    #[error(transparent)]
+    NoToken(TokenError),
 
     #[error("{0}")]
     Address(String),

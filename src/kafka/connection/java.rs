@@ -10,9 +10,10 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
 use super::file::Mistake;
+use super::settings::OAUTHBEARER;
 
 /// Beginnings of settings that only Java's clients know.
-const JAVA_ONLY: [&str; 10] = [
+const JAVA_ONLY: [&str; 11] = [
     "key.",
     "value.",
     "sasl.client.callback.",
@@ -22,6 +23,7 @@ const JAVA_ONLY: [&str; 10] = [
     "ssl.keystore.certificate.chain",
     "ssl.keystore.key",
     "ssl.keystore.type",
+    "ssl.protocol",
     "ssl.truststore.",
 ];
 
@@ -94,6 +96,8 @@ fn login(value: &str) -> Result<Translation, String> {
         // The module has one mechanism only.
         "PlainLoginModule" => vec![("sasl.mechanism", "PLAIN".to_owned())],
         "ScramLoginModule" => Vec::new(),
+        // `oauth` reads its options.
+        "OAuthBearerLoginModule" => return Ok(vec![("sasl.mechanism", OAUTHBEARER.to_owned())]),
         other => {
             return Err(format!(
                 "this client has no {other}: log in with ScramLoginModule or PlainLoginModule"

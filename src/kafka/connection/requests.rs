@@ -14,7 +14,7 @@ use tokio_util::task::TaskTracker;
 use zeroize::Zeroizing;
 
 use super::first_contact::Problem;
-use super::settings::{CLIENT_ID, ClientSettings, MECHANISM};
+use super::settings::{CLIENT_ID, ClientSettings, MECHANISM, OAUTHBEARER};
 use super::{addresses, tls};
 use crate::terminal::failure::Failure;
 
@@ -79,7 +79,7 @@ impl<'a> Requests<'a> {
         match self.runtime.block_on(async { tokio::time::timeout(timeout, call).await }) {
             Ok(Ok(answer)) => Ok(Some(answer)),
             Ok(Err(error)) => {
-                error.refused_connection().map_or(Ok(None), |refused| Err(self.failure(refused)))
+                error.refused_connection().map_or(Ok(None), |refused| Err(failure(refused, self.settings)))
             }
             Err(_) => Ok(None),
         }
@@ -89,28 +89,36 @@ impl<'a> Requests<'a> {
     pub(crate) fn address(&self, broker: i32) -> String {
         self.connector.addresses(Target::Broker(broker)).concat()
     }
-
-    fn failure(&self, RefusedConnection { address, error }: &RefusedConnection) -> Failure {
-        let problem = match error.clone() {
-            SecurityError::HostName(_) => Problem::Address(error.to_string()),
-            SecurityError::InvalidCertificate(reason) => Problem::InvalidCertificate(reason),
-            SecurityError::Handshake(reason) => Problem::Handshake(reason),
-            SecurityError::TakesNoLogin => Problem::TakesNoLogin(self.settings.protocol),
-            SecurityError::Mechanism(offered) => Problem::Mechanism(offered),
-            SecurityError::Login(reason) => Problem::refused_login(&reason),
-            SecurityError::Scram(error) => Problem::Scram(error),
-        };
-        Failure::Client { action: format!("connect to {address}"), reason: problem.to_string() }
-    }
 }
 
-fn login(settings: &ClientSettings) -> Login {
+/// Explains why TLS or the login has failed.
+pub(super) fn failure(
+    RefusedConnection { address, error }: &RefusedConnection,
+    settings: &ClientSettings,
+) -> Failure {
+    let has_token = settings.get(MECHANISM) == Some(OAUTHBEARER);
+    let problem = match error.clone() {
+        SecurityError::HostName(_) => Problem::Address(error.to_string()),
+        SecurityError::Token(error) => Problem::NoToken(error),
+        SecurityError::InvalidCertificate(reason) => Problem::InvalidCertificate(reason),
+        SecurityError::Handshake(reason) => Problem::Handshake(reason),
+        SecurityError::TakesNoLogin => Problem::TakesNoLogin(settings.protocol),
+        SecurityError::Mechanism(offered) => Problem::Mechanism(offered),
+        SecurityError::Login(reason) if has_token => Problem::Token(reason),
+        SecurityError::Login(reason) => Problem::refused_login(&reason),
+        SecurityError::Scram(error) => Problem::Scram(error),
+    };
+    Failure::Client { action: format!("connect to {address}"), reason: problem.to_string() }
+}
+
+/// Returns the login of a mechanism with a password.
+pub(super) fn login(settings: &ClientSettings) -> Login {
     let setting = |name| settings.get(name).unwrap_or_default();
     let mechanism = setting(MECHANISM);
     let scram = ScramMechanism::ALL.into_iter().find(|scram| scram.as_str() == mechanism);
     assert!(scram.is_some() || mechanism == "PLAIN", "`ClientSettings` accepts no other mechanism");
     let password = Zeroizing::new(setting("sasl.password").to_owned());
-    Login { scram, user: setting("sasl.username").to_owned(), password }
+    Login::Password { scram, user: setting("sasl.username").to_owned(), password }
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ pub(super) const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
 pub(super) const CLIENT_ID: &str = "millstream-cli";
 const BOOTSTRAP: &str = "bootstrap.servers";
 pub(super) const MECHANISM: &str = "sasl.mechanisms";
+pub(super) const OAUTHBEARER: &str = "OAUTHBEARER";
 
 /// Mechanisms that librdkafka has in this build. For OAUTHBEARER, it would need a source of tokens.
 const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
@@ -75,6 +76,20 @@ impl ClientSettings {
     /// `chosen` are the settings of `-X`.
     pub(super) fn new(
         bootstrap: Option<&str>,
+        of_file: Vec<Setting>,
+        chosen: Vec<Setting>,
+    ) -> Result<Self, Failure> {
+        Self::with_mechanisms(&MECHANISMS, bootstrap, of_file, chosen)
+    }
+
+    /// Returns the settings of a worker, which can also log in with a token.
+    pub(super) fn of_worker(bootstrap: Option<&str>, of_file: Vec<Setting>) -> Result<Self, Failure> {
+        Self::with_mechanisms(&[&MECHANISMS[..], &[OAUTHBEARER]].concat(), bootstrap, of_file, Vec::new())
+    }
+
+    fn with_mechanisms(
+        mechanisms: &[&str],
+        bootstrap: Option<&str>,
         mut of_file: Vec<Setting>,
         chosen: Vec<Setting>,
     ) -> Result<Self, Failure> {
@@ -94,7 +109,7 @@ impl ClientSettings {
                 .unwrap_or(SecurityProtocol::Plaintext),
         };
         if protocol.has_sasl() {
-            check_mechanism(protocol, find(MECHANISM))?;
+            check_mechanism(protocol, find(MECHANISM), mechanisms)?;
         }
         Ok(Self { bootstrap, protocol, of_file, chosen })
     }
@@ -128,10 +143,14 @@ fn last<'a>(settings: &'a [Setting], name: &str) -> Option<&'a str> {
     settings.iter().rev().find(|setting| setting.name == name).map(|setting| setting.value.as_str())
 }
 
-fn check_mechanism(protocol: SecurityProtocol, mechanism: Option<&str>) -> Result<(), Failure> {
-    let valid = MECHANISMS.join(", ");
+fn check_mechanism(
+    protocol: SecurityProtocol,
+    mechanism: Option<&str>,
+    known: &[&str],
+) -> Result<(), Failure> {
+    let valid = known.join(", ");
     match mechanism {
-        Some(mechanism) if MECHANISMS.contains(&mechanism) => Ok(()),
+        Some(mechanism) if known.contains(&mechanism) => Ok(()),
         Some(other) => Err(Failure::Usage(format!(
             "sasl.mechanism is {other:?}, which this client lacks: it has {valid}"
         ))),

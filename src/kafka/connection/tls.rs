@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use millstream_auth::{ExpectedName, Identity, Passwords, TlsError, Trust, certificates, private_key};
-use millstream_node::https::{system_authorities_file, tls_config};
+use millstream_node::https::{system_authorities_file, tls_config_with};
 use millstream_pipelines::regular_file;
-use tokio_rustls::rustls::ClientConfig;
+use tokio_rustls::rustls::{ClientConfig, DEFAULT_VERSIONS, SupportedProtocolVersion};
 use zeroize::Zeroizing;
 
 use super::settings::ClientSettings;
@@ -17,17 +17,25 @@ const PROBE: &str = "probe";
 const FILE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// A text in PEM, and the name of its place for errors.
-type Pem = (Zeroizing<Vec<u8>>, String);
+pub(super) type Pem = (Zeroizing<Vec<u8>>, String);
 
 /// Returns the TLS configuration that the user's settings ask for.
 pub(super) fn client_config(settings: &ClientSettings) -> Result<ClientConfig, Failure> {
+    client_config_with(settings, DEFAULT_VERSIONS)
+}
+
+/// Returns such a configuration for these versions of TLS.
+pub(super) fn client_config_with(
+    settings: &ClientSettings,
+    versions: &[&'static SupportedProtocolVersion],
+) -> Result<ClientConfig, Failure> {
     check_supported(settings)?;
     let algorithm = settings.get("ssl.endpoint.identification.algorithm");
     let name = match algorithm.is_some_and(|name| name.trim().eq_ignore_ascii_case("none")) {
         true => ExpectedName::Any,
         false => ExpectedName::Host,
     };
-    Ok(tls_config(authorities(settings)?, name, identity(settings)?))
+    Ok(tls_config_with(versions, authorities(settings)?, name, identity(settings)?))
 }
 
 /// Refuses settings that have no effect here. Without them, the connection would be less secure or fail.
@@ -94,7 +102,7 @@ fn pem(settings: &ClientSettings, of_text: &str, of_path: &str) -> Result<Option
     settings.get(of_path).map(|path| read(Path::new(path))).transpose()
 }
 
-fn read(path: &Path) -> Result<Pem, Failure> {
+pub(super) fn read(path: &Path) -> Result<Pem, Failure> {
     let text = regular_file::read(path, FILE_BYTES_MAX);
     let text = text.map_err(|source| Failure::Input { path: path.to_owned(), source })?;
     Ok((Zeroizing::new(text), path.display().to_string()))
