@@ -2,5 +2,7 @@
 
 pub(crate) mod escapes;
 pub(crate) mod password;
+pub(crate) mod pipeline_file;
 pub(crate) mod text;
 pub(crate) mod units;
+pub(crate) mod variables;

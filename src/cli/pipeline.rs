@@ -5,7 +5,7 @@ mod pauses;
 mod status;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
@@ -15,14 +15,13 @@ use millstream_api::plugins::plugin_hash;
 use millstream_api::route;
 use millstream_runtime::engine::LoadError;
 use millstream_runtime::loader::PluginEngine;
-use millstream_runtime::pipeline::{
-    BUILTIN, DirPlugins, PipelineSpec, PluginSource as _, PluginSpec, parse, refuse_passwords,
-};
+use millstream_runtime::pipeline::{BUILTIN, DirPlugins, PipelineSpec, PluginSource as _, PluginSpec};
 
 use crate::admin::client::{
     AdminClient, AdminConnection, NodeAddressArgs, refuse_errors, report_problems, report_warnings,
 };
-use crate::input::text::read_text;
+use crate::input::pipeline_file::PipelineFile;
+use crate::input::variables::VariableArgs;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 
@@ -35,6 +34,9 @@ pub(crate) struct ValidateArgs {
     #[command(flatten)]
     pub(crate) connection: AdminConnection,
 
+    #[command(flatten)]
+    pub(crate) variables: VariableArgs,
+
     /// A pipeline file
     pub(crate) file: PathBuf,
 }
@@ -44,6 +46,9 @@ pub(crate) struct ValidateArgs {
 pub(crate) struct ApplyArgs {
     #[command(flatten)]
     pub(crate) connection: AdminConnection,
+
+    #[command(flatten)]
+    pub(crate) variables: VariableArgs,
 
     /// A pipeline file
     pub(crate) file: PathBuf,
@@ -78,12 +83,15 @@ pub(crate) struct PipelineDeleteArgs {
 
 pub(super) fn apply(args: &ApplyArgs, output: &mut Output) -> Result<(), Failure> {
     let client = AdminClient::new(&args.connection);
-    let Upload { request, refused } = upload(&client, &args.file)?;
+    let file = PipelineFile::load(&args.file, &args.variables)?;
+    let Upload { request, refused } = upload(&client, &file)?;
     if !refused.is_empty() {
         // The pipeline can't be applied. The node may find more problems.
-        return report_problems(&problems(&client, &request, refused)?);
+        return report_problems(&problems(&client, &file, &request, refused)?);
     }
-    let outcome = client.send(&route::Apply::request().with_json(), &request)?;
+    report_warnings(&file.warnings);
+    let outcome = client.send(&route::Apply::request().with_json(), &request);
+    let outcome = outcome.map_err(|failure| file.located(failure))?;
     report_warnings(&outcome.warnings);
     if output.json() {
         return output.document(&outcome);
@@ -111,8 +119,9 @@ pub(super) fn print_changes(done: &[(&Vec<String>, &str)], output: &mut Output) 
 
 pub(super) fn validate(args: &ValidateArgs, output: &mut Output) -> Result<(), Failure> {
     let client = AdminClient::new(&args.connection);
-    let Upload { request, refused } = upload(&client, &args.file)?;
-    let problems = problems(&client, &request, refused)?;
+    let file = PipelineFile::load(&args.file, &args.variables)?;
+    let Upload { request, refused } = upload(&client, &file)?;
+    let problems = problems(&client, &file, &request, refused)?;
     if output.json() {
         output.document(&problems)?;
         return refuse_errors(&problems);
@@ -125,6 +134,7 @@ pub(super) fn validate(args: &ValidateArgs, output: &mut Output) -> Result<(), F
 /// in `refused`: plugins that were not uploaded, which the node can only report as missing.
 fn problems(
     client: &AdminClient,
+    file: &PipelineFile,
     request: &ApplyRequest,
     refused: Vec<FileProblem>,
 ) -> Result<Vec<FileProblem>, Failure> {
@@ -132,6 +142,8 @@ fn problems(
     let mut problems = client.send(&route::Validate::request(), request)?;
     problems.retain(|problem| !refused.iter().any(|refused| place(refused) == place(problem)));
     problems.extend(refused);
+    file.locate(&mut problems);
+    problems.extend_from_slice(&file.warnings);
     problems.sort_by_key(place);
     Ok(problems)
 }
@@ -162,22 +174,15 @@ pub(super) fn run(command: PipelineCommand, output: &mut Output) -> Result<(), F
 }
 
 /// The request for a node, after the plugins were uploaded.
-struct Upload {
-    request: ApplyRequest,
+pub(super) struct Upload {
+    pub(super) request: ApplyRequest,
     /// Problems of plugins that were not uploaded.
-    refused: Vec<FileProblem>,
+    pub(super) refused: Vec<FileProblem>,
 }
 
 /// Uploads the plugins that the pipeline's file names.
-fn upload(client: &AdminClient, file: &Path) -> Result<Upload, Failure> {
-    let unreadable = |source| Failure::Input { path: file.to_owned(), source };
-    let text = read_text(file).map_err(unreadable)?;
-    let name = file.display().to_string();
-    let spec = refuse_passwords(&name, &text)
-        .and_then(|()| parse(&name, &text))
-        .map_err(|problems| Failure::Problems(problems.iter().map(ToString::to_string).collect()))?;
-    let dir = file.parent().unwrap_or(Path::new("")).to_owned();
-    let source = DirPlugins { dir };
+pub(super) fn upload(client: &AdminClient, file: &PipelineFile) -> Result<Upload, Failure> {
+    let (spec, source) = (&file.spec, DirPlugins { dir: file.dir.clone() });
     let mut plugins = BTreeMap::new();
     let mut refused = Vec::new();
     for plugin in &spec.plugins {
@@ -191,10 +196,13 @@ fn upload(client: &AdminClient, file: &Path) -> Result<Upload, Failure> {
                 client.put_plugin(&sha256, &bytes, &source.dir.join(&plugin.file))?;
                 plugins.insert(plugin.file.clone(), sha256);
             }
-            Err((message, remedy)) => refused.push(problem(&spec, plugin, message, remedy)),
+            Err((message, remedy)) => refused.push(problem(spec, plugin, message, remedy)),
         }
     }
-    Ok(Upload { request: ApplyRequest { file: name, text, plugins }, refused })
+    Ok(Upload {
+        request: ApplyRequest { file: file.name.clone(), text: file.text.clone(), plugins },
+        refused,
+    })
 }
 
 /// Reads and checks a plugin. The error is a message and a remedy. The node would refuse a bad plugin, too, but it does

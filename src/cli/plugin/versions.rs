@@ -17,6 +17,7 @@ use crate::cli::pipeline;
 use crate::cli::pipeline::ApplyArgs;
 use crate::input::text::read_text;
 use crate::input::units;
+use crate::input::variables::VariableArgs;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, Table};
 use millstream_api::timestamp;
@@ -194,7 +195,8 @@ pub(super) fn find(connection: &AdminConnection, name: &PluginName) -> Result<Li
 pub(super) fn deploy(args: &PluginDeployArgs, output: &mut Output) -> Result<(), Failure> {
     let Some(name) = &args.name else {
         let file = Project::here()?.pipeline()?;
-        return pipeline::apply(&ApplyArgs { connection: args.connection.clone(), file }, output);
+        let (connection, variables) = (args.connection.clone(), VariableArgs::default());
+        return pipeline::apply(&ApplyArgs { connection, variables, file }, output);
     };
     let client = AdminClient::new(&args.connection);
     // Outside a project, a new configuration without a file is for the component that runs.

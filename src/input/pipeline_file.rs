@@ -1,0 +1,113 @@
+//! Loads pipeline files for all commands: reads the text, replaces its variables, and parses it.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use millstream_api::error::{FileProblem, Severity};
+use millstream_pipelines::to_api;
+use millstream_runtime::pipeline::{PipelineSpec, Place, Problem, parse, refuse_passwords};
+
+use crate::input::text::read_text;
+use crate::input::variables::{Expanded, Rewritten, VariableArgs, expand};
+use crate::terminal::failure::Failure;
+
+#[derive(Debug, Clone)]
+pub(crate) struct PipelineFile {
+    /// The path, as messages show it.
+    pub(crate) name: String,
+    /// The text with the values of its variables. A node gets this.
+    pub(crate) text: String,
+    pub(crate) spec: PipelineSpec,
+    /// The directory to which the paths of plugins are relative.
+    pub(crate) dir: PathBuf,
+    pub(crate) warnings: Vec<FileProblem>,
+    /// The variables that the file declares or uses.
+    variables: BTreeSet<String>,
+    rewritten: Rewritten,
+}
+
+impl PipelineFile {
+    /// Loads the only file of a command.
+    pub(crate) fn load(path: &Path, variables: &VariableArgs) -> Result<Self, Failure> {
+        let mut file = Self::load_one_of_many(path, variables)?;
+        warn_of_unused(std::slice::from_mut(&mut file), variables);
+        Ok(file)
+    }
+
+    /// Loads a file without a warning about values of `--set` that it does not use.
+    pub(crate) fn load_one_of_many(path: &Path, variables: &VariableArgs) -> Result<Self, Failure> {
+        let text = read_text(path).map_err(|source| Failure::Input { path: path.to_owned(), source })?;
+        Self::of_text(path, &text, variables)
+    }
+
+    fn of_text(path: &Path, text: &str, variables: &VariableArgs) -> Result<Self, Failure> {
+        let (name, dir) = (path.display().to_string(), path.parent().unwrap_or(Path::new("")).to_owned());
+        let failure =
+            |problems: Vec<Problem>| Failure::Problems(problems.iter().map(ToString::to_string).collect());
+        let Expanded { rewritten, names, warnings } =
+            expand(&name, text, variables, |lines| is_refused(text, &dir, lines)).map_err(failure)?;
+        let text = rewritten.text.clone();
+        let spec =
+            refuse_passwords(&name, &text).and_then(|()| parse(&name, &text)).map_err(|mut problems| {
+                problems
+                    .iter_mut()
+                    .for_each(|problem| problem.place = rewritten.original_place(problem.place));
+                failure(problems)
+            })?;
+        Ok(Self { name, text, spec, dir, warnings: to_api::problems(warnings), variables: names, rewritten })
+    }
+
+    /// Gives problems that were found in `text` their line and column in the file.
+    pub(crate) fn locate(&self, problems: &mut [FileProblem]) {
+        for problem in problems.iter_mut().filter(|problem| problem.file == self.name) {
+            let place = self.rewritten.original_place(Place { line: problem.line, column: problem.column });
+            (problem.line, problem.column) = (place.line, place.column);
+        }
+    }
+
+    /// Does the same for the problems with which a node has refused `text`.
+    pub(crate) fn located(&self, failure: Failure) -> Failure {
+        let Failure::Problems(problems) = failure else { return failure };
+        let moved = |problem: &str| {
+            let mut parts = problem.strip_prefix(&self.name)?.strip_prefix(':')?.splitn(3, ':');
+            let place = Place { line: parts.next()?.parse().ok()?, column: parts.next()?.parse().ok()? };
+            let Place { line, column } = self.rewritten.original_place(place);
+            Some(format!("{}:{line}:{column}:{}", self.name, parts.next()?))
+        };
+        Failure::Problems(problems.into_iter().map(|problem| moved(&problem).unwrap_or(problem)).collect())
+    }
+}
+
+/// Adds a warning to the first file for each value of `--set` that no file uses. Its name may be misspelt.
+pub(crate) fn warn_of_unused(files: &mut [PipelineFile], variables: &VariableArgs) {
+    let known: BTreeSet<String> = files.iter().flat_map(|file| file.variables.clone()).collect();
+    let Some(first) = files.first_mut() else { return };
+    for (name, _) in variables.set.iter().filter(|(name, _)| !known.contains(name)) {
+        first.warnings.push(FileProblem {
+            severity: Severity::Warning,
+            file: first.name.clone(),
+            message: format!("--set {name} has no effect, because no file uses ${{{name}}}"),
+            remedy: (!known.is_empty())
+                .then(|| format!("the variables are {}", Vec::from_iter(known.clone()).join(", "))),
+            ..FileProblem::default()
+        });
+    }
+}
+
+/// True if a file can't be applied while the `${…}` on these lines are text.
+fn is_refused(text: &str, dir: &Path, lines: &BTreeSet<u64>) -> bool {
+    match parse("", text) {
+        Err(problems) => problems.iter().any(|problem| lines.contains(&problem.place.line)),
+        Ok(spec) => {
+            let mut settings = spec.topics.iter().flat_map(|topic| &topic.config);
+            settings.any(|(key, value)| key.contains("${") || value.contains("${"))
+                || spec
+                    .plugins
+                    .iter()
+                    .any(|plugin| plugin.file.contains("${") && !dir.join(&plugin.file).exists())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
