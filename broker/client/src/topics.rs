@@ -20,22 +20,6 @@ use crate::LOG_TARGET;
 /// Kafka's `ConfigResource.Type` of topics.
 const RESOURCE_TOPIC: i8 = 2;
 
-const BATCH_BYTES_MAX: &str = "max.message.bytes";
-const CLEANUP_POLICY: &str = "cleanup.policy";
-const TIMESTAMP_TYPE: &str = "message.timestamp.type";
-const TIMESTAMP_BEFORE_MAX: &str = "message.timestamp.before.max.ms";
-const TIMESTAMP_AFTER_MAX: &str = "message.timestamp.after.max.ms";
-/// The limit in both directions, in Apache Kafka before 3.6.
-const TIMESTAMP_DIFFERENCE_MAX: &str = "message.timestamp.difference.max.ms";
-const RULES: [&str; 6] = [
-    BATCH_BYTES_MAX,
-    CLEANUP_POLICY,
-    TIMESTAMP_TYPE,
-    TIMESTAMP_BEFORE_MAX,
-    TIMESTAMP_AFTER_MAX,
-    TIMESTAMP_DIFFERENCE_MAX,
-];
-
 /// Returns the number of partitions of each topic that exists. Names that are invalid for topics count as missing.
 pub(crate) async fn partition_counts(
     cluster: &Cluster,
@@ -102,7 +86,7 @@ pub(crate) async fn topic_rules(
     let described = |topic| DescribeConfigsResource {
         resource_type: RESOURCE_TOPIC,
         resource_name: Cow::Borrowed(topic),
-        configuration_keys: Some(RULES.map(Cow::Borrowed).to_vec()),
+        configuration_keys: Some(TopicRules::KEYS.map(Cow::Borrowed).to_vec()),
     };
     let request = DescribeConfigsRequest {
         resources: topics.into_iter().map(described).collect(),
@@ -132,22 +116,7 @@ pub(crate) async fn topic_rules(
 }
 
 fn rules_of(described: &DescribeConfigsResult<'_>) -> TopicRules {
-    let value = |name: &str| {
-        let config = described.configs.iter().find(|config| config.name == name)?;
-        config.value.as_deref()
-    };
-    let mut rules = TopicRules::default();
-    if let Some(max) = value(BATCH_BYTES_MAX).and_then(|max| max.parse().ok()) {
-        rules.batch_bytes_max = max;
-    }
-    rules.needs_keys = value(CLEANUP_POLICY).is_some_and(|policy| policy.contains("compact"));
-    if let Some((before, after)) = &mut rules.timestamp_ms_max {
-        let limit = |name: &str| value(name).or_else(|| value(TIMESTAMP_DIFFERENCE_MAX));
-        *before = limit(TIMESTAMP_BEFORE_MAX).and_then(|max| max.parse().ok()).unwrap_or(*before);
-        *after = limit(TIMESTAMP_AFTER_MAX).and_then(|max| max.parse().ok()).unwrap_or(*after);
-    }
-    if value(TIMESTAMP_TYPE) == Some("LogAppendTime") {
-        rules.timestamp_ms_max = None;
-    }
-    rules
+    TopicRules::of_config(|name| {
+        described.configs.iter().find(|config| config.name == name)?.value.as_deref()
+    })
 }

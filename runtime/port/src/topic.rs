@@ -1,5 +1,13 @@
 //! The partitions of a topic, and its limits on records.
 
+const BATCH_BYTES_MAX: &str = "max.message.bytes";
+const CLEANUP_POLICY: &str = "cleanup.policy";
+const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+const TIMESTAMP_BEFORE_MAX: &str = "message.timestamp.before.max.ms";
+const TIMESTAMP_AFTER_MAX: &str = "message.timestamp.after.max.ms";
+/// The limit in both directions, in Apache Kafka before 3.6.
+const TIMESTAMP_DIFFERENCE_MAX: &str = "message.timestamp.difference.max.ms";
+
 /// A topic that exists.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicInfo {
@@ -39,6 +47,34 @@ impl Default for TopicRules {
 }
 
 impl TopicRules {
+    /// The keys of a topic's configuration that the rules follow from.
+    pub const KEYS: [&str; 6] = [
+        BATCH_BYTES_MAX,
+        CLEANUP_POLICY,
+        TIMESTAMP_TYPE,
+        TIMESTAMP_BEFORE_MAX,
+        TIMESTAMP_AFTER_MAX,
+        TIMESTAMP_DIFFERENCE_MAX,
+    ];
+
+    /// Returns the rules of a topic. `value` looks up a key of its configuration.
+    pub fn of_config<'a>(value: impl Fn(&str) -> Option<&'a str>) -> Self {
+        let mut rules = Self::default();
+        if let Some(max) = value(BATCH_BYTES_MAX).and_then(|max| max.parse().ok()) {
+            rules.batch_bytes_max = max;
+        }
+        rules.needs_keys = value(CLEANUP_POLICY).is_some_and(|policy| policy.contains("compact"));
+        if let Some((before, after)) = &mut rules.timestamp_ms_max {
+            let limit = |name: &str| value(name).or_else(|| value(TIMESTAMP_DIFFERENCE_MAX));
+            *before = limit(TIMESTAMP_BEFORE_MAX).and_then(|max| max.parse().ok()).unwrap_or(*before);
+            *after = limit(TIMESTAMP_AFTER_MAX).and_then(|max| max.parse().ok()).unwrap_or(*after);
+        }
+        if value(TIMESTAMP_TYPE) == Some("LogAppendTime") {
+            rules.timestamp_ms_max = None;
+        }
+        rules
+    }
+
     /// True if the topic accepts a record with this timestamp at the time `now_ms`.
     pub fn takes_timestamp(&self, timestamp: i64, now_ms: i64) -> bool {
         let Some((before, after)) = self.timestamp_ms_max else { return true };
