@@ -29,7 +29,7 @@ pub use flow::flow_to;
 pub use level::needs_of_level_2;
 pub use load::{DirPlugins, PluginSource, PluginVersion, Versions};
 pub use passwords::{PASSWORD_REMEDY, refuse_passwords};
-pub use problem::{Place, Problem, Severity};
+pub use problem::{Place, Problem, Severity, did_you_mean};
 pub use schema::json_schema;
 pub use spec::{
     BUILTIN, InlineOptions, OnErrorSpec, PipelineSpec, PluginSpec, PluginUse, Repartition, StageDefinition,

@@ -8,6 +8,7 @@
 
 mod capacity;
 mod inlines;
+mod lockstep;
 mod pauses;
 mod state;
 mod swap;
@@ -23,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::inlines::Inlines;
+pub use self::lockstep::{Lockstep, StoredRecord};
 pub use self::pauses::Pauses;
 pub use self::state::StateQueryError;
 use crate::clock::SharedClock;

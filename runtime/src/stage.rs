@@ -68,6 +68,7 @@ pub(crate) use rejection::{Rejection, Rejections};
 pub(crate) use status::StageShared;
 pub(crate) use task::event_time::EventTime;
 pub(crate) use task::run_stage;
+pub(crate) use task::stepped::SteppedStage;
 pub(crate) use worker::processor::Halt;
 pub(crate) use worker::unit::UnitCounts;
 

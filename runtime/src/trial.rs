@@ -200,7 +200,7 @@ fn encoded(batch: &TrialBatch) -> Result<Bytes, TrialError> {
     Ok(builder.finish().expect("an uncompressed batch has nothing that can fail").into())
 }
 
-fn record(timestamp: i64, body: RecordBody<'_>) -> TrialRecord {
+pub(crate) fn record(timestamp: i64, body: RecordBody<'_>) -> TrialRecord {
     let (key, value, headers) = body.fields();
     let header = |header: Header<'_>| {
         (String::from_utf8_lossy(header.key).into_owned(), header.value.map(<[u8]>::to_vec))

@@ -62,7 +62,10 @@ pub(crate) const BROKER: &[(&str, &str)] = &[
 /// pipelines consist of those.
 pub(crate) const RUNTIME: &[(&str, &str)] = &[
     // Runs pipelines.
-    ("runtime", "clock environment inline limits pipeline plugin runner stage state time"),
+    (
+        "runtime",
+        "batch clock environment inline limits partitioner pipeline plugin runner stage state time trial",
+    ),
     // Makes stages, sources, sinks, ingests and views of a file. It loads and tries their plugins.
     (
         "pipeline",

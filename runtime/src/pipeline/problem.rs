@@ -94,7 +94,7 @@ impl Problems {
 }
 
 /// Returns a remedy that names the candidate of which `name` is most likely a misspelling.
-pub(super) fn did_you_mean<'a>(name: &str, candidates: impl Iterator<Item = &'a str>) -> Option<String> {
+pub fn did_you_mean<'a>(name: &str, candidates: impl Iterator<Item = &'a str>) -> Option<String> {
     let near = candidates.map(|candidate| (distance(name, candidate), candidate)).min()?;
     let (distance, candidate) = near;
     (distance <= 1 + candidate.len() / 3).then(|| format!("did you mean {candidate:?}?"))

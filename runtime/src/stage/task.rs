@@ -10,6 +10,7 @@ mod checked_poll;
 pub(super) mod event_time;
 pub(super) mod grown_input;
 mod open_states;
+pub(super) mod stepped;
 
 use std::sync::Arc;
 use std::time::Duration;

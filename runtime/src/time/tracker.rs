@@ -86,6 +86,11 @@ impl Tracker {
         self.held_by = Some(reason);
     }
 
+    /// Notes that nothing has happened until `now`, so that the time without readings is no gap.
+    pub(crate) fn skip_to(&mut self, now: Duration) {
+        self.read_at = now;
+    }
+
     /// True if the last reading has left nothing to wait for.
     pub(crate) fn is_at_rest(&self) -> bool {
         self.cuts.is_empty() && self.were_idle == [true; 2]

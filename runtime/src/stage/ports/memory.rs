@@ -1,4 +1,4 @@
-//! A cluster in memory, for trial runs of plugins and for tests. Tests can inject faults.
+//! A cluster in memory, for trial runs of plugins and pipelines, and for tests. Tests can inject faults.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -13,7 +13,7 @@ use millstream_port::{
 use millstream_record::{RecordBatch, RecordIter};
 use tokio::sync::watch;
 
-use crate::clock::SystemClock;
+use crate::clock::{SharedClock, SystemClock};
 use crate::state::{Changelog, ChangelogBounds, ChangelogPart, Changelogs, Placement, StateError};
 
 /// Bytes of one partition after which a poll adds no more batches.
@@ -24,6 +24,8 @@ const FETCH_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub struct MemoryCluster {
     state: Arc<Mutex<State>>,
     changed: watch::Sender<u64>,
+    /// Decides which timestamps are too late.
+    clock: SharedClock,
 }
 
 #[derive(Default)]
@@ -58,11 +60,15 @@ struct Log {
 
 impl Default for MemoryCluster {
     fn default() -> Self {
-        Self { state: Arc::default(), changed: watch::channel(0).0 }
+        Self::new(SystemClock::shared())
     }
 }
 
 impl MemoryCluster {
+    pub fn new(clock: SharedClock) -> Self {
+        Self { state: Arc::default(), changed: watch::channel(0).0, clock }
+    }
+
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("no code panics while it holds this lock")
     }
@@ -115,6 +121,11 @@ impl MemoryCluster {
         let state = self.lock();
         let log = &state.topics[topic].logs[usize::try_from(partition).expect("partitions are not negative")];
         log.batches.iter().map(|(_, batch)| batch.clone()).collect()
+    }
+
+    /// Returns the end offset of each partition; none if there is no such topic.
+    pub fn end_offsets(&self, topic: &str) -> Vec<i64> {
+        self.lock().topics.get(topic).iter().flat_map(|topic| &topic.logs).map(|log| log.end).collect()
     }
 
     pub fn committed(&self, group: &str, topic: &str, partition: i32) -> Option<CommittedOffset> {
@@ -176,7 +187,7 @@ impl MemoryCluster {
 
 impl State {
     /// Returns a fatal error if a broker would refuse the batch.
-    fn refuse(&self, output: &OutputBatch) -> Result<(), PortError> {
+    fn refuse(&self, output: &OutputBatch, now_ms: i64) -> Result<(), PortError> {
         let Some(Topic { rules, .. }) = self.topics.get(&output.topic) else { return Ok(()) };
         let refused = |what: &str| Err(PortError::Fatal(format!("{what} for topic {:?}", output.topic)));
         if output.bytes.len() > rules.batch_bytes_max {
@@ -184,7 +195,7 @@ impl State {
         }
         let batch = RecordBatch::new(&output.bytes).map_err(|error| PortError::Fatal(error.to_string()))?;
         if let Some((_, after)) = rules.timestamp_ms_max
-            && batch.max_timestamp() > SystemClock::shared().wall_ms().saturating_add(after)
+            && batch.max_timestamp() > now_ms.saturating_add(after)
         {
             return refused("a timestamp is too late");
         }
@@ -336,7 +347,7 @@ impl StagePort for MemoryPort {
             let bytes = commit.outputs.iter().map(|output| output.bytes.len()).sum();
             state.commit_bytes_max = state.commit_bytes_max.max(bytes);
             for output in commit.outputs.iter().chain(&commit.position) {
-                state.refuse(output)?;
+                state.refuse(output, self.cluster.clock.wall_ms())?;
                 state.append(&output.topic, output.partition, &output.bytes)?;
             }
             for offset in commit.offsets {

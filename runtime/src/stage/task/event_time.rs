@@ -77,27 +77,38 @@ impl StageShared {
     /// Follows the event time of a stage with state.
     pub(crate) async fn follow_event_time(self: Arc<Self>) -> Infallible {
         let Some(event_time) = &self.event_time else { return std::future::pending().await };
-        let EventTime { flows, moment, held_by, is_used, .. } = event_time;
-        let (pipeline, stage) = (&self.spec.pipeline, &self.spec.name);
         let (mut tracker, mut logged) = (Tracker::default(), (self.metrics.records_late.get(), None));
         loop {
-            let (is_used, flush) = (is_used.load(Ordering::Relaxed), flows.flush(pipeline, stage));
-            let flow = (is_used || flush.is_some()).then(|| flows.flow(pipeline, stage)).flatten();
-            if let Some(flow) = flow.as_ref().filter(|_| is_used) {
-                let now = Now { monotonic: self.clock().monotonic(), wall_ms: self.clock().wall_ms() };
-                match flows.read(flow).await {
-                    Ok(readings) => tracker.read(flow, &readings, self.spec.time.idle, now),
-                    Err(reason) => tracker.miss(format!("inputs that can't be read: {reason}")),
-                }
-                held_by.send_replace(tracker.held_by.clone());
-            }
-            let delay_ms = flow.and_then(|flow| Some(flow.stages.last()?.delay_ms)).unwrap_or(0);
-            let next = Moment { time: tracker.time, flush: flush.map(|number| Flush { number, delay_ms }) };
-            moment.send_if_modified(|moment| std::mem::replace(moment, next) != next);
+            let now = Now { monotonic: self.clock().monotonic(), wall_ms: self.clock().wall_ms() };
+            let is_used = self.read_event_time(event_time, &mut tracker, now).await;
             self.log_late(event_time, &mut logged);
             tokio::time::sleep(if is_used && !tracker.is_at_rest() { READ_INTERVAL } else { REST_INTERVAL })
                 .await;
         }
+    }
+
+    /// Reads the flow once, and passes the next moment to the workers. Returns true if the plugin uses event time.
+    pub(super) async fn read_event_time(
+        &self,
+        event_time: &EventTime,
+        tracker: &mut Tracker,
+        now: Now,
+    ) -> bool {
+        let EventTime { flows, moment, held_by, is_used, .. } = event_time;
+        let (pipeline, stage) = (&self.spec.pipeline, &self.spec.name);
+        let (is_used, flush) = (is_used.load(Ordering::Relaxed), flows.flush(pipeline, stage));
+        let flow = (is_used || flush.is_some()).then(|| flows.flow(pipeline, stage)).flatten();
+        if let Some(flow) = flow.as_ref().filter(|_| is_used) {
+            match flows.read(flow).await {
+                Ok(readings) => tracker.read(flow, &readings, self.spec.time.idle, now),
+                Err(reason) => tracker.miss(format!("inputs that can't be read: {reason}")),
+            }
+            held_by.send_replace(tracker.held_by.clone());
+        }
+        let delay_ms = flow.and_then(|flow| Some(flow.stages.last()?.delay_ms)).unwrap_or(0);
+        let next = Moment { time: tracker.time, flush: flush.map(|number| Flush { number, delay_ms }) };
+        moment.send_if_modified(|moment| std::mem::replace(moment, next) != next);
+        is_used
     }
 
     /// `logged` has the number of late records at the last line, and its time.

@@ -29,7 +29,7 @@ const MEMORY_WAIT: Duration = Duration::from_secs(1);
 const CRASH_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Processes the batches of one task. It owns the plugin instances.
-pub(super) struct BatchProcessor {
+pub(in crate::stage) struct BatchProcessor {
     pub(super) shared: Arc<StageShared>,
     task: u32,
     pub(super) chains: DeployedChains,
@@ -69,7 +69,7 @@ pub(super) enum Unmapped {
 }
 
 impl BatchProcessor {
-    pub(super) async fn start(
+    pub(in crate::stage) async fn start(
         shared: Arc<StageShared>,
         task: u32,
         owned: OwnedStates,
@@ -134,7 +134,7 @@ impl BatchProcessor {
         }
     }
 
-    pub(super) async fn send_unit(&mut self, ending: Option<Ending>) {
+    pub(in crate::stage) async fn send_unit(&mut self, ending: Option<Ending>) {
         if self.unit.is_empty() && ending.is_none() {
             return;
         }
@@ -157,7 +157,8 @@ impl BatchProcessor {
         Ok(())
     }
 
-    async fn work(&mut self, job: &Job) -> Result<(), Halt> {
+    /// Maps the batches of a job, and fires the timers that are due.
+    pub(in crate::stage) async fn work(&mut self, job: &Job) -> Result<(), Halt> {
         self.topology = Arc::clone(&job.topology);
         self.unit.use_topology(&job.topology);
         self.clocks.restore(

@@ -127,11 +127,7 @@ impl BatchProcessor {
         }
         loop {
             let now = self.shared.clock().wall_ms();
-            let states = self.owned.partitions().into_iter().filter_map(|partition| self.state_of(partition));
-            // Without positions there was no commit, and so no timer.
-            let states = states.filter(|state| !state.positions().is_empty());
-            let next = states.map(|state| state.next_timer()).min();
-            match next.map(|next| next.saturating_sub(now)) {
+            match self.next_timer().map(|next| next.saturating_sub(now)) {
                 Some(..=0) => return,
                 Some(wait) => {
                     tokio::time::sleep(Duration::from_millis(wait.unsigned_abs()).min(WAIT_MAX)).await;
@@ -139,6 +135,20 @@ impl BatchProcessor {
                 None => tokio::time::sleep(WAIT_MAX).await,
             }
         }
+    }
+
+    /// Returns a time of the node's clock before which no timer is due.
+    pub(in crate::stage) fn next_timer(&self) -> Option<i64> {
+        let states = self.owned.partitions().into_iter().filter_map(|partition| self.state_of(partition));
+        // Without positions there was no commit, and so no timer.
+        let states = states.filter(|state| !state.positions().is_empty());
+        states.map(|state| state.next_timer()).min()
+    }
+
+    /// True if the event time has moved since the timers were checked, or if a timer may be due.
+    pub(in crate::stage) fn has_due_timers(&self) -> bool {
+        self.moment() != self.checked
+            || self.next_timer().is_some_and(|at| at <= self.shared.clock().wall_ms())
     }
 
     /// Passes due timers to the plugin, and deletes values whose time has passed.
