@@ -1,6 +1,7 @@
 //! `millstream apply`, `validate`, `status` and `pipeline`: manage pipelines through a node's admin interface.
 
 mod flush;
+mod graph;
 mod pauses;
 mod status;
 
@@ -59,6 +60,8 @@ pub(crate) struct ApplyArgs {
 pub(crate) enum PipelineCommand {
     /// List the applied pipelines
     List(NodeAddressArgs),
+    /// Print the shape of a pipeline file as text, Mermaid or DOT, without a node
+    Graph(graph::PipelineGraphArgs),
     /// Pause a stage, a source or a sink, or a whole pipeline, until it is resumed
     Pause(pauses::PipelinePauseArgs),
     /// Resume a paused stage, source or sink, or a whole pipeline, at the committed offsets
@@ -157,6 +160,7 @@ pub(super) fn run(command: PipelineCommand, output: &mut Output) -> Result<(), F
                 false => names.iter().try_for_each(|name| output.line(name)),
             }
         }
+        PipelineCommand::Graph(args) => graph::run(&args, output),
         PipelineCommand::Pause(args) => pauses::pause(&args, output),
         PipelineCommand::Resume(args) => pauses::resume(&args, output),
         PipelineCommand::Reset(args) => pauses::reset(&args, output),
