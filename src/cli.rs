@@ -20,6 +20,7 @@ mod produce;
 mod state;
 mod storage;
 mod tap;
+mod test;
 mod top;
 mod topic;
 mod txn;
@@ -81,6 +82,8 @@ enum Command {
     Validate(pipeline::ValidateArgs),
     /// Apply a pipeline file: the node runs the pipeline as the file describes it
     Apply(pipeline::ApplyArgs),
+    /// Run the test cases beside pipeline files, without a node
+    Test(test::TestArgs),
     /// Show the status of a node and of the stages of its pipelines
     Status(NodeAddressArgs),
     /// Watch pipelines, stages and plugins: rates, errors, lag, CPU time and memory
@@ -128,7 +131,7 @@ impl Command {
     fn default_log_filter(&self) -> &'static str {
         match self {
             // The test reports a plugin that fails, and a case may even expect it.
-            Self::Plugin(plugin::PluginCommand::Test(_)) => "off",
+            Self::Plugin(plugin::PluginCommand::Test(_)) | Self::Test(_) => "off",
             Self::Cluster(_)
             | Self::Topic(_)
             | Self::Produce(_)
@@ -195,6 +198,7 @@ fn dispatch(command: Command, output: &mut Output) -> Result<(), Failure> {
         Command::Apply(args) => pipeline::apply(&args, output),
         Command::Status(args) => pipeline::status(&args, output),
         Command::Top(args) => top::run(&args, output),
+        Command::Test(args) => test::run(&args, output),
         Command::Tap(args) => tap::run(&args, output),
         Command::State(command) => state::run(command, output),
         Command::Pipeline(command) => pipeline::run(command, output),

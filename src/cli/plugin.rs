@@ -3,7 +3,7 @@
 mod approve;
 mod build;
 mod builtin;
-mod compile;
+pub(super) mod compile;
 mod inspect;
 mod keys;
 mod limits;
@@ -11,7 +11,7 @@ mod logs;
 mod new;
 mod project;
 mod templates;
-mod test;
+pub(super) mod test;
 mod versions;
 
 use clap::Subcommand;

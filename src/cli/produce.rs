@@ -7,6 +7,7 @@
 mod csv;
 mod full_disk;
 mod lines;
+mod records;
 mod summary;
 
 use std::path::PathBuf;
@@ -21,6 +22,7 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext, Pur
 
 use self::full_disk::Stall;
 use self::lines::{Line, LineSource};
+pub(super) use self::records::records_of_file;
 use self::summary::{Deliveries, Summary};
 use crate::input::units::name_and_value;
 use crate::kafka::connection::Connection;

@@ -22,7 +22,7 @@ pub(crate) struct PipelineFile {
     pub(crate) dir: PathBuf,
     pub(crate) warnings: Vec<FileProblem>,
     /// The variables that the file declares or uses.
-    variables: BTreeSet<String>,
+    pub(crate) variables: BTreeSet<String>,
     rewritten: Rewritten,
 }
 
@@ -55,6 +55,11 @@ impl PipelineFile {
                 failure(problems)
             })?;
         Ok(Self { name, text, spec, dir, warnings: to_api::problems(warnings), variables: names, rewritten })
+    }
+
+    /// Returns the place in the file that a place in `text` comes from.
+    pub(crate) fn original_place(&self, place: Place) -> Place {
+        self.rewritten.original_place(place)
     }
 
     /// Gives problems that were found in `text` their line and column in the file.

@@ -35,6 +35,7 @@ mod tools;
 mod upgrade;
 mod versions;
 mod warnings;
+mod whole_cases;
 
 use std::collections::BTreeMap;
 use std::fs;

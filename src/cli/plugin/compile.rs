@@ -16,27 +16,37 @@ use crate::terminal::failure::Failure;
 /// Most CPU time for compiling a plugin. It is far more than a node allows by default, because a slow laptop is
 /// no reason to refuse a plugin here.
 const CPU_TIME_MAX: Duration = Duration::from_secs(10 * 60);
-/// Most compiled plugins in the cache. Each has between a few megabytes and 100 MB.
-const KEPT_MAX: usize = 8;
+/// Most compiled plugins in the cache: all built-in ones fit. Each has between a few megabytes and 100 MB.
+const KEPT_MAX: usize = 32;
 
 /// Compiles the component `bytes`. `file` is its path, for error messages. The error says why a node would refuse the
 /// plugin.
 pub(super) fn load(file: &Path, bytes: &[u8]) -> Result<Plugin, Failure> {
+    let engine = engine();
+    let plugin = engine.load(bytes);
+    trim_cache(&engine);
+    plugin.map_err(|error| Failure::Plugin { path: file.to_owned(), reason: chain(&error) })
+}
+
+/// Returns an engine that uses the user's cache.
+pub(in crate::cli) fn engine() -> PluginEngine {
     let compiler: Box<dyn Compiler> = match cfg!(test) {
         // The test binary has no subcommand that compiles.
         true => Box::new(InProcessCompiler),
         false => Box::new(millstream_node::compile_plugin::compiler(CPU_TIME_MAX)),
     };
     let cache_dir = user_cache().map(|cache| cache.join("millstream/compiled"));
-    let engine = PluginEngine::new(EngineConfig {
+    PluginEngine::new(EngineConfig {
         compiler,
         cache_dir,
         instances_max: INSTANCES_MAX,
         ..EngineConfig::default()
-    });
-    let plugin = engine.load(bytes);
+    })
+}
+
+/// Deletes the oldest plugins from the user's cache.
+pub(in crate::cli) fn trim_cache(engine: &PluginEngine) {
     engine.forget_oldest(KEPT_MAX);
-    plugin.map_err(|error| Failure::Plugin { path: file.to_owned(), reason: chain(&error) })
 }
 
 /// Returns the user's cache directory; none for a user without a home directory.

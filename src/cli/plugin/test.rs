@@ -4,10 +4,10 @@
 //! has no `key`, any key is correct.
 
 mod checks;
-mod grants;
-mod records;
+pub(in crate::cli) mod grants;
+pub(in crate::cli) mod records;
 mod runs;
-mod state;
+pub(in crate::cli) mod state;
 mod transforms;
 
 use std::fs;
@@ -152,16 +152,26 @@ fn case_files(named: &[PathBuf]) -> Result<Vec<PathBuf>, Failure> {
 /// Reads the cases of a file, which has one case or a list. `fields` names the required fields, for the error message.
 fn read_cases<Case: DeserializeOwned>(file: &Path, fields: &str) -> Result<Vec<Case>, Failure> {
     let text = read_text(file).map_err(|source| Failure::Input { path: file.to_owned(), source })?;
-    let options = yaml_options();
-    let first = text.lines().map(str::trim_start).find(|line| !line.is_empty() && !line.starts_with('#'));
-    let cases = match first.is_some_and(|line| line.starts_with(['-', '['])) {
-        true => serde_saphyr::from_str_with_options::<Vec<Case>>(&text, options),
-        false => serde_saphyr::from_str_with_options(&text, options).map(|case| vec![case]),
-    };
-    cases.map_err(|error| Failure::Plugin {
+    parse_cases(&text).map_err(|error| Failure::Plugin {
         path: file.to_owned(),
-        reason: format!("it holds no cases, which have {fields}: {}", yaml_error(&error, &text)),
+        reason: format!("it holds no cases, which have {fields}: {error}"),
     })
+}
+
+/// Parses one case, or a list of cases.
+pub(in crate::cli) fn parse_cases<Case: DeserializeOwned>(text: &str) -> Result<Vec<Case>, String> {
+    let options = yaml_options();
+    let is_content = |line: &&str| !["", "---"].contains(&line.trim_end()) && !line.starts_with('#');
+    let cases = match text
+        .lines()
+        .map(str::trim_start)
+        .find(is_content)
+        .is_some_and(|line| line.starts_with(['-', '[']))
+    {
+        true => serde_saphyr::from_str_with_options::<Vec<Case>>(text, options),
+        false => serde_saphyr::from_str_with_options(text, options).map(|case| vec![case]),
+    };
+    cases.map_err(|error| yaml_error(&error, text))
 }
 
 impl Report {

@@ -4,16 +4,17 @@ use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs;
 use std::io;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use millstream_runtime::environment::Environment;
 use tempfile::TempDir;
 
 /// A temporary directory with the secrets and files of a case.
-pub(super) struct GrantsDir(TempDir);
+pub(in crate::cli) struct GrantsDir(TempDir);
 
 impl GrantsDir {
-    pub(super) fn new(
+    pub(in crate::cli) fn new(
         secrets: &BTreeMap<String, String>,
         files: &BTreeMap<String, String>,
     ) -> Result<Self, String> {
@@ -27,6 +28,7 @@ impl GrantsDir {
                 fs::create_dir(&folder)?;
                 for (name, text) in contents {
                     fs::write(folder.join(name), text)?;
+                    fs::set_permissions(folder.join(name), fs::Permissions::from_mode(0o600))?;
                 }
             }
             Ok(dir)
@@ -34,7 +36,7 @@ impl GrantsDir {
         write().map(Self).map_err(|error| format!("can't write its secrets and files: {error}"))
     }
 
-    pub(super) fn environment(&self) -> Environment {
+    pub(in crate::cli) fn environment(&self) -> Environment {
         let dir = self.0.path();
         Environment::new(Some(dir.join("secrets")), vec![dir.join("files")])
     }

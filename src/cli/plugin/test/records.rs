@@ -40,7 +40,9 @@ pub(super) struct Expected {
 }
 
 /// Deserializes a field that is present, so that null is an expected value, too.
-pub(super) fn present<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Value>, D::Error> {
+pub(in crate::cli) fn present<'de, D: serde::Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<Value>, D::Error> {
     Value::deserialize(deserializer).map(Some)
 }
 
@@ -83,7 +85,7 @@ impl Input {
 }
 
 /// Returns the bytes of a field: text as it is, none for null, and any other value as JSON.
-pub(super) fn bytes(value: &Value) -> Option<Vec<u8>> {
+pub(in crate::cli) fn bytes(value: &Value) -> Option<Vec<u8>> {
     match value {
         Value::Null => None,
         Value::String(text) => Some(text.clone().into_bytes()),
@@ -129,15 +131,42 @@ impl Expected {
 }
 
 /// Compares a field with its expected value. JSON is compared as JSON, so the order of keys does not matter.
-pub(super) fn is_same(expected: &Value, found: Option<&[u8]>) -> bool {
+pub(in crate::cli) fn is_same(expected: &Value, found: Option<&[u8]>) -> bool {
     match (expected, found) {
         (Value::Null, found) => found.is_none(),
         (_, None) => false,
         (Value::String(text), Some(found)) => text.as_bytes() == found,
-        (expected, Some(found)) => {
-            serde_json::from_slice::<Value>(found).is_ok_and(|found| found == *expected)
+        (expected, Some(found)) => comparable(found).is_some_and(|found| found == as_comparable(expected)),
+    }
+}
+
+/// Parses JSON for a comparison, in which `2.0` equals `2`.
+pub(in crate::cli) fn comparable(json: &[u8]) -> Option<Value> {
+    fn make_whole(value: &mut Value) {
+        match value {
+            Value::Number(number) => {
+                if let Some(whole) = number
+                    .as_f64()
+                    .filter(|_| number.is_f64())
+                    .and_then(|float| float.to_string().parse::<i64>().ok())
+                {
+                    *value = whole.into();
+                }
+            }
+            Value::Array(items) => items.iter_mut().for_each(make_whole),
+            Value::Object(fields) => fields.values_mut().for_each(make_whole),
+            Value::Null | Value::Bool(_) | Value::String(_) => {}
         }
     }
+    let mut value = serde_json::from_slice(json).ok()?;
+    make_whole(&mut value);
+    Some(value)
+}
+
+/// Prepares an expected value for a comparison. It passes the JSON parser as a record does, because that parser rounds the
+/// last digit of a long number in another way than the YAML parser.
+pub(in crate::cli) fn as_comparable(expected: &Value) -> Value {
+    comparable(expected.to_string().as_bytes()).unwrap_or_else(|| expected.clone())
 }
 
 /// Describes two values that differ. Long ones are shown from their first difference on.

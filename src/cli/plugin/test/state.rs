@@ -1,20 +1,21 @@
 //! The expected state of a transform after a batch.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 
-use millstream_runtime::trial::{TrialEntry, TrialError};
+use millstream_runtime::trial::TrialEntry;
 use serde_json::Value;
 
 use super::records::{bytes, difference, is_same};
 
 /// The expected values by store and key. Null stands for a key that is not there.
-pub(super) type Stores = BTreeMap<String, BTreeMap<String, Value>>;
+pub(in crate::cli) type Stores = BTreeMap<String, BTreeMap<String, Value>>;
 
 /// Compares all entries of the expected stores, and adds the differences to `problems`. `entries` returns the actual
 /// ones of a store.
-pub(super) fn compare_stores(
+pub(in crate::cli) fn compare_stores<E: Display>(
     expected: &Stores,
-    entries: impl Fn(&str) -> Result<Vec<TrialEntry>, TrialError>,
+    entries: impl Fn(&str) -> Result<Vec<TrialEntry>, E>,
     problems: &mut Vec<String>,
 ) {
     for (store, expected) in expected {
@@ -51,10 +52,12 @@ mod tests {
                 "counts" => &[("a", "1"), ("b", r#"{"x":1,"y":2}"#), ("c", "3")],
                 _ => &[],
             };
-            Ok(found
-                .iter()
-                .map(|(key, value)| (key.as_bytes().to_vec(), value.as_bytes().to_vec()))
-                .collect())
+            Ok::<_, String>(
+                found
+                    .iter()
+                    .map(|(key, value)| (key.as_bytes().to_vec(), value.as_bytes().to_vec()))
+                    .collect(),
+            )
         };
         let problems = |expected: Value| {
             let mut problems = Vec::new();

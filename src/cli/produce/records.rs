@@ -1,0 +1,37 @@
+//! Reads a whole file as the records that `produce` would send, for test cases.
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use millstream_runtime::trial::TrialRecord;
+
+use super::csv::has_extension;
+use super::lines::{Line, LineSource};
+use crate::terminal::failure::Failure;
+
+/// The most bytes and lines of a file. All of its records, and their results, are kept in memory.
+const BYTES_MAX: usize = 64 * 1024 * 1024;
+const LINES_MAX: usize = 1_000_000;
+
+/// Returns a record for each line. The rows of a CSV file have its header line in a header.
+pub(in crate::cli) fn records_of_file(path: &Path) -> Result<Vec<TrialRecord>, Failure> {
+    let source = LineSource::open(Some(path), None, has_extension(path))?;
+    let (mut records, mut bytes) = (Vec::new(), 0);
+    while let Ok(chunk) = source.next_chunk(Duration::MAX) {
+        for Line { value, header, is_title, .. } in chunk?.lines() {
+            bytes += value.len() + header.map_or(0, <[u8]>::len);
+            if bytes > BYTES_MAX || records.len() == LINES_MAX {
+                let reason = format!(
+                    "it has more than {LINES_MAX} lines or {BYTES_MAX} bytes: test with a part of it"
+                );
+                return Err(Failure::Input { path: path.to_owned(), source: io::Error::other(reason) });
+            }
+            let title = is_title.then_some((millstream_csv::TITLE, &b""[..]));
+            let headers = header.map(|header| (millstream_csv::HEADER, header)).into_iter().chain(title);
+            let headers = headers.map(|(key, value)| (key.to_owned(), Some(value.to_vec()))).collect();
+            records.push(TrialRecord { value: Some(value.to_vec()), headers, ..TrialRecord::default() });
+        }
+    }
+    Ok(records)
+}

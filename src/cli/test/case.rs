@@ -1,0 +1,170 @@
+//! The format of a case: its settings and its steps.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Deserializer};
+use serde_json::Value;
+
+use super::records::{Record, Time};
+use crate::cli::plugin::test::parse_cases;
+use crate::cli::plugin::test::state::Stores;
+
+/// The wall clock at the beginning of a case: 2035-01-01T00:00:00Z. It is fixed, so that outputs are the same each day, and
+/// later than the times that records usually have, because topics refuse those of the future.
+const NOW_MS: i64 = 2_051_222_400_000;
+/// The longest time that a step lets pass: ten years.
+const AFTER_MS_MAX: u64 = 10 * 366 * 24 * 60 * 60 * 1000;
+const PARTITIONS_MAX: i32 = 1000;
+
+/// A case is its first step, with the settings and the other steps.
+pub(super) type Case = Step;
+
+/// One step. Its parts take effect in the order of these fields.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Step {
+    name: Option<String>,
+    pub(super) set: BTreeMap<String, String>,
+    pub(super) secrets: BTreeMap<String, String>,
+    pub(super) partitions: BTreeMap<String, i32>,
+    now: Option<Time>,
+    after: Option<Wait>,
+    after_ms: Option<Wait>,
+    /// Rows by table and key. Null deletes a row.
+    pub(super) tables: BTreeMap<String, BTreeMap<String, Value>>,
+    pub(super) input: BTreeMap<String, Vec<Record>>,
+    pub(super) event_time: Option<Time>,
+    pub(super) end: bool,
+    /// A topic has none until `--update` has recorded them.
+    #[serde(deserialize_with = "null_as_empty")]
+    pub(super) output: BTreeMap<String, Option<Vec<Record>>>,
+    pub(super) any_order: Option<bool>,
+    pub(super) state: BTreeMap<String, Stores>,
+    pub(super) rejected: BTreeMap<String, u64>,
+    pub(super) late: BTreeMap<String, u64>,
+    /// A part of the reason, for each input that its topic refuses.
+    pub(super) refused: BTreeMap<String, Vec<String>>,
+    /// A part of the reason, for each stage that stops.
+    pub(super) stopped: BTreeMap<String, String>,
+    then: Vec<Step>,
+}
+
+fn null_as_empty<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    deserializer: D,
+) -> Result<T, D::Error> {
+    Option::deserialize(deserializer).map(Option::unwrap_or_default)
+}
+
+/// A time that passes, in milliseconds.
+#[derive(Debug, Clone, Copy, Deserialize)]
+#[serde(try_from = "String")]
+struct Wait(u64);
+
+impl TryFrom<String> for Wait {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        let unit = millstream_units::Unit::of_key("after_ms").expect("the key names a unit");
+        match unit.parse_or_count(&text) {
+            Ok(ms) if ms <= AFTER_MS_MAX => Ok(Self(ms)),
+            Ok(_) => Err(format!("{text} is more than ten years")),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+}
+
+/// Parses the cases of a file, and checks what needs no pipeline.
+pub(super) fn parse(text: &str) -> Result<Vec<Case>, String> {
+    if text.lines().map(str::trim).all(|line| line.is_empty() || line.starts_with('#')) {
+        return Ok(Vec::new());
+    }
+    let cases: Vec<Case> = parse_cases(text)?;
+    for (number, case) in (1..).zip(&cases) {
+        let name = case.name.as_ref().ok_or_else(|| format!("case {number} has no `name`"))?;
+        case.check().map_err(|reason| format!("case {name:?}: {reason}"))?;
+    }
+    Ok(cases)
+}
+
+impl Step {
+    pub(super) fn name(&self) -> &str {
+        self.name.as_deref().unwrap_or_default()
+    }
+
+    pub(super) fn now_ms(&self) -> i64 {
+        self.now.map_or(NOW_MS, |Time(ms)| ms)
+    }
+
+    pub(super) fn after_ms(&self) -> u64 {
+        self.after.or(self.after_ms).map_or(0, |Wait(ms)| ms)
+    }
+
+    /// Returns all steps of a case, beginning with itself.
+    pub(super) fn steps(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(&self.then)
+    }
+
+    /// True if the step expects anything.
+    pub(super) fn has_checks(&self) -> bool {
+        let Self { output, state, rejected, late, refused, stopped, .. } = self;
+        let stores = state.values().map(BTreeMap::len).sum::<usize>();
+        output.len() + stores + rejected.len() + late.len() + refused.len() + stopped.len() > 0
+    }
+
+    fn check(&self) -> Result<(), String> {
+        if let Some((topic, _)) =
+            self.partitions.iter().find(|(_, count)| !(1..=PARTITIONS_MAX).contains(count))
+        {
+            return Err(format!("`partitions` of {topic} must be between 1 and {PARTITIONS_MAX}"));
+        }
+        if self.now_ms() < 0 {
+            return Err("`now` is before 1970".to_owned());
+        }
+        for Self { set, secrets, partitions, now, then, .. } in &self.then {
+            if set.len() + secrets.len() + partitions.len() + then.len() > 0 || now.is_some() {
+                return Err(
+                    "`set`, `secrets`, `partitions`, `now` and `then` belong to the case, not to a step"
+                        .to_owned(),
+                );
+            }
+        }
+        for step in self.steps() {
+            if step.after.is_some() && step.after_ms.is_some() {
+                return Err("a step has both `after` and `after_ms`: delete one".to_owned());
+            }
+            step.input.values().flatten().try_for_each(Record::check_as_input)?;
+            step.output.values().flatten().flatten().try_for_each(Record::check_as_output)?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mistakes_are_named() {
+        for (text, expected) in [
+            ("name: a\noutputs: {}", "unknown field `outputs`"),
+            ("- input: {}", "case 1 has no `name`"),
+            ("name: a\ninput: {t: [{amount: 5}]}", "unknown field `amount`"),
+            ("name: a\ninput: {t: [{error: x}]}", "only an expected record"),
+            ("name: a\ninput: {t: [{timestamp: soon}]}", "\"soon\" is not a time"),
+            ("name: a\nthen: [{now: 5}]", "belong to the case"),
+            ("name: a\nafter: 999w", "more than ten years"),
+        ] {
+            let error = parse(text).unwrap_err();
+            assert!(error.contains(expected), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn times_have_units() {
+        let cases = parse("---\n- {name: a, now: 2026-03-01T00:00:00Z, after: 1.5m, then: [{after_ms: 20}]}")
+            .unwrap();
+        assert_eq!(cases[0].steps().map(Step::after_ms).collect::<Vec<_>>(), [90_000, 20]);
+        assert_eq!(cases[0].now_ms(), 1_772_323_200_000);
+        assert_eq!(millstream_api::timestamp::format(NOW_MS), "2035-01-01T00:00:00Z");
+    }
+}

@@ -1,0 +1,225 @@
+//! Loads and checks the pipeline of a case, without its sources and sinks. Cases with the same settings share the result.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use millstream_pipelines::is_node_topic;
+use millstream_runtime::batch::Position;
+use millstream_runtime::clock::SystemClock;
+use millstream_runtime::loader::PluginEngine;
+use millstream_runtime::pipeline::{
+    BUILTIN, DirPlugins, OnErrorSpec, Pipeline, PipelineSpec, Place, PluginSource, Severity, TopicCatalogue,
+    TopicSpec, World, did_you_mean, unknown_tables, validate,
+};
+use tokio_util::sync::CancellationToken;
+
+use super::case::Case;
+use crate::cli::plugin::compile;
+use crate::cli::plugin::test::grants::GrantsDir;
+use crate::input::pipeline_file::PipelineFile;
+use crate::input::variables::VariableArgs;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::remark;
+
+/// The file of a pipeline, and a case's variables, secrets and partitions.
+type Settings = (PathBuf, BTreeMap<String, String>, BTreeMap<String, String>, BTreeMap<String, i32>);
+
+pub(super) struct Preparer {
+    engine: PluginEngine,
+    variables: VariableArgs,
+    prepared: BTreeMap<Settings, Result<Rc<Prepared>, String>>,
+    /// The warnings that were printed.
+    warned: BTreeSet<String>,
+    /// The variables of all pipelines so far.
+    known: BTreeSet<String>,
+}
+
+/// A pipeline that can run.
+pub(super) struct Prepared {
+    /// Has only the parts that run.
+    pub(super) spec: PipelineSpec,
+    pub(super) pipeline: Pipeline,
+    /// All topics of the file, also those that only sources and sinks use.
+    pub(super) topics: Vec<TopicSpec>,
+    /// The topics that sinks read.
+    pub(super) sunk: BTreeSet<String>,
+    pub(super) grants: GrantsDir,
+}
+
+impl Preparer {
+    pub(super) fn new(variables: &VariableArgs) -> Self {
+        let (prepared, warned, known) = Default::default();
+        Self { engine: compile::engine(), variables: variables.clone(), prepared, warned, known }
+    }
+
+    pub(super) fn prepare(&mut self, pipeline: &Path, case: &Case) -> Result<Rc<Prepared>, String> {
+        let settings = (pipeline.to_owned(), case.set.clone(), case.secrets.clone(), case.partitions.clone());
+        if let Some(prepared) = self.prepared.get(&settings) {
+            return prepared.clone();
+        }
+        let prepared = self.load(pipeline, case).map(Rc::new);
+        self.prepared.retain(|(path, ..), _| path == pipeline);
+        self.prepared.insert(settings, prepared.clone());
+        prepared
+    }
+
+    pub(super) fn finish(self) {
+        compile::trim_cache(&self.engine);
+        let are_loaded = self.prepared.values().all(Result::is_ok);
+        for (name, _) in
+            self.variables.set.iter().filter(|(name, _)| are_loaded && !self.known.contains(name))
+        {
+            remark(format_args!("warning: --set {name} has no effect, because no file uses ${{{name}}}"));
+        }
+    }
+
+    fn load(&mut self, path: &Path, case: &Case) -> Result<Prepared, String> {
+        let variables =
+            case.set.iter().fold(self.variables.clone(), |all, (name, value)| all.with(name, value));
+        let file = PipelineFile::load_one_of_many(path, &variables).map_err(|failure| match failure {
+            Failure::Problems(problems) => problems.join("\n"),
+            failure => failure.to_string(),
+        })?;
+        self.known.extend(file.variables.iter().cloned());
+        case.set.keys().try_for_each(|name| check_name("variable", name, file.variables.iter()))?;
+        let (mut spec, mut topics) = (file.spec.clone(), all_topics(&file.spec));
+        let granted: Vec<_> = spec.plugins.iter().flat_map(|plugin| &plugin.grants.secrets).collect();
+        case.secrets.keys().try_for_each(|name| check_name("secret", name, granted.iter()))?;
+        for (name, partitions) in &case.partitions {
+            check_name("topic", name, topics.iter().map(|topic| &topic.name))?;
+            topics
+                .iter_mut()
+                .filter(|topic| topic.name == *name)
+                .for_each(|topic| topic.partitions = Some(*partitions));
+        }
+        let sunk = sunk_topics(&spec);
+        spec.topics.clone_from(&topics);
+        spec.stages.retain(|part| part.runner.is_none());
+        let used: BTreeSet<_> =
+            spec.stages.iter().flat_map(|part| &part.plugins).map(|used| used.name.clone()).collect();
+        spec.plugins.retain(|plugin| used.contains(&plugin.name));
+        let mut secrets = spec.plugins.iter().flat_map(|plugin| &plugin.grants.secrets);
+        if let Some(name) = secrets.find(|name| !case.secrets.contains_key(*name)) {
+            return Err(format!(
+                "the pipeline needs the secret {name:?}: add `secrets: {{{name}: TEXT}}` to the case"
+            ));
+        }
+        let grants = GrantsDir::new(&case.secrets, &BTreeMap::new())?;
+        let pipeline = self.validate(&file, &spec, &grants)?;
+        Ok(Prepared { spec, pipeline, topics, sunk, grants })
+    }
+
+    fn validate(
+        &mut self,
+        file: &PipelineFile,
+        spec: &PipelineSpec,
+        grants: &GrantsDir,
+    ) -> Result<Pipeline, String> {
+        let (environment, formats) = (grants.environment(), |_: &str, _: &str| Default::default());
+        let world = World { topics: &NoTopics, others: &[], environment: &environment, formats: &formats };
+        let plugins = LocalPlugins(DirPlugins { dir: file.dir.clone() });
+        let validated =
+            validate(spec, &self.engine, &plugins, &world, &SystemClock::shared(), &CancellationToken::new());
+        let mut errors = Vec::new();
+        for mut problem in validated.problems.into_iter().chain(unknown_tables(spec)) {
+            problem.place = file.original_place(problem.place);
+            match problem.severity {
+                Severity::Error => errors.push(problem.to_string()),
+                Severity::Warning if self.warned.insert(problem.to_string()) => remark(problem),
+                Severity::Warning => {}
+            }
+        }
+        validated.pipeline.filter(|_| errors.is_empty()).ok_or_else(|| errors.join("\n"))
+    }
+}
+
+/// Returns an error if the pipeline has no `what` of this name.
+pub(super) fn check_name(
+    what: &str,
+    name: &str,
+    known: impl Iterator<Item = impl AsRef<str>>,
+) -> Result<(), String> {
+    let known: BTreeSet<String> = known.map(|known| known.as_ref().to_owned()).collect();
+    if known.contains(name) {
+        return Ok(());
+    }
+    let remedy =
+        did_you_mean(name, known.iter().map(String::as_str)).unwrap_or_else(|| match known.is_empty() {
+            true => "it has none at all".to_owned(),
+            false => format!("it has {}", Vec::from_iter(known.clone()).join(", ")),
+        });
+    Err(format!("the pipeline has no {what} {name:?}; {remedy}"))
+}
+
+/// Returns the topics that a file declares, and the others that it uses. On a cluster, these may exist already.
+fn all_topics(spec: &PipelineSpec) -> Vec<TopicSpec> {
+    let mut used: Vec<(&String, Place)> = Vec::new();
+    for part in &spec.stages {
+        let named = part.from.iter().chain(&part.to).map(|(topic, place)| (topic, *place));
+        used.extend(named.filter(|(topic, _)| Some(topic.as_str()) != part.repartition_topic()));
+        used.extend(part.tables.iter().map(|table| (&table.topic, table.place)));
+        if let OnErrorSpec::DeadLetter { topic, place } = &part.on_error {
+            used.push((topic, *place));
+        }
+    }
+    let mut topics = spec.topics.clone();
+    for (name, place) in used {
+        let is_view = spec.stages.iter().any(|part| part.position == Position::View && part.name == *name);
+        if !is_view && topics.iter().all(|topic| topic.name != *name) {
+            topics.push(TopicSpec { name: name.clone(), place, partitions: None, config: BTreeMap::new() });
+        }
+    }
+    topics
+}
+
+fn sunk_topics(spec: &PipelineSpec) -> BTreeSet<String> {
+    let sinks = spec.stages.iter().filter(|part| part.runner.is_some());
+    sinks.flat_map(|sink| &sink.from).map(|(topic, _)| topic.clone()).collect()
+}
+
+/// A cluster without topics, which accepts any new one.
+struct NoTopics;
+
+impl TopicCatalogue for NoTopics {
+    fn partitions_of(&self, _: &str) -> Option<i32> {
+        None
+    }
+
+    fn names(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn is_internal(&self, topic: &str) -> bool {
+        is_node_topic(topic)
+    }
+
+    fn is_view(&self, _: &str) -> bool {
+        false
+    }
+
+    fn config_of(&self, _: &str, _: &str) -> Option<String> {
+        None
+    }
+
+    fn check_new(&self, _: &TopicSpec) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+/// The built-in plugins, and the files beside the pipeline.
+struct LocalPlugins(DirPlugins);
+
+impl PluginSource for LocalPlugins {
+    fn read(&self, file: &str) -> io::Result<Vec<u8>> {
+        match file.strip_prefix(BUILTIN).and_then(millstream_builtin::find) {
+            Some(builtin) => Ok(builtin.component.to_vec()),
+            None => self.0.read(file),
+        }
+    }
+
+    fn builtins(&self) -> Vec<&str> {
+        millstream_builtin::names()
+    }
+}
