@@ -138,6 +138,9 @@ impl ClientError {
                         | ErrorCode::UNKNOWN_MEMBER_ID
                         | ErrorCode::FENCED_INSTANCE_ID
                         | ErrorCode::REBALANCE_IN_PROGRESS
+                        // Newer versions of the commits have these two in the place of ILLEGAL_GENERATION.
+                        | ErrorCode::GROUP_ID_NOT_FOUND
+                        | ErrorCode::STALE_MEMBER_EPOCH
                         | ErrorCode::PRODUCER_FENCED
                         | ErrorCode::INVALID_PRODUCER_EPOCH
                 )

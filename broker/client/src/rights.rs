@@ -64,7 +64,7 @@ pub enum RightsError {
     #[error(
         "the cluster serves no transactions ({0}): it needs at least as many brokers as \
          transaction.state.log.replication.factor and transaction.state.log.min.isr say. Lower these settings, or set \
-         `delivery: at-least-once` in the pipeline"
+         `delivery: at-least-once` on each stage and source"
     )]
     NoTransactions(String),
     #[error(

@@ -9,8 +9,10 @@ use millstream_wire::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
 use millstream_wire::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
 use millstream_wire::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
 use millstream_wire::{ApiKey, ErrorCode};
+use tokio::time::Instant;
 
 use super::pending_batch::PendingBatch;
+use super::writer::UNKNOWN_TIME_MAX;
 use crate::backoff::Backoff;
 use crate::by_topic::by_topic;
 use crate::cluster::{Cluster, Coordinated};
@@ -36,6 +38,7 @@ impl Enlisting<'_> {
         backoff: &mut Backoff,
     ) -> Result<(), ClientError> {
         let coordinated = Coordinated::Transactions(self.transactional_id.to_owned());
+        let begun = Instant::now();
         loop {
             let added = async {
                 self.add_partitions(&coordinated, batches).await?;
@@ -45,6 +48,9 @@ impl Enlisting<'_> {
                 }
             };
             match added.await {
+                Err(error) if error.is_unknown_partition() && begun.elapsed() >= UNKNOWN_TIME_MAX => {
+                    return Err(error);
+                }
                 Err(error) if error.is_retriable() && backoff.wait_after(&error).await => {}
                 result => return result,
             }

@@ -74,7 +74,7 @@ impl TransactionalProducer {
         if self.identity.is_some() && !self.is_open {
             return Ok(());
         }
-        if self.is_open && self.writer.cluster.is_external() {
+        if self.is_open && self.writer.cluster.is_external() && !self.is_fenced_by_its_abort() {
             self.request_abort(backoff).await?;
             if !self.is_open {
                 return Ok(());
@@ -106,12 +106,18 @@ impl TransactionalProducer {
         }
     }
 
+    /// True if Apache Kafka fences this producer when it aborts a transaction. In the explicit protocol, EndTxn would
+    /// avoid that, but it keeps the epoch: a batch that is still on its way would then join the next transaction.
+    pub(crate) fn is_fenced_by_its_abort(&self) -> bool {
+        self.writer.protocol == TransactionProtocol::Explicit
+    }
+
     /// Aborts the open transaction with EndTxn. If InitProducerId has to abort it, Apache Kafka fences the producer that
     /// asks. A refusal leaves the decision to InitProducerId: the transaction may have ended, or never begun.
     async fn request_abort(&mut self, backoff: &mut Backoff) -> Result<(), ClientError> {
         loop {
             match self.end_transaction(false).await {
-                Ok(next) if self.writer.protocol == TransactionProtocol::Implicit => {
+                Ok(next) => {
                     (self.identity, self.is_open) = (Some(next), false);
                     return Ok(());
                 }
@@ -120,7 +126,7 @@ impl TransactionalProducer {
                         return Err(error);
                     }
                 }
-                Ok(_) | Err(_) => return Ok(()),
+                Err(_) => return Ok(()),
             }
         }
     }

@@ -41,7 +41,7 @@ const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long batches wait for a partition that the brokers don't know. They learn of a new one within a moment. After
 /// this time the partition is considered deleted: the stage opens another port, and reads again which partitions there
 /// are.
-const UNKNOWN_TIME_MAX: Duration = Duration::from_secs(5);
+pub(super) const UNKNOWN_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The identity of a producer in the cluster.
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 //! (KIP-447). The group's coordinator refuses the offsets of a member that no longer owns its partitions, and then the
 //! transaction is aborted.
 
-use millstream_port::{Commit, CommittedOffset};
+use millstream_port::{Commit, CommittedOffset, PortError};
 
 use super::ClientPort;
 use crate::LOG_TARGET;
@@ -26,7 +26,12 @@ impl ClientPort {
             let Err(error) = tried else { return Ok(()) };
             tracing::debug!(target: LOG_TARGET, error = &error as &dyn std::error::Error, "the transaction was not committed");
             // At once, because the open transaction holds up the consumers of its partitions.
-            if producer.abort().await.is_err() || error.has_old_epoch() {
+            let is_fenced = producer.abort().await.is_err();
+            // Otherwise, the stage would start again and again.
+            if producer.is_fenced_by_its_abort() && matches!(error.to_port_error(), PortError::Fatal(_)) {
+                return Err(error);
+            }
+            if is_fenced || error.has_old_epoch() {
                 return Err(ClientError::TransactionLost(Box::new(error)));
             }
             if !error.is_abortable() || !backoff.wait_after(&error).await {

@@ -53,7 +53,7 @@ async fn transactions_share_an_epoch_and_neither_lose_nor_duplicate_records() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_producer_that_aborts_does_not_fence_itself() {
+async fn an_abort_raises_the_epoch_and_keeps_a_permanent_error() {
     let broker = broker();
     let port = joined(&broker).await.unwrap();
     broker.fail(ApiKey::TxnOffsetCommit, Fault::Code(ErrorCode::OFFSET_METADATA_TOO_LARGE));
@@ -62,6 +62,7 @@ async fn a_producer_that_aborts_does_not_fence_itself() {
     assert!(!broker.has_open_transaction("out", 0));
     port.commit(unit()).await.unwrap();
     assert_eq!(broker.committed_records("out", 0), [3]);
+    assert_eq!(broker.requests(ApiKey::EndTxn), ["1.2 commit"]);
 }
 
 #[tokio::test(start_paused = true)]
