@@ -30,9 +30,14 @@ pub(super) fn pair(expected: &[Record], actual: &[StoredRecord]) -> Vec<Option<u
         None => &all,
     };
     let fits = |of: usize, at: usize| differences(&expected[of], &actual[at]).is_empty();
-    let (mut owners, mut unpaired) = (vec![None; actual.len()], Vec::new());
+    let (mut owners, mut unpaired) = (vec![None::<usize>; actual.len()], Vec::new());
+    // The number of paired records at the beginning of each list of candidates. Many equal records would be slow without it.
+    let mut taken = HashMap::new();
     for of in 0..expected.len() {
-        match candidates(of).iter().find(|at| owners[**at].is_none() && fits(of, **at)) {
+        let list = candidates(of);
+        let taken: &mut usize = taken.entry((list.first(), list.len())).or_default();
+        *taken += list[*taken..].iter().take_while(|at| owners[**at].is_some()).count();
+        match list[*taken..].iter().find(|at| owners[**at].is_none() && fits(of, **at)) {
             Some(at) => owners[*at] = Some(of),
             None => unpaired.push(of),
         }

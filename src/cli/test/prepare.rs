@@ -16,6 +16,7 @@ use millstream_runtime::pipeline::{
 use tokio_util::sync::CancellationToken;
 
 use super::case::Case;
+use crate::admin::client::report_warnings;
 use crate::cli::plugin::compile;
 use crate::cli::plugin::test::grants::GrantsDir;
 use crate::input::pipeline_file::PipelineFile;
@@ -82,6 +83,7 @@ impl Preparer {
             Failure::Problems(problems) => problems.join("\n"),
             failure => failure.to_string(),
         })?;
+        self.warn(&file);
         self.known.extend(file.variables.iter().cloned());
         case.set.keys().try_for_each(|name| check_name("variable", name, file.variables.iter()))?;
         let (mut spec, mut topics) = (file.spec.clone(), all_topics(&file.spec));
@@ -109,6 +111,12 @@ impl Preparer {
         let grants = GrantsDir::new(&case.secrets, &BTreeMap::new())?;
         let pipeline = self.validate(&file, &spec, &grants)?;
         Ok(Prepared { spec, pipeline, topics, sunk, grants })
+    }
+
+    fn warn(&mut self, file: &PipelineFile) {
+        let mut warnings = file.warnings.clone();
+        warnings.retain(|warning| self.warned.insert(warning.to_string()));
+        report_warnings(&warnings);
     }
 
     fn validate(
