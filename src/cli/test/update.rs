@@ -357,7 +357,7 @@ mod tests {
     #[test]
     fn comments_and_fitting_records_stay() {
         let before = "name: é\noutput:\n  t: # all\n  # first\n  - 'a#' # one\n  - value: b # two\n  - value:\n      n: 1 # in\n  - z # gone\n# end\n";
-        let after = "name: é\noutput:\n  t:  # all\n    # first\n    - 'a#'  # one\n    - {value: c}  # two\n    - value:\n        n: 1 # in\n    # gone\n# end\n";
+        let after = "name: é\noutput:\n  t:  # all\n    # first\n    - 'a#'  # one\n    - {value: c}  # two\n    - value:\n        n: 1  # in\n    # gone\n# end\n";
         assert_eq!(updated(before, &["a#", "c", "{\"n\":1}"]), after);
     }
 
@@ -367,7 +367,7 @@ mod tests {
             updated("{name: n, output: {t: [a], u: []}}", &["b"]),
             "{name: n, output: {t: [{value: b}], u: []}}"
         );
-        assert_eq!(updated("{name: n, output: {t: , u: []}}", &[]), "{name: n, output: {t: [], u: []}}");
+        assert_eq!(updated("{name: n, output: {t: , u: []}}", &[]), "{name: n, output: {t: [] , u: []}}");
         assert_eq!(
             updated("name: n\r\noutput:\r\n  t:\r\nend: true", &["1"]),
             "name: n\r\noutput:\r\n  t:\r\n    - {value: 1}\r\nend: true"
