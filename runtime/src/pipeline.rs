@@ -9,6 +9,8 @@
 mod enrich;
 mod fields;
 mod flow;
+mod granted_paths;
+mod implied;
 mod invisible;
 mod keys;
 mod level;
@@ -26,6 +28,7 @@ mod yaml;
 
 pub use enrich::unknown_tables;
 pub use flow::flow_to;
+pub use granted_paths::replace_granted_paths;
 pub use level::needs_of_level_2;
 pub use load::{DirPlugins, PluginSource, PluginVersion, Versions};
 pub use passwords::{PASSWORD_REMEDY, refuse_passwords};
@@ -33,7 +36,7 @@ pub use problem::{Place, Problem, Severity, did_you_mean};
 pub use schema::json_schema;
 pub use spec::{
     BUILTIN, InlineOptions, OnErrorSpec, PipelineSpec, PluginSpec, PluginUse, Repartition, StageDefinition,
-    TopicSpec, parse, parse_level_1, parse_yaml_1_1, unknown_builtin,
+    StdioConfig, StdioPart, TopicSpec, parse, parse_level_1, parse_yaml_1_1, unknown_builtin,
 };
 pub use topics::TopicCatalogue;
 pub use validate::{Validated, World, validate};

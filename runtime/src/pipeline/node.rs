@@ -16,7 +16,7 @@ pub(super) struct Node {
     pub(super) place: Place,
     pub(super) value: Value,
     /// Range of the value in the file, in bytes.
-    span: Range<usize>,
+    pub(super) span: Range<usize>,
     /// The original text of a number or a boolean, which may be meant as a name.
     written: String,
 }

@@ -7,6 +7,7 @@ mod names;
 mod renames;
 mod repartition;
 mod runners;
+mod stdio;
 mod time;
 
 use std::collections::BTreeMap;
@@ -23,6 +24,7 @@ use self::names::{check_group, check_name, check_topic_name};
 pub use self::repartition::Repartition;
 use self::repartition::Splitter;
 pub(super) use self::repartition::changes_keys;
+pub use self::stdio::{StdioConfig, StdioPart};
 use super::fields::{Fields, string, strings, with_suffix};
 use super::invisible;
 use super::node::{self, Node, Value};
@@ -56,6 +58,8 @@ pub struct PipelineSpec {
     pub plugins: Vec<PluginSpec>,
     /// All parts of the pipeline: stages, sources, sinks, ingests and views.
     pub stages: Vec<StageDefinition>,
+    /// The sources and sinks with `builtin:stdin` and `builtin:stdout`. They are not in `stages`.
+    pub stdio: Vec<StdioPart>,
     /// The characters of the file that can't be seen, each with a message.
     pub(super) invisible: Vec<(Place, String)>,
 }
@@ -221,6 +225,7 @@ fn pipeline(file: &str, root: &Node, level: u8, problems: &mut Problems) -> Opti
     }
     builtin::declare(&mut plugins, &mut stages, problems);
     check_unique(&stages, problems);
+    let stdio = stdio::take(&mut plugins, &mut stages, problems);
     fields.finish(problems);
     Some(PipelineSpec {
         file: file.to_owned(),
@@ -229,6 +234,7 @@ fn pipeline(file: &str, root: &Node, level: u8, problems: &mut Problems) -> Opti
         topics,
         plugins,
         stages,
+        stdio,
         invisible: Vec::new(),
     })
 }

@@ -34,7 +34,7 @@ pub(super) fn check_topics(spec: &PipelineSpec, catalogue: &dyn TopicCatalogue, 
         check_view(view, spec, catalogue, problems);
     }
     let existing = catalogue.names();
-    for (topic, place) in used(spec) {
+    for (topic, place) in read(spec).chain(written(spec)) {
         if check_internal(topic, place, catalogue, problems) {
             continue;
         }
@@ -44,7 +44,10 @@ pub(super) fn check_topics(spec: &PipelineSpec, catalogue: &dyn TopicCatalogue, 
         if own().any(|own| own == topic) || catalogue.partitions_of(topic).is_some() {
             continue;
         }
-        let remedy = did_you_mean(topic, own().chain(existing.iter().map(String::as_str)))
+        // A topic between two parts is missing if one of them has misspelt its name.
+        let is_written = written(spec).any(|(other, _)| other == topic);
+        let unpaired = written(spec).map(|(other, _)| other).filter(|_| !is_written);
+        let remedy = did_you_mean(topic, own().chain(existing.iter().map(String::as_str)).chain(unpaired))
             .unwrap_or_else(|| format!("create it, or add it to \"topics\": \"{topic}: {{partitions: 1}}\""));
         problems.error(place, format!("topic {topic:?} does not exist"), Some(remedy));
     }
@@ -87,29 +90,35 @@ fn check_view(
     }
 }
 
-/// Returns the topics that the pipeline's file lets its parts read and write. So repartition topics are left out.
-fn used(spec: &PipelineSpec) -> impl Iterator<Item = (&str, Place)> {
+/// Returns the topics that the pipeline's file lets its parts read. So repartition topics are left out.
+pub(super) fn read(spec: &PipelineSpec) -> impl Iterator<Item = (&str, Place)> {
     let reads = |stage: &&StageDefinition| {
         stage.position != Position::Ingest && stage.repartition != Some(Repartition::Reader)
     };
     let read = spec.stages.iter().filter(reads).flat_map(|stage| &stage.from);
     let tables = spec.stages.iter().flat_map(|stage| &stage.tables);
     let tables = tables.map(|table| (table.topic.as_str(), table.place));
-    read.map(|(topic, place)| (topic.as_str(), *place)).chain(tables).chain(written(spec))
+    read.map(|(topic, place)| (topic.as_str(), *place)).chain(tables).chain(of_stdio(spec, false))
 }
 
-fn written(spec: &PipelineSpec) -> impl Iterator<Item = (&str, Place)> {
+fn of_stdio(spec: &PipelineSpec, is_input: bool) -> impl Iterator<Item = (&str, Place)> {
+    let parts = spec.stdio.iter().filter(move |part| part.is_input == is_input);
+    parts.flat_map(|part| &part.topics).map(|(topic, place)| (topic.as_str(), *place))
+}
+
+pub(super) fn written(spec: &PipelineSpec) -> impl Iterator<Item = (&str, Place)> {
     // The reader of a repartition topic has the same dead letter topic as its writer.
     let writes = |stage: &&StageDefinition| {
         stage.position != Position::View && stage.repartition != Some(Repartition::Writer)
     };
-    spec.stages.iter().filter(writes).flat_map(|stage| {
+    let of_stages = spec.stages.iter().filter(writes).flat_map(|stage| {
         let dead_letters = match &stage.on_error {
             OnErrorSpec::DeadLetter { topic, place } => Some((topic.as_str(), *place)),
             OnErrorSpec::Stop | OnErrorSpec::Skip => None,
         };
         stage.to.iter().map(|(topic, place)| (topic.as_str(), *place)).chain(dead_letters)
-    })
+    });
+    of_stdio(spec, true).chain(of_stages)
 }
 
 /// Refuses internal topics: a stage that reads the broker's records about stages would produce its own input forever.

@@ -73,6 +73,7 @@ pub fn validate(
     stop: &CancellationToken,
 ) -> Validated {
     let World { topics, others, environment, formats } = *world;
+    let spec = &spec.with_implied_topics(topics);
     let mut problems = Problems::new(&spec.file);
     for (place, message) in &spec.invisible {
         problems.warning(*place, message.as_str(), Some(super::invisible::REMEDY.to_owned()));

@@ -53,7 +53,7 @@ impl Growth {
         let snapshot = self.documents.snapshot();
         // The topic of a new `by` does not exist yet.
         let mut spec = spec.clone();
-        spec.topics.extend_from_slice(repartition);
+        spec.topics = [&pipeline.topics[..], repartition].concat();
         let has_state = |stage: &&StageDefinition| {
             pipeline.stages.iter().any(|ready| ready.name == stage.name && ready.has_state())
         };
