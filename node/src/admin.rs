@@ -22,6 +22,7 @@ mod login;
 mod logs;
 mod metrics;
 mod own_names;
+mod owner;
 mod pauses;
 mod pipeline_access;
 mod route;
@@ -58,6 +59,7 @@ use serde_json::Value;
 use self::gate::{Caller, Gate, Login};
 use self::guard::Guard;
 use self::hidden_names::HiddenNames;
+use self::owner::FromOwner;
 use self::route::Routes;
 use self::team_access::permit_file;
 use self::typed::Encoded;
@@ -66,6 +68,7 @@ use crate::Parts;
 
 pub(crate) use self::listener::AdminListener;
 pub(crate) use self::own_names::OwnNames;
+pub use self::owner::Owner;
 
 type Node = State<Parts>;
 
@@ -229,9 +232,15 @@ async fn validate(
 async fn apply(
     State(node): Node,
     Extension(caller): Extension<Caller>,
+    owner: Option<Extension<FromOwner>>,
     request: Result<Json<ApplyRequest>, JsonRejection>,
 ) -> Result<Encoded<ApplyOutcome>, Refused> {
     let request = read(request)?;
+    if owner.is_none()
+        && let Some(refusal) = node.pipelines.spec_of(&request).and_then(|spec| spec.stdio_refusal())
+    {
+        return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, refusal));
+    }
     let permit = || {
         // A file that can't be parsed is not applied either.
         let spec = (caller.login != Login::Open).then(|| node.pipelines.spec_of(&request)).flatten();

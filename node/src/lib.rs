@@ -63,6 +63,7 @@ use self::metrics::{NodeMetrics, ProcessMetrics};
 use self::ports::{LocalPorts, NodeConnector, state_backend};
 use crate::admin::{AdminListener, OwnNames};
 
+pub use self::admin::Owner;
 pub use self::exposure::{OpenListener, SECURITY_DIR};
 
 /// How long the answer to a change waits for the other brokers, which compile the plugins. Clients wait for this time
@@ -114,10 +115,18 @@ pub struct Parts {
 impl Node {
     /// Opens the data directory, serves clients and the admin listener, and starts the pipelines that were applied.
     pub fn start(config: BrokerConfig) -> LocalBoxFuture<'static, Result<Self, NodeError>> {
-        Box::pin(Self::open(config))
+        Box::pin(Self::open(config, None))
     }
 
-    async fn open(mut config: BrokerConfig) -> Result<Self, NodeError> {
+    /// Starts a node to which only `owner` may apply pipelines.
+    pub fn start_owned(
+        config: BrokerConfig,
+        owner: Owner,
+    ) -> LocalBoxFuture<'static, Result<Self, NodeError>> {
+        Box::pin(Self::open(config, Some(owner)))
+    }
+
+    async fn open(mut config: BrokerConfig, owner: Option<Owner>) -> Result<Self, NodeError> {
         let open_files = open_files::divide(config.max_connections);
         config.max_connections = open_files.connections_max;
         let path = config.data_dir.clone();
@@ -129,7 +138,8 @@ impl Node {
         let brokers = bind(&config.inter_broker().to_string(), "--inter-broker").await?;
         let (tasks, starting) = (TaskTracker::new(), Starting::default());
         let (mut registry, process) = (metrics::registry(), ProcessMetrics::new());
-        let admin = serve_admin(&config, &mut registry, starting.clone(), &tasks).await?;
+        let mut admin = serve_admin(&config, &mut registry, starting.clone(), &tasks).await?;
+        admin.owner = owner;
         exposure::check(&config, &clients, &brokers, admin.address)?;
         let clock = millstream_runtime::clock::SystemClock::shared();
         let node_config = NodeConfig::new(&config);

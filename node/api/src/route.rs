@@ -180,6 +180,10 @@ routes! {
     ResumeStage(pipeline, stage): Post "/v1/pipelines/{pipeline}/stages/{stage}/resume",
         Empty, Empty => PauseOutcome, [200];
 
+    "Closes the windows of a stage whose input has ended"
+    FlushStage(pipeline, stage): Post "/v1/pipelines/{pipeline}/stages/{stage}/flush",
+        Empty, Empty => FlushOutcome, [200];
+
     "Resets the offsets of a paused stage, source or sink"
     ResetStage(pipeline, stage): Post "/v1/pipelines/{pipeline}/stages/{stage}/reset",
         Empty, ResetRequest => ResetOutcome, [200];

@@ -2,6 +2,7 @@
 
 mod merge;
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use schemars::JsonSchema;
@@ -52,6 +53,11 @@ pub struct Stage {
     /// Errors that have stopped or delayed the stage since it was started.
     pub errors: u64,
     pub lag: i64,
+    /// For a sink, by `TOPIC-PARTITION`: the offset at which its plugin has last polled and got no record.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub polled_offsets: BTreeMap<String, i64>,
+    /// The records before these offsets that the sink has not committed.
+    pub records_uncommitted: u64,
     /// Milliseconds since the Unix epoch. Null until it is known, and if the plugin does not use event time.
     pub event_time_ms: Option<i64>,
     /// The input that holds the event time back.
@@ -60,7 +66,8 @@ pub struct Stage {
     pub last_rejection: Option<String>,
     /// The last automatic rollback.
     pub last_rollback: Option<String>,
-    /// For an ingest or a view, the reason why the last failed batch was not mapped.
+    /// For an ingest or a view, the reason why the last failed batch was not mapped. For a paused source or sink, the
+    /// reason why it has not stopped cleanly.
     pub last_failure: Option<String>,
     /// Signs that the results may not be the intended ones, each with its remedy.
     pub warnings: Vec<String>,

@@ -13,6 +13,7 @@ use millstream_runtime::pipeline::{PipelineSpec, flow_to};
 use millstream_runtime::stage::TopicPartition;
 use millstream_runtime::time::{Flow, Flows, Reading, Readings, TimeNote};
 use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
 
 use crate::backend::{Documents, Snapshot};
 use crate::client_ids::PRINCIPAL;
@@ -44,6 +45,8 @@ pub struct NodeFlows {
     cluster: Arc<Cluster>,
     clock: SharedClock,
     parsed: Mutex<ParsedPipelines>,
+    /// Wakes the stages of this node when a flush is requested.
+    pub(crate) flush_requested: Notify,
 }
 
 impl NodeFlows {
@@ -51,7 +54,7 @@ impl NodeFlows {
     /// a stage may not read the groups of other pipelines.
     pub fn new(documents: Arc<dyn Documents>, connector: Arc<dyn Connector>, clock: SharedClock) -> Self {
         let cluster = Arc::new(Cluster::new(connector, CLIENT_ID, PRINCIPAL));
-        Self { documents, cluster, clock, parsed: Mutex::default() }
+        Self { documents, cluster, clock, parsed: Mutex::default(), flush_requested: Notify::new() }
     }
 
     /// Returns the applied pipelines. They are parsed again only if one has changed.
@@ -138,6 +141,10 @@ impl Flows for NodeFlows {
             let offsets = offsets.map_err(|error| error.to_port_error().to_string())?;
             Ok(partitions.iter().map(|of| TimeNote::of_metadata(&offsets.get(of)?.1)).collect())
         })
+    }
+
+    fn next_flush(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.flush_requested.notified())
     }
 
     fn flush(&self, pipeline: &str, stage: &str) -> Option<u64> {

@@ -28,7 +28,9 @@ use crate::to_api;
 
 /// The longest time of a flush. The admin listener ends a connection after ten minutes.
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(8 * 60);
-const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// The wait between two readings doubles from the first of these to the second.
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(2);
+const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(50);
 /// How often it is checked whether a stage has failed.
 const STATUS_INTERVAL: Duration = Duration::from_secs(2);
 /// The time without new records after which producers count as done, and the same for sources.
@@ -65,15 +67,24 @@ impl Flushes {
         }
     }
 
-    /// Returns when the results of all records that were written before are in their topics.
-    pub(crate) async fn flush(self: &Arc<Self>, pipeline: &str) -> Result<FlushOutcome, PipelineError> {
+    /// Returns when the results of all records that were written before are in their topics. With `only`, it flushes
+    /// that stage alone, and does not wait for producers: the caller knows that the stage's input has ended.
+    pub(crate) async fn flush(
+        self: &Arc<Self>,
+        pipeline: &str,
+        only: Option<&str>,
+    ) -> Result<FlushOutcome, PipelineError> {
         if let Some(below) = BelowLevel2::of(&*self.peers) {
             return Err(FlushError::Level(below.reason("a flush")).into());
         }
         let (spec, until) =
             (applied_spec(&self.documents.snapshot(), pipeline)?, Instant::now() + FLUSH_TIME_MAX);
+        let stages = match only {
+            Some(_) => crate::pauses::stages(&spec, only)?,
+            None => spec.stages.iter().collect(),
+        };
         let mut flows: Vec<Flow> =
-            spec.stages.iter().filter_map(|stage| self.flows.flow(pipeline, &stage.name)).collect();
+            stages.into_iter().filter_map(|stage| self.flows.flow(pipeline, &stage.name)).collect();
         // The flow of a stage contains those of the stages upstream.
         flows.sort_by_key(|flow| flow.stages.len());
         // The changelog stays when a stage loses its plugin with state.
@@ -86,7 +97,10 @@ impl Flushes {
         {
             return Err(FlushError::Paused(name_of(stage)).into());
         }
-        let mut warnings: Vec<Problem> = self.until_quiet(&spec, &flows, until).await?.into_iter().collect();
+        let mut warnings: Vec<Problem> = Vec::new();
+        if only.is_none() {
+            warnings.extend(self.until_quiet(&spec, &flows, until).await?);
+        }
         let mut flushed = Vec::new();
         for flow in &flows {
             self.drain(flow, until).await?;
@@ -218,6 +232,7 @@ impl Flushes {
         let document = serde_json::to_vec(&FlushDocument { until_ms: self.clock.wall_ms() + left_ms });
         let number = self.documents.put(FLUSH, &name, document.expect("a number is JSON"), None).await;
         let number = number.map_err(PipelineError::Write)?;
+        self.flows.flush_requested.notify_waiters();
         let is_open = |of: &Reading| {
             of.committed.is_some()
                 && of.note.as_ref().and_then(|note| note.flushed).is_none_or(|flushed| flushed < number)
@@ -239,6 +254,7 @@ impl Flushes {
         awaited: impl Fn(&Readings) -> Option<usize>,
     ) -> Result<Readings, FlushError> {
         let mut checked = Instant::now();
+        let mut interval = CHECK_INTERVAL_MIN;
         loop {
             let reason = match self.flows.read(flow).await {
                 Ok(readings) => {
@@ -256,7 +272,8 @@ impl Flushes {
             if Instant::now() >= until {
                 return Err(FlushError::NotDone(reason));
             }
-            let wait = self.stop.run_until_cancelled(tokio::time::sleep(CHECK_INTERVAL));
+            let wait = self.stop.run_until_cancelled(tokio::time::sleep(interval));
+            interval = CHECK_INTERVAL_MAX.min(interval * 2);
             wait.await.ok_or(FlushError::Stopping)?;
         }
     }

@@ -149,7 +149,16 @@ impl Pipelines {
 
     /// Returns when the results of all records that were written before are in their topics.
     pub fn flush<'a>(&'a self, pipeline: &'a str) -> BoxFuture<'a, Result<FlushOutcome, PipelineError>> {
-        Box::pin(self.flushes.flush(pipeline))
+        Box::pin(self.flushes.flush(pipeline, None))
+    }
+
+    /// Closes the windows of one stage, when it has processed the records that its input has now.
+    pub fn flush_stage<'a>(
+        &'a self,
+        pipeline: &'a str,
+        stage: &'a str,
+    ) -> BoxFuture<'a, Result<FlushOutcome, PipelineError>> {
+        Box::pin(self.flushes.flush(pipeline, Some(stage)))
     }
 
     /// Returns the names of the applied pipelines.

@@ -22,7 +22,7 @@ use super::audit::Audit;
 use super::gate::Gate;
 use super::guard::{Guard, refuse_foreign_pages};
 use super::server::{self, Serving};
-use super::{OwnNames, failed, is_alive, router};
+use super::{OwnNames, Owner, failed, is_alive, router};
 use crate::Parts;
 
 /// Stops when it is dropped. Open requests have a moment to end.
@@ -30,6 +30,8 @@ pub(crate) struct AdminListener {
     pub(crate) address: SocketAddr,
     security: Arc<AdminSecurity>,
     guard: Guard,
+    /// Set if `millstream run` has started the node.
+    pub(crate) owner: Option<Owner>,
     router: watch::Sender<Router>,
     _stop: DropGuard,
 }
@@ -51,14 +53,18 @@ impl AdminListener {
         let stop = CancellationToken::new();
         let serving = Serving::new(current, Arc::clone(&security), audit, stop.clone());
         tasks.spawn(server::serve(listener, serving));
-        Ok(Self { address, security, guard, router, _stop: stop.drop_guard() })
+        Ok(Self { address, security, guard, owner: None, router, _stop: stop.drop_guard() })
     }
 
     /// Serves all routes once the node has started.
     pub(crate) fn serve_node(&self, node: Parts) {
         node.broker.watch_certificate(&self.security);
         let gate = Gate::new(node.clone(), Arc::clone(&self.security), Arc::clone(&self.guard.audit));
-        self.router.send_modify(|current| *current = router(node, gate, self.guard.clone()));
+        let mut routes = router(node, gate, self.guard.clone());
+        if let Some(owner) = &self.owner {
+            routes = owner.protect(routes);
+        }
+        self.router.send_modify(|current| *current = routes);
     }
 
     /// Returns the URL of the listener.

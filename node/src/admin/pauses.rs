@@ -33,6 +33,7 @@ pub(super) fn routes() -> Routes {
         .serve(route::FLUSH, flush)
         .serve(route::PAUSE_STAGE, pause)
         .serve(route::RESUME_STAGE, resume)
+        .serve(route::FLUSH_STAGE, flush)
         .serve(route::RESET_STAGE, reset)
 }
 
@@ -51,10 +52,13 @@ async fn flush(
     Extension(caller): Extension<Caller>,
     named: Named,
 ) -> Result<Json<FlushOutcome>, Response> {
-    let Path(Part { pipeline, .. }) = named.map_err(|error| failed(error.status(), error.body_text()))?;
+    let Path(Part { pipeline, stage }) = named.map_err(|error| failed(error.status(), error.body_text()))?;
     // The pipeline may have changed while the body of the request arrived.
     permit_topics(&node, &caller, &pipeline)?;
-    let mut flushed = node.pipelines.flush(&pipeline).await;
+    let mut flushed = match &stage {
+        Some(stage) => node.pipelines.flush_stage(&pipeline, stage).await,
+        None => node.pipelines.flush(&pipeline).await,
+    };
     // The stage that has failed may be upstream, in the pipeline of another team.
     if let Err(PipelineError::Flush(FlushError::Failed { stage, reason })) = &mut flushed
         && let Some((pipeline, stage)) = stage.split_once('/')

@@ -46,6 +46,7 @@ pub(super) const RESUME: Guarded<api::Resume> = needs(CHANGE);
 pub(super) const FLUSH: Guarded<api::Flush> = needs(Needs::PipelineAndTopics);
 pub(super) const RESET: Guarded<api::Reset> = needs(Needs::PipelineAndTopics);
 pub(super) const PAUSE_STAGE: Guarded<api::PauseStage> = needs(CHANGE);
+pub(super) const FLUSH_STAGE: Guarded<api::FlushStage> = needs(Needs::PipelineAndTopics);
 pub(super) const RESUME_STAGE: Guarded<api::ResumeStage> = needs(CHANGE);
 pub(super) const RESET_STAGE: Guarded<api::ResetStage> = needs(Needs::PipelineAndTopics);
 

@@ -41,6 +41,7 @@ pub(super) trait Reads<Q, B> {}
 
 impl<Q, B, T> Reads<Q, B> for State<T> {}
 impl<Q, B, T> Reads<Q, B> for Extension<T> {}
+impl<Q, B, T> Reads<Q, B> for Option<Extension<T>> {}
 impl<Q, B, T> Reads<Q, B> for Result<Path<T>, PathRejection> {}
 impl<Q, B> Reads<Q, B> for HeaderMap {}
 impl<Q, B> Reads<Q, B> for Result<Query<Q>, QueryRejection> {}

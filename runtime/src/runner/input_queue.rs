@@ -264,6 +264,12 @@ impl InputQueue {
         })
     }
 
+    /// Returns the next offset of each partition that was read, by `TOPIC-PARTITION`.
+    pub(super) fn positions(&self) -> impl Iterator<Item = (String, i64)> {
+        let named = |of: &TopicPartition| format!("{}-{}", of.topic, of.partition);
+        self.partitions.iter().filter_map(move |(partition, reader)| Some((named(partition), reader.next?)))
+    }
+
     pub(super) fn owns(&self, partition: &TopicPartition) -> bool {
         self.partitions.contains_key(partition)
     }

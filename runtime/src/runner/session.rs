@@ -273,6 +273,7 @@ impl Session {
         let mut counts =
             UnitCounts { records_out: records, bytes_out: bytes as u64, ..UnitCounts::default() };
         if has_offsets {
+            self.shared.set_polled(self.task, std::iter::empty(), 0);
             let read = std::mem::take(&mut self.counts);
             counts = UnitCounts { records_out: counts.records_out, bytes_out: counts.bytes_out, ..read };
             for (partition, lag) in self.input.lags() {

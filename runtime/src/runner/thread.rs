@@ -12,7 +12,8 @@ use super::poison::{self, Suspicion};
 use super::session::Session;
 use crate::plugin::{PluginError, StartError};
 use crate::stage::{
-    AfterCrash, Crash, CrashLines, Deployment, OnError, StageFailure, StageShared, StageState, TopicPartition,
+    AfterCrash, Crash, CrashLines, Deployment, OnError, StageFailure, StageShared, StageSpec, StageState,
+    TopicPartition,
 };
 
 /// Time for a plugin to return from `run` after it is told to stop, including the time to write its last messages.
@@ -172,14 +173,15 @@ impl Runner {
             _ => false,
         };
         self.session = Some(session);
+        ended.iter().for_each(|ended| self.note_unclean_stop(ended.as_ref(), is_unwritten));
         let unavailable = |what: &str| Next::Later { reason: format!("{what} can't be reached") };
         match ended {
             None => unavailable("the topics"),
             Some(None) => {
-                let spec = &self.shared.spec;
+                let StageSpec { pipeline, name: stage, .. } = &self.shared.spec;
                 tracing::warn!(
-                    pipeline = spec.pipeline,
-                    stage = spec.name,
+                    pipeline,
+                    stage,
                     "the plugin did not stop in time: its instance was terminated"
                 );
                 Next::Now
@@ -198,6 +200,19 @@ impl Runner {
                 Next::End(StageState::Failed(failure))
             }
         }
+    }
+
+    /// Notes why a plugin that was stopped has not ended cleanly. `ended` is none if it was terminated.
+    fn note_unclean_stop(&self, ended: Option<&RunEnd>, is_unwritten: bool) {
+        let reason = match ended {
+            _ if !self.stop.is_cancelled() => return,
+            None => format!("the plugin did not stop within {DRAIN_TIME:?}"),
+            Some(RunEnd::Retry(reason) | RunEnd::Stop(reason)) => reason.clone(),
+            Some(RunEnd::Crashed(error)) => error.to_string(),
+            Some(RunEnd::Done) if is_unwritten => "its last records were not written".to_owned(),
+            Some(RunEnd::Done) => return,
+        };
+        self.shared.set_last_failure(&reason);
     }
 
     fn not_started(&mut self, deployment: &Deployment, error: &StartError) -> Next {

@@ -73,6 +73,9 @@ impl Runtime {
         stop_all(pausing.clone()).await;
         for stage in pausing {
             let paused = self.create_paused(stage.shared.current_spec());
+            if let Some(reason) = stage.shared.status().last_failure {
+                paused.shared.set_last_failure(&reason);
+            }
             self.lock().insert(key(pipeline, &stage.shared.spec.name), paused);
         }
     }

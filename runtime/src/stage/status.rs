@@ -1,5 +1,6 @@
 //! The status of a stage: a snapshot for people.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use millstream_port::TopicPartition;
@@ -174,6 +175,11 @@ pub struct StageStatus {
     /// Errors that have stopped or delayed the stage since it was started.
     pub errors: u64,
     pub lag: i64,
+    /// For a sink, by `TOPIC-PARTITION`: the offset at which its plugin has last polled and got no record.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub polled_offsets: BTreeMap<String, i64>,
+    /// The records before these offsets that the sink has not committed.
+    pub records_uncommitted: u64,
     /// Milliseconds since the Unix epoch. None until it is known, and if the plugin does not use it.
     pub event_time_ms: Option<i64>,
     /// The input that holds the event time back.
@@ -182,7 +188,8 @@ pub struct StageStatus {
     pub last_rejection: Option<String>,
     /// The last automatic rollback.
     pub last_rollback: Option<String>,
-    /// For an ingest or a view, the reason why the last failed batch was not mapped.
+    /// For an ingest or a view, the reason why the last failed batch was not mapped. For a paused source or sink, the
+    /// reason why it has not stopped cleanly.
     pub last_failure: Option<String>,
     /// Signs that the results may not be the intended ones, each with its remedy.
     pub warnings: Vec<String>,
@@ -229,6 +236,9 @@ struct MutableStatus {
     last_failure: Option<String>,
     /// The number of tasks of a source or sink whose work is done.
     finished: u32,
+    polled_offsets: BTreeMap<String, i64>,
+    /// The number of uncommitted records of each task of a sink.
+    uncommitted: BTreeMap<u32, u64>,
 }
 
 impl StageShared {
@@ -252,6 +262,8 @@ impl StageShared {
             last_rollback: None,
             last_failure: None,
             finished: 0,
+            polled_offsets: BTreeMap::new(),
+            uncommitted: BTreeMap::new(),
         };
         let deployments = Deployments::new(spec.plugins.clone(), spec.canary.clone());
         Self {
@@ -345,8 +357,24 @@ impl StageShared {
         if matches!(status.state, StageState::Failed(_)) || status.state == state {
             return;
         }
+        // The next instance of a sink begins at the committed offsets.
+        if matches!(state, StageState::Waiting { .. }) {
+            status.polled_offsets.clear();
+        }
         status.state = state;
         status.since_ms = self.clock.wall_ms();
+    }
+
+    /// Notes how far a task of a sink has polled, and how many of these records it has not committed.
+    pub(crate) fn set_polled(
+        &self,
+        task: u32,
+        offsets: impl Iterator<Item = (String, i64)>,
+        uncommitted: u64,
+    ) {
+        let mut status = self.status.lock().expect("no code panics while it holds this lock");
+        status.polled_offsets.extend(offsets);
+        status.uncommitted.insert(task, uncommitted);
     }
 
     pub(crate) fn set_last_rejection(&self, reason: &str) {
@@ -507,6 +535,8 @@ impl StageShared {
             commits: metrics.commits.get(),
             errors: metrics.errors_total(),
             lag: metrics.lag(),
+            polled_offsets: status.polled_offsets.clone(),
+            records_uncommitted: status.uncommitted.values().sum(),
             event_time_ms,
             held_back_by,
             last_rejection: status.last_rejection.clone(),

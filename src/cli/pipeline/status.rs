@@ -159,7 +159,9 @@ fn stage_remarks(stage: &Stage, output: &mut Output) -> Result<(), Failure> {
         output.line(format_args!("{name}: {rollback}"))?;
     }
     if let Some(reason) = &stage.last_failure {
-        output.line(format_args!("{name}: last batch that was not mapped: {reason}"))?;
+        let what =
+            if stage.runner.is_some() { "did not stop cleanly" } else { "last batch that was not mapped" };
+        output.line(format_args!("{name}: {what}: {reason}"))?;
     }
     match &stage.last_rejection {
         Some(reason) => output.line(format_args!("{name}: last rejected record: {reason}")),

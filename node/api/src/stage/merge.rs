@@ -93,6 +93,8 @@ impl Stage {
             commits,
             errors,
             lag,
+            polled_offsets,
+            records_uncommitted,
             event_time_ms,
             held_back_by,
             last_rejection,
@@ -114,6 +116,11 @@ impl Stage {
         self.commits = self.commits.saturating_add(commits);
         self.errors = self.errors.saturating_add(errors);
         self.lag = self.lag.saturating_add(lag);
+        for (partition, offset) in polled_offsets {
+            let known = self.polled_offsets.entry(partition).or_default();
+            *known = offset.max(*known);
+        }
+        self.records_uncommitted = self.records_uncommitted.saturating_add(records_uncommitted);
         fill(&mut self.dead_letter, dead_letter);
         fill(&mut self.event_time_ms, event_time_ms);
         fill(&mut self.held_back_by, held_back_by);

@@ -91,6 +91,7 @@ impl Session {
                 return Ok(batches);
             }
             self.flush().await?;
+            self.shared.set_polled(self.task, self.input.positions(), self.counts.records_in);
             let left = deadline
                 .map_or(POLL_WAIT_MAX, |at| at.saturating_duration_since(tokio::time::Instant::now()));
             let max_wait = left.min(POLL_WAIT_MAX);

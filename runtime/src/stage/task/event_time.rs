@@ -79,11 +79,12 @@ impl StageShared {
         let Some(event_time) = &self.event_time else { return std::future::pending().await };
         let (mut tracker, mut logged) = (Tracker::default(), (self.metrics.records_late.get(), None));
         loop {
+            let next_flush = event_time.flows.next_flush();
             let now = Now { monotonic: self.clock().monotonic(), wall_ms: self.clock().wall_ms() };
             let is_used = self.read_event_time(event_time, &mut tracker, now).await;
             self.log_late(event_time, &mut logged);
-            tokio::time::sleep(if is_used && !tracker.is_at_rest() { READ_INTERVAL } else { REST_INTERVAL })
-                .await;
+            let interval = if is_used && !tracker.is_at_rest() { READ_INTERVAL } else { REST_INTERVAL };
+            let _ = tokio::time::timeout(interval, next_flush).await;
         }
     }
 
