@@ -17,6 +17,7 @@ mod login;
 mod pipeline;
 mod plugin;
 mod produce;
+mod run;
 mod state;
 mod storage;
 mod tap;
@@ -57,6 +58,8 @@ pub(crate) struct Cli {
 enum Command {
     /// Run a node, until SIGTERM or Ctrl-C
     Up(up::UpArgs),
+    /// Run pipeline files on a node of their own, until Ctrl-C or the end of their input
+    Run(run::RunArgs),
     /// Try it out: start a node with a pipeline that reads a web server's access log
     Demo(demo::DemoArgs),
     /// Operate a cluster: show its state, move replicas, elect leaders, remove brokers
@@ -93,7 +96,7 @@ enum Command {
     /// Read the state of stages: the values that their plugins store
     #[command(subcommand)]
     State(state::StateCommand),
-    /// List, pause, resume, reset, flush and delete pipelines
+    /// Create, list, pause, resume, reset, flush and delete pipelines
     #[command(subcommand)]
     Pipeline(pipeline::PipelineCommand),
     /// Create, build, test and deploy plugins
@@ -157,6 +160,8 @@ impl Command {
             | Self::Completions(_)
             | Self::CompilePlugin
             | Self::Demo(_) => "error,librdkafka=off",
+            // The command reports a stage that has failed.
+            Self::Run(_) => "error,plugin=warn,millstream_runtime::stage::status=off,openraft=off",
             Self::Up(_) => "info,openraft=off",
         }
     }
@@ -193,6 +198,7 @@ fn dispatch(command: Command, output: &mut Output) -> Result<(), Failure> {
         Command::Txn(command) => txn::run(command, output),
         Command::Bench(command) => bench::run(command, output),
         Command::Up(args) => up::run(&args, output),
+        Command::Run(args) => run::run(&args, output),
         Command::Demo(args) => demo::run(&args, output),
         Command::Validate(args) => pipeline::validate(&args, output),
         Command::Apply(args) => pipeline::apply(&args, output),

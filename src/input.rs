@@ -1,6 +1,7 @@
 //! Reads the arguments, passwords and text files that users give to commands.
 
 pub(crate) mod escapes;
+pub(crate) mod lines;
 pub(crate) mod password;
 pub(crate) mod pipeline_file;
 pub(crate) mod text;

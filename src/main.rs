@@ -1,4 +1,4 @@
-//! The `millstream` binary: the command line. `up` and `demo` run a node of the crate `millstream-node`.
+//! The `millstream` binary: the command line. `up`, `run` and `demo` run a node of the crate `millstream-node`.
 
 mod admin;
 mod cli;

@@ -81,6 +81,12 @@ impl AdminClient {
         Self::with_access(connection, TIMEOUT, |addresses| NodeAccess::read(addresses, authority))
     }
 
+    /// Creates the client of a node that this process has started.
+    pub(crate) fn with_token(address: &str, token: &str) -> Self {
+        let connection = AdminConnection { admin: address.to_owned() };
+        Self::with_access(&connection, TIMEOUT, |_| NodeAccess::with_token(address, token))
+    }
+
     fn with_access(
         connection: &AdminConnection,
         timeout: Duration,

@@ -168,6 +168,12 @@ impl NodeAccess {
         Ok(Self { tls, tokens: Tokens(tokens) })
     }
 
+    /// Returns the access to a node without TLS that has given this process a token.
+    pub(crate) fn with_token(address: &str, token: &str) -> Result<Self, Failure> {
+        let tokens = Tokens(BTreeMap::from([(url_of(address), header("Bearer", token)?)]));
+        Ok(Self { tokens, ..Self::none() })
+    }
+
     /// Returns the access of a client that knows nothing, and trusts nobody.
     pub(crate) fn none() -> Self {
         Self { tls: tls_config(Trust::default(), ExpectedName::Host, None), tokens: Tokens::default() }

@@ -2,6 +2,7 @@
 
 mod flush;
 mod graph;
+mod new;
 mod pauses;
 mod status;
 
@@ -58,6 +59,8 @@ pub(crate) struct ApplyArgs {
 /// `millstream pipeline`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum PipelineCommand {
+    /// Write a commented pipeline file to start from, and a test case
+    New(new::PipelineNewArgs),
     /// List the applied pipelines
     List(NodeAddressArgs),
     /// Print the shape of a pipeline file as text, Mermaid or DOT, without a node
@@ -161,6 +164,7 @@ pub(super) fn run(command: PipelineCommand, output: &mut Output) -> Result<(), F
             }
         }
         PipelineCommand::Graph(args) => graph::run(&args, output),
+        PipelineCommand::New(args) => new::run(&args, output),
         PipelineCommand::Pause(args) => pauses::pause(&args, output),
         PipelineCommand::Resume(args) => pauses::resume(&args, output),
         PipelineCommand::Reset(args) => pauses::reset(&args, output),

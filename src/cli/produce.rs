@@ -4,9 +4,7 @@
 //! file is read at the speed of the disk. The main thread sends the lines, and stops in an orderly way if it is
 //! interrupted.
 
-mod csv;
 mod full_disk;
-mod lines;
 mod records;
 mod summary;
 
@@ -21,9 +19,9 @@ use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext, PurgeConfig};
 
 use self::full_disk::Stall;
-use self::lines::{Line, LineSource};
 pub(super) use self::records::records_of_file;
 use self::summary::{Deliveries, Summary};
+use crate::input::lines::{Line, LineSource, has_csv_extension};
 use crate::input::units::name_and_value;
 use crate::kafka::connection::Connection;
 use crate::kafka::delivery::DeliveryContext;
@@ -137,7 +135,7 @@ impl Codec {
 
 pub(crate) fn run(args: &ProduceArgs, output: &mut Output) -> Result<(), Failure> {
     let interrupt = Interrupt::watch().map_err(Failure::Signals)?;
-    let is_csv = args.csv.unwrap_or_else(|| args.file.as_deref().is_some_and(csv::has_extension));
+    let is_csv = args.csv.unwrap_or_else(|| args.file.as_deref().is_some_and(has_csv_extension));
     let lines = LineSource::open(args.file.as_deref(), args.key_separator.as_deref(), is_csv)?;
     let deliveries = Arc::new(Deliveries::default());
     let producer = connect(args, Arc::clone(&deliveries))?;

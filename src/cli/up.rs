@@ -17,6 +17,7 @@ use serde::Serialize;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 
+pub(super) use self::local_cluster::is_cluster_dir;
 use self::secure::{FirstLogin, LoginDocument, Security};
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;

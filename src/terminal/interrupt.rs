@@ -24,6 +24,11 @@ impl Interrupt {
     /// Handles SIGINT and SIGTERM from here on. The first signal sets the flag. A second signal, or the end of
     /// [`GRACE`], exits the process, because the command may wait for something that never happens.
     pub(crate) fn watch() -> std::io::Result<Self> {
+        Self::watch_with(|| ())
+    }
+
+    /// Does the same, and calls `clean_up` before it exits the process.
+    pub(crate) fn watch_with(clean_up: impl FnOnce() + Send + 'static) -> std::io::Result<Self> {
         let interrupt = Self::default();
         let requested = Arc::clone(&interrupt.requested);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -38,6 +43,7 @@ impl Interrupt {
                 if tokio::time::timeout(GRACE, either(&mut int, &mut term)).await.is_err() {
                     remark(format_args!("interrupted, and not done after {GRACE:?}: giving up"));
                 }
+                clean_up();
                 std::process::exit(EXIT_INTERRUPTED);
             });
         })?;

@@ -162,7 +162,8 @@ pub(crate) fn safe(text: impl Display) -> String {
     lines.join("\n")
 }
 
-fn written(result: io::Result<()>) -> Result<(), Failure> {
+/// Converts the result of a write to stdout.
+pub(crate) fn written(result: io::Result<()>) -> Result<(), Failure> {
     result.map_err(|error| match error.kind() {
         io::ErrorKind::BrokenPipe => Failure::ReaderGone,
         _ => Failure::Output(error),

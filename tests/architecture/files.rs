@@ -47,7 +47,7 @@ fn each_library_is_used_only_by_its_modules() {
 /// tools with the node, which need no running node: the HTTPS client, and the process that compiles plugins.
 #[test]
 fn only_commands_that_start_a_node_import_it() {
-    let homes = ["src/cli/up", "src/cli/demo"];
+    let homes = ["src/cli/up", "src/cli/demo", "src/cli/run"];
     let is_tool = |path: &str| path.starts_with("::https") || path.starts_with("::compile_plugin");
     let imports_node = |line: &str| !line.split("millstream_node").skip(1).all(is_tool);
     assert_none(&files_that("imports the node: use millstream_api", |file| {

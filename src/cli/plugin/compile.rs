@@ -35,7 +35,7 @@ pub(in crate::cli) fn engine() -> PluginEngine {
         true => Box::new(InProcessCompiler),
         false => Box::new(millstream_node::compile_plugin::compiler(CPU_TIME_MAX)),
     };
-    let cache_dir = user_cache().map(|cache| cache.join("millstream/compiled"));
+    let cache_dir = compiled_plugins_dir();
     PluginEngine::new(EngineConfig {
         compiler,
         cache_dir,
@@ -49,8 +49,9 @@ pub(in crate::cli) fn trim_cache(engine: &PluginEngine) {
     engine.forget_oldest(KEPT_MAX);
 }
 
-/// Returns the user's cache directory; none for a user without a home directory.
-fn user_cache() -> Option<PathBuf> {
+/// Returns the user's cache of compiled plugins; none for a user without a home directory.
+pub(in crate::cli) fn compiled_plugins_dir() -> Option<PathBuf> {
     let absolute = |name: &str| env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-    absolute("XDG_CACHE_HOME").or_else(|| Some(absolute("HOME")?.join(".cache")))
+    let cache = absolute("XDG_CACHE_HOME").or_else(|| Some(absolute("HOME")?.join(".cache")))?;
+    Some(cache.join("millstream/compiled"))
 }

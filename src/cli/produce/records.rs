@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use millstream_runtime::trial::TrialRecord;
 
-use super::csv::has_extension;
-use super::lines::{Line, LineSource};
+use crate::input::lines::{Line, LineSource, has_csv_extension};
 use crate::terminal::failure::Failure;
 
 /// The most bytes and lines of a file. All of its records, and their results, are kept in memory.
@@ -16,7 +15,7 @@ const LINES_MAX: usize = 1_000_000;
 
 /// Returns a record for each line. The rows of a CSV file have its header line in a header.
 pub(in crate::cli) fn records_of_file(path: &Path) -> Result<Vec<TrialRecord>, Failure> {
-    let source = LineSource::open(Some(path), None, has_extension(path))?;
+    let source = LineSource::open(Some(path), None, has_csv_extension(path))?;
     let (mut records, mut bytes) = (Vec::new(), 0);
     while let Ok(chunk) = source.next_chunk(Duration::MAX) {
         for Line { value, header, is_title, .. } in chunk?.lines() {

@@ -35,7 +35,7 @@ const JSON: &str = "--json";
 const FIRST: u16 = 1;
 
 /// Returns true if the directory contains a cluster that `--brokers` has created.
-pub(super) fn is_cluster_dir(data_dir: &Path) -> bool {
+pub(crate) fn is_cluster_dir(data_dir: &Path) -> bool {
     is_member_dir(&first_broker_dir(data_dir))
 }
 

@@ -1,5 +1,7 @@
 //! Reads lines of a file or of stdin in chunks, in a thread of its own.
 
+mod csv;
+
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -7,7 +9,8 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
-use super::csv::{Row, Rows};
+pub(crate) use self::csv::has_extension as has_csv_extension;
+use self::csv::{Row, Rows};
 use crate::input::escapes::unescape;
 use crate::input::text::Utf8Reader;
 use crate::terminal::failure::Failure;
@@ -20,7 +23,7 @@ const CHUNKS_WAITING_MAX: usize = 4;
 const LINE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// One or more whole lines.
-pub(super) struct Chunk {
+pub(crate) struct Chunk {
     bytes: Vec<u8>,
     /// Only set for a CSV file. Otherwise each line feed ends a line.
     rows: Option<Vec<Row>>,
@@ -29,17 +32,17 @@ pub(super) struct Chunk {
 
 /// One line, without its line end.
 #[derive(Debug, PartialEq)]
-pub(super) struct Line<'a> {
-    pub(super) key: Option<&'a [u8]>,
-    pub(super) value: &'a [u8],
+pub(crate) struct Line<'a> {
+    pub(crate) key: Option<&'a [u8]>,
+    pub(crate) value: &'a [u8],
     /// The header line of a CSV file, without a key.
-    pub(super) header: Option<&'a [u8]>,
+    pub(crate) header: Option<&'a [u8]>,
     /// True above the header line.
-    pub(super) is_title: bool,
+    pub(crate) is_title: bool,
 }
 
 impl Chunk {
-    pub(super) fn lines(&self) -> impl Iterator<Item = Line<'_>> {
+    pub(crate) fn lines(&self) -> impl Iterator<Item = Line<'_>> {
         let rows = self.rows.iter().flatten().map(|row| Line {
             header: row.header.as_deref().map(|header| self.split(header).value),
             is_title: row.is_title,
@@ -69,12 +72,12 @@ impl Chunk {
     }
 }
 
-pub(super) struct LineSource {
+pub(crate) struct LineSource {
     chunks: Receiver<Result<Chunk, Failure>>,
 }
 
 impl LineSource {
-    pub(super) fn open(
+    pub(crate) fn open(
         file: Option<&Path>,
         key_separator: Option<&str>,
         is_csv: bool,
@@ -115,7 +118,7 @@ impl LineSource {
     }
 
     /// Waits for the next chunk.
-    pub(super) fn next_chunk(&self, timeout: Duration) -> Result<Result<Chunk, Failure>, RecvTimeoutError> {
+    pub(crate) fn next_chunk(&self, timeout: Duration) -> Result<Result<Chunk, Failure>, RecvTimeoutError> {
         self.chunks.recv_timeout(timeout)
     }
 }

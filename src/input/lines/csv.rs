@@ -8,7 +8,7 @@ use std::sync::Arc;
 use millstream_csv::{HEAD_BYTES, Head, Header, first_line};
 
 /// Returns true if a file's name says that it is a table.
-pub(super) fn has_extension(file: &Path) -> bool {
+pub(crate) fn has_extension(file: &Path) -> bool {
     file.extension().is_some_and(|found| ["csv", "tsv"].iter().any(|known| found.eq_ignore_ascii_case(known)))
 }
 

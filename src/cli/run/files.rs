@@ -1,0 +1,180 @@
+//! The pipeline files of a run: loads them, notices their changes, and applies them.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use millstream_api::pipelines::ApplyOutcome;
+use millstream_api::route;
+use millstream_runtime::grants::Grants;
+use millstream_runtime::pipeline::{BUILTIN, StdioPart};
+
+use super::access;
+use super::node::Settings;
+use crate::admin::client::{AdminClient, refuse_errors, report_warnings};
+use crate::cli::pipeline::upload;
+use crate::input::pipeline_file::{PipelineFile, warn_of_unused};
+use crate::input::variables::VariableArgs;
+use crate::terminal::failure::Failure;
+
+/// The inode, the size and the time of the last change of a file; none if it is missing.
+type Stamp = Option<(u64, u64, i64, i64)>;
+
+pub(super) struct Files {
+    entries: Vec<Entry>,
+    variables: VariableArgs,
+}
+
+struct Entry {
+    path: PathBuf,
+    /// The version that runs.
+    file: PipelineFile,
+    /// The file and the plugins that it names, with their stamps when they were loaded last.
+    watched: Vec<(PathBuf, Stamp)>,
+    /// The stamps at the last look.
+    seen: Vec<Stamp>,
+}
+
+impl Files {
+    pub(super) fn load(paths: &[PathBuf], variables: &VariableArgs) -> Result<Self, Failure> {
+        let stamps: Vec<Stamp> = paths.iter().map(|path| stamp(path)).collect();
+        let loaded = paths.iter().map(|path| PipelineFile::load_one_of_many(path, variables));
+        let mut loaded = loaded.collect::<Result<Vec<_>, _>>()?;
+        warn_of_unused(&mut loaded, variables);
+        let mut files = Self { entries: Vec::new(), variables: variables.clone() };
+        for ((path, stamp), file) in paths.iter().zip(stamps).zip(loaded) {
+            files.check_beside_others(&file, None)?;
+            let watched = [(path.clone(), stamp)].into_iter().chain(plugins_of(&file)).collect();
+            files.entries.push(Entry { path: path.clone(), file, watched, seen: Vec::new() });
+        }
+        Ok(files)
+    }
+
+    /// Returns the versions that run.
+    pub(super) fn loaded(&self) -> impl Iterator<Item = &PipelineFile> {
+        self.entries.iter().map(|entry| &entry.file)
+    }
+
+    /// Returns the parts with `builtin:stdin` and `builtin:stdout`, each with the name of its pipeline.
+    pub(super) fn stdio(&self) -> impl Iterator<Item = (&str, &StdioPart)> {
+        self.loaded().flat_map(|file| file.spec.stdio.iter().map(|part| (file.spec.name.as_str(), part)))
+    }
+
+    /// Returns the indexes of the files that have changed, and have stayed so since the last call. An editor or a
+    /// compiler may still write the others.
+    pub(super) fn changed(&mut self) -> Vec<usize> {
+        let has_changed = |entry: &mut Entry| {
+            let now: Vec<Stamp> = entry.watched.iter().map(|(path, _)| stamp(path)).collect();
+            let is_new = entry.watched.iter().map(|(_, stamp)| stamp).ne(&now);
+            std::mem::replace(&mut entry.seen, now) == entry.seen && is_new
+        };
+        self.entries
+            .iter_mut()
+            .enumerate()
+            .filter_map(|(at, entry)| has_changed(entry).then_some(at))
+            .collect()
+    }
+
+    /// Loads a file again. Whether that works or not, it counts as unchanged afterwards.
+    pub(super) fn reload(&mut self, at: usize) -> Result<PipelineFile, Failure> {
+        let entry = &mut self.entries[at];
+        entry.watched.iter_mut().for_each(|(path, known)| *known = stamp(path));
+        let file = PipelineFile::load_one_of_many(&entry.path, &self.variables)?;
+        entry.watched.truncate(1);
+        entry.watched.extend(plugins_of(&file));
+        self.check_beside_others(&file, Some(at))?;
+        Ok(file)
+    }
+
+    /// Notes that a new version runs, and returns the old one.
+    pub(super) fn replace(&mut self, at: usize, file: PipelineFile) -> PipelineFile {
+        std::mem::replace(&mut self.entries[at].file, file)
+    }
+
+    pub(super) fn get(&self, at: usize) -> &PipelineFile {
+        &self.entries[at].file
+    }
+
+    fn check_beside_others(&self, file: &PipelineFile, replaces: Option<usize>) -> Result<(), Failure> {
+        for (_, other) in self.loaded().enumerate().filter(|(at, _)| Some(*at) != replaces) {
+            let conflict = if other.spec.name == file.spec.name {
+                format!("have the pipeline {:?}: rename one", file.spec.name)
+            } else if stdin_of(other).is_some() && stdin_of(file).is_some() {
+                "read builtin:stdin: keep one, and let the other read its topic".to_owned()
+            } else {
+                continue;
+            };
+            return Err(Failure::Problems(vec![format!("{} and {} both {conflict}", other.name, file.name)]));
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn stdin_of(file: &PipelineFile) -> Option<&StdioPart> {
+    file.spec.stdio.iter().find(|part| part.is_input)
+}
+
+fn plugins_of(file: &PipelineFile) -> impl Iterator<Item = (PathBuf, Stamp)> {
+    let own = file.spec.plugins.iter().filter(|plugin| !plugin.file.starts_with(BUILTIN));
+    own.map(|plugin| file.dir.join(&plugin.file)).map(|path| (path.clone(), stamp(&path)))
+}
+
+fn stamp(path: &Path) -> Stamp {
+    let metadata = path.metadata().ok()?;
+    Some((metadata.ino(), metadata.len(), metadata.ctime(), metadata.ctime_nsec()))
+}
+
+/// Applies files to the node of a run.
+pub(super) struct Applier<'a> {
+    pub(super) client: &'a AdminClient,
+    pub(super) settings: &'a Settings,
+    pub(super) is_shared: bool,
+}
+
+impl Applier<'_> {
+    /// Applies all files. A file may need topics that a later one declares, so it is tried again after the others.
+    pub(super) fn apply_all(&self, files: &Files, paused: bool) -> Result<Vec<ApplyOutcome>, Failure> {
+        let mut left: Vec<&PipelineFile> = files.loaded().collect();
+        let mut outcomes = Vec::new();
+        loop {
+            let applied_before = outcomes.len();
+            let mut first_failure = None;
+            left.retain(|file| match self.apply(file, paused) {
+                Ok(outcome) => {
+                    outcomes.push(outcome);
+                    false
+                }
+                Err(failure) => {
+                    first_failure.get_or_insert(failure);
+                    true
+                }
+            });
+            match first_failure {
+                None => return Ok(outcomes),
+                Some(failure) if outcomes.len() == applied_before => return Err(failure),
+                Some(_) => {}
+            }
+        }
+    }
+
+    pub(super) fn apply(&self, file: &PipelineFile, paused: bool) -> Result<ApplyOutcome, Failure> {
+        access::check_secrets(file, &self.settings.keys)?;
+        if file.spec.plugins.iter().any(|plugin| plugin.grants != Grants::default()) {
+            self.settings.owner.note_grants();
+        }
+        let mut upload = upload(self.client, file)?;
+        file.locate(&mut upload.refused);
+        refuse_errors(&upload.refused)?;
+        // The processes that share a pipeline need the same text, wherever their files are.
+        if !self.is_shared {
+            upload.request.text = access::with_absolute_paths(file);
+        }
+        let request = route::Apply::request();
+        let _ = paused;
+        let mut outcome =
+            self.client.send(&request, &upload.request).map_err(|failure| file.located(failure))?;
+        file.locate(&mut outcome.warnings);
+        report_warnings(&file.warnings);
+        report_warnings(&outcome.warnings);
+        Ok(outcome)
+    }
+}

@@ -1,0 +1,338 @@
+//! The loop of a run. It looks at the node's status, and does what is due: reports, changes of files, back-pressure, and
+//! the end of the input.
+
+use std::collections::BTreeSet;
+use std::io::{self, IsTerminal as _};
+use std::time::Duration;
+
+use millstream_api::route;
+use millstream_api::stage::Stage;
+use millstream_api::status::Status;
+
+use super::ending::{Ending, Look};
+use super::files::{Applier, Files, stdin_of};
+use super::flow_control;
+use super::offsets::Kafka;
+use super::parts::{Kind, Part, Parts};
+use super::progress::Progress;
+use super::stdin::Stdin;
+use super::stdout::Stdout;
+use super::summary::{Row, Summary};
+use crate::admin::client::{AdminClient, report_warnings};
+use crate::input::pipeline_file::PipelineFile;
+use crate::terminal::clock::Stopwatch;
+use crate::terminal::failure::Failure;
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::output::{Output, print_error, remark};
+
+/// The pause between two looks is a quarter of the time since a part has advanced, within these bounds.
+const PAUSE_MIN: Duration = Duration::from_millis(2);
+const PAUSE_MAX: Duration = Duration::from_millis(50);
+/// The time between two looks at the files.
+const WATCH_SECONDS: f64 = 0.15;
+/// A temporary node deletes the records that have passed each time that its parts have read this much more.
+const TRIM_BYTES: u64 = 256 * 1024 * 1024;
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Mode {
+    pub(super) until_end: bool,
+    pub(super) is_quiet: bool,
+    pub(super) is_json: bool,
+}
+
+pub(super) struct Session<'a> {
+    mode: Mode,
+    files: Files,
+    applier: Applier<'a>,
+    client: &'a AdminClient,
+    kafka: Kafka,
+    parts: Parts,
+    ending: Ending,
+    stdin: Option<Stdin>,
+    stdouts: Vec<Stdout>,
+    stdin_failure: Option<Failure>,
+    status: Status,
+    /// The bytes that the parts had read at the last trimming.
+    trimmed_bytes: u64,
+}
+
+impl<'a> Session<'a> {
+    /// Applies the files, and begins to read stdin.
+    pub(super) fn start(
+        mode: Mode,
+        files: Files,
+        applier: Applier<'a>,
+        kafka: Kafka,
+    ) -> Result<Self, Failure> {
+        let parts = Parts::of(files.loaded().map(|file| &file.spec));
+        let ending = Ending::new(&parts, mode.until_end);
+        // No pipeline begins before all files have been accepted.
+        let paused = ending.holds_any() || (files.loaded().count() > 1 && !applier.is_shared);
+        let outcomes = applier.apply_all(&files, paused)?;
+        // The last run with this data directory has paused its pipelines.
+        let was_paused =
+            !applier.is_shared && outcomes.iter().any(|outcome| !outcome.stages.paused.is_empty());
+        let mut session = Self {
+            mode,
+            files,
+            client: applier.client,
+            applier,
+            kafka,
+            parts,
+            ending,
+            stdin: None,
+            stdouts: Vec::new(),
+            stdin_failure: None,
+            status: Status::default(),
+            trimmed_bytes: 0,
+        };
+        if paused || was_paused {
+            session.resume()?;
+        }
+        session.connect()?;
+        Ok(session)
+    }
+
+    /// Runs until the end of the input or Ctrl-C, and prints the summary.
+    pub(super) fn run(mut self, interrupt: &Interrupt, output: &mut Output) -> Result<(), Failure> {
+        let watch = Stopwatch::start();
+        let followed = self.follow(interrupt, &watch);
+        let mut rows = self.rows();
+        let stopped = self.stop(&mut rows);
+        let mut errors: Vec<String> = rows.iter().filter_map(|row| row.failure.clone()).collect();
+        errors.append(&mut self.ending.failures);
+        errors.extend(self.stdin_failure.as_ref().map(ToString::to_string));
+        match followed.and(stopped) {
+            Ok(()) => {}
+            Err(Failure::ReaderGone) if errors.is_empty() => return Err(Failure::ReaderGone),
+            Err(failure) => errors.push(failure.to_string()),
+        }
+        let error = (!errors.is_empty()).then(|| errors.join("\nerror: "));
+        let (dead_letters, discarded_topics) = Default::default();
+        let mut summary =
+            Summary { seconds: watch.seconds(), parts: rows, dead_letters, discarded_topics, error };
+        if self.is_throwaway() {
+            summary.add_unread(&self.parts, &self.kafka)?;
+        }
+        match (self.mode.is_json, self.stdouts.is_empty()) {
+            (true, true) => output.document(&summary)?,
+            (true, false) => remark(serde_json::json!(summary)),
+            (false, _) => {
+                if !self.mode.is_quiet {
+                    summary.print_table();
+                }
+                summary.print_problems();
+            }
+        }
+        summary.error.map_or(Ok(()), |error| Err(Failure::Incomplete(error)))
+    }
+
+    /// True if the topics are deleted when the run ends.
+    fn is_throwaway(&self) -> bool {
+        self.applier.settings.is_temporary && !self.applier.is_shared
+    }
+
+    fn note(&self, note: impl std::fmt::Display) {
+        if !self.mode.is_quiet && !self.mode.is_json {
+            remark(note);
+        }
+    }
+
+    fn follow(&mut self, interrupt: &Interrupt, watch: &Stopwatch) -> Result<(), Failure> {
+        let mut progress = Progress::new(self.mode.is_json);
+        let (mut advanced, mut watched) = (Stopwatch::start(), Stopwatch::start());
+        while !interrupt.requested() {
+            if self.step()? {
+                advanced = Stopwatch::start();
+            }
+            if self.mode.until_end && self.ending.is_done() && !interrupt.requested() {
+                return self.look();
+            }
+            progress.watch(&self.parts, &self.status, watch.seconds(), !self.mode.until_end);
+            if !self.mode.is_quiet {
+                let awaited = self.ending.awaited().map(|at| &self.parts.0[at]);
+                progress.count(&self.rows(), awaited, watch.seconds());
+            }
+            if !self.mode.until_end && watched.seconds() >= WATCH_SECONDS {
+                self.files.changed().into_iter().try_for_each(|at| self.reload(at))?;
+                watched = Stopwatch::start();
+            }
+            std::thread::sleep(Duration::from_nanos(advanced.nanos() / 4).clamp(PAUSE_MIN, PAUSE_MAX));
+        }
+        match self.mode.until_end {
+            true => Err(Failure::Incomplete("interrupted before the end of the input".to_owned())),
+            false => self.look(),
+        }
+    }
+
+    fn look(&mut self) -> Result<(), Failure> {
+        self.status = self.client.call(&route::GetStatus::request())?;
+        self.parts.adopt_stored_names(&self.status);
+        Ok(())
+    }
+
+    /// Looks at the node, and does what is due. Returns true if a part has advanced.
+    fn step(&mut self) -> Result<bool, Failure> {
+        self.stdouts.iter_mut().try_for_each(Stdout::check)?;
+        match self.stdin.as_mut().and_then(Stdin::take_result) {
+            Some(Err(failure)) if self.mode.until_end => self.stdin_failure = Some(failure),
+            Some(Err(failure)) => return Err(failure),
+            Some(Ok(())) if !self.mode.until_end => {
+                self.note("stdin has ended; the pipeline runs until Ctrl-C. --until-end closes the windows and exits");
+            }
+            Some(Ok(())) | None => {}
+        }
+        self.look()?;
+        if self.mode.until_end {
+            self.check_failures()?;
+        }
+        let has_stdin_ended = self.stdin.as_ref().is_none_or(Stdin::has_ended);
+        let (parts, status, kafka) = (&self.parts, &self.status, &self.kafka);
+        let look = Look { parts, status, has_stdin_ended, client: self.client, kafka };
+        if let Some(stdin) = &self.stdin {
+            flow_control::pace(stdin, &self.ending, &look)?;
+        }
+        let read_bytes: u64 = status.stages.iter().map(|stage| stage.bytes_in).sum();
+        let read_bytes = read_bytes + self.stdin.as_ref().map_or(0, Stdin::bytes);
+        if self.is_throwaway() && read_bytes.abs_diff(self.trimmed_bytes) >= TRIM_BYTES {
+            flow_control::trim(parts, kafka)?;
+            self.trimmed_bytes = read_bytes;
+        }
+        self.ending.advance(&look)
+    }
+
+    /// Ends the input if a part has failed.
+    fn check_failures(&mut self) -> Result<(), Failure> {
+        let is_own = |pipeline: &str| self.files.loaded().any(|file| file.spec.name == pipeline);
+        if let Some(refused) = self.status.not_running.iter().find(|refused| is_own(&refused.pipeline)) {
+            return Err(Failure::Problems(refused.problems.iter().map(ToString::to_string).collect()));
+        }
+        if self.stdin_failure.is_some() || self.rows().iter().any(|row| row.failure.is_some()) {
+            self.ending.fail();
+            self.stdin.iter().for_each(Stdin::stop);
+        }
+        Ok(())
+    }
+
+    fn rows(&self) -> Vec<Row> {
+        let row = |part: &Part| {
+            let is_part = |out: &&Stdout| out.pipeline == part.pipeline && out.part.name == part.name;
+            let lines = match (part.kind, part.status(&self.status)) {
+                (Kind::Stdin, _) => self.stdin.as_ref().map_or(0, Stdin::lines),
+                (Kind::Stdout, _) => self.stdouts.iter().find(is_part).map_or(0, Stdout::lines),
+                (_, Some(stage)) => return Row::new(part, stage),
+                (_, None) => 0,
+            };
+            Row::new(part, &Stage { records_in: lines, records_out: lines, ..Stage::default() })
+        };
+        self.parts.0.iter().map(row).collect()
+    }
+
+    fn pausable_pipelines(&self) -> BTreeSet<&str> {
+        self.parts.0.iter().filter(|part| part.is_pausable()).map(|part| part.pipeline.as_str()).collect()
+    }
+
+    /// Resumes all parts, except the stages that wait for their tables.
+    fn resume(&self) -> Result<(), Failure> {
+        for pipeline in self.pausable_pipelines() {
+            let own = || self.parts.0.iter().enumerate().filter(|(_, part)| part.pipeline == pipeline);
+            if own().all(|(at, _)| !self.ending.is_held(at)) {
+                self.client.call(&route::Resume::request(pipeline))?;
+                continue;
+            }
+            for (_, part) in own().filter(|(at, part)| part.is_pausable() && !self.ending.is_held(*at)) {
+                self.client.call(&route::ResumeStage::request(pipeline, &part.name))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts and stops the threads of stdin and stdout, as the files say.
+    fn connect(&mut self) -> Result<(), Failure> {
+        let is_same = |out: &Stdout, (pipeline, part): (&str, &_)| {
+            out.pipeline == pipeline && out.part.does_the_same(part)
+        };
+        for mut out in std::mem::take(&mut self.stdouts) {
+            match self.files.stdio().any(|wanted| is_same(&out, wanted)) {
+                true => self.stdouts.push(out),
+                false => out.stop()?,
+            }
+        }
+        for (pipeline, part) in self.files.stdio() {
+            if part.is_input && self.stdin.is_none() {
+                if io::stdin().is_terminal() {
+                    self.note("reading lines from the terminal; Ctrl-D ends them");
+                }
+                self.stdin = Some(Stdin::start(part, &self.kafka)?);
+            } else if !part.is_input && self.stdouts.iter().all(|out| !is_same(out, (pipeline, part))) {
+                self.stdouts.push(Stdout::start(pipeline, part, &self.kafka, self.applier.is_shared)?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies a file that has changed. If it is refused, the old version keeps running.
+    fn reload(&mut self, at: usize) -> Result<(), Failure> {
+        let file = match self.files.reload(at).and_then(|file| self.apply_changed(at, file)) {
+            Ok(file) => file,
+            Err(failure) => {
+                print_error(&failure);
+                remark(format_args!(
+                    "{} was not applied: its last version keeps running",
+                    self.files.get(at).name
+                ));
+                return Ok(());
+            }
+        };
+        let old = self.files.replace(at, file);
+        if old.spec.name != self.files.get(at).spec.name {
+            report_warnings(&self.client.call(&route::DeletePipeline::request(&old.spec.name))?.warnings);
+        }
+        self.parts = Parts::of(self.files.loaded().map(|file| &file.spec));
+        if self.ending.release() {
+            self.resume()?;
+        }
+        self.connect()
+    }
+
+    fn apply_changed(&self, at: usize, file: PipelineFile) -> Result<PipelineFile, Failure> {
+        if let Some(old) = stdin_of(self.files.get(at))
+            && stdin_of(&file).is_none_or(|new| !new.does_the_same(old))
+        {
+            let why =
+                "the source with builtin:stdin can't change while it runs: start `millstream run` again";
+            return Err(Failure::Problems(vec![format!("{}: {why}", file.name)]));
+        }
+        let stages = self.applier.apply(&file, false)?.stages;
+        let changes = [
+            (stages.started, "started"),
+            (stages.restarted, "restarted"),
+            (stages.swapped, "swapped"),
+            (stages.removed, "removed"),
+        ];
+        let changes = changes.iter().filter(|(names, _)| !names.is_empty());
+        let changes: String =
+            changes.map(|(names, what)| format!("; {what}: {}", names.join(", "))).collect();
+        self.note(format_args!("applied {}{changes}", file.name));
+        Ok(file)
+    }
+
+    /// Stops all parts, and brings the counters in `rows` up to date.
+    fn stop(&mut self, rows: &mut [Row]) -> Result<(), Failure> {
+        self.stdin.iter().for_each(Stdin::stop);
+        if !self.applier.is_shared {
+            // With a pause, the next run with this data directory starts no old version of a file.
+            for pipeline in self.pausable_pipelines() {
+                self.client.call(&route::Pause::request(pipeline))?;
+            }
+        } else if self.ending.release() {
+            self.resume()?;
+        }
+        let stopped = self.stdouts.iter_mut().try_for_each(Stdout::stop);
+        self.look()?;
+        for (row, last) in rows.iter_mut().zip(self.rows()) {
+            row.count_as(&last);
+        }
+        stopped
+    }
+}
