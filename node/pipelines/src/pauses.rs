@@ -7,6 +7,7 @@
 //! If a broker can't read the document, for example because a newer release has written it, each stage stays there as
 //! it is. The status shows why.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use millstream_api::pipelines::PauseOutcome;
@@ -36,6 +37,8 @@ pub(crate) struct Pauser {
     run_state: Arc<RunState>,
     /// One change of pauses at a time.
     pausing: Arc<Mutex<()>>,
+    /// Pipelines that were paused through this node before their first `apply`.
+    paused_ahead: Mutex<BTreeSet<String>>,
 }
 
 impl Pauser {
@@ -51,6 +54,7 @@ impl Pauser {
             queries: Arc::clone(queries),
             run_state: Arc::clone(run_state),
             pausing: Arc::default(),
+            paused_ahead: Mutex::default(),
         }
     }
 
@@ -99,6 +103,16 @@ impl Pauser {
         })
     }
 
+    /// Lets a pipeline that does not exist yet begin paused, if it is applied through this node.
+    pub(crate) async fn pause_ahead(&self, pipeline: &str) -> Result<PauseOutcome, PipelineError> {
+        let _pausing = self.lock().await;
+        let mut pauses = Pauses::default();
+        pauses.set(None, true);
+        self.put_pauses(pipeline, &pauses, pauses_version(&self.documents.snapshot(), pipeline)).await?;
+        self.paused_ahead.lock().await.insert(pipeline.to_owned());
+        Ok(PauseOutcome { pipeline: pipeline.to_owned(), ..PauseOutcome::default() })
+    }
+
     async fn put_pauses(&self, pipeline: &str, pauses: &Pauses, replaces: u64) -> Result<(), PipelineError> {
         let bytes = serde_json::to_vec(pauses).expect("names and booleans are JSON");
         let put = self.documents.put(PAUSES, pipeline, bytes, Some(replaces)).await;
@@ -110,6 +124,9 @@ impl Pauser {
 
     /// Deletes the pauses of a deleted pipeline: a later one of the same name starts unpaused.
     pub(crate) async fn forget(&self, pipeline: &str) -> Result<(), PipelineError> {
+        if self.paused_ahead.lock().await.remove(pipeline) {
+            return Ok(());
+        }
         let snapshot = self.documents.snapshot();
         let version = pauses_version(&snapshot, pipeline);
         // If the pipeline exists, somebody else has just created it again, and the pauses are its own.

@@ -135,6 +135,14 @@ impl Pipelines {
         Box::pin(self.pauser.pause(pipeline, stage, is_paused))
     }
 
+    /// Lets a pipeline that does not exist yet begin paused, if it is applied through this node.
+    pub fn pause_ahead<'a>(
+        &'a self,
+        pipeline: &'a str,
+    ) -> BoxFuture<'a, Result<PauseOutcome, PipelineError>> {
+        Box::pin(self.pauser.pause_ahead(pipeline))
+    }
+
     /// Moves the committed offsets of a stage or a sink, or of a whole pipeline, which must be paused. Once the first
     /// offset is moved, all are, even if this future is dropped. `permit` is called under the lock.
     pub fn reset<'a>(

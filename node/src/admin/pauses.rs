@@ -10,6 +10,7 @@ use millstream_pipelines::{FlushError, PauseError, PipelineError, ResetError};
 use serde::Deserialize;
 
 use super::gate::Caller;
+use super::owner::FromOwner;
 use super::route::{self, Routes};
 use super::team_access::permit_topics;
 use super::viewer::{NEEDS_INPUTS, NOW, Viewer};
@@ -37,8 +38,16 @@ pub(super) fn routes() -> Routes {
         .serve(route::RESET_STAGE, reset)
 }
 
-async fn pause(State(node): Node, named: Named) -> Result<Json<PauseOutcome>, Response> {
+async fn pause(
+    State(node): Node,
+    owner: Option<Extension<FromOwner>>,
+    named: Named,
+) -> Result<Json<PauseOutcome>, Response> {
     let Path(Part { pipeline, stage }) = named.map_err(|error| failed(error.status(), error.body_text()))?;
+    // `millstream run` starts the parts of a new pipeline in an order of its own.
+    if owner.is_some() && stage.is_none() && node.pipelines.version(&pipeline) == 0 {
+        return node.pipelines.pause_ahead(&pipeline).await.map(Json).map_err(pipeline_failed);
+    }
     node.pipelines.pause(&pipeline, stage.as_deref(), true).await.map(Json).map_err(pipeline_failed)
 }
 

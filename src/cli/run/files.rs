@@ -131,14 +131,32 @@ pub(super) struct Applier<'a> {
 }
 
 impl Applier<'_> {
+    /// Pauses the pipelines before they are applied, except those that other processes may be running. Returns true if it
+    /// has paused one.
+    pub(super) fn pause_ahead(&self, files: &Files) -> Result<bool, Failure> {
+        let existing = self.client.call(&route::ListPipelines::request())?;
+        let mut has_paused = false;
+        for name in files.loaded().map(|file| &file.spec.name) {
+            if self.is_shared && existing.contains(name) {
+                continue;
+            }
+            match self.client.call(&route::Pause::request(name)) {
+                // Its last version has no part that can be paused.
+                Err(Failure::Admin { .. }) if existing.contains(name) => {}
+                paused => has_paused |= paused.map(|_| true)?,
+            }
+        }
+        Ok(has_paused)
+    }
+
     /// Applies all files. A file may need topics that a later one declares, so it is tried again after the others.
-    pub(super) fn apply_all(&self, files: &Files, paused: bool) -> Result<Vec<ApplyOutcome>, Failure> {
+    pub(super) fn apply_all(&self, files: &Files) -> Result<Vec<ApplyOutcome>, Failure> {
         let mut left: Vec<&PipelineFile> = files.loaded().collect();
         let mut outcomes = Vec::new();
         loop {
             let applied_before = outcomes.len();
             let mut first_failure = None;
-            left.retain(|file| match self.apply(file, paused) {
+            left.retain(|file| match self.apply(file) {
                 Ok(outcome) => {
                     outcomes.push(outcome);
                     false
@@ -156,7 +174,7 @@ impl Applier<'_> {
         }
     }
 
-    pub(super) fn apply(&self, file: &PipelineFile, paused: bool) -> Result<ApplyOutcome, Failure> {
+    pub(super) fn apply(&self, file: &PipelineFile) -> Result<ApplyOutcome, Failure> {
         access::check_secrets(file, &self.settings.keys)?;
         if file.spec.plugins.iter().any(|plugin| plugin.grants != Grants::default()) {
             self.settings.owner.note_grants();
@@ -169,7 +187,6 @@ impl Applier<'_> {
             upload.request.text = access::with_absolute_paths(file);
         }
         let request = route::Apply::request();
-        let _ = paused;
         let mut outcome =
             self.client.send(&request, &upload.request).map_err(|failure| file.located(failure))?;
         file.locate(&mut outcome.warnings);

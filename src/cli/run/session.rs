@@ -67,8 +67,9 @@ impl<'a> Session<'a> {
         let parts = Parts::of(files.loaded().map(|file| &file.spec));
         let ending = Ending::new(&parts, mode.until_end);
         // No pipeline begins before all files have been accepted.
-        let paused = ending.holds_any() || (files.loaded().count() > 1 && !applier.is_shared);
-        let outcomes = applier.apply_all(&files, paused)?;
+        let begins_paused = ending.holds_any() || (files.loaded().count() > 1 && !applier.is_shared);
+        let paused = begins_paused && applier.pause_ahead(&files)?;
+        let outcomes = applier.apply_all(&files)?;
         // The last run with this data directory has paused its pipelines.
         let was_paused =
             !applier.is_shared && outcomes.iter().any(|outcome| !outcome.stages.paused.is_empty());
@@ -303,7 +304,7 @@ impl<'a> Session<'a> {
                 "the source with builtin:stdin can't change while it runs: start `millstream run` again";
             return Err(Failure::Problems(vec![format!("{}: {why}", file.name)]));
         }
-        let stages = self.applier.apply(&file, false)?.stages;
+        let stages = self.applier.apply(&file)?.stages;
         let changes = [
             (stages.started, "started"),
             (stages.restarted, "restarted"),

@@ -68,7 +68,7 @@ impl Row {
 
 fn failure_of(part: &Part, stage: &Stage) -> String {
     let place = stage.failure.as_ref().and_then(|failure| failure.place());
-    let place = place.map(|(topic, partition, offset)| format!(" at offset {offset} of {topic}-{partition}"));
+    let place = place.map(|(topic, partition, _)| format!(" in {topic}-{partition}"));
     let remedy = match stage.failure.as_ref().is_some_and(|failure| failure.kind == "rejected") {
         true => {
             "; to continue after such records, give it \"on_error: skip\" or \"on_error: {dead_letter: TOPIC}\""
