@@ -34,7 +34,8 @@ impl PipelineSpec {
     }
 
     /// Returns the pipeline with a declaration for each implied topic that does not exist.
-    pub(super) fn with_implied_topics(&self, catalogue: &dyn TopicCatalogue) -> Self {
+    #[must_use]
+    pub fn with_implied_topics(&self, catalogue: &dyn TopicCatalogue) -> Self {
         let mut spec = self.clone();
         let is_missing =
             |topic: &str| catalogue.partitions_of(topic).is_none() && !catalogue.is_internal(topic);

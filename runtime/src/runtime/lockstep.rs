@@ -27,7 +27,7 @@ use super::Runtime;
 use crate::clock::Clock as _;
 use crate::environment::Environment;
 use crate::inline::{InlineSpec, RunningInline};
-use crate::pipeline::{Pipeline, PipelineSpec, TopicSpec};
+use crate::pipeline::{Pipeline, PipelineSpec};
 use crate::plugin::{LineFilter, LogLine};
 use crate::stage::memory::MemoryCluster;
 use crate::stage::{RuntimeMetrics, StageShared, StageSpec, StageState, StageStatus, SteppedStage};
@@ -62,11 +62,11 @@ struct Stage {
 }
 
 impl Lockstep {
-    /// Starts a pipeline that was made of `spec`. `topics` are all topics that it uses. The wall clock shows `now_ms`.
+    /// Starts a pipeline that was made of `spec`, which declares all of its topics. The wall clock shows `now_ms`.
     pub fn start<'a>(
         spec: &'a PipelineSpec,
         pipeline: &'a Pipeline,
-        topics: &'a [TopicSpec],
+
         environment: Environment,
         now_ms: i64,
     ) -> LocalBoxFuture<'a, std::io::Result<Self>> {
@@ -86,7 +86,7 @@ impl Lockstep {
                 inlines.push(runtime.start_inline(&spec)?);
             }
             let bound = inlines.iter().map(|running| running.inline.clone()).collect();
-            let topics = Topics::create(cluster, clock.clone(), topics, &pipeline.stages, bound);
+            let topics = Topics::create(cluster, clock.clone(), &pipeline.topics, &pipeline.stages, bound);
             let mut stages = Vec::new();
             for spec in in_flow_order(&pipeline.stages, &topics) {
                 let shared = runtime.share(alone(spec));

@@ -61,7 +61,7 @@ pub(super) fn written_topics(prepared: &Prepared) -> BTreeSet<&str> {
         OnError::Stop | OnError::Skip => None,
     });
     let outputs = pipeline.stages.iter().flat_map(|stage| &stage.to).chain(letters).map(|topic| &**topic);
-    let own = outputs.filter(|name| prepared.topics.iter().any(|topic| topic.name == *name));
+    let own = outputs.filter(|name| prepared.spec.topics.iter().any(|topic| topic.name == *name));
     own.chain(pipeline.inlines.iter().map(|inline| inline.name.as_str())).collect()
 }
 
@@ -91,7 +91,8 @@ fn check_names(case: &Case, prepared: &Prepared) -> Result<(), String> {
     }
     let parts = &prepared.spec.stages;
     let views = || parts.iter().filter(|part| part.position == Position::View);
-    let topics = || prepared.topics.iter().map(|topic| &topic.name).chain(views().map(|view| &view.name));
+    let topics =
+        || prepared.spec.topics.iter().map(|topic| &topic.name).chain(views().map(|view| &view.name));
     let mut written = written_topics(prepared);
     for step in case.steps() {
         for topic in step.input.keys().chain(step.refused.keys()) {
@@ -136,8 +137,8 @@ struct Player<'a> {
 
 impl<'a> Player<'a> {
     async fn play(file: &'a CaseFile, case: &'a Case, prepared: &'a Prepared) -> Result<Outcome, String> {
-        let Prepared { spec, pipeline, topics, grants, .. } = prepared;
-        let started = Lockstep::start(spec, pipeline, topics, grants.environment(), case.now_ms()).await;
+        let Prepared { spec, pipeline, grants, .. } = prepared;
+        let started = Lockstep::start(spec, pipeline, grants.environment(), case.now_ms()).await;
         let lockstep = started.map_err(|error| format!("can't start the pipeline: {error}"))?;
         let (compared, stopped, outcome) = Default::default();
         let mut player = Self { file, case, prepared, lockstep, compared, stopped, outcome };

@@ -39,11 +39,10 @@ pub(super) struct Preparer {
 
 /// A pipeline that can run.
 pub(super) struct Prepared {
-    /// Has only the parts that run.
+    /// Has only the parts that run, but all topics: also those that only sources and sinks use.
     pub(super) spec: PipelineSpec,
     pub(super) pipeline: Pipeline,
-    /// All topics of the file, also those that only sources and sinks use.
-    pub(super) topics: Vec<TopicSpec>,
+
     /// The topics that sinks read.
     pub(super) sunk: BTreeSet<String>,
     pub(super) grants: GrantsDir,
@@ -86,18 +85,10 @@ impl Preparer {
         self.warn(&file);
         self.known.extend(file.variables.iter().cloned());
         case.set.keys().try_for_each(|name| check_name("variable", name, file.variables.iter()))?;
-        let (mut spec, mut topics) = (file.spec.clone(), all_topics(&file.spec));
+        let mut spec = with_all_topics(&file.spec, &case.partitions)?;
         let granted: Vec<_> = spec.plugins.iter().flat_map(|plugin| &plugin.grants.secrets).collect();
         case.secrets.keys().try_for_each(|name| check_name("secret", name, granted.iter()))?;
-        for (name, partitions) in &case.partitions {
-            check_name("topic", name, topics.iter().map(|topic| &topic.name))?;
-            topics
-                .iter_mut()
-                .filter(|topic| topic.name == *name)
-                .for_each(|topic| topic.partitions = Some(*partitions));
-        }
         let sunk = sunk_topics(&spec);
-        spec.topics.clone_from(&topics);
         spec.stages.retain(|part| part.runner.is_none());
         let used: BTreeSet<_> =
             spec.stages.iter().flat_map(|part| &part.plugins).map(|used| used.name.clone()).collect();
@@ -110,7 +101,7 @@ impl Preparer {
         }
         let grants = GrantsDir::new(&case.secrets, &BTreeMap::new())?;
         let pipeline = self.validate(&file, &spec, &grants)?;
-        Ok(Prepared { spec, pipeline, topics, sunk, grants })
+        Ok(Prepared { spec, pipeline, sunk, grants })
     }
 
     fn warn(&mut self, file: &PipelineFile) {
@@ -161,9 +152,29 @@ pub(super) fn check_name(
     Err(format!("the pipeline has no {what} {name:?}; {remedy}"))
 }
 
+/// Returns the pipeline with a declaration of each of its topics. `partitions` replaces their numbers of partitions.
+fn with_all_topics(file: &PipelineSpec, partitions: &BTreeMap<String, i32>) -> Result<PipelineSpec, String> {
+    let (mut spec, implied) = (file.clone(), file.implied_topics());
+    spec.topics = all_topics(file);
+    partitions
+        .keys()
+        .try_for_each(|name| check_name("topic", name, spec.topics.iter().map(|topic| &topic.name)))?;
+    // Topics between two parts get their configuration and their partitions as on a node.
+    let is_implied = |topic: &TopicSpec| implied.iter().any(|(name, _)| *name == topic.name);
+    spec.topics.retain(|topic| !is_implied(topic));
+    let mut spec = spec.with_implied_topics(&NoTopics);
+    // The numbers of the case reach the topics downstream in a second pass.
+    spec.topics.retain(|topic| !is_implied(topic) || partitions.contains_key(&topic.name));
+    for topic in &mut spec.topics {
+        topic.partitions = partitions.get(&topic.name).copied().or(topic.partitions);
+    }
+    Ok(spec.with_implied_topics(&NoTopics))
+}
+
 /// Returns the topics that a file declares, and the others that it uses. On a cluster, these may exist already.
 fn all_topics(spec: &PipelineSpec) -> Vec<TopicSpec> {
-    let mut used: Vec<(&String, Place)> = Vec::new();
+    let mut used: Vec<(&String, Place)> =
+        spec.stdio.iter().flat_map(|part| &part.topics).map(|(topic, place)| (topic, *place)).collect();
     for part in &spec.stages {
         let named = part.from.iter().chain(&part.to).map(|(topic, place)| (topic, *place));
         used.extend(named.filter(|(topic, _)| Some(topic.as_str()) != part.repartition_topic()));
@@ -184,7 +195,8 @@ fn all_topics(spec: &PipelineSpec) -> Vec<TopicSpec> {
 
 fn sunk_topics(spec: &PipelineSpec) -> BTreeSet<String> {
     let sinks = spec.stages.iter().filter(|part| part.runner.is_some());
-    sinks.flat_map(|sink| &sink.from).map(|(topic, _)| topic.clone()).collect()
+    let printed = spec.stdio.iter().filter(|part| !part.is_input).flat_map(|part| &part.topics);
+    sinks.flat_map(|sink| &sink.from).chain(printed).map(|(topic, _)| topic.clone()).collect()
 }
 
 /// A cluster without topics, which accepts any new one.

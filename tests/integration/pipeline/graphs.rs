@@ -5,7 +5,7 @@ use super::*;
 const SHOP: &str = "\
 pipeline: shop
 topics: {orders: {partitions: 3}, unused: {}}
-sources: {feed: {plugin: builtin:http-poll, to: orders}}
+sources: {feed: {plugin: builtin:stdin, to: orders}}
 ingests: {check: {topic: orders, plugin: builtin:filter}}
 views: {public: {from: orders, plugin: builtin:mask}}
 stages:
@@ -29,7 +29,7 @@ fn the_text_shows_each_part_and_topic() {
     let expected = "\
 pipeline shop
 
-source feed (http-poll)
+source feed (stdin)
 └─> topic orders (3 partitions)
     └─> view public (mask)
         └─> stage end (enrich by a\"]<b>)

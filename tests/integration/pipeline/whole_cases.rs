@@ -30,6 +30,24 @@ fn the_case_in_the_manual_passes() {
     assert_passes(block("# sales.yaml\n"), block("# sales.test.yaml\n"), 1);
 }
 
+#[test]
+fn stdin_and_stdout_are_topics_and_undeclared_ones_follow_their_inputs() {
+    let pipeline = "\
+pipeline: p
+sources: {in: {plugin: builtin:stdin, to: lines}}
+stages: {copy: {from: lines, to: copies}}
+sinks: {out: {from: copies, plugin: builtin:stdout}}
+";
+    let records = "[{value: a, partition: 2}]";
+    assert_passes(
+        pipeline,
+        &format!(
+            "{{name: n, partitions: {{lines: 3}}, input: {{lines: {records}}}, output: {{copies: {records}}}}}"
+        ),
+        1,
+    );
+}
+
 const WINDOWS: &str = "\
 pipeline: windows
 topics: {clicks: {partitions: 3}, minutes: {partitions: 2}}

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use millstream_runtime::batch::Position;
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{
-    BUILTIN, OnErrorSpec, PipelineSpec, PluginUse, Repartition, StageDefinition,
+    BUILTIN, OnErrorSpec, PipelineSpec, PluginUse, Repartition, StageDefinition, StdioPart,
 };
 use serde::Serialize;
 use serde_json::Value;
@@ -67,9 +67,11 @@ impl Shape {
         for view in spec.stages.iter().filter(|part| part.position == Position::View) {
             shape.node(Kind::View, &view.name);
         }
+        spec.stdio.iter().filter(|part| part.is_input).for_each(|part| shape.add_stdio(part));
         for part in &spec.stages {
             shape.add(part, spec);
         }
+        spec.stdio.iter().filter(|part| !part.is_input).for_each(|part| shape.add_stdio(part));
         for topic in &spec.topics {
             let id = shape.node(Kind::Topic, &topic.name);
             shape.nodes[id].partitions = topic.partitions;
@@ -117,6 +119,17 @@ impl Shape {
         }
         if let (OnErrorSpec::DeadLetter { topic, .. }, false) = (&part.on_error, is_writer) {
             self.write(id, topic, Carries::DeadLetters);
+        }
+    }
+
+    fn add_stdio(&mut self, part: &StdioPart) {
+        let id = self.node(if part.is_input { Kind::Source } else { Kind::Sink }, &part.name);
+        self.nodes[id].plugins.push(part.plugin().replace(BUILTIN, ""));
+        for (topic, _) in &part.topics {
+            match part.is_input {
+                true => self.write(id, topic, Carries::Records),
+                false => self.read(topic, id, Carries::Records),
+            }
         }
     }
 
