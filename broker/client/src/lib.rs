@@ -15,6 +15,7 @@
 //!   topic_ids      the ids that the topics had when the member joined
 //!   changelog      the state of stages, read with a fetcher
 //! rights         finds the rights that a worker lacks in an external cluster
+//! topic_admin, single_partition   the topics of an external cluster, and the partitions that its workers share
 //! cluster        leaders, coordinators, and the connections to the brokers
 //!   connection     one request and its answer, at a version that both sides support
 //!     transport      how bytes reach a broker
@@ -53,9 +54,11 @@ mod replica_assignor;
 mod rights;
 mod scan;
 mod seeks;
+mod single_partition;
 mod socket;
 mod stage_port;
 mod stream_transport;
+mod topic_admin;
 mod topic_ids;
 mod topics;
 mod transaction_offsets;
@@ -79,12 +82,16 @@ pub use self::offsets::{
 pub use self::replica_assignor::NODE_MARK;
 pub use self::rights::{ResourceName, Rights, RightsError, check_rights};
 pub use self::scan::{each_batch, each_keyed_record};
+pub use self::single_partition::{NewRecord, PartitionReader, ReadRecord, SinglePartition};
 pub use self::socket::{
     DEFAULT_PORT, Login, RefusedConnection, Security, SecurityError, SocketConnector, TokenError,
     TokenSource, without_protocol,
 };
 pub use self::stage_port::ClientPort;
 pub use self::stream_transport::StreamTransport;
+pub use self::topic_admin::{
+    ClusterDescription, NewTopic, TopicAdmin, TopicAdminError, TopicConfig, TopicDescription,
+};
 pub use self::transactional_ids::transactional_ids;
 pub use self::transport::{Connector, Target, Transport, TransportError};
 pub use self::versions::{OLDEST_KAFKA, VersionError};

@@ -36,6 +36,11 @@ pub(crate) const fn spoken_versions(key: ApiKey) -> Option<RangeInclusive<i16>> 
         ApiKey::AddOffsetsToTxn => 3..=3,
         ApiKey::CreateTopics => 5..=7,
         ApiKey::Produce => 3..=12,
+        ApiKey::CreatePartitions => 0..=3,
+        // Later versions name topics by id.
+        ApiKey::DeleteTopics => 1..=5,
+        ApiKey::DeleteRecords => 0..=2,
+        ApiKey::IncrementalAlterConfigs => 0..=1,
         ApiKey::DescribeConfigs => 1..=4,
         // From version 6 on, a group that does not exist is an error.
         ApiKey::DescribeGroups => 0..=5,
