@@ -1,4 +1,5 @@
-//! The cluster that pipelines run on, as three traits. The node implements them with its broker.
+//! The cluster that pipelines run on, as three traits. The node implements them with its broker, and
+//! [`KafkaBackend`](crate::KafkaBackend) with any Kafka cluster.
 //!
 //! | trait | stores or reaches | in a Millstream cluster |
 //! | --- | --- | --- |

@@ -16,8 +16,8 @@ use millstream_runtime::clock::SharedClock;
 use millstream_runtime::environment::Environment;
 use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::pipeline::{
-    PipelineSpec, Problem, Severity, TopicCatalogue, TopicSpec, Validated, World, parse, refuse_passwords,
-    validate,
+    PipelineSpec, Place, Problem, Severity, TopicCatalogue, TopicSpec, Validated, World, parse,
+    refuse_passwords, validate,
 };
 use millstream_runtime::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
@@ -77,7 +77,21 @@ impl Checker {
 
     /// Checks a file that a client wants to apply.
     pub(crate) async fn checked_file(self: &Arc<Self>, request: ApplyRequest) -> Result<Checked, CheckError> {
-        self.checked(Wanted::File(request), MissingTopics::Refused).await
+        let (updated, file) = (self.topics.update_for(&request).await, request.file.clone());
+        let mut checked = self.checked(Wanted::File(request), MissingTopics::Refused).await?;
+        let problems = match (updated, checked.document.as_ref().map(PipelineDocument::spec)) {
+            (Err(error), _) => {
+                let message = format!("can't read the topics of the cluster: {error}");
+                let remedy = Some("try again when the cluster answers".to_owned());
+                vec![Problem { severity: Severity::Error, file, place: Place::default(), message, remedy }]
+            }
+            (Ok(()), Some(Ok(spec))) => {
+                self.topics.check_pipeline(&spec, checked.validated.pipeline.as_ref()).await
+            }
+            (Ok(()), _) => Vec::new(),
+        };
+        add_problems(&mut checked.validated, problems);
+        Ok(checked)
     }
 
     /// Checks a pipeline that was applied before, perhaps with other versions of its plugins. `read` is the version of

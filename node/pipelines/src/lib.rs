@@ -14,6 +14,7 @@
 //!   stored          the documents, and the history of their parts
 //! cluster_queries   status, logs, taps and state of all nodes
 //! uploads, plugins  the components that this node stores, and their signatures
+//! kafka             the three traits on any Kafka cluster, for workers
 //! state_stores      the local copies of the state of stages
 //! ```
 //!
@@ -33,6 +34,7 @@ mod error;
 mod flows;
 mod flush;
 mod hex;
+mod kafka;
 pub mod memory;
 mod offsets;
 mod pauses;
@@ -69,6 +71,7 @@ pub use self::deployments::Deployments;
 pub use self::deployments::deploy::Deployment;
 pub use self::error::{FlushError, PauseError, PipelineError, ResetError};
 pub use self::flows::NodeFlows;
+pub use self::kafka::{JoinError, Joining, KafkaBackend};
 pub use self::pipelines::Pipelines;
 pub use self::plugins::Plugins;
 pub use self::plugins::store::PluginStoreError;

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::BoxFuture;
+use millstream_api::pipelines::ApplyRequest;
+use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem};
 
 /// The administration of topics. When a change returns, the snapshots of this node include it.
 pub trait Topics: Send + Sync {
@@ -11,6 +13,25 @@ pub trait Topics: Send + Sync {
 
     /// True for a topic in which the brokers store their own data, such as the offsets of groups.
     fn is_internal(&self, topic: &str) -> bool;
+
+    /// Brings the snapshots and `config` up to date for the topics of a file, before the file is checked.
+    fn update_for<'a>(&'a self, _file: &'a ApplyRequest) -> BoxFuture<'a, Result<(), TopicError>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Returns the problems that a file has only on this kind of cluster. `checked` is none if it has other errors.
+    fn check_pipeline<'a>(
+        &'a self,
+        _spec: &'a PipelineSpec,
+        _checked: Option<&'a Pipeline>,
+    ) -> BoxFuture<'a, Vec<Problem>> {
+        Box::pin(async { Vec::new() })
+    }
+
+    /// True if the standbys of a stage are on the brokers with the replicas of its changelog.
+    fn has_standbys_on_replicas(&self) -> bool {
+        true
+    }
 
     /// Checks whether a new topic could be created. Changes nothing, and may block.
     fn check_new(

@@ -49,7 +49,7 @@ impl ChangelogTopics {
         let brokers = snapshot.brokers().len();
         let replicas = snapshot.topic(&changelog).map_or(brokers.min(REPLICAS), |topic| topic.replicas);
         let (StageSpec { name, standby, .. }, wanted) = (stage, stage.standby as usize + 1);
-        if wanted <= replicas {
+        if wanted <= replicas || !self.topics.has_standbys_on_replicas() {
             return None;
         }
         let message = format!(

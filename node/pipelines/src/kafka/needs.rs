@@ -1,0 +1,127 @@
+//! The topics and rights that a pipeline needs of a Kafka cluster, and the parts that can't run on one.
+
+use std::collections::BTreeSet;
+
+use millstream_client::{Operation, ResourceName, Rights, check_rights};
+use millstream_runtime::batch::Position;
+use millstream_runtime::grants::RunnerKind;
+use millstream_runtime::pipeline::{
+    BUILTIN, OnErrorSpec, Pipeline, PipelineSpec, Place, Problem, Severity, StageDefinition,
+};
+use millstream_runtime::runner::POSITIONS_TOPIC;
+use millstream_runtime::stage::Delivery;
+
+use super::KafkaBackend;
+use crate::client_ids::TRANSACTIONAL_ID_PREFIX;
+
+/// The built-in plugins that are known to have state before they are compiled.
+const WITH_STATE: [&str; 4] = ["aggregate", "dedupe", "enrich", "join"];
+
+pub(super) fn problem(spec: &PipelineSpec, place: Place, message: String, remedy: Option<String>) -> Problem {
+    Problem { severity: Severity::Error, file: spec.file.clone(), place, message, remedy }
+}
+
+/// Returns an error for each part of a file that the workers of `pipeline` can't run.
+pub(super) fn refusals(spec: &PipelineSpec, pipeline: &str) -> Vec<Problem> {
+    let refusal = |stage: &StageDefinition| {
+        let (kind, when) = match stage.position {
+            Position::Ingest => ("ingest", "stores a batch"),
+            Position::View => ("view", "answers a fetch"),
+            _ => return None,
+        };
+        let message = format!(
+            "{kind} {:?} can't run with --bootstrap: it runs inside a Millstream broker, when that {when}",
+            stage.name
+        );
+        let remedy = "make it a stage that writes another topic, or apply the file to a Millstream node";
+        Some(problem(spec, stage.place, message, Some(remedy.to_owned())))
+    };
+    let mut problems: Vec<Problem> = spec.stages.iter().filter_map(refusal).collect();
+    if spec.name != pipeline {
+        let message = format!("this worker runs only pipeline {pipeline}, not {}", spec.name);
+        let remedy = format!("start a worker for it: `millstream run {} --bootstrap HOST:PORT`", spec.file);
+        problems.push(problem(spec, Place::default(), message, Some(remedy)));
+    }
+    problems
+}
+
+/// Returns the topics that a part writes, with those for dead letters and for `by`.
+pub(super) fn outputs(stage: &StageDefinition) -> impl Iterator<Item = (&String, Place)> {
+    let dead_letters = match &stage.on_error {
+        OnErrorSpec::DeadLetter { topic, place } => Some((topic, *place)),
+        _ => None,
+    };
+    stage.to.iter().map(|(topic, place)| (topic, *place)).chain(dead_letters)
+}
+
+fn inputs(stage: &StageDefinition) -> impl Iterator<Item = &String> {
+    stage.from.iter().map(|(topic, _)| topic).chain(stage.tables.iter().map(|table| &table.topic))
+}
+
+/// Returns all topics that a pipeline may use.
+pub(super) fn topics_of(spec: &PipelineSpec) -> BTreeSet<String> {
+    let mut topics: BTreeSet<String> = spec.topics.iter().map(|topic| topic.name.clone()).collect();
+    topics.extend(spec.stdio.iter().flat_map(|part| &part.topics).map(|(topic, _)| topic.clone()));
+    for stage in &spec.stages {
+        topics.extend(inputs(stage).chain(outputs(stage).map(|(topic, _)| topic)).cloned());
+        topics.insert(match stage.runner {
+            Some(_) => POSITIONS_TOPIC.to_owned(),
+            None => stage.stored_name(&spec.name).changelog(),
+        });
+    }
+    topics
+}
+
+/// True if a stage has state. Without the `checked` pipeline, that is known only of built-in plugins.
+fn has_state(spec: &PipelineSpec, stage: &StageDefinition, checked: Option<&Pipeline>) -> bool {
+    if let Some(checked) = checked {
+        return checked.stages.iter().any(|of| of.name == stage.name && of.has_state());
+    }
+    let used = spec.plugins.iter().filter(|plugin| stage.plugins.iter().any(|used| used.name == plugin.name));
+    used.filter_map(|plugin| plugin.file.strip_prefix(BUILTIN)).any(|name| WITH_STATE.contains(&name))
+}
+
+impl KafkaBackend {
+    /// Returns an error that names all rights which the worker's user lacks for this pipeline.
+    pub(super) async fn check_rights(
+        &self,
+        spec: &PipelineSpec,
+        checked: Option<&Pipeline>,
+    ) -> Result<(), String> {
+        use Operation::{Create, DescribeConfigs, Read, Write};
+        let exact = |name: &str| ResourceName::Exact(name.to_owned());
+        let mut rights = Rights::default();
+        let own = [Create, Read, Write, DescribeConfigs];
+        for shared in [&self.documents, &self.files, &self.messages] {
+            rights.topic(exact(shared.topic()), &own);
+        }
+        for topic in &spec.topics {
+            rights.topic(exact(&topic.name), &[Create]);
+        }
+        for part in &spec.stdio {
+            let operations: &[Operation] = if part.is_input { &[Create, Write] } else { &[Read] };
+            part.topics.iter().for_each(|(topic, _)| rights.topic(exact(topic), operations));
+            if !part.is_input {
+                rights.group(exact(&part.group), &[Read]);
+            }
+        }
+        for stage in &spec.stages {
+            let stored = stage.stored_name(&spec.name);
+            inputs(stage).for_each(|topic| rights.topic(exact(topic), &[Read]));
+            outputs(stage)
+                .for_each(|(topic, _)| rights.topic(exact(topic), &[Create, Write, DescribeConfigs]));
+            match stage.runner {
+                Some(RunnerKind::Source) => rights.topic(exact(POSITIONS_TOPIC), &own),
+                _ => rights.group(exact(&stage.group), &[Read]),
+            }
+            if has_state(spec, stage, checked) {
+                rights.topic(exact(&stored.changelog()), &own);
+            }
+            if stage.delivery == Delivery::ExactlyOnce && stage.runner != Some(RunnerKind::Sink) {
+                let prefix = format!("{TRANSACTIONAL_ID_PREFIX}{}/", stored.pipeline);
+                rights.transactional_id(ResourceName::Prefix(prefix));
+            }
+        }
+        check_rights(&self.connector, &rights).await.map_err(|error| error.to_string())
+    }
+}

@@ -1,0 +1,317 @@
+//! Creates and deletes topics, and keeps the description of those that the pipeline uses up to date.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use millstream_api::pipelines::ApplyRequest;
+use millstream_client::{NewTopic, TopicAdminError, TopicConfig};
+use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Place, Problem};
+use tokio::time::{Instant, sleep, timeout};
+use uuid::Uuid;
+
+use super::retention::RETENTION_MS;
+use super::state::State;
+use super::{JoinError, KafkaBackend, RETRY_TIME_MAX, RETRY_WAIT, TOPIC_PREFIX, lock, needs};
+use crate::backend::{Documents as _, TopicError, Topics};
+use crate::stage_topics::is_node_topic;
+use crate::stored::renames::spec_of_file;
+
+/// How often the topics of the pipeline are described.
+const DESCRIBE_INTERVAL: Duration = Duration::from_secs(5);
+/// How often a change is looked for while the brokers learn of it.
+const CHANGE_INTERVAL: Duration = Duration::from_millis(50);
+/// The replicas of the topics that users don't define, if there are as many brokers. Many clusters default to one.
+const REPLICAS: i16 = 3;
+const CLEANUP_POLICY: &str = "cleanup.policy";
+const NO_VIEWS: &str = "views need a Millstream broker";
+
+impl KafkaBackend {
+    /// Creates the topics that the workers share, and checks those that exist.
+    pub(super) async fn create_shared_topics(&self) -> Result<(), JoinError> {
+        let config = |pairs: &[(&str, &str)]| -> TopicConfig {
+            // The workers' clocks may be wrong, and the cluster may have a lower limit for batches.
+            let common = [("message.timestamp.type", "LogAppendTime"), ("max.message.bytes", "1048588")];
+            common.iter().chain(pairs).map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+        };
+        let compacted = || config(&[(CLEANUP_POLICY, "compact")]);
+        let brief =
+            config(&[(CLEANUP_POLICY, "delete"), (RETENTION_MS, "3600000"), ("segment.ms", "3600000")]);
+        for (topic, config) in
+            [(&self.documents, compacted()), (&self.files, compacted()), (&self.messages, brief)]
+        {
+            let (name, wanted) = (topic.topic(), config[CLEANUP_POLICY].clone());
+            self.ensure(name, Some(1), config).await.map_err(|error| match error {
+                TopicError::Refused(why) => JoinError::Refused(format!("can't create topic {name}: {why}")),
+                TopicError::Unavailable(why) => JoinError::Unavailable(why),
+            })?;
+            if let Some(found) = self.config(name, CLEANUP_POLICY).filter(|found| *found != wanted) {
+                let why = format!(
+                    "topic {name} has {CLEANUP_POLICY}={found}, but workers need {wanted}: change it"
+                );
+                return Err(JoinError::Refused(why));
+            }
+        }
+        Ok(())
+    }
+
+    /// Describes the topics of the pipeline from time to time, as long as the worker runs.
+    pub(super) async fn follow_topics(self: Arc<Self>) {
+        let shared = [&self.documents, &self.files, &self.messages].map(|shared| shared.topic());
+        let id_of = |name: &str| self.state().topics.get(name).map(|topic| topic.id);
+        let (ids, mut was_gone) = (shared.map(id_of), false);
+        loop {
+            sleep(DESCRIBE_INTERVAL).await;
+            if self.describe_followed().await.is_err() {
+                continue;
+            }
+            let gone = shared.into_iter().zip(ids).find(|(name, id)| id_of(name) != *id);
+            // A broker that has just started may not know all topics yet.
+            if let Some((name, _)) = gone.filter(|_| was_gone) {
+                let why = format!(
+                    "topic {name} was deleted, or may no longer be described: start the worker again"
+                );
+                self.failure.get_or_init(|| why);
+            }
+            was_gone = gone.is_some();
+        }
+    }
+
+    /// Makes sure that the snapshots have the partitions which these topics have now.
+    pub fn update_partitions<'a>(&'a self, topics: &'a [String]) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let updated = async {
+                let (now, known) = (self.admin.describe(Some(topics)).await?, self.state());
+                let is_known = |name: &String| {
+                    known.topics.get(name).map(|of| of.partitions)
+                        == now.topics.get(name).map(|of| of.partitions)
+                };
+                if topics.iter().all(is_known) { Ok(()) } else { self.describe_followed().await }
+            };
+            updated.await.map_err(|error| error.to_string())
+        })
+    }
+
+    pub(super) async fn describe_followed(&self) -> Result<(), TopicAdminError> {
+        self.describe(false).await
+    }
+
+    /// Updates the followed topics with their configuration. With `lists_all`, also the partitions of all others.
+    async fn describe(&self, lists_all: bool) -> Result<(), TopicAdminError> {
+        let _describing = self.describing.lock().await;
+        let names: Vec<String> = lock(&self.followed).iter().cloned().collect();
+        let described = self.admin.describe((!lists_all).then_some(&names)).await?;
+        let existing: Vec<String> =
+            names.iter().filter(|name| described.topics.contains_key(*name)).cloned().collect();
+        let configs =
+            if existing.is_empty() { BTreeMap::new() } else { self.admin.configs(&existing).await? };
+        self.state.send_if_modified(|state| {
+            let is_same = !lists_all
+                && names.iter().all(|name| state.topics.get(name) == described.topics.get(name))
+                && (*state.configs == configs && state.brokers == described.brokers);
+            if !is_same {
+                let state = Arc::make_mut(state);
+                let topics = Arc::make_mut(&mut state.topics);
+                topics.retain(|name, _| !lists_all && names.binary_search(name).is_err());
+                topics.extend(described.topics);
+                state.configs = Arc::new(configs);
+                state.brokers = described.brokers;
+                state.cluster_id = described.cluster_id;
+            }
+            !is_same
+        });
+        Ok(())
+    }
+
+    /// Waits until the broker that this worker asks knows of a change.
+    async fn describe_until(&self, is_done: impl Fn(&State) -> bool) -> Result<(), TopicAdminError> {
+        let described = async {
+            while self.describe_followed().await.is_err() || !is_done(&self.state()) {
+                sleep(CHANGE_INTERVAL).await;
+            }
+        };
+        let late = |_| TopicAdminError::Unavailable("the brokers don't show the change yet".to_owned());
+        timeout(RETRY_TIME_MAX, described).await.map_err(late)
+    }
+
+    /// Creates a topic unless it exists. Returns true if it was created.
+    async fn create_missing(&self, topic: NewTopic<'_>) -> Result<bool, TopicAdminError> {
+        let name = topic.name;
+        self.describe_followed().await?;
+        if self.state().topics.contains_key(name) {
+            return Ok(false);
+        }
+        let (config, retention_ms) = self.without_retention(topic).await?;
+        let topic = NewTopic { config: &config, ..topic };
+        let is_own = is_node_topic(name) || name.starts_with(TOPIC_PREFIX);
+        let replicas = (is_own && self.state().brokers.len() >= REPLICAS as usize).then_some(REPLICAS);
+        let created = match self.admin.create(NewTopic { replicas, ..topic }, false).await {
+            // A policy of the cluster may demand its default.
+            Err(TopicAdminError::Forbidden(_) | TopicAdminError::Refused(_)) if replicas.is_some() => {
+                self.admin.create(topic, false).await
+            }
+            created => created,
+        };
+        let is_new = match created {
+            Ok(_) => true,
+            Err(TopicAdminError::Exists) => false,
+            Err(error) => return Err(error),
+        };
+        self.describe_until(|state| state.topics.get(name).is_some_and(|topic| topic.has_leaders)).await?;
+        if let Some(retention_ms) = retention_ms.filter(|_| is_new) {
+            self.trim_after(name, retention_ms).await;
+        }
+        Ok(is_new)
+    }
+
+    /// Returns an error for each topic of the pipeline that the cluster would not create.
+    async fn refused_topics(&self, spec: &PipelineSpec, pipeline: &Pipeline) -> Vec<Problem> {
+        let (state, mut problems) = (self.state(), Vec::new());
+        for topic in pipeline.topics.iter().filter(|topic| !state.topics.contains_key(&topic.name)) {
+            let (name, config) = (&topic.name, &topic.config);
+            let new = NewTopic { name, partitions: topic.partitions, replicas: None, config };
+            match self.admin.create(new, true).await {
+                Ok(_) | Err(TopicAdminError::Exists | TopicAdminError::Unavailable(_)) => {}
+                Err(error) => {
+                    let message = format!("can't create topic {name}: {}", creation_error(error, new));
+                    problems.push(needs::problem(spec, topic.place, message, None));
+                }
+            }
+        }
+        problems
+    }
+}
+
+fn topic_error(error: TopicAdminError) -> TopicError {
+    match error {
+        TopicAdminError::Unavailable(why) => TopicError::Unavailable(why),
+        TopicAdminError::Forbidden(why) => TopicError::Refused(format!(
+            "the cluster forbids it ({why}): ask its administrator to allow the change, or to make it"
+        )),
+        error => TopicError::Refused(error.to_string()),
+    }
+}
+
+/// Adds the command with which an administrator creates a topic that the worker may not create.
+fn creation_error(error: TopicAdminError, topic: NewTopic<'_>) -> TopicError {
+    let TopicAdminError::Forbidden(why) = error else { return topic_error(error) };
+    let mut command = format!("kafka-topics.sh --bootstrap-server HOST:PORT --create --topic {}", topic.name);
+    command.extend(topic.partitions.map(|count| format!(" --partitions {count}")));
+    command.extend(topic.config.iter().map(|(key, value)| format!(" --config {key}={value}")));
+    TopicError::Refused(format!("the cluster forbids it ({why}): ask its administrator to run `{command}`"))
+}
+
+impl Topics for KafkaBackend {
+    fn config(&self, topic: &str, key: &str) -> Option<String> {
+        let trimmed_after = if key == RETENTION_MS { self.trimmed_after_ms(topic) } else { None };
+        trimmed_after.map(|ms| ms.to_string()).or_else(|| self.state().configs.get(topic)?.get(key).cloned())
+    }
+
+    fn is_internal(&self, topic: &str) -> bool {
+        topic.starts_with(TOPIC_PREFIX)
+            || matches!(topic, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
+    }
+
+    fn update_for<'a>(&'a self, file: &'a ApplyRequest) -> BoxFuture<'a, Result<(), TopicError>> {
+        Box::pin(async move {
+            let spec = spec_of_file(&self.snapshot(), file);
+            let Some(spec) = spec.filter(|spec| spec.name == self.pipeline) else { return Ok(()) };
+            lock(&self.followed).extend(needs::topics_of(&spec));
+            let outputs = spec.stages.iter().flat_map(needs::outputs);
+            lock(&self.written).extend(outputs.map(|(topic, _)| topic.clone()));
+            self.catch_up().await.map_err(|error| TopicError::Unavailable(error.to_string()))?;
+            self.describe(true).await.map_err(topic_error)
+        })
+    }
+
+    fn check_pipeline<'a>(
+        &'a self,
+        spec: &'a PipelineSpec,
+        checked: Option<&'a Pipeline>,
+    ) -> BoxFuture<'a, Vec<Problem>> {
+        Box::pin(async move {
+            let refusals = needs::refusals(spec, &self.pipeline);
+            let Some(pipeline) = checked.filter(|_| refusals.is_empty()) else { return refusals };
+            if let Err(missing) = self.check_rights(spec, checked).await {
+                return vec![needs::problem(spec, Place::default(), missing, None)];
+            }
+            [self.refused_topics(spec, pipeline).await, self.retention_warnings(spec)].concat()
+        })
+    }
+
+    fn has_standbys_on_replicas(&self) -> bool {
+        false
+    }
+
+    /// Accepts every topic: `check_pipeline` asks the cluster.
+    fn check_new(
+        &self,
+        _name: &str,
+        _partitions: Option<i32>,
+        _config: TopicConfig,
+    ) -> Result<(), TopicError> {
+        Ok(())
+    }
+
+    fn ensure<'a>(
+        &'a self,
+        name: &'a str,
+        partitions: Option<i32>,
+        config: TopicConfig,
+    ) -> BoxFuture<'a, Result<bool, TopicError>> {
+        Box::pin(async move {
+            lock(&self.followed).insert(name.to_owned());
+            let topic = NewTopic { name, partitions, replicas: None, config: &config };
+            let give_up_at = Instant::now() + RETRY_TIME_MAX;
+            loop {
+                match self.create_missing(topic).await {
+                    Err(TopicAdminError::Unavailable(_)) if Instant::now() < give_up_at => {
+                        sleep(RETRY_WAIT).await
+                    }
+                    created => return created.map_err(|error| creation_error(error, topic)),
+                }
+            }
+        })
+    }
+
+    fn add_partitions(&self, id: Uuid, total: i32) -> BoxFuture<'_, Result<(), TopicError>> {
+        Box::pin(async move {
+            let state = self.state();
+            let found = state.topics.iter().find(|(_, topic)| topic.id == id);
+            let (name, _) = found.ok_or_else(|| topic_error(TopicAdminError::Unknown))?;
+            self.admin.add_partitions(name, total).await.map_err(topic_error)?;
+            let has_grown = |state: &State| state.topics.get(name).is_none_or(|of| of.partitions >= total);
+            self.describe_until(has_grown).await.map_err(topic_error)
+        })
+    }
+
+    fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), TopicError>> {
+        Box::pin(async move {
+            lock(&self.followed).insert(name.to_owned());
+            self.describe_followed().await.map_err(topic_error)?;
+            let Some(id) = self.state().topics.get(name).map(|topic| topic.id) else { return Ok(()) };
+            match self.admin.delete(name).await {
+                Ok(()) | Err(TopicAdminError::Unknown) => {}
+                Err(error) => return Err(topic_error(error)),
+            }
+            let is_gone = |state: &State| state.topics.get(name).is_none_or(|topic| topic.id != id);
+            self.describe_until(is_gone).await.map_err(topic_error)
+        })
+    }
+
+    fn check_view(&self, _name: &str, _source: &str) -> Result<(), TopicError> {
+        Err(TopicError::Refused(NO_VIEWS.to_owned()))
+    }
+
+    fn put_view<'a>(&'a self, name: &'a str, source: &'a str) -> BoxFuture<'a, Result<bool, TopicError>> {
+        Box::pin(async move { self.check_view(name, source).map(|()| false) })
+    }
+
+    fn delete_view<'a>(&'a self, _name: &'a str) -> BoxFuture<'a, Result<(), TopicError>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Kafka has no way to keep them. A stage whose offsets have expired stops: see `expiry`.
+    fn keep_offsets(&self, _groups: BTreeSet<String>) {}
+}
