@@ -23,6 +23,7 @@ mod logs;
 mod metrics;
 mod own_names;
 mod owner;
+mod parts;
 mod pauses;
 mod pipeline_access;
 mod route;
@@ -64,15 +65,25 @@ use self::route::Routes;
 use self::team_access::permit_file;
 use self::typed::Encoded;
 use self::viewer::Viewer;
-use crate::Parts;
 
 pub(crate) use self::listener::AdminListener;
 pub(crate) use self::own_names::OwnNames;
 pub use self::owner::Owner;
+pub use self::parts::AdminParts;
+pub(crate) use self::parts::Host;
 
-type Node = State<Parts>;
+type Node = State<AdminParts>;
 
 fn routes() -> Routes {
+    pipeline_routes().merge(broker_routes())
+}
+
+/// Returns the routes that a worker refuses.
+fn broker_routes() -> Routes {
+    cluster::routes().merge(login::routes()).merge(users::routes()).merge(acls::routes())
+}
+
+fn pipeline_routes() -> Routes {
     Routes::default()
         .serve(route::HEALTHZ, is_alive)
         .serve(route::READYZ, is_ready)
@@ -93,14 +104,17 @@ fn routes() -> Routes {
         .merge(versions::routes())
         .merge(pauses::routes())
         .merge(limits::routes())
-        .merge(cluster::routes())
-        .merge(login::routes())
-        .merge(users::routes())
-        .merge(acls::routes())
 }
 
-fn router(node: Parts, gate: Gate, guard: Guard) -> Router {
-    routes()
+fn router(node: AdminParts, gate: Gate, guard: Guard) -> Router {
+    let routes = match node.broker {
+        Host::Broker(_) => routes(),
+        Host::Worker { .. } => pipeline_routes().merge(broker_routes().refused(
+            "this is a worker, which has no broker: manage its cluster with Kafka's tools, and see the workers with \
+             `millstream status`",
+        )),
+    };
+    routes
         .behind(&Arc::new(gate))
         .fallback(|| async { failed(StatusCode::NOT_FOUND, "there is no such path") })
         .method_not_allowed_fallback(|| async {
@@ -119,14 +133,15 @@ async fn is_alive() -> &'static str {
 /// Reports an error if all log dirs are full or have failed, because the node then accepts no records. If only some
 /// have, the node is ready, and the answer names them. Clients that are not logged in don't get the names.
 async fn is_ready(State(node): Node, Extension(caller): Extension<Caller>) -> Response {
-    let unwritable = node.broker.unwritable_log_dirs();
+    let Some(broker) = node.broker.own() else { return "ready\n".into_response() };
+    let unwritable = broker.unwritable_log_dirs();
     let named = match caller.login {
         Login::Nobody => "some log dirs are full or have failed".to_owned(),
         _ => unwritable.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
     };
     match unwritable.len() {
         0 => "ready\n".into_response(),
-        count if count < node.broker.log_dir_count() => format!("ready, but {named}\n").into_response(),
+        count if count < broker.log_dir_count() => format!("ready, but {named}\n").into_response(),
         _ => failed(StatusCode::SERVICE_UNAVAILABLE, format!("the broker takes no records: {named}")),
     }
 }
@@ -136,19 +151,12 @@ async fn openapi() -> Json<Value> {
 }
 
 async fn status(State(node): Node, Extension(caller): Extension<Caller>) -> Json<Status> {
-    let image = node.broker.metadata().image();
     let ((stages, silent_brokers), not_running, problems) = tokio::join!(
         node.queries.stages_and_silent_brokers(),
         node.queries.not_running_everywhere(),
         node.queries.problems_everywhere()
     );
     let mut status = Status {
-        node_id: node.broker.metadata().node_id().0,
-        cluster_id: image.cluster_id().to_string(),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        kafka: node.broker.address().to_string(),
-        topics: image.topic_count(),
-        partitions: image.partition_count(),
         pipelines: node.pipelines.names(),
         not_running,
         stages,
@@ -156,14 +164,15 @@ async fn status(State(node): Node, Extension(caller): Extension<Caller>) -> Json
         waiting: node.deployments.waiting(),
         problems,
         silent_brokers: silent_brokers.into_iter().map(|broker| broker.0).collect(),
+        ..node.broker.status()
     };
     Viewer::new(&node, &caller).restrict_status(&mut status);
     Json(status)
 }
 
 async fn topics(State(node): Node) -> Json<BTreeMap<String, i32>> {
-    let image = node.broker.metadata().image();
-    Json(image.topics().map(|topic| (topic.name.as_str().to_owned(), topic.partition_count())).collect())
+    let snapshot = node.broker.snapshot();
+    Json(snapshot.topics().iter().map(|topic| (topic.name.to_owned(), topic.partitions)).collect())
 }
 
 async fn growth(

@@ -7,6 +7,8 @@
 //!           stages ─────> ports ───────────> broker     records and offsets, through a Kafka client
 //!           plugins <──── hooks <─────────── broker     ingests, views, and the queries of other nodes
 //! ```
+//!
+//! A [`Worker`] has the same pipelines and admin listener, and no broker.
 
 mod admin;
 mod broker_backend;
@@ -23,10 +25,12 @@ mod open_files;
 mod ports;
 #[cfg(test)]
 mod tests;
+mod worker;
 
 use std::fs::DirBuilder;
 use std::io;
 use std::net::SocketAddr;
+use std::ops::Deref;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -40,8 +44,7 @@ use millstream_broker::run::{AdminSecurity, Listeners, RunningBroker, StartError
 use millstream_broker::security::certificate_names;
 use millstream_pipelines::signature::SignaturePolicy;
 use millstream_pipelines::{
-    Bindings, ClusterQueries, Dependencies, Deployments, Limits, NodeFlows, Pipelines, PluginStoreError,
-    Plugins, Services, StateStores, Uploads, memory,
+    Bindings, Dependencies, NodeFlows, PluginStoreError, Plugins, Services, StateStores, memory,
 };
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::engine::{EngineConfig, machine_cores, register_metrics};
@@ -61,10 +64,11 @@ use self::config::NodeConfig;
 use self::hooks::NodeHooks;
 use self::metrics::{NodeMetrics, ProcessMetrics};
 use self::ports::{LocalPorts, NodeConnector, state_backend};
-use crate::admin::{AdminListener, OwnNames};
+use crate::admin::{AdminListener, Host, OwnNames};
 
-pub use self::admin::Owner;
+pub use self::admin::{AdminParts, Owner};
 pub use self::exposure::{OpenListener, SECURITY_DIR};
+pub use self::worker::{Worker, WorkerError, WorkerRequest};
 
 /// How long the answer to a change waits for the other brokers, which compile the plugins. Clients wait for this time
 /// in addition to that of the check.
@@ -100,16 +104,19 @@ pub struct Node {
     stop_reading: CancellationToken,
 }
 
-/// The parts of a node that its admin listener and its hooks use. Clones share their state.
+/// The parts of a node. Clones share their state.
 #[derive(Clone)]
 pub struct Parts {
     pub broker: Arc<RunningBroker>,
-    pub(crate) uploads: Arc<Uploads>,
-    pub pipelines: Arc<Pipelines>,
-    pub(crate) deployments: Arc<Deployments>,
-    pub queries: Arc<ClusterQueries>,
-    pub(crate) limits: Arc<Limits>,
-    pub(crate) metrics: Arc<NodeMetrics>,
+    served: AdminParts,
+}
+
+impl Deref for Parts {
+    type Target = AdminParts;
+
+    fn deref(&self) -> &AdminParts {
+        &self.served
+    }
 }
 
 impl Node {
@@ -171,7 +178,7 @@ impl Node {
         let runtime = Runtime::new(ports, stage_metrics, Arc::clone(&clock), environment.clone(), handle);
         let runtime = Arc::new(runtime.with_state(state).with_flows(Arc::clone(&flows) as _));
         register_metrics(&engine, &mut registry);
-        let metrics = Arc::new(NodeMetrics::new(&broker, &runtime, registry, process));
+        let metrics = Arc::new(NodeMetrics::new(Some(Arc::clone(&broker)), &runtime, registry, process));
         let dependencies = Dependencies {
             documents: backend.clone(),
             topics: backend.clone(),
@@ -235,11 +242,10 @@ impl Parts {
         let services = Services::new(dependencies);
         hooks.queries.set(Arc::downgrade(&services.queries)).expect("it is set here");
         services.remove_unused();
-        let Services { uploads, pipelines, deployments, queries, limits } = services.clone();
-        let parts = Self { broker, uploads, pipelines, deployments, queries, limits, metrics };
-        admin.serve_node(parts.clone());
+        let served = AdminParts::new(Host::Broker(Arc::clone(&broker)), &services, metrics);
+        admin.serve_node(served.clone());
         services.spawn_tasks(dependencies, watch_dir);
-        parts
+        Self { broker, served }
     }
 }
 

@@ -30,7 +30,8 @@ pub(super) fn registry() -> Registry {
 
 /// All metrics of a node.
 pub(crate) struct NodeMetrics {
-    broker: Arc<RunningBroker>,
+    /// None in a worker.
+    broker: Option<Arc<RunningBroker>>,
     runtime: Arc<Runtime>,
     state: StateMetrics,
     registry: Mutex<Registry>,
@@ -39,19 +40,21 @@ pub(crate) struct NodeMetrics {
 
 impl NodeMetrics {
     pub(super) fn new(
-        broker: &Arc<RunningBroker>,
+        broker: Option<Arc<RunningBroker>>,
         runtime: &Arc<Runtime>,
         mut registry: Registry,
         process: ProcessMetrics,
     ) -> Self {
-        let (broker, runtime) = (Arc::clone(broker), Arc::clone(runtime));
+        let runtime = Arc::clone(runtime);
         let state = StateMetrics::register(&mut registry);
         Self { broker, runtime, state, registry: Mutex::new(registry), process }
     }
 
     /// Returns all metrics as an OpenMetrics text.
     pub(crate) async fn text(&self) -> Result<String, fmt::Error> {
-        self.broker.set_gauges().await;
+        if let Some(broker) = &self.broker {
+            broker.set_gauges().await;
+        }
         let runtime = Arc::clone(&self.runtime);
         let sizes = tokio::task::spawn_blocking(move || state::sizes(&runtime)).await;
         let mut text = String::new();

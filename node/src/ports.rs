@@ -71,14 +71,14 @@ impl PortFactory for LocalPorts {
 /// The group's leader assigns partitions in the order of these ids. They begin with the task, so that the nodes take
 /// turns. Then comes a hash that orders the nodes differently for each stage, so that a single partition is not
 /// always assigned to the same node.
-fn instance_id(client_id: &str, task: u32, node_id: BrokerId) -> String {
+pub(crate) fn instance_id(client_id: &str, task: u32, node_id: BrokerId) -> String {
     let order = plugin_hash(format!("{client_id} {node_id}").as_bytes());
     format!("{client_id}-task-{task}-{}{NODE_MARK}{node_id}", &order[..4])
 }
 
 /// Returns the transactional id of a task. Names of pipelines and stages contain no slash, so each task has an id of
 /// its own. Two tasks with the same id would fence each other without end.
-fn transactional_id(request: &PortRequest, node_id: BrokerId) -> String {
+pub(crate) fn transactional_id(request: &PortRequest, node_id: BrokerId) -> String {
     let PortRequest { pipeline, stage, stored_as, task, from, .. } = request;
     // A renamed stage ends the transactions that it has left open under its old name.
     let name = stored_as.as_ref().map_or_else(|| format!("{pipeline}/{stage}"), ToString::to_string);

@@ -26,7 +26,7 @@ pub(super) fn routes() -> Routes {
 
 async fn list(State(node): Node) -> Json<Vec<AclEntry>> {
     let mut entries: Vec<AclEntry> =
-        node.broker.acls(&AclFilter::EVERYTHING).into_iter().map(entry_of).collect();
+        node.broker().acls(&AclFilter::EVERYTHING).into_iter().map(entry_of).collect();
     entries.sort();
     Json(entries)
 }
@@ -35,7 +35,7 @@ async fn add(
     State(node): Node,
     request: Result<Json<Vec<AclEntry>>, JsonRejection>,
 ) -> Result<Json<AclOutcomes>, Refused> {
-    let mut outcomes = AclOutcomes { enforced: node.broker.has_authorizer(), ..AclOutcomes::default() };
+    let mut outcomes = AclOutcomes { enforced: node.broker().has_authorizer(), ..AclOutcomes::default() };
     let mut entries = Vec::new();
     for entry in few(request)? {
         match check_name(&entry.pattern) {
@@ -44,7 +44,7 @@ async fn add(
         }
     }
     let acls = entries.iter().cloned().map(acl_of).collect();
-    let results = node.broker.create_acls(acls).await;
+    let results = node.broker().create_acls(acls).await;
     for (entry, result) in entries.into_iter().zip(results) {
         outcomes.add(entry, result.map_err(|error| error.to_string()));
     }
@@ -89,9 +89,9 @@ async fn remove(
         let why = "this selects every entry: name at least a resource, a principal, a host or an operation";
         return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, why));
     }
-    let mut outcomes = AclOutcomes { enforced: node.broker.has_authorizer(), ..AclOutcomes::default() };
+    let mut outcomes = AclOutcomes { enforced: node.broker().has_authorizer(), ..AclOutcomes::default() };
     for selection in &selections {
-        for (acl, result) in node.broker.delete_acls(&filter_of(selection.clone())).await {
+        for (acl, result) in node.broker().delete_acls(&filter_of(selection.clone())).await {
             outcomes.add(entry_of(acl), result.map_err(|error| error.to_string()));
         }
     }

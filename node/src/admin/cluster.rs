@@ -55,7 +55,7 @@ async fn plan(State(node): Node, goal: Result<Json<Goal>, JsonRejection>) -> Ans
         Goal::Replicas { partitions, count } => MoveGoal::Replicas { partitions: named(partitions), count },
     };
     // Planning for a hundred thousand partitions takes a while.
-    let planned = tokio::task::spawn_blocking(move || node.broker.plan_moves(&goal)).await;
+    let planned = tokio::task::spawn_blocking(move || node.broker().plan_moves(&goal)).await;
     let planned = planned.map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))?;
     let planned = planned.map_err(|error| refused(StatusCode::UNPROCESSABLE_ENTITY, error))?;
     let copies = planned.moves.iter().map(|planned| planned.adding().count()).sum();
@@ -88,32 +88,32 @@ async fn start(State(node): Node, request: Result<Json<StartRequest>, JsonReject
                 "a throttle is at least 1 byte per second",
             ));
         }
-        let image = node.broker.metadata().image();
+        let image = node.broker().metadata().image();
         let planned = |wanted: &Move| {
             let (topic, partition) = (image.topic(&wanted.topic)?, PartitionIndex(wanted.partition));
             let from = topic.partition(partition)?.replicas.to_vec();
             Some(PlannedMove { topic: topic.name.clone(), partition, from, to: ids(&wanted.to) })
         };
         let planned: Vec<PlannedMove> = moves.iter().filter_map(planned).collect();
-        let throttled = node.broker.throttle_moves(&planned, rate).await;
+        let throttled = node.broker().throttle_moves(&planned, rate).await;
         throttled.map_err(|error| refused(StatusCode::SERVICE_UNAVAILABLE, error))?;
     }
     let named: Vec<_> = moves.iter().map(|wanted| (wanted.topic.clone(), wanted.partition)).collect();
     let wanted = named.iter().cloned().zip(moves.iter().map(|wanted| Some(ids(&wanted.to)))).collect();
-    let results = node.broker.move_partitions(wanted).await;
+    let results = node.broker().move_partitions(wanted).await;
     let mut outcomes = Outcomes::default();
     named.into_iter().zip(results).for_each(|(named, result)| record(&mut outcomes, named, result));
     Ok(Json(outcomes))
 }
 
 async fn cancel(State(node): Node) -> Json<Outcomes> {
-    let image = node.broker.metadata().image();
+    let image = node.broker().metadata().image();
     let named = image.reassignments().filter_map(|(id, _)| {
         Some((image.topic_by_id(id.topic_id)?.name.as_str().to_owned(), id.partition.0))
     });
     let named: Vec<_> = named.collect();
     let results =
-        node.broker.move_partitions(named.iter().cloned().map(|named| (named, None)).collect()).await;
+        node.broker().move_partitions(named.iter().cloned().map(|named| (named, None)).collect()).await;
     let mut outcomes = Outcomes::default();
     for (named, result) in named.into_iter().zip(results) {
         // This move has completed in the meantime.
@@ -125,7 +125,7 @@ async fn cancel(State(node): Node) -> Json<Outcomes> {
 }
 
 async fn lift_throttle(State(node): Node) -> Result<StatusCode, Refused> {
-    let lifted = node.broker.lift_throttle().await;
+    let lifted = node.broker().lift_throttle().await;
     lifted.map(|()| StatusCode::NO_CONTENT).map_err(|error| refused(StatusCode::SERVICE_UNAVAILABLE, error))
 }
 
@@ -136,7 +136,7 @@ async fn elect(State(node): Node, request: Result<Json<ElectRequest>, JsonReject
         let why = "an unclean election loses records: name each partition";
         return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, why));
     }
-    let image = node.broker.metadata().image();
+    let image = node.broker().metadata().image();
     let each = |Partitions { topic, partition }: Partitions| {
         let count = image.topic(&topic).map_or(1, |topic| topic.partition_count());
         let indexes = partition.map_or(0..count, |partition| partition..partition.saturating_add(1));
@@ -146,7 +146,7 @@ async fn elect(State(node): Node, request: Result<Json<ElectRequest>, JsonReject
         partitions.as_ref().is_some_and(|named| named.iter().any(|named| named.partition.is_some()));
     let partitions = partitions.map(|named| named.into_iter().flat_map(each).collect());
     let mut outcomes = Outcomes::default();
-    for (named, result) in node.broker.elect_leaders(partitions, unclean).await {
+    for (named, result) in node.broker().elect_leaders(partitions, unclean).await {
         if is_named || !matches!(result, Err(AdminError::NoElectionNeeded)) {
             record(&mut outcomes, named, result);
         }
@@ -161,7 +161,7 @@ async fn remove(
 ) -> Result<StatusCode, Refused> {
     let Path(id) = id.map_err(|error| refused(error.status(), error.body_text()))?;
     let Query(query) = query.map_err(|error| refused(error.status(), error.body_text()))?;
-    let removed = node.broker.remove_broker(BrokerId(id), query.replaced).await;
+    let removed = node.broker().remove_broker(BrokerId(id), query.replaced).await;
     removed.map(|()| StatusCode::NO_CONTENT).map_err(|error| {
         let status = match error {
             AdminError::UnknownBroker => StatusCode::NOT_FOUND,
@@ -173,7 +173,7 @@ async fn remove(
 }
 
 async fn controllers(State(node): Node) -> Json<Controllers> {
-    let metadata = node.broker.metadata();
+    let metadata = node.broker().metadata();
     let voters = metadata.voters().into_iter().map(|id| id.0).collect();
     let chosen = metadata.image().chosen_voters().map(|ids| ids.into_iter().map(|id| id.0).collect());
     Json(Controllers { voters, chosen })
@@ -185,7 +185,7 @@ async fn choose_controllers(
 ) -> Answer<Controllers> {
     let ChooseRequest { controllers: chosen } = read(request)?;
     let chosen = chosen.into_iter().map(BrokerId).collect();
-    let changed = node.broker.choose_controllers(&chosen).await;
+    let changed = node.broker().choose_controllers(&chosen).await;
     changed.map_err(|error| {
         let status = match error {
             ControllersError::Number(_) | ControllersError::Away(_) | ControllersError::OfOneBroker => {
@@ -199,7 +199,7 @@ async fn choose_controllers(
 }
 
 async fn invite(State(node): Node) -> Answer<Invitation> {
-    let invited = node.broker.invite().await;
+    let invited = node.broker().invite().await;
     let token = invited.map_err(|error| {
         let status = match error {
             InviteError::NoTls | InviteError::NoAuthority | InviteError::TooMany => StatusCode::CONFLICT,

@@ -13,7 +13,7 @@ use millstream_broker::clock::{SharedClock, SystemClock};
 use millstream_broker::config::SecurityProtocol;
 use millstream_broker::ids::Principal;
 use millstream_broker::metadata::MetadataImage;
-use millstream_broker::run::{AdminSecurity, RunningBroker};
+use millstream_broker::run::AdminSecurity;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::{Operation, ResourceType};
 use tokio::sync::Semaphore;
@@ -21,10 +21,10 @@ use tokio::sync::Semaphore;
 use super::audit::{Audit, AuditedRequest};
 use super::credentials::Credentials;
 use super::hidden_names::HiddenNames;
+use super::parts::{AdminParts, Host};
 use super::route::{Needs, Route};
 use super::team_access::permit_topics;
 use super::{Refused, failed, refused, tokens};
-use crate::Parts;
 
 /// The number of passwords that are checked at the same time. Each check takes milliseconds of a core. Kafka clients
 /// that log in with passwords need the same cores, and must not wait because somebody guesses passwords here.
@@ -93,10 +93,10 @@ impl Caller {
         }
     }
 
-    pub(super) fn may(&self, broker: &RunningBroker, operation: Operation, resource: Resource<'_>) -> bool {
+    pub(super) fn may(&self, broker: &Host, operation: Operation, resource: Resource<'_>) -> bool {
         let Some(principal) = self.principal() else { return self.login == Login::Open };
         let allows = |operation: Operation, resource: Resource<'_>| {
-            broker.allows(principal, self.address, operation, resource)
+            broker.own().is_some_and(|broker| broker.allows(principal, self.address, operation, resource))
         };
         allows(operation, resource)
             || match (operation, resource) {
@@ -113,24 +113,20 @@ impl Caller {
     }
 
     /// Returns true if the client has ALTER on the cluster.
-    pub(super) fn is_administrator(&self, broker: &RunningBroker) -> bool {
+    pub(super) fn is_administrator(&self, broker: &Host) -> bool {
         self.may(broker, Operation::Alter, Resource::Cluster)
     }
 
     /// Returns an error if the client lacks any of the permissions in `needed`. The error names only the resources that
     /// the client may describe.
-    pub(super) fn require(
-        &self,
-        broker: &RunningBroker,
-        needed: &[(Operation, Resource<'_>)],
-    ) -> Result<(), Refused> {
+    pub(super) fn require(&self, broker: &Host, needed: &[(Operation, Resource<'_>)]) -> Result<(), Refused> {
         self.require_naming(broker, needed, &|resource| self.may(broker, Operation::Describe, resource))
     }
 
     /// The same for resources whose names the client has sent, or may read. The error names all that it lacks.
     pub(super) fn require_named(
         &self,
-        broker: &RunningBroker,
+        broker: &Host,
         needed: &[(Operation, Resource<'_>)],
     ) -> Result<(), Refused> {
         self.require_naming(broker, needed, &|_| true)
@@ -138,7 +134,7 @@ impl Caller {
 
     fn require_naming(
         &self,
-        broker: &RunningBroker,
+        broker: &Host,
         needed: &[(Operation, Resource<'_>)],
         is_named: &dyn Fn(Resource<'_>) -> bool,
     ) -> Result<(), Refused> {
@@ -153,9 +149,11 @@ impl Caller {
     }
 
     /// Returns an error unless the client may do this on the cluster, or on at least one pipeline.
-    fn require_on_any_pipeline(&self, broker: &RunningBroker, operation: Operation) -> Result<(), Refused> {
+    fn require_on_any_pipeline(&self, broker: &Host, operation: Operation) -> Result<(), Refused> {
         let has_pipeline = |principal: &Principal| {
-            broker.allows_any(principal, self.address, operation, ResourceType::Pipeline)
+            broker
+                .own()
+                .is_some_and(|own| own.allows_any(principal, self.address, operation, ResourceType::Pipeline))
         };
         if self.may(broker, operation, Resource::Cluster) || self.principal().is_some_and(has_pipeline) {
             return Ok(());
@@ -202,7 +200,7 @@ enum LoginError {
 }
 
 pub(super) struct Gate {
-    node: Parts,
+    node: AdminParts,
     security: Arc<AdminSecurity>,
     audit: Arc<Audit>,
     clock: SharedClock,
@@ -210,7 +208,7 @@ pub(super) struct Gate {
 }
 
 impl Gate {
-    pub(super) fn new(node: Parts, security: Arc<AdminSecurity>, audit: Arc<Audit>) -> Self {
+    pub(super) fn new(node: AdminParts, security: Arc<AdminSecurity>, audit: Arc<Audit>) -> Self {
         let password_checks = Semaphore::new(PASSWORD_CHECKS_MAX);
         Self { node, security, audit, clock: SystemClock::shared(), password_checks }
     }
@@ -230,7 +228,7 @@ impl Gate {
             SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl => {}
         }
         let authorization = authorization.ok_or(LoginError::Missing)?;
-        let image = self.node.broker.metadata().image();
+        let image = self.node.broker().metadata().image();
         match Credentials::read(&authorization).ok_or(LoginError::Malformed)? {
             Credentials::Token(token) => {
                 let found = tokens::find(&image, &token, self.clock.wall_ms()).ok_or(LoginError::Token)?;
@@ -241,7 +239,7 @@ impl Gate {
                 // The version is read before the password is checked. If the password changes in between, a new token
                 // is invalid.
                 let user_version = tokens::user_version(&image, &user).unwrap_or_default();
-                match self.node.broker.authenticate(&user, &password).await {
+                match self.node.broker().authenticate(&user, &password).await {
                     Some(principal) => Ok(Login::Password { principal, user_version }),
                     None => Err(LoginError::Password { user }),
                 }

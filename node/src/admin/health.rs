@@ -17,7 +17,7 @@ use super::viewer::Viewer;
 
 pub(super) async fn health(State(node): Node, Extension(caller): Extension<Caller>) -> Json<ClusterHealth> {
     let (health, of_brokers, mut not_running, silent) = tokio::join!(
-        node.broker.cluster_health(),
+        node.broker().cluster_health(),
         node.queries.problems_everywhere(),
         node.queries.not_running_everywhere(),
         node.queries.silent_brokers()

@@ -16,8 +16,8 @@ use serde_json::Value;
 
 use super::failed;
 use super::gate::Caller;
+use super::parts::AdminParts;
 use super::typed::{Encoded, Responds};
-use crate::Parts;
 
 const HIDDEN: &str = "(hidden)";
 /// Replaces a remedy that names something hidden, because the client could not follow it.
@@ -41,12 +41,12 @@ pub(super) struct HiddenNames {
 
 impl HiddenNames {
     /// Returns None if the client may see all names. `request` is a text that the client has sent.
-    pub(super) fn of(node: &Parts, caller: &Caller, request: &str) -> Option<Self> {
+    pub(super) fn of(node: &AdminParts, caller: &Caller, request: &str) -> Option<Self> {
         let may_describe = |resource: Resource<'_>| caller.may(&node.broker, Operation::Describe, resource);
         if may_describe(Resource::Cluster) {
             return None;
         }
-        let (image, lineage) = (node.broker.metadata().image(), node.pipelines.lineage());
+        let (image, lineage) = (node.broker().metadata().image(), node.pipelines.lineage());
         let mut hidden = Self::default();
         let mut known: HashSet<String> = request.split(is_separator).map(str::to_owned).collect();
         for names in lineage.names() {

@@ -21,9 +21,9 @@ use tokio_util::task::TaskTracker;
 use super::audit::Audit;
 use super::gate::Gate;
 use super::guard::{Guard, refuse_foreign_pages};
+use super::parts::AdminParts;
 use super::server::{self, Serving};
 use super::{OwnNames, Owner, failed, is_alive, router};
-use crate::Parts;
 
 /// Stops when it is dropped. Open requests have a moment to end.
 pub(crate) struct AdminListener {
@@ -57,8 +57,10 @@ impl AdminListener {
     }
 
     /// Serves all routes once the node has started.
-    pub(crate) fn serve_node(&self, node: Parts) {
-        node.broker.watch_certificate(&self.security);
+    pub(crate) fn serve_node(&self, node: AdminParts) {
+        if let Some(broker) = node.broker.own() {
+            broker.watch_certificate(&self.security);
+        }
         let gate = Gate::new(node.clone(), Arc::clone(&self.security), Arc::clone(&self.guard.audit));
         let mut routes = router(node, gate, self.guard.clone());
         if let Some(owner) = &self.owner {

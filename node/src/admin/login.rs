@@ -13,10 +13,10 @@ use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 
 use super::gate::{Caller, Login};
+use super::parts::AdminParts;
 use super::route::{self, Routes};
 use super::tokens::{self, KnownToken, TokenError};
 use super::{Node, Refused, refused};
-use crate::Parts;
 
 /// How long a token is valid, unless the request asks for less.
 const TOKEN_TIME_MAX_MS: i64 = 7 * 24 * 60 * 60 * 1000;
@@ -61,7 +61,7 @@ async fn log_in(
     };
     let request: LoginRequest = request.map_err(|error| refused(StatusCode::BAD_REQUEST, error))?;
     let lifetime_ms = lifetime(&request).map_err(|why| refused(StatusCode::UNPROCESSABLE_ENTITY, why))?;
-    let (metadata, now_ms) = (node.broker.metadata(), SystemClock::shared().wall_ms());
+    let (metadata, now_ms) = (node.broker().metadata(), SystemClock::shared().wall_ms());
     let made = tokens::create(metadata, principal.name(), user_version, now_ms, lifetime_ms).await;
     let made = made.map_err(|error| match error {
         TokenError::Random(_) => refused(StatusCode::INTERNAL_SERVER_ERROR, error),
@@ -83,7 +83,7 @@ async fn log_out(State(node): Node, Extension(caller): Extension<Caller>) -> Res
     let Login::Token { id, .. } = &caller.login else {
         return Err(refused(StatusCode::CONFLICT, "this request has no token that could be revoked"));
     };
-    tokens::revoke(node.broker.metadata(), id).await.map_err(unavailable)?;
+    tokens::revoke(node.broker().metadata(), id).await.map_err(unavailable)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -92,8 +92,8 @@ async fn list(State(node): Node, Extension(caller): Extension<Caller>) -> Json<V
 }
 
 /// Returns the tokens that a client may see and revoke: its own, or all tokens if it may change users.
-fn visible(node: &Parts, caller: &Caller) -> Vec<ListedToken> {
-    let mut tokens = tokens::valid(&node.broker.metadata().image(), SystemClock::shared().wall_ms());
+fn visible(node: &AdminParts, caller: &Caller) -> Vec<ListedToken> {
+    let mut tokens = tokens::valid(&node.broker().metadata().image(), SystemClock::shared().wall_ms());
     if !caller.may(&node.broker, Operation::Alter, Resource::Cluster) {
         let own = caller.principal().map(Principal::name);
         tokens.retain(|known| own == Some(known.token.user.as_str()));
@@ -111,7 +111,7 @@ async fn revoke(
     if !visible(&node, &caller).iter().any(|token| token.id == id) {
         return Err(refused(StatusCode::NOT_FOUND, format!("there is no token {id:?}")));
     }
-    tokens::revoke(node.broker.metadata(), &id).await.map_err(unavailable)?;
+    tokens::revoke(node.broker().metadata(), &id).await.map_err(unavailable)?;
     Ok(StatusCode::NO_CONTENT)
 }
 

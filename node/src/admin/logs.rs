@@ -15,10 +15,10 @@ use millstream_runtime::plugin::ANSWER_LINES_MAX;
 use tokio::sync::Semaphore;
 
 use super::gate::Caller;
+use super::parts::AdminParts;
 use super::route::{self, Routes};
 use super::viewer::Viewer;
 use super::{Node, failed};
-use crate::Parts;
 
 /// The limit for requests that wait for lines. Each occupies one of the requests that the listener answers at a time.
 const WAITERS_MAX: usize = 16;
@@ -80,7 +80,7 @@ async fn logs(
 }
 
 /// Returns the lines of a query that the client may read.
-async fn readable(node: &Parts, caller: &Caller, query: &LogsQuery) -> Logs {
+async fn readable(node: &AdminParts, caller: &Caller, query: &LogsQuery) -> Logs {
     let mut logs = node.queries.logs_everywhere(query).await;
     if keep_readable(node, caller, &mut logs.lines) || !query.after.is_empty() {
         return logs;
@@ -94,7 +94,7 @@ async fn readable(node: &Parts, caller: &Caller, query: &LogsQuery) -> Logs {
 }
 
 /// Removes the lines that the client may not read. Returns true if it may read all.
-fn keep_readable(node: &Parts, caller: &Caller, lines: &mut Vec<LogLine>) -> bool {
+fn keep_readable(node: &AdminParts, caller: &Caller, lines: &mut Vec<LogLine>) -> bool {
     if lines.is_empty() {
         return true;
     }

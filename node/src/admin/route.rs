@@ -6,6 +6,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use axum::handler::Handler;
+use axum::http::StatusCode;
 use axum::routing::{MethodFilter, MethodRouter, on};
 use axum::{Extension, Router, middleware};
 use millstream_api::openapi::{self, Description};
@@ -15,8 +16,8 @@ use millstream_runtime::limits::COMPONENT_BYTES_MAX;
 
 use super::body;
 use super::gate::{self, Gate};
+use super::parts::AdminParts;
 use super::typed::Handles;
-use crate::Parts;
 
 pub(super) const HEALTHZ: Guarded<api::Healthz> = needs(Needs::Nothing);
 pub(super) const READYZ: Guarded<api::Readyz> = needs(Needs::Nothing);
@@ -177,20 +178,16 @@ impl Route {
 
 /// Handlers, each with its route.
 #[derive(Default)]
-pub(super) struct Routes(Vec<(Route, MethodRouter<Parts>)>);
+pub(super) struct Routes(Vec<(Route, MethodRouter<AdminParts>)>);
 
 impl Routes {
     pub(super) fn serve<E: Endpoint, H, T, Args>(mut self, route: Guarded<E>, handler: H) -> Self
     where
-        H: Handler<T, Parts> + Handles<E, Args>,
+        H: Handler<T, AdminParts> + Handles<E, Args>,
         T: 'static,
     {
-        let (method, body) = match E::METHOD {
-            Method::Get => (MethodFilter::GET, Body::Unread),
-            Method::Post => (MethodFilter::POST, Body::Json),
-            Method::Put => (MethodFilter::PUT, Body::Json),
-            Method::Delete => (MethodFilter::DELETE, Body::Unread),
-        };
+        let method = filter_of(E::METHOD);
+        let body = if matches!(E::METHOD, Method::Post | Method::Put) { Body::Json } else { Body::Unread };
         let body = if route.is_upload { Body::Component } else { body };
         self.0.push((Route { description: E::description(), needs: route.needs, body }, on(method, handler)));
         self
@@ -203,10 +200,19 @@ impl Routes {
 
     /// Passes a value to all handlers that were added before.
     pub(super) fn with<E: Clone + Send + Sync + 'static>(self, shared: &E) -> Self {
-        let pass = |(route, handler): (Route, MethodRouter<Parts>)| {
+        let pass = |(route, handler): (Route, MethodRouter<AdminParts>)| {
             (route, handler.route_layer(Extension(shared.clone())))
         };
         Self(self.0.into_iter().map(pass).collect())
+    }
+
+    /// Replaces each handler by a refusal.
+    pub(super) fn refused(self, why: &'static str) -> Self {
+        let refuse = |(route, _): (Route, MethodRouter<AdminParts>)| {
+            let refusal = move || async move { super::failed(StatusCode::NOT_FOUND, why) };
+            (route, on(filter_of(route.description.method), refusal))
+        };
+        Self(self.0.into_iter().map(refuse).collect())
     }
 
     pub(super) fn merge(mut self, others: Self) -> Self {
@@ -215,7 +221,7 @@ impl Routes {
     }
 
     /// Returns the router, in which the gate checks each request first.
-    pub(super) fn behind(self, gate: &Arc<Gate>) -> Router<Parts> {
+    pub(super) fn behind(self, gate: &Arc<Gate>) -> Router<AdminParts> {
         let json = middleware::from_fn_with_state(JSON_BYTES_MAX, body::read_whole);
         let component = middleware::from_fn_with_state(COMPONENT_BYTES_MAX, body::read_whole);
         let few_uploads = middleware::from_fn_with_state(body::upload_permits(), body::limit_uploads);
@@ -230,6 +236,15 @@ impl Routes {
             router = router.route(route.description.path, handler.route_layer(check));
         }
         router
+    }
+}
+
+fn filter_of(method: Method) -> MethodFilter {
+    match method {
+        Method::Get => MethodFilter::GET,
+        Method::Post => MethodFilter::POST,
+        Method::Put => MethodFilter::PUT,
+        Method::Delete => MethodFilter::DELETE,
     }
 }
 

@@ -20,10 +20,10 @@ use serde::Deserialize;
 use tokio::sync::Semaphore;
 
 use super::gate::Caller;
+use super::parts::AdminParts;
 use super::route::{self, Routes};
 use super::viewer::NOW;
 use super::{Node, Refused, failed, refused};
-use crate::Parts;
 
 /// The number of reads that are answered at a time. Others wait, because each needs memory for its entries.
 const READS_MAX: usize = 8;
@@ -62,7 +62,11 @@ async fn list(
 }
 
 /// Returns the selected stages that the client may describe, with or without state.
-fn stages_of(node: &Parts, caller: &Caller, selection: &StateParameters) -> Result<Vec<StageId>, Refused> {
+fn stages_of(
+    node: &AdminParts,
+    caller: &Caller,
+    selection: &StateParameters,
+) -> Result<Vec<StageId>, Refused> {
     let StateParameters { pipeline, stage } = selection;
     let mut pipelines = pipeline.as_ref().map_or_else(|| node.pipelines.names(), |name| vec![name.clone()]);
     pipelines.retain(|name| caller.may(&node.broker, Operation::Describe, Resource::Pipeline(name)));
@@ -108,7 +112,7 @@ async fn entries(
 }
 
 /// Returns the refusal if there is no such state, or if the client may not read the topics from which it is made.
-fn permit(node: &Parts, caller: &Caller, store: &StoreId) -> Result<(), Refused> {
+fn permit(node: &AdminParts, caller: &Caller, store: &StoreId) -> Result<(), Refused> {
     let StoreId { of, store } = store;
     let StageId { pipeline, stage } = of;
     caller.require_named(&node.broker, &[(Operation::Describe, Resource::Pipeline(pipeline))])?;

@@ -18,10 +18,10 @@ use millstream_runtime::stage::{TapError, TapFate, TapFilter, TapSide};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::gate::{Caller, Login};
+use super::parts::AdminParts;
 use super::pipeline_access::shown_by;
 use super::route::{self, Routes};
 use super::{Node, Refused, failed, refused};
-use crate::Parts;
 
 /// The limit for open taps. Each tap occupies one of the requests that the listener answers at a time.
 const TAPS_MAX: usize = 16;
@@ -76,7 +76,7 @@ fn fate_of(fate: tap::TapFate) -> TapFate {
 
 /// The client of a tap, who must have READ on the topics whose records it sees, as long as the tap is open.
 struct Reader {
-    node: Parts,
+    node: AdminParts,
     caller: Caller,
     pipeline: String,
     stage: String,
@@ -88,7 +88,7 @@ struct Reader {
 
 impl Reader {
     /// Returns the refusal if there is no such stage, or if the client may not read its topics.
-    fn new(node: Parts, caller: Caller, parameters: &TapParameters) -> Result<Self, Refused> {
+    fn new(node: AdminParts, caller: Caller, parameters: &TapParameters) -> Result<Self, Refused> {
         let TapParameters { pipeline, stage, side, .. } = parameters;
         let (pipeline, stage) = (pipeline.clone(), stage.clone());
         let mut reader =
@@ -125,7 +125,7 @@ impl Reader {
         if self.caller.login == Login::Open {
             return true;
         }
-        let (image, now_ms) = (self.node.broker.metadata().image(), SystemClock::shared().wall_ms());
+        let (image, now_ms) = (self.node.broker().metadata().image(), SystemClock::shared().wall_ms());
         if !self.caller.login.is_valid(&image, now_ms) {
             return false;
         }

@@ -9,11 +9,11 @@ use millstream_runtime::pipeline::PipelineSpec;
 
 use super::Refused;
 use super::gate::Caller;
+use super::parts::AdminParts;
 use super::pipeline_access::used_by;
-use crate::Parts;
 
 /// Returns the refusal if the client may not apply the file of this pipeline.
-pub(super) fn permit_file(node: &Parts, caller: &Caller, spec: &PipelineSpec) -> Result<(), Refused> {
+pub(super) fn permit_file(node: &AdminParts, caller: &Caller, spec: &PipelineSpec) -> Result<(), Refused> {
     let broker = &node.broker;
     caller.require_named(broker, &[(Operation::Alter, Resource::Pipeline(&spec.name))])?;
     // These come first: the groups of a renamed stage have the name of the pipeline that it comes from.
@@ -21,7 +21,7 @@ pub(super) fn permit_file(node: &Parts, caller: &Caller, spec: &PipelineSpec) ->
     let owners = inherited.pipelines.iter().map(|name| (Operation::Alter, Resource::Pipeline(name)));
     caller.require(broker, &owners.collect::<Vec<_>>()).map_err(because_of_inheritance)?;
 
-    let (image, is_administrator) = (broker.metadata().image(), caller.is_administrator(broker));
+    let (snapshot, is_administrator) = (broker.snapshot(), caller.is_administrator(broker));
     // The check of a file tells whether a topic exists, and the values of the keys that the file sets.
     let may_know = |topic: &str| {
         let has_config =
@@ -29,8 +29,9 @@ pub(super) fn permit_file(node: &Parts, caller: &Caller, spec: &PipelineSpec) ->
         caller.may(broker, Operation::Describe, Resource::Topic(topic))
             && (!has_config || caller.may(broker, Operation::DescribeConfigs, Resource::Topic(topic)))
     };
-    let mut needed =
-        used_by(spec, |topic| image.listed(topic).is_some() && (is_administrator || may_know(topic)));
+    let mut needed = used_by(spec, |topic| {
+        snapshot.partition_count(topic).is_some() && (is_administrator || may_know(topic))
+    });
     if !is_administrator {
         needed.extend(inlines_of(spec));
     }
@@ -49,12 +50,12 @@ pub(super) fn permit_file(node: &Parts, caller: &Caller, spec: &PipelineSpec) ->
 
 /// Returns the refusal if the client lacks a permission that an applied pipeline uses. The handler reports it if there
 /// is no such pipeline.
-pub(super) fn permit_topics(node: &Parts, caller: &Caller, pipeline: &str) -> Result<(), Refused> {
+pub(super) fn permit_topics(node: &AdminParts, caller: &Caller, pipeline: &str) -> Result<(), Refused> {
     let (broker, lineage) = (&node.broker, node.pipelines.lineage());
     let Some(spec) = lineage.spec(pipeline) else { return Ok(()) };
-    let image = broker.metadata().image();
+    let snapshot = broker.snapshot();
     let former = lineage.inheritance(spec).former_inputs;
-    let mut needed = used_by(spec, |topic| image.listed(topic).is_some());
+    let mut needed = used_by(spec, |topic| snapshot.partition_count(topic).is_some());
     if !caller.is_administrator(broker) {
         needed.extend(inlines_of(spec));
         needed.extend(former.iter().map(|topic| (Operation::Read, Resource::Topic(topic))));
@@ -63,7 +64,7 @@ pub(super) fn permit_topics(node: &Parts, caller: &Caller, pipeline: &str) -> Re
 }
 
 /// Returns the refusal if the client may not let a plugin use these secrets, files and hosts.
-pub(super) fn permit_grants(node: &Parts, caller: &Caller, grants: &Grants) -> Result<(), Refused> {
+pub(super) fn permit_grants(node: &AdminParts, caller: &Caller, grants: &Grants) -> Result<(), Refused> {
     let files: Vec<String> = grants.files.values().map(|path| node.pipelines.file_name(path)).collect();
     let hosts: Vec<String> = grants.http.iter().map(ToString::to_string).collect();
     let resources = (grants.secrets.iter().map(|name| Resource::Secret(name)))

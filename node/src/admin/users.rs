@@ -10,9 +10,9 @@ use millstream_broker::metadata::ProposeError;
 use millstream_broker::security::ScramMechanism;
 use zeroize::Zeroizing;
 
+use super::parts::AdminParts;
 use super::route::{self, Routes};
 use super::{Node, Refused, read, refused};
-use crate::Parts;
 
 pub(super) fn routes() -> Routes {
     Routes::default()
@@ -26,15 +26,15 @@ async fn list(State(node): Node) -> Json<Vec<ListedUser>> {
     Json(listed(&node))
 }
 
-fn listed(node: &Parts) -> Vec<ListedUser> {
+fn listed(node: &AdminParts) -> Vec<ListedUser> {
     let listed = |(user, mechanisms): (String, Vec<ScramMechanism>)| {
         let mechanisms = mechanisms.iter().map(|mechanism| mechanism.as_str().to_owned()).collect();
         ListedUser { user, mechanisms }
     };
-    node.broker.users().into_iter().map(listed).collect()
+    node.broker().users().into_iter().map(listed).collect()
 }
 
-fn find(node: &Parts, user: &str) -> Result<ListedUser, Refused> {
+fn find(node: &AdminParts, user: &str) -> Result<ListedUser, Refused> {
     listed(node).into_iter().find(|known| known.user == user).ok_or_else(|| {
         let why = format!("there is no user {user:?}: `millstream user list` shows those that exist");
         refused(StatusCode::NOT_FOUND, why)
@@ -54,7 +54,7 @@ async fn create(
         let why = format!("user {user:?} exists already: `millstream user passwd` sets another password");
         return Err(refused(StatusCode::CONFLICT, why));
     }
-    node.broker.set_password(&user, &password).await.map_err(access_failed)?;
+    node.broker().set_password(&user, &password).await.map_err(access_failed)?;
     Ok((StatusCode::CREATED, Json(find(&node, &user)?)))
 }
 
@@ -67,14 +67,14 @@ async fn set_password(
     let PasswordRequest { password } = read(request)?;
     let password = Zeroizing::new(password);
     find(&node, &user)?;
-    node.broker.set_password(&user, &password).await.map_err(access_failed)?;
+    node.broker().set_password(&user, &password).await.map_err(access_failed)?;
     find(&node, &user).map(Json)
 }
 
 async fn delete(State(node): Node, user: Result<Path<String>, PathRejection>) -> Result<StatusCode, Refused> {
     let Path(user) = user.map_err(|error| refused(error.status(), error.body_text()))?;
     find(&node, &user)?;
-    node.broker.delete_user(&user).await.map_err(access_failed)?;
+    node.broker().delete_user(&user).await.map_err(access_failed)?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -14,11 +14,11 @@ use millstream_runtime::grants::{Grants, HostGrant};
 use millstream_runtime::stage::plugin_principal;
 
 use super::gate::Caller;
+use super::parts::AdminParts;
 use super::route::{self, Routes};
 use super::team_access::{permit_grants, permit_topics};
 use super::viewer::Viewer;
 use super::{Node, Refused, pipeline_failed, read, refused};
-use crate::Parts;
 
 /// The names of the pipeline and the plugin in a path.
 type Named = Result<Path<(String, String)>, PathRejection>;
@@ -186,7 +186,7 @@ fn names(named: Named) -> Result<(String, String), Refused> {
 
 /// Returns the refusal if the client may not run code with the topics and grants of a plugin. The gate has checked the
 /// topics, too, but the pipeline may have changed since.
-fn permit(node: &Parts, caller: &Caller, pipeline: &str, plugin: &str) -> Result<(), String> {
+fn permit(node: &AdminParts, caller: &Caller, pipeline: &str, plugin: &str) -> Result<(), String> {
     permit_topics(node, caller, pipeline)
         .and_then(|()| permit_grants(node, caller, &node.pipelines.grants(pipeline, plugin)))
         .map_err(|refused| refused.1)

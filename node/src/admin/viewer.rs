@@ -11,7 +11,7 @@ use millstream_runtime::grants::Grants;
 use super::Refused;
 use super::gate::{Caller, Login};
 use super::hidden_names::HiddenNames;
-use crate::Parts;
+use super::parts::AdminParts;
 
 /// Replaces a message that may quote a record.
 pub(super) const NEEDS_INPUTS: &str = "(hidden: needs READ on the topics that the stage reads)";
@@ -26,13 +26,13 @@ pub(super) const NOW: i64 = i64::MAX;
 
 /// A client, and the pipelines as they are at the time of its request.
 pub(super) struct Viewer<'a> {
-    node: &'a Parts,
+    node: &'a AdminParts,
     caller: &'a Caller,
     lineage: Lineage,
 }
 
 impl<'a> Viewer<'a> {
-    pub(super) fn new(node: &'a Parts, caller: &'a Caller) -> Self {
+    pub(super) fn new(node: &'a AdminParts, caller: &'a Caller) -> Self {
         Self { node, caller, lineage: node.pipelines.lineage() }
     }
 
@@ -88,7 +88,7 @@ impl<'a> Viewer<'a> {
         }
         status.not_deployed.clear();
         status.problems.clear();
-        let image = self.node.broker.metadata().image();
+        let image = self.node.broker().metadata().image();
         let topics =
             image.topics().filter(|of| self.may(Operation::Describe, Resource::Topic(of.name.as_str())));
         let partitions: Vec<usize> =

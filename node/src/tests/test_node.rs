@@ -25,7 +25,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::broker_backend::snapshot_of;
 use crate::ports::NodeConnector;
-use crate::{Node, Parts};
+use crate::{AdminParts, Node};
 
 /// Long enough for a debug build on a busy machine.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
@@ -66,7 +66,8 @@ impl TestNode {
         ];
         let config = BrokerConfig::from_flags(&[&flags, more].concat()).unwrap();
         let node = Node::start(config).await.unwrap();
-        let Parts { broker, queries, pipelines, .. } = node.parts.clone();
+        let broker = Arc::clone(&node.parts.broker);
+        let AdminParts { queries, pipelines, .. } = node.parts.served.clone();
         let tasks = node.tasks.clone();
         let connector =
             Arc::new(NodeConnector::new(Arc::clone(&broker), broker.metadata().node_id(), tasks.clone()));

@@ -1,0 +1,82 @@
+//! The parts of a node or a worker that the handlers use.
+
+use std::sync::Arc;
+
+use millstream_api::status::Status;
+use millstream_broker::run::RunningBroker;
+use millstream_pipelines::backend::{Documents as _, Peers as _, Snapshot};
+use millstream_pipelines::{ClusterQueries, Deployments, KafkaBackend, Limits, Pipelines, Services, Uploads};
+
+use crate::broker_backend::snapshot_of;
+use crate::metrics::NodeMetrics;
+
+/// The way in which this process is part of its cluster.
+#[derive(Clone)]
+pub(crate) enum Host {
+    Broker(Arc<RunningBroker>),
+    /// The broker is in another process. The admin listener of a worker has no logins.
+    Worker {
+        backend: Arc<KafkaBackend>,
+        bootstrap: String,
+    },
+}
+
+impl Host {
+    pub(super) fn own(&self) -> Option<&Arc<RunningBroker>> {
+        match self {
+            Self::Broker(broker) => Some(broker),
+            Self::Worker { .. } => None,
+        }
+    }
+
+    pub(super) fn snapshot(&self) -> Snapshot {
+        match self {
+            Self::Broker(broker) => snapshot_of(broker.metadata().image()),
+            Self::Worker { backend, .. } => backend.snapshot(),
+        }
+    }
+
+    /// Returns the status of the node and its cluster, without pipelines.
+    pub(super) fn status(&self) -> Status {
+        let (node_id, cluster_id, kafka, topics, partitions) = match self {
+            Self::Broker(broker) => {
+                let (image, id) = (broker.metadata().image(), broker.metadata().node_id());
+                let address = broker.address().to_string();
+                (id.0, image.cluster_id().to_string(), address, image.topic_count(), image.partition_count())
+            }
+            Self::Worker { backend, bootstrap } => {
+                let snapshot = backend.snapshot();
+                let topics = snapshot.topics();
+                let partitions =
+                    topics.iter().map(|topic| usize::try_from(topic.partitions).unwrap_or(0)).sum();
+                (backend.own_id().0, backend.cluster_id(), bootstrap.clone(), topics.len(), partitions)
+            }
+        };
+        let version = env!("CARGO_PKG_VERSION").to_owned();
+        Status { node_id, cluster_id, version, kafka, topics, partitions, ..Status::default() }
+    }
+}
+
+/// The state of the handlers. Clones share it.
+#[derive(Clone)]
+pub struct AdminParts {
+    pub(super) broker: Host,
+    pub(crate) uploads: Arc<Uploads>,
+    pub pipelines: Arc<Pipelines>,
+    pub(crate) deployments: Arc<Deployments>,
+    pub queries: Arc<ClusterQueries>,
+    pub(crate) limits: Arc<Limits>,
+    pub(crate) metrics: Arc<NodeMetrics>,
+}
+
+impl AdminParts {
+    pub(crate) fn new(broker: Host, services: &Services, metrics: Arc<NodeMetrics>) -> Self {
+        let Services { uploads, pipelines, deployments, queries, limits } = services.clone();
+        Self { broker, uploads, pipelines, deployments, queries, limits, metrics }
+    }
+
+    /// Returns the broker, for the routes that only a broker serves and for clients that have logged in.
+    pub(super) fn broker(&self) -> &RunningBroker {
+        self.broker.own().expect("a worker has no logins, and refuses the routes of brokers")
+    }
+}

@@ -1,0 +1,239 @@
+//! A worker: a node without a broker, which runs one pipeline on an existing Kafka cluster.
+//!
+//! ```text
+//! admin ──> pipelines ──> KafkaBackend ──> the cluster     documents, topics and the other workers
+//!           stages ─────> ports ─────────> the cluster     records and offsets
+//! ```
+
+mod ports;
+
+use std::fs::{File, TryLockError};
+use std::io::{self, Read as _, Write as _};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use futures_util::future::LocalBoxFuture;
+use millstream_api::pipelines::ApplyRequest;
+use millstream_broker::config::{BrokerConfig, SecurityProtocol};
+use millstream_broker::run::Starting;
+use millstream_client::{ClusterChangelogs, Connector, SocketConnector};
+use millstream_pipelines::backend::Watch;
+use millstream_pipelines::{
+    Bindings, Dependencies, JoinError, Joining, KafkaBackend, NodeFlows, Pipelines, Plugins, Services,
+};
+use millstream_runtime::engine::register_metrics;
+use millstream_runtime::grants::Grants;
+use millstream_runtime::loader::PluginEngine;
+use millstream_runtime::runtime::Runtime;
+use millstream_runtime::stage::RuntimeMetrics;
+use millstream_runtime::state::StateBackend;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use uuid::Uuid;
+
+use self::ports::{AnyWorker, KafkaPorts};
+use crate::admin::{AdminListener, AdminParts, Host, Owner};
+use crate::config::NodeConfig;
+use crate::metrics::{self, NodeMetrics, ProcessMetrics};
+use crate::{NodeError, PEER_WAIT_MAX, open_files};
+
+/// The file in the data directory that has its id, and that a running worker locks.
+const HOME_FILE: &str = "worker.id";
+/// The open files that are reserved for connections: each task has several to each broker.
+const CONNECTIONS: i32 = 256;
+
+/// The reason why a worker has not started.
+#[derive(Debug, thiserror::Error)]
+pub enum WorkerError {
+    #[error(transparent)]
+    Node(#[from] NodeError),
+    #[error(transparent)]
+    Join(#[from] JoinError),
+    #[error("another worker uses directory {}: give each worker a --data-dir of its own", .0.display())]
+    DataDirInUse(PathBuf),
+    #[error("a worker has no users, so its admin listener can't have a login: use --admin 127.0.0.1:PORT")]
+    AdminLogin,
+}
+
+/// The cluster that a worker joins, and the pipeline that it runs there.
+pub struct WorkerRequest {
+    pub connector: SocketConnector,
+    pub file: ApplyRequest,
+    /// True if the file may replace the one that other workers run.
+    pub replaces: bool,
+    pub owner: Owner,
+}
+
+pub struct Worker {
+    /// False if other workers run the file already. Applying it again would undo their deployments.
+    pub has_to_apply: bool,
+    backend: Arc<KafkaBackend>,
+    runtime: Arc<Runtime>,
+    admin: AdminListener,
+    tasks: TaskTracker,
+    stop: CancellationToken,
+    /// Ends the readers of changelogs. Stages that are told to stop still save their state, so this comes after them.
+    stop_reading: CancellationToken,
+    _home: File,
+}
+
+impl Worker {
+    /// Joins the workers of a pipeline, and starts what was applied. Of `config`, the data directory, the admin listener
+    /// and the keys `plugin.*` and `state.*` take effect.
+    pub fn start(
+        config: BrokerConfig,
+        request: WorkerRequest,
+    ) -> LocalBoxFuture<'static, Result<Self, WorkerError>> {
+        Box::pin(Self::open(config, request))
+    }
+
+    async fn open(config: BrokerConfig, request: WorkerRequest) -> Result<Self, WorkerError> {
+        let WorkerRequest { connector, file, replaces, owner } = request;
+        let (home_file, home) = lock_home(&config.data_dir)?;
+        let (tasks, mut registry) = (TaskTracker::new(), metrics::registry());
+        let mut admin = crate::serve_admin(&config, &mut registry, Starting::default(), &tasks).await?;
+        admin.owner = Some(owner);
+        if config.admin_protocol() != SecurityProtocol::Plaintext
+            || !admin.address.ip().to_canonical().is_loopback()
+        {
+            return Err(WorkerError::AdminLogin);
+        }
+        let clock = millstream_runtime::clock::SystemClock::shared();
+        let node_config = NodeConfig::new(&config);
+        let signatures = crate::signature_policy(&node_config);
+        let plugins = Plugins::open(&config.data_dir.join("plugins"), signatures, Arc::clone(&clock));
+        let plugins = Arc::new(plugins.map_err(NodeError::from)?);
+        let stores_max = open_files::divide(CONNECTIONS).stores_max;
+        let state_stores = crate::state_stores(&node_config, stores_max, &clock, &mut registry);
+        let engine = Arc::new(PluginEngine::new(crate::engine_config(&node_config)?));
+        let environment = crate::environment(&node_config)?;
+        let bootstrap = connector.bootstrap();
+        let (joining_plugins, joining_clock) = (Arc::clone(&plugins), Arc::clone(&clock));
+        let joining =
+            Joining { connector, file, replaces, home, plugins: joining_plugins, clock: joining_clock };
+        let connector: Arc<dyn Connector> = Arc::new(joining.connector.clone());
+        let (backend, has_to_apply) = KafkaBackend::join(joining).await?;
+        let (stop, stop_reading) = (CancellationToken::new(), CancellationToken::new());
+        let state = StateBackend {
+            changelogs: Arc::new(ClusterChangelogs::new(
+                Arc::clone(&connector),
+                tasks.clone(),
+                stop_reading.clone(),
+            )),
+            stores: Arc::clone(&state_stores) as _,
+            placement: Arc::new(AnyWorker(Arc::clone(&backend))),
+        };
+        let flows = Arc::new(NodeFlows::new(backend.clone(), Arc::clone(&connector), Arc::clone(&clock)));
+        let ports = KafkaPorts {
+            backend: Arc::clone(&backend),
+            connector: Arc::clone(&connector),
+            tasks: tasks.clone(),
+        };
+        let (stage_metrics, handle) =
+            (RuntimeMetrics::register(&mut registry), tokio::runtime::Handle::current());
+        let runtime = Runtime::new(ports, stage_metrics, Arc::clone(&clock), environment.clone(), handle);
+        let runtime = Arc::new(runtime.with_state(state).with_flows(Arc::clone(&flows) as _));
+        register_metrics(&engine, &mut registry);
+        let metrics = Arc::new(NodeMetrics::new(None, &runtime, registry, ProcessMetrics::new()));
+        let dependencies = Dependencies {
+            documents: backend.clone(),
+            topics: backend.clone(),
+            peers: backend.clone(),
+            connector,
+            runtime,
+            flows,
+            engine,
+            clock,
+            environment,
+            bindings: Bindings::default(),
+            plugins,
+            state_stores,
+            problems: backend.problems().clone(),
+            peer_wait_max: PEER_WAIT_MAX,
+            tasks,
+            stop,
+        };
+        serve(&dependencies, &backend, bootstrap, metrics, &admin);
+        let Dependencies { runtime, tasks, stop, .. } = dependencies;
+        Ok(Self { has_to_apply, backend, runtime, admin, tasks, stop, stop_reading, _home: home_file })
+    }
+
+    pub fn admin_address(&self) -> SocketAddr {
+        self.admin.address
+    }
+
+    /// Returns a function that gives the reason why the worker can't continue, once there is one.
+    pub fn failure(&self) -> Box<dyn Fn() -> Option<String>> {
+        let backend = Arc::clone(&self.backend);
+        Box::new(move || backend.failure())
+    }
+
+    /// Stops the stages, which leave their groups. Then hands the sources over to another worker.
+    pub fn stop(self) -> LocalBoxFuture<'static, ()> {
+        Box::pin(async move {
+            let Self { backend, runtime, admin, tasks, stop, stop_reading, _home, .. } = self;
+            stop.cancel();
+            runtime.shutdown().await;
+            stop_reading.cancel();
+            drop(admin);
+            tasks.close();
+            tasks.wait().await;
+            backend.leave().await;
+        })
+    }
+}
+
+/// Creates the services of pipelines, connects the other workers and the admin listener to them, and starts the pipeline.
+fn serve(
+    dependencies: &Dependencies,
+    backend: &Arc<KafkaBackend>,
+    bootstrap: String,
+    metrics: Arc<NodeMetrics>,
+    admin: &AdminListener,
+) {
+    let services = Services::new(dependencies);
+    backend.answer_with(&services.queries);
+    services.remove_unused();
+    let host = Host::Worker { backend: Arc::clone(backend), bootstrap };
+    admin.serve_node(AdminParts::new(host, &services, metrics));
+    services.spawn_tasks(dependencies, None);
+    if let Some(owner) = admin.owner.clone() {
+        let noting = note_grants(dependencies.documents.watch(), services.pipelines, owner);
+        dependencies.tasks.spawn(dependencies.stop.clone().run_until_cancelled_owned(noting));
+    }
+}
+
+/// Tells the owner when a plugin has grants. They can come with the file of another worker.
+async fn note_grants(mut watch: Box<dyn Watch>, pipelines: Arc<Pipelines>, owner: Owner) {
+    let has_grants = |pipeline: &String| {
+        let mut plugins = pipelines.spec(pipeline).into_iter().flat_map(|spec| spec.plugins);
+        plugins.any(|plugin| pipelines.grants(pipeline, &plugin.name) != Grants::default())
+    };
+    while !pipelines.names().iter().any(has_grants) {
+        if watch.changed().await.is_none() {
+            return;
+        }
+    }
+    owner.note_grants();
+}
+
+/// Creates and locks the data directory. Returns the locked file, and the id of the directory.
+fn lock_home(dir: &Path) -> Result<(File, Uuid), WorkerError> {
+    crate::create_data_dir(dir)?;
+    let failed = |source: io::Error| WorkerError::Node(NodeError::DataDir { path: dir.to_owned(), source });
+    let mut file =
+        File::options().read(true).append(true).create(true).open(dir.join(HOME_FILE)).map_err(failed)?;
+    file.try_lock().map_err(|error| match error {
+        TryLockError::WouldBlock => WorkerError::DataDirInUse(dir.to_owned()),
+        TryLockError::Error(source) => failed(source),
+    })?;
+    let mut text = Vec::new();
+    (&file).take(64).read_to_end(&mut text).map_err(failed)?;
+    if let Ok(home) = Uuid::try_parse_ascii(text.trim_ascii()) {
+        return Ok((file, home));
+    }
+    let home = Uuid::new_v4();
+    file.set_len(0).and_then(|()| writeln!(file, "{home}")).map_err(failed)?;
+    Ok((file, home))
+}

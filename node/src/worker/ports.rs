@@ -1,0 +1,139 @@
+//! Connects the stages of a worker to its cluster, and takes over the partitions of dead workers.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use millstream_client::{ClientPort, Connector, Eviction, PortConfig};
+use millstream_pipelines::backend::{Documents as _, Peers as _};
+use millstream_pipelines::{KafkaBackend, client_id_of, grows_with_input};
+use millstream_runtime::stage::{
+    Commit, Delivery, Polled, PortError, PortFactory, PortRequest, REPARTITION_PREFIX, RunnerPort, SeekTo,
+    StagePort, TopicInfo, TopicPartition,
+};
+use millstream_runtime::state::{Changelog, Placement};
+use tokio_util::task::TaskTracker;
+
+use crate::ports::{instance_id, transactional_id};
+
+pub(super) struct KafkaPorts {
+    pub(super) backend: Arc<KafkaBackend>,
+    pub(super) connector: Arc<dyn Connector>,
+    pub(super) tasks: TaskTracker,
+}
+
+impl PortFactory for KafkaPorts {
+    type Port = KafkaPort;
+
+    async fn open(&self, request: PortRequest) -> Result<KafkaPort, PortError> {
+        let Self { backend, connector, tasks } = self;
+        backend.check_offsets(&request).await?;
+        let client_id = client_id_of(&request.pipeline, &request.stage);
+        // Without `changelog`, the group assigns ranges. The replicas of a changelog say nothing about workers.
+        let config = PortConfig {
+            group_instance_id: Some(instance_id(&client_id, request.task, backend.own_id())),
+            skips: request.skips.clone(),
+            ..PortConfig::new(&client_id, &request.group, request.from.clone())
+        };
+        let may_grow =
+            |topic: &&Arc<str>| request.changelog.is_some() && !topic.starts_with(REPARTITION_PREFIX);
+        let may_outgrow_state = request.from.iter().filter(may_grow).map(ToString::to_string).collect();
+        let port = match request.delivery {
+            Delivery::ExactlyOnce => {
+                let id = transactional_id(&request, backend.own_id());
+                let port = ClientPort::open_transactional(Arc::clone(connector), config, &id, tasks).await?;
+                let evict = |eviction| evict_dead(Arc::clone(backend), request, eviction);
+                port.spawn_evictions(Arc::clone(connector), tasks, evict);
+                port
+            }
+            Delivery::AtLeastOnce => ClientPort::open(Arc::clone(connector), config, tasks),
+        };
+        Ok(KafkaPort { port, backend: Arc::clone(backend), may_outgrow_state })
+    }
+}
+
+/// Removes the counterparts of a task on dead workers from its group, and aborts their transactions. Otherwise, readers
+/// of their outputs would wait until these time out.
+async fn evict_dead(backend: Arc<KafkaBackend>, task: PortRequest, eviction: Eviction) {
+    let (mut watch, mut handled) = (backend.watch(), BTreeSet::new());
+    let PortRequest { pipeline, stage, .. } = &task;
+    loop {
+        let dead = backend.dead_workers();
+        for &(worker, _) in dead.difference(&handled).filter(|(worker, _)| *worker != backend.own_id()) {
+            let instance_id = instance_id(&client_id_of(pipeline, stage), task.task, worker);
+            if let Err(error) = eviction.evict(&instance_id, &transactional_id(&task, worker)).await {
+                tracing::warn!(
+                    pipeline, stage, %worker, %error,
+                    "can't take over from a dead worker at once: its partitions wait until its session ends"
+                );
+            }
+        }
+        handled = dead;
+        if watch.changed().await.is_none() {
+            return;
+        }
+    }
+}
+
+pub(super) struct KafkaPort {
+    port: ClientPort,
+    backend: Arc<KafkaBackend>,
+    /// The inputs of a stage with state to which somebody may add partitions.
+    may_outgrow_state: Vec<String>,
+}
+
+impl StagePort for KafkaPort {
+    /// A stage with state must stop before it maps a record that was written after its input has grown. Nobody tells a
+    /// worker of new partitions, so it asks after each fetch.
+    async fn poll(&self, max_wait: Duration) -> Result<Polled, PortError> {
+        let polled = self.port.poll(max_wait).await?;
+        if !polled.fetched.is_empty() && !self.may_outgrow_state.is_empty() {
+            self.backend.update_partitions(&self.may_outgrow_state).await.map_err(PortError::Unavailable)?;
+        }
+        Ok(polled)
+    }
+
+    async fn commit(&self, commit: Commit) -> Result<(), PortError> {
+        self.port.commit(commit).await
+    }
+
+    async fn describe_topics(&self, topics: &[Arc<str>]) -> Result<Vec<Option<TopicInfo>>, PortError> {
+        self.port.describe_topics(topics).await
+    }
+
+    async fn close(self) {
+        self.port.close().await;
+    }
+}
+
+impl RunnerPort for KafkaPort {
+    fn seek(&self, partition: &TopicPartition, to: SeekTo) {
+        self.port.seek(partition, to);
+    }
+
+    async fn committed(&self, partitions: &[TopicPartition]) -> Result<Vec<Option<i64>>, PortError> {
+        self.port.committed(partitions).await
+    }
+
+    async fn last_value(&self, partition: &TopicPartition, key: &[u8]) -> Result<Option<Bytes>, PortError> {
+        self.port.last_value(partition, key).await
+    }
+}
+
+/// Any worker can get any partition in the next rebalance. So with `standby`, each has a copy of all state.
+pub(super) struct AnyWorker(pub(super) Arc<KafkaBackend>);
+
+impl Placement for AnyWorker {
+    fn partitions(&self, topic: &str) -> Option<i32> {
+        self.0.snapshot().partition_count(topic)
+    }
+
+    fn rank(&self, _of: &Changelog) -> Option<usize> {
+        Some(1)
+    }
+
+    fn grows_with_input(&self, of: &Changelog) -> bool {
+        grows_with_input(&self.0.snapshot(), &of.pipeline, &of.stage)
+    }
+}
