@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! node       starts the node. All other modules use only its admin listener and a Kafka connection
+//! worker     starts a worker on an existing cluster in its place
 //! access     lets the node's plugins use the user's files, secrets and cache
 //! files      loads and applies the files, and notices their changes
 //! session    the loop: status, changes of files, back-pressure, the end
@@ -24,6 +25,7 @@ mod session;
 mod stdin;
 mod stdout;
 mod summary;
+mod worker;
 
 use std::path::PathBuf;
 
@@ -36,6 +38,7 @@ use self::files::{Applier, Files};
 use self::node::{Settings, Started};
 use self::offsets::Kafka;
 use self::session::{Mode, Session};
+use self::worker::WorkerArgs;
 use super::up::runtime;
 use crate::admin::client::AdminClient;
 use crate::input::variables::VariableArgs;
@@ -58,6 +61,9 @@ pub(crate) struct RunArgs {
 
     #[command(flatten)]
     variables: VariableArgs,
+
+    #[command(flatten)]
+    worker: WorkerArgs,
 
     /// Keep the data in this directory; the next run continues there [default: a temporary directory, which is deleted]
     #[arg(long, value_name = "DIR")]
@@ -94,11 +100,20 @@ pub(super) fn run(args: &RunArgs, output: &mut Output) -> Result<(), Failure> {
         owner: Owner::new(&token),
     };
     let runtime = runtime()?;
-    let node = node::start(&args.listen, &settings, &runtime)?;
+    let node = match args.worker.file(files.loaded())? {
+        Some(file) => worker::start(&args.worker, file, &settings, &runtime)?,
+        None => node::start(&args.listen, &settings, &runtime)?,
+    };
     report_addresses(&node, args, output);
     let mode = Mode { until_end: args.until_end, is_quiet: args.quiet, is_json: output.json() };
     let client = AdminClient::with_token(&node.admin, &token);
-    let applier = Applier { client: &client, settings: &settings, is_shared: node.is_shared };
+    let applier = Applier {
+        client: &client,
+        settings: &settings,
+        is_shared: node.is_shared,
+        is_applied: node.is_applied,
+        failure: &*node.failure,
+    };
     let kafka = Kafka::new(&node.connector, runtime.handle());
     let ran = Session::start(mode, files, applier, kafka).and_then(|session| session.run(&interrupt, output));
     runtime.block_on(node.stop);

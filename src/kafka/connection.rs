@@ -34,7 +34,6 @@ use rdkafka::producer::{BaseProducer, ProducerContext};
 
 pub(crate) use self::requests::Requests;
 use self::settings::{ClientSettings, DEFAULT_BOOTSTRAP, Setting};
-#[allow(unused_imports, reason = "`run --bootstrap` calls it")]
 pub(crate) use self::worker::connect_worker;
 use crate::input::units::name_and_value;
 use crate::terminal::failure::Failure;

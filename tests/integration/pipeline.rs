@@ -36,6 +36,7 @@ mod upgrade;
 mod versions;
 mod warnings;
 mod whole_cases;
+mod workers;
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -19,6 +19,9 @@ use crate::terminal::failure::Failure;
 /// The inode, the size and the time of the last change of a file; none if it is missing.
 type Stamp = Option<(u64, u64, i64, i64)>;
 
+/// How often a worker tries to apply a file. Other workers may apply the same one at that moment.
+const SHARED_ATTEMPTS: usize = 5;
+
 pub(super) struct Files {
     entries: Vec<Entry>,
     variables: VariableArgs,
@@ -128,6 +131,8 @@ pub(super) struct Applier<'a> {
     pub(super) client: &'a AdminClient,
     pub(super) settings: &'a Settings,
     pub(super) is_shared: bool,
+    pub(super) is_applied: bool,
+    pub(super) failure: &'a dyn Fn() -> Option<String>,
 }
 
 impl Applier<'_> {
@@ -187,8 +192,10 @@ impl Applier<'_> {
             upload.request.text = access::with_absolute_paths(file);
         }
         let request = route::Apply::request();
-        let mut outcome =
-            self.client.send(&request, &upload.request).map_err(|failure| file.located(failure))?;
+        let send = || self.client.send(&request, &upload.request);
+        let is_overtaken = |sent: &Result<_, _>| self.is_shared && matches!(sent, Err(Failure::Admin { .. }));
+        let sent = (1..SHARED_ATTEMPTS).map(|_| send()).find(|sent| !is_overtaken(sent));
+        let mut outcome = sent.unwrap_or_else(send).map_err(|failure| file.located(failure))?;
         file.locate(&mut outcome.warnings);
         report_warnings(&file.warnings);
         report_warnings(&outcome.warnings);

@@ -44,6 +44,10 @@ pub(super) struct Started {
     pub(super) connector: Arc<dyn Connector>,
     /// True if other processes may run the same pipelines on the same topics.
     pub(super) is_shared: bool,
+    /// True if other processes run the files already.
+    pub(super) is_applied: bool,
+    /// Returns the reason why the node can't continue, if there is one.
+    pub(super) failure: Box<dyn Fn() -> Option<String>>,
     /// Stops the node.
     pub(super) stop: Pin<Box<dyn Future<Output = ()>>>,
 }
@@ -78,6 +82,8 @@ pub(super) fn start(listen: &str, settings: &Settings, runtime: &Runtime) -> Res
         kafka,
         connector: Arc::new(connector),
         is_shared: false,
+        is_applied: false,
+        failure: Box::new(|| None),
         stop: Box::pin(node.stop()),
     })
 }

@@ -28,6 +28,8 @@ use crate::terminal::output::{Output, print_error, remark};
 /// The pause between two looks is a quarter of the time since a part has advanced, within these bounds.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
+/// The pause between two looks of a worker. Each look sends queries to the other workers through the cluster.
+const PAUSE_SHARED: Duration = Duration::from_millis(500);
 /// The time between two looks at the files.
 const WATCH_SECONDS: f64 = 0.15;
 /// A temporary node deletes the records that have passed each time that its parts have read this much more.
@@ -68,8 +70,8 @@ impl<'a> Session<'a> {
         let ending = Ending::new(&parts, mode.until_end);
         // No pipeline begins before all files have been accepted.
         let begins_paused = ending.holds_any() || (files.loaded().count() > 1 && !applier.is_shared);
-        let paused = begins_paused && applier.pause_ahead(&files)?;
-        let outcomes = applier.apply_all(&files)?;
+        let paused = begins_paused && !applier.is_applied && applier.pause_ahead(&files)?;
+        let outcomes = if applier.is_applied { Vec::new() } else { applier.apply_all(&files)? };
         // The last run with this data directory has paused its pipelines.
         let was_paused =
             !applier.is_shared && outcomes.iter().any(|outcome| !outcome.stages.paused.is_empty());
@@ -158,7 +160,8 @@ impl<'a> Session<'a> {
                 self.files.changed().into_iter().try_for_each(|at| self.reload(at))?;
                 watched = Stopwatch::start();
             }
-            std::thread::sleep(Duration::from_nanos(advanced.nanos() / 4).clamp(PAUSE_MIN, PAUSE_MAX));
+            let pause_max = if self.applier.is_shared { PAUSE_SHARED } else { PAUSE_MAX };
+            std::thread::sleep(Duration::from_nanos(advanced.nanos() / 4).clamp(PAUSE_MIN, pause_max));
         }
         match self.mode.until_end {
             true => Err(Failure::Incomplete("interrupted before the end of the input".to_owned())),
@@ -174,6 +177,9 @@ impl<'a> Session<'a> {
 
     /// Looks at the node, and does what is due. Returns true if a part has advanced.
     fn step(&mut self) -> Result<bool, Failure> {
+        if let Some(why) = (self.applier.failure)() {
+            return Err(Failure::Node(why));
+        }
         self.stdouts.iter_mut().try_for_each(Stdout::check)?;
         match self.stdin.as_mut().and_then(Stdin::take_result) {
             Some(Err(failure)) if self.mode.until_end => self.stdin_failure = Some(failure),

@@ -18,7 +18,6 @@ use crate::terminal::failure::Failure;
 
 /// Returns the connector for `--bootstrap` and `--client-config`, once a broker has accepted its settings. The tasks of
 /// its connections run on `tasks`.
-#[allow(dead_code, reason = "`run --bootstrap` calls it")]
 pub(crate) async fn connect_worker(
     bootstrap: Option<&str>,
     client_config: Option<&Path>,

@@ -1,0 +1,105 @@
+//! Starts a worker on an existing Kafka cluster, in place of a node with a broker.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::Args;
+use millstream_api::pipelines::ApplyRequest;
+use millstream_api::plugins::plugin_hash;
+use millstream_broker::config::BrokerConfig;
+use millstream_node::{Worker, WorkerError, WorkerRequest};
+use millstream_pipelines::JoinError;
+use millstream_runtime::pipeline::{BUILTIN, DirPlugins, PluginSource as _};
+use tokio::runtime::Runtime;
+use tokio_util::task::TaskTracker;
+
+use super::node::{Settings, Started};
+use crate::cli::up::chain;
+use crate::input::pipeline_file::PipelineFile;
+use crate::kafka::connection::connect_worker;
+use crate::terminal::failure::Failure;
+
+/// The worker's directory within the data directory, so that it removes nothing of a node that has used the same one.
+const WORKER_DIR: &str = "worker";
+
+/// The flags of `millstream run` for an existing cluster.
+#[derive(Debug, Args)]
+pub(super) struct WorkerArgs {
+    /// Run on this Kafka cluster, without a broker in the process. All processes with the same file share the work
+    #[arg(long, value_name = "HOST:PORT", conflicts_with = "listen")]
+    bootstrap: Option<String>,
+
+    /// TLS and login for that cluster: a properties file, as for Kafka's own tools
+    #[arg(long, value_name = "FILE", conflicts_with = "listen")]
+    client_config: Option<PathBuf>,
+
+    /// If the workers of this pipeline run another file, make all of them run this one
+    #[arg(long)]
+    replace: bool,
+}
+
+impl WorkerArgs {
+    /// Returns the file that a worker is to run; none if the command names no cluster.
+    pub(super) fn file<'a>(
+        &self,
+        mut files: impl Iterator<Item = &'a PipelineFile>,
+    ) -> Result<Option<&'a PipelineFile>, Failure> {
+        let why = match (self.bootstrap.is_some() || self.client_config.is_some(), files.next(), files.next())
+        {
+            (true, file, None) => return Ok(file),
+            (true, ..) => "a worker runs one pipeline: start `millstream run --bootstrap` for each file",
+            (false, ..) if self.replace => "--replace concerns the workers on a cluster: add --bootstrap",
+            (false, ..) => return Ok(None),
+        };
+        Err(Failure::Usage(why.to_owned()))
+    }
+}
+
+/// Joins the workers that run the pipeline of `file`.
+pub(super) fn start(
+    args: &WorkerArgs,
+    file: &PipelineFile,
+    settings: &Settings,
+    runtime: &Runtime,
+) -> Result<Started, Failure> {
+    let dir = settings.dir.join(WORKER_DIR).display().to_string();
+    let mut flags = vec![("data.dir", dir.as_str()), ("admin.listener", &settings.admin)];
+    flags.extend(settings.keys.iter().map(|(key, value)| (*key, value.as_str())));
+    let config = BrokerConfig::from_flags(&flags).map_err(|error| Failure::Usage(chain(&error)))?;
+    let request = request_of(file)?;
+    let connected =
+        connect_worker(args.bootstrap.as_deref(), args.client_config.as_deref(), TaskTracker::new());
+    let connector = runtime.block_on(connected)?;
+    let owner = settings.owner.clone();
+    let request =
+        WorkerRequest { connector: connector.clone(), file: request, replaces: args.replace, owner };
+    let worker = runtime.block_on(Worker::start(config, request)).map_err(|error| match error {
+        WorkerError::Join(JoinError::Problems(problems)) => file.located(Failure::Problems(problems)),
+        WorkerError::AdminLogin => Failure::Usage(error.to_string()),
+        error => Failure::Node(chain(&error)),
+    })?;
+    Ok(Started {
+        admin: worker.admin_address().to_string(),
+        kafka: connector.bootstrap(),
+        connector: Arc::new(connector),
+        is_shared: true,
+        is_applied: !worker.has_to_apply,
+        failure: worker.failure(),
+        stop: worker.stop(),
+    })
+}
+
+/// Returns the request that applies a file, without uploading its plugins.
+fn request_of(file: &PipelineFile) -> Result<ApplyRequest, Failure> {
+    let source = DirPlugins { dir: file.dir.clone() };
+    let own = file.spec.plugins.iter().filter(|plugin| !plugin.file.starts_with(BUILTIN));
+    let hashes = own.map(|plugin| match source.read(&plugin.file) {
+        Ok(bytes) => Ok((plugin.file.clone(), plugin_hash(&bytes))),
+        Err(source) => Err(Failure::Input { path: file.dir.join(&plugin.file), source }),
+    });
+    Ok(ApplyRequest {
+        file: file.name.clone(),
+        text: file.text.clone(),
+        plugins: hashes.collect::<Result<_, _>>()?,
+    })
+}

@@ -1,0 +1,183 @@
+//! `millstream run --bootstrap`, with a node as the existing cluster. The node's own pipelines play no part.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::process::{Child, Command, Stdio};
+
+use rdkafka::producer::Producer as _;
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::{FILTER, millstream, produce, producer, read, stage_of, succeed};
+use crate::node::{Ended, Node, PATIENCE, until, wait};
+
+/// Counts the sales of each shop and minute. The source sends 50 sales of the first minute.
+const SALES: &str = "\
+pipeline: sales
+topics: {sales: {partitions: 4}, minutes: {partitions: 2}}
+plugins: {old: {file: builtin:file-lines, config: {file: old}, grants: {files: {old: old.jsonl}}}}
+sources: {old: {plugin: old, to: sales}}
+stages:
+  count: {from: sales, time: at, idle: never, to: minutes,
+    plugin: builtin:aggregate, config: {by: [shop], window: 1m, values: {n: count}}}
+";
+
+const LARGE: &str = "\
+pipeline: large
+topics: {all: {partitions: 2}, large: {partitions: 1}}
+stages: {keep: {from: all, plugin: filter, to: large}}
+plugins: {filter: {file: filter.wasm, config: {field: n, gte: 10}}}
+";
+
+/// A worker with a directory of its own. It is killed when it is dropped.
+struct Worker {
+    dir: TempDir,
+    child: Child,
+}
+
+impl Worker {
+    fn spawn(cluster: &str, pipeline: &str, args: &[&str]) -> Self {
+        let dir = TempDir::new().unwrap();
+        fs::write(dir.path().join("p.yaml"), pipeline).unwrap();
+        fs::write(dir.path().join("old.jsonl"), "{\"shop\":\"old\",\"at\":1600000020000}\n".repeat(50))
+            .unwrap();
+        fs::copy(FILTER, dir.path().join("filter.wasm")).unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
+        command.args(["run", "p.yaml", "--json", "--data-dir", "data", "--bootstrap", cluster]).args(args);
+        command.current_dir(dir.path()).env_clear().stdin(Stdio::null()).stdout(Stdio::null());
+        command.env("MILLSTREAM_CONFIG_PLUGIN_CACHE_DIR", concat!(env!("CARGO_TARGET_TMPDIR"), "/compiled"));
+        let child = command.stderr(File::create(dir.path().join("stderr")).unwrap()).spawn().unwrap();
+        Self { dir, child }
+    }
+
+    fn stderr(&self) -> String {
+        fs::read_to_string(self.dir.path().join("stderr")).unwrap()
+    }
+
+    fn admin(&self, args: &[&str]) -> Ended {
+        let address = || {
+            let of_line =
+                |line: &str| Some(serde_json::from_str::<Value>(line).ok()?["admin"].as_str()?.to_owned());
+            self.stderr().lines().find_map(of_line)
+        };
+        assert!(until(|| address().is_some()), "{}", self.stderr());
+        millstream(&[args, &["--json", "--admin", &address().unwrap()]].concat())
+    }
+
+    /// Waits until the status of a stage on all workers meets a condition.
+    #[track_caller]
+    fn await_stage(&self, name: &str, condition: impl Fn(&Value) -> bool) {
+        let mut status = Value::Null;
+        let is_met = until(|| {
+            status = succeed(&self.admin(&["status"]));
+            condition(stage_of(&status, name))
+        });
+        assert!(is_met, "{status}\n{}", self.stderr());
+    }
+
+    /// Waits until the worker has failed, and returns its messages.
+    #[track_caller]
+    fn failure(mut self) -> String {
+        assert_eq!(wait(&mut self.child).and_then(|status| status.code()), Some(1), "{}", self.stderr());
+        self.stderr()
+    }
+}
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+fn runs_on(workers: usize) -> impl Fn(&Value) -> bool {
+    move |stage| {
+        let parts = stage["brokers"].as_array().into_iter().flatten();
+        parts.filter(|part| part["state"] == "running").count() == workers
+    }
+}
+
+fn send(node: &Node, topic: &str, values: impl Iterator<Item = Value>) {
+    let producer = producer(&node.bootstrap());
+    values.for_each(|value| produce(&producer, topic, &value.to_string()));
+    producer.flush(PATIENCE).unwrap();
+}
+
+#[test]
+fn workers_share_a_pipeline_and_count_exactly_after_one_is_killed() {
+    let node = Node::start();
+    let first = Worker::spawn(&node.bootstrap(), SALES, &[]);
+    first.await_stage("old", |source| source["state"] == "finished");
+    let second = Worker::spawn(&node.bootstrap(), SALES, &[]);
+    second.await_stage("count", runs_on(2));
+    // Later sales are in later minutes, so none is late.
+    let (shop, at) = (|n: i64| format!("s{}", n % 7), |n: i64| 1_600_000_080_000 + n * 500);
+    let sales = |range: std::ops::Range<i64>| range.map(move |n| json!({"shop": shop(n), "at": at(n)}));
+    send(&node, "sales", sales(0..1000));
+    first.await_stage("count", |stage| stage["records_in"].as_u64() >= Some(1050));
+    send(&node, "sales", sales(1000..2000));
+    drop(first);
+    send(&node, "sales", sales(2000..3000));
+    second.await_stage("old", |source| source["state"] == "finished");
+    succeed(&second.admin(&["pipeline", "flush", "sales"]));
+
+    let mut expected = BTreeMap::from([(("old".to_owned(), 1_600_000_020_000), 50)]);
+    (0..3000).for_each(|n| *expected.entry((shop(n), at(n) / 60_000 * 60_000)).or_default() += 1);
+    let result = |text: &String| {
+        let result: Value = serde_json::from_str(text).unwrap();
+        let number = |field: &str| result[field].as_i64().unwrap();
+        ((result["shop"].as_str().unwrap().to_owned(), number("start")), number("n"))
+    };
+    let mut results: Vec<_> = read(&node, "minutes").iter().map(result).collect();
+    results.sort();
+    assert_eq!(results, Vec::from_iter(expected));
+    assert_eq!(succeed(&second.admin(&["status"]))["silent_brokers"], json!([]));
+}
+
+#[test]
+fn another_file_is_refused_unless_it_replaces_the_one_that_runs() {
+    let node = Node::start();
+    let start = |pipeline: &str, args: &[&str]| Worker::spawn(&node.bootstrap(), pipeline, args);
+    let mut first = start(LARGE, &[]);
+    first.await_stage("keep", runs_on(1));
+    let changed = LARGE.replace("gte: 10", "gte: 20");
+    let refusal = start(&changed, &[]).failure();
+    assert!(
+        refusal.contains("on worker(s) 1 with another file") && refusal.contains("--replace"),
+        "{refusal}"
+    );
+    let unrelated = start("pipeline: copy\ntopics: {a: {}, b: {}}\nstages: {copy: {from: a, to: b}}\n", &[]);
+    unrelated.await_stage("copy", runs_on(1));
+    assert_eq!(succeed(&first.admin(&["pipeline", "list"])), json!(["large"]));
+    let count_is = |count: usize| until(|| read(&node, "large").len() == count);
+    send(&node, "all", (0..30).map(|n| json!({"n": n})));
+    assert!(count_is(20));
+
+    succeed(&first.admin(&["pipeline", "pause", "large"]));
+    let second = start(&changed, &["--replace"]);
+    let versions = || succeed(&first.admin(&["plugin", "list"]));
+    assert!(until(|| versions()["large"]["filter"]["active"] == 2), "{}", versions());
+    // The third worker gets its plugin from the cluster, because it applies nothing.
+    let third = start(&changed.replace('\n', "\r\n"), &[]);
+    succeed(&third.admin(&["pipeline", "resume", "large"]));
+    second.await_stage("keep", runs_on(3));
+    kill_process(Pid::from_child(&first.child), Signal::TERM).unwrap();
+    assert!(wait(&mut first.child).is_some_and(|status| status.success()), "{}", first.stderr());
+    send(&node, "all", (0..30).map(|n| json!({"n": n})));
+    assert!(count_is(30));
+}
+
+#[test]
+fn ingests_and_views_are_refused_before_a_topic_is_created() {
+    let node = Node::start();
+    let mask = "plugin: builtin:mask, config: {hide: [a]}";
+    let file =
+        format!("pipeline: p\ningests: {{i: {{topic: t, {mask}}}}}\nviews: {{v: {{from: t, {mask}}}}}\n");
+    let refusal = Worker::spawn(&node.bootstrap(), &file, &[]).failure();
+    for part in ["ingest \"i\"", "view \"v\""] {
+        assert!(refusal.contains(&format!("{part} can't run with --bootstrap")), "{refusal}");
+    }
+    let topics = millstream(&["topic", "list", "--bootstrap", &node.bootstrap()]);
+    assert!(topics.status.success() && !topics.stdout.contains("__millstream"), "{}", topics.stdout);
+}
