@@ -4,12 +4,12 @@
 #   BOOTSTRAP=127.0.0.1:9092 tests/clients/run.sh [--gate | SUITE ...]
 #
 # Suites: kcat cli python kafkajs java franz-go, and for Millstream alone plugins, with a node whose admin listener is
-# $MILLSTREAM_ADMIN, and secure, kafka-tools, access and differential, which start brokers of their own; without arguments, all of
-# them but differential. What a suite needs is fetched with the client's own package manager into $CLIENTS_CACHE. The last line is "N passed, N
-# failed"; the exit code is 0 only if nothing failed.
+# $MILLSTREAM_ADMIN, and secure, kafka-tools, access, workers and differential, which start brokers of their own; without
+# arguments, all of them but differential. What a suite needs is fetched with the client's own package manager into
+# $CLIENTS_CACHE. The last line is "N passed, N failed"; the exit code is 0 only if nothing failed.
 #
 # --gate runs the fixed part that .ci/run has time for: all of kcat, cli, python, kafkajs and plugins, and some tests of
-# java and secure.
+# java, secure and workers.
 set -uo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -17,19 +17,19 @@ export BOOTSTRAP=${BOOTSTRAP:-127.0.0.1:9092}
 export CLIENTS_CACHE=${CLIENTS_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/millstream-clients}
 suite_seconds_max=${SUITE_SECONDS_MAX:-900}
 
-starts_brokers() { [[ $1 == kafka-tools || $1 == access || $1 == differential ]]; }
+starts_brokers() { [[ $1 == kafka-tools || $1 == access || $1 == workers || $1 == differential ]]; }
 
 is_gate=
 if [ "${1:-}" = --gate ]; then
   is_gate=1
-  set -- kcat cli java python kafkajs secure plugins
+  set -- kcat cli java python kafkajs secure plugins workers
 fi
 suites=("$@")
-[ ${#suites[@]} -gt 0 ] || suites=(kcat cli python kafkajs java franz-go ${MILLSTREAM_ADMIN:+plugins secure kafka-tools access})
+[ ${#suites[@]} -gt 0 ] || suites=(kcat cli python kafkajs java franz-go ${MILLSTREAM_ADMIN:+plugins secure kafka-tools access workers})
 others=()
 for suite in "${suites[@]}"; do
   if [ ! -x "$here/$suite/run.sh" ]; then
-    echo "no suite named $suite; there are: kcat cli python kafkajs java franz-go plugins secure kafka-tools access differential" >&2
+    echo "no suite named $suite; there are: kcat cli python kafkajs java franz-go plugins secure kafka-tools access workers differential" >&2
     exit 2
   fi
   starts_brokers "$suite" || others+=("$suite")
@@ -74,7 +74,10 @@ if [ -n "$is_gate" ]; then
   run_suite kafkajs
   run_suite secure --gate
   wait
+  run_suite workers --gate > "$work/workers-output" 2>&1 &
   run_suite plugins
+  wait
+  cat "$work/workers-output"
 else
   # These wait for brokers most of the time: the others run meanwhile.
   for suite in "${suites[@]}"; do

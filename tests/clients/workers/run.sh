@@ -1,0 +1,177 @@
+#!/usr/bin/env bash
+# Runs a pipeline on Apache Kafka with `millstream run --bootstrap`. This suite starts Kafka itself.
+#
+#   run.sh [--gate | TEST ...]        KAFKA_VERSION=3.1.2 run.sh runs the tests without security on that version
+set -uo pipefail
+here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+# shellcheck source=kafka.sh
+. "$here/kafka.sh"
+millstream=$(find_millstream) || exit 1
+unset MILLSTREAM_BOOTSTRAP MILLSTREAM_CLIENT_CONFIG
+umask 077
+
+plain=127.0.0.1:$base scram=127.0.0.1:$((base + 2)) oauth=127.0.0.1:$((base + 3)) mutual=127.0.0.1:$((base + 4))
+
+# begin NAME: prepares a test of the pipeline NAME. Its workers end with the test, which shows their logs if it fails.
+begin() {
+  name=$1 copies=0 workers=()
+  trap '[ $? -eq 0 ] || tail -n 30 "$work/$name".*.log; kill -9 "${workers[@]}" 2> /dev/null || :' EXIT
+  "$millstream" topic create -b "$plain" -p 4 "$name.lines"
+}
+
+# start_worker ADDRESS [OPTION ...]
+start_worker() {
+  "$millstream" run "$here/pipeline.yaml" --set "NAME=$name" --bootstrap "$@" > "$work/$name.${#workers[@]}.log" 2>&1 &
+  workers+=($!)
+}
+
+# refusal ADDRESS [OPTION ...]: prints why a worker does not start.
+refusal() { fails timeout 90 "$millstream" run "$here/pipeline.yaml" --set NAME=refused --bootstrap "$@"; }
+
+# Writes the next copy of the access log.
+feed() {
+  python3 "$here/requests_log.py" lines "$copies" |
+    "$millstream" produce -b "$plain" -t "$name.lines" -k '\t' > /dev/null 2>&1 || exit 1
+  copies=$((copies + 1))
+}
+
+read_topic() {
+  "$millstream" consume -b "$plain" -t "$name.$1" --from beginning --until-end -X isolation.level=read_committed 2> /dev/null
+}
+
+# is_exact TOPIC: true if the topic has the results of all input so far, each once.
+is_exact() { read_topic "$1" | python3 "$here/requests_log.py" "$1" "$copies"; }
+
+# has_workers N STAGE: true if this many workers have partitions of the stage.
+has_workers() {
+  "$millstream" group describe -b "$plain" --json "$name.$2" 2> /dev/null | python3 -c '
+import json, re, sys
+members = json.loads(sys.stdin.read() or "{}").get("members", [])
+workers = {re.search(r"-node-(\d+)", member["member_id"])[1] for member in members if member["assignment"]}
+sys.exit(len(workers) != int(sys.argv[1]))' "$1"
+}
+
+# has_more_results_than N: feeds the pipeline, and checks whether it has got further.
+has_more_results_than() { feed && [ "$(read_topic totals | wc -l)" -gt "$1" ]; }
+
+# Closes the windows of all input so far, and waits for the exact results.
+finish() {
+  feed
+  eventually is_exact totals
+  eventually is_exact hours
+}
+
+# scram_config USER [PASSWORD]: writes Java's settings, and prints the name of their file.
+scram_config() {
+  cat > "$work/$1.properties" << PROPERTIES
+security.protocol=SASL_SSL
+sasl.mechanism=SCRAM-SHA-512
+sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required \\
+  username="$1" password="${2:-$1-secret}";
+ssl.truststore.type=PEM
+ssl.truststore.location=$work/broker.pem
+PROPERTIES
+  echo "$work/$1.properties"
+}
+
+test_results_are_exact_if_one_of_two_workers_is_killed() {
+  begin killed
+  start_worker "$plain"
+  if is_secured; then start_worker "$scram" --client-config "$(scram_config admin)"; else start_worker "$plain"; fi
+  for stage in parse hours totals; do eventually has_workers 2 "$stage"; done
+  eventually has_more_results_than 0
+  # Both workers are busy with these records.
+  feed
+  kill -9 "${workers[0]}"
+  feed
+  feed
+  finish
+  has_workers 1 totals
+}
+
+test_all_missing_rights_are_named() {
+  local message
+  message=$(refusal "$scram" --client-config "$(scram_config alice)")
+  matches 'User:alice lacks these rights' "$message"
+  matches 'Read[A-Za-z, ]* on topic refused.lines' "$message"
+  matches 'Write[A-Za-z, ]* on topic refused.hours' "$message"
+  matches 'Read on group refused.totals' "$message"
+  matches 'kafka-acls.sh [^'$'\n'']* --operation Write --transactional-id millstream/refused/' "$message"
+  equal "" "$("$millstream" topic list -b "$plain" | grep refused)" "topics of the pipeline"
+}
+
+test_a_wrong_connection_is_explained() {
+  matches 'connection refused: check --bootstrap' "$(refusal "127.0.0.1:$((base + 5))")"
+  matches 'if it speaks TLS, set security.protocol' "$(refusal "$scram")"
+  matches 'as brokers do that ask for a login' "$(refusal "$oauth")"
+  matches 'check sasl.username and sasl.password' "$(refusal "$scram" --client-config "$(scram_config alice wrong)")"
+  printf 'security.protocol=SSL\nssl.ca.location=%s\n' "$work/client.pem" > "$work/other.conf"
+  matches "its certificate can't be verified" "$(refusal "$mutual" --client-config "$work/other.conf")"
+  printf 'security.protocol=SSL\nssl.ca.location=%s\n' "$work/broker.pem" > "$work/nobody.conf"
+  matches 'if it asks for a certificate' "$(refusal "$mutual" --client-config "$work/nobody.conf")"
+}
+
+test_the_named_commands_grant_enough_rights() {
+  begin granted
+  local config words
+  config=$(scram_config alice)
+  fails "$millstream" run "$here/pipeline.yaml" --set "NAME=$name" --bootstrap "$scram" --client-config "$config" > "$work/rights"
+  mv "$(scram_config admin)" "$work/granting.properties"
+  while read -ra words; do
+    tool org.apache.kafka.tools.AclCommand "${words[@]:1}" > /dev/null
+  done < <(grep '^ *kafka-acls.sh' "$work/rights" | sed "s|admin.properties|$work/granting.properties|")
+  start_worker "$scram" --client-config "$config"
+  feed
+  finish
+}
+
+test_a_worker_logs_in_again_with_new_tokens() {
+  begin tokens
+  python3 "$here/issuer.py" $((base + 5)) > "$work/issued" 2> /dev/null &
+  workers+=($!)
+  eventually fails is_free $((base + 5))
+  local endpoint=sasl.oauthbearer.token.endpoint.url=http://127.0.0.1:$((base + 5))/token
+  printf '%s\n' security.protocol=SASL_PLAINTEXT sasl.mechanisms=OAUTHBEARER sasl.oauthbearer.method=oidc "$endpoint" \
+    sasl.oauthbearer.client.id=worker sasl.oauthbearer.client.secret=wrong > "$work/wrong.conf"
+  matches '401 Unauthorized, invalid_client' "$(refusal "$oauth" --client-config "$work/wrong.conf")"
+  cat > "$work/oauth.properties" << PROPERTIES
+security.protocol=SASL_PLAINTEXT
+sasl.mechanism=OAUTHBEARER
+$endpoint
+sasl.login.callback.handler.class=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler
+sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required \\
+  clientId="worker" clientSecret="worker-secret" scope="kafka";
+PROPERTIES
+  start_worker "$oauth" --client-config "$work/oauth.properties"
+  eventually has_more_results_than 0
+  # By then, the sessions of the connections that have written these results are over.
+  local tokens=$(($(wc -l < "$work/issued") + 3))
+  eventually awk -v tokens="$tokens" 'END { exit NR < tokens }' "$work/issued"
+  finish
+}
+
+test_a_worker_logs_in_with_a_certificate() {
+  begin certificate
+  keytool -importcert -noprompt -file "$work/broker.pem" -keystore "$work/trusted.jks" -storetype JKS -storepass store-secret
+  cat > "$work/mutual.properties" << PROPERTIES
+security.protocol=SSL
+ssl.enabled.protocols=TLSv1.2
+ssl.truststore.location=$work/trusted.jks
+ssl.truststore.password=store-secret
+ssl.keystore.type=PKCS12
+ssl.keystore.location=$work/client.p12
+ssl.keystore.password=store-secret
+PROPERTIES
+  start_worker "$mutual" --client-config "$work/mutual.properties"
+  feed
+  finish
+}
+
+if ! is_secured; then
+  set -- test_results_are_exact_if_one_of_two_workers_is_killed
+elif [ "${1:-}" = --gate ]; then
+  set -- test_results_are_exact_if_one_of_two_workers_is_killed test_all_missing_rights_are_named \
+    test_a_wrong_connection_is_explained
+fi
+start_kafka
+run_tests "$@"
