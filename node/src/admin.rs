@@ -26,6 +26,7 @@ mod owner;
 mod parts;
 mod pauses;
 mod pipeline_access;
+mod plan;
 mod route;
 mod server;
 mod state;
@@ -41,8 +42,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::body::Bytes;
-use axum::extract::rejection::{JsonRejection, PathRejection};
-use axum::extract::{DefaultBodyLimit, Path, State};
+use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
+use axum::extract::{DefaultBodyLimit, Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json, Router, middleware};
@@ -50,6 +51,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use millstream_api::error::{ErrorBody, FileProblem};
 use millstream_api::pipelines::{ApplyOutcome, ApplyRequest, Growth, RemoveOutcome};
+use millstream_api::plan::ApplyParameters;
 use millstream_api::plugins::{SIGNATURE_HEADER, StoredPlugin};
 use millstream_api::status::Status;
 use millstream_broker::security::Resource;
@@ -98,6 +100,7 @@ fn pipeline_routes() -> Routes {
         .serve(route::APPLY, apply)
         .serve(route::VALIDATE, validate)
         .serve(route::REMOVE, remove)
+        .merge(plan::routes())
         .merge(logs::routes())
         .merge(tap::routes())
         .merge(state::routes())
@@ -242,8 +245,10 @@ async fn apply(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     owner: Option<Extension<FromOwner>>,
+    parameters: Result<Query<ApplyParameters>, QueryRejection>,
     request: Result<Json<ApplyRequest>, JsonRejection>,
 ) -> Result<Encoded<ApplyOutcome>, Refused> {
+    let Query(parameters) = parameters.map_err(|error| refused(error.status(), error.body_text()))?;
     let request = read(request)?;
     if owner.is_none()
         && let Some(refusal) = node.pipelines.spec_of(&request).and_then(|spec| spec.stdio_refusal())
@@ -253,12 +258,15 @@ async fn apply(
     let permit = || {
         // A file that can't be parsed is not applied either.
         let spec = (caller.login != Login::Open).then(|| node.pipelines.spec_of(&request)).flatten();
-        spec.map_or(Ok(()), |spec| permit_file(&node, &caller, &spec))
+        spec.map_or(Ok(()), |spec| plan::permit_apply(&node, &caller, &spec, parameters))
     };
     // The check of the file starts its plugins. Afterwards, it may inherit from a pipeline that was applied meanwhile.
     permit()?;
     let hidden = HiddenNames::of(&node, &caller, &request.text);
-    let applied = node.pipelines.apply_if(&request, Box::new(|| permit().map_err(|refused| refused.1))).await;
+    let applied = node
+        .pipelines
+        .apply_if(&request, parameters, Box::new(|| permit().map_err(|refused| refused.1)))
+        .await;
     Ok(HiddenNames::hide_in_answer(hidden, applied.map(Json).map_err(pipeline_failed)).await)
 }
 
@@ -276,6 +284,7 @@ fn pipeline_failed(error: PipelineError) -> Response {
         error if error.may_pass() => StatusCode::SERVICE_UNAVAILABLE,
         PipelineError::Problems(_)
         | PipelineError::Topic { .. }
+        | PipelineError::TopicUpdate { .. }
         | PipelineError::State { .. }
         | PipelineError::Write(_)
         | PipelineError::OwnConfig { .. }

@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use millstream_broker::admin;
+use millstream_broker::config::validate_topic_config;
 use millstream_broker::group::GroupId;
 use millstream_broker::ids::{BrokerId, PartitionIndex, TopicId};
 use millstream_broker::metadata::{
-    self, ImageWatch, MetadataImage, ProposeError, Rejection, TopicImage, is_internal_topic,
+    self, Command, ConfigResource, ImageWatch, MetadataImage, ProposeError, Rejection, TopicImage,
+    is_internal_topic,
 };
 use millstream_broker::run::RunningBroker;
 use millstream_broker::security::acl::AclFilter;
@@ -183,6 +185,27 @@ impl Topics for BrokerBackend {
             let failed = |error: ProposeError| topic_error(error.into());
             let command = metadata.create_partitions_command(TopicId(id), total).map_err(failed)?;
             metadata.propose(command).await.map(drop).map_err(failed)
+        })
+    }
+
+    fn set_config<'a>(
+        &'a self,
+        name: &'a str,
+        config: BTreeMap<String, String>,
+        validate_only: bool,
+    ) -> BoxFuture<'a, Result<(), TopicError>> {
+        Box::pin(async move {
+            let id = self.0.metadata().image().topic(name).map(|topic| topic.id);
+            let id = id.ok_or_else(|| topic_error(admin::TopicError::Unknown(name.to_owned())))?;
+            for (key, value) in &config {
+                validate_topic_config(key, value).map_err(|error| topic_error(error.into()))?;
+            }
+            if validate_only {
+                return Ok(());
+            }
+            let changes = config.into_iter().map(|(key, value)| (key, Some(value))).collect();
+            let command = Command::ConfigChange { resource: ConfigResource::Topic(id), changes };
+            self.0.metadata().propose(command).await.map(drop).map_err(|error| topic_error(error.into()))
         })
     }
 

@@ -7,6 +7,7 @@
 //! | a task's worker thread | the stage's task | the task ends |
 
 mod capacity;
+mod change;
 mod inlines;
 mod lockstep;
 mod pauses;
@@ -23,6 +24,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+pub use self::change::{Change, stays_finished};
 use self::inlines::Inlines;
 pub use self::lockstep::{Lockstep, StoredRecord};
 pub use self::pauses::Pauses;
@@ -196,19 +198,17 @@ impl Runtime {
                     true => applied.paused.push(name),
                     false => stopping.push(running),
                 },
-                Some(spec) if running.shared.spec.may_continue_as(spec) && !running.is_over() => {
-                    let current = running.shared.deployments.current();
-                    if current.same_as(&spec.plugins, spec.canary.as_ref()) {
-                        applied.unchanged.push(name);
-                    } else {
+                Some(spec) => match running.change_to(spec) {
+                    Change::Keep => applied.unchanged.push(name),
+                    Change::Swap => {
                         swapping.push((running, *spec));
                         applied.swapped.push(name);
                     }
-                }
-                Some(_) => {
-                    stopping.push(running);
-                    applied.restarted.push(name);
-                }
+                    Change::Restart => {
+                        stopping.push(running);
+                        applied.restarted.push(name);
+                    }
+                },
                 None => {
                     stopping.push(running);
                     self.lock().remove(&key(&pipeline.name, &name));

@@ -64,7 +64,7 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
     // Runs pipelines.
     (
         "runtime",
-        "batch clock environment inline limits partitioner pipeline plugin runner stage state time trial",
+        "batch clock environment grants inline limits partitioner pipeline plugin runner stage state time trial",
     ),
     // Makes stages, sources, sinks, ingests and views of a file. It loads and tries their plugins.
     (

@@ -12,6 +12,7 @@ pub mod limits;
 pub mod logs;
 pub mod openapi;
 pub mod pipelines;
+pub mod plan;
 pub mod plugins;
 pub mod position;
 pub mod record_json;

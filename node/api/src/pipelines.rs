@@ -40,6 +40,11 @@ pub struct StageChanges {
 pub struct ApplyOutcome {
     pub pipeline: String,
     pub created_topics: Vec<String>,
+    /// The existing topics that `update_topics` has changed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub updated_topics: Vec<String>,
+    /// The version of the stored pipeline. It stays the same if the same file is applied again.
+    pub version: u64,
     #[serde(flatten)]
     pub stages: StageChanges,
     /// The sources that another broker runs.

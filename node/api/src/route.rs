@@ -17,6 +17,7 @@ use crate::openapi::{Content, Description};
 use crate::pipelines::{
     ApplyOutcome, ApplyRequest, FlushOutcome, Growth, PauseOutcome, RemoveOutcome, ResetOutcome, ResetRequest,
 };
+use crate::plan::{ApplyParameters, PipelinePlan, PlanRequest};
 use crate::plugins::{
     ApproveRequest, DeployOutcome, DeployRequest, ListedPlugins, RejectRequest, RollbackRequest, StoredPlugin,
 };
@@ -146,7 +147,11 @@ routes! {
 
     "Applies a pipeline's file"
     Apply(): Post "/v1/pipelines",
-        Empty, ApplyRequest => ApplyOutcome, [200];
+        ApplyParameters, ApplyRequest => ApplyOutcome, [200];
+
+    "Returns the changes that applying a pipeline's file would make"
+    PlanPipeline(): Post "/v1/plans",
+        ApplyParameters, PlanRequest => PipelinePlan, [200];
 
     "Returns the problems of a pipeline's file"
     Validate(): Post "/v1/pipelines/validate",

@@ -9,6 +9,7 @@
 use std::sync::Arc;
 
 use millstream_api::pipelines::{ApplyOutcome, ApplyRequest, RemoveOutcome};
+use millstream_api::plan::ApplyParameters;
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::pipeline::Validated;
 use millstream_runtime::runtime::Applied;
@@ -16,13 +17,14 @@ use tokio::sync::OwnedMutexGuard;
 use tokio_util::task::TaskTracker;
 
 use crate::attempts::{ChangeLock, Permit, retry_overtaken, run_to_completion};
-use crate::backend::{DocumentError, Documents};
+use crate::backend::{DocumentError, Documents, Peers, Topics};
 use crate::bindings::Bindings;
-use crate::check::{Checked, Checker};
+use crate::check::{Checked, Checker, FileOptions};
 use crate::cluster_queries::ClusterQueries;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
 use crate::pauses::Pauser;
+use crate::plan::Planner;
 use crate::plugins::store::Unused;
 use crate::run::Runner;
 use crate::stage_topics::{StageTopics, is_source};
@@ -32,9 +34,14 @@ use crate::stored::{applied_specs, find_spec};
 use crate::to_api;
 use crate::uploads::Uploads;
 
+/// A kind of documents of which none is ever written.
+const BARRIER: &str = "pipeline-barrier";
+
 /// Writes the documents of pipelines, and runs them on this node.
 pub(crate) struct Applier {
     documents: Arc<dyn Documents>,
+    topics: Arc<dyn Topics>,
+    peers: Arc<dyn Peers>,
     clock: SharedClock,
     bindings: Bindings,
     tasks: TaskTracker,
@@ -44,6 +51,7 @@ pub(crate) struct Applier {
     checker: Arc<Checker>,
     pauser: Arc<Pauser>,
     runner: Arc<Runner>,
+    pub(crate) planner: Planner,
     pub(crate) applying: ChangeLock,
 }
 
@@ -59,6 +67,8 @@ impl Applier {
     ) -> Self {
         Self {
             documents: Arc::clone(&dependencies.documents),
+            topics: Arc::clone(&dependencies.topics),
+            peers: Arc::clone(&dependencies.peers),
             clock: Arc::clone(&dependencies.clock),
             bindings: dependencies.bindings.clone(),
             tasks: dependencies.tasks.clone(),
@@ -68,6 +78,7 @@ impl Applier {
             checker: Arc::clone(checker),
             pauser: Arc::clone(pauser),
             runner: Arc::clone(runner),
+            planner: Planner::new(dependencies, queries, stage_topics, checker, &runner.applying),
             applying: runner.applying.clone(),
         }
     }
@@ -77,11 +88,18 @@ impl Applier {
     pub(crate) async fn apply_if(
         self: &Arc<Self>,
         request: &ApplyRequest,
+        ApplyParameters { update_topics, .. }: ApplyParameters,
         permit: Permit<'_>,
     ) -> Result<ApplyOutcome, PipelineError> {
         retry_overtaken(async || {
             let applying = self.applying.lock().await;
-            let checked = self.checker.checked_file(request.clone()).await?;
+            let options = FileOptions { update_topics, preview: None };
+            let mut checked = self.checker.checked_file(request.clone(), options).await?;
+            if checked.is_stored && self.peers.members().len() > 1 {
+                self.require_newest(&checked).await?;
+                // Other brokers restart their failed parts only for a new version.
+                checked.is_stored = !self.planner.restarts_a_part(&checked).await;
+            }
             // If another broker has changed a pipeline since the check began, this attempt is overtaken.
             permit().map_err(PipelineError::Forbidden)?;
             self.run_checked(applying, checked).await
@@ -89,13 +107,38 @@ impl Applier {
         .await
     }
 
-    /// Writes and runs a checked pipeline, unless it has errors.
+    /// Returns an error if the file was compared with an outdated document, because this node lags behind the cluster.
+    /// A write that must fail shows that, and changes nothing.
+    async fn require_newest(&self, checked: &Checked) -> Result<(), PipelineError> {
+        let Some(name) = checked.validated.pipeline.as_ref().map(|pipeline| &pipeline.name) else {
+            return Ok(());
+        };
+        match self.documents.put(BARRIER, name, Vec::new(), Some(u64::MAX)).await {
+            Ok(_) | Err(DocumentError::Conflict(_) | DocumentError::Missing(_)) => {}
+            Err(error) => return Err(PipelineError::Write(error)),
+        }
+        let version = self.documents.snapshot().document(PIPELINE, name).map(|document| document.version);
+        if version == Some(checked.basis.replaces) {
+            Ok(())
+        } else {
+            Err(PipelineError::Overtaken(name.clone()))
+        }
+    }
+
+    /// Writes and runs a checked pipeline, unless it has errors. A document that is stored already is not written again.
     pub(crate) async fn run_checked(
         self: &Arc<Self>,
         applying: OwnedMutexGuard<()>,
         checked: Checked,
     ) -> Result<ApplyOutcome, PipelineError> {
-        let Checked { validated: Validated { problems, pipeline, .. }, document, basis, uploaded } = checked;
+        let Checked {
+            validated: Validated { problems, pipeline, .. },
+            document,
+            basis,
+            uploaded,
+            topics,
+            is_stored,
+        } = checked;
         let (Some(pipeline), Some(document)) = (pipeline, document) else {
             return Err(PipelineError::Problems(problems));
         };
@@ -104,6 +147,12 @@ impl Applier {
             let _applying = applying;
             if let Ok(spec) = document.spec() {
                 state.stage_topics.key_moves.keep_keys_with_state(&spec).await?;
+            }
+            state.stage_topics.repartition.check_removed_by(&pipeline).await?;
+            let (snapshot, mut updated_topics) = (state.documents.snapshot(), Vec::new());
+            for topic in topics.updates() {
+                topic.update(&snapshot, &*state.topics).await?;
+                updated_topics.push(topic.name.clone());
             }
             let created_topics = state.stage_topics.create(&pipeline).await?;
             state.stage_topics.views.check(&pipeline)?;
@@ -116,7 +165,11 @@ impl Applier {
                 remember_parts(&*state.documents, before, Some(&after), state.clock.wall_ms()).await?;
                 state.pauser.carry_to_new_names(before, &after).await?;
             }
-            let version = state.put_document(&pipeline.name, &document, basis).await?;
+            let version = if is_stored {
+                basis.replaces
+            } else {
+                state.put_document(&pipeline.name, &document, basis).await?
+            };
             state.bindings.release(&pipeline.name, &applied_specs(&state.documents.snapshot()));
             state.runner.update_views().await;
             let (stages, not_running) = state.runner.run(&pipeline, version).await;
@@ -126,7 +179,15 @@ impl Applier {
             let elsewhere = not_here(sources.map(|source| source.name.as_str()), &stages);
             let pipeline = pipeline.name;
             let stages = to_api::stage_changes(stages);
-            Ok::<_, PipelineError>(ApplyOutcome { pipeline, created_topics, stages, elsewhere, warnings })
+            Ok::<_, PipelineError>(ApplyOutcome {
+                pipeline,
+                created_topics,
+                updated_topics,
+                version,
+                stages,
+                elsewhere,
+                warnings,
+            })
         });
         let mut outcome = made.await?;
         outcome.warnings.extend(to_api::problems(self.queries.run_everywhere(&outcome.pipeline).await));

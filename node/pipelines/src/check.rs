@@ -3,34 +3,39 @@
 
 pub(crate) mod aggregates;
 pub(crate) mod duplicates;
+mod known_topics;
 pub(crate) mod level;
 pub(crate) mod losses;
 pub(crate) mod new_topics;
+pub(crate) mod topic_updates;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use millstream_api::pipelines::ApplyRequest;
+use millstream_api::plan::PlanComponent;
 use millstream_client::Connector;
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::environment::Environment;
 use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::pipeline::{
-    PipelineSpec, Place, Problem, Severity, TopicCatalogue, TopicSpec, Validated, World, parse,
-    refuse_passwords, validate,
+    PipelineSpec, Place, Problem, Severity, TopicCatalogue as _, Validated, World, parse, refuse_passwords,
+    validate,
 };
 use millstream_runtime::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
-use crate::backend::{Documents, Peers, Snapshot, Topics};
+use crate::backend::{Documents, Peers, Topics};
 use crate::check::aggregates::check_changed_aggregates;
 use crate::check::duplicates::check_duplicates;
+use crate::check::known_topics::{KnownTopics, MissingTopics};
 use crate::check::level::BelowLevel2;
 use crate::check::losses::Losses;
 use crate::check::new_topics::end_other_versions;
+use crate::check::topic_updates::{TopicDifference, differences};
 use crate::check_queue::{CheckError, Checks};
 use crate::dependencies::Dependencies;
-use crate::stage_topics::{StageTopics, is_node_topic};
+use crate::stage_topics::StageTopics;
 use crate::stored::document::{Basis, PIPELINE, PipelineDocument};
 use crate::stored::renames::{check_stored_names, name_before, stored_names};
 use crate::stored::{applied_specs, find_spec};
@@ -76,9 +81,13 @@ impl Checker {
     }
 
     /// Checks a file that a client wants to apply.
-    pub(crate) async fn checked_file(self: &Arc<Self>, request: ApplyRequest) -> Result<Checked, CheckError> {
+    pub(crate) async fn checked_file(
+        self: &Arc<Self>,
+        request: ApplyRequest,
+        options: FileOptions,
+    ) -> Result<Checked, CheckError> {
         let (updated, file) = (self.topics.update_for(&request).await, request.file.clone());
-        let mut checked = self.checked(Wanted::File(request), MissingTopics::Refused).await?;
+        let mut checked = self.checked(Wanted::File(request), options).await?;
         let problems = match (updated, checked.document.as_ref().map(PipelineDocument::spec)) {
             (Err(error), _) => {
                 let message = format!("can't read the topics of the cluster: {error}");
@@ -94,6 +103,14 @@ impl Checker {
         Ok(checked)
     }
 
+    /// Returns the existing topics that differ from their definitions in a file.
+    pub(crate) fn differing_topics(&self, spec: &PipelineSpec) -> Vec<TopicDifference> {
+        differences(
+            &spec.topics,
+            &KnownTopics::new(self.documents.snapshot(), &*self.topics, MissingTopics::Refused),
+        )
+    }
+
     /// Checks a pipeline that was applied before, perhaps with other versions of its plugins. `read` is the version of
     /// the document that was read.
     pub(crate) async fn checked_document(
@@ -101,18 +118,17 @@ impl Checker {
         document: PipelineDocument,
         read: u64,
     ) -> Result<Checked, CheckError> {
-        self.checked(Wanted::Document { document, read }, MissingTopics::Awaited).await
+        self.checked(Wanted::Document { document, read }, FileOptions::default()).await
     }
 
-    async fn checked(
-        self: &Arc<Self>,
-        wanted: Wanted,
-        missing: MissingTopics,
-    ) -> Result<Checked, CheckError> {
-        self.uploads.fetch(wanted.needed()).await;
+    async fn checked(self: &Arc<Self>, wanted: Wanted, options: FileOptions) -> Result<Checked, CheckError> {
+        if options.preview.is_none() {
+            self.uploads.fetch(wanted.needed()).await;
+        }
         let state = Arc::clone(self);
         let is_file = matches!(wanted, Wanted::File(_));
-        let mut checked = self.checks.run(move |stop| state.check(wanted, missing, stop)).await?;
+        let mut checked = self.checks.run(move |stop| state.check(wanted, &options, stop)).await?;
+        let mut of_topics = Vec::new();
         let spec = checked.document.as_ref().filter(|_| is_file).and_then(|document| document.spec().ok());
         if let (Some(spec), Validated { pipeline: Some(pipeline), problems, .. }) =
             (spec, &mut checked.validated)
@@ -121,30 +137,34 @@ impl Checker {
             if let Some(before) = find_spec(&self.documents.snapshot(), &spec.name) {
                 problems.extend(self.losses.check(&before, Some((&spec, pipeline))).await);
             }
+            let snapshot = self.documents.snapshot();
+            for update in checked.topics.updates() {
+                let cluster = (&snapshot, &*self.topics, &self.stage_topics.growth);
+                of_topics.extend(update.check(cluster, &spec, pipeline).await);
+            }
         }
+        add_problems(&mut checked.validated, of_topics);
         Ok(checked)
     }
 
-    fn check(&self, wanted: Wanted, missing: MissingTopics, stop: &CancellationToken) -> Checked {
-        let refused = |problems| Checked {
-            validated: Validated { problems, pipeline: None, needs: BTreeMap::new() },
-            document: None,
-            basis: Basis { replaces: 0, newest: None },
-            uploaded: BTreeSet::new(),
-        };
+    fn check(&self, wanted: Wanted, options: &FileOptions, stop: &CancellationToken) -> Checked {
+        let missing =
+            if matches!(wanted, Wanted::File(_)) { MissingTopics::Refused } else { MissingTopics::Awaited };
         let snapshot = self.documents.snapshot();
         let below = BelowLevel2::of(&*self.peers);
         let mut spec = match wanted.spec(below.as_ref()) {
             Ok(spec) => spec,
-            Err(problems) => return refused(problems),
+            Err(problems) => return Checked::refused(problems),
         };
-        let mut kept = Vec::new();
+        let (mut kept, mut is_stored) = (Vec::new(), false);
         let (document, basis, uploaded) = match wanted {
             Wanted::File(mut request) => {
                 let names = stored_names(&spec, &snapshot);
                 spec = spec.with_stored_names(&names);
-                if let Err(problem) = self.uploads.add_builtins(&spec, &mut request.plugins) {
-                    return refused(vec![problem]);
+                if let Err(problem) =
+                    self.uploads.add_builtins(&spec, &mut request.plugins, options.preview.is_none())
+                {
+                    return Checked::refused(vec![problem]);
                 }
                 let (before, replaces) = PipelineDocument::find(&snapshot, &spec.name);
                 // A document that can't be read is replaced, like a missing one.
@@ -156,6 +176,8 @@ impl Checker {
                 let mut document =
                     PipelineDocument::applied(request, &spec, before.as_ref(), self.clock.wall_ms());
                 kept.extend(end_other_versions(&*self.peers, before.as_ref(), &spec, &mut document));
+                is_stored =
+                    before.is_some_and(|before| document.is_stored_as(&before, self.uploads.shipped()));
                 (document, Basis { replaces, newest: Some(snapshot.newest_document(PIPELINE)) }, uploaded)
             }
             Wanted::Document { document, read } => {
@@ -163,27 +185,13 @@ impl Checker {
             }
         };
         if let Some(Err(problems)) = below.map(|below| below.check_components(&spec, &document)) {
-            return refused(problems);
+            return Checked::refused(problems);
         }
-        let topics = KnownTopics { snapshot, topics: &*self.topics, missing };
-        let plugins = Uploaded { uploads: &self.uploads, document: &document };
-        // This comes first, because the checks below start all plugins of the pipeline.
-        if let Err(problem) = self.runtime.check_capacity(&spec, &plugins) {
-            return refused(vec![problem]);
-        }
-        let mut others = applied_specs(&topics.snapshot);
-        others.retain(|other| other.name != spec.name);
-        if let Err(problem) = check_stored_names(&spec, &others) {
-            return refused(vec![problem]);
-        }
-        let applied = find_spec(&self.documents.snapshot(), &spec.name);
-        let formats = |pipeline: &str, stage: &str| {
-            let before = applied.as_ref().and_then(|applied| name_before(applied, &spec, stage));
-            self.runtime.state_formats(pipeline, before.unwrap_or(stage))
+        let known = KnownTopics::new(snapshot, &*self.topics, missing);
+        let (mut validated, topics) = match self.check_parts(&spec, &document, known, options, stop) {
+            Ok(checked) => checked,
+            Err(problem) => return Checked::refused(vec![problem]),
         };
-        let world =
-            World { topics: &topics, others: &others, environment: &self.environment, formats: &formats };
-        let mut validated = validate(&spec, &self.engine, &plugins, &world, &self.clock, stop);
         // A pipeline that was applied before had its changelogs then.
         if let (Some(pipeline), MissingTopics::Refused) = (&validated.pipeline, missing) {
             let problems = self.stage_topics.check(&spec, pipeline);
@@ -198,7 +206,51 @@ impl Checker {
                 check_changed_aggregates(&self.documents.snapshot(), &self.runtime, &spec, &document);
             add_problems(&mut validated, problems);
         }
-        Checked { validated, document: Some(document), basis, uploaded }
+        Checked { validated, document: Some(document), basis, uploaded, topics, is_stored }
+    }
+
+    /// Checks the parts of a pipeline against its topics, its plugins and the other pipelines.
+    fn check_parts(
+        &self,
+        spec: &PipelineSpec,
+        document: &PipelineDocument,
+        mut topics: KnownTopics<'_>,
+        FileOptions { update_topics, preview }: &FileOptions,
+        stop: &CancellationToken,
+    ) -> Result<(Validated, TopicFindings), Problem> {
+        let lent = preview.as_ref().map(|preview| &preview.components);
+        let plugins = Uploaded { uploads: &self.uploads, document, lent };
+        // This comes first, because the checks below start all plugins of the pipeline.
+        self.runtime.check_capacity(spec, &plugins)?;
+        let mut others = applied_specs(&topics.snapshot);
+        for earlier in preview.iter().flat_map(|preview| &preview.earlier) {
+            others.retain(|other| other.name != earlier.name);
+            others.push(earlier.clone().with_stored_names(&stored_names(earlier, &topics.snapshot)));
+            topics.assume_applied(earlier, *update_topics);
+        }
+        others.retain(|other| other.name != spec.name);
+        check_stored_names(spec, &others)?;
+        let mut findings = TopicFindings {
+            existing: BTreeSet::new(),
+            differing: differences(&spec.topics, &topics),
+            are_updated: *update_topics,
+        };
+        // A plan shows the differences as drift, and needs no warnings about them.
+        if *update_topics || preview.is_some() {
+            topics.assume_updated(&spec.topics);
+        }
+        let applied = find_spec(&self.documents.snapshot(), &spec.name);
+        let formats = |pipeline: &str, stage: &str| {
+            let before = applied.as_ref().and_then(|applied| name_before(applied, spec, stage));
+            self.runtime.state_formats(pipeline, before.unwrap_or(stage))
+        };
+        let world =
+            World { topics: &topics, others: &others, environment: &self.environment, formats: &formats };
+        let validated = validate(spec, &self.engine, &plugins, &world, &self.clock, stop);
+        let defined =
+            validated.pipeline.iter().flat_map(|pipeline| &pipeline.topics).map(|topic| &topic.name);
+        findings.existing = defined.filter(|topic| topics.partitions_of(topic).is_some()).cloned().collect();
+        Ok((validated, findings))
     }
 }
 
@@ -208,13 +260,35 @@ fn add_problems(validated: &mut Validated, problems: Vec<Problem>) {
     validated.problems.extend(problems);
 }
 
-/// The treatment of a stage whose topic does not exist.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum MissingTopics {
-    /// The missing topic is an error in the pipeline.
-    Refused,
-    /// The pipeline was valid when it was applied, so the stage waits for the topic.
-    Awaited,
+/// The way in which a file is checked.
+#[derive(Clone, Default)]
+pub(crate) struct FileOptions {
+    /// True if existing topics are changed to match the file.
+    pub(crate) update_topics: bool,
+    pub(crate) preview: Option<Arc<Preview>>,
+}
+
+/// The additions to a check that stores nothing, not even plugins.
+pub(crate) struct Preview {
+    /// Plugins that were not uploaded, by their hashes.
+    pub(crate) components: BTreeMap<String, PlanComponent>,
+    /// Pipelines that count as applied.
+    pub(crate) earlier: Vec<PipelineSpec>,
+}
+
+/// The state of the topics that a file defines.
+#[derive(Default)]
+pub(crate) struct TopicFindings {
+    pub(crate) existing: BTreeSet<String>,
+    pub(crate) differing: Vec<TopicDifference>,
+    /// True if those that differ are changed to match the file.
+    pub(crate) are_updated: bool,
+}
+
+impl TopicFindings {
+    pub(crate) fn updates(&self) -> &[TopicDifference] {
+        if self.are_updated { &self.differing } else { &[] }
+    }
 }
 
 /// The pipeline that is to be checked.
@@ -267,42 +341,20 @@ pub(crate) struct Checked {
     /// The plugins that a client uploaded for this change. Other brokers may lack them, or have damaged copies or
     /// copies without a signature.
     pub(crate) uploaded: BTreeSet<String>,
+    pub(crate) topics: TopicFindings,
+    /// True if the document that is replaced has the same text and the same plugins.
+    pub(crate) is_stored: bool,
 }
 
-struct KnownTopics<'a> {
-    snapshot: Snapshot,
-    topics: &'a dyn Topics,
-    missing: MissingTopics,
-}
-
-impl TopicCatalogue for KnownTopics<'_> {
-    fn partitions_of(&self, topic: &str) -> Option<i32> {
-        let known = self.snapshot.partition_count(topic);
-        match self.missing {
-            MissingTopics::Refused => known,
-            // The check passes, and the stage waits for the topic.
-            MissingTopics::Awaited => known.or(Some(1)),
+impl Checked {
+    fn refused(problems: Vec<Problem>) -> Self {
+        Self {
+            validated: Validated { problems, pipeline: None, needs: BTreeMap::new() },
+            document: None,
+            basis: Basis { replaces: 0, newest: None },
+            uploaded: BTreeSet::new(),
+            topics: TopicFindings::default(),
+            is_stored: false,
         }
-    }
-
-    fn names(&self) -> Vec<String> {
-        self.snapshot.topics().iter().map(|topic| topic.name.to_owned()).collect()
-    }
-
-    fn is_internal(&self, topic: &str) -> bool {
-        self.topics.is_internal(topic) || is_node_topic(topic)
-    }
-
-    fn is_view(&self, topic: &str) -> bool {
-        self.snapshot.views().iter().any(|view| view.name == topic)
-    }
-
-    fn config_of(&self, topic: &str, key: &str) -> Option<String> {
-        self.topics.config(topic, key)
-    }
-
-    fn check_new(&self, topic: &TopicSpec) -> Result<(), String> {
-        let checked = self.topics.check_new(&topic.name, topic.partitions, topic.config.clone());
-        checked.map_err(|error| error.to_string())
     }
 }

@@ -14,6 +14,8 @@ pub enum PipelineError {
     Problems(Vec<Problem>),
     #[error("can't create topic {name}: {source}")]
     Topic { name: String, source: TopicError },
+    #[error("can't update topic {name}: {source}")]
+    TopicUpdate { name: String, source: TopicError },
     #[error("can't continue with the state of stage {stage:?}: {error}; apply the pipeline again")]
     State { stage: String, error: PortError },
     #[error("can't write the pipeline to the metadata: {0}")]
@@ -63,6 +65,7 @@ impl PipelineError {
         match self {
             Self::Write(error) => error.may_pass(),
             Self::Topic { source: TopicError::Unavailable(_), .. }
+            | Self::TopicUpdate { source: TopicError::Unavailable(_), .. }
             | Self::State { .. }
             | Self::Check(CheckError::Busy | CheckError::Thread(_))
             | Self::Reset(ResetError::Unavailable { .. } | ResetError::NotPausedEverywhere { .. }) => true,

@@ -9,6 +9,7 @@
 //! deployments       versions of plugins: deploy, canary, roll back, approve
 //! pipelines         the front for apply, pauses, reset and flush
 //!   check           checks a file and compiles its plugins
+//!   plan            says what applying a checked file would change
 //!   stage_topics    changelogs, repartition topics and views
 //!   run             makes this node run what the documents say
 //!   stored          the documents, and the history of their parts
@@ -39,6 +40,7 @@ pub mod memory;
 mod offsets;
 mod pauses;
 mod pipelines;
+mod plan;
 mod plugins;
 mod prefix_limits;
 pub mod regular_file;
@@ -58,6 +60,7 @@ mod versions;
 
 pub use self::attempts::Permit;
 pub use self::bindings::{Bindings, IngestState};
+pub use self::check::topic_updates::TopicDifference;
 pub use self::check_queue::CheckError;
 pub use self::client_ids::{TRANSACTIONAL_ID_PREFIX, client_id_of};
 pub use self::cluster_queries::state::{KeyQuery, ScanQuery};

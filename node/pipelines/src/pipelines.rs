@@ -20,6 +20,7 @@ use futures_util::future::BoxFuture;
 use millstream_api::pipelines::{
     ApplyOutcome, ApplyRequest, FlushOutcome, PauseOutcome, RemoveOutcome, ResetOutcome, ResetRequest,
 };
+use millstream_api::plan::{ApplyParameters, PipelinePlan, PlanRequest};
 use millstream_runtime::environment::Environment;
 use millstream_runtime::grants::Grants;
 use millstream_runtime::pipeline::{PipelineSpec, Problem};
@@ -27,7 +28,8 @@ use millstream_runtime::pipeline::{PipelineSpec, Problem};
 use crate::apply::Applier;
 use crate::attempts::{ChangeLock, Permit};
 use crate::backend::Documents;
-use crate::check::Checker;
+use crate::check::topic_updates::TopicDifference;
+use crate::check::{Checker, FileOptions};
 use crate::check_queue::CheckError;
 use crate::cluster_queries::ClusterQueries;
 use crate::dependencies::Dependencies;
@@ -101,22 +103,41 @@ impl Pipelines {
 
     /// Checks a pipeline without any change to it. Returns its errors and warnings.
     pub fn validate(&self, request: ApplyRequest) -> BoxFuture<'_, Result<Vec<Problem>, CheckError>> {
-        Box::pin(async move { Ok(self.checker.checked_file(request).await?.validated.problems) })
+        Box::pin(async move {
+            Ok(self.checker.checked_file(request, FileOptions::default()).await?.validated.problems)
+        })
+    }
+
+    /// Returns the changes that applying a file would make. Changes and stores nothing.
+    pub fn plan(
+        &self,
+        request: PlanRequest,
+        parameters: ApplyParameters,
+    ) -> BoxFuture<'_, Result<PipelinePlan, PipelineError>> {
+        Box::pin(self.applier.planner.plan(request, parameters))
+    }
+
+    /// Returns the existing topics that differ from their definitions in a file.
+    pub fn differing_topics(&self, spec: &PipelineSpec) -> Vec<TopicDifference> {
+        self.checker.differing_topics(spec)
     }
 
     /// Runs the pipeline as its file says. If that is impossible, or if this future is dropped during the check,
     /// nothing changes. Once a change has begun, it is completed.
     pub fn apply(&self, request: ApplyRequest) -> BoxFuture<'_, Result<ApplyOutcome, PipelineError>> {
-        Box::pin(async move { self.apply_if(&request, Box::new(|| Ok(()))).await })
+        Box::pin(
+            async move { self.apply_if(&request, ApplyParameters::default(), Box::new(|| Ok(()))).await },
+        )
     }
 
     /// Does the same, unless `permit` refuses it. No other change of a pipeline comes between `permit` and this one.
     pub fn apply_if<'a>(
         &'a self,
         request: &'a ApplyRequest,
+        parameters: ApplyParameters,
         permit: Permit<'a>,
     ) -> BoxFuture<'a, Result<ApplyOutcome, PipelineError>> {
-        Box::pin(self.applier.apply_if(request, permit))
+        Box::pin(self.applier.apply_if(request, parameters, permit))
     }
 
     /// Stops and deletes a pipeline. Its topics and offsets stay.

@@ -44,9 +44,19 @@ impl Plugins {
         bytes: &[u8],
         signature: Option<&[u8]>,
     ) -> Result<(), PluginStoreError> {
+        let sent = self.accept(sha256, signature)?;
+        self.store.put(sha256, bytes, sent.as_ref(), self.clock.wall_ms())
+    }
+
+    /// Returns the signature that was sent with a plugin, or an error if the node may not start the plugin.
+    pub(crate) fn accept(
+        &self,
+        sha256: &str,
+        signature: Option<&[u8]>,
+    ) -> Result<Option<Signature>, PluginStoreError> {
         let sent = signature.map(Signature::parse).transpose()?;
         self.check_signature(sha256, sent.as_ref())?;
-        self.store.put(sha256, bytes, sent.as_ref(), self.clock.wall_ms())
+        Ok(sent)
     }
 
     /// Returns a component that is about to be started. A component that `is_shipped` with any broker's binary needs

@@ -67,7 +67,6 @@ impl StageTopics {
 
     /// Creates the missing topics of a pipeline. Returns the created topics that its file defines.
     pub(crate) async fn create(&self, pipeline: &Pipeline) -> Result<Vec<String>, PipelineError> {
-        self.repartition.check_removed_by(pipeline).await?;
         let mut created = Vec::new();
         if pipeline.stages.iter().any(is_source) {
             self.ensure_positions().await?;

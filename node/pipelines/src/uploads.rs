@@ -6,6 +6,7 @@ use std::io;
 use std::panic::resume_unwind;
 use std::sync::Arc;
 
+use millstream_api::plan::PlanComponent;
 use millstream_api::plugins::{StoredPlugin, plugin_hash};
 use millstream_builtin as builtin;
 use millstream_runtime::loader::PluginEngine;
@@ -57,18 +58,20 @@ impl Uploads {
         Ok(())
     }
 
-    /// Stores the plugins that a pipeline's file names as `builtin:NAME`, as if they were uploaded, and adds their
-    /// hashes to `plugins`. Unknown names get no hash: the check of the pipeline reports them.
+    /// Adds the hashes of the plugins that a pipeline's file names as `builtin:NAME` to `plugins`. With `stores`, it
+    /// stores them as if they were uploaded. Unknown names get no hash: the check of the pipeline reports them.
     pub(crate) fn add_builtins(
         &self,
         spec: &PipelineSpec,
         plugins: &mut BTreeMap<String, String>,
+        stores: bool,
     ) -> Result<(), Problem> {
         plugins.retain(|file, _| !file.starts_with(BUILTIN));
         for plugin in &spec.plugins {
             let Some(builtin) = plugin.file.strip_prefix(BUILTIN).and_then(builtin::find) else { continue };
             let sha256 = plugin_hash(builtin.component);
-            self.plugins.put(&sha256, builtin.component, None).map_err(|error| Problem {
+            let stored = if stores { self.plugins.put(&sha256, builtin.component, None) } else { Ok(()) };
+            stored.map_err(|error| Problem {
                 severity: Severity::Error,
                 file: spec.file.clone(),
                 place: plugin.file_place,
@@ -142,6 +145,23 @@ impl Uploads {
 pub(crate) struct Uploaded<'a> {
     pub(crate) uploads: &'a Uploads,
     pub(crate) document: &'a PipelineDocument,
+    /// The components that came with a plan, by their hashes. Neither they nor the built-in ones need to be stored.
+    pub(crate) lent: Option<&'a BTreeMap<String, PlanComponent>>,
+}
+
+impl Uploaded<'_> {
+    fn read_lent(&self, sha256: &str) -> Option<io::Result<Vec<u8>>> {
+        let Some(PlanComponent { bytes, signature }) = self.lent?.get(sha256) else {
+            let mut files = self.document.plugins.iter().filter(|(_, hash)| *hash == sha256);
+            let builtin = files.find_map(|(file, _)| builtin::find(file.strip_prefix(BUILTIN)?))?;
+            return self.uploads.shipped().contains(sha256).then(|| Ok(builtin.component.to_vec()));
+        };
+        if plugin_hash(bytes) != sha256 {
+            return Some(Err(io::Error::other("the component has another hash")));
+        }
+        let accepted = self.uploads.plugins.accept(sha256, signature.as_deref().map(str::as_bytes));
+        Some(accepted.map(|_| bytes.clone()).map_err(io::Error::other))
+    }
 }
 
 impl PluginSource for Uploaded<'_> {
@@ -159,6 +179,9 @@ impl PluginSource for Uploaded<'_> {
     }
 
     fn read_version(&self, sha256: &str) -> io::Result<Vec<u8>> {
+        if let Some(lent) = self.read_lent(sha256) {
+            return lent;
+        }
         let is_shipped = self.document.versions.values().any(|versions| versions.shipped.contains(sha256));
         self.uploads.plugins.get(sha256, is_shipped).map_err(io::Error::other)
     }

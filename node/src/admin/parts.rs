@@ -61,7 +61,7 @@ impl Host {
 #[derive(Clone)]
 pub struct AdminParts {
     pub(super) broker: Host,
-    pub(crate) uploads: Arc<Uploads>,
+    pub uploads: Arc<Uploads>,
     pub pipelines: Arc<Pipelines>,
     pub(crate) deployments: Arc<Deployments>,
     pub queries: Arc<ClusterQueries>,

@@ -34,12 +34,14 @@ pub(super) const TOPICS: Guarded<api::ListTopics> = needs(DESCRIBE);
 pub(super) const GROWTH: Guarded<api::CheckGrowth> = needs(WATCH);
 
 pub(super) const PLUGINS: Guarded<api::ListUploads> = needs(DESCRIBE);
-pub(super) const UPLOAD: Guarded<api::Upload> = Guarded { is_upload: true, ..needs(AUTHOR) };
+pub(super) const UPLOAD: Guarded<api::Upload> = Guarded { body: Some(Body::Component), ..needs(AUTHOR) };
 
 pub(super) const PIPELINES: Guarded<api::ListPipelines> = needs(WATCH);
 /// The handler also requires the permissions for everything that the pipeline in the body uses.
 pub(super) const APPLY: Guarded<api::Apply> = needs(AUTHOR);
 pub(super) const VALIDATE: Guarded<api::Validate> = needs(AUTHOR);
+pub(super) const PLAN: Guarded<api::PlanPipeline> =
+    Guarded { body: Some(Body::WithComponents), ..needs(AUTHOR) };
 pub(super) const REMOVE: Guarded<api::DeletePipeline> = needs(Needs::Pipeline(Operation::Delete));
 
 pub(super) const PAUSE: Guarded<api::Pause> = needs(CHANGE);
@@ -103,6 +105,8 @@ const CHANGE: Needs = Needs::Pipeline(Operation::Alter);
 
 /// Enough for a pipeline file of one mebibyte with the overhead of JSON.
 const JSON_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// Enough for two of the largest components in base64.
+const PLAN_BYTES_MAX: usize = 3 * COMPONENT_BYTES_MAX;
 
 /// The permission that a request needs if the listener authenticates its clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -148,17 +152,20 @@ enum Body {
     Unread,
     Json,
     Component,
+    /// JSON that has components in it.
+    WithComponents,
 }
 
 /// The route `E`, with the permission that requests need.
 pub(super) struct Guarded<E> {
     needs: Needs,
-    is_upload: bool,
+    /// None if the method decides.
+    body: Option<Body>,
     endpoint: PhantomData<E>,
 }
 
 const fn needs<E>(needs: Needs) -> Guarded<E> {
-    Guarded { needs, is_upload: false, endpoint: PhantomData }
+    Guarded { needs, body: None, endpoint: PhantomData }
 }
 
 /// A route that is served.
@@ -188,7 +195,7 @@ impl Routes {
     {
         let method = filter_of(E::METHOD);
         let body = if matches!(E::METHOD, Method::Post | Method::Put) { Body::Json } else { Body::Unread };
-        let body = if route.is_upload { Body::Component } else { body };
+        let body = route.body.unwrap_or(body);
         self.0.push((Route { description: E::description(), needs: route.needs, body }, on(method, handler)));
         self
     }
@@ -225,12 +232,17 @@ impl Routes {
         let json = middleware::from_fn_with_state(JSON_BYTES_MAX, body::read_whole);
         let component = middleware::from_fn_with_state(COMPONENT_BYTES_MAX, body::read_whole);
         let few_uploads = middleware::from_fn_with_state(body::upload_permits(), body::limit_uploads);
+        let with_components = middleware::from_fn_with_state(PLAN_BYTES_MAX, body::read_whole);
+        let few_plans = middleware::from_fn_with_state(body::upload_permits(), body::limit_uploads);
         let mut router = Router::new();
         for (route, handler) in self.0 {
             let handler = match route.body {
                 Body::Unread => handler,
                 Body::Json => handler.route_layer(json.clone()),
                 Body::Component => handler.route_layer(component.clone()).route_layer(few_uploads.clone()),
+                Body::WithComponents => {
+                    handler.route_layer(with_components.clone()).route_layer(few_plans.clone())
+                }
             };
             let check = middleware::from_fn_with_state((Arc::clone(gate), route), gate::check);
             router = router.route(route.description.path, handler.route_layer(check));

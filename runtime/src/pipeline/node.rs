@@ -7,6 +7,7 @@ use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::{Error, Options, Spanned};
 
 use super::problem::{Place, Problems};
+use super::yaml::yaml_options;
 
 /// Maximum size of a pipeline file. Such files are written by hand.
 const FILE_BYTES_MAX: usize = 1024 * 1024;
@@ -66,6 +67,11 @@ pub(super) fn parse(text: &str, options: Options, problems: &mut Problems) -> Op
             None
         }
     }
+}
+
+/// Returns all values of a pipeline file, to compare it with another one. Null if it is not valid YAML.
+pub fn file_values(text: &str) -> serde_json::Value {
+    parse(text, yaml_options(), &mut Problems::new("")).map_or(serde_json::Value::Null, |root| root.to_json())
 }
 
 /// Returns a message and a remedy for errors that the library explains to programmers, with names of its functions.

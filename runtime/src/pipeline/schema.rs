@@ -26,6 +26,11 @@ pub fn json_schema() -> Value {
         "additionalProperties": false,
         "properties": {
             "pipeline": { "$ref": "#/$defs/name", "description": "The pipeline's name" },
+            "variables": {
+                "description": "Variables for ${NAME}, each with its default",
+                "type": ["object", "null"],
+                "additionalProperties": { "type": ["string", "number", "boolean", "null"] },
+            },
             "topics": section("#/$defs/topic", "Topics to create, by name"),
             "plugins": section("#/$defs/plugin", "WebAssembly components, by name"),
             "stages": section("#/$defs/stage", "Stages, by name: each reads topics, transforms the records, and writes them to topics"),

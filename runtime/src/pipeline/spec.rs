@@ -198,6 +198,10 @@ fn pipeline(file: &str, root: &Node, level: u8, problems: &mut Problems) -> Opti
         check_name(&name, "pipeline", node.place, problems);
         Some(name)
     });
+    if let Some(node) = fields.take("variables") {
+        let remedy = "apply the file with `millstream apply`, or replace them yourself".to_owned();
+        problems.error(node.place, "a node does not replace variables", Some(remedy));
+    }
     let topics = entries(fields.take("topics"), "topics", problems, topic);
     let mut plugins = entries(fields.take("plugins"), "plugins", problems, plugin);
     let pipeline = name.unwrap_or_default();

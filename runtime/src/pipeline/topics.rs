@@ -145,7 +145,8 @@ fn check_existing(
 ) {
     let mut differs = |found: &str, wanted: &str| {
         let message = format!("topic {:?} exists with {found}, not {wanted}", topic.name);
-        problems.warning(topic.place, message, Some("the topic is left as it is".to_owned()));
+        let remedy = "the topic is left as it is, unless you apply the file with --update-topics";
+        problems.warning(topic.place, message, Some(remedy.to_owned()));
     };
     if let Some(wanted) = topic.partitions
         && wanted != partitions

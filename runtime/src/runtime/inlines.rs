@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use super::change::{Change, inline_change};
 use super::{Applied, StageKey, key, swap};
 use crate::inline::{Inline, InlineSpec, RunningInline};
 use crate::stage::{StageShared, StageStatus};
@@ -25,10 +26,9 @@ impl Inlines {
         for spec in wanted {
             let name = spec.stage.name.clone();
             if let Some(running) = self.find(pipeline, &name)
-                && running.spec().can_continue_as(spec)
+                && let change @ (Change::Keep | Change::Swap) = inline_change(&running, spec)
             {
-                let deployments = &running.shared().deployments;
-                if deployments.current().same_as(&spec.stage.plugins, spec.stage.canary.as_ref()) {
+                if change == Change::Keep {
                     applied.unchanged.push(name);
                 } else {
                     swap::swap(running.shared(), &spec.stage).await;
@@ -88,7 +88,7 @@ impl Inlines {
         self.find(pipeline, name).map(|running| Arc::clone(running.shared()))
     }
 
-    fn find(&self, pipeline: &str, name: &str) -> Option<Inline> {
+    pub(super) fn find(&self, pipeline: &str, name: &str) -> Option<Inline> {
         self.lock().get(&key(pipeline, name)).map(|running| running.inline.clone())
     }
 

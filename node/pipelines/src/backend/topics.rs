@@ -53,6 +53,14 @@ pub trait Topics: Send + Sync {
     /// Raises the number of partitions of the topic with this id to `total`.
     fn add_partitions(&self, id: uuid::Uuid, total: i32) -> BoxFuture<'_, Result<(), TopicError>>;
 
+    /// Sets keys of a topic's configuration, and leaves the others. With `validate_only`, it only checks the values.
+    fn set_config<'a>(
+        &'a self,
+        name: &'a str,
+        config: BTreeMap<String, String>,
+        validate_only: bool,
+    ) -> BoxFuture<'a, Result<(), TopicError>>;
+
     /// Deletes a changelog or a repartition topic. Succeeds if it does not exist.
     fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), TopicError>>;
 

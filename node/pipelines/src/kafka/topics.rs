@@ -286,6 +286,26 @@ impl Topics for KafkaBackend {
         })
     }
 
+    fn set_config<'a>(
+        &'a self,
+        name: &'a str,
+        config: TopicConfig,
+        validate_only: bool,
+    ) -> BoxFuture<'a, Result<(), TopicError>> {
+        Box::pin(async move {
+            self.admin.set_config(name, &config, validate_only).await.map_err(topic_error)?;
+            // Kafka shows a value in a form of its own, so any change of the configuration counts.
+            let before = self.state().configs.get(name).cloned();
+            let is_shown = |state: &State| {
+                let has_all =
+                    |now: &TopicConfig| config.iter().all(|(key, value)| now.get(key) == Some(value));
+                let now = state.configs.get(name);
+                validate_only || now != before.as_ref() || now.is_none_or(has_all)
+            };
+            self.describe_until(is_shown).await.map_err(topic_error)
+        })
+    }
+
     fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), TopicError>> {
         Box::pin(async move {
             lock(&self.followed).insert(name.to_owned());

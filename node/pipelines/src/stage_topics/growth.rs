@@ -75,11 +75,35 @@ impl Growth {
 
     /// Returns a warning for each stage that more partitions of this topic would affect.
     pub(crate) fn warnings(&self, topic: &str) -> Vec<String> {
+        self.warnings_for(topic, None)
+    }
+
+    /// Returns the same, and those for the stages of a file that is applied together with the change.
+    pub(crate) fn warnings_with(
+        &self,
+        topic: &str,
+        spec: &PipelineSpec,
+        pipeline: &Pipeline,
+    ) -> BTreeSet<String> {
+        self.warnings(topic).into_iter().chain(self.warnings_for(topic, Some((spec, pipeline)))).collect()
+    }
+
+    fn warnings_for(&self, topic: &str, file: Option<(&PipelineSpec, &Pipeline)>) -> Vec<String> {
         let snapshot = self.documents.snapshot();
-        let applied = applied_specs(&snapshot);
+        let mut applied = applied_specs(&snapshot);
+        if let Some((spec, _)) = file {
+            applied.retain(|other| other.name != spec.name);
+            applied.push(spec.clone());
+        }
         let stages = || applied.iter().flat_map(|spec| spec.stages.iter().map(move |stage| (spec, stage)));
         let has_own_state = |spec: &PipelineSpec, stage: &StageDefinition| {
-            has_changelog(&snapshot, &spec.name, &stage.name)
+            let has_state = match file.filter(|(new, _)| new.name == spec.name) {
+                Some((_, new)) => {
+                    new.stages.iter().any(|ready| ready.name == stage.name && ready.has_state())
+                }
+                None => has_changelog(&snapshot, &spec.name, &stage.name),
+            };
+            has_state
                 && !self.runtime.is_stateless(&spec.name, &stage.name)
                 && !only_reads_tables(spec, stage)
         };

@@ -68,6 +68,19 @@ impl KeyMoves {
 
     /// Returns an error if a stage of the new file would not find its state. Chooses the partitioners of new writers.
     pub(crate) async fn keep_keys_with_state(&self, spec: &PipelineSpec) -> Result<(), PipelineError> {
+        for (topic, partitioner) in self.new_partitioners(spec).await? {
+            let bytes = serde_json::to_vec(&partitioner).expect("a name is JSON");
+            self.documents.put(PARTITIONER, topic, bytes, None).await.map_err(PipelineError::Write)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the same error, or the repartition topics that need another partitioner. Changes nothing.
+    pub(crate) async fn new_partitioners<'a>(
+        &self,
+        spec: &'a PipelineSpec,
+    ) -> Result<Vec<(&'a str, Partitioner)>, PipelineError> {
+        let mut chosen = Vec::new();
         let applied = find_spec(&self.documents.snapshot(), &spec.name);
         for reader in spec.stages.iter().filter(|stage| stage.repartition == Some(Repartition::Reader)) {
             let stored = reader.stored_name(&spec.name);
@@ -88,12 +101,10 @@ impl KeyMoves {
                 return Err(refusal(&spec.name, old, running.is_some()));
             };
             if partitioner != partitioner_of(&self.documents.snapshot(), topic) {
-                let bytes = serde_json::to_vec(&partitioner).expect("a name is JSON");
-                let put = self.documents.put(PARTITIONER, topic, bytes, None).await;
-                put.map_err(PipelineError::Write)?;
+                chosen.push((topic, partitioner));
             }
         }
-        Ok(())
+        Ok(chosen)
     }
 
     /// Returns the stage that this one continues, if that was removed when it had no `by`. Its plugins are not known any more,

@@ -1,6 +1,6 @@
 //! The document that the metadata has for each pipeline: its file as it was applied, and the versions of its plugins.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_api::pipelines::ApplyRequest;
 use millstream_runtime::grants::Grants;
@@ -138,6 +138,14 @@ impl PipelineDocument {
         let stored_as =
             in_file.filter_map(|stage| Some((stage.name.clone(), stage.stored_as.clone()?))).collect();
         Self { file, text: format!("{YAML_1_2}{level}{text}"), plugins, versions, stored_as }
+    }
+
+    /// True if writing this document in the place of `stored` would change nothing but the name of its file. `shipped`
+    /// are the components of this binary.
+    pub(crate) fn is_stored_as(&self, stored: &Self, shipped: &BTreeSet<String>) -> bool {
+        let mut written = Self { file: stored.file.clone(), ..self.clone() };
+        written.versions.values_mut().for_each(|versions| versions.mark_shipped(shipped));
+        written.to_bytes() == stored.to_bytes()
     }
 
     /// Returns the hashes of all plugins that may still be needed.

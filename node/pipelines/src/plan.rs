@@ -1,0 +1,152 @@
+//! Says what applying a file would change, and changes nothing. `apply` acts on the same results:
+//!
+//! ```text
+//! Checker ──> Checked ──┬──> Planner::plan             describes the document, the topics and the parts
+//! Runtime::change_of ───┴──> Applier::run_checked      writes, creates and runs them
+//! ```
+
+mod comparison;
+mod drift;
+mod inputs;
+mod parts;
+mod values;
+
+use std::sync::Arc;
+
+use millstream_api::pipelines::ApplyRequest;
+use millstream_api::plan::{ApplyParameters, NamedPlan, PartPlan, PipelinePlan, PlanAction, PlanRequest};
+use millstream_client::Connector;
+use millstream_runtime::batch::Position;
+use millstream_runtime::pipeline::{Pipeline, Problem, Severity, parse};
+use millstream_runtime::runtime::Runtime;
+
+use self::comparison::Comparison;
+use crate::attempts::ChangeLock;
+use crate::backend::Documents;
+use crate::check::{Checked, Checker, FileOptions, Preview};
+use crate::cluster_queries::ClusterQueries;
+use crate::dependencies::Dependencies;
+use crate::error::PipelineError;
+use crate::stage_topics::StageTopics;
+use crate::stored::document::{PipelineDocument, problem_of};
+use crate::to_api;
+
+pub(crate) struct Planner {
+    documents: Arc<dyn Documents>,
+    connector: Arc<dyn Connector>,
+    runtime: Arc<Runtime>,
+    queries: Arc<ClusterQueries>,
+    stage_topics: Arc<StageTopics>,
+    checker: Arc<Checker>,
+    applying: ChangeLock,
+}
+
+impl Planner {
+    pub(crate) fn new(
+        dependencies: &Dependencies,
+        queries: &Arc<ClusterQueries>,
+        stage_topics: &Arc<StageTopics>,
+        checker: &Arc<Checker>,
+        applying: &ChangeLock,
+    ) -> Self {
+        Self {
+            documents: Arc::clone(&dependencies.documents),
+            connector: Arc::clone(&dependencies.connector),
+            runtime: Arc::clone(&dependencies.runtime),
+            queries: Arc::clone(queries),
+            stage_topics: Arc::clone(stage_topics),
+            checker: Arc::clone(checker),
+            applying: applying.clone(),
+        }
+    }
+
+    pub(crate) async fn plan(
+        &self,
+        PlanRequest { file, text, plugins, components, after }: PlanRequest,
+        ApplyParameters { update_topics, .. }: ApplyParameters,
+    ) -> Result<PipelinePlan, PipelineError> {
+        let earlier = after.iter().filter_map(|text| parse("an earlier file", text).ok()).collect();
+        let options = FileOptions { update_topics, preview: Some(Arc::new(Preview { components, earlier })) };
+        let mut plan = PipelinePlan { file: file.clone(), ..PipelinePlan::default() };
+        let checked = self.checker.checked_file(ApplyRequest { file, text, plugins }, options).await?;
+        let mut problems = checked.validated.problems.clone();
+        // A change that is under way comes first, such as the start of this pipeline after that of the node.
+        drop(self.applying.lock().await);
+        if let Some(comparison) = self.compare(&checked) {
+            match self.refusal(&comparison).await {
+                Ok(()) => self.describe(&comparison, &checked, &mut plan, &mut problems).await,
+                Err(PipelineError::Problems(errors)) => problems.extend(errors),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(PipelinePlan { problems: to_api::problems(problems), ..plan })
+    }
+
+    /// True if applying a checked file restarts a part on any broker.
+    pub(crate) async fn restarts_a_part(&self, checked: &Checked) -> bool {
+        let Some(comparison) = self.compare(checked) else { return false };
+        let parts = comparison.parts(&self.runtime, &self.queries.stages_everywhere().await);
+        parts.iter().any(|part| part.action == PlanAction::Restart)
+    }
+
+    fn compare<'a>(&self, checked: &'a Checked) -> Option<Comparison<'a>> {
+        let (pipeline, document) = checked.validated.pipeline.as_ref().zip(checked.document.as_ref())?;
+        let snapshot = self.documents.snapshot();
+        let before = PipelineDocument::find(&snapshot, &pipeline.name).0.ok().flatten();
+        let before = before.and_then(|before| before.spec().ok().map(|spec| (before, spec)));
+        Some(Comparison { snapshot, before, document, spec: document.spec().ok()?, pipeline })
+    }
+
+    /// Runs the checks that `apply` makes after that of the file.
+    async fn refusal(
+        &self,
+        Comparison { snapshot, spec, pipeline, .. }: &Comparison<'_>,
+    ) -> Result<(), PipelineError> {
+        self.stage_topics.key_moves.new_partitioners(spec).await?;
+        self.stage_topics.repartition.check_removed_by(pipeline).await?;
+        let mut existing = Pipeline::clone(pipeline);
+        existing
+            .inlines
+            .retain(|of| of.stage.position == Position::View && snapshot.topic(&of.stage.from[0]).is_some());
+        self.stage_topics.views.check(&existing)
+    }
+
+    async fn describe(
+        &self,
+        comparison: &Comparison<'_>,
+        checked: &Checked,
+        plan: &mut PipelinePlan,
+        problems: &mut Vec<Problem>,
+    ) {
+        let (name, topics) = (&comparison.spec.name, &checked.topics);
+        plan.pipeline.clone_from(name);
+        plan.stores_file = !checked.is_stored;
+        let new = comparison.pipeline.topics.iter().filter(|topic| !topics.existing.contains(&topic.name));
+        plan.topics = new.map(values::new_topic).collect();
+        plan.topics.extend(topics.updates().iter().map(|topic| NamedPlan {
+            name: topic.name.clone(),
+            action: PlanAction::Change,
+            changes: values::of_topic(topic),
+        }));
+        plan.plugins = comparison.plugins();
+        plan.parts = comparison.parts(&self.runtime, &self.queries.stages_everywhere().await);
+        plan.drift = comparison.drift(topics, plan);
+        if let Err(error) = comparison.add_inputs(&self.connector, &mut plan.parts).await {
+            let message =
+                format!("the plan lacks offsets, because they can't be read: {}", error.to_port_error());
+            problems.push(problem_of(name, Severity::Warning, message, Some("try again".to_owned())));
+        }
+        let is_unchanged =
+            plan.topics.is_empty() && plan.plugins.is_empty() && !plan.parts.iter().any(is_change);
+        plan.action = match comparison.before {
+            None => PlanAction::Create,
+            Some(_) if is_unchanged => PlanAction::Unchanged,
+            Some(_) => PlanAction::Change,
+        };
+    }
+}
+
+fn is_change(part: &PartPlan) -> bool {
+    let stays = part.runs_again || matches!(part.action, PlanAction::Unchanged | PlanAction::Paused);
+    !stays || !part.changes.is_empty()
+}

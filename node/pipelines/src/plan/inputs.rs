@@ -1,0 +1,62 @@
+//! Finds the offsets from which new and changed stages and sinks would read.
+
+use std::sync::Arc;
+
+use millstream_api::plan::{InputPlan, PartPlan, PartitionPlan, PlanAction};
+use millstream_client::{
+    ClientError, Cluster, Connector, Offsets, TIMESTAMP_EARLIEST, high_watermarks, offsets_at, retry,
+};
+use millstream_runtime::stage::TopicPartition;
+
+use super::comparison::Comparison;
+use crate::client_ids::{PRINCIPAL, RESET_CLIENT_ID};
+use crate::offsets::{RETRY_TIME_MAX, partitions_of};
+use crate::stage_topics::repartition::group_client;
+use crate::stored::document::PIPELINE;
+
+const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
+impl Comparison<'_> {
+    pub(super) async fn add_inputs(
+        &self,
+        connector: &Arc<dyn Connector>,
+        parts: &mut [PartPlan],
+    ) -> Result<(), ClientError> {
+        let cluster = Arc::new(Cluster::new(Arc::clone(connector), RESET_CLIENT_ID, PRINCIPAL));
+        // The first question about a group would make a new cluster create the topic for offsets.
+        let has_groups =
+            self.snapshot.topic(OFFSETS_TOPIC).is_some() || self.snapshot.newest_document(PIPELINE) > 0;
+        for (part, stage) in parts.iter_mut().zip(&self.spec.stages) {
+            let stays =
+                matches!(part.action, PlanAction::Unchanged | PlanAction::Paused) && part.changes.is_empty();
+            if stays || stage.group.is_empty() {
+                continue;
+            }
+            let group = group_client(&cluster, &stage.group);
+            for (topic, _) in &stage.from {
+                let partitions = partitions_of(&self.snapshot, std::iter::once(topic.as_str()));
+                let mut input = InputPlan { topic: topic.clone(), partitions: Vec::new() };
+                if !partitions.is_empty() {
+                    let committed = match has_groups {
+                        true => retry(RETRY_TIME_MAX, || group.committed(&partitions)).await?,
+                        false => Offsets::new(),
+                    };
+                    let starts =
+                        retry(RETRY_TIME_MAX, || offsets_at(&cluster, &partitions, TIMESTAMP_EARLIEST))
+                            .await?;
+                    let ends = retry(RETRY_TIME_MAX, || high_watermarks(&cluster, &partitions)).await?;
+                    let at =
+                        |offsets: &Offsets, of: &TopicPartition| offsets.get(of).copied().unwrap_or_default();
+                    input.partitions.extend(partitions.iter().map(|of| PartitionPlan {
+                        partition: of.partition,
+                        offset: at(&committed, of).max(at(&starts, of)),
+                        end: at(&ends, of),
+                        is_committed: committed.contains_key(of),
+                    }));
+                }
+                part.inputs.push(input);
+            }
+        }
+        Ok(())
+    }
+}
