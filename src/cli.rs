@@ -40,7 +40,8 @@ use crate::terminal::failure::Failure;
 use crate::terminal::log_lines::LogLines;
 use crate::terminal::output::{self, Output};
 
-const EXIT_CODES: &str = "Exit codes: 0 success, 1 failure, 2 wrong command line, 3 waiting for approval.";
+const EXIT_CODES: &str =
+    "Exit codes: 0 success, 1 failure, 2 wrong command line, 3 waiting for approval, 4 plan has changes.";
 
 /// A Kafka-compatible streaming platform that runs WebAssembly plugins beside the data.
 #[derive(Debug, Parser)]
@@ -83,7 +84,9 @@ enum Command {
     Bench(bench::BenchCommand),
     /// Check a pipeline file against the topics of a node
     Validate(pipeline::ValidateArgs),
-    /// Apply a pipeline file: the node runs the pipeline as the file describes it
+    /// Show what applying pipeline files would change, and how the cluster has drifted from them
+    Plan(pipeline::PlanArgs),
+    /// Apply pipeline files: the node runs each pipeline as its file describes it
     Apply(pipeline::ApplyArgs),
     /// Run the test cases beside pipeline files, without a node
     Test(test::TestArgs),
@@ -143,6 +146,7 @@ impl Command {
             | Self::Txn(_)
             | Self::Bench(_)
             | Self::Validate(_)
+            | Self::Plan(_)
             | Self::Apply(_)
             | Self::Status(_)
             | Self::Top(_)
@@ -201,6 +205,7 @@ fn dispatch(command: Command, output: &mut Output) -> Result<(), Failure> {
         Command::Run(args) => run::run(&args, output),
         Command::Demo(args) => demo::run(&args, output),
         Command::Validate(args) => pipeline::validate(&args, output),
+        Command::Plan(args) => pipeline::plan(&args, output),
         Command::Apply(args) => pipeline::apply(&args, output),
         Command::Status(args) => pipeline::status(&args, output),
         Command::Top(args) => top::run(&args, output),

@@ -1,51 +1,36 @@
-//! `millstream apply`, `validate`, `status` and `pipeline`: manage pipelines through a node's admin interface.
+//! `millstream apply`, `plan`, `validate`, `status` and `pipeline`: manage pipelines through a node's admin interface.
 
+mod components;
 mod flush;
 mod graph;
 mod new;
 mod pauses;
+mod plan;
 mod status;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use millstream_api::error::{FileProblem, Severity};
-use millstream_api::pipelines::ApplyRequest;
-use millstream_api::plugins::plugin_hash;
 use millstream_api::route;
-use millstream_runtime::engine::LoadError;
-use millstream_runtime::loader::PluginEngine;
-use millstream_runtime::pipeline::{BUILTIN, DirPlugins, PipelineSpec, PluginSource as _, PluginSpec};
 
 use crate::admin::client::{
     AdminClient, AdminConnection, NodeAddressArgs, refuse_errors, report_problems, report_warnings,
 };
 use crate::input::pipeline_file::PipelineFile;
+use crate::input::pipeline_files::load_all;
 use crate::input::variables::VariableArgs;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 
+pub(super) use self::components::{Upload, all_problems, each_component, upload};
 pub(super) use self::pauses::StageName;
+pub(super) use self::plan::{ApplyArgs, PlanArgs, plan};
 pub(super) use self::status::{event_time, places, silent, status};
 
 /// `millstream validate`.
 #[derive(Debug, Args)]
 pub(crate) struct ValidateArgs {
-    #[command(flatten)]
-    pub(crate) connection: AdminConnection,
-
-    #[command(flatten)]
-    pub(crate) variables: VariableArgs,
-
-    /// A pipeline file
-    pub(crate) file: PathBuf,
-}
-
-/// `millstream apply`.
-#[derive(Debug, Args)]
-pub(crate) struct ApplyArgs {
     #[command(flatten)]
     pub(crate) connection: AdminConnection,
 
@@ -89,16 +74,35 @@ pub(crate) struct PipelineDeleteArgs {
 
 pub(super) fn apply(args: &ApplyArgs, output: &mut Output) -> Result<(), Failure> {
     let client = AdminClient::new(&args.connection);
-    let file = PipelineFile::load(&args.file, &args.variables)?;
-    let Upload { request, refused } = upload(&client, &file)?;
+    let files = load_all(&args.files, &args.variables)?;
+    // An error in one file keeps all from being applied. A node that would ignore `--update-topics` has no plans either.
+    if files.len() > 1 || args.update_topics {
+        refuse_errors(&plan::errors_of(&plan::plan_all(&client, &files, args.parameters())?))?;
+    }
+    files.iter().try_for_each(|file| apply_file(&client, file, args, output))
+}
+
+fn apply_file(
+    client: &AdminClient,
+    file: &PipelineFile,
+    args: &ApplyArgs,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let Upload { request, refused } = upload(client, file)?;
     if !refused.is_empty() {
         // The pipeline can't be applied. The node may find more problems.
-        return report_problems(&problems(&client, &file, &request, refused)?);
+        return report_problems(&all_problems(
+            file,
+            client.send(&route::Validate::request(), &request)?,
+            refused,
+        ));
     }
     report_warnings(&file.warnings);
-    let outcome = client.send(&route::Apply::request().with_json(), &request);
+    let outcome = client.send(&route::Apply::request().query(&args.parameters()).with_json(), &request);
     let outcome = outcome.map_err(|failure| file.located(failure))?;
-    report_warnings(&outcome.warnings);
+    let mut warnings = outcome.warnings.clone();
+    file.locate(&mut warnings);
+    report_warnings(&warnings);
     if output.json() {
         return output.document(&outcome);
     }
@@ -106,6 +110,7 @@ pub(super) fn apply(args: &ApplyArgs, output: &mut Output) -> Result<(), Failure
     let stages = &outcome.stages;
     let done = [
         (&outcome.created_topics, "created topics"),
+        (&outcome.updated_topics, "updated topics"),
         (&stages.started, "started"),
         (&stages.restarted, "restarted"),
         (&stages.swapped, "swapped"),
@@ -127,31 +132,13 @@ pub(super) fn validate(args: &ValidateArgs, output: &mut Output) -> Result<(), F
     let client = AdminClient::new(&args.connection);
     let file = PipelineFile::load(&args.file, &args.variables)?;
     let Upload { request, refused } = upload(&client, &file)?;
-    let problems = problems(&client, &file, &request, refused)?;
+    let problems = all_problems(&file, client.send(&route::Validate::request(), &request)?, refused);
     if output.json() {
         output.document(&problems)?;
         return refuse_errors(&problems);
     }
     report_problems(&problems)?;
     output.line(format_args!("{}: no errors", args.file.display()))
-}
-
-/// Returns the problems of a pipeline, in the order of its file. These are the problems that the node finds, and those
-/// in `refused`: plugins that were not uploaded, which the node can only report as missing.
-fn problems(
-    client: &AdminClient,
-    file: &PipelineFile,
-    request: &ApplyRequest,
-    refused: Vec<FileProblem>,
-) -> Result<Vec<FileProblem>, Failure> {
-    let place = |problem: &FileProblem| (problem.line, problem.column);
-    let mut problems = client.send(&route::Validate::request(), request)?;
-    problems.retain(|problem| !refused.iter().any(|refused| place(refused) == place(problem)));
-    problems.extend(refused);
-    file.locate(&mut problems);
-    problems.extend_from_slice(&file.warnings);
-    problems.sort_by_key(place);
-    Ok(problems)
 }
 
 pub(super) fn run(command: PipelineCommand, output: &mut Output) -> Result<(), Failure> {
@@ -178,68 +165,5 @@ pub(super) fn run(command: PipelineCommand, output: &mut Output) -> Result<(), F
                 false => output.line(format_args!("deleted {}", args.name)),
             }
         }
-    }
-}
-
-/// The request for a node, after the plugins were uploaded.
-pub(super) struct Upload {
-    pub(super) request: ApplyRequest,
-    /// Problems of plugins that were not uploaded.
-    pub(super) refused: Vec<FileProblem>,
-}
-
-/// Uploads the plugins that the pipeline's file names.
-pub(super) fn upload(client: &AdminClient, file: &PipelineFile) -> Result<Upload, Failure> {
-    let (spec, source) = (&file.spec, DirPlugins { dir: file.dir.clone() });
-    let mut plugins = BTreeMap::new();
-    let mut refused = Vec::new();
-    for plugin in &spec.plugins {
-        // The node already has the plugins that ship with its binary.
-        if plugins.contains_key(&plugin.file) || plugin.file.starts_with(BUILTIN) {
-            continue;
-        }
-        match read_plugin(&source, plugin) {
-            Ok(bytes) => {
-                let sha256 = plugin_hash(&bytes);
-                client.put_plugin(&sha256, &bytes, &source.dir.join(&plugin.file))?;
-                plugins.insert(plugin.file.clone(), sha256);
-            }
-            Err((message, remedy)) => refused.push(problem(spec, plugin, message, remedy)),
-        }
-    }
-    Ok(Upload {
-        request: ApplyRequest { file: file.name.clone(), text: file.text.clone(), plugins },
-        refused,
-    })
-}
-
-/// Reads and checks a plugin. The error is a message and a remedy. The node would refuse a bad plugin, too, but it does
-/// not know which line of which file names the plugin.
-fn read_plugin(source: &DirPlugins, plugin: &PluginSpec) -> Result<Vec<u8>, (String, &'static str)> {
-    let PluginSpec { name, file, .. } = plugin;
-    let bytes = source.read(file).map_err(|error| {
-        let remedy = "build the plugin, or correct the path: it is relative to the pipeline's file";
-        (format!("cannot read {file:?} of plugin {name:?}: {error}"), remedy)
-    })?;
-    match PluginEngine::check(&bytes) {
-        Ok(()) => Ok(bytes),
-        Err(error) => {
-            let remedy = match error {
-                LoadError::Redpanda(_) => "build the module with redpanda-transform-sdk, for wasm32-wasip1",
-                _ => "name the .wasm file that building the plugin for wasm32-wasip2 makes",
-            };
-            Err((format!("{file:?} of plugin {name:?}: {error}"), remedy))
-        }
-    }
-}
-
-fn problem(spec: &PipelineSpec, plugin: &PluginSpec, message: String, remedy: &str) -> FileProblem {
-    FileProblem {
-        severity: Severity::Error,
-        file: spec.file.clone(),
-        line: plugin.file_place.line,
-        column: plugin.file_place.column,
-        message,
-        remedy: Some(remedy.to_owned()),
     }
 }

@@ -2,6 +2,7 @@
 
 mod configuration;
 mod local_cluster;
+mod pipelines_dir;
 mod secure;
 mod tolerated;
 
@@ -18,6 +19,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 
 pub(super) use self::local_cluster::is_cluster_dir;
+use self::pipelines_dir::PipelinesDirArgs;
 use self::secure::{FirstLogin, LoginDocument, Security};
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
@@ -82,6 +84,9 @@ pub(crate) struct UpArgs {
     /// Configuration file; flags take precedence over it
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
+
+    #[command(flatten)]
+    pub(crate) files: PipelinesDirArgs,
 }
 
 /// The line of JSON that says that a node serves.
@@ -95,6 +100,7 @@ struct ReadyDocument<'a> {
 }
 
 pub(crate) fn run(args: &UpArgs, output: &mut Output) -> Result<(), Failure> {
+    args.files.check()?;
     let runtime = runtime()?;
     let (config, security, tolerated) = runtime.block_on(configuration::read(args, output))?;
     runtime.block_on(async {
@@ -117,7 +123,10 @@ pub(crate) fn run(args: &UpArgs, output: &mut Output) -> Result<(), Failure> {
         let node = started.map_err(|error| start_failure(&error, &config))?;
         tolerated.after_start(node.parts.broker.problems());
         let stopped = match report(&node, security.as_ref(), args, output).await {
-            Ok(()) => signals.wait(&node).await,
+            Ok(()) => tokio::select! {
+                stopped = signals.wait(&node) => stopped,
+                never = pipelines_dir::follow(&node.parts, &args.files) => match never {},
+            },
             Err(failure) => Err(failure),
         };
         node.stop().await;

@@ -63,6 +63,10 @@ pub(crate) enum Failure {
     #[error("{0}")]
     Waiting(String),
 
+    /// `plan --exit-code` has found changes or drift.
+    #[error("the cluster differs from the files, as the plan shows")]
+    Differs,
+
     /// The command ran, but not all of it succeeded.
     #[error("{0}")]
     Incomplete(String),
@@ -97,6 +101,7 @@ impl Failure {
             Self::ReaderGone => 0,
             Self::Usage(_) => 2,
             Self::Waiting(_) => 3,
+            Self::Differs => 4,
             Self::Unreachable { .. }
             | Self::Kafka { .. }
             | Self::Client { .. }

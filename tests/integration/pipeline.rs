@@ -24,6 +24,7 @@ mod markers;
 mod mistakes;
 mod operations;
 mod pauses;
+mod plans;
 mod projects;
 mod random;
 mod redpanda;

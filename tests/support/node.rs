@@ -30,6 +30,8 @@ pub(crate) struct Settings {
     file: Option<String>,
     /// True if the node keeps compiled plugins in its data directory. Otherwise all tests share a cache.
     has_own_plugin_cache: bool,
+    /// More arguments of `up`.
+    flags: Vec<String>,
 }
 
 impl Settings {
@@ -42,6 +44,10 @@ impl Settings {
         let variable = format!("MILLSTREAM_CONFIG_{}", key.to_ascii_uppercase().replace('.', "_"));
         self.variables.push((variable, value.to_owned()));
         self
+    }
+
+    pub(crate) fn with_flags(self, flags: &[&str]) -> Self {
+        Self { flags: flags.iter().map(|flag| (*flag).to_owned()).collect(), ..self }
     }
 
     pub(crate) fn with_file(self, text: &str) -> Self {
@@ -98,6 +104,7 @@ impl Node {
             command.env_remove(PLUGIN_CACHE);
         }
         let mut child = command
+            .args(&settings.flags)
             .envs(settings.variables.iter().map(|(variable, value)| (variable, value)))
             .stdout(Stdio::piped())
             .stderr(log.expect("the directory is writable"))

@@ -196,7 +196,10 @@ pub(super) fn deploy(args: &PluginDeployArgs, output: &mut Output) -> Result<(),
     let Some(name) = &args.name else {
         let file = Project::here()?.pipeline()?;
         let (connection, variables) = (args.connection.clone(), VariableArgs::default());
-        return pipeline::apply(&ApplyArgs { connection, variables, file }, output);
+        return pipeline::apply(
+            &ApplyArgs { connection, variables, update_topics: false, files: vec![file] },
+            output,
+        );
     };
     let client = AdminClient::new(&args.connection);
     // Outside a project, a new configuration without a file is for the component that runs.

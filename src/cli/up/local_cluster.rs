@@ -112,6 +112,9 @@ impl Broker {
         if let Some(file) = &args.config {
             command.arg("--config").arg(file);
         }
+        if self.id == FIRST {
+            args.files.pass_to(&mut command, args.brokers.map_or(1, usize::from));
+        }
         if let Some(address) = &self.advertised {
             let variable = format!("{ENVIRONMENT_PREFIX}ADVERTISED_LISTENERS");
             command.env(variable, address.to_string());
@@ -352,6 +355,7 @@ mod tests {
             password_file: None,
             insecure: false,
             config: None,
+            files: Default::default(),
         };
         let command = shown(&broker.command(&args, None).unwrap());
         let begins =

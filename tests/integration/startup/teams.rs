@@ -61,6 +61,7 @@ impl Shared {
     fn refuses(&self, text: &str, words: &str) -> String {
         self.alice.write("p.yaml", text);
         self.alice.fails("validate p.yaml", words);
+        self.alice.fails("plan p.yaml", words);
         self.alice.fails("apply p.yaml", words)
     }
 
@@ -333,4 +334,22 @@ fn a_replay_of_dead_letters_names_the_group_that_the_user_may_not_use() {
         "acl add --allow-principal User:ANONYMOUS --resource-pattern-type prefixed --group millstream-dlq-replay.shop.",
     );
     assert!(run("dlq replay shop.dead").status.success());
+}
+
+#[test]
+fn a_plan_shows_and_an_update_changes_only_what_the_user_may() {
+    let shared = Shared::start();
+    let alice = &shared.alice;
+    let file = |topic: &str| SHOP.replace("shop.in: {partitions: 1}", &format!("shop.in: {{{topic}}}"));
+    shared.accepts(&file("partitions: 1, config: {retention.ms: 777777}"));
+    alice.write("p.yaml", &file("partitions: 2, config: {retention.ms: 888888}"));
+    let shown = alice.succeeds("plan p.yaml --update-topics");
+    assert!(shown.contains("777777 -> 888888") && !shown.contains("warning"), "{shown}");
+    let deny = "--operation Alter --operation AlterConfigs --operation DescribeConfigs";
+    shared.admin.succeeds(&format!("acl add --deny-principal User:alice {deny} --topic shop.in"));
+    let shown = alice.succeeds("plan p.yaml --update-topics --json");
+    assert!(!shown.contains("777777") && shown.contains("can't apply the plan"), "{shown}");
+    let error = alice.fails("apply p.yaml --update-topics", "ALTER on topic");
+    assert!(error.contains("ALTER_CONFIGS on topic"), "{error}");
+    assert!(alice.succeeds("plan p.yaml").contains("partitions: 1 in the cluster, 2 in the file"));
 }

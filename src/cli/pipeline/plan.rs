@@ -1,0 +1,137 @@
+//! `millstream plan`: shows the changes that `apply` would make with the same arguments.
+
+mod text;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use clap::Args;
+use millstream_api::error::{FileProblem, Severity};
+use millstream_api::pipelines::ApplyRequest;
+use millstream_api::plan::{ApplyParameters, PipelinePlan, PlanAction, PlanComponent, PlanRequest};
+use millstream_api::route;
+use millstream_runtime::pipeline::TopicSpec;
+use serde::Serialize;
+
+use super::components::{Upload, all_problems, each_component};
+use crate::admin::client::{AdminClient, AdminConnection, refuse_errors};
+use crate::input::pipeline_file::PipelineFile;
+use crate::input::pipeline_files::load_all;
+use crate::input::variables::VariableArgs;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, safe};
+
+/// `millstream apply`.
+#[derive(Debug, Args)]
+pub(crate) struct ApplyArgs {
+    #[command(flatten)]
+    pub(crate) connection: AdminConnection,
+
+    #[command(flatten)]
+    pub(crate) variables: VariableArgs,
+
+    /// Also give existing topics the settings and the partitions that the files name
+    #[arg(long)]
+    pub(crate) update_topics: bool,
+
+    /// Pipeline files, or directories of them
+    #[arg(required = true, value_name = "FILE")]
+    pub(crate) files: Vec<PathBuf>,
+}
+
+impl ApplyArgs {
+    pub(super) fn parameters(&self) -> ApplyParameters {
+        ApplyParameters { update_topics: self.update_topics }
+    }
+}
+
+/// `millstream plan`.
+#[derive(Debug, Args)]
+pub(crate) struct PlanArgs {
+    #[command(flatten)]
+    apply: ApplyArgs,
+
+    /// Exit with code 4 if there are changes, or if the cluster has drifted from the files
+    #[arg(long)]
+    exit_code: bool,
+}
+
+#[derive(Serialize)]
+struct PlanDocument<'a> {
+    has_changes: bool,
+    has_drift: bool,
+    pipelines: &'a [PipelinePlan],
+}
+
+pub(crate) fn plan(args: &PlanArgs, output: &mut Output) -> Result<(), Failure> {
+    let files = load_all(&args.apply.files, &args.apply.variables)?;
+    let plans = plan_all(&AdminClient::new(&args.apply.connection), &files, args.apply.parameters())?;
+    let has_changes = plans.iter().any(|plan| plan.action != PlanAction::Unchanged);
+    let has_drift = plans.iter().any(|plan| !plan.drift.is_empty());
+    if output.json() {
+        output.document(&PlanDocument { has_changes, has_drift, pipelines: &plans })?;
+    } else {
+        plans.iter().flat_map(text::lines).try_for_each(|line| output.line(safe(line)))?;
+    }
+    refuse_errors(&errors_of(&plans))?;
+    match args.exit_code && (has_changes || has_drift) {
+        true => Err(Failure::Differs),
+        false => Ok(()),
+    }
+}
+
+/// Returns a plan for each file. It assumes that the files before it were applied.
+pub(super) fn plan_all(
+    client: &AdminClient,
+    files: &[PipelineFile],
+    parameters: ApplyParameters,
+) -> Result<Vec<PipelinePlan>, Failure> {
+    let mut plans = Vec::new();
+    for (at, loaded) in files.iter().enumerate() {
+        let mut components = BTreeMap::new();
+        let Upload { request: ApplyRequest { file, text, plugins }, refused } =
+            each_component(loaded, |component| {
+                let signature =
+                    component.signature()?.map(|text| String::from_utf8_lossy(&text).into_owned());
+                components.insert(component.sha256, PlanComponent { bytes: component.bytes, signature });
+                Ok(())
+            })?;
+        let after = files[..at].iter().map(|earlier| earlier.text.clone()).collect();
+        let request = PlanRequest { file, text, plugins, components, after };
+        let plan = client.send(&route::PlanPipeline::request().query(&parameters), &request)?;
+        let conflicts = files[..at]
+            .iter()
+            .filter(|_| parameters.update_topics)
+            .flat_map(|other| conflicts(loaded, other));
+        let problems = all_problems(loaded, plan.problems.into_iter().chain(conflicts).collect(), refused);
+        plans.push(PipelinePlan { pipeline: loaded.spec.name.clone(), problems, ..plan });
+    }
+    Ok(plans)
+}
+
+/// Returns an error for each topic to which two files give different values. They would undo each other's updates.
+fn conflicts(file: &PipelineFile, other: &PipelineFile) -> Vec<FileProblem> {
+    let differs = |topic: &&TopicSpec| {
+        other.spec.topics.iter().filter(|theirs| theirs.name == topic.name).any(|theirs| {
+            topic.partitions.zip(theirs.partitions).is_some_and(|(one, other)| one != other)
+                || topic
+                    .config
+                    .iter()
+                    .any(|(key, value)| theirs.config.get(key).is_some_and(|other| other != value))
+        })
+    };
+    let problem = |topic: &TopicSpec| FileProblem {
+        severity: Severity::Error,
+        file: file.name.clone(),
+        line: topic.place.line,
+        column: topic.place.column,
+        message: format!("{} defines topic {:?} with other values", other.name, topic.name),
+        remedy: Some("define it in only one of the files".to_owned()),
+    };
+    file.spec.topics.iter().filter(differs).map(problem).collect()
+}
+
+pub(super) fn errors_of(plans: &[PipelinePlan]) -> Vec<FileProblem> {
+    let problems = plans.iter().flat_map(|plan| &plan.problems);
+    problems.filter(|problem| problem.severity == Severity::Error).cloned().collect()
+}

@@ -1,0 +1,249 @@
+//! `millstream up --pipelines DIR`: keeps the pipeline files of a directory applied.
+//!
+//! It looks at the files twice a second, through all links, and applies them when two looks agree. So it follows
+//! renames, swapped links and network file systems alike, and does not apply a file while that is being written.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::panic::resume_unwind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use millstream_api::error::FileProblem;
+use millstream_api::pipelines::{ApplyOutcome, ApplyRequest};
+use millstream_api::plan::ApplyParameters;
+use millstream_base::own_problems::Problem;
+use millstream_node::Parts;
+use millstream_pipelines::signature::signature_path;
+use millstream_pipelines::{PipelineError, to_api};
+use millstream_runtime::pipeline::BUILTIN;
+use tokio::time::Instant;
+
+use crate::admin::client::refuse_errors;
+use crate::cli::pipeline::{Upload, all_problems, each_component};
+use crate::input::pipeline_file::{PipelineFile, warn_of_unused};
+use crate::input::pipeline_files::{duplicate_of, has_cases, in_order, list};
+use crate::input::variables::VariableArgs;
+use crate::terminal::failure::Failure;
+
+const INTERVAL: Duration = Duration::from_millis(500);
+/// The first and the longest wait before a refused file is tried again. Its topic or its secret may exist by then.
+const RETRY_WAIT_MIN: Duration = Duration::from_secs(2);
+const RETRY_WAIT_MAX: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Clone, Default, Args)]
+pub(crate) struct PipelinesDirArgs {
+    /// Apply the pipeline files of this directory, and again when they change. Removing a file does not delete its
+    /// pipeline
+    #[arg(long, value_name = "DIR")]
+    pipelines: Option<PathBuf>,
+
+    #[command(flatten)]
+    variables: VariableArgs,
+
+    /// Also give existing topics the settings and the partitions that the files of --pipelines name
+    #[arg(long, requires = "pipelines")]
+    update_topics: bool,
+
+    /// Apply no file before the cluster has this many brokers, so that new topics get their replicas
+    #[arg(long, hide = true, default_value_t = 0)]
+    await_brokers: usize,
+}
+
+impl PipelinesDirArgs {
+    /// Refuses wrong arguments before a node starts.
+    pub(super) fn check(&self) -> Result<(), Failure> {
+        match &self.pipelines {
+            Some(dir) => list(dir).map(drop).map_err(|error| {
+                Failure::Usage(format!("can't read the directory {} of --pipelines: {error}", dir.display()))
+            }),
+            None if self.variables.set.is_empty() => Ok(()),
+            None => Err(Failure::Usage(
+                "--set gives values to the variables of pipeline files: add --pipelines DIR".to_owned(),
+            )),
+        }
+    }
+
+    /// Passes the arguments on to the broker of a local cluster that applies the files.
+    pub(super) fn pass_to(&self, broker: &mut std::process::Command, brokers: usize) {
+        let Some(dir) = &self.pipelines else { return };
+        broker.arg("--pipelines").arg(dir).arg(format!("--await-brokers={brokers}"));
+        broker.args(self.variables.set.iter().map(|(name, value)| format!("--set={name}={value}")));
+        broker.args(self.update_topics.then_some("--update-topics"));
+    }
+}
+
+/// The inode, the size and the time of the last change of each file; none if it can't be read.
+type Stamps = BTreeMap<PathBuf, Option<(u64, u64, i64, i64)>>;
+
+struct Follower<'a> {
+    node: &'a Parts,
+    args: &'a PipelinesDirArgs,
+    /// The request that was applied last, by pipeline.
+    applied: BTreeMap<String, ApplyRequest>,
+    /// The errors that were reported, by file.
+    refused: BTreeMap<String, String>,
+    /// The plugins that the files name, and their signatures.
+    plugin_files: BTreeSet<PathBuf>,
+}
+
+/// Keeps the directory applied. Never returns.
+pub(super) async fn follow(node: &Parts, args: &PipelinesDirArgs) -> Infallible {
+    let Some(dir) = &args.pipelines else { return std::future::pending().await };
+    let (applied, refused, plugin_files) = Default::default();
+    let mut follower = Follower { node, args, applied, refused, plugin_files };
+    let (mut seen, mut handled, mut wait, mut retry_at) = (None, None, RETRY_WAIT_MIN, Instant::now());
+    loop {
+        let (of_dir, plugin_files) = (dir.clone(), follower.plugin_files.clone());
+        let now =
+            Some(blocking(move || stamps(&of_dir, plugin_files).map_err(|error| error.to_string())).await);
+        let is_due = !follower.refused.is_empty() && Instant::now() >= retry_at;
+        let is_complete = node.broker.metadata().image().brokers().count() >= args.await_brokers;
+        if follower.forget_deleted() {
+            handled = None;
+        }
+        if now == seen && is_complete && (now != handled || is_due) {
+            follower.apply_all(dir).await;
+            wait = if now == handled { (wait * 2).min(RETRY_WAIT_MAX) } else { RETRY_WAIT_MIN };
+            (handled, retry_at) = (now.clone(), Instant::now() + wait);
+        }
+        seen = now;
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+fn stamps(dir: &Path, plugin_files: BTreeSet<PathBuf>) -> io::Result<Stamps> {
+    let stamp = |path: PathBuf| {
+        let stamp = path.metadata().ok().map(|of| (of.ino(), of.len(), of.ctime(), of.ctime_nsec()));
+        (path, stamp)
+    };
+    Ok(list(dir)?.into_iter().chain(plugin_files).map(stamp).collect())
+}
+
+/// Returns the files that can be read, in the order in which to apply them, and the errors of the others.
+fn load(dir: &Path, variables: &VariableArgs) -> (Vec<PipelineFile>, BTreeMap<String, String>) {
+    let (mut files, mut errors) = (Vec::new(), BTreeMap::new());
+    let paths = list(dir).unwrap_or_else(|source| {
+        errors.insert(dir.display().to_string(), Failure::Input { path: dir.to_owned(), source }.to_string());
+        Vec::new()
+    });
+    for path in paths.iter().filter(|path| !has_cases(path)) {
+        match PipelineFile::load_one_of_many(path, variables) {
+            Ok(file) => files.push(file),
+            Err(failure) => _ = errors.insert(path.display().to_string(), failure.to_string()),
+        }
+    }
+    errors.extend(files.iter().filter_map(|file| Some((file.name.clone(), duplicate_of(file, &files)?))));
+    files.retain(|file| !errors.contains_key(&file.name));
+    warn_of_unused(&mut files, variables);
+    (in_order(files), errors)
+}
+
+impl Follower<'_> {
+    /// Returns true if somebody has deleted a pipeline that was applied from the directory.
+    fn forget_deleted(&mut self) -> bool {
+        let (before, pipelines) = (self.applied.len(), &self.node.pipelines);
+        self.applied.retain(|name, _| pipelines.version(name) > 0);
+        self.applied.len() < before
+    }
+
+    async fn apply_all(&mut self, dir: &Path) {
+        let (of_dir, variables) = (dir.to_owned(), self.args.variables.clone());
+        let (files, mut errors) = blocking(move || load(&of_dir, &variables)).await;
+        self.plugin_files.clear();
+        for file in &files {
+            let own = file.spec.plugins.iter().filter(|plugin| !plugin.file.starts_with(BUILTIN));
+            let paths = own.map(|plugin| file.dir.join(&plugin.file));
+            self.plugin_files.extend(paths.flat_map(|path| [signature_path(&path), path]));
+            if let Err(failure) = self.apply(file).await {
+                errors.insert(file.name.clone(), failure.to_string());
+            }
+        }
+        let is_readable = !errors.contains_key(&dir.display().to_string());
+        self.applied.retain(|pipeline, ApplyRequest { file, .. }| {
+            let has_file = !is_readable || errors.contains_key(file) || files.iter().any(|of| of.spec.name == *pipeline);
+            if !has_file {
+                tracing::warn!(
+                    pipeline, file,
+                    "no file defines the pipeline any more, but it keeps running with its state: to stop it, run \
+                     `millstream pipeline delete {pipeline}`"
+                );
+            }
+            has_file
+        });
+        self.report(errors);
+    }
+
+    /// Applies a file, unless it was applied with the same text and the same plugins.
+    async fn apply(&mut self, file: &PipelineFile) -> Result<(), Failure> {
+        if let Some(refusal) = file.spec.stdio_refusal() {
+            return Err(Failure::Usage(refusal));
+        }
+        let (uploads, of_thread) = (Arc::clone(&self.node.uploads), file.clone());
+        let upload = move || {
+            each_component(&of_thread, |component| {
+                let stored =
+                    uploads.put(&component.sha256, &component.bytes, component.signature()?.as_deref());
+                stored.map_err(|error| Failure::Plugin { path: component.path, reason: error.to_string() })
+            })
+        };
+        let Upload { request, mut refused } = blocking(upload).await?;
+        file.locate(&mut refused);
+        refuse_errors(&refused)?;
+        if self.applied.get(&file.spec.name) == Some(&request) {
+            return Ok(());
+        }
+        let parameters = ApplyParameters { update_topics: self.args.update_topics };
+        let problems = |found: Vec<FileProblem>| all_problems(file, found, Vec::new());
+        match self.node.pipelines.apply_if(&request, parameters, Box::new(|| Ok(()))).await {
+            Ok(ApplyOutcome {
+                pipeline, version, created_topics, updated_topics, stages, warnings, ..
+            }) => {
+                tracing::info!(
+                    pipeline,
+                    file = file.name,
+                    version,
+                    ?created_topics,
+                    ?updated_topics,
+                    ?stages,
+                    "applied a pipeline file"
+                );
+                problems(warnings).iter().for_each(|warning| tracing::warn!("{warning}"));
+                self.applied.insert(pipeline, request);
+                Ok(())
+            }
+            Err(PipelineError::Problems(found)) => refuse_errors(&problems(to_api::problems(found))),
+            Err(error) => Err(Failure::Node(error.to_string())),
+        }
+    }
+
+    /// Logs the errors that are new, and lets `status` show the files that have one.
+    fn report(&mut self, errors: BTreeMap<String, String>) {
+        let problems = self.node.broker.problems();
+        let subject = |file: &str| format!("pipeline file {file}");
+        self.refused
+            .keys()
+            .filter(|file| !errors.contains_key(*file))
+            .for_each(|file| problems.set(&subject(file), None));
+        for (file, error) in errors.iter().filter(|(file, error)| self.refused.get(*file) != Some(error)) {
+            tracing::error!(file, "can't apply the file, so its pipeline stays as it was: {error}");
+            // The error may quote a configuration, which not every reader of the status may see.
+            let what = format!("{file} can't be applied, so its pipeline stays as it was");
+            let remedy =
+                format!("correct the file: the node's log and `millstream plan {file}` name its errors");
+            problems.set(&subject(file), Some(Problem { what, remedy }));
+        }
+        self.refused = errors;
+    }
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(work).await {
+        Ok(done) => done,
+        Err(error) => resume_unwind(error.into_panic()),
+    }
+}

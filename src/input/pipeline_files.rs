@@ -1,0 +1,114 @@
+//! Finds the pipeline files in a directory, and puts several files into the order in which they can be applied.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use millstream_runtime::batch::Position;
+use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec, file_values};
+
+use crate::input::pipeline_file::{PipelineFile, warn_of_unused};
+use crate::input::text::read_text;
+use crate::input::variables::VariableArgs;
+use crate::terminal::failure::Failure;
+
+/// Loads files, and the files of directories, in the order in which to apply them. Fails with the problems of all.
+pub(crate) fn load_all(paths: &[PathBuf], variables: &VariableArgs) -> Result<Vec<PipelineFile>, Failure> {
+    let mut found = Vec::new();
+    for path in paths {
+        if !path.is_dir() {
+            // A pattern like `*.yaml` also matches the test cases of its pipelines.
+            found.extend((paths.len() == 1 || !is_for_tests(path)).then(|| path.clone()));
+            continue;
+        }
+        let mut listed = list(path).map_err(|source| Failure::Input { path: path.clone(), source })?;
+        listed.retain(|path| !has_cases(path));
+        found.extend(listed);
+    }
+    let mut seen = BTreeSet::new();
+    found.retain(|path| seen.insert(path.canonicalize().unwrap_or_else(|_| path.clone())));
+    if found.is_empty() {
+        let names: Vec<String> = paths.iter().map(|path| path.display().to_string()).collect();
+        let reason = format!("there is none in {}: their names end with .yaml or .yml", names.join(", "));
+        return Err(Failure::Client { action: "find a pipeline file".to_owned(), reason });
+    }
+    let (mut files, mut failures) = (Vec::new(), Vec::new());
+    for path in &found {
+        match PipelineFile::load_one_of_many(path, variables) {
+            Ok(file) => files.push(file),
+            Err(failure) => failures.push(failure.to_string()),
+        }
+    }
+    failures.extend(files.iter().filter_map(|file| duplicate_of(file, &files)));
+    if !failures.is_empty() {
+        return Err(Failure::Problems(failures));
+    }
+    warn_of_unused(&mut files, variables);
+    Ok(in_order(files))
+}
+
+/// Returns the YAML files of a directory, sorted by name. It leaves out hidden files, backups and test cases.
+pub(crate) fn list(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut paths = Vec::new();
+    for entry in dir.read_dir()? {
+        let path = entry?.path();
+        let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+        let Some(stem) = name.strip_suffix(".yaml").or_else(|| name.strip_suffix(".yml")) else { continue };
+        let is_backup = [".bak", ".orig", ".old", "~"].iter().any(|end| stem.ends_with(end));
+        // A link that leads nowhere is listed, and reported when it is read.
+        let is_file = path.metadata().ok().is_none_or(|metadata| metadata.is_file());
+        if is_file && !is_backup && !name.starts_with(['.', '#', '~']) && !is_for_tests(&path) {
+            paths.push(path);
+        }
+    }
+    paths.sort();
+    Ok(paths)
+}
+
+fn is_for_tests(path: &Path) -> bool {
+    let stem = path.file_stem().map(Path::new);
+    stem.and_then(Path::extension).is_some_and(|kind| kind.eq_ignore_ascii_case("test"))
+}
+
+/// True for the test cases of a plugin, which can have any name. They are a list.
+pub(crate) fn has_cases(path: &Path) -> bool {
+    read_text(path).is_ok_and(|text| file_values(&text)[0].is_object())
+}
+
+/// Returns an error if another of the files defines the same pipeline.
+pub(crate) fn duplicate_of(file: &PipelineFile, files: &[PipelineFile]) -> Option<String> {
+    let other = files.iter().find(|other| other.name != file.name && other.spec.name == file.spec.name)?;
+    Some(format!(
+        "{}: error: {} defines pipeline {:?}, too; remove one of the files, or give its pipeline another name",
+        file.name, other.name, file.spec.name
+    ))
+}
+
+/// Puts each file behind those that define the topics which it uses. Otherwise the order stays.
+pub(crate) fn in_order(mut files: Vec<PipelineFile>) -> Vec<PipelineFile> {
+    let mut ordered = Vec::new();
+    while !files.is_empty() {
+        let waits = |file: &PipelineFile| {
+            let is_defined_later = |topic: &str| files.iter().any(|other| defines(&other.spec, topic));
+            topics_of(&file.spec).any(|topic| !defines(&file.spec, topic) && is_defined_later(topic))
+        };
+        let next = files.iter().position(|file| !waits(file)).unwrap_or(0);
+        ordered.push(files.remove(next));
+    }
+    ordered
+}
+
+fn defines(spec: &PipelineSpec, topic: &str) -> bool {
+    spec.topics.iter().any(|defined| defined.name == topic)
+        || spec.implied_topics().iter().any(|(implied, _)| *implied == topic)
+        || spec.stages.iter().any(|stage| stage.position == Position::View && stage.name == topic)
+}
+
+fn topics_of(spec: &PipelineSpec) -> impl Iterator<Item = &str> {
+    spec.stages.iter().flat_map(|stage| {
+        let letters =
+            if let OnErrorSpec::DeadLetter { topic, .. } = &stage.on_error { Some(topic) } else { None };
+        let topics = stage.from.iter().chain(&stage.to).map(|(topic, _)| topic);
+        topics.chain(stage.tables.iter().map(|table| &table.topic)).chain(letters).map(String::as_str)
+    })
+}
