@@ -155,7 +155,7 @@ pub struct RunnerSpec {
     pub kind: RunnerKind,
 }
 
-/// The facts about a stage's plugins that decide how its keys are placed and checked.
+/// The facts about a stage's plugins that decide how its keys are placed and checked, and how its batches are cut.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct KeyUse {
     /// True if an output goes to the partition of its key's hash even if the key is unchanged.
@@ -164,6 +164,8 @@ pub struct KeyUse {
     pub has_state_by_key: bool,
     /// Places the outputs. The writer of a repartition topic has that of the producers if its reader had state before.
     pub partitioner: Partitioner,
+    /// The most records of a call, if a plugin needs so long for each that a large batch would exceed its time limit.
+    pub call_records_max: Option<usize>,
 }
 
 /// A stage, ready to run: its plugins are compiled and have accepted their configuration.

@@ -240,30 +240,50 @@ impl BatchProcessor {
             Ok(None) => return Ok(()),
             Err(error) => return Ok(self.reject_batch(job, fetched, batch, position, &error)?),
         };
-        let mapped = self.transform(&input).await;
         let first = position.max(input.base_offset);
-        match mapped {
+        let Some(records_max) = self.shared.spec.keys.call_records_max.filter(|max| input.len() > *max)
+        else {
+            return self
+                .work_part(job, &input, batch.size_in_bytes())
+                .await
+                .map_err(|halt| with_place(halt, fetched, first));
+        };
+        for start in (0..input.len()).step_by(records_max) {
+            let part = input.slice(start..input.len().min(start + records_max));
+            let first = part.offset(&part.records[0]);
+            if start > 0 {
+                // The unit has the results of the parts before, also if this one fails.
+                self.move_to(&self.reading.clone(), first);
+                tokio::task::yield_now().await;
+                if self.finish.is_cancelled() {
+                    return Err(Halt::Asked);
+                }
+            }
+            let bytes = if start == 0 { batch.size_in_bytes() } else { 0 };
+            self.work_part(job, &part, bytes).await.map_err(|halt| with_place(halt, fetched, first))?;
+        }
+        Ok(())
+    }
+
+    /// Maps the records of one call, and adds the results to the unit. `bytes` count as read.
+    async fn work_part(&mut self, job: &Job, input: &InputBatch, bytes: usize) -> Result<(), Halt> {
+        match self.transform(input).await {
             Ok(()) => {}
-            Err(Unmapped::Halt(halt)) => return Err(with_place(halt, fetched, first)),
+            Err(Unmapped::Halt(halt)) => return Err(halt),
             Err(Unmapped::Bad(plugin, error)) if self.shared.spec.on_error == OnError::Stop => {
-                return Err(with_place(self.stopped(*partition, plugin, error), fetched, first));
+                return Err(self.stopped(input.partition, plugin, error));
             }
             Err(Unmapped::Bad(plugin, error)) => {
-                self.restart_crashed(*partition, plugin, &error).await?;
+                self.restart_crashed(input.partition, plugin, &error).await?;
                 self.shared.set_state(StageState::Running);
-                return self
-                    .isolate(&job.topology, &input)
-                    .await
-                    .map_err(|halt| with_place(halt, fetched, first));
+                return self.isolate(&job.topology, input).await;
             }
         }
-        let rejected = self
-            .append(&job.topology, &input)
-            .map_err(|failure| with_place(failure.into(), fetched, first))?;
+        let rejected = self.append(&job.topology, input)?;
         self.unit.end_batch(BatchCounts {
             records: input.len(),
             rejected,
-            bytes: batch.size_in_bytes(),
+            bytes,
             bytes_uncompressed: input.section.len(),
         });
         Ok(())
