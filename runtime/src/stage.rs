@@ -45,7 +45,7 @@ pub use millstream_port::{
 pub use observe::consumer_lag::consumer_lag;
 pub use observe::metrics::RuntimeMetrics;
 pub use observe::tap::{Tap, TapError, TapFate, TapFilter, TapNews, TapRecord, TapSide};
-pub use output::repartition::{REPARTITION_PREFIX, SOURCE_HEADER, repartition_topic};
+pub use output::repartition::{KEY_HEADER, REPARTITION_PREFIX, SOURCE_HEADER, repartition_topic};
 pub use spec::{
     KeyUse, OnError, PLUGINS_MAX, Previous, RetryPolicy, RunnerSpec, StagePlugin, StageSpec, TOPICS_MAX,
     plugin_principal,

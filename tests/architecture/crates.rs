@@ -50,7 +50,9 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("plugins/builtin", "", ""),
     ("sdk/templates", "", ""),
     // Guests, and the code that they share with the host.
-    ("plugins/*", "plugins/http-endpoint sdk/rust sdk/csv", ""),
+    ("plugins/*", "plugins/http-endpoint plugins/record-gate plugins/record-identity sdk/rust sdk/csv", ""),
+    ("plugins/record-gate", "plugins/record-identity sdk/rust", ""),
+    ("plugins/record-identity", "sdk/rust", ""),
     ("plugins/http-endpoint", "sdk/rust", ""),
     ("tests/guests/*", "sdk/rust", ""),
     ("sdk/conformance/*", "sdk/conformance/calls", ""),

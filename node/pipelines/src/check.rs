@@ -29,7 +29,7 @@ use crate::backend::{Documents, Peers, Topics};
 use crate::check::aggregates::check_changed_aggregates;
 use crate::check::duplicates::check_duplicates;
 use crate::check::known_topics::{KnownTopics, MissingTopics};
-use crate::check::level::BelowLevel2;
+use crate::check::level::{BelowLevel2, check_level_3};
 use crate::check::losses::Losses;
 use crate::check::new_topics::end_other_versions;
 use crate::check::topic_updates::{TopicDifference, differences};
@@ -200,7 +200,7 @@ impl Checker {
         if matches!(missing, MissingTopics::Refused) {
             add_problems(&mut validated, millstream_runtime::pipeline::unknown_tables(&spec));
         }
-        validated.problems.extend(kept);
+        add_problems(&mut validated, [check_level_3(&*self.peers, &spec), kept].concat());
         if validated.pipeline.is_some() {
             let problems =
                 check_changed_aggregates(&self.documents.snapshot(), &self.runtime, &spec, &document);

@@ -8,6 +8,9 @@ use millstream_sdk::window::{Period, Zone, configured_period as period, configur
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+/// Most entries of a top list.
+const TOP_MAX: usize = 1000;
+
 /// The keys are described on the crate's page.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -88,6 +91,15 @@ pub(crate) enum Function {
     Max(String),
     Average(String),
     Percentile(f64, String),
+    Distinct(String),
+    /// The values of a field with the most records, or with the greatest sums of another field.
+    Top {
+        length: usize,
+        of: String,
+        sum: Option<String>,
+    },
+    First(String),
+    Last(String),
 }
 
 #[derive(Deserialize)]
@@ -115,6 +127,10 @@ struct FunctionFields {
     max: Option<String>,
     average: Option<String>,
     percentile: Option<f64>,
+    distinct: Option<String>,
+    top: Option<usize>,
+    first: Option<String>,
+    last: Option<String>,
     of: Option<String>,
 }
 
@@ -161,16 +177,20 @@ impl Config {
 }
 
 impl Function {
-    /// Returns the path of the field that it reads.
-    pub(crate) fn path(&self) -> Option<&str> {
+    /// Returns the paths of the fields that it reads.
+    pub(crate) fn paths(&self) -> Vec<&str> {
         match self {
-            Self::Count => None,
+            Self::Count => Vec::new(),
+            Self::Top { of, sum, .. } => [of].into_iter().chain(sum).map(String::as_str).collect(),
             Self::CountOf(path)
             | Self::Sum(path)
             | Self::Min(path)
             | Self::Max(path)
             | Self::Average(path)
-            | Self::Percentile(_, path) => Some(path),
+            | Self::Percentile(_, path)
+            | Self::Distinct(path)
+            | Self::First(path)
+            | Self::Last(path) => vec![path],
         }
     }
 }
@@ -223,14 +243,20 @@ fn zone(value: &Value) -> Result<Zone, String> {
 
 fn function(value: &Value) -> Result<Function, String> {
     const ADVICE: &str = "use count, or one of {sum: FIELD}, {min: FIELD}, {max: FIELD}, {average: FIELD}, \
-                          {count: FIELD} and {percentile: 99, of: FIELD}";
+                          {count: FIELD}, {percentile: 99, of: FIELD}, {distinct: FIELD}, {top: 10, of: FIELD}, \
+                          {first: FIELD} and {last: FIELD}";
     match value {
         Value::String(name) if name == "count" => return Ok(Function::Count),
         Value::Object(_) => {}
         _ => return Err(format!("it is {value}: {ADVICE}")),
     }
-    let FunctionFields { count, sum, min, max, average, percentile, of } =
+    let FunctionFields { count, mut sum, min, max, average, percentile, distinct, top, first, last, mut of } =
         FunctionFields::deserialize(value).map_err(|error| error.to_string())?;
+    let top = top.map(|length| match of.take() {
+        Some(of) if (1..=TOP_MAX).contains(&length) => Ok(Function::Top { length, of, sum: sum.take() }),
+        Some(_) => Err(format!("`top` is {length}: use 1 to {TOP_MAX}")),
+        None => Err("a top list needs a field: write it like {top: 10, of: FIELD}".to_owned()),
+    });
     let percentile = match (percentile, of) {
         (Some(percent), Some(field)) if (0.0..=100.0).contains(&percent) => {
             Some(Function::Percentile(percent, field))
@@ -246,6 +272,10 @@ fn function(value: &Value) -> Result<Function, String> {
         max.map(Function::Max),
         average.map(Function::Average),
         percentile,
+        distinct.map(Function::Distinct),
+        top.transpose()?,
+        first.map(Function::First),
+        last.map(Function::Last),
     ];
     let mut functions = functions.into_iter().flatten();
     match (functions.next(), functions.next()) {

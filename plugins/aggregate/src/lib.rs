@@ -11,7 +11,7 @@
 //!   values:
 //!     requests: count
 //!     bytes: {sum: size}
-//!     p99: {percentile: 99, of: duration_ms}
+//!     p99: {percentile: 99, of: duration_ms}    # also {distinct: F}, {top: 10, of: F}, {first: F}, {last: F}
 //! ```
 //!
 //! The output has the group as its key, here `404`, and a value like
@@ -23,7 +23,9 @@
 mod config;
 mod groups;
 mod histogram;
+mod json;
 mod made_with;
+mod members;
 mod number;
 mod summary;
 mod totals;
@@ -35,6 +37,7 @@ use std::rc::Rc;
 use config::{Config, Emit, Function, Late, Plan, Span, WindowPlan};
 use groups::Groups;
 use made_with::MadeWith;
+use members::Sets;
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::{Format, Value};
 use millstream_sdk::window::{Window, Windows};
@@ -44,6 +47,9 @@ use totals::Totals;
 
 /// Most bytes of a value in a store.
 const STORED_BYTES_MAX: usize = 1_000_000;
+
+/// The sessions that the SDK keeps in one value.
+const SESSIONS_TOGETHER: usize = 8;
 
 /// Room for most outputs.
 const OUTPUT_BYTES: usize = 256;
@@ -61,6 +67,7 @@ struct Aggregate {
     groups: Groups,
     summary: Rc<Summary>,
     memory: Memory,
+    sets: Sets,
     made_with: MadeWith,
     emit: Emit,
     bounds: Bounds,
@@ -96,10 +103,19 @@ impl Transform for Aggregate {
         let Plan { by, window, emit, values } = config.check().map_err(Error::stop)?;
         let mut fields = JsonFields::default();
         let groups = Groups::new(by.clone(), &mut fields).map_err(Error::stop)?;
-        let summary = Rc::new(Summary::new(&values, &mut fields).map_err(Error::stop)?);
+        let mut summary = Summary::new(&values, &mut fields).map_err(Error::stop)?;
+        let has_sessions = matches!(window, Some(WindowPlan { span: Span::Session { .. }, .. }));
+        if !summary.fit(STORED_BYTES_MAX, if has_sessions { SESSIONS_TOGETHER } else { 1 })
+            && window.is_some()
+        {
+            return Err(Error::stop(
+                "the totals of a window can be too large for the state: use fewer percentiles, or shorter top lists",
+            ));
+        }
+        let summary = Rc::new(summary);
         let mut expected = BTreeMap::new();
         let of_groups = by.iter().flatten().map(|field| field.path.as_str());
-        for path in of_groups.chain(values.values().filter_map(Function::path)) {
+        for path in of_groups.chain(values.values().flat_map(Function::paths)) {
             expected.insert(fields.add(path).map_err(Error::stop)?, Expected::field(path));
         }
         let unused = open(if window.is_some() { TOTALS } else { WINDOWS })?;
@@ -108,22 +124,42 @@ impl Transform for Aggregate {
             Some(window) => Memory::Windows(Box::new(windows(window, &summary)?)),
             None => Memory::Always(open(TOTALS)?),
         };
-        Ok(Self { fields, expected, groups, summary, memory, made_with, emit, bounds: Bounds::default() })
+        let sets = Sets::open()?;
+        Ok(Self {
+            fields,
+            expected,
+            groups,
+            summary,
+            memory,
+            sets,
+            made_with,
+            emit,
+            bounds: Bounds::default(),
+        })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
         let has_held_back = self.made_with.check()?;
-        if record.timer().is_some() {
-            return self.close(&record, has_held_back, out);
+        match record.timer().map(|timer| timer.clock) {
+            Some(Clock::Event) => return self.close(&record, has_held_back, out),
+            Some(Clock::Wall) => return self.sets.delete_some(),
+            None => {}
         }
         let found = self.fields.find(record.value())?;
         for (field, expected) in &self.expected {
             expected.note(found[*field].is_some());
         }
         let key = self.groups.key_of(&record, &found)?;
-        let numbers = self.summary.numbers(&found)?;
+        let reading = self.summary.read(record.timestamp(), &found)?;
         let is_written = has_held_back && self.emit == Emit::Change;
-        let add = |totals| Totals { is_written, ..self.summary.add(totals, &found, &numbers) };
+        let mut failure = None;
+        let add = |totals| {
+            let mut totals = Totals { is_written, ..self.summary.open(totals) };
+            if let Err(error) = self.summary.add(&mut totals, &reading, &mut self.sets) {
+                failure.get_or_insert(error);
+            }
+            totals
+        };
         match &mut self.memory {
             Memory::Windows(windows) => {
                 let changed = windows.update(&*key, record.timestamp(), add)?;
@@ -132,13 +168,15 @@ impl Transform for Aggregate {
                         self.put(&record, &key, Some((window.start, window.end)), window.value, out)?;
                     }
                 }
-                Ok(())
             }
             Memory::Always(totals) => {
                 let totals = totals.update(&*key, add)?;
-                self.put(&record, &key, None, totals, out)
+                self.put(&record, &key, None, totals, out)?;
             }
         }
+        // An error discards the record's outputs and changes.
+        failure.map_or(Ok(()), Err)?;
+        self.summary.take_unused().into_iter().try_for_each(|set| self.sets.discard(set))
     }
 }
 
@@ -147,6 +185,7 @@ impl Aggregate {
     fn close(&mut self, timer: &Record<'_>, has_held_back: bool, out: &mut Output<'_>) -> Result<()> {
         let Memory::Windows(windows) = &mut self.memory else { return Ok(()) };
         for Window { start, end, value } in windows.closed(timer)? {
+            value.sets().into_iter().try_for_each(|set| self.sets.discard(set))?;
             if self.emit == Emit::Close || (has_held_back && !value.is_written) {
                 self.put(timer, timer.key().unwrap_or_default(), Some((start, end)), value, out)?;
             }
@@ -187,11 +226,6 @@ fn open<T: Value>(name: &str) -> Result<State<T>> {
 }
 
 fn windows(plan: WindowPlan, summary: &Rc<Summary>) -> Result<Windows<Totals>> {
-    if summary.bytes_max() > STORED_BYTES_MAX {
-        return Err(Error::stop(
-            "the totals of a window can be too large for the state: use fewer percentiles",
-        ));
-    }
     let WindowPlan { span, zone, grace, late } = plan;
     let summary = Rc::clone(summary);
     let mut builder = match span {

@@ -29,6 +29,8 @@ pub(crate) struct Number {
 }
 
 impl Number {
+    pub(crate) const ONE: Self = Self { digits: 1, exponent: 0 };
+
     /// Parses a JSON number. Returns `None` for other JSON, and for exponents beyond 32 bits.
     pub(crate) fn parse(json: &str) -> Option<Self> {
         let (is_negative, unsigned) = match json.strip_prefix('-') {

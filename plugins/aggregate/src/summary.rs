@@ -1,18 +1,25 @@
 //! The values of an output, and what is kept to know them.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::rc::Rc;
 
 use millstream_sdk::{JsonFields, Result};
+use record_identity::{canonical, hex, sha256};
 
 use crate::config::Function;
 use crate::histogram::{self, Histogram};
+use crate::json::Json;
+use crate::members::{FEW, Members, Sets};
 use crate::number::Number;
 use crate::totals::{Amount, Kind, Sum, Total, Totals};
 
 /// Most bytes of a total as text, if it is not a histogram.
 const TOTAL_BYTES_MAX: usize = 100;
+
+/// For a distinct count, a longer value is replaced by its hash.
+const DISTINCT_BYTES_MAX: usize = 100;
 
 /// Most characters of a field in an error.
 const SHOWN_CHARS_MAX: usize = 50;
@@ -27,6 +34,20 @@ pub(crate) struct Summary {
     values: Vec<Value>,
     /// The fields that must have numbers, with their paths.
     numeric: BTreeMap<usize, String>,
+    /// Most bytes of a value that results show as it is.
+    shown_bytes_max: usize,
+    /// The sets of the totals that the current record has made useless.
+    unused: RefCell<Vec<u64>>,
+}
+
+/// The parts of a record that are added to totals.
+pub(crate) struct Reading<'r> {
+    at: i64,
+    /// By the numbers of the fields.
+    found: &'r [Option<&'r str>],
+    numbers: Vec<Option<Number>>,
+    /// By the places of the measures. It is empty if none of them keeps values.
+    values: Vec<Option<Json>>,
 }
 
 /// The running results for one field, or for whole records.
@@ -40,6 +61,10 @@ struct Measure {
     name: Rc<str>,
     /// The name of a total that was read from format 0.
     old_name: String,
+    /// The number of the field's values that the result shows.
+    shown: usize,
+    /// The field by whose sum a top list is ordered.
+    weight: Option<usize>,
 }
 
 /// A value of the output.
@@ -53,9 +78,10 @@ struct Value {
 /// The places of the totals that a value is made of.
 #[derive(Debug)]
 enum Source {
-    /// A count, sum, minimum or maximum as it is.
+    /// A total as it is.
     Total(usize),
     Average(usize),
+    Top(usize),
     Percentile {
         percent: f64,
         histogram: usize,
@@ -76,6 +102,12 @@ impl Summary {
                 Function::Min(path) => Source::Total(measure(Kind::Min, path)?),
                 Function::Max(path) => Source::Total(measure(Kind::Max, path)?),
                 Function::Average(path) => Source::Average(measure(Kind::Sum, path)?),
+                Function::Distinct(path) => Source::Total(measure(Kind::Distinct, path)?),
+                Function::First(path) => Source::Total(measure(Kind::First, path)?),
+                Function::Last(path) => Source::Total(measure(Kind::Last, path)?),
+                Function::Top { length, of, sum } => {
+                    Source::Top(summary.top(*length, of, sum.as_deref(), fields)?)
+                }
                 Function::Percentile(percent, path) => Source::Percentile {
                     percent: *percent,
                     histogram: measure(Kind::Histogram, path)?,
@@ -89,17 +121,64 @@ impl Summary {
         Ok(summary)
     }
 
-    /// Returns the most bytes that the totals of a window take in the store.
-    pub(crate) fn bytes_max(&self) -> usize {
+    /// Shares the bytes of a window's totals among the values that results show. Returns false if they are too few.
+    pub(crate) fn fit(&mut self, bytes_max: usize, windows: usize) -> bool {
+        let slots = |measure: &Measure| {
+            if measure.kind == Kind::Top { measure.shown.max(FEW) } else { measure.shown }
+        };
         let bytes = |measure: &Measure| match measure.kind {
             Kind::Histogram => histogram::BYTES_MAX,
-            Kind::Count | Kind::Sum | Kind::Min | Kind::Max => TOTAL_BYTES_MAX + measure.name.len(),
+            Kind::Distinct => TOTAL_BYTES_MAX + measure.name.len() + FEW * (DISTINCT_BYTES_MAX + FEW),
+            _ => TOTAL_BYTES_MAX + measure.name.len() + slots(measure) * TOTAL_BYTES_MAX / 2,
         };
-        self.measures.iter().map(bytes).sum()
+        let fixed: usize = self.measures.iter().map(bytes).sum();
+        let slots: usize = self.measures.iter().map(slots).sum();
+        self.shown_bytes_max = (bytes_max / windows).saturating_sub(fixed) / slots.max(1);
+        fixed <= bytes_max && (slots == 0 || self.shown_bytes_max >= TOTAL_BYTES_MAX / 2)
+    }
+
+    /// Reads the fields of a record with this time.
+    pub(crate) fn read<'r>(&self, at: i64, found: &'r [Option<&'r str>]) -> Result<Reading<'r>> {
+        self.unused.borrow_mut().clear();
+        let (numbers, mut values) = (self.numbers(found)?, Vec::new());
+        for (place, measure) in self.measures.iter().enumerate() {
+            if measure.shown == 0 && measure.kind != Kind::Distinct {
+                continue;
+            }
+            if let Some(field) = measure
+                .weight
+                .filter(|field| numbers[*field].is_some_and(|weight| weight < Number::default()))
+            {
+                let path = &self.numeric[&field];
+                return Err(
+                    format!("{path} is negative: a top list by a sum takes only numbers from 0 on").into()
+                );
+            }
+            let json = measure.field.and_then(|field| found[field]).filter(|json| *json != "null");
+            values.resize(place, None);
+            values.push(json.map(|json| self.value(measure, json)).transpose()?);
+        }
+        Ok(Reading { at, found, numbers, values })
+    }
+
+    fn value(&self, measure: &Measure, json: &str) -> Result<Json> {
+        let json = canonical(json)?;
+        match (measure.kind, json.len()) {
+            (Kind::Distinct, ..=DISTINCT_BYTES_MAX) => Ok(Json(json.into())),
+            // No value has this spelling, because of the blank.
+            (Kind::Distinct, _) => Ok(Json(format!(r#"[ "{}"]"#, hex(&sha256([json.as_bytes()]))).into())),
+            (_, bytes) if bytes <= self.shown_bytes_max => Ok(Json(json.into())),
+            (_, bytes) => Err(format!(
+                "the value for {} has {bytes} bytes, and there is room for {}: shorten it in a plugin before this \
+                 one, or use fewer `values` or a shorter top list",
+                measure.name, self.shown_bytes_max
+            )
+            .into()),
+        }
     }
 
     /// Parses the numbers among the fields. A field that needs one, and has something else than null, is an error.
-    pub(crate) fn numbers(&self, found: &[Option<&str>]) -> Result<Vec<Option<Number>>> {
+    fn numbers(&self, found: &[Option<&str>]) -> Result<Vec<Option<Number>>> {
         let mut numbers = vec![None; found.len()];
         for (field, path) in &self.numeric {
             let Some(json) = found[*field].filter(|json| *json != "null") else { continue };
@@ -124,30 +203,50 @@ impl Summary {
         Ok(numbers)
     }
 
-    /// Joins the totals of two sessions.
+    /// Joins the totals of two sessions. Their members are joined when the record is added.
     pub(crate) fn merge(&self, totals: Totals, other: Totals) -> Totals {
-        let mut totals = self.conform(totals);
-        let others = Rc::unwrap_or_clone(self.conform(other).all);
-        for (total, other) in Rc::make_mut(&mut totals.all).iter_mut().zip(others) {
+        let (mut totals, other) = (self.conform(totals), self.conform(other));
+        let before = [totals.sets(), other.sets()].concat();
+        for (total, other) in Rc::make_mut(&mut totals.all).iter_mut().zip(Rc::unwrap_or_clone(other.all)) {
             total.amount.merge(other.amount);
         }
+        self.note_unused(before, &totals);
         totals
     }
 
-    /// Adds a record to the totals of its group.
-    pub(crate) fn add(
-        &self,
-        totals: Option<Totals>,
-        found: &[Option<&str>],
-        numbers: &[Option<Number>],
-    ) -> Totals {
-        let mut totals = match totals {
+    /// Notes the sets that were there before, and that the totals no longer have.
+    fn note_unused(&self, before: Vec<u64>, totals: &Totals) {
+        let kept = totals.sets();
+        self.unused.borrow_mut().extend(before.into_iter().filter(|set| !kept.contains(set)));
+    }
+
+    /// Returns the sets that the current record has made useless.
+    pub(crate) fn take_unused(&self) -> Vec<u64> {
+        self.unused.take()
+    }
+
+    /// Returns the totals of a group, which may be new, so that a record can be added.
+    pub(crate) fn open(&self, totals: Option<Totals>) -> Totals {
+        match totals {
             Some(totals) => self.conform(totals),
             None => Totals::new(self.measures.iter().map(Measure::empty).collect()),
-        };
-        for (total, measure) in Rc::make_mut(&mut totals.all).iter_mut().zip(&self.measures) {
+        }
+    }
+
+    /// Adds a record to the totals of its group.
+    pub(crate) fn add(&self, totals: &mut Totals, reading: &Reading<'_>, sets: &mut Sets) -> Result<()> {
+        let Reading { at, found, numbers, values } = reading;
+        for (place, (total, measure)) in
+            Rc::make_mut(&mut totals.all).iter_mut().zip(&self.measures).enumerate()
+        {
             let number = measure.field.and_then(|field| numbers[field]);
+            let value = || values[place].clone();
             match (&mut total.amount, number) {
+                (Amount::Members(members), _) => measure.add_member(members, value(), numbers, sets)?,
+                (first @ Amount::First(_), _) => {
+                    first.merge(Amount::First(value().map(|value| (*at, value))))
+                }
+                (last @ Amount::Last(_), _) => last.merge(Amount::Last(value().map(|value| (*at, value)))),
                 (Amount::Count(count), _) => {
                     let is_there = |field: usize| found[field].is_some_and(|json| json != "null");
                     *count += u64::from(measure.field.is_none_or(is_there));
@@ -167,7 +266,7 @@ impl Summary {
                 (Amount::Unknown, _) | (_, None) => {}
             }
         }
-        totals
+        Ok(())
     }
 
     /// Writes the values as fields of a JSON object.
@@ -181,6 +280,14 @@ impl Summary {
                     Amount::Count(count) => write!(json, "{count}"),
                     Amount::Sum(Some(Sum { sum, .. })) => write!(json, "{sum}"),
                     Amount::Min(Some(number)) | Amount::Max(Some(number)) => write!(json, "{number}"),
+                    Amount::Members(members) => write!(json, "{}", members.count),
+                    Amount::First(Some((_, value))) | Amount::Last(Some((_, value))) => {
+                        json.write_str(&value.0)
+                    }
+                    _ => write!(json, "null"),
+                },
+                Source::Top(at) => match &totals.all[*at].amount {
+                    Amount::Members(members) => self.measures[*at].write_top(members, json),
                     _ => write!(json, "null"),
                 },
                 Source::Average(at) => match &totals.all[*at].amount {
@@ -213,7 +320,9 @@ impl Summary {
             let amount = present.map_or(Amount::Unknown, |total| total.amount.clone());
             Total { name: Rc::clone(name), amount }
         };
-        Totals { all: Rc::new(self.measures.iter().map(total).collect()), ..totals }
+        let conformed = Totals { all: Rc::new(self.measures.iter().map(total).collect()), ..totals };
+        self.note_unused(totals.sets(), &conformed);
+        conformed
     }
 
     /// Returns the place of the count of all records.
@@ -224,16 +333,35 @@ impl Summary {
     /// Returns the place of what is kept of a field.
     fn measure(&mut self, kind: Kind, path: &str, fields: &mut JsonFields) -> Result<usize, String> {
         let field = fields.add(path)?;
-        if kind != Kind::Count {
+        if matches!(kind, Kind::Sum | Kind::Min | Kind::Max | Kind::Histogram) {
             self.numeric.insert(field, path.to_owned());
         }
         Ok(self.place(kind, Some(field), Some(path)))
     }
 
+    /// Returns the place of a top list. Its name has its length, because a longer list can't continue a shorter one.
+    fn top(
+        &mut self,
+        length: usize,
+        of: &str,
+        sum: Option<&str>,
+        fields: &mut JsonFields,
+    ) -> Result<usize, String> {
+        let name =
+            sum.map_or_else(|| format!("{length} of {of}"), |sum| format!("{length} by {sum} of {of}"));
+        let place = self.place(Kind::Top, Some(fields.add(of)?), Some(&name));
+        self.measures[place].shown = length;
+        if let Some(sum) = sum {
+            self.numeric.insert(*self.measures[place].weight.insert(fields.add(sum)?), sum.to_owned());
+        }
+        Ok(place)
+    }
+
     fn place(&mut self, kind: Kind, field: Option<usize>, path: Option<&str>) -> usize {
         let name = kind.name(path);
         self.measures.iter().position(|other| *other.name == *name).unwrap_or_else(|| {
-            self.measures.push(Measure { kind, field, name: name.into(), old_name: kind.old_name(path) });
+            let (old_name, shown) = (kind.old_name(path), matches!(kind, Kind::First | Kind::Last).into());
+            self.measures.push(Measure { kind, field, name: name.into(), old_name, shown, weight: None });
             self.measures.len() - 1
         })
     }
@@ -247,8 +375,36 @@ impl Measure {
             Kind::Min => Amount::Min(None),
             Kind::Max => Amount::Max(None),
             Kind::Histogram => Amount::Histogram(Histogram::default()),
+            Kind::Distinct | Kind::Top => Amount::Members(Box::default()),
+            Kind::First => Amount::First(None),
+            Kind::Last => Amount::Last(None),
         };
         Total { name: Rc::clone(&self.name), amount }
+    }
+
+    fn add_member(
+        &self,
+        members: &mut Members,
+        value: Option<Json>,
+        numbers: &[Option<Number>],
+        sets: &mut Sets,
+    ) -> Result<()> {
+        members.join(self.shown, sets)?;
+        let weight = match self.weight {
+            Some(field) => numbers[field].unwrap_or_default(),
+            None if self.kind == Kind::Top => Number::ONE,
+            None => Number::default(),
+        };
+        value.map_or(Ok(()), |value| members.add(&value, weight, self.shown, sets))
+    }
+
+    fn write_top(&self, members: &Members, json: &mut String) -> std::fmt::Result {
+        let name = if self.weight.is_some() { "sum" } else { "count" };
+        json.push('[');
+        for (at, (value, weight)) in members.leaders.iter().take(self.shown).enumerate() {
+            write!(json, r#"{}{{"value":{},"{name}":{weight}}}"#, if at == 0 { "" } else { "," }, value.0)?;
+        }
+        json.write_str("]")
     }
 }
 

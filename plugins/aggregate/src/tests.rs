@@ -1,6 +1,7 @@
 //! Tests configurations with records.
 
 mod changes;
+mod members;
 
 use millstream_sdk::testing::{Harness, Input, Outcome};
 

@@ -11,6 +11,8 @@ use serde::ser::SerializeMap as _;
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::histogram::Histogram;
+use crate::json::Json;
+use crate::members::Members;
 use crate::number::Number;
 
 /// The name of [`Totals::is_written`] in the store.
@@ -25,7 +27,7 @@ pub(crate) struct Totals {
     pub(crate) is_written: bool,
 }
 
-/// One number or histogram.
+/// One running result.
 #[derive(Clone, Debug)]
 pub(crate) struct Total {
     /// See [`Kind::name`] and [`Kind::old_name`].
@@ -40,6 +42,10 @@ pub(crate) enum Kind {
     Min,
     Max,
     Histogram,
+    Distinct,
+    Top,
+    First,
+    Last,
 }
 
 #[derive(Clone, Debug)]
@@ -50,6 +56,10 @@ pub(crate) enum Amount {
     Min(Option<Number>),
     Max(Option<Number>),
     Histogram(Histogram),
+    Members(Box<Members>),
+    /// The time and the value of the earliest record. Among equal times, this is the least value.
+    First(Option<(i64, Json)>),
+    Last(Option<(i64, Json)>),
     /// It was not kept for all records. The store does not have it.
     Unknown,
 }
@@ -65,10 +75,29 @@ impl Totals {
     pub(crate) fn new(all: Vec<Total>) -> Self {
         Self { all: Rc::new(all), is_written: false }
     }
+
+    /// Returns the numbers of the sets that have their members.
+    pub(crate) fn sets(&self) -> Vec<u64> {
+        let members = self.all.iter().filter_map(|total| match &total.amount {
+            Amount::Members(members) => Some(members.sets()),
+            _ => None,
+        });
+        members.flatten().collect()
+    }
 }
 
 impl Kind {
-    const ALL: [Self; 5] = [Self::Count, Self::Sum, Self::Min, Self::Max, Self::Histogram];
+    const ALL: [Self; 9] = [
+        Self::Count,
+        Self::Sum,
+        Self::Min,
+        Self::Max,
+        Self::Histogram,
+        Self::Distinct,
+        Self::Top,
+        Self::First,
+        Self::Last,
+    ];
 
     fn word(self) -> &'static str {
         match self {
@@ -77,6 +106,10 @@ impl Kind {
             Self::Min => "min",
             Self::Max => "max",
             Self::Histogram => "histogram",
+            Self::Distinct => "distinct",
+            Self::Top => "top",
+            Self::First => "first",
+            Self::Last => "last",
         }
     }
 
@@ -109,6 +142,9 @@ impl Amount {
             (Self::Min(min), Self::Min(other)) => *min = (*min).into_iter().chain(other).min(),
             (Self::Max(max), Self::Max(other)) => *max = (*max).max(other),
             (Self::Histogram(histogram), Self::Histogram(other)) => histogram.merge(other),
+            (Self::Members(members), Self::Members(other)) => members.joined.push(*other),
+            (Self::First(first), Self::First(other)) => *first = first.take().into_iter().chain(other).min(),
+            (Self::Last(last), Self::Last(other)) => *last = last.take().max(other),
             (amount, _) => *amount = Self::Unknown,
         }
     }
@@ -143,6 +179,8 @@ impl Serialize for Totals {
                 Amount::Sum(sum) => map.serialize_entry(name, sum)?,
                 Amount::Min(number) | Amount::Max(number) => map.serialize_entry(name, number)?,
                 Amount::Histogram(histogram) => map.serialize_entry(name, &format_args!("{histogram}"))?,
+                Amount::Members(members) => map.serialize_entry(name, members)?,
+                Amount::First(edge) | Amount::Last(edge) => map.serialize_entry(name, edge)?,
                 Amount::Unknown => {}
             }
         }
@@ -209,6 +247,9 @@ impl<'de> Visitor<'de> for TotalsVisitor {
                     let histogram = Histogram::parse(map.next_value()?);
                     Amount::Histogram(histogram.ok_or_else(|| Error::custom("a histogram can't be read"))?)
                 }
+                Some(Kind::Distinct | Kind::Top) => Amount::Members(map.next_value()?),
+                Some(Kind::First) => Amount::First(map.next_value()?),
+                Some(Kind::Last) => Amount::Last(map.next_value()?),
                 None if *name == *WRITTEN => {
                     is_written = map.next_value()?;
                     continue;

@@ -18,6 +18,8 @@ const SHARED_SOURCES: &[&str] = &[
     "Cargo.lock",
     "Cargo.toml",
     "plugins/http-endpoint",
+    "plugins/record-gate",
+    "plugins/record-identity",
     "sdk/csv",
     "sdk/record/Cargo.toml",
     "sdk/record/src",

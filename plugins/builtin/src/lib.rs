@@ -46,7 +46,7 @@ const fn setting(name: &'static str, description: &'static str) -> Setting {
 }
 
 /// All built-in plugins, sorted by name. This is a static, because each use of a constant may copy the components.
-pub static BUILTINS: [Builtin; 13] = [
+pub static BUILTINS: [Builtin; 18] = [
     Builtin {
         name: "access-log-errors",
         role: "transform",
@@ -67,7 +67,7 @@ pub static BUILTINS: [Builtin; 13] = [
     Builtin {
         name: "aggregate",
         role: "transform",
-        description: "counts records by key or fields, in windows of their time; also sums, averages, percentiles",
+        description: "counts records by key or fields, in windows of their time; also sums, distinct counts, top lists",
         settings: &[
             setting(
                 "by",
@@ -83,7 +83,8 @@ pub static BUILTINS: [Builtin; 13] = [
             setting("emit", "\"close\" writes a window once, \"change\" a result for each record"),
             setting(
                 "values",
-                "names, each with count, or {sum: FIELD}, or min, max, average, count, or {percentile: 99, of: FIELD}",
+                "names, each with count, or {sum: FIELD}, or min, max, average, count, distinct, first, last, or \
+                 {percentile: 99, of: FIELD}, or {top: 10, of: FIELD}",
             ),
         ],
         component: include_bytes!(env!("GUEST_AGGREGATE")),
@@ -106,6 +107,23 @@ pub static BUILTINS: [Builtin; 13] = [
             setting("routes", "a list of {column, gte, to}: the first that holds names the topic"),
         ],
         component: include_bytes!(env!("GUEST_CSV_LINES")),
+    },
+    Builtin {
+        name: "dedupe",
+        role: "transform",
+        description: "drops records whose key or fields were seen a short time before",
+        settings: &[
+            setting("by", "the fields that equal records have in common, or $value; $key by default"),
+            setting("within", "the time after a record in which equal ones are duplicates, like 1h"),
+            setting("grace", "how long records wait for earlier ones; by default they pass at once"),
+            setting("duplicates", "\"drop\", the default, \"reject\", or {to: TOPIC}"),
+            setting(
+                "missing",
+                "\"reject\", the default, \"keep\" or \"group\": records that lack a field of `by`",
+            ),
+            setting("late", "\"keep\", the default, \"drop\" or \"reject\": records whose time is forgotten"),
+        ],
+        component: include_bytes!(env!("GUEST_DEDUPE")),
     },
     Builtin {
         name: "enrich",
@@ -164,6 +182,24 @@ pub static BUILTINS: [Builtin; 13] = [
         component: include_bytes!(env!("GUEST_FILTER")),
     },
     Builtin {
+        name: "generate",
+        role: "source",
+        description: "generates records from a template",
+        settings: &[
+            setting(
+                "value",
+                "JSON with $sequence, $time, $uuid, {$integer: [1, 6]}, {$choice: [a, b]} and more",
+            ),
+            setting("key", "the field of the value that is the key, or a template"),
+            setting("count", "the source ends after so many records; by default it never does"),
+            setting("rate", "records in a second; by default no limit with a `count`, and otherwise 1"),
+            setting("seed", "another seed gives other random values; 0 by default"),
+            setting("start", "the time of the first record; by default records have the present time"),
+            setting("step", "the time from one record to the next, with `start`; 1s by default"),
+        ],
+        component: include_bytes!(env!("GUEST_GENERATE")),
+    },
+    Builtin {
         name: "http-poll",
         role: "source",
         description: "requests a URL again and again, and produces the answers",
@@ -215,6 +251,20 @@ pub static BUILTINS: [Builtin; 13] = [
         component: include_bytes!(env!("GUEST_MASK")),
     },
     Builtin {
+        name: "parse",
+        role: "transform",
+        description: "parses logfmt, syslog, and lines that match a regular expression into JSON",
+        settings: &[
+            setting("format", "\"logfmt\", \"syslog\", or \"regex\", which is the default with a `pattern`"),
+            setting("pattern", "a regular expression whose named groups become fields, or a list of them"),
+            setting("field", "the field that has the line; by default the value is the line"),
+            setting("types", "fields that are not text, each with integer, number, boolean or json"),
+            setting("key", "the field that becomes the record's key"),
+            setting("year", "the year of syslog's times; by default it follows from the record's timestamp"),
+        ],
+        component: include_bytes!(env!("GUEST_PARSE")),
+    },
+    Builtin {
         name: "pseudonymize",
         role: "transform",
         description: "replaces fields of JSON values by pseudonyms that depend on a secret key",
@@ -235,11 +285,54 @@ pub static BUILTINS: [Builtin; 13] = [
                 "in place of `by`: the `by` of builtin:aggregate, which takes a missing field as null",
             ),
             setting(
+                "key_header",
+                "the name of a header that keeps the record's key; for dedupe and throttle",
+            ),
+            setting(
                 "source_header",
                 "the name of a header that gets the record's topic, partition and offset",
             ),
         ],
         component: include_bytes!(env!("GUEST_REKEY")),
+    },
+    Builtin {
+        name: "sample",
+        role: "transform",
+        description: "keeps a share of the records, or of their keys or fields",
+        settings: &[
+            setting("share", "the share that is kept, like 0.1 or 10%"),
+            setting("by", "the fields, or $key, whose records are all kept or all dropped; or $offset"),
+            setting("seed", "another seed gives another sample; 0 by default"),
+            setting(
+                "missing",
+                "\"reject\", the default, \"keep\" or \"group\": records that lack a field of `by`",
+            ),
+        ],
+        component: include_bytes!(env!("GUEST_SAMPLE")),
+    },
+    Builtin {
+        name: "throttle",
+        role: "transform",
+        description: "lets at most so many records pass in a time, overall or for each key or fields",
+        settings: &[
+            setting("limit", "the most records that pass in a window"),
+            setting("per", "the length of a window, like 1m"),
+            setting(
+                "by",
+                "the fields, or $key, that have a limit of their own; by default all records share one",
+            ),
+            setting("grace", "how long records wait for earlier ones; by default they pass at once"),
+            setting("excess", "\"drop\", the default, \"reject\", or {to: TOPIC}"),
+            setting(
+                "missing",
+                "\"reject\", the default, \"keep\" or \"group\": records that lack a field of `by`",
+            ),
+            setting(
+                "late",
+                "\"drop\", the default, \"keep\" or \"reject\": records whose window is forgotten",
+            ),
+        ],
+        component: include_bytes!(env!("GUEST_THROTTLE")),
     },
     Builtin {
         name: "webhook",

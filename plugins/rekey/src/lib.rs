@@ -22,18 +22,21 @@ use std::collections::BTreeMap;
 
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Decimal, JsonFields};
+use record_identity::{By as Paths, Identity, Missing};
 use serde::Deserialize;
 
 /// Stands for the record's own key in the place of a field.
 const OWN_KEY: &str = "$key";
 
-/// The host sets `groups` and `source_header` in the stages that write its repartition topics.
+/// The host sets `groups`, `key_header` and `source_header` in the stages that write its repartition topics.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Config {
     by: Option<By>,
     /// The `by` of builtin:aggregate, which takes a missing field as null.
     groups: Option<Vec<Group>>,
+    /// The name of a header that gets the record's own key. The fields of `by` are then compared as builtin:dedupe does it.
+    key_header: Option<String>,
     /// The name of a header that gets `TOPIC PARTITION OFFSET`.
     source_header: Option<String>,
 }
@@ -47,13 +50,6 @@ enum By {
 
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Paths {
-    One(String),
-    Several(Vec<String>),
-}
-
-#[derive(Deserialize)]
-#[serde(untagged)]
 enum Group {
     Whole(String),
     Start { first: usize, of: String },
@@ -62,6 +58,8 @@ enum Group {
 struct Rekey {
     /// The key for each topic; none stands for all topics.
     keys: Vec<(Option<String>, Key)>,
+    /// Replaces `keys`, with the name of the header for the record's own key.
+    identity: Option<(Identity, String)>,
     source_header: Option<String>,
 }
 
@@ -88,8 +86,15 @@ impl Transform for Rekey {
     type Config = Config;
 
     fn new(config: Config) -> Result<Self> {
+        let mut identity = None;
         let keys = match (config.by, config.groups) {
-            (Some(By::All(paths)), _) => vec![(None, Key::of_paths(paths)?)],
+            (Some(By::All(paths)), _) => match config.key_header {
+                Some(name) => {
+                    identity = Some((Identity::new(paths.paths(), Missing::Group)?, name));
+                    Vec::new()
+                }
+                None => vec![(None, Key::of_paths(paths)?)],
+            },
             (Some(By::Each(topics)), _) => {
                 let key = |(topic, paths)| Ok((Some(topic), Key::of_paths(paths)?));
                 topics.into_iter().map(key).collect::<Result<_>>()?
@@ -97,18 +102,31 @@ impl Transform for Rekey {
             (None, Some(groups)) => vec![(None, Key::of_groups(groups)?)],
             (None, None) => return Err(Error::stop("missing field `by`")),
         };
-        Ok(Self { keys, source_header: config.source_header })
+        Ok(Self { keys, identity, source_header: config.source_header })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
         let topic = record.topic();
-        let Some((_, key)) = self.keys.iter().find(|(of, _)| of.as_ref().is_none_or(|of| of == topic)) else {
-            return Err(Error::stop(format!("`by` names no key for topic {topic:?}: add `{topic}: FIELD`")));
-        };
-        let key = key.of(&record)?;
         let mut output = out.record(&record);
-        if let Some(key) = &key {
-            output = output.key(key.as_bytes());
+        let key =
+            match (&self.identity, self.keys.iter().find(|(of, _)| of.as_ref().is_none_or(|of| of == topic)))
+            {
+                (Some((identity, name)), _) => {
+                    output = match record.key() {
+                        Some(key) => output.header(name.as_str(), key),
+                        None => output.null_header(name.as_str()),
+                    };
+                    identity.of(&record)?
+                }
+                (None, Some((_, key))) => key.of(&record)?.map(String::into_bytes),
+                (None, None) => {
+                    return Err(Error::stop(format!(
+                        "`by` names no key for topic {topic:?}: add `{topic}: FIELD`"
+                    )));
+                }
+            };
+        if let Some(key) = key {
+            output = output.key(key);
         }
         if let Some(name) = &self.source_header {
             output =
@@ -120,10 +138,7 @@ impl Transform for Rekey {
 
 impl Key {
     fn of_paths(paths: Paths) -> Result<Self> {
-        let paths = match paths {
-            Paths::One(path) => vec![path],
-            Paths::Several(paths) => paths,
-        };
+        let paths = paths.paths();
         if paths.is_empty() {
             return Err(Error::stop("`by` names no field"));
         }

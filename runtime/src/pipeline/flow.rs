@@ -5,21 +5,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::problem::Problems;
-use super::spec::{PipelineSpec, StageDefinition, builtin_of, changes_keys};
+use super::spec::{GATES, PipelineSpec, StageDefinition, builtin_of, changes_keys};
 use crate::batch::Position;
 use crate::time::{Flow, FlowInput, FlowStage, Timing};
 
 /// Built-in plugins whose records keep their timestamps. Those with timers get them as they are.
-const KEEPING: [&str; 9] = [
+const KEEPING: [&str; 13] = [
     "access-log-errors",
     "aggregate",
     "csv-lines",
+    "dedupe",
     "enrich",
     "filter",
     "join",
     "mask",
+    "parse",
     "pseudonymize",
     "rekey",
+    "sample",
+    "throttle",
 ];
 
 /// A stage with its pipeline.
@@ -74,8 +78,11 @@ fn add(
         None if plugins().all(|(name, _)| KEEPING.contains(&name)) => Timing::Keeps,
         None => Timing::Unknown,
     };
-    let waits = plugins().filter(|(name, _)| ["aggregate", "join"].contains(name));
-    let waits = waits.flat_map(|(_, config)| [&config["within"], &config["grace"]]);
+    let waits = plugins().flat_map(|(name, config)| match name {
+        "aggregate" | "join" => vec![&config["within"], &config["grace"]],
+        _ if GATES.contains(&name) => vec![&config["grace"]],
+        _ => Vec::new(),
+    });
     let delay_ms: u128 = waits
         .filter_map(|wait| millstream_units::duration(wait.as_str()?).ok())
         .map(|wait| wait.as_millis())

@@ -23,7 +23,7 @@ pub(super) use self::inlines::{BUDGET_MS_MAX, INGEST_BUDGET_MS, VIEW_BUDGET_MS};
 use self::names::{check_group, check_name, check_topic_name};
 pub use self::repartition::Repartition;
 use self::repartition::Splitter;
-pub(super) use self::repartition::changes_keys;
+pub(super) use self::repartition::{GATES, changes_keys};
 pub use self::stdio::{StdioConfig, StdioPart};
 use super::fields::{Fields, string, strings, with_suffix};
 use super::invisible;

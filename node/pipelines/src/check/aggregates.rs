@@ -178,8 +178,11 @@ impl Change<'_> {
 }
 
 /// Returns the totals that the plugin keeps for one of the `values`: the kind of each, and its field.
-fn totals(value: &Value) -> Vec<(&str, Option<&str>)> {
+fn totals(value: &Value) -> Vec<(&str, Option<String>)> {
     let Some(function) = value.as_object() else { return vec![("count", None)] };
+    if function.contains_key("top") {
+        return vec![("top", Some(format!("{} {} {}", value["top"], value["of"], value["sum"])))];
+    }
     let kinds = function.iter().flat_map(|(name, field)| {
         let kinds = match name.as_str() {
             "average" => vec!["sum"],
@@ -187,7 +190,7 @@ fn totals(value: &Value) -> Vec<(&str, Option<&str>)> {
             "percentile" => Vec::new(),
             kind => vec![kind],
         };
-        kinds.into_iter().map(|kind| (kind, field.as_str()))
+        kinds.into_iter().map(|kind| (kind, field.as_str().map(str::to_owned)))
     });
     kinds.collect()
 }

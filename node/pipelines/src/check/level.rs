@@ -1,4 +1,4 @@
-//! Keeps pipelines to what all brokers understand, while the cluster is below level 2.
+//! Keeps pipelines to what all brokers understand, while the cluster is below the latest level.
 //!
 //! Older brokers refuse new keys of a file. They would run the new built-in plugins with windows, but with the clock of
 //! a single partition, and the old plugins could not read their state after a way back.
@@ -18,6 +18,22 @@ use crate::stored::document::PipelineDocument;
 const NEW_STATE: [&str; 2] = ["aggregate", "join"];
 
 const NEEDS_LEVEL_2: &str = "needs cluster level 2, and the cluster has level 1";
+
+/// Returns an error for each built-in plugin whose records older brokers would not bring together in one partition.
+pub(crate) fn check_level_3(peers: &dyn Peers, spec: &PipelineSpec) -> Vec<Problem> {
+    let is_new = |file: &str| matches!(file.strip_prefix(BUILTIN), Some("dedupe" | "parse" | "throttle"));
+    let refusals = spec.plugins.iter().filter(|plugin| is_new(&plugin.file)).filter_map(|plugin| {
+        let ClusterLevel { current, remedy } = peers.cluster_level();
+        (current < 3).then(|| Problem {
+            severity: Severity::Error,
+            file: spec.file.clone(),
+            place: plugin.file_place,
+            message: format!("{} needs cluster level 3, and the cluster has level {current}", plugin.file),
+            remedy: Some(remedy),
+        })
+    });
+    refusals.collect()
+}
 
 /// A cluster that is below level 2.
 pub(crate) struct BelowLevel2 {

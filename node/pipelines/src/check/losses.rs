@@ -22,7 +22,7 @@ use crate::stored::parts::Part;
 /// How long the changelogs of a pipeline are searched for timers.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(10);
 /// The built-in plugins with timers. No other plugin continues their work.
-const WITH_TIMERS: [&str; 2] = ["aggregate", "join"];
+const WITH_TIMERS: [&str; 4] = ["aggregate", "dedupe", "join", "throttle"];
 
 /// Finds the state that a change would leave behind.
 pub(crate) struct Losses {

@@ -11,7 +11,8 @@
 //! it continues there where it was.
 //!
 //! `builtin:aggregate` with `by` in its configuration splits its stage, too. The plugins before it go to the first stage,
-//! because they may make the fields of its groups.
+//! because they may make the fields of its groups. So do `builtin:dedupe` and `builtin:throttle`, whose records get their
+//! own keys back in the second stage.
 
 use serde_json::{Value as Json, json};
 
@@ -22,13 +23,16 @@ use super::builtin::builtin_of;
 use super::{
     BUILTIN, GROUP_BYTES_MAX, NAME_BYTES_MAX, PluginSpec, PluginUse, StageDefinition, check_group, check_name,
 };
-use crate::stage::{SOURCE_HEADER, repartition_topic};
+use crate::stage::{KEY_HEADER, SOURCE_HEADER, repartition_topic};
 use crate::time::StageTime;
 
 /// Stands for the record's own key in the place of a field.
 const OWN_KEY: &str = "$key";
 /// Ends the name of the first stage, and the group of the second.
 const SUFFIX: &str = ".by";
+
+/// The built-in plugins that let some records of each group pass unchanged.
+pub(in crate::pipeline) const GATES: [&str; 2] = ["dedupe", "throttle"];
 
 /// The role of a stage that was made of one with `by`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -120,12 +124,24 @@ impl Splitter<'_> {
             }
             Writing { rekey, plugins, place }
         };
-        let Some(at) = builtins.iter().position(|(name, _)| matches!(*name, "aggregate" | "join")) else {
+        let has_groups = |name: &str| matches!(name, "aggregate" | "join") || GATES.contains(&name);
+        let Some(at) = builtins.iter().position(|(name, _)| has_groups(name)) else {
             return by.map(|(by, place)| by_keys(by, 0, place));
         };
         let ((name, config), place) = (builtins[at], stage.plugins[at].place);
         let groups = config.get("by").filter(|by| name == "aggregate" && !by.is_null()).map(groups);
         let writing = match (by, groups) {
+            (Some((by, place)), _) if GATES.contains(&name) => {
+                if at > 0 || compared(name, config) != [OWN_KEY] {
+                    report_by_of_gate(stage, name, place, problems);
+                }
+                return Some(by_keys(by, 0, place));
+            }
+            (None, _) if GATES.contains(&name) => {
+                let mut writing = by_keys(compared(name, config).into(), at, place);
+                writing.rekey["key_header"] = KEY_HEADER.into();
+                writing
+            }
             (Some((by, place)), None) => return Some(by_keys(by, 0, place)),
             // Other plugins may change the fields of the groups.
             (Some((by, place)), Some(groups))
@@ -207,7 +223,22 @@ impl Splitter<'_> {
 
 /// True if a built-in plugin gives records new keys.
 pub(in crate::pipeline) fn changes_keys(name: &str, config: &Json) -> bool {
-    ["rekey", "access-log-parser"].contains(&name) || (name == "csv-lines" && !config["key"].is_null())
+    ["rekey", "access-log-parser"].contains(&name)
+        || (["csv-lines", "parse"].contains(&name) && !config["key"].is_null())
+}
+
+/// Returns the fields by which one of the [`GATES`] compares records. The plugin reports entries that are no fields.
+fn compared<'a>(name: &str, config: &'a Json) -> Vec<&'a str> {
+    match &config["by"] {
+        Json::Null if name == "dedupe" => vec![OWN_KEY],
+        Json::Array(fields) => fields.iter().filter_map(Json::as_str).collect(),
+        field => field.as_str().into_iter().collect(),
+    }
+}
+
+fn report_by_of_gate(stage: &StageDefinition, plugin: &str, place: Place, problems: &mut Problems) {
+    let message = format!("\"by\" of stage {:?} does not group the records of builtin:{plugin}", stage.name);
+    problems.error(place, message, Some("move it into the plugin's \"config\"".to_owned()));
 }
 
 /// Reads `by`. Returns a list of fields, or such a list for each topic.

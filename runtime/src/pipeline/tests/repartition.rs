@@ -120,6 +120,13 @@ fn a_stage_is_split_where_its_records_must_change_partitions() {
             r#"delete it: the "by" in "config" is enough"#,
         ),
         ("from: a, plugins: [builtin:rekey, builtin:aggregate]", r#"rekey,rekey {"by":["$key"]} aggregate"#),
+        ("from: a, plugin: builtin:dedupe", r#"rekey {"by":["$key"],"key_header":"__by.key"} dedupe"#),
+        ("from: a, plugin: builtin:dedupe, by: id", r#"rekey {"by":["id"]} dedupe"#),
+        ("from: a, plugin: builtin:throttle, by: id", r#"move it into the plugin's "config""#),
+        (
+            "from: a, plugins: [builtin:parse, builtin:throttle]",
+            r#"parse,rekey {"by":[],"key_header":"__by.key"} throttle"#,
+        ),
         ("from: a, by: {key: true}", r#"rekey {"by":["$key"]} "#),
         (
             "from: [a, b], by: {a: id, b: $KEY}, plugin: builtin:join",

@@ -3,6 +3,9 @@
 //!
 //! If the stage has several inputs, the last header of each record names the record's source, and a batch has only records
 //! of one input. The reader removes that header, and shows the source to plugins and in dead letters.
+//!
+//! For plugins that pass records on unchanged, the header before that one has the record's own key, which the reader
+//! puts back.
 
 use std::sync::Arc;
 
@@ -15,6 +18,8 @@ use crate::stage::chain::next_input;
 
 /// The header whose value is `TOPIC PARTITION OFFSET`.
 pub const SOURCE_HEADER: &str = "__by.source";
+/// The header whose value is the key that the record had before it was repartitioned.
+pub const KEY_HEADER: &str = "__by.key";
 /// Begins the names of all repartition topics.
 pub const REPARTITION_PREFIX: &str = "__by.";
 
@@ -23,18 +28,31 @@ pub fn repartition_topic(pipeline: &str, stage: &str) -> String {
     format!("{REPARTITION_PREFIX}{pipeline}.{stage}")
 }
 
-/// Moves the source headers of a batch from a repartition topic to [`InputBatch::source`]. Other batches stay as they are.
+/// Moves the source headers of a batch from a repartition topic to [`InputBatch::source`], and its key headers to the
+/// keys. Other batches stay as they are.
 pub(in crate::stage) fn with_source(input: InputBatch) -> InputBatch {
     if !input.topic.starts_with(REPARTITION_PREFIX) {
         return input;
     }
     let (mut out, mut places, mut topic) = (Transformed::default(), Vec::new(), None);
+    // After a change of the stage, a batch can have records with and without these headers.
+    let is_own =
+        |header: Header<'_>| [SOURCE_HEADER, KEY_HEADER].iter().any(|name| header.key == name.as_bytes());
+    if !input.records.iter().any(|record| input.fields(record).fields().2.last().is_some_and(is_own)) {
+        return input;
+    }
     for (index, record) in (0..).zip(&input.records) {
-        let (key, value, headers) = input.fields(record).fields();
-        let Some((name, partition, offset)) = source_in(headers.clone()) else { return input };
-        topic.get_or_insert_with(|| Arc::from(name));
-        places.push((record.offset_delta, partition, offset));
-        let (start, kept) = (out.payload.len(), headers.len() - 1);
+        let (mut key, value, headers) = input.fields(record).fields();
+        let (start, mut kept) = (out.payload.len(), headers.len());
+        if let Some((name, partition, offset)) = source_in(headers.clone()) {
+            topic.get_or_insert_with(|| Arc::from(name));
+            places.push((record.offset_delta, partition, offset));
+            kept -= 1;
+        }
+        if let Some(own) = headers.clone().take(kept).last().filter(|last| last.key == KEY_HEADER.as_bytes())
+        {
+            (key, kept) = (own.value, kept - 1);
+        }
         put_bytes(&mut out.payload, key);
         put_bytes(&mut out.payload, value);
         put_varint(&mut out.payload, length(kept));
@@ -45,6 +63,7 @@ pub(in crate::stage) fn with_source(input: InputBatch) -> InputBatch {
         let body = Some(Span::new(start, out.payload.len()));
         out.outputs.push(OutputRecord { index, topic: None, partition: None, timestamp: None, body });
     }
+    let topic = topic.filter(|_| places.len() == input.records.len());
     let source = topic.map(|topic| Arc::new(Source { topic, places }));
     InputBatch { source, lineage: Vec::new(), ..next_input(&input, &out) }
 }

@@ -1,0 +1,133 @@
+//! Drops a record if an equal one has passed less than `within` before it, by their timestamps.
+//!
+//! ```yaml
+//! config: {by: order_id, within: 1h}
+//! ```
+//!
+//! The records of a group that pass are at least `within` apart. So a slot of that size has at most one of them, and a
+//! record is compared with those of three slots.
+
+use millstream_sdk::prelude::*;
+use millstream_sdk::window::configured_time;
+use record_gate::{Candidate, Failing, Gate, Late, Memory, Rule, Settings, Slot, Verdict, milliseconds};
+use record_identity::{By, Missing};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Config {
+    /// The fields that equal records have in common. `$key`, the default, is the key, and `$value` the whole value.
+    by: Option<By>,
+    /// The time after a record in which equal ones are duplicates, like 1h.
+    within: Value,
+    /// Lets records wait so long for earlier ones, like 30s. Without it, they pass at once.
+    grace: Option<Value>,
+    /// `drop`, the default, `reject`, or `{to: TOPIC}`.
+    #[serde(default)]
+    duplicates: Failing,
+    /// For records that lack a part of `by`: `reject`, the default, `keep`, or `group`.
+    #[serde(default)]
+    missing: Missing,
+    /// For records whose time is forgotten: `keep`, the default, `drop`, or `reject`.
+    late: Option<Late>,
+}
+
+struct Dedupe(Gate<Within>);
+
+#[transform]
+impl Transform for Dedupe {
+    type Config = Config;
+
+    fn new(config: Config) -> Result<Self> {
+        let ms = milliseconds(configured_time("within", &config.within))?;
+        if ms == 0 {
+            return Err(Error::stop("`within` is 0: use 1ms or more"));
+        }
+        let by = config.by.map_or_else(|| vec!["$key".to_owned()], By::paths);
+        if by.is_empty() {
+            return Err(Error::stop("`by` names no field: write it like id, [shop, id], $key or $value"));
+        }
+        let settings = Settings {
+            by,
+            missing: config.missing,
+            grace_ms: config.grace.map(|grace| milliseconds(configured_time("grace", &grace))).transpose()?,
+            failing: config.duplicates,
+            late: config.late.unwrap_or(Late::Keep),
+        };
+        Gate::open(Within { ms }, settings).map(Self)
+    }
+
+    fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        self.0.record(&record, out)
+    }
+}
+
+struct Within {
+    ms: i64,
+}
+
+/// A record that has passed.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct Passed {
+    at: i64,
+    hash: u64,
+    /// The time of its latest duplicate.
+    last: i64,
+}
+
+impl Passed {
+    fn store(self, memory: &mut Memory<Self>, group: &[u8], size: i64) -> Result<()> {
+        memory.put(Slot::at(self.at, size), group, self, self.at + size)
+    }
+}
+
+impl Rule for Within {
+    type Entry = Passed;
+
+    fn judge(&self, memory: &mut Memory<Passed>, record: &Candidate<'_>) -> Result<Verdict> {
+        let &Candidate { group, at, hash, .. } = record;
+        let Some((passed, size)) = self.nearby(memory, record)? else {
+            Passed { at, hash, last: at }.store(memory, group, self.ms)?;
+            return Ok(Verdict::Passes);
+        };
+        if !record.precedes(passed.at, passed.hash) {
+            if at > passed.last {
+                Passed { last: at, ..passed }.store(memory, group, size)?;
+            }
+            return Ok(Verdict::Fails);
+        }
+        if hash != passed.hash || passed.last - at >= self.ms.min(size) {
+            return Ok(Verdict::Overtaken);
+        }
+        // The same value has passed in its place, so the answer is right if the time counts from this record.
+        memory.delete(Slot::at(passed.at, size), group)?;
+        Passed { at, ..passed }.store(memory, group, size)?;
+        Ok(Verdict::Fails)
+    }
+
+    fn reason(&self) -> String {
+        format!("it is a duplicate: an equal record has passed within {} ms", self.ms)
+    }
+}
+
+impl Within {
+    /// Returns the earliest record of the group that has passed near this one's time, and the size of its slot. After a
+    /// change of `within`, the records that have passed before it count with the shorter time.
+    fn nearby(&self, memory: &Memory<Passed>, record: &Candidate<'_>) -> Result<Option<(Passed, i64)>> {
+        for step in [-1, 0, 1] {
+            for size in memory.sizes() {
+                let passed = memory.get(Slot::at(record.at + step * size, size), record.group)?;
+                if let Some(passed) =
+                    passed.filter(|passed| (passed.at - record.at).abs() < self.ms.min(size))
+                {
+                    return Ok(Some((passed, size)));
+                }
+            }
+        }
+        Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,248 @@
+//! The common part of `builtin:dedupe` and `builtin:throttle`. A [`Rule`] decides which records of a group pass.
+//!
+//! The right answer is that of records in the order of their times, but partitions are read in any order.
+//!
+//! - With a grace, records wait until event time has passed them, and the rule gets them in order.
+//! - Without one, the rule gets each record at once, and reports if that has changed the answer. Such a record is counted
+//!   as late.
+//!
+//! No timer is later than a record and its grace. A flush moves event time to the last timer, so it would otherwise make
+//! the gate forget its groups, and the next records late.
+
+mod memory;
+mod waiting;
+
+pub use memory::{Memory, Slot};
+use millstream_sdk::prelude::*;
+use record_identity::{Identity, Missing, first_bits, hex, sha256};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use waiting::{Held, Waiting};
+
+const DROPPED_RECORDS: &str = "dropped_records";
+const LATE_RECORDS: &str = "late_records";
+
+/// The key of the timer that releases and deletes. It is due at once, and a call gets it only once, which limits the
+/// call's work. Timers with the other key only set it.
+const WORK: &str = "work";
+const WAKE: &str = "wake";
+
+/// The records and the bytes that one call releases: they are within the default limits of a plugin.
+const RELEASED_MAX: usize = 1000;
+const RELEASED_BYTES_MAX: usize = 4 << 20;
+
+/// Sums of such a time and a few configured times fit a timestamp.
+const TIME_MAX: i64 = i64::MAX / 4;
+
+/// Decides which records of a group pass.
+pub trait Rule {
+    /// The value that is remembered for a group and a span of time.
+    type Entry: Serialize + DeserializeOwned + Clone + 'static;
+
+    fn judge(&self, memory: &mut Memory<Self::Entry>, record: &Candidate<'_>) -> Result<Verdict>;
+
+    /// Returns the reason for rejecting a record that does not pass.
+    fn reason(&self) -> String;
+}
+
+/// A record, as far as a rule needs it.
+pub struct Candidate<'a> {
+    pub group: &'a [u8],
+    pub at: i64,
+    /// The beginning of the hash of its value.
+    pub hash: u64,
+    orders_ties: bool,
+}
+
+impl Candidate<'_> {
+    /// True if this record should have been judged before one with that time and hash.
+    pub fn precedes(&self, at: i64, hash: u64) -> bool {
+        self.at < at || (self.orders_ties && self.at == at && self.hash < hash)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    Passes,
+    Fails,
+    /// It fails only because a later record has come first.
+    Overtaken,
+}
+
+/// Decides what happens to the records that don't pass.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq)]
+#[serde(rename_all = "lowercase")]
+pub enum Failing {
+    /// They are dropped and counted.
+    #[default]
+    Drop,
+    /// The stage's `on_error` decides.
+    Reject,
+    /// They are written to this topic, which is one of the stage's `to`.
+    To(String),
+}
+
+/// Decides what happens to a record that is so late that the records of its time are forgotten.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
+#[serde(rename_all = "lowercase")]
+pub enum Late {
+    Keep,
+    Drop,
+    Reject,
+}
+
+pub struct Settings {
+    pub by: Vec<String>,
+    pub missing: Missing,
+    pub grace_ms: Option<i64>,
+    pub failing: Failing,
+    pub late: Late,
+}
+
+pub struct Gate<R: Rule> {
+    rule: R,
+    settings: Settings,
+    identity: Identity,
+    /// Begins each group, so that the groups of another `by` are other ones.
+    group_prefix: String,
+    memory: Memory<R::Entry>,
+    waiting: Waiting,
+    timers: Timers,
+    has_warned: bool,
+}
+
+impl<R: Rule> Gate<R> {
+    pub fn open(rule: R, settings: Settings) -> Result<Self> {
+        if settings.grace_ms.is_some() && settings.failing == Failing::Reject {
+            return Err(Error::stop(
+                "records that have waited for `grace` can't be rejected any more: write {to: TOPIC} in the place of \
+                 reject, and add that topic to the stage's `to`",
+            ));
+        }
+        Ok(Self {
+            rule,
+            identity: Identity::new(settings.by.clone(), settings.missing)?,
+            group_prefix: format!("{} ", hex(&sha256([settings.by.join("\n").as_bytes()])[..4])),
+            settings,
+            memory: Memory::open()?,
+            waiting: Waiting::open()?,
+            timers: Timers::open()?,
+            has_warned: false,
+        })
+    }
+
+    pub fn record(&mut self, record: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        match record.timer() {
+            Some(_) if record.key() == Some(WORK.as_bytes()) => return self.work(record, out),
+            Some(_) => return self.timers.set(Clock::Event, WORK, 0),
+            None => {}
+        }
+        let Some(identity) = self.identity.of(record)? else {
+            out.keep(record);
+            return Ok(());
+        };
+        let (group, at) = ([self.group_prefix.as_bytes(), &identity].concat(), record.timestamp());
+        if !(0..=TIME_MAX).contains(&at) {
+            return Err("it has no valid timestamp: give the stage a `time`".into());
+        }
+        if self.settings.grace_ms.is_some() && at >= self.waits_from()? {
+            self.waiting.add(record, &group)?;
+            return self.wake_after(at);
+        }
+        let (passes, is_news) = self.judge(&group, at, record.value())?;
+        if is_news {
+            self.timers.set(Clock::Event, WAKE, at)?;
+        } else if self.memory.is_stale(self.waits_from()?) {
+            // After a record far ahead of the others, no slot is new for a long time.
+            self.timers.set(Clock::Event, WORK, 0)?;
+        }
+        match &self.settings.failing {
+            _ if passes => out.keep(record),
+            Failing::Drop => metrics::counter(DROPPED_RECORDS, 1)?,
+            Failing::Reject => return Err(Error::reject(self.rule.reason())),
+            Failing::To(topic) => out.record(record).topic(topic.as_str()).emit()?,
+        }
+        Ok(())
+    }
+
+    /// Returns true if a record passes, and true if it begins a new span of time, so that older ones may expire.
+    fn judge(&mut self, group: &[u8], at: i64, value: Option<&[u8]>) -> Result<(bool, bool)> {
+        let orders_ties = self.settings.grace_ms.is_some();
+        let candidate = Candidate { group, at, hash: first_bits(&sha256(value)), orders_ties };
+        self.memory.begin()?;
+        let passes = match self.rule.judge(&mut self.memory, &candidate)? {
+            Verdict::Passes if self.memory.has_forgotten(at) => {
+                self.count_late()?;
+                if self.settings.late == Late::Reject {
+                    return Err(
+                        "late: the records of its time are forgotten; a longer `grace` keeps them".into()
+                    );
+                }
+                self.settings.late == Late::Keep
+            }
+            Verdict::Passes => true,
+            Verdict::Fails => false,
+            Verdict::Overtaken => self.count_late().map(|()| false)?,
+        };
+        Ok((passes, self.memory.end()?))
+    }
+
+    fn count_late(&mut self) -> Result<()> {
+        if !std::mem::replace(&mut self.has_warned, true) {
+            log::warn(
+                "a record has come after later ones, so other records may pass than in the order of their times: set \
+                 or raise `grace`, so that records wait for earlier ones",
+            );
+        }
+        metrics::counter(LATE_RECORDS, 1)
+    }
+
+    /// Releases the records that are due, and then deletes what no later record needs.
+    fn work(&mut self, timer: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        let waits_from = self.waits_from()?;
+        let mut room = RELEASED_MAX;
+        for mut held in self.waiting.before(waits_from, RELEASED_MAX, RELEASED_BYTES_MAX)? {
+            while held.copies > 0 && room > 0 && out.bytes() < RELEASED_BYTES_MAX {
+                self.release(&held, timer, out)?;
+                (held.copies, room) = (held.copies - 1, room - 1);
+            }
+            self.waiting.put(held)?;
+        }
+        match self.waiting.earliest()? {
+            Some(at) if at < waits_from => return self.timers.set(Clock::Event, WORK, 0),
+            // Its own timer is too early if the grace has grown.
+            Some(at) => self.wake_after(at)?,
+            None => {}
+        }
+        if self.memory.forget(waits_from)? { Ok(()) } else { self.timers.set(Clock::Event, WORK, 0) }
+    }
+
+    fn release(&mut self, held: &Held, timer: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        let passes = match self.judge(held.group(), held.at, held.value()) {
+            // A rejection would hit the timer and all its records. This one is counted as late.
+            Err(Error::Reject(_)) => false,
+            judged => judged?.0,
+        };
+        match &self.settings.failing {
+            _ if passes => held.restore(out.record(timer)).emit(),
+            Failing::To(topic) => held.restore(out.record(timer)).topic(topic.as_str()).emit(),
+            Failing::Drop | Failing::Reject => metrics::counter(DROPPED_RECORDS, 1),
+        }
+    }
+
+    /// Returns the earliest timestamp whose wait is not over.
+    fn waits_from(&self) -> Result<i64> {
+        let grace_ms = self.settings.grace_ms.unwrap_or(0);
+        Ok(self.timers.event_time()?.map_or(0, |now| now.saturating_sub(grace_ms).max(0)))
+    }
+
+    /// Sets a timer for the end of the wait of a record with this time.
+    fn wake_after(&mut self, at: i64) -> Result<()> {
+        self.timers.set(Clock::Event, WAKE, at + self.settings.grace_ms.unwrap_or(0) + 1)
+    }
+}
+
+/// Returns a configured time in milliseconds.
+pub fn milliseconds(time: Result<std::time::Duration, String>) -> Result<i64> {
+    i64::try_from(time.map_err(Error::stop)?.as_millis()).map_err(Error::stop)
+}

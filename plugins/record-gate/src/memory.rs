@@ -1,0 +1,144 @@
+//! The entries that a rule remembers: one for each group and slot of time.
+//!
+//! Event time can lag far behind the records, so a group can have very many entries, and a record reads only those near its
+//! time. A key begins with the time at which the entry expires, so the expired ones are the first of the store.
+
+use millstream_sdk::prelude::*;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// The name of a store, and its only key.
+const PROGRESS: &str = "progress";
+
+/// The entries that one call deletes.
+const DELETED_MAX: usize = 2000;
+
+/// One of the spans of equal length that follow each other since 1970.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Slot {
+    pub start: i64,
+    pub size: i64,
+}
+
+impl Slot {
+    /// Returns the slot of this size that has the time.
+    pub fn at(time: i64, size: i64) -> Self {
+        Self { start: time - time.rem_euclid(size), size }
+    }
+
+    /// An entry can matter until the end of the next slot. It stays for one more, for records that are out of order.
+    fn expiry(self) -> i64 {
+        self.start + 3 * self.size
+    }
+
+    fn key(self, group: &[u8]) -> Vec<u8> {
+        [format!("{:019} {} ", self.expiry(), self.size).as_bytes(), group].concat()
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Stored<E> {
+    /// The entry matters for records before this time.
+    until: i64,
+    #[serde(rename = "value")]
+    entry: E,
+}
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+struct Progress {
+    /// The latest slot of each size. There are several sizes only after a change of the configuration.
+    latest: Vec<Slot>,
+    /// An entry that matters for records before this time was deleted.
+    forgotten: i64,
+    /// All entries that had expired at this time are deleted.
+    swept: i64,
+}
+
+/// See the module's documentation.
+pub struct Memory<E> {
+    entries: State<Stored<E>>,
+    stored_progress: State<Progress>,
+    /// The progress of the current record's partition.
+    progress: Progress,
+    has_changed: bool,
+}
+
+impl<E: Serialize + DeserializeOwned + Clone + 'static> Memory<E> {
+    pub(crate) fn open() -> Result<Self> {
+        let (entries, stored_progress) = (State::open("passed")?, State::open(PROGRESS)?);
+        Ok(Self { entries, stored_progress, progress: Progress::default(), has_changed: false })
+    }
+
+    /// Returns the sizes of the slots that have entries.
+    pub fn sizes(&self) -> Vec<i64> {
+        self.progress.latest.iter().map(|slot| slot.size).collect()
+    }
+
+    pub fn get(&self, slot: Slot, group: &[u8]) -> Result<Option<E>> {
+        if slot.start < 0 || !self.has_reached(slot) {
+            return Ok(None);
+        }
+        Ok(self.entries.get(slot.key(group))?.map(|stored| stored.entry))
+    }
+
+    /// Sets an entry, which matters for records before the time `until`.
+    pub fn put(&mut self, slot: Slot, group: &[u8], entry: E, until: i64) -> Result<()> {
+        if !self.has_reached(slot) {
+            self.progress.latest.retain(|latest| latest.size != slot.size);
+            self.progress.latest.push(slot);
+            self.has_changed = true;
+        }
+        self.entries.put(slot.key(group), Stored { until, entry })
+    }
+
+    pub fn delete(&mut self, slot: Slot, group: &[u8]) -> Result<()> {
+        self.entries.delete(slot.key(group))
+    }
+
+    fn has_reached(&self, slot: Slot) -> bool {
+        self.progress.latest.iter().any(|latest| latest.size == slot.size && latest.start >= slot.start)
+    }
+
+    /// Begins the work for a record.
+    pub(crate) fn begin(&mut self) -> Result<()> {
+        (self.progress, self.has_changed) = (self.stored_progress.get(PROGRESS)?.unwrap_or_default(), false);
+        Ok(())
+    }
+
+    /// Ends the work for a record. Returns true if it has begun a new slot.
+    pub(crate) fn end(&mut self) -> Result<bool> {
+        if self.has_changed {
+            self.stored_progress.put(PROGRESS, self.progress.clone())?;
+        }
+        Ok(self.has_changed)
+    }
+
+    /// True if an entry that matters for a record with this time may be gone.
+    pub(crate) fn has_forgotten(&self, at: i64) -> bool {
+        at < self.progress.forgotten
+    }
+
+    /// True if the expired entries were deleted a slot ago, or longer.
+    pub(crate) fn is_stale(&self, now: i64) -> bool {
+        self.progress.latest.iter().any(|slot| now - self.progress.swept >= slot.size)
+    }
+
+    /// Deletes entries that have expired at this time. Returns false if some are left.
+    pub(crate) fn forget(&mut self, now: i64) -> Result<bool> {
+        let expired = self.entries.range("", format!("{now:019}!"))?.take(DELETED_MAX);
+        let expired = expired.collect::<Result<Vec<_>>>()?;
+        let is_done = expired.len() < DELETED_MAX;
+        self.begin()?;
+        let before = self.progress.clone();
+        for (key, stored) in expired {
+            self.entries.delete(key)?;
+            self.progress.forgotten = self.progress.forgotten.max(stored.until);
+        }
+        if is_done {
+            self.progress.latest.retain(|latest| latest.expiry() > now);
+            self.progress.swept = now;
+        }
+        self.has_changed = self.progress != before;
+        self.end().map(|_| is_done)
+    }
+}

@@ -1,0 +1,148 @@
+//! Tells which records are equal: by their key, their value, or fields of it. `builtin:dedupe`, `builtin:throttle` and
+//! `builtin:sample` compare records so, and `builtin:rekey` brings the equal ones into one partition.
+
+mod canonical;
+
+use std::borrow::Cow;
+
+pub use canonical::canonical;
+use millstream_sdk::{Error, Expected, JsonFields, Record, Result, check_json_nesting};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use sha2::{Digest as _, Sha256};
+
+/// A longer identity is replaced by its hash, so that it is a short key.
+const BYTES_MAX: usize = 200;
+
+/// One field or several. `$key` is the record's key, and `$value` its whole value.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(
+    untagged,
+    expecting = "`by` is neither a field nor a list of fields: write it like id, [shop, id] or $key"
+)]
+pub enum By {
+    One(String),
+    Several(Vec<String>),
+}
+
+impl By {
+    pub fn paths(self) -> Vec<String> {
+        match self {
+            Self::One(path) => vec![path],
+            Self::Several(paths) => paths,
+        }
+    }
+}
+
+/// Decides what happens to a record in which a part of `by` is missing or null.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq)]
+#[serde(rename_all = "lowercase")]
+pub enum Missing {
+    /// The stage's `on_error` decides.
+    #[default]
+    Reject,
+    /// The record passes.
+    Keep,
+    /// The part counts as null, which is a value like any other.
+    Group,
+}
+
+/// Makes bytes that are the same for equal records.
+pub struct Identity {
+    fields: JsonFields,
+    parts: Vec<(String, Part)>,
+    missing: Missing,
+}
+
+enum Part {
+    Key,
+    Value,
+    Field(usize, Expected),
+}
+
+impl Identity {
+    pub fn new(paths: Vec<String>, missing: Missing) -> Result<Self> {
+        let mut fields = JsonFields::default();
+        let mut parts = Vec::new();
+        for path in paths {
+            let part = match path.as_str() {
+                "$key" => Part::Key,
+                "$value" => Part::Value,
+                field => {
+                    let number = fields.add(field).map_err(|error| Error::stop(format!("`by`: {error}")))?;
+                    Part::Field(number, Expected::field(field))
+                }
+            };
+            parts.push((path, part));
+        }
+        Ok(Self { fields, parts, missing })
+    }
+
+    /// Returns the identity of a record, or `None` if it lacks a part and is to be kept.
+    pub fn of(&self, record: &Record<'_>) -> Result<Option<Vec<u8>>> {
+        let found = self.fields.find(record.value())?;
+        let mut identity = Vec::new();
+        for (path, part) in &self.parts {
+            let bytes = match part {
+                Part::Key => record.key().map(Cow::from),
+                Part::Value => record.value().map(whole_value),
+                Part::Field(number, expected) => {
+                    expected.note(found[*number].is_some());
+                    let json = found[*number].filter(|json| *json != "null").map(canonical).transpose()?;
+                    json.map(|json| json.into_owned().into_bytes().into())
+                }
+            };
+            match (bytes, self.missing) {
+                (Some(bytes), _) if self.parts.len() == 1 => identity.extend(&*bytes),
+                (Some(bytes), _) => {
+                    identity.extend(format!("{}:", bytes.len()).bytes().chain(bytes.iter().copied()))
+                }
+                (None, Missing::Group) => identity.extend(b"\0null"),
+                (None, Missing::Keep) => return Ok(None),
+                (None, Missing::Reject) => return Err(lacks(path, part)),
+            }
+        }
+        if identity.len() > BYTES_MAX {
+            identity = format!("#{}", hex(&sha256([&identity[..]]))).into_bytes();
+        }
+        Ok(Some(identity))
+    }
+}
+
+fn lacks(path: &str, part: &Part) -> Error {
+    let what = match part {
+        Part::Key => "its key is null".to_owned(),
+        Part::Value => "its value is null".to_owned(),
+        Part::Field(..) => format!("the field {path} is missing or null"),
+    };
+    Error::reject(format!(
+        "{what}: name other fields in `by`, or write `missing: keep` to pass such records on, or `missing: group` to \
+         take null as a value"
+    ))
+}
+
+/// Returns JSON in its one spelling, and anything else as it is.
+fn whole_value(value: &[u8]) -> Cow<'_, [u8]> {
+    let value = value.strip_prefix(b"\xef\xbb\xbf").unwrap_or(value);
+    let json = check_json_nesting(value).ok().and_then(|()| serde_json::from_slice::<&RawValue>(value).ok());
+    let text = json.and_then(|json| canonical(json.get()).ok());
+    text.map_or(value.into(), |text| text.into_owned().into_bytes().into())
+}
+
+/// Returns the SHA-256 hash of these bytes, one after the other.
+pub fn sha256<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> [u8; 32] {
+    let mut hash = Sha256::new();
+    parts.into_iter().for_each(|part| hash.update(part));
+    hash.finalize().into()
+}
+
+/// Returns the first eight bytes of a hash as a number.
+pub fn first_bits(hash: &[u8; 32]) -> u64 {
+    hash[..8].iter().fold(0, |bits, byte| bits << 8 | u64::from(*byte))
+}
+
+/// Returns two hexadecimal digits for each byte.
+pub fn hex(bytes: &[u8]) -> String {
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])).collect()
+}

@@ -1,0 +1,98 @@
+//! Lets at most `limit` records pass in each window of their timestamps: of all records, or of each group.
+//!
+//! ```yaml
+//! config: {limit: 100, per: 1m, by: client}
+//! ```
+
+use std::num::NonZeroU64;
+
+use millstream_sdk::prelude::*;
+use millstream_sdk::window::configured_time;
+use record_gate::{Candidate, Failing, Gate, Late, Memory, Rule, Settings, Slot, Verdict, milliseconds};
+use record_identity::{By, Missing};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Config {
+    /// The most records that pass in a window.
+    limit: u64,
+    /// The length of a window, like 1m.
+    per: Value,
+    /// The fields that make a group with a limit of its own, or `$key`. By default, all records are one group.
+    by: Option<By>,
+    /// Lets records wait so long for earlier ones, like 30s. Without it, they pass at once.
+    grace: Option<Value>,
+    /// `drop`, the default, `reject`, or `{to: TOPIC}`.
+    #[serde(default)]
+    excess: Failing,
+    /// For records that lack a part of `by`: `reject`, the default, `keep`, or `group`.
+    #[serde(default)]
+    missing: Missing,
+    /// For records whose window is forgotten: `drop`, the default, `keep`, or `reject`.
+    late: Option<Late>,
+}
+
+struct Throttle(Gate<Limit>);
+
+#[transform]
+impl Transform for Throttle {
+    type Config = Config;
+
+    fn new(config: Config) -> Result<Self> {
+        let records =
+            NonZeroU64::new(config.limit).ok_or_else(|| Error::stop("`limit` is 0: use 1 or more"))?;
+        let per_ms = milliseconds(configured_time("per", &config.per))?;
+        if per_ms == 0 {
+            return Err(Error::stop("`per` is 0: use 1ms or more"));
+        }
+        let settings = Settings {
+            by: config.by.map(By::paths).unwrap_or_default(),
+            missing: config.missing,
+            grace_ms: config.grace.map(|grace| milliseconds(configured_time("grace", &grace))).transpose()?,
+            failing: config.excess,
+            late: config.late.unwrap_or(Late::Drop),
+        };
+        Gate::open(Limit { records, per_ms }, settings).map(Self)
+    }
+
+    fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        self.0.record(&record, out)
+    }
+}
+
+struct Limit {
+    records: NonZeroU64,
+    per_ms: i64,
+}
+
+/// The records of a group that have passed in a window.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+struct Passed {
+    count: u64,
+    /// The time and the hash of the latest one.
+    latest: (i64, u64),
+}
+
+impl Rule for Limit {
+    type Entry = Passed;
+
+    fn judge(&self, memory: &mut Memory<Passed>, record: &Candidate<'_>) -> Result<Verdict> {
+        let window = Slot::at(record.at, self.per_ms);
+        let Passed { count, latest } = memory.get(window, record.group)?.unwrap_or_default();
+        if count >= self.records.get() {
+            return Ok(if record.precedes(latest.0, latest.1) { Verdict::Overtaken } else { Verdict::Fails });
+        }
+        let passed = Passed { count: count + 1, latest: latest.max((record.at, record.hash)) };
+        memory.put(window, record.group, passed, window.start + window.size)?;
+        Ok(Verdict::Passes)
+    }
+
+    fn reason(&self) -> String {
+        format!("it is over the limit of {} records in {} ms", self.records, self.per_ms)
+    }
+}
+
+#[cfg(test)]
+mod tests;
