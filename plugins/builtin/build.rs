@@ -27,6 +27,7 @@ const BUILTIN: Plugins = Plugins {
         "generate",
         "http-poll",
         "join",
+        "jq",
         "mask",
         "parse",
         "pseudonymize",

@@ -46,7 +46,7 @@ const fn setting(name: &'static str, description: &'static str) -> Setting {
 }
 
 /// All built-in plugins, sorted by name. This is a static, because each use of a constant may copy the components.
-pub static BUILTINS: [Builtin; 18] = [
+pub static BUILTINS: [Builtin; 19] = [
     Builtin {
         name: "access-log-errors",
         role: "transform",
@@ -238,6 +238,23 @@ pub static BUILTINS: [Builtin; 18] = [
             ),
         ],
         component: include_bytes!(env!("GUEST_JOIN")),
+    },
+    Builtin {
+        name: "jq",
+        role: "transform",
+        description: "maps, filters, splits and routes records with a jq program",
+        settings: &[
+            setting(
+                "program",
+                "the jq program; emit({key, value, headers, time, topic}) sets a record's parts",
+            ),
+            setting("args", "{NAME: VALUE}: the program gets each as $NAME"),
+            setting("raw_input", "true gives the program each value as a string, like jq -R"),
+            setting("raw_output", "true writes strings without quotes, like jq -r"),
+            setting("tombstones", "\"keep\", \"drop\", \"reject\" or \"run\": records without a value"),
+            setting("steps_max", "the most rounds of loops and calls for one record; 100000 by default"),
+        ],
+        component: include_bytes!(env!("GUEST_JQ")),
     },
     Builtin {
         name: "mask",

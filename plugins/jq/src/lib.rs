@@ -1,0 +1,106 @@
+//! Maps, filters, splits and routes records with a jq program.
+//!
+//! ```yaml
+//! config:
+//!   program: 'select(.total >= $min) | .id as $order | .items[] | emit({key: $order, topic: "items"})'
+//!   args: {min: 100}
+//! ```
+//!
+//! `docs/plugins/jq.md` is the manual. jaq-core parses and runs the program. The values and the functions are ours,
+//! because those of jaq-json and jaq-std differ from jq's in results, and parse all of each record.
+
+mod config;
+mod functions;
+mod limits;
+mod output;
+mod program;
+mod value;
+mod variables;
+
+use config::{Config, Tombstones};
+use millstream_sdk::prelude::*;
+use output::Writer;
+use program::Program;
+use value::Value;
+use variables::Variable;
+
+struct Jq {
+    program: Program,
+    config: Config,
+    /// The variables that the program uses.
+    variables: Vec<Variable>,
+    /// Their values for the current record.
+    values: Vec<Value>,
+    json: String,
+}
+
+#[transform]
+impl Transform for Jq {
+    type Config = Config;
+
+    fn new(config: Config) -> Result<Self> {
+        let (names, variables): (Vec<_>, Vec<_>) =
+            variables::all(&config.args).map_err(Error::stop)?.into_iter().unzip();
+        let names: Vec<_> = names.iter().map(String::as_str).collect();
+        let program = Program::compile(&config.program, &names).map_err(Error::stop)?;
+        let used = variables.into_iter().enumerate().filter(|(at, _)| program.variables.contains(at));
+        let constants = program.constants.iter().cloned().map(Variable::Constant);
+        let variables = used.map(|(_, variable)| variable).chain(constants).collect();
+        Ok(Self { program, config, variables, values: Vec::new(), json: String::new() })
+    }
+
+    fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        if record.value().is_some() {
+            return self.run(&record, Some(record.text()?), out);
+        }
+        match self.config.tombstones {
+            None if self.program.moves_records => Err(Error::reject(
+                "the record is a tombstone, and the program sets keys or topics, so the tombstone could delete the \
+                 wrong key: set `tombstones` to keep, drop or run",
+            )),
+            None | Some(Tombstones::Keep) => out.record(&record).emit(),
+            Some(Tombstones::Drop) => Ok(()),
+            Some(Tombstones::Reject) => Err(Error::reject("the record is a tombstone")),
+            Some(Tombstones::Run) => self.run(&record, None, out),
+        }
+    }
+}
+
+impl Jq {
+    /// Runs the program on the text of a record. A tombstone has none.
+    fn run(&mut self, record: &Record<'_>, text: Option<&str>, out: &mut Output<'_>) -> Result<()> {
+        let Config { raw_input, raw_output, steps_max, .. } = self.config;
+        limits::begin(steps_max);
+        self.values.clear();
+        for variable in &self.variables {
+            self.values.push(variable.value(record)?);
+        }
+        let without_mark = text.and_then(|text| text.strip_prefix('\u{feff}'));
+        if let (Some(selection), Some(json), None, false) =
+            (&self.program.selection, text, without_mark, raw_input)
+            && let Some(is_kept) = selection.decide(json, &self.values)
+            && limits::failure().is_none()
+        {
+            if is_kept {
+                out.keep(record);
+            }
+            return Ok(());
+        }
+        let input = match without_mark.or(text) {
+            Some(json) if !raw_input => {
+                Value::parse(json).map_err(|reason| match reason.contains("not JSON") {
+                    true => format!("{reason}: if it is text, set `raw_input: true`"),
+                    false => reason,
+                })?
+            }
+            text => text.into(),
+        };
+        let has_same_form = input.as_text().is_none() || raw_input == raw_output;
+        let unchanged = (has_same_form && without_mark.is_none()).then_some(&input);
+        let mut writer = Writer { record, unchanged, raw_output, json: &mut self.json, has_written: false };
+        Ok(self.program.run(input.clone(), &self.values, |output| writer.write(&output, out))?)
+    }
+}
+
+#[cfg(test)]
+mod tests;

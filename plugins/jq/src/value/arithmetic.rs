@@ -1,0 +1,109 @@
+//! The operators `+`, `-`, `*`, `/` and `%`. They compute with 64-bit floating point numbers, as jq does.
+
+use std::ops::{Add, Div, Mul, Neg, Rem, Sub};
+
+use super::{Result, Value};
+use crate::limits;
+
+impl Add for Value {
+    type Output = Result;
+
+    fn add(self, other: Self) -> Result {
+        Ok(match (&self, &other) {
+            (Self::Null, _) => other,
+            (_, Self::Null) => self,
+            (Self::String(one), Self::String(other)) if limits::allow_text(one.len() + other.len()) => {
+                [&**one, &**other].concat().into()
+            }
+            (Self::Array(one), Self::Array(other))
+                if limits::allow_elements(one.items().len() + other.items().len()) =>
+            {
+                Self::array([one.items(), other.items()].concat())
+            }
+            (Self::Object(one), Self::Object(other)) => Self::object([one.items(), other.items()].concat()),
+            _ => numbers(&self, &other, "cannot be added").map(|(one, other)| one + other)?.into(),
+        })
+    }
+}
+
+impl Sub for Value {
+    type Output = Result;
+
+    fn sub(self, other: Self) -> Result {
+        Ok(match self.as_array().zip(other.as_array()) {
+            Some((one, other)) => one.iter().filter(|element| !other.contains(element)).cloned().collect(),
+            None => numbers(&self, &other, "cannot be subtracted").map(|(one, other)| one - other)?.into(),
+        })
+    }
+}
+
+impl Mul for Value {
+    type Output = Result;
+
+    fn mul(self, other: Self) -> Result {
+        let repeated = self.as_text().zip(other.as_number()).or(other.as_text().zip(self.as_number()));
+        Ok(match (repeated, &self, &other) {
+            (Some((text, times)), ..) => {
+                let is_valid = times >= 0.0 && limits::allow_text(text.len().saturating_mul(times as usize));
+                is_valid.then(|| text.repeat(times as usize)).into()
+            }
+            (None, Self::Object(_), Self::Object(_)) => merged(&self, &other),
+            _ => numbers(&self, &other, "cannot be multiplied").map(|(one, other)| one * other)?.into(),
+        })
+    }
+}
+
+impl Div for Value {
+    type Output = Result;
+
+    fn div(self, other: Self) -> Result {
+        if let Some((text, separator)) = self.as_text().zip(other.as_text()) {
+            let part = |part| Self::String(text.part(part));
+            return Ok(match text.is_empty() || separator.is_empty() {
+                true => text.split_inclusive(|_| true).map(part).collect(),
+                false => text.split(&**separator).map(part).collect(),
+            });
+        }
+        let (dividend, divisor) = numbers(&self, &other, "cannot be divided")?;
+        if divisor == 0.0 {
+            return Err(self.error_with(&other, "cannot be divided because the divisor is zero"));
+        }
+        Ok((dividend / divisor).into())
+    }
+}
+
+impl Rem for Value {
+    type Output = Result;
+
+    fn rem(self, other: Self) -> Result {
+        let (dividend, divisor) = numbers(&self, &other, "cannot be divided (remainder)")?;
+        if dividend.is_nan() || divisor.is_nan() {
+            return Ok(f64::NAN.into());
+        }
+        if divisor as i64 == 0 {
+            return Err(self.error_with(&other, "cannot be divided (remainder) because the divisor is zero"));
+        }
+        Ok(Self::Number((dividend as i64).wrapping_rem(divisor as i64) as f64))
+    }
+}
+
+impl Neg for Value {
+    type Output = Result;
+
+    fn neg(self) -> Result {
+        self.as_number().map(|number| Self::Number(-number)).ok_or_else(|| self.error("cannot be negated"))
+    }
+}
+
+fn numbers(one: &Value, other: &Value, problem: &str) -> Result<(f64, f64)> {
+    one.as_number().zip(other.as_number()).ok_or_else(|| one.error_with(other, problem))
+}
+
+/// Merges objects at all levels. Of other values, the new one wins.
+fn merged(old: &Value, new: &Value) -> Value {
+    let (Value::Object(old), Value::Object(new)) = (old, new) else { return new.clone() };
+    let changed = new.items().iter().map(|(name, value)| {
+        (name.clone(), old.get(name).map_or_else(|| value.clone(), |old| merged(old, value)))
+    });
+    Value::object(old.items().iter().cloned().chain(changed).collect())
+}
