@@ -225,6 +225,7 @@ impl Splitter<'_> {
 pub(in crate::pipeline) fn changes_keys(name: &str, config: &Json) -> bool {
     ["rekey", "access-log-parser"].contains(&name)
         || (["csv-lines", "parse"].contains(&name) && !config["key"].is_null())
+        || (name == "jq" && config["program"].as_str().is_some_and(|program| program.contains("emit")))
 }
 
 /// Returns the fields by which one of the [`GATES`] compares records. The plugin reports entries that are no fields.
