@@ -6,6 +6,7 @@
 //!                              the check includes the other applied pipelines
 //! ```
 
+mod config_place;
 mod enrich;
 mod fields;
 mod flow;

@@ -18,6 +18,7 @@ mod failures;
 mod graphs;
 mod http;
 mod inlines;
+mod jq;
 mod keys;
 mod limits;
 mod markers;

@@ -50,6 +50,8 @@ pub(super) const GROUP_BYTES_MAX: usize = 249;
 pub struct PipelineSpec {
     /// Name of the file for problems.
     pub file: String,
+    /// The file's content, in which a mistake in a plugin's configuration is located.
+    pub(super) text: String,
     pub name: String,
     /// The cluster level whose meaning the file has. At level 1, only a stage's own `by` repartitions its records, and
     /// `builtin:rekey` leaves a record with an unchanged key in its partition.
@@ -184,7 +186,7 @@ fn parse_with(file: &str, text: &str, options: Options, level: u8) -> Result<Pip
     let spec = root.and_then(|root| pipeline(file, &root, level, &mut problems));
     match spec {
         Some(spec) if problems.error_count() == 0 => {
-            Ok(PipelineSpec { invisible: invisible::find(text), ..spec })
+            Ok(PipelineSpec { text: text.to_owned(), invisible: invisible::find(text), ..spec })
         }
         _ => Err([invisible::errors(file, text), problems.into_sorted()].concat()),
     }
@@ -233,6 +235,7 @@ fn pipeline(file: &str, root: &Node, level: u8, problems: &mut Problems) -> Opti
     fields.finish(problems);
     Some(PipelineSpec {
         file: file.to_owned(),
+        text: String::new(),
         name: pipeline,
         level,
         topics,

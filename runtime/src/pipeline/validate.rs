@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use super::Pipeline;
+use super::config_place::locate;
 use super::flow::check_times;
 use super::keys::key_use;
 use super::load::{GIVEN_UP, Loaded, LoadedVersion, Loader, PluginSource, load_plugins};
@@ -108,7 +109,7 @@ pub fn validate(
     }
     let pipeline = Pipeline { name: spec.name.clone(), topics: spec.topics.clone(), stages, inlines };
     if problems.error_count() == 0 {
-        check_configs(&resolved, clock, environment, formats, stop, &mut problems);
+        check_configs(&spec.text, &resolved, clock, environment, formats, stop, &mut problems);
     }
     let errors = problems.error_count();
     let pipeline = if errors == 0 { Some(pipeline) } else { None };
@@ -345,6 +346,7 @@ fn check_role(
 
 /// Starts every plugin with its configuration, in the same way as the stage will.
 fn check_configs(
+    file: &str,
     stages: &[(&StageDefinition, StageSpec)],
     clock: &SharedClock,
     environment: &Environment,
@@ -379,7 +381,12 @@ fn check_configs(
                 let message = format!("plugin {:?} in {what} {:?} was not started", plugin.name, stage.name);
                 return problems.error(used.place, message, Some(GIVEN_UP.to_owned()));
             };
-            if let Err(error) = started {
+            if let Err(StartError::ConfigRefused { reason }) = &started
+                && let Some((place, reason)) = locate(file, used, &plugin.config, reason)
+            {
+                let message = format!("plugin {:?} in {what} {:?}: {reason}", plugin.name, stage.name);
+                problems.error(place, message, None);
+            } else if let Err(error) = started {
                 let message = format!("plugin {:?} in {what} {:?}: {error}", plugin.name, stage.name);
                 problems.error(used.place, message, Some(start_remedy(&error).to_owned()));
             }
