@@ -13,7 +13,7 @@ pub(crate) const ELEMENTS_MAX: usize = 1_000_000;
 pub(crate) const LEVELS_MAX: usize = 256;
 /// Most bytes of the stack for functions that call each other. The sandbox has 1 MiB. Tests run without
 /// optimisation, with much larger frames.
-const STACK_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 640 << 10 };
+const STACK_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 384 << 10 };
 
 thread_local! {
     static STEPS: Cell<u64> = const { Cell::new(0) };

@@ -1,4 +1,7 @@
 //! Rewrites a program so that jaq gives the results of jq 1.7, and counts its steps.
+//!
+//! The two evaluate operands in different orders. That shows only if an operand can have several outputs or none: in the
+//! order of the outputs, and in errors that are skipped. Such operands are bound to variables in jq's order.
 
 use std::mem::take;
 
@@ -7,23 +10,31 @@ use jaq_core::load::parse::{BinaryOp, Def, Pattern};
 use jaq_core::ops::Math;
 use jaq_core::path::{Opt, Part, Path};
 
-use super::tree::{Operator, Term, binary, for_each_inner};
+use super::tree::{Operator, Term, binary, for_each_inner, literal_text};
 use crate::functions;
 
-/// The right operand of an operator. No program can write this name.
+/// Variables for operands. No program can write these names.
 const OPERAND: &str = "$ operand";
+const OTHER_OPERAND: &str = "$ other operand";
 
 /// `defined` has the names of the program's own functions.
 pub(super) fn rewrite(term: &mut Term<'_>, defined: &[&str]) {
     for_each_inner(term, &mut |inner, _| rewrite(inner, defined));
     *term = match take(term) {
         Term::BinOp(left, operator, right) => operation(*left, operator, *right, defined),
-        Term::Str(format, parts)
-            if parts.iter().filter(|part| !is_single_part(part, defined)).count() > 1 =>
-        {
+        Term::Str(format, parts) if !parts.iter().all(|part| is_single_part(part, defined)) => {
             let parts = parts.into_iter().map(|part| Term::Str(format, vec![part]));
             let add = |left, right| operation(left, BinaryOp::Math(Math::Add), right, defined);
             parts.reduce(add).unwrap_or_default()
+        }
+        Term::Obj(members) if !members.iter().all(|member| is_single_member(member, defined)) => {
+            let add = |rest, first| {
+                bind(first, OPERAND, binary(Term::Var(OPERAND), BinaryOp::Math(Math::Add), rest))
+            };
+            members.into_iter().rev().map(|member| Term::Obj(vec![member])).reduce(add).unwrap_or_default()
+        }
+        Term::Path(start, path) if path.0.iter().any(|(part, _)| is_computed(part)) => {
+            path.0.into_iter().fold(*start, with_part)
         }
         Term::Fold(name, items, pattern, mut arguments) => {
             if arguments.get(1).is_some_and(|update| !is_single(update, defined)) {
@@ -39,18 +50,18 @@ pub(super) fn rewrite(term: &mut Term<'_>, defined: &[&str]) {
 fn operation<'s>(left: Term<'s>, operator: Operator<'s>, right: Term<'s>, defined: &[&str]) -> Term<'s> {
     let paths = |term| array(Term::Call("_path", vec![term]));
     let update = |target, change| Term::Call("_update", vec![paths(target), change]);
-    let with_operand = |operand, rest| binary(operand, BinaryOp::Pipe(Some(Pattern::Var(OPERAND))), rest);
+    let with_operand = |operand, rest| bind(operand, OPERAND, rest);
     let operand = || Term::Var(OPERAND);
     match operator {
         // jq finds all paths first, and then changes them.
-        BinaryOp::Assign => Term::Call("_assign", vec![paths(left), right]),
+        BinaryOp::Assign => with_operand(right, Term::Call("_assign", vec![paths(left), operand()])),
         BinaryOp::Update => update(left, right),
         BinaryOp::UpdateMath(math) => {
             with_operand(right, update(left, binary(Term::Id, BinaryOp::Math(math), operand())))
         }
         BinaryOp::UpdateAlt => with_operand(right, update(left, binary(Term::Id, BinaryOp::Alt, operand()))),
         // jq has the right operand in the outer loop.
-        BinaryOp::Math(_) | BinaryOp::Cmp(_) if !is_single(&left, defined) && !is_single(&right, defined) => {
+        BinaryOp::Math(_) | BinaryOp::Cmp(_) if !is_single(&left, defined) || !is_single(&right, defined) => {
             with_operand(right, binary(left, operator, operand()))
         }
         // As a path, jaq would also give the outputs that are null or false.
@@ -58,6 +69,29 @@ fn operation<'s>(left: Term<'s>, operator: Operator<'s>, right: Term<'s>, define
             binary(pipe(left, Term::Call("_truthy", Vec::new())), operator, right)
         }
         _ => binary(left, operator, right),
+    }
+}
+
+fn is_computed(part: &Part<Term<'_>>) -> bool {
+    let is_literal =
+        |term: &Term<'_>| matches!(term, Term::Num(_) | Term::Var(_)) || literal_text(term).is_some();
+    match part {
+        Part::Index(index) => !is_literal(index),
+        Part::Range(from, to) => !from.iter().chain(to).all(is_literal),
+    }
+}
+
+/// Appends a part to a path. jq evaluates an index before the value that it indexes.
+fn with_part<'s>(start: Term<'s>, (part, optional): (Part<Term<'s>>, Opt)) -> Term<'s> {
+    let path = |part| Term::Path(Box::new(start), Path(vec![(part, optional)]));
+    match part {
+        _ if !is_computed(&part) => path(part),
+        Part::Index(index) => bind(index, OPERAND, path(Part::Index(Term::Var(OPERAND)))),
+        Part::Range(from, to) => {
+            let [from, to] = [from, to].map(|bound| bound.unwrap_or(Term::Call("null", Vec::new())));
+            let slice = path(Part::Range(Some(Term::Var(OPERAND)), Some(Term::Var(OTHER_OPERAND))));
+            bind(from, OPERAND, bind(to, OTHER_OPERAND, slice))
+        }
     }
 }
 
@@ -85,6 +119,10 @@ fn definition(mut definition: Def<&str>) -> Def<&str> {
     definition
 }
 
+fn bind<'s>(value: Term<'s>, variable: &'s str, rest: Term<'s>) -> Term<'s> {
+    binary(value, BinaryOp::Pipe(Some(Pattern::Var(variable))), rest)
+}
+
 fn pipe<'s>(left: Term<'s>, right: Term<'s>) -> Term<'s> {
     binary(left, BinaryOp::Pipe(None), right)
 }
@@ -100,7 +138,7 @@ fn is_single(term: &Term<'_>, defined: &[&str]) -> bool {
         Term::Id | Term::Num(_) | Term::Var(_) | Term::Arr(_) => true,
         Term::Neg(inner) => single(inner),
         Term::Str(_, parts) => parts.iter().all(|part| is_single_part(part, defined)),
-        Term::Obj(members) => members.iter().all(|(name, value)| single(name) && value.iter().all(single)),
+        Term::Obj(members) => members.iter().all(|member| is_single_member(member, defined)),
         Term::BinOp(left, operator, right) => {
             !matches!(operator, BinaryOp::Comma) && single(right) && single(left)
         }
@@ -122,4 +160,8 @@ fn is_single(term: &Term<'_>, defined: &[&str]) -> bool {
 
 fn is_single_part(part: &StrPart<&str, Term<'_>>, defined: &[&str]) -> bool {
     !matches!(part, StrPart::Term(term) if !is_single(term, defined))
+}
+
+fn is_single_member((name, value): &(Term<'_>, Option<Term<'_>>), defined: &[&str]) -> bool {
+    is_single(name, defined) && value.iter().all(|value| is_single(value, defined))
 }
