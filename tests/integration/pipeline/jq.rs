@@ -1,5 +1,7 @@
 //! `builtin:jq` on a node: in all positions, at its limits, and with mistakes in its program.
 
+use rdkafka::message::Headers as _;
+
 use super::*;
 
 const PIPELINE: &str = r#"
@@ -74,11 +76,12 @@ fn programs_run_in_ingests_chains_and_views() {
     assert!(read(&node, "counts")[1].contains(r#""n":2"#), "{:?}", read(&node, "counts"));
     // A view rejects the orders with two outputs.
     assert_eq!(sorted(&node, "skus"), ["a", "recurse", "test"]);
-    let letters = admin(&node, &["dlq", "show", "rejected"]).stdout;
-    assert!(
-        letters.contains("more than 100000 steps") && letters.contains("recurses too deeply"),
-        "{letters}"
-    );
+    let mut reasons = Vec::new();
+    each_record(&node, &["rejected"], |letter| {
+        let reason = letter.headers().expect("a letter has headers").get(0).value.expect("a reason");
+        reasons.push(String::from_utf8_lossy(reason).into_owned());
+    });
+    assert!(reasons[0].contains("100000 steps") && reasons[1].contains("recurses too deeply"), "{reasons:?}");
 
     check_places_of_mistakes(&node);
     assert!(node.stop().status.success());
