@@ -54,5 +54,5 @@ fn is_costly(name: &str, config: &str) -> bool {
         let mut values = config["values"].as_object().into_iter().flat_map(|values| values.values());
         values.any(|value| !value["distinct"].is_null() || !value["top"].is_null())
     };
-    name == "parse" || GATES.contains(&name) || (name == "aggregate" && has_members())
+    matches!(name, "jq" | "parse") || GATES.contains(&name) || (name == "aggregate" && has_members())
 }
