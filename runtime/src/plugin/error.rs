@@ -18,7 +18,7 @@ pub enum PluginError {
         /// The guest's functions, innermost first.
         backtrace: Vec<String>,
     },
-    #[error("the plugin did not answer within {} ms (call_timeout_ms)", .budget.as_millis())]
+    #[error("the plugin did not answer within {} ms (call_timeout_ms): look for an endless loop, or raise this limit", .budget.as_millis())]
     Timeout { budget: Duration },
     #[error("the plugin was not ready within {} ms (init_timeout_ms)", .budget.as_millis())]
     StartTimeout { budget: Duration },
