@@ -24,6 +24,8 @@ const VENDOR: &str = "millstream";
 const CONTRACT: &str = "sdk/wit/0.2";
 /// The package of the contract for transforms with state.
 const STATE: &str = "sdk/wit/0.3";
+/// The package of the contract for sources and sinks with directories.
+const DIRECTORIES: &str = "sdk/wit/0.4";
 
 /// Files of a new project: the path of each in the project, and the file that has its text.
 type Files = Vec<(String, PathBuf)>;
@@ -86,6 +88,7 @@ fn sdk(root: &Path, out: &Path) -> Result<Files, String> {
     // These copies are for people to read: the SDK already has the bindings that are generated from them.
     collect(&root.join(CONTRACT), &format!("{VENDOR}/wit/0.2"), &mut files)?;
     collect(&root.join(STATE), &format!("{VENDOR}/wit/0.3"), &mut files)?;
+    collect(&root.join(DIRECTORIES), &format!("{VENDOR}/wit/0.4"), &mut files)?;
     let workspace = read_toml(&root.join("Cargo.toml"))?;
     for (home, folder) in CRATES {
         let manifest = manifest(&workspace, &read_toml(&root.join(home).join("Cargo.toml"))?)?;

@@ -2,6 +2,7 @@
 
 mod batch;
 mod bindings;
+pub(crate) mod directories;
 mod http;
 pub mod run;
 pub mod state;

@@ -23,6 +23,7 @@
 //! polled and not committed are delivered again. After an [`Error::Retry`](crate::Error::Retry), the host runs the
 //! plugin again later, in a new instance. After any other error, the plugin stays stopped until the cause is fixed.
 
+pub mod directory;
 mod file;
 pub mod http;
 mod outgoing;

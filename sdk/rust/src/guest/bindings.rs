@@ -6,6 +6,8 @@
 #[rustfmt::skip]
 pub mod batch_transformer;
 #[rustfmt::skip]
+pub mod directory_user;
+#[rustfmt::skip]
 pub mod runner;
 #[rustfmt::skip]
 pub mod state;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 pub use super::bindings::runner as bindings;
+pub(crate) use super::directories;
 pub(crate) use super::http::http;
 pub use bindings::export_run_world;
 pub use bindings::exports::millstream::plugin::run::{Guest, RunError};
@@ -126,6 +127,10 @@ pub(crate) fn commit_offsets(offsets: &[(Partition, i64)]) -> Result<bool> {
     };
     let offsets: Vec<_> = offsets.iter().map(of).collect();
     if_owned(consumer::commit_offsets(&offsets))
+}
+
+pub(crate) fn committed(of: &Partition) -> Result<Option<i64>> {
+    Ok(consumer::committed(&[partition(of)]).map_err(of_consumer)?.pop().flatten())
 }
 
 pub(crate) fn reject(of: &Partition, offset: i64, reason: &str) -> Result<()> {

@@ -1,16 +1,19 @@
 //! The host of tests, with topics in memory, for each thread. Polls return the messages that the test has added. After
 //! them, the plugin is stopped.
 
+pub(crate) mod directories;
 mod files;
 pub(crate) mod state;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
+use std::path::PathBuf;
 use std::time::Duration;
 
 pub(crate) use files::File;
 pub use files::Files;
 
+use super::directory::DirectoryResult;
 use super::http::{Request, Response};
 use super::{Message, Outgoing, Partition, SeekTo};
 use crate::expected::{FOUND, MISSING};
@@ -22,6 +25,9 @@ thread_local! {
 
 /// A change of a test's files while the plugin waits.
 pub(crate) type FileChange = Box<dyn FnOnce(&mut Files)>;
+
+/// Gets the path of each call that changes a directory, and may make the call fail.
+pub(crate) type BeforeWrite = Box<dyn FnMut(&str) -> DirectoryResult>;
 
 /// Answers the requests of a plugin in a test.
 pub(crate) type Server = Box<dyn FnMut(&Request) -> Result<Response>>;
@@ -42,6 +48,9 @@ pub(crate) struct Host {
     pub(crate) files: Files,
     /// The changes of the files, one for each wait.
     pub(crate) file_changes: VecDeque<FileChange>,
+    /// The granted directories by name, each with true if the plugin may write to it.
+    pub(crate) directories: BTreeMap<String, (PathBuf, bool)>,
+    pub(crate) before_write: Option<BeforeWrite>,
     pub(crate) counters: BTreeMap<String, u64>,
     /// Each thing that the plugin [expects](crate::Expected), with true if a record has had it.
     pub(crate) expected: BTreeMap<String, bool>,
@@ -119,6 +128,10 @@ pub(crate) fn commit_offsets(offsets: &[(Partition, i64)]) -> Result<bool> {
         host.committed.extend(offsets.iter().cloned());
         Ok(true)
     })
+}
+
+pub(crate) fn committed(partition: &Partition) -> Result<Option<i64>> {
+    host(|host| Ok(host.committed.get(partition).copied()))
 }
 
 pub(crate) fn reject(partition: &Partition, offset: i64, reason: &str) -> Result<()> {

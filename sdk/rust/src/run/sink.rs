@@ -107,6 +107,11 @@ impl Sink {
         host::commit_offsets(offsets)
     }
 
+    /// Returns the offset that the group has committed for a partition, which is the next one to be read.
+    pub fn committed(&self, partition: &Partition) -> Result<Option<i64>> {
+        host::committed(partition)
+    }
+
     /// Rejects a record that was polled and is not committed. The pipeline's `on_error` decides whether it goes to the
     /// dead letter topic, is skipped, or stops the sink. In the first two cases, continue with the next record, and
     /// commit.

@@ -1,8 +1,10 @@
 //! Runs a producer or consumer plugin under plain `cargo test`.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::run::directory::DirectoryResult;
 use crate::run::http::{Request, Response};
 use crate::run::memory::{self, Files, Host};
 use crate::run::{Message, Outgoing, Partition, Sink, Source};
@@ -102,6 +104,28 @@ impl RunTest {
     #[must_use]
     pub fn file(mut self, name: &str, content: impl Into<Vec<u8>>) -> Self {
         self.0.files.create(name, content);
+        self
+    }
+
+    /// Grants to read a real directory.
+    #[must_use]
+    pub fn read_directory(mut self, name: &str, path: impl Into<PathBuf>) -> Self {
+        self.0.directories.insert(name.to_owned(), (path.into(), false));
+        self
+    }
+
+    /// Grants to read and write a real directory.
+    #[must_use]
+    pub fn write_directory(mut self, name: &str, path: impl Into<PathBuf>) -> Self {
+        self.0.directories.insert(name.to_owned(), (path.into(), true));
+        self
+    }
+
+    /// Calls `before` with the path of each call that changes or syncs a directory. If it returns an error, the call
+    /// fails with it: so a test can fill the disk, or end the plugin's writes at any step.
+    #[must_use]
+    pub fn before_write(mut self, before: impl FnMut(&str) -> DirectoryResult + 'static) -> Self {
+        self.0.before_write = Some(Box::new(before));
         self
     }
 
