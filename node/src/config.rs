@@ -6,6 +6,15 @@ use std::time::Duration;
 
 use millstream_broker::config::{BrokerConfig, SignaturePolicy};
 
+/// The keys that name the node's own files and directories, beside those of its data.
+const PRIVATE_PATHS: [&str; 5] = [
+    "plugin.cache.dir",
+    "plugin.http.ca.file",
+    "plugin.secrets.dir",
+    "plugin.signature.keys",
+    "plugin.watch.dir",
+];
+
 /// The settings of plugins and of the state of stages. `None` stands for a key that is not set.
 #[derive(Debug)]
 pub(super) struct NodeConfig {
@@ -21,6 +30,9 @@ pub(super) struct NodeConfig {
     /// The file of trusted keys, if every plugin must be signed with one of them.
     pub(super) plugin_signature_keys: Option<PathBuf>,
     pub(super) plugin_watch_dir: Option<PathBuf>,
+    pub(super) plugin_write_dirs: Vec<PathBuf>,
+    /// The node's own files and directories, which no plugin may reach through a granted directory.
+    pub(super) private_paths: Vec<PathBuf>,
     pub(super) state_memory_bytes_max: Option<u64>,
 }
 
@@ -28,6 +40,9 @@ impl NodeConfig {
     pub(super) fn new(config: &BrokerConfig) -> Self {
         let bytes = |key| config.value::<Option<i64>>(key).map(i64::unsigned_abs);
         let compile_ms: i64 = config.value("plugin.compile.cpu.ms.max");
+        let private = PRIVATE_PATHS.into_iter().filter_map(|key| config.value::<Option<PathBuf>>(key));
+        let keystores =
+            [&config.ssl_keystore_location, &config.ssl_truststore_location, &config.ssl_authority_location];
         Self {
             data_dir: config.data_dir.clone(),
             plugin_cache_dir: config.value("plugin.cache.dir"),
@@ -43,6 +58,12 @@ impl NodeConfig {
                 SignaturePolicy::Required => config.value("plugin.signature.keys"),
             },
             plugin_watch_dir: config.value("plugin.watch.dir"),
+            plugin_write_dirs: config.value::<Option<_>>("plugin.write.dirs").unwrap_or_default(),
+            private_paths: private
+                .chain(keystores.into_iter().flatten().cloned())
+                .chain([config.data_dir.clone()])
+                .chain(config.log_dir_paths())
+                .collect(),
             state_memory_bytes_max: bytes("state.memory.bytes.max"),
         }
     }

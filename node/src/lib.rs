@@ -333,7 +333,10 @@ fn environment(config: &NodeConfig) -> Result<Environment, NodeError> {
         tracing::warn!(?dir, "a directory of plugin.files.dirs does not exist: commas separate directories");
     }
     let http = HttpClient::new(config.plugin_http_ca_file.as_deref(), config.plugin_http_private_networks)?;
-    Ok(Environment::new(config.plugin_secrets_dir.clone(), files).with_http(http))
+    let environment = Environment::new(config.plugin_secrets_dir.clone(), files).with_http(http);
+    Ok(environment
+        .with_write_dirs(config.plugin_write_dirs.clone())
+        .with_private_paths(config.private_paths.clone()))
 }
 
 fn bind_remedy(error: &io::Error, flag: &str) -> String {

@@ -1,7 +1,9 @@
-//! The node's resources that plugins can use: secrets, files, and HTTP access to other hosts. The node's
+//! The node's resources that plugins can use: secrets, files, directories, and HTTP access to other hosts. The node's
 //! configuration defines them, and pipelines grant parts of them by name.
 
 mod beneath;
+mod directories;
+mod directory;
 mod files;
 mod secrets;
 
@@ -11,7 +13,10 @@ use std::sync::Arc;
 pub use files::{FileDirs, FileError};
 pub use secrets::{Secret, SecretError, SecretsDir};
 
-use crate::grants::Grants;
+pub(crate) use directory::{Directory, DirectoryError};
+
+use self::directories::Directories;
+use crate::grants::{Access, Grants};
 use crate::http::HttpClient;
 
 /// See the module's documentation. Clones share their content.
@@ -19,6 +24,7 @@ use crate::http::HttpClient;
 pub struct Environment {
     pub(crate) secrets: SecretsDir,
     pub(crate) files: FileDirs,
+    pub(crate) directories: Directories,
     pub(crate) http: HttpClient,
 }
 
@@ -32,10 +38,26 @@ pub(crate) struct GrantProblem {
 }
 
 impl Environment {
-    /// `secrets` is the directory of the secrets. `files` are the directories below which granted files may be.
+    /// `secrets` is the directory of the secrets. `files` are the directories below which granted files, and
+    /// directories to read, may be.
     pub fn new(secrets: Option<PathBuf>, files: Vec<PathBuf>) -> Self {
         let http = HttpClient::default();
-        Self { secrets: SecretsDir::new(secrets), files: FileDirs::new(files), http }
+        let directories = Directories { to_read: files.clone().into(), ..Directories::default() };
+        Self { secrets: SecretsDir::new(secrets), files: FileDirs::new(files), directories, http }
+    }
+
+    /// Sets the directories below which plugins may be granted to write. By default, there are none.
+    #[must_use]
+    pub fn with_write_dirs(mut self, dirs: Vec<PathBuf>) -> Self {
+        self.directories.to_write = dirs.into();
+        self
+    }
+
+    /// Adds files and directories of the node itself. No granted directory gives access to them.
+    #[must_use]
+    pub fn with_private_paths(mut self, paths: impl IntoIterator<Item = PathBuf>) -> Self {
+        self.directories.private.extend(paths);
+        self
     }
 
     /// Replaces the HTTP client.
@@ -60,6 +82,11 @@ impl Environment {
         self.files.name_of(path)
     }
 
+    /// Returns the name that a granted directory has in access control entries. It ends with a slash.
+    pub fn directory_name(&self, access: Access, path: &str) -> String {
+        self.directories.name_of(access, path)
+    }
+
     /// Checks that all granted resources exist.
     pub(crate) fn check(&self, grants: &Grants) -> Vec<GrantProblem> {
         let mut problems = Vec::new();
@@ -80,6 +107,11 @@ impl Environment {
         for (name, path) in &grants.files {
             if let Err(error) = self.files.open(path) {
                 add(format!("file {name:?}: {error}"), error.remedy(), false);
+            }
+        }
+        for (access, name, path) in grants.directories() {
+            if let Err(error) = self.directories.find(access, path) {
+                add(format!("directory {name:?} ({path:?}): {error}"), error.remedy(), false);
             }
         }
         problems

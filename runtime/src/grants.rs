@@ -25,9 +25,32 @@ pub struct Grants {
     /// Paths of files, by the names that the plugin uses.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub files: BTreeMap<String, String>,
+    /// Paths of directories that the plugin may list and read, by the names that it uses.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub read: BTreeMap<String, String>,
+    /// The same for directories that it may change, too.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub write: BTreeMap<String, String>,
     /// Hosts to which the plugin may send requests.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub http: BTreeSet<HostGrant>,
+}
+
+/// The access that a plugin has to a granted directory. Writing includes reading.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Access {
+    Read,
+    Write,
+}
+
+impl Access {
+    /// Returns the key of the grant, which is a verb.
+    pub fn verb(self) -> &'static str {
+        match self {
+            Self::Read => "read",
+            Self::Write => "write",
+        }
+    }
 }
 
 /// Grants that exceed the limits or are malformed.
@@ -37,16 +60,28 @@ pub enum GrantsError {
     Count(usize),
     #[error("a grant is empty, has more than {GRANT_BYTES_MAX} bytes, or control characters in it")]
     Text,
+    #[error("directory {0:?} is in \"read\" and in \"write\": give the two different names")]
+    Twice(String),
 }
 
 impl Grants {
     /// Returns the kind and the text of each grant.
     fn each(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let Self { secrets, files, http } = self;
+        let Self { secrets, files, http, read: _, write: _ } = self;
         let secrets = secrets.iter().map(|name| ("secret", name.clone()));
         let files = files.iter().map(|(name, path)| ("file", format!("{name}={path}")));
         let http = http.iter().map(|host| ("host", host.to_string()));
-        secrets.chain(files).chain(http)
+        let directories =
+            self.directories().map(|(access, name, path)| (access.verb(), format!("{name}={path}")));
+        secrets.chain(files).chain(directories).chain(http)
+    }
+
+    /// Returns the access, the name and the path of each granted directory.
+    pub fn directories(&self) -> impl Iterator<Item = (Access, &str, &str)> {
+        let both = [(Access::Read, &self.read), (Access::Write, &self.write)].into_iter();
+        both.flat_map(|(access, paths)| {
+            paths.iter().map(move |(name, path)| (access, name.as_str(), path.as_str()))
+        })
     }
 
     /// Returns the grants as texts for people, such as "secret token".
@@ -60,11 +95,15 @@ impl Grants {
         self.texts().into_iter().filter(|text| !others.contains(text)).collect()
     }
 
-    /// Adds the grants of `other`. If both have a file of the same name, that of `other` is used.
+    /// Adds the grants of `other`. If both have a file or directory of the same name, that of `other` is used.
     pub fn add(&mut self, other: Self) {
-        let Self { secrets, files, http } = other;
+        let Self { secrets, files, read, write, http } = other;
         self.secrets.extend(secrets);
         self.files.extend(files);
+        self.read.retain(|name, _| !write.contains_key(name));
+        self.write.retain(|name, _| !read.contains_key(name));
+        self.read.extend(read);
+        self.write.extend(write);
         self.http.extend(http);
     }
 
@@ -74,6 +113,9 @@ impl Grants {
         let count = self.each().count();
         if count > GRANTS_MAX {
             return Err(GrantsError::Count(count));
+        }
+        if let Some(name) = self.read.keys().find(|name| self.write.contains_key(*name)) {
+            return Err(GrantsError::Twice(name.clone()));
         }
         let is_legal =
             |text: &str| (1..=GRANT_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control);
@@ -114,18 +156,20 @@ pub enum Capability {
     Secrets,
     Files,
     Http,
+    Directories,
 }
 
 impl Capability {
     /// Returns the capability that an import requires, or `None` if the import needs no grant or cannot be granted.
     pub(crate) fn of_import(import: &str) -> Option<Self> {
-        const NAMES: [(&str, Capability); 8] = [
+        const NAMES: [(&str, Capability); 9] = [
             ("millstream:plugin/consumer@", Capability::Consumer),
             ("millstream:plugin/producer@", Capability::Producer),
             ("millstream:plugin/positions@", Capability::Positions),
             ("millstream:plugin/secrets@", Capability::Secrets),
             ("millstream:plugin/files@", Capability::Files),
             ("millstream:plugin/http@", Capability::Http),
+            ("millstream:directories/", Capability::Directories),
             ("wasi:http/types@", Capability::Http),
             ("wasi:http/outgoing-handler@", Capability::Http),
         ];
@@ -141,6 +185,7 @@ impl Capability {
             Self::Secrets => "secrets",
             Self::Files => "files",
             Self::Http => "http",
+            Self::Directories => "directories",
         }
     }
 
@@ -152,6 +197,7 @@ impl Capability {
             Self::Secrets => Some("--secret NAME"),
             Self::Files => Some("--file NAME=PATH"),
             Self::Http => Some("--http https://HOST"),
+            Self::Directories => Some("--read NAME=PATH or --write NAME=PATH"),
         }
     }
 
@@ -166,6 +212,9 @@ impl Capability {
             Self::Secrets => "to allow it, add \"grants: {secrets: [NAME]}\" to the plugin",
             Self::Files => "to allow it, add \"grants: {files: {NAME: PATH}}\" to the plugin",
             Self::Http => "to allow it, add \"grants: {http: [\"https://HOST\"]}\" to the plugin",
+            Self::Directories => {
+                "to allow it, add \"grants: {read: {NAME: PATH}}\" or \"grants: {write: {NAME: PATH}}\" to the plugin"
+            }
         }
     }
 
@@ -180,6 +229,7 @@ impl Capability {
             Self::Secrets => !grants.secrets.is_empty() || !grants.http.is_empty(),
             Self::Files => !grants.files.is_empty(),
             Self::Http => !grants.http.is_empty(),
+            Self::Directories => grants.directories().next().is_some(),
         }
     }
 }
@@ -193,7 +243,7 @@ mod tests {
         Grants {
             secrets,
             files: files.iter().map(|(name, path)| (name.to_string(), path.to_string())).collect(),
-            http: BTreeSet::new(),
+            ..Grants::default()
         }
     }
 

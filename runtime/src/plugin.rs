@@ -105,10 +105,10 @@ impl Plugin {
         let has_timers = component_type.imports(&engine.engine).any(|(name, _)| name.starts_with(&timers));
         let pre = match (export.contract, export.interface) {
             (Contract::V0_1, interface) => ComponentPre::V0_1(v0_1::TransformPre::new(pre, interface)?),
-            (Contract::V0_2 | Contract::V0_3, Interface::TransformBatch) => {
+            (Contract::V0_2 | Contract::V0_3 | Contract::V0_4, Interface::TransformBatch) => {
                 ComponentPre::TransformBatch(bindings::BatchTransformerPre::new(pre)?)
             }
-            (Contract::V0_2 | Contract::V0_3, Interface::Transform) => {
+            (Contract::V0_2 | Contract::V0_3 | Contract::V0_4, Interface::Transform) => {
                 ComponentPre::Transform(bindings::TransformerPre::new(pre)?)
             }
         };
@@ -156,6 +156,7 @@ impl Plugin {
             {
                 Some(Contract::V0_3)
             }
+            Pre::Runner(_) if self.needs.contains(&Capability::Directories) => Some(Contract::V0_4),
             Pre::Component(ComponentPre::TransformBatch(_) | ComponentPre::Transform(_)) | Pre::Runner(_) => {
                 Some(Contract::V0_2)
             }

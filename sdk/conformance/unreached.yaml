@@ -2,3 +2,5 @@
 - {function: files.open, error: unavailable, why: a granted file has to be there when the pipeline is applied}
 - {function: files.file.size, error: unavailable, why: only a failing disk makes it}
 - {function: secrets.get, error: unavailable, why: a granted secret has to be there when the pipeline is applied}
+- {function: directories.append, error: full, why: a case can't fill the disk}
+- {function: directories.append, error: unavailable, why: only a failing disk makes it}

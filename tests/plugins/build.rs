@@ -40,6 +40,7 @@ const PLUGINS: [Plugins; 3] = [
             "conformance-batch",
             "conformance-asking",
             "conformance-calling",
+            "conformance-filing",
             "conformance-keeping",
             "conformance-lent",
             "conformance-sink",

@@ -170,7 +170,8 @@ impl Operation {
             ResourceType::DelegationToken => &[Self::Describe],
             ResourceType::User => &[Self::CreateTokens, Self::DescribeTokens],
             ResourceType::Pipeline => &[Self::Read, Self::Delete, Self::Alter, Self::Describe],
-            ResourceType::Secret | ResourceType::File | ResourceType::Host => &[Self::Read],
+            ResourceType::File => &[Self::Read, Self::Write],
+            ResourceType::Secret | ResourceType::Host => &[Self::Read],
         }
     }
 }

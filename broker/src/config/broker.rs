@@ -64,7 +64,7 @@ config_table! {
     _: Option<i32>, "plugin.cores.max" = null, Valid::AtLeast(1), Served, [],
         "The most plugins that compute at the same time, each on one core. By default, this is one less than the machine's cores, so that clients are served in the meantime.";
     _: Option<Vec<PathBuf>>, "plugin.files.dirs" = null, Valid::Any, Served, [],
-        "Directories with the files that pipelines may grant to plugins. By default, there are none.";
+        "Directories with the files and directories that pipelines may let plugins read. By default, there are none.";
     _: Option<PathBuf>, "plugin.http.ca.file" = null, Valid::Any, Served, [],
         "A PEM file of certificates that HTTP requests of plugins trust, in addition to those of public authorities. A malformed certificate is skipped with a warning.";
     _: bool, "plugin.http.private.networks" = "false", Valid::Any, Served, [],
@@ -79,6 +79,8 @@ config_table! {
         "With required, a plugin is accepted and started only if a key of plugin.signature.keys has signed it.";
     _: Option<PathBuf>, "plugin.watch.dir" = null, Valid::Any, Served, [],
         "A directory whose files PIPELINE/PLUGIN.wasm are deployed when they change. By default, there is none.";
+    _: Option<Vec<PathBuf>>, "plugin.write.dirs" = null, Valid::Any, Served, [],
+        "Directories below which pipelines may let plugins write files. By default, there are none. The node's own directories are never written.";
     _: Option<i64>, "state.memory.bytes.max" = null, Valid::AtLeast(1_048_576), Served, [],
         "The most memory for the state and tables of all stages together: caches, changes that are not yet on disk, and Bloom filters. By default, this is a quarter of the memory that this process may have, and at most 1 GiB.";
 

@@ -44,7 +44,7 @@ pub enum Resource<'a> {
     TransactionalId(&'a str),
     Pipeline(&'a str),
     Secret(&'a str),
-    /// A path below a directory of `plugin.files.dirs`.
+    /// A path below a directory of `plugin.files.dirs` or `plugin.write.dirs`. That of a directory ends with a slash.
     File(&'a str),
     /// A scheme, a host and perhaps a port, as a plugin is granted them.
     Host(&'a str),

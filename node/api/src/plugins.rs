@@ -198,6 +198,12 @@ pub struct Grants {
     /// Paths of files, by the names that the plugin uses.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub files: BTreeMap<String, String>,
+    /// Paths of directories that the plugin may list and read, by the names that it uses.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub read: BTreeMap<String, String>,
+    /// Paths of directories that the plugin may write, by the names that it uses.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub write: BTreeMap<String, String>,
     /// Hosts to which the plugin may send requests, such as `https://api.example.com`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub http: Vec<String>,

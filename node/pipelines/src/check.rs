@@ -2,6 +2,7 @@
 //! that the change would have on state and outputs.
 
 pub(crate) mod aggregates;
+mod directories;
 pub(crate) mod duplicates;
 mod known_topics;
 pub(crate) mod level;
@@ -192,6 +193,7 @@ impl Checker {
             Ok(checked) => checked,
             Err(problem) => return Checked::refused(vec![problem]),
         };
+        directories::check_level(&*self.peers, &spec, &document, &mut validated);
         // A pipeline that was applied before had its changelogs then.
         if let (Some(pipeline), MissingTopics::Refused) = (&validated.pipeline, missing) {
             let problems = self.stage_topics.check(&spec, pipeline);
@@ -251,6 +253,15 @@ impl Checker {
             validated.pipeline.iter().flat_map(|pipeline| &pipeline.topics).map(|topic| &topic.name);
         findings.existing = defined.filter(|topic| topics.partitions_of(topic).is_some()).cloned().collect();
         Ok((validated, findings))
+    }
+}
+
+fn refused(problems: Vec<Problem>) -> Checked {
+    Checked {
+        validated: Validated { problems, pipeline: None, needs: BTreeMap::new() },
+        document: None,
+        basis: Basis { replaces: 0, newest: None },
+        uploaded: BTreeSet::new(),
     }
 }
 

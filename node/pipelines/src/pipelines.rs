@@ -22,7 +22,7 @@ use millstream_api::pipelines::{
 };
 use millstream_api::plan::{ApplyParameters, PipelinePlan, PlanRequest};
 use millstream_runtime::environment::Environment;
-use millstream_runtime::grants::Grants;
+use millstream_runtime::grants::{Access, Grants};
 use millstream_runtime::pipeline::{PipelineSpec, Problem};
 
 use crate::apply::Applier;
@@ -218,6 +218,11 @@ impl Pipelines {
     /// Returns the name that a granted file has in access control entries.
     pub fn file_name(&self, path: &str) -> String {
         self.environment.file_name(path)
+    }
+
+    /// Returns the name that a granted directory has in access control entries.
+    pub fn directory_name(&self, access: Access, path: &str) -> String {
+        self.environment.directory_name(access, path)
     }
 
     /// Returns the applied and the former parts of all pipelines.

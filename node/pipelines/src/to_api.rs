@@ -39,8 +39,8 @@ pub(crate) fn stage_changes(applied: Applied) -> StageChanges {
     StageChanges { started, restarted, swapped, unchanged, paused, removed }
 }
 
-pub fn grants(Grants { secrets, files, http }: Grants) -> plugins::Grants {
-    plugins::Grants { secrets, files, http: http.iter().map(ToString::to_string).collect() }
+pub fn grants(Grants { secrets, files, read, write, http }: Grants) -> plugins::Grants {
+    plugins::Grants { secrets, files, read, write, http: http.iter().map(ToString::to_string).collect() }
 }
 
 pub(crate) fn log_line(LogLine { seq, time_ms, level, origin, text }: LogLine) -> logs::LogLine {

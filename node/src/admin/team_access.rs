@@ -2,9 +2,9 @@
 //! of earlier stages. A client with ALTER on the cluster needs only the permissions on topics and groups.
 
 use millstream_broker::security::Resource;
-use millstream_broker::security::acl::Operation;
+use millstream_broker::security::acl::{AclFilter, Operation, Permission, ResourceType};
 use millstream_runtime::batch::Position;
-use millstream_runtime::grants::Grants;
+use millstream_runtime::grants::{Access, Grants};
 use millstream_runtime::pipeline::PipelineSpec;
 
 use super::Refused;
@@ -63,15 +63,39 @@ pub(super) fn permit_topics(node: &AdminParts, caller: &Caller, pipeline: &str) 
     caller.require(broker, &needed)
 }
 
-/// Returns the refusal if the client may not let a plugin use these secrets, files and hosts.
+/// Returns the refusal if the client may not let a plugin use these secrets, files, directories and hosts.
 pub(super) fn permit_grants(node: &AdminParts, caller: &Caller, grants: &Grants) -> Result<(), Refused> {
     let files: Vec<String> = grants.files.values().map(|path| node.pipelines.file_name(path)).collect();
     let hosts: Vec<String> = grants.http.iter().map(ToString::to_string).collect();
     let resources = (grants.secrets.iter().map(|name| Resource::Secret(name)))
         .chain(files.iter().map(|name| Resource::File(name)))
         .chain(hosts.iter().map(|name| Resource::Host(name)));
-    let needed: Vec<_> = resources.map(|resource| (Operation::Read, resource)).collect();
+    let mut needed: Vec<_> = resources.map(|resource| (Operation::Read, resource)).collect();
+    let directories = directory_names(node, grants);
+    for (access, name) in &directories {
+        needed.push((Operation::Read, Resource::File(name)));
+        if *access == Access::Write {
+            needed.push((Operation::Write, Resource::File(name)));
+        }
+    }
     caller.require_named(&node.broker, &needed)
+}
+
+/// Returns the name of each granted directory, and the names below it that an entry denies to somebody: a directory
+/// gives access to all its files.
+fn directory_names(node: &Parts, grants: &Grants) -> Vec<(Access, String)> {
+    let filter = AclFilter { resource_type: Some(ResourceType::File), ..AclFilter::EVERYTHING };
+    let mut names = Vec::new();
+    for (access, _, path) in grants.directories() {
+        let directory = node.pipelines.directory_name(access, path);
+        let denials =
+            node.broker.acls(&filter).into_iter().filter(|acl| acl.rule.permission == Permission::Deny);
+        let denied = denials.map(|acl| acl.pattern.name);
+        let below = denied.filter(|name| directory == "/" || name.starts_with(&directory));
+        names.extend(below.map(|name| (access, name)));
+        names.push((access, directory));
+    }
+    names
 }
 
 /// Returns the permissions for ingests and views, which affect the other users of their topics. An ingest can change

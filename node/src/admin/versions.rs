@@ -173,11 +173,12 @@ fn listed_version(version: Version) -> plugins::Version {
     }
 }
 
-fn parse_grants(plugins::Grants { secrets, files, http }: plugins::Grants) -> Result<Grants, Refused> {
+fn parse_grants(grants: plugins::Grants) -> Result<Grants, Refused> {
+    let plugins::Grants { secrets, files, read, write, http } = grants;
     let http = http.iter().map(|host| host.parse::<HostGrant>()).collect::<Result<_, _>>();
     let http =
         http.map_err(|error| refused(StatusCode::UNPROCESSABLE_ENTITY, format!("grants.http: {error}")))?;
-    Ok(Grants { secrets, files, http })
+    Ok(Grants { secrets, files, read, write, http })
 }
 
 fn names(named: Named) -> Result<(String, String), Refused> {

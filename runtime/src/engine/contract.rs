@@ -48,6 +48,9 @@ pub enum Contract {
     /// Has the exports of version 0.2, and state.
     #[serde(rename = "0.3")]
     V0_3,
+    /// Has the exports of version 0.2, and directories.
+    #[serde(rename = "0.4")]
+    V0_4,
 }
 
 /// The exported interface that the host calls.
@@ -91,13 +94,14 @@ const GRANTED: [&str; 12] = [
 const STATE: &str = "millstream:state/";
 
 /// Additional imports of producer and consumer plugins. Some of them must be granted.
-const GRANTED_TO_RUN: [&str; 8] = [
+const GRANTED_TO_RUN: [&str; 9] = [
     "millstream:plugin/timers@",
     "millstream:plugin/producer@",
     "millstream:plugin/consumer@",
     "millstream:plugin/positions@",
     "millstream:plugin/files@",
     "millstream:plugin/http@",
+    "millstream:directories/",
     // Only the interfaces for outgoing requests, not those for a server.
     "wasi:http/types@0.2.",
     "wasi:http/outgoing-handler@0.2.",

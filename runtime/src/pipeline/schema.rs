@@ -105,12 +105,16 @@ fn plugin() -> Value {
 fn grants() -> Value {
     json!({
         "type": ["object", "null"],
-        "description": "Secrets, files and hosts that the plugin may use",
+        "description": "Secrets, files, directories and hosts that the plugin may use",
         "additionalProperties": false,
         "properties": {
             "secrets": { "description": "Names of secrets, which are files in the node's plugin.secrets.dir",
                 "oneOf": [{ "type": "string" }, { "type": "array", "items": { "type": "string" } }] },
             "files": { "description": "Paths of files below the node's plugin.files.dirs, by the names that the plugin uses for them",
+                "type": ["object", "null"], "additionalProperties": { "type": "string" } },
+            "read": { "description": "Paths of directories to list and read, below the node's plugin.files.dirs, by the names that the plugin uses for them",
+                "type": ["object", "null"], "additionalProperties": { "type": "string" } },
+            "write": { "description": "Paths of directories to write, below the node's plugin.write.dirs, by the names that the plugin uses for them",
                 "type": ["object", "null"], "additionalProperties": { "type": "string" } },
             "http": { "description": "Hosts that the plugin may send requests to: https://HOST, http://HOST:PORT, https://*.DOMAIN",
                 "oneOf": [{ "type": "string" }, { "type": "array", "items": { "type": "string" } }] },

@@ -1,6 +1,7 @@
 //! A live instance of a producer or consumer plugin: one Store, whose `run` continues until the plugin returns or is
 //! terminated.
 
+mod directories;
 mod http;
 mod http_calls;
 mod imports;
@@ -8,6 +9,7 @@ mod references;
 mod resources;
 
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
@@ -20,6 +22,7 @@ use wasmtime::{Result, Store};
 use self::http::Http;
 use super::session::Session;
 use crate::engine::{EngineState, Place};
+use crate::environment::Directory;
 use crate::limits::PluginLimits;
 use crate::outputs::cut;
 use crate::plugin::bindings::{self, RunError, Runner, RunnerPre};
@@ -37,6 +40,8 @@ struct RunnerState {
     host: HostState,
     session: Session,
     files_open: usize,
+    /// The granted directories that the instance has used, by name.
+    directories: BTreeMap<String, Arc<Directory>>,
     /// False during `init`, which must not wait.
     is_running: bool,
     turn: Turn,
@@ -81,6 +86,7 @@ impl RunnerInstance {
             host,
             session,
             files_open: 0,
+            directories: BTreeMap::new(),
             is_running: false,
             turn,
         };
@@ -271,5 +277,6 @@ pub(crate) fn link_runner(linker: &mut Linker<StoreData>) -> Result<()> {
     imports::positions::add_to_linker::<_, HasSelf<RunnerState>>(linker, state_mut)?;
     imports::http::add_to_linker::<_, HasSelf<RunnerState>>(linker, state_mut)?;
     imports::files::add_to_linker::<_, HasSelf<RunnerState>>(linker, state_mut)?;
+    directories::add_to_linker::<_, HasSelf<RunnerState>>(linker, state_mut)?;
     imports::secrets::add_to_linker::<_, HasSelf<RunnerState>>(linker, state_mut)
 }

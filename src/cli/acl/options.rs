@@ -44,7 +44,7 @@ pub(super) struct ResourceArgs {
     #[arg(long, value_name = "NAME")]
     secret: Vec<String>,
 
-    /// A file that plugins may be granted, by its path below plugin.files.dirs, or * for all; may be repeated
+    /// A file that plugins may be granted, by its path below plugin.files.dirs; a directory, as DIR/; or * for all; may be repeated
     #[arg(long, value_name = "PATH")]
     file: Vec<String>,
 

@@ -40,6 +40,14 @@ pub(crate) struct PluginApproveArgs {
     #[arg(long = "file", value_name = "NAME=PATH", value_parser = file)]
     files: Vec<(String, String)>,
 
+    /// Grant to list and read the directory PATH, below a directory of the node's plugin.files.dirs; may be repeated
+    #[arg(long, value_name = "NAME=PATH", value_parser = file)]
+    read: Vec<(String, String)>,
+
+    /// Grant to write the directory PATH, below a directory of the node's plugin.write.dirs; may be repeated
+    #[arg(long, value_name = "NAME=PATH", value_parser = file)]
+    write: Vec<(String, String)>,
+
     /// Grant HTTP requests to a host, such as `https://api.example.com` or `https://*.example.org`; may be repeated
     #[arg(long, value_name = "ORIGIN")]
     http: Vec<HostGrant>,
@@ -56,6 +64,8 @@ pub(super) fn approve(args: &PluginApproveArgs, output: &mut Output) -> Result<(
     let grants = Grants {
         secrets: args.secrets.iter().cloned().collect(),
         files: args.files.iter().cloned().collect(),
+        read: args.read.iter().cloned().collect(),
+        write: args.write.iter().cloned().collect(),
         http: args.http.iter().map(ToString::to_string).collect(),
     };
     let PluginRejectArgs { connection, name, version } = &args.waiting;

@@ -107,6 +107,7 @@ impl Findings {
             Some(Contract::V0_1) => " of contract 0.1",
             Some(Contract::V0_2) => " of contract 0.2",
             Some(Contract::V0_3) => " of contract 0.3",
+            Some(Contract::V0_4) => " of contract 0.4",
             None => "",
         };
         let (role, user) = match form {

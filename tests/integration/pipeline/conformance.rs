@@ -58,7 +58,8 @@ impl Bench {
         };
         let settings = Settings::default()
             .with("plugin.secrets.dir", &dir("secrets"))
-            .with("plugin.files.dirs", &dir("files"));
+            .with("plugin.files.dirs", &dir("files"))
+            .with("plugin.write.dirs", &text(&granted.path().join("files")));
         let server = Server::with_requests(|stream, _, seen| answer(stream, seen));
         Self { node: Node::start_with(settings), granted, server }
     }
@@ -75,7 +76,20 @@ impl Bench {
         }
         let path = |name: &String| (name.clone(), json!(format!("{}/{name}", case.id)));
         let files: serde_json::Map<String, Value> = case.files.keys().map(path).collect();
-        json!({"files": files, "secrets": case.secrets.keys().collect::<Vec<_>>(), "http": case.hosts})
+        let directories = |contents: &BTreeMap<String, BTreeMap<String, String>>| {
+            for (name, files) in contents {
+                for (file, text) in files {
+                    let path = self.granted.path().join("files").join(&case.id).join(name).join(file);
+                    fs::create_dir_all(path.parent().expect("it has one")).expect("it can be made");
+                    fs::write(path, text).expect("it can be written");
+                }
+            }
+            contents.keys().map(path).collect::<serde_json::Map<String, Value>>()
+        };
+        json!({
+            "files": files, "read": directories(&case.read), "write": directories(&case.write),
+            "secrets": case.secrets.keys().collect::<Vec<_>>(), "http": case.hosts,
+        })
     }
 
     /// Returns the file of a pipeline with these cases.

@@ -98,13 +98,18 @@ pub(super) fn grants(node: &Node, what: &str, problems: &mut Problems) -> Grants
     let secrets =
         fields.take("secrets").map(|node| strings(node, &format!("the secrets of {what}"), problems));
     let secrets: BTreeSet<String> = secrets.into_iter().flatten().map(|(name, _)| name).collect();
-    let file = |name: &str, _: Place, node: &Node, problems: &mut Problems| {
-        Some((name.to_owned(), string(node, &format!("file {name:?} of {what}"), problems)?))
+    let mut paths = |key: &'static str, kind: &str| -> BTreeMap<_, _> {
+        let path = |name: &str, _: Place, node: &Node, problems: &mut Problems| {
+            Some((name.to_owned(), string(node, &format!("{kind} {name:?} of {what}"), problems)?))
+        };
+        entries(fields.take(key), key, problems, path).into_iter().collect()
     };
-    let files: BTreeMap<_, _> = entries(fields.take("files"), "files", problems, file).into_iter().collect();
+    let files = paths("files", "file");
+    let read = paths("read", "directory");
+    let write = paths("write", "directory");
     let http = fields.take("http").map(|node| hosts(node, what, problems)).unwrap_or_default();
     fields.finish(problems);
-    let grants = Grants { secrets, files, http };
+    let grants = Grants { secrets, files, read, write, http };
     if let Err(error) = grants.validate() {
         problems.error(node.place, format!("the grants of {what}: {error}"), None);
     }

@@ -20,9 +20,9 @@ use crate::runner::session::{SeekPlace, SessionError};
 use crate::stage::TopicPartition;
 
 /// Files that an instance may have open at the same time.
-const FILES_MAX: usize = 16;
+pub(super) const FILES_MAX: usize = 16;
 /// Bytes of one read.
-const READ_BYTES_MAX: u32 = 1024 * 1024;
+pub(super) const READ_BYTES_MAX: u32 = 1024 * 1024;
 
 /// Converts a session's error to that of an interface. Variants that the interface does not have become `Unavailable`.
 macro_rules! session_error {
@@ -368,7 +368,7 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
     done.map_err(|error| files::Error::Unavailable(error.to_string()))
 }
 
-fn read_at(file: &File, offset: u64, bytes_max: u32) -> io::Result<Vec<u8>> {
+pub(super) fn read_at(file: &File, offset: u64, bytes_max: u32) -> io::Result<Vec<u8>> {
     // The buffer is no larger than the rest of the file.
     let size = file.metadata()?.len();
     let wanted = u64::from(bytes_max).min(size.saturating_sub(offset));

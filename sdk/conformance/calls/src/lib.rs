@@ -8,6 +8,7 @@
 
 mod arguments;
 mod consumer;
+mod directories;
 mod files;
 mod host;
 mod http;
@@ -26,6 +27,7 @@ use self::bindings::exports::millstream::plugin::run::RunError;
 use self::bindings::millstream::plugin::{log, producer as host_producer, timers as host_timers};
 
 pub use consumer::make as consumer;
+pub use directories::make as directories;
 pub use files::make as files;
 pub use host::make as host;
 pub use http::make as http;

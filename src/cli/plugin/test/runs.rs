@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use millstream_runtime::batch::Position;
 use millstream_runtime::clock::SystemClock;
-use millstream_runtime::grants::{Grants, HostGrant, RunnerKind};
+use millstream_runtime::grants::{Access, Grants, HostGrant, RunnerKind};
 use millstream_runtime::limits::PluginLimits;
 use millstream_runtime::plugin::Plugin;
 use millstream_runtime::trial::{RunTrial, RunTrialEnd, RunTrialOutcome, TrialBatch};
@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use super::CaseResult;
 use super::checks::{check_input, check_partitions};
-use super::grants::GrantsDir;
+use super::grants::{Contents, GrantsDir};
 use super::records::{Actual, Expected, Input, bytes, compare_outputs, is_same, present, text};
 use super::transforms::{input_topic, output_topics};
 
@@ -56,6 +56,15 @@ pub(super) struct RunCase {
     http: BTreeSet<HostGrant>,
     #[serde(default)]
     files: BTreeMap<String, String>,
+    /// Directories that the plugin may read, by name, with their files.
+    #[serde(default)]
+    read: Contents,
+    /// Directories that it may write, with the files that they have at first.
+    #[serde(default)]
+    write: Contents,
+    /// All files that these directories must have in the end, except hidden ones.
+    #[serde(default)]
+    written: Contents,
     output: Vec<Expected>,
     /// For a source: the position that it stores.
     #[serde(default, deserialize_with = "present")]
@@ -93,8 +102,9 @@ pub(super) async fn run(plugin: &Arc<Plugin>, case: &RunCase) -> CaseResult {
     let records = case.input.as_ref().map_or(case.output.len(), Vec::len);
     let ran = |problems, cost, log| CaseResult { problems, records, cost, log };
     match outcome(plugin, case).await {
-        Ok(outcome) => {
-            let problems = compare(case, &outcome);
+        Ok((outcome, dir)) => {
+            let mut problems = compare(case, &outcome);
+            problems.extend(dir.compare(&case.written));
             // The time is left out, because most of it is waiting.
             let memory = Some(outcome.memory_bytes).filter(|bytes| *bytes > 0);
             ran(problems, memory.map(|bytes| (None, bytes)), outcome.log)
@@ -103,7 +113,7 @@ pub(super) async fn run(plugin: &Arc<Plugin>, case: &RunCase) -> CaseResult {
     }
 }
 
-async fn outcome(plugin: &Arc<Plugin>, case: &RunCase) -> Result<RunTrialOutcome, String> {
+async fn outcome(plugin: &Arc<Plugin>, case: &RunCase) -> Result<(RunTrialOutcome, GrantsDir), String> {
     check_input(&case.limits, case.partition, case.offset)?;
     check_partitions(case.partitions)?;
     let is_missing = usize::try_from(case.partition).is_ok_and(|partition| partition >= case.partitions);
@@ -112,6 +122,8 @@ async fn outcome(plugin: &Arc<Plugin>, case: &RunCase) -> Result<RunTrialOutcome
         return Err(format!("topic {topic:?} has no partition {partition}: `partitions` is {partitions}"));
     }
     let dir = GrantsDir::new(&case.secrets, &case.files)?;
+    let read = dir.add_directories(Access::Read, &case.read)?;
+    let write = dir.add_directories(Access::Write, &case.write)?;
     let trial = RunTrial {
         kind: if case.input.is_some() { RunnerKind::Sink } else { RunnerKind::Source },
         config: case.config.to_string(),
@@ -119,6 +131,8 @@ async fn outcome(plugin: &Arc<Plugin>, case: &RunCase) -> Result<RunTrialOutcome
         grants: Grants {
             secrets: case.secrets.keys().cloned().collect(),
             files: case.files.keys().map(|name| (name.clone(), name.clone())).collect(),
+            read,
+            write,
             http: case.http.clone(),
         },
         environment: dir.environment(),
@@ -136,7 +150,8 @@ async fn outcome(plugin: &Arc<Plugin>, case: &RunCase) -> Result<RunTrialOutcome
         is_told_to_stop: case.end.is_none(),
         time_max: Duration::from_millis(case.wait_ms.min(WAIT_MS_MAX)),
     };
-    trial.run(Arc::clone(plugin), SystemClock::shared()).await.map_err(|error| error.to_string())
+    let outcome = trial.run(Arc::clone(plugin), SystemClock::shared()).await;
+    Ok((outcome.map_err(|error| error.to_string())?, dir))
 }
 
 /// Returns the differences between the outcome and the case.

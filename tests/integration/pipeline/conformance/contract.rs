@@ -27,7 +27,7 @@ struct Contract {
 }
 
 /// The folders of the packages that belong to the current contract.
-const PACKAGES: [&str; 2] = ["0.2", "0.3"];
+const PACKAGES: [&str; 3] = ["0.2", "0.3", "0.4"];
 
 impl Contract {
     fn read() -> Self {

@@ -43,6 +43,10 @@ pub(super) struct Case {
     #[serde(default)]
     pub(super) files: BTreeMap<String, String>,
     #[serde(default)]
+    pub(super) read: BTreeMap<String, BTreeMap<String, String>>,
+    #[serde(default)]
+    pub(super) write: BTreeMap<String, BTreeMap<String, String>>,
+    #[serde(default)]
     pub(super) secrets: BTreeMap<String, String>,
     #[serde(default)]
     pub(super) hosts: Vec<String>,
@@ -104,6 +108,7 @@ impl Case {
             "typed" => test_plugins::CONFORMANCE_TYPED,
             "sink" => test_plugins::CONFORMANCE_SINK,
             "source" => test_plugins::CONFORMANCE_SOURCE,
+            "filing" => test_plugins::CONFORMANCE_FILING,
             "lent" => test_plugins::CONFORMANCE_LENT,
             "asking" => test_plugins::CONFORMANCE_ASKING,
             "calling" => test_plugins::CONFORMANCE_CALLING,
