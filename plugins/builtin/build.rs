@@ -23,6 +23,8 @@ const BUILTIN: Plugins = Plugins {
         "dedupe",
         "enrich",
         "file-lines",
+        "file-sink",
+        "files",
         "filter",
         "generate",
         "http-poll",

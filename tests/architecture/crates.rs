@@ -50,10 +50,15 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("plugins/builtin", "", ""),
     ("sdk/templates", "", ""),
     // Guests, and the code that they share with the host.
-    ("plugins/*", "plugins/http-endpoint plugins/record-gate plugins/record-identity sdk/rust sdk/csv", ""),
+    (
+        "plugins/*",
+        "plugins/http-endpoint plugins/line-records plugins/record-gate plugins/record-identity sdk/rust sdk/csv",
+        "",
+    ),
     ("plugins/record-gate", "plugins/record-identity sdk/rust", ""),
     ("plugins/record-identity", "sdk/rust", ""),
     ("plugins/http-endpoint", "sdk/rust", ""),
+    ("plugins/line-records", "sdk/rust sdk/csv", ""),
     ("tests/guests/*", "sdk/rust", ""),
     ("sdk/conformance/*", "sdk/conformance/calls", ""),
     ("sdk/conformance/calls", "", ""),

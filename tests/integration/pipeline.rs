@@ -15,6 +15,7 @@ mod demo;
 mod earthquakes;
 mod event_time;
 mod failures;
+mod files;
 mod graphs;
 mod http;
 mod inlines;

@@ -20,6 +20,7 @@ const SHARED_SOURCES: &[&str] = &[
     "plugins/http-endpoint",
     "plugins/record-gate",
     "plugins/record-identity",
+    "plugins/line-records",
     "sdk/csv",
     "sdk/record/Cargo.toml",
     "sdk/record/src",

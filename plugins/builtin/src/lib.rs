@@ -46,7 +46,7 @@ const fn setting(name: &'static str, description: &'static str) -> Setting {
 }
 
 /// All built-in plugins, sorted by name. This is a static, because each use of a constant may copy the components.
-pub static BUILTINS: [Builtin; 19] = [
+pub static BUILTINS: [Builtin; 21] = [
     Builtin {
         name: "access-log-errors",
         role: "transform",
@@ -158,6 +158,48 @@ pub static BUILTINS: [Builtin; 19] = [
             setting("long_lines", "\"cut\", the default, or \"reject\""),
         ],
         component: include_bytes!(env!("GUEST_FILE_LINES")),
+    },
+    Builtin {
+        name: "file-sink",
+        role: "sink",
+        description: "writes records to files, as JSON lines or CSV, each record exactly once",
+        settings: &[
+            setting("dir", "the directory's name in the plugin's grants.write; by default the only one"),
+            setting("name", "the path of the files, like {topic}/{date}/{value.country}; {topic} by default"),
+            setting("format", "\"jsonl\", the default, \"csv\" or \"lines\""),
+            setting("columns", "the fields that become the columns of CSV; by default all fields"),
+            setting("other_fields", "\"reject\", the default, or \"drop\": fields that are not in `columns`"),
+            setting("header", "false leaves out the header line of CSV"),
+            setting("separator", "\",\" by default"),
+            setting("roll_bytes", "the size at which a file is finished; 128MiB by default"),
+            setting("roll_ms", "the age at which a file is finished; 1m by default"),
+            setting("max_open_files", "the most unfinished files of a partition; 100 by default"),
+        ],
+        component: include_bytes!(env!("GUEST_FILE_SINK")),
+    },
+    Builtin {
+        name: "files",
+        role: "source",
+        description: "produces the lines of all files that match a pattern, also of gzipped ones",
+        settings: &[
+            setting("dir", "the directory's name in the plugin's grants.read; by default the only one"),
+            setting("pattern", "the paths of the files below it, like **/*.log*"),
+            setting("exclude", "patterns of files and directories that are left out"),
+            setting("follow", "true waits for more lines and more files"),
+            setting(
+                "last_line_wait_ms",
+                "with `follow`, the wait for the last line's line break; 30s by default",
+            ),
+            setting("skip_lines", "lines at the beginning of each file that are not data"),
+            setting("header", "true takes the names of the columns from the next line below any titles"),
+            setting(
+                "quotes",
+                "true keeps a line break inside double quotes, as in CSV; the default for a table that is not followed",
+            ),
+            setting("max_line_bytes", "the longest line, like 64KiB; 1000000 by default"),
+            setting("long_lines", "\"cut\", the default, or \"reject\""),
+        ],
+        component: include_bytes!(env!("GUEST_FILES")),
     },
     Builtin {
         name: "filter",

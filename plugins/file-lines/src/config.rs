@@ -1,10 +1,7 @@
 //! The pipeline's `config:`.
 
-use millstream_sdk::prelude::*;
+use line_records::Options;
 use serde::Deserialize;
-
-/// The largest valid `max_line_bytes`. The plugin keeps one line in memory.
-const MAX_LINE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// The keys are described on the crate's page.
 #[derive(Deserialize)]
@@ -42,11 +39,9 @@ fn max_line_bytes() -> usize {
 }
 
 impl Config {
-    pub(crate) fn check(&self) -> Result<()> {
-        if (1..=MAX_LINE_BYTES_MAX).contains(&self.max_line_bytes) {
-            return Ok(());
-        }
-        let found = self.max_line_bytes;
-        Err(Error::stop(format!("`max_line_bytes` is {found}: use 1 to {MAX_LINE_BYTES_MAX}")))
+    pub(crate) fn options(&self) -> Options {
+        let Self { follow, skip_lines, header, quotes, max_line_bytes, long_lines, .. } = *self;
+        let rejects_long_lines = long_lines == LongLines::Reject;
+        Options { follow, skip_lines, header, quotes, max_line_bytes, rejects_long_lines }
     }
 }

@@ -26,7 +26,6 @@
 //! compressed stops the source.
 
 mod config;
-mod lines;
 mod position;
 mod reading;
 
@@ -43,7 +42,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 #[source]
 fn file_lines(source: &mut Source, config: &Config) -> Result<()> {
-    config.check()?;
+    config.options().check()?;
     let saved = source.load_position()?;
     // A header line may follow the position.
     let mut parts = saved.iter().flat_map(|saved| saved.splitn(2, |byte| *byte == b'\n'));

@@ -1,16 +1,14 @@
 //! Reads a file line by line, and continues with the file that replaces it.
 
-use millstream_csv::{HEAD_BYTES, HEAD_LINES, HEADER, Head, Header, TITLE};
+use line_records::{Line, Lines, Records};
+use millstream_csv::{HEAD_BYTES, HEAD_LINES};
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::File;
 
-use crate::config::{Config, LongLines};
-use crate::lines::{Line, Lines};
+use crate::config::Config;
 use crate::position::{Position, mark_at};
 
 const READ_BYTES: u32 = 256 * 1024;
-/// The longest header line that a saved position has room for.
-const SAVED_HEADER_BYTES_MAX: usize = 60 * 1024;
 /// After a rotation, a program may still write to the old file. The plugin leaves the old file after this number of
 /// checks without new bytes. Checks count only once the new file has bytes.
 const QUIET_CHECKS: u32 = 5;
@@ -27,12 +25,7 @@ pub(crate) struct Reading<'c> {
     /// The end of what was read.
     read_to: Position,
     lines: Lines,
-    /// The line with the names of the columns.
-    header: Option<Header>,
-    /// The number of that line, or of the first such line.
-    header_line: u64,
-    /// True if a later line has replaced it, as where two files were joined. The saved position has it then.
-    is_header_replaced: bool,
+    records: Records,
     quiet_checks: u32,
 }
 
@@ -68,9 +61,7 @@ impl<'c> Reading<'c> {
             next_line,
             read_to,
             lines,
-            header: None,
-            header_line: 0,
-            is_header_replaced: false,
+            records: Records::new(config.options()),
             quiet_checks: 0,
         };
         reading.read_head()?;
@@ -79,36 +70,13 @@ impl<'c> Reading<'c> {
 
     /// Continues with the header line that was saved with the position, unless the file is read from its beginning.
     pub(crate) fn replace_header(&mut self, text: &[u8]) {
-        if self.next_line.line > 0 && self.config.header != Some(false) {
-            self.header = Some(Header::new(text.to_vec()));
-            self.is_header_replaced = true;
+        if self.next_line.line > 0 {
+            self.records.replace_header(text);
         }
     }
 
-    /// Finds out from the beginning of the file how its lines end, and which of them is the header line.
     fn read_head(&mut self) -> Result<()> {
-        let Config { follow, skip_lines, header, quotes, max_line_bytes, .. } = *self.config;
-        let bytes = self.file.read(0, HEAD_BYTES)?;
-        let head = Head::of(&bytes);
-        let guess = head.header.filter(|_| header != Some(false));
-        let is_table = guess.is_some() || header == Some(true);
-        // In a file that grows, carriage returns may belong to a progress bar, and a stray quote would hold lines back.
-        self.lines.at_returns = head.ends_at_returns && (is_table || !follow);
-        self.lines.quotes = quotes.unwrap_or(is_table && !follow);
-        self.header_line = guess.as_ref().map_or(0, |(number, _)| *number as u64);
-        let mut text = guess.map(|(_, text)| text);
-        if header == Some(true) {
-            self.header_line = self.header_line.max(skip_lines);
-            let mut lines = Lines::new(max_line_bytes, self.lines.quotes);
-            lines.at_returns = self.lines.at_returns;
-            let number = usize::try_from(self.header_line).unwrap_or(usize::MAX);
-            text = lines.take(&bytes).into_iter().nth(number).map(|line| line.text);
-            text = text.map(without_byte_order_mark).transpose()?;
-        }
-        if !self.is_header_replaced {
-            self.header = text.map(Header::new).or(self.header.take().filter(|_| header == Some(true)));
-        }
-        Ok(())
+        self.records.read_head(&self.file.read(0, HEAD_BYTES)?, &mut self.lines)
     }
 
     /// Sends the lines that were added. Returns false if there is nothing new.
@@ -163,10 +131,10 @@ impl<'c> Reading<'c> {
     pub(crate) fn find_next_file(&mut self, source: &mut Source) -> Result<()> {
         if !self.read_to.is_in(&self.file)? {
             // The file was emptied. A copy may have the lines that were written just before.
-            let replaced = self.header.take().filter(|_| self.is_header_replaced);
+            let replaced = self.records.replaced_header().map(<[u8]>::to_vec);
             *self = Self::resume(self.config, self.next_line)?;
             if let Some(header) = replaced {
-                self.replace_header(header.text());
+                self.replace_header(&header);
             }
             return self.save(source);
         }
@@ -215,54 +183,18 @@ impl<'c> Reading<'c> {
         let is_replaced = self.config.follow || self.config.rotated.is_some();
         self.next_line.mark = is_replaced.then(|| mark_at(&self.file, self.next_line.offset)).transpose()?;
         let mut position = self.next_line.to_text().into_bytes();
-        if let Some(header) = self.header.as_ref().filter(|_| self.is_header_replaced) {
+        if let Some(header) = self.records.replaced_header() {
             position.push(b'\n');
-            position.extend_from_slice(header.text());
+            position.extend_from_slice(header);
         }
         source.save_position(position)
     }
 
-    fn send(&mut self, source: &mut Source, mut line: Line) -> Result<()> {
-        let Config { skip_lines, header, long_lines, .. } = self.config;
+    fn send(&mut self, source: &mut Source, line: Line) -> Result<()> {
         let number = self.next_line.line;
-        if number == 0 {
-            line.text = without_byte_order_mark(line.text)?;
-        }
         self.next_line.line += 1;
-        if number < *skip_lines {
-            return Ok(());
-        }
-        let is_declared = *header == Some(true);
-        if is_declared && number <= self.header_line {
-            self.header = Some(Header::new(line.text)).filter(|_| number == self.header_line);
-            return Ok(());
-        }
-        if number > self.header_line
-            && line.text.len() <= SAVED_HEADER_BYTES_MAX
-            && self.header.as_mut().is_some_and(|header| header.follow(&line.text))
-        {
-            self.is_header_replaced = true;
-            if is_declared {
-                return Ok(());
-            }
-        }
-        let mut message = Outgoing::new(line.text).header("line", number.to_string());
-        if let Some(bytes) = line.cut_from {
-            metrics::counter("long_lines", 1)?;
-            let what = if *long_lines == LongLines::Cut { "cut" } else { "not sent" };
-            log::warn(format!("line {number} has {bytes} bytes, more than `max_line_bytes`, and is {what}"));
-            if *long_lines == LongLines::Reject {
-                return Ok(());
-            }
-            message = message.header("cut-from-bytes", bytes.to_string());
-        }
-        if let Some(header) = &self.header {
-            message = message.header(if is_declared { "columns" } else { HEADER }, header.text().to_vec());
-            if number < self.header_line {
-                message = message.header(TITLE, "");
-            }
-        }
-        source.send(message)
+        let Some(line) = self.records.accept(number, line)? else { return Ok(()) };
+        self.records.record(&self.config.file, number, line)?.map_or(Ok(()), |record| source.send(record))
     }
 }
 
@@ -273,22 +205,4 @@ fn open_if_there(name: &str) -> Result<Option<File>> {
         Err(Error::Retry(_)) => Ok(None),
         Err(error) => Err(error),
     }
-}
-
-/// Removes the byte order mark from the first line. Returns an error if the file is not text that can be read.
-fn without_byte_order_mark(mut line: Vec<u8>) -> Result<Vec<u8>> {
-    if line.starts_with(b"\xff\xfe") || line.starts_with(b"\xfe\xff") {
-        return Err(Error::stop(
-            "the file is UTF-16: save it as UTF-8, or convert it with `iconv -f UTF-16 -t UTF-8`",
-        ));
-    }
-    if line.starts_with(b"\x1f\x8b") || line.starts_with(b"PK\x03\x04") {
-        return Err(Error::stop(
-            "the file is compressed, or a workbook: unpack it first, or save the table as CSV",
-        ));
-    }
-    if line.starts_with(b"\xef\xbb\xbf") {
-        line.drain(..3);
-    }
-    Ok(line)
 }

@@ -4,15 +4,15 @@ use millstream_csv::Quote;
 
 /// A line without its line break.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Line {
-    pub(crate) text: Vec<u8>,
+pub struct Line {
+    pub text: Vec<u8>,
     /// The line's length in the file, if only its beginning was kept.
-    pub(crate) cut_from: Option<u64>,
+    pub cut_from: Option<u64>,
 }
 
 /// The line whose end was not read yet.
-#[derive(Debug)]
-pub(crate) struct Lines {
+#[derive(Clone, Debug)]
+pub struct Lines {
     bytes_max: usize,
     /// If true, a line break in double quotes is part of the line.
     pub(crate) quotes: bool,
@@ -26,40 +26,45 @@ pub(crate) struct Lines {
 }
 
 impl Lines {
-    pub(crate) fn new(bytes_max: usize, quotes: bool) -> Self {
+    pub fn new(bytes_max: usize, quotes: bool) -> Self {
         Self { bytes_max, quotes, at_returns: false, text: Vec::new(), bytes: 0, quote: Some(Quote::Start) }
     }
 
     /// Returns the number of bytes of the line that has not ended.
-    pub(crate) fn pending_bytes(&self) -> u64 {
+    pub fn pending_bytes(&self) -> u64 {
         self.bytes
     }
 
     /// Returns true if a quote was probably never closed: it is open, and the line is too long or the file ends.
-    pub(crate) fn has_stray_quote(&self, is_at_end: bool) -> bool {
+    pub fn has_stray_quote(&self, is_at_end: bool) -> bool {
         self.quote == Some(Quote::Inside) && (is_at_end || self.text.len() > self.bytes_max)
     }
 
     /// Drops the line. The caller reads it again from its beginning, with its quotes as ordinary characters.
-    pub(crate) fn ignore_quotes(&mut self) {
+    pub fn ignore_quotes(&mut self) {
         self.end();
         self.quote = None;
     }
 
     /// Adds bytes that were read, and returns the lines that end in them.
-    pub(crate) fn take(&mut self, mut read: &[u8]) -> Vec<Line> {
+    pub fn take(&mut self, mut read: &[u8]) -> Vec<Line> {
         let mut lines = Vec::new();
-        while let Some(end) = self.find_end(read) {
-            self.keep(&read[..end]);
-            lines.push(self.end());
-            read = &read[end + 1..];
+        while let (Some(line), taken) = self.take_one(read) {
+            lines.push(line);
+            read = &read[taken..];
         }
-        self.keep(read);
         lines
     }
 
+    /// Adds bytes up to the end of a line. Returns the line if it ends in them, and the number of bytes that were added.
+    pub fn take_one(&mut self, read: &[u8]) -> (Option<Line>, usize) {
+        let end = self.find_end(read);
+        self.keep(&read[..end.unwrap_or(read.len())]);
+        end.map_or((None, read.len()), |end| (Some(self.end()), end + 1))
+    }
+
     /// Ends the line here, and returns it.
-    pub(crate) fn end(&mut self) -> Line {
+    pub fn end(&mut self) -> Line {
         let Self { bytes_max, quotes, at_returns, bytes, .. } = *self;
         let mut text = std::mem::take(&mut self.text);
         *self = Self { at_returns, ..Self::new(bytes_max, quotes) };
