@@ -6,6 +6,7 @@ mod graph;
 mod new;
 mod pauses;
 mod plan;
+mod schema;
 mod status;
 
 use std::path::PathBuf;
@@ -60,6 +61,8 @@ pub(crate) enum PipelineCommand {
     Flush(flush::PipelineFlushArgs),
     /// Delete a pipeline and stop its stages. Its topics and its committed offsets stay
     Delete(PipelineDeleteArgs),
+    /// Print the JSON Schema of pipeline files, with which editors complete them. Needs no node
+    Schema(schema::PipelineSchemaArgs),
 }
 
 #[derive(Debug, Args)]
@@ -156,6 +159,7 @@ pub(super) fn run(command: PipelineCommand, output: &mut Output) -> Result<(), F
         PipelineCommand::Resume(args) => pauses::resume(&args, output),
         PipelineCommand::Reset(args) => pauses::reset(&args, output),
         PipelineCommand::Flush(args) => flush::run(&args, output),
+        PipelineCommand::Schema(args) => schema::run(&args, output),
         PipelineCommand::Delete(args) => {
             let client = AdminClient::new(&args.connection);
             let removed = client.call(&route::DeletePipeline::request(&args.name).with_json())?;

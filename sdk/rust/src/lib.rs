@@ -22,6 +22,7 @@
 //! - With configuration, take it as `config: &Config`, or write `#[transform] impl Transform for …`: see [`Transform`].
 //! - [`log`], [`metrics`] and, if it is granted, [`secret`] call the host.
 //! - Plugins that produce or consume by themselves are functions with `#[source]` or `#[sink]`: see [`run`].
+//! - [`schema`] derives a JSON Schema of the configuration, for editors.
 //! - [`units`] reads times like `30s` and sizes like `50MiB` from the configuration.
 //! - [`testing`] runs a transform with plain `cargo test`, without WebAssembly.
 //!
@@ -39,6 +40,7 @@ pub mod log;
 pub mod metrics;
 pub mod prelude;
 pub mod run;
+pub mod schema;
 pub mod state;
 #[cfg(not(target_family = "wasm"))]
 pub mod testing;
@@ -61,11 +63,12 @@ pub mod guest;
 pub use error::{Error, Result};
 pub use expected::Expected;
 pub use json::{Decimal, JSON_LEVELS_MAX, JsonFields, JsonObject, check_json_nesting};
-pub use millstream_sdk_macros::{sink, source, transform};
+pub use millstream_sdk_macros::{ConfigSchema, sink, source, transform};
 pub use output::{Output, RecordBuilder};
 pub use payload::Payload;
 pub use record::{Header, Headers, Position, Record};
 pub use run::{Message, Outgoing, Sink, Source, secret};
+pub use schema::ConfigSchema;
 pub use state::{Clock, State, Timer, Timers};
 pub use transform::{NoConfig, Transform};
 

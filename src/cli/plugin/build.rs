@@ -14,8 +14,10 @@ use wasi_preview1_component_adapter_provider::{
 use wit_component::{ComponentEncoder, StringEncoding, embed_component_metadata};
 use wit_parser::Resolve;
 
+use super::config_schema;
 use super::inspect::Findings;
 use super::project::Project;
+use crate::input::text::read_text;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{self, Output};
 
@@ -40,7 +42,8 @@ pub(super) fn run(args: &PluginBuildArgs, output: &mut Output) -> Result<(), Fai
     for command in project.commands() {
         run_command(&project, command)?;
     }
-    let component = component(&project)?;
+    let mut component = component(&project)?;
+    add_schema(&project, &mut component)?;
     let findings = Findings::of(&project.component(), &component)?;
     write(&project.component(), &component)?;
     findings.show(project.name(), output)?;
@@ -125,6 +128,17 @@ fn component(project: &Project) -> Result<Vec<u8>, Failure> {
 /// false for damaged modules, which the engine describes better.
 fn has_component_metadata(module: &[u8]) -> bool {
     wit_component::metadata::decode(module).is_ok_and(|(without_metadata, _)| without_metadata.is_some())
+}
+
+/// Puts the project's `config.schema.json` into the plugin, if there is such a file.
+fn add_schema(project: &Project, component: &mut Vec<u8>) -> Result<(), Failure> {
+    let path = project.dir().join("config.schema.json");
+    match read_text(&path) {
+        Ok(schema) => config_schema::add(component, &schema)
+            .map_err(|error| Failure::Plugin { path, reason: format!("it is not a JSON object: {error}") }),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(source) => Err(Failure::Input { path, source }),
+    }
 }
 
 /// Writes the file atomically, because a node may be watching the directory for new plugins.

@@ -6,17 +6,34 @@ use std::path::Path;
 
 use millstream_builtin::{BUILTINS, Builtin};
 use millstream_runtime::pipeline::{BUILTIN, unknown_builtin};
+use serde::Serialize;
 
+use super::config_schema::{self, Setting};
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, Table};
 
+/// A plugin that ships with this binary, with the keys of its `config`.
+#[derive(Debug, Serialize)]
+pub(super) struct Described {
+    #[serde(flatten)]
+    pub(super) plugin: &'static Builtin,
+    settings: Vec<Setting>,
+}
+
+impl Described {
+    pub(super) fn of(plugin: &'static Builtin) -> Self {
+        Self { plugin, settings: config_schema::settings(plugin.component) }
+    }
+}
+
 pub(super) fn list(output: &mut Output) -> Result<(), Failure> {
+    let plugins: Vec<Described> = BUILTINS.iter().map(Described::of).collect();
     if output.json() {
-        return output.document(&BUILTINS);
+        return output.document(&plugins);
     }
     let mut table = Table::new(["PLUGIN", "ROLE", "DESCRIPTION"]);
-    for plugin in &BUILTINS {
-        let settings: Vec<&str> = plugin.settings.iter().map(|setting| setting.name).collect();
+    for Described { plugin, settings } in &plugins {
+        let settings: Vec<&str> = settings.iter().map(|setting| setting.name.as_str()).collect();
         table.row([plugin.reference(), plugin.role.to_owned(), plugin.description.to_owned()]);
         table.row([String::new(), String::new(), format!("config: {}", settings.join(", "))]);
     }

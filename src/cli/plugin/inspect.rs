@@ -5,12 +5,14 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use millstream_api::plugins::plugin_hash;
-use millstream_builtin::{Builtin, Setting};
 use millstream_pipelines::signature::{Signature, SignatureError, TrustedKeys, read_beside, signature_path};
 use millstream_runtime::engine::{Contract, PluginForm};
 use millstream_runtime::grants::Capability;
 use serde::Serialize;
+use serde_json::{Map, Value};
 
+use super::builtin::Described;
+use super::config_schema::{self, Setting};
 use super::{builtin, compile};
 use crate::admin::client::AdminConnection;
 use crate::terminal::failure::Failure;
@@ -47,7 +49,12 @@ pub(super) struct Findings {
     signature: Option<SignatureFindings>,
     /// Set if the plugin ships with this binary.
     #[serde(skip_serializing_if = "Option::is_none")]
-    builtin: Option<&'static Builtin>,
+    builtin: Option<Described>,
+    /// The JSON Schema of the plugin's `config`, if it publishes one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    config_schema: Option<Map<String, Value>>,
+    #[serde(skip)]
+    settings: Vec<Setting>,
 }
 
 #[derive(Debug, Serialize)]
@@ -72,6 +79,8 @@ impl Findings {
             needs: plugin.needs().clone(),
             signature: None,
             builtin: None,
+            config_schema: config_schema::read(bytes),
+            settings: config_schema::settings(bytes),
         })
     }
 
@@ -102,7 +111,18 @@ impl Findings {
         if output.json() {
             return output.document(self);
         }
-        let Self { file, bytes, sha256, form, contract, needs, signature, builtin } = self;
+        let Self {
+            file,
+            bytes,
+            sha256,
+            form,
+            contract,
+            needs,
+            signature,
+            builtin,
+            settings,
+            config_schema: _,
+        } = self;
         let contract = match contract {
             Some(Contract::V0_1) => " of contract 0.1",
             Some(Contract::V0_2) => " of contract 0.2",
@@ -133,18 +153,21 @@ impl Findings {
             let needs = needs.join(", ");
             output.line(format_args!("  imports what its place and its grants must allow: {needs}"))?;
         }
-        builtin.map_or(Ok(()), |builtin| describe(builtin, output))
+        match builtin {
+            Some(builtin) => output.line(format_args!("  {}; its config:", builtin.plugin.description))?,
+            None if !settings.is_empty() => output.line("  its config:")?,
+            None => {}
+        }
+        describe(settings, output)
     }
 }
 
-/// Prints the description and the settings of a plugin that ships with this binary.
-fn describe(builtin: &Builtin, output: &mut Output) -> Result<(), Failure> {
-    output.line(format_args!("  {}; its config:", builtin.description))?;
-    let width = builtin.settings.iter().map(|setting| setting.name.len()).max().unwrap_or_default();
-    for Setting { name, description } in builtin.settings {
-        output.line(format_args!("    {name:width$}  {description}"))?;
-    }
-    Ok(())
+/// Prints the keys of a plugin's `config`. Their texts come from the plugin, and must not steer the terminal.
+fn describe(settings: &[Setting], output: &mut Output) -> Result<(), Failure> {
+    let width = settings.iter().map(|setting| setting.name.len()).max().unwrap_or_default().min(40);
+    settings.iter().try_for_each(|Setting { name, description }| {
+        output.line(format!("    {name:width$}  {description}").replace(char::is_control, " ").trim_end())
+    })
 }
 
 /// Returns the name of the interface that the component exports, or of the module's ABI.
@@ -163,7 +186,7 @@ pub(super) fn run(args: &PluginInspectArgs, output: &mut Output) -> Result<(), F
     let findings = Findings::of(file, &builtin::read(file)?)?;
     let findings = match builtin::named(file)? {
         // It is part of the binary, and so needs no signature.
-        Some(builtin) => Findings { builtin: Some(builtin), ..findings },
+        Some(builtin) => Findings { builtin: Some(Described::of(builtin)), ..findings },
         None => findings.with_signature(keys.as_deref())?,
     };
     findings.show(&file.display().to_string(), output)

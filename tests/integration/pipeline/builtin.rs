@@ -133,3 +133,30 @@ fn the_list_of_builtin_plugins_has_the_settings_that_each_takes() {
         (&json!("transform-batch"), &json!("transform"))
     );
 }
+
+/// Updates `docs/pipeline.schema.json` if MILLSTREAM_UPDATE is set.
+#[test]
+fn the_published_schema_is_up_to_date() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/pipeline.schema.json");
+    let printed = millstream(&["pipeline", "schema"]).stdout;
+    if std::env::var_os("MILLSTREAM_UPDATE").is_some() {
+        std::fs::write(&path, &printed).unwrap();
+    }
+    assert!(std::fs::read_to_string(&path).unwrap() == printed, "run the tests with MILLSTREAM_UPDATE=1");
+}
+
+#[test]
+fn the_schema_of_a_file_describes_the_config_of_its_own_plugins() {
+    let (dir, file) =
+        pipeline_file("pipeline: p\nplugins: {mine: m.wasm}\nstages: {s: {from: a, to: b, plugin: mine}}\n");
+    std::fs::write(dir.path().join("m.wasm"), millstream_builtin::find("mask").unwrap().component).unwrap();
+    let schema = succeed(&millstream(&["pipeline", "schema", &text(&file)]));
+    assert_eq!(schema["$defs"]["stage"]["allOf"], json!([{"$ref": "#/$defs/configOfPlugin"}]));
+    let rules = schema["$defs"]["configOfPlugin"]["allOf"].as_array().unwrap();
+    let rule =
+        rules.iter().find(|rule| rule["if"]["properties"]["plugin"]["enum"] == json!(["mine"])).unwrap();
+    let reference = rule["then"]["properties"]["config"]["$ref"].as_str().unwrap();
+    let config = schema.pointer(&reference[1..]).unwrap();
+    assert_eq!(config["additionalProperties"], false);
+    assert_eq!(config["properties"]["hide"]["items"], json!({"type": "string"}));
+}

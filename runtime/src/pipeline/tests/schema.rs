@@ -1,20 +1,6 @@
-//! Tests that the published schema matches the parser.
-
-use std::path::Path;
+//! Tests that the schema matches the parser.
 
 use super::*;
-
-/// Updates `docs/pipeline.schema.json` if MILLSTREAM_UPDATE is set.
-#[test]
-fn the_published_schema_is_up_to_date() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/pipeline.schema.json");
-    let expect = format!("{:#}\n", json_schema());
-    if std::env::var_os("MILLSTREAM_UPDATE").is_some() {
-        std::fs::write(&path, &expect).unwrap();
-    }
-    let published = std::fs::read_to_string(&path).unwrap_or_default();
-    assert_eq!(published, expect, "run the tests with MILLSTREAM_UPDATE=1");
-}
 
 /// Compares the keys in the schema with those that the parser lists in its errors.
 #[test]

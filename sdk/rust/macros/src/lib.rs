@@ -1,4 +1,6 @@
-//! The attribute macro of `millstream-sdk`.
+//! The macros of `millstream-sdk`.
+
+mod schema;
 
 use proc_macro::TokenStream;
 use proc_macro2::{Span, TokenStream as Tokens};
@@ -35,6 +37,12 @@ pub fn source(arguments: TokenStream, item: TokenStream) -> TokenStream {
     expand_run("Source", &arguments.into(), item.into()).unwrap_or_else(Error::into_compile_error).into()
 }
 
+/// Derives the JSON Schema of a plugin's configuration: see the module `millstream_sdk::schema`.
+#[proc_macro_derive(ConfigSchema, attributes(schema, serde))]
+pub fn config_schema(item: TokenStream) -> TokenStream {
+    syn::parse(item).and_then(|input| schema::expand(&input)).unwrap_or_else(Error::into_compile_error).into()
+}
+
 /// `handle` is the type that the function gets from the host.
 fn expand_run(handle: &str, arguments: &Tokens, item: Tokens) -> Result<Tokens, Error> {
     let (attribute, handle) = (handle.to_lowercase(), Ident::new(handle, Span::call_site()));
@@ -67,6 +75,7 @@ fn expand_run(handle: &str, arguments: &Tokens, item: Tokens) -> Result<Tokens, 
     Ok(quote! {
         #function
 
+        ::millstream_sdk::__publish_schema!(#config);
         ::millstream_sdk::__export_run!(#config, |#unused: &#config| {
             #name(&mut ::millstream_sdk::#handle::__new() #argument)
         });
@@ -107,6 +116,7 @@ fn of_impl(block: &ItemImpl, export: &Ident) -> Result<Tokens, Error> {
             let name = path.path.get_ident();
             Ok(quote! {
                 #block
+                ::millstream_sdk::__publish_schema!(<#name as ::millstream_sdk::Transform>::Config);
                 ::millstream_sdk::#export!(#name);
             })
         }
@@ -161,6 +171,7 @@ fn of_function(function: &ItemFn, export: &Ident) -> Result<Tokens, Error> {
             }
         }
 
+        ::millstream_sdk::__publish_schema!(#config);
         ::millstream_sdk::#export!(#name);
     })
 }

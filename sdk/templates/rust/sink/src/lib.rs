@@ -7,8 +7,8 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::run;
 use serde::Deserialize;
 
-/// The pipeline's `config:`.
-#[derive(Deserialize)]
+/// The pipeline's `config:`. Editors show the comments of its fields.
+#[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
     /// Most records of one poll.

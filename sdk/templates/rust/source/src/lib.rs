@@ -5,8 +5,8 @@ use std::time::Duration;
 use millstream_sdk::prelude::*;
 use serde::Deserialize;
 
-/// The pipeline's `config:`.
-#[derive(Deserialize)]
+/// The pipeline's `config:`. Editors show the comments of its fields.
+#[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
     /// The text in front of each record's number.

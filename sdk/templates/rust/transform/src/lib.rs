@@ -3,8 +3,8 @@
 use millstream_sdk::prelude::*;
 use serde::Deserialize;
 
-/// The pipeline's `config:`.
-#[derive(Deserialize)]
+/// The pipeline's `config:`. Editors show the comments of its fields.
+#[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
     /// The text that a record's value must contain.
