@@ -19,13 +19,12 @@ use millstream_sdk::prelude::*;
 use serde::{Deserialize, Serialize};
 
 /// The pipeline's `config:`.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields, default)]
 struct Config {
-    /// The lowest status that is an error.
+    /// The lowest status that is an error; 400 by default.
     min_status: u16,
-    /// The number of pairs of status and path with their own counters. All others are counted together for each status,
-    /// under the path `(other)`.
+    /// Pairs of status and path that are counted one by one; 10000 by default. All others count as `(other)`.
     paths_max: usize,
 }
 

@@ -34,15 +34,16 @@ use millstream_sdk::prelude::*;
 use serde::Deserialize;
 
 /// The pipeline's `config:`.
-#[derive(Deserialize)]
+#[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
+    /// "request" gives each record the time of its request.
     #[serde(default)]
     timestamp: Timestamp,
 }
 
 /// The timestamp of the output.
-#[derive(Clone, Copy, Default, Deserialize)]
+#[derive(Clone, Copy, Default, Deserialize, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 enum Timestamp {
     #[default]

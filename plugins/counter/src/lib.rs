@@ -7,7 +7,7 @@ use std::time::Duration;
 use millstream_sdk::prelude::*;
 use serde::Deserialize;
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
     /// The position of the field, from 0.

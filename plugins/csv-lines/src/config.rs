@@ -1,29 +1,37 @@
 //! The pipeline's `config:`.
 
 use millstream_csv::SEPARATORS;
+use millstream_sdk::ConfigSchema;
 use serde::Deserialize;
 
 /// The fields are described on the crate's page.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
+    /// The names of the fields, which are found in the file's header line; by default all of its names.
     pub(crate) columns: Option<Vec<String>>,
+    /// The columns that hold numbers.
     #[serde(default)]
     pub(crate) numbers: Vec<String>,
+    /// The character between fields; "," by default.
     pub(crate) separator: Option<char>,
-    /// If it is set, digits may be in groups of three.
+    /// "," for numbers like 1.234,50.
     pub(crate) decimal: Option<char>,
+    /// "json", the default, or "line" to pass lines on as they are.
     #[serde(default)]
     pub(crate) output: Form,
+    /// The column that becomes the record's key.
     pub(crate) key: Option<String>,
+    /// A list of {column, gte, to}: the first that holds names the topic.
     #[serde(default)]
     routes: Vec<RouteConfig>,
+    /// "reject", the default, "drop" or "keep": rows like Total,12.
     #[serde(default)]
     pub(crate) totals: Totals,
 }
 
 /// Decides what happens to a row that sums up others.
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Totals {
     /// Keeps it with a warning if it can be data, and otherwise rejects it.
@@ -34,7 +42,7 @@ pub(crate) enum Totals {
     Keep,
 }
 
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Form {
     #[default]
@@ -42,7 +50,7 @@ pub(crate) enum Form {
     Line,
 }
 
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct RouteConfig {
     column: String,

@@ -20,19 +20,23 @@ use millstream_sdk::{Decimal, Expected, JsonObject, check_json_nesting};
 use serde::Deserialize;
 
 /// The pipeline's `config:`.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
+    /// The name of the table in the stage's `tables`.
     table: String,
+    /// The field that has the key in the table; the record's key by default.
     by: Option<String>,
+    /// The field that gets the value; by default it has the table's name.
     #[serde(rename = "as")]
     field: Option<String>,
+    /// "keep", the default, "drop" or "reject": records that the table has no value for.
     #[serde(default)]
     missing: Missing,
 }
 
 /// Decides what happens to records whose key the table does not have.
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 enum Missing {
     #[default]

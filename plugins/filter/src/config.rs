@@ -1,5 +1,6 @@
 //! The pipeline's `config:`.
 
+use millstream_sdk::ConfigSchema;
 use millstream_sdk::JsonFields;
 use regex_lite::Regex;
 use serde::Deserialize;
@@ -9,33 +10,45 @@ use crate::Subject;
 use crate::condition::{Condition, number_in};
 
 /// The keys are described on the crate's page.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
+    /// The header that is compared, in the place of a field.
     header: Option<String>,
+    /// The field that is compared: a dotted path, or a JSON pointer.
     field: Option<String>,
+    /// "keep", the default, or "drop": what happens to records that match.
     #[serde(default)]
     pub(crate) action: Action,
-    /// `Some(Value::Null)` compares with null, and `None` is no condition.
+    /// Matches this value, which may be null.
     #[serde(default, deserialize_with = "present")]
     equals: Option<Value>,
+    /// Matches any other value, and a field that is missing.
     #[serde(default, deserialize_with = "present")]
     not_equals: Option<Value>,
+    /// Matches each value of this list.
     #[serde(rename = "in")]
     one_of: Option<Vec<Value>>,
+    /// Matches text that begins with this.
     starts_with: Option<String>,
-    /// Another name of `starts_with`.
+    /// The same as starts_with: it takes no pattern.
     matches: Option<String>,
+    /// Matches text in which this regular expression is found.
     regex: Option<String>,
+    /// `true` matches a field that is there, `false` one that is missing.
     exists: Option<bool>,
+    /// Matches greater numbers.
     gt: Option<Value>,
+    /// Matches this number and greater ones.
     gte: Option<Value>,
+    /// Matches smaller numbers.
     lt: Option<Value>,
+    /// Matches this number and smaller ones.
     lte: Option<Value>,
 }
 
 /// Decides what happens to a record that matches. The opposite happens to all others.
-#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Action {
     #[default]

@@ -2,11 +2,12 @@
 
 use std::collections::HashMap;
 
+use millstream_sdk::ConfigSchema;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
 /// The part of a response that becomes a record.
-#[derive(Deserialize, Clone, Copy, Default, PartialEq)]
+#[derive(Deserialize, Clone, Copy, Default, PartialEq, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Split {
     /// An element of an array.

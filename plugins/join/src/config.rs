@@ -1,7 +1,10 @@
 //! The pipeline's `config:`.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use millstream_sdk::ConfigSchema;
+use millstream_sdk::schema::{Either, OneOrMany};
 use millstream_sdk::window::configured_time;
 use serde::Deserialize;
 use serde_json::Value;
@@ -9,19 +12,28 @@ use serde_json::Value;
 use crate::waiting::Json;
 
 /// The keys are described on the crate's page.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
+    /// The two topics, or {NAME: TOPIC, NAME: TOPIC} with names for the output.
+    #[schema(Either<Vec<String>, BTreeMap<String, String>>)]
     topics: Value,
+    /// The longest time between two records that belong together, like 10m.
+    #[schema(String)]
     within: Value,
+    /// How far records may be out of order; 0s by default.
+    #[schema(Option<String>)]
     grace: Option<Value>,
+    /// The names whose records are also written without a partner.
+    #[schema(Option<OneOrMany<String>>)]
     unmatched: Option<Value>,
+    /// "join", the default, "drop" or "reject": records that may have missed a partner.
     #[serde(default)]
     late: Late,
 }
 
 /// Decides what happens to a record that may have missed a partner.
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Late {
     /// It is joined with the partners that are left.

@@ -18,13 +18,16 @@ use millstream_sdk::{Decimal, Expected, JsonObject};
 use serde::Deserialize;
 
 /// The pipeline's `config:`.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
+    /// Fields whose value becomes ***.
     #[serde(default)]
     hide: Vec<String>,
+    /// Fields that are left out.
     #[serde(default)]
     remove: Vec<String>,
+    /// Numbers, and the decimal places that each keeps, like {price: 0}.
     #[serde(default)]
     round: BTreeMap<String, u32>,
 }

@@ -29,11 +29,12 @@ const KEY_BYTES_MIN: usize = 16;
 const PSEUDONYM_BYTES: usize = 16;
 
 /// The pipeline's `config:`.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
+    /// The fields to replace.
     fields: Vec<String>,
-    /// The name of the secret that is the key.
+    /// The name of the granted secret that is the key; "pseudonyms" by default.
     #[serde(default = "key_name")]
     key: String,
 }

@@ -29,11 +29,12 @@ use serde::Deserialize;
 const OWN_KEY: &str = "$key";
 
 /// The host sets `groups`, `key_header` and `source_header` in the stages that write its repartition topics.
-#[derive(Deserialize)]
+#[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
+    /// The field, a list of fields, $key, or a map from topic to these.
     by: Option<By>,
-    /// The `by` of builtin:aggregate, which takes a missing field as null.
+    /// In place of `by`: the `by` of builtin:aggregate, which takes a missing field as null.
     groups: Option<Vec<Group>>,
     /// The name of a header that gets the record's own key. The fields of `by` are then compared as builtin:dedupe does it.
     key_header: Option<String>,
@@ -41,14 +42,14 @@ struct Config {
     source_header: Option<String>,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ConfigSchema)]
 #[serde(untagged, expecting = "`by` is neither a field nor a list of fields, nor a map from topics to these")]
 enum By {
     All(Paths),
     Each(BTreeMap<String, Paths>),
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ConfigSchema)]
 #[serde(untagged)]
 enum Group {
     Whole(String),

@@ -15,29 +15,36 @@ use serde::Deserialize;
 /// The largest body that the node sends.
 const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 struct Config {
+    /// Where to post; its host must be granted.
     url: String,
-    /// The secret that is sent as `Authorization: Bearer`.
+    /// The name of a granted secret, sent as a bearer token.
     #[serde(default)]
     token: Option<String>,
+    /// {user, password: {secret: NAME}}: Basic authentication.
     #[serde(default)]
     basic_auth: Option<BasicAuth>,
+    /// {NAME: VALUE}; a value is a text, or {secret: NAME}.
     #[serde(default)]
     headers: Headers,
+    /// {PARAMETER: {secret: NAME}}: keys in the URL's query.
     #[serde(default)]
     query: Query,
+    /// "json", the default: an array; or "ndjson".
     #[serde(default)]
     format: Format,
-    /// Most records of one request.
+    /// The most records of one request; 100 by default.
     #[serde(default = "default_max_records")]
     max_records: u32,
+    /// The longest request, like 5s; 10000 by default.
     #[serde(default = "default_timeout_ms", deserialize_with = "millstream_sdk::units::milliseconds")]
     timeout_ms: u64,
-    /// Number of times that a batch is sent before it counts as refused. The default is no limit.
+    /// The most requests for a batch while the server fails; no limit by default.
     #[serde(default)]
     attempts: Option<u32>,
+    /// "stop", the default: a bad record goes to on_error; or "skip".
     #[serde(default)]
     on_refused: OnRefused,
 }
@@ -53,7 +60,7 @@ fn default_timeout_ms() -> u64 {
 }
 
 /// The format of the batch in a request.
-#[derive(Deserialize, Clone, Copy, Default, PartialEq)]
+#[derive(Deserialize, Clone, Copy, Default, PartialEq, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 enum Format {
     /// An array.
@@ -64,7 +71,7 @@ enum Format {
 }
 
 /// Decides what happens to records that can't be delivered.
-#[derive(Deserialize, Clone, Copy, Default, PartialEq)]
+#[derive(Deserialize, Clone, Copy, Default, PartialEq, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 enum OnRefused {
     /// A bad record goes to the sink's `on_error`, which stops the sink by default.
