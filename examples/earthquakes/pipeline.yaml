@@ -18,10 +18,8 @@ topics:
     partitions: 1
     config:
       cleanup.policy: compact
-  quakes.counts:              # how many of each kind of magnitude, in each poll
-    partitions: 1
 
-# Most of these ship with the binary. The README beside this file has the command that compiles the other one.
+# All of these ship with the binary.
 plugins:
   file-lines:
     file: builtin:file-lines
@@ -49,9 +47,11 @@ plugins:
       hide: [Source]
       remove: [EventID, NbStations]
       round: {Latitude: 0, Longitude: 0}
-  counter:
-    file: ../../target/guests/wasm32-wasip2/guest/counter.wasm
-    config: {field: 5}        # MagType
+  csv:
+    file: builtin:file-sink
+    config: {name: strong, columns: [EventID, DateTime, Magnitude], other_fields: drop, roll_ms: 10s}
+    grants:
+      write: {out: out}                     # below the node's plugin.write.dirs
 
 sources:
   catalogue:
@@ -84,7 +84,6 @@ views:
     plugin: mask
 
 sinks:
-  count:
-    from: quakes
-    plugin: counter
-    to: quakes.counts
+  save:
+    from: quakes.strong
+    plugin: csv

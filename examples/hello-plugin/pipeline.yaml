@@ -8,7 +8,7 @@ topics:
     partitions: 1
 
 plugins:
-  hello: target/wasm32-wasip2/release/hello_plugin.wasm
+  hello: build/hello.wasm
 
 stages:
   greet:

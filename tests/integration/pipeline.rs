@@ -19,6 +19,7 @@ mod files;
 mod graphs;
 mod http;
 mod inlines;
+mod jobs;
 mod jq;
 mod keys;
 mod limits;

@@ -1,6 +1,6 @@
 //! Runs the example that has plugins of all roles in all places, and compares its output with a plain computation.
 
-use super::runners::{COUNTER, read_pairs};
+use super::runners::read_pairs;
 use super::*;
 
 /// Returns the directory of the public catalogue in a full run, or else that of the example's sample.
@@ -8,15 +8,6 @@ fn catalogue_dir() -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let public = public_data("earthquakes.csv").and_then(|file| file.parent().map(Path::to_path_buf));
     public.unwrap_or_else(|| root.join("examples/earthquakes"))
-}
-
-/// Returns the pipeline of the example, with the plugin `counter` of this build.
-fn pipeline() -> (TempDir, PathBuf) {
-    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/earthquakes/pipeline.yaml");
-    let text = fs::read_to_string(example).expect("the example is there");
-    let built = "../../target/guests/wasm32-wasip2/guest/counter.wasm";
-    assert!(text.contains(built), "{text}");
-    pipeline_file(&text.replace(built, COUNTER))
 }
 
 /// The fields of an earthquake that the example writes. The plain computation takes them from a line by their position.
@@ -65,8 +56,10 @@ fn the_earthquakes_example_agrees_with_a_plain_computation() {
     let dir = catalogue_dir();
     let catalogue = fs::read_to_string(dir.join("earthquakes.csv")).expect("it can be read");
     let lines: Vec<&str> = catalogue.lines().skip(1).collect();
-    let node = Node::start_with(Settings::default().with("plugin.files.dirs", &text(&dir)));
-    let (_dir, file) = pipeline();
+    let written = TempDir::new().expect("a temporary directory");
+    let settings = Settings::default().with("plugin.files.dirs", &text(&dir));
+    let node = Node::start_with(settings.with("plugin.write.dirs", &text(written.path())));
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/earthquakes/pipeline.yaml");
     succeed(&apply(&node, &file));
     let topics = ["quakes.small", "quakes.light", "quakes.strong"];
     let all = || topics.iter().map(|topic| stored(&node, topic)).sum::<usize>();
@@ -98,25 +91,10 @@ fn the_earthquakes_example_agrees_with_a_plain_computation() {
         );
     }
 
-    // Each line is counted once.
-    let mut counts: BTreeMap<String, u64> = BTreeMap::new();
-    for quake in &quakes {
-        *counts.entry(quake.kind.clone()).or_default() += 1;
-    }
-    let counted = || {
-        let mut counted: BTreeMap<String, u64> = BTreeMap::new();
-        for (kind, count) in read_pairs(&node, "quakes.counts") {
-            *counted.entry(kind).or_default() += count.parse::<u64>().expect("a number");
-        }
-        counted
-    };
-    let lag = || stage_of(&status(&node), "count")["lag"].as_i64();
-    // The lag may have been measured before the last lines arrived.
-    let has_counted = || counted().values().sum::<u64>() >= quakes.len() as u64;
-    assert!(until(|| has_counted() && lag() == Some(0)), "{:#}", status(&node));
-    assert_eq!(counted(), counts);
+    let has_saved = || stage_of(&status(&node), "save")["records_in"].as_u64() == Some(strong.len() as u64);
+    assert!(until(has_saved), "{:#}", status(&node));
     let shown = admin(&node, &["status"]).stdout;
-    for (part, place) in [("catalogue", "source"), ("check-reports", "ingest"), ("count", "sink")] {
+    for (part, place) in [("catalogue", "source"), ("check-reports", "ingest"), ("save", "sink")] {
         let is_of = |line: &&str| line.split_whitespace().nth(1) == Some(part);
         let row = shown.lines().find(is_of).unwrap_or_default();
         assert_eq!(row.split_whitespace().nth(2), Some(place), "{shown}");
@@ -125,6 +103,11 @@ fn the_earthquakes_example_agrees_with_a_plain_computation() {
     earthquakes_are_counted_by_day(&node, &lines);
     reports_are_checked(&node, strong.len());
     assert!(node.stop().status.success());
+
+    // The sink has finished its files. It may not have read the report.
+    let rows = super::jobs::rows(&written.path().join("out"));
+    let saved = rows.iter().filter_map(|row| row.split(',').next()).filter(|id| *id != "r1");
+    assert!(saved.eq(expected[2].iter().map(|quake| quake.id.as_str())), "{rows:?}");
 }
 
 /// For each network and day, like `["pr","2016/01/01"]`, the number of earthquakes and the strongest one's magnitude.

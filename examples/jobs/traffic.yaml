@@ -1,0 +1,35 @@
+# Requests and bytes by status and hour.
+#
+#   millstream run traffic.yaml --until-end < ../access-log/access.log
+pipeline: traffic
+
+topics:
+  log.rejected:
+
+sources:
+  lines: {plugin: builtin:stdin, to: log}
+
+stages:
+  parse:
+    from: log
+    plugin: builtin:access-log-parser
+    config: {timestamp: request}      # windows go by the time in the log
+    to: requests
+    on_error: {dead_letter: log.rejected}
+  hourly:
+    from: requests
+    plugin: builtin:aggregate
+    config:
+      by: [status]
+      window: 1h
+      grace: 2m                       # a server logs a request when it ends, with the time at which it began
+      values: {requests: count, bytes: {sum: bytes}}
+    to: hours
+  format:
+    from: hours
+    plugin: builtin:jq
+    config: {program: '{hour: (.start / 1000 | todate), status, requests, bytes}'}
+    to: traffic
+
+sinks:
+  print: {from: traffic, plugin: builtin:stdout}
