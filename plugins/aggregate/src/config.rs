@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
+use millstream_sdk::ConfigSchema;
+use millstream_sdk::schema::{Either, OneOrMany};
 use millstream_sdk::window::{Period, Zone, configured_period as period, configured_time as time};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -12,21 +14,32 @@ use serde_json::Value;
 const TOP_MAX: usize = 1000;
 
 /// The keys are described on the crate's page.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
+    /// The fields that make a group, also {first: 10, of: FIELD}; by default, the record's key.
+    #[schema(Option<OneOrMany<Either<String, GroupByFields>>>)]
     by: Option<Value>,
+    /// 1m, 1d, 1w, 1mo, {hopping: 5m, every: 1m} or {session: 30s}; by default, since the beginning.
+    #[schema(Option<Either<String, WindowFields>>)]
     window: Option<Value>,
+    /// Where days and hours begin, like Asia/Tokyo or +09:00; UTC by default.
     zone: Option<Value>,
+    /// How long a window waits for late records; 0s by default.
     grace: Option<Value>,
+    /// "close" writes a window once, "change" a result for each record.
     emit: Option<Emit>,
+    /// "drop", the default, or "reject": records whose window is closed.
     late: Option<Late>,
+    /// Names, each with count, or {sum: FIELD}, or min, max, average, count, distinct, first, last, or {percentile: 99,
+    /// of: FIELD}, or {top: 10, of: FIELD}.
     #[serde(default)]
+    #[schema(BTreeMap<String, Either<String, FunctionFields>>)]
     values: BTreeMap<String, Value>,
 }
 
 /// Decides when results are written.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Emit {
     Close,
@@ -34,7 +47,7 @@ pub(crate) enum Emit {
 }
 
 /// Decides what happens to records whose windows are closed.
-#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Late {
     #[default]
@@ -102,14 +115,14 @@ pub(crate) enum Function {
     Last(String),
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct GroupByFields {
     first: NonZeroUsize,
     of: String,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct WindowFields {
     tumbling: Option<Value>,
@@ -118,7 +131,7 @@ struct WindowFields {
     session: Option<Value>,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct FunctionFields {
     count: Option<String>,

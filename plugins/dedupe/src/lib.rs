@@ -14,7 +14,7 @@ use record_identity::{By, Missing};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
     /// The fields that equal records have in common. `$key`, the default, is the key, and `$value` the whole value.

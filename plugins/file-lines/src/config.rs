@@ -1,31 +1,40 @@
 //! The pipeline's `config:`.
 
 use line_records::Options;
+use millstream_sdk::ConfigSchema;
 use serde::Deserialize;
 
 /// The keys are described on the crate's page.
-#[derive(Deserialize)]
+#[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
+    /// The file's name among the plugin's grants.
     pub(crate) file: String,
+    /// The granted name of the file that has the older lines after a rotation.
     #[serde(default)]
     pub(crate) rotated: Option<String>,
+    /// True waits for more at the end of the file.
     #[serde(default)]
     pub(crate) follow: bool,
+    /// Lines at the beginning that are not data.
     #[serde(default)]
     pub(crate) skip_lines: u64,
+    /// True takes the names of the columns from the next line below any titles.
     #[serde(default)]
     pub(crate) header: Option<bool>,
+    /// True keeps a line break inside double quotes, as in CSV; the default for a table that is not followed.
     #[serde(default)]
     pub(crate) quotes: Option<bool>,
+    /// The longest line, like 64KiB; 1000000 by default.
     #[serde(default = "max_line_bytes", deserialize_with = "millstream_sdk::units::bytes")]
     pub(crate) max_line_bytes: usize,
+    /// "cut", the default, or "reject".
     #[serde(default)]
     pub(crate) long_lines: LongLines,
 }
 
 /// Decides what happens to a line that is longer than `max_line_bytes`.
-#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum LongLines {
     #[default]

@@ -1,5 +1,6 @@
 //! The pipeline's `config:`.
 
+use millstream_sdk::ConfigSchema;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
@@ -8,7 +9,7 @@ use crate::name::Template;
 const OPEN_FILES_MAX: usize = 1000;
 
 /// The configuration of `builtin:file-sink`.
-#[derive(Deserialize)]
+#[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
     /// The name of the directory in `grants.write`. By default, the only one.
@@ -45,7 +46,7 @@ pub(crate) struct Config {
 }
 
 /// The format of the files.
-#[derive(Clone, Copy, Deserialize, PartialEq, Eq)]
+#[derive(Clone, Copy, Deserialize, PartialEq, Eq, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Format {
     /// One JSON value on each line.
@@ -58,7 +59,7 @@ pub(crate) enum Format {
 }
 
 /// The handling of a record with a field that is not in `columns`.
-#[derive(Clone, Copy, Default, Deserialize, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, Deserialize, PartialEq, Eq, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum OtherFields {
     /// The record goes to the sink's `on_error`.

@@ -2,11 +2,12 @@
 
 use glob::Pattern;
 use line_records::Options;
+use millstream_sdk::ConfigSchema;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
 /// The configuration of `builtin:files`.
-#[derive(Deserialize)]
+#[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
     /// The name of the directory in `grants.read`. By default, the only one.
@@ -43,7 +44,7 @@ pub(crate) struct Config {
 }
 
 /// The handling of a line that is longer than `max_line_bytes`.
-#[derive(Clone, Copy, Default, Deserialize, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, Deserialize, PartialEq, Eq, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 enum LongLines {
     /// Its beginning is sent, with the header `cut-from-bytes`.

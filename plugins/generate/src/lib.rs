@@ -32,7 +32,7 @@ const WAIT_MIN: Duration = Duration::from_millis(20);
 /// The source makes up for a delay of up to this time. So it does not flood the topic after a long one.
 const BEHIND_MAX: Duration = Duration::from_secs(1);
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
     /// The template of the value. By default, it is `{id: $sequence, time: $time}`.

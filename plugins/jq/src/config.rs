@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use millstream_sdk::ConfigSchema;
 use serde::Deserialize;
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
     /// The jq program. It gets the value of each record, and each of its outputs becomes a record.
@@ -25,7 +26,7 @@ pub(crate) struct Config {
     pub(crate) steps_max: u64,
 }
 
-#[derive(Clone, Copy, Debug, Deserialize)]
+#[derive(Clone, Copy, Debug, Deserialize, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Tombstones {
     /// Passes them on unchanged, without running the program.

@@ -24,7 +24,7 @@ use value::{Fields, Type, quoted, shown};
 /// The counter of lines that have nothing but blanks.
 const EMPTY_LINES: &str = "empty_lines";
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
     /// `logfmt`, `syslog` or `regex`. With a `pattern`, it is `regex`.
@@ -43,7 +43,7 @@ struct Config {
     year: Option<u16>,
 }
 
-#[derive(Clone, Copy, Deserialize)]
+#[derive(Clone, Copy, Deserialize, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 enum Format {
     Logfmt,
@@ -51,7 +51,7 @@ enum Format {
     Regex,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ConfigSchema)]
 #[serde(untagged, expecting = "`pattern` is neither a text nor a list of texts: write it in single quotes")]
 enum Texts {
     One(String),

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use millstream_sdk::ConfigSchema;
 use millstream_sdk::{Decimal, JsonObject, Result, check_json_nesting};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -20,7 +21,7 @@ pub(crate) enum Value<'a> {
 /// Names and values, in the order of the line. No name is there twice.
 pub(crate) struct Fields<'a>(pub(crate) Vec<(&'a str, Value<'a>)>);
 
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Type {
     #[serde(alias = "string")]

@@ -70,7 +70,7 @@ pub enum Verdict {
 }
 
 /// Decides what happens to the records that don't pass.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Failing {
     /// They are dropped and counted.
@@ -83,7 +83,7 @@ pub enum Failing {
 }
 
 /// Decides what happens to a record that is so late that the records of its time are forgotten.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Late {
     Keep,

@@ -6,6 +6,7 @@ mod canonical;
 use std::borrow::Cow;
 
 pub use canonical::canonical;
+use millstream_sdk::ConfigSchema;
 use millstream_sdk::{Error, Expected, JsonFields, Record, Result, check_json_nesting};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -15,7 +16,7 @@ use sha2::{Digest as _, Sha256};
 const BYTES_MAX: usize = 200;
 
 /// One field or several. `$key` is the record's key, and `$value` its whole value.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize, ConfigSchema)]
 #[serde(
     untagged,
     expecting = "`by` is neither a field nor a list of fields: write it like id, [shop, id] or $key"
@@ -35,7 +36,7 @@ impl By {
 }
 
 /// Decides what happens to a record in which a part of `by` is missing or null.
-#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Missing {
     /// The stage's `on_error` decides.

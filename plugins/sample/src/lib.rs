@@ -18,7 +18,7 @@ const DROPPED_RECORDS: &str = "dropped_records";
 /// The number of an instance's first records among which equal ones are counted.
 const WATCHED_RECORDS: usize = 1000;
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
     /// The share that is kept: from 0 to 1, or like 10%.
@@ -34,7 +34,7 @@ struct Config {
     missing: Missing,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ConfigSchema)]
 #[serde(untagged, expecting = "`share` is neither a number like 0.1 nor a percentage like 10%")]
 enum Share {
     Fraction(f64),

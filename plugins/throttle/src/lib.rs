@@ -13,7 +13,7 @@ use record_identity::{By, Missing};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
     /// The most records that pass in a window.
