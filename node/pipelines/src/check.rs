@@ -256,15 +256,6 @@ impl Checker {
     }
 }
 
-fn refused(problems: Vec<Problem>) -> Checked {
-    Checked {
-        validated: Validated { problems, pipeline: None, needs: BTreeMap::new() },
-        document: None,
-        basis: Basis { replaces: 0, newest: None },
-        uploaded: BTreeSet::new(),
-    }
-}
-
 /// Adds problems to a check. An error among them refuses the pipeline.
 fn add_problems(validated: &mut Validated, problems: Vec<Problem>) {
     validated.pipeline.take_if(|_| problems.iter().any(|problem| problem.severity == Severity::Error));
