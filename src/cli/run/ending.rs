@@ -44,8 +44,8 @@ pub(super) struct Ending {
     /// After a failure, the records that were written still reach the sinks, but no window is closed: its result would
     /// lack records.
     has_failed: bool,
-    /// True if a stage was held or a sink was stopped, each with a pause.
-    has_paused: bool,
+    /// The sinks that were stopped, each with a pause.
+    pub(super) stopped_sinks: Vec<Part>,
     /// The failures of sinks while they were stopped.
     pub(super) failures: Vec<String>,
 }
@@ -72,7 +72,7 @@ impl Ending {
             (false, false) => Phase::Endless,
         };
         let phases: Vec<Phase> = all.map(phase).collect();
-        Self { has_paused: phases.contains(&Phase::Held), phases, to_finish, ..Self::default() }
+        Self { phases, to_finish, ..Self::default() }
     }
 
     pub(super) fn is_held(&self, at: usize) -> bool {
@@ -91,12 +91,6 @@ impl Ending {
     pub(super) fn awaited(&self) -> Option<usize> {
         let draining = self.phases.iter().position(|phase| matches!(phase, Phase::Draining(_)));
         draining.or_else(|| self.phases.iter().position(|phase| *phase == Phase::Open))
-    }
-
-    /// Forgets all parts. Returns true if the caller must resume them.
-    pub(super) fn release(&mut self) -> bool {
-        self.phases.clear();
-        std::mem::take(&mut self.has_paused)
     }
 
     pub(super) fn fail(&mut self) {
@@ -161,7 +155,7 @@ impl Ending {
                 }
             }
             Kind::Sink => {
-                self.has_paused = true;
+                self.stopped_sinks.push(part.clone());
                 if let Some(reason) = stop_sink(part, client)? {
                     self.failures.push(format!("{} has failed at its end: {reason}", part.label()));
                     self.fail();

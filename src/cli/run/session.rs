@@ -296,7 +296,9 @@ impl<'a> Session<'a> {
             report_warnings(&self.client.call(&route::DeletePipeline::request(&old.spec.name))?.warnings);
         }
         self.parts = Parts::of(self.files.loaded().map(|file| &file.spec));
-        if self.ending.release() {
+        if std::mem::take(&mut self.ending).holds_any() {
+            // The stages keep waiting for their tables, if the new version still loads these.
+            self.ending = Ending::new(&self.parts, self.mode.until_end);
             self.resume()?;
         }
         self.connect()
@@ -332,8 +334,11 @@ impl<'a> Session<'a> {
             for pipeline in self.pausable_pipelines() {
                 self.client.call(&route::Pause::request(pipeline))?;
             }
-        } else if self.ending.release() {
-            self.resume()?;
+        } else {
+            // A stage whose tables are incomplete stays paused, until another worker finds them complete.
+            for sink in &self.ending.stopped_sinks {
+                self.client.call(&route::ResumeStage::request(&sink.pipeline, &sink.name))?;
+            }
         }
         let stopped = self.stdouts.iter_mut().try_for_each(Stdout::stop);
         self.look()?;
