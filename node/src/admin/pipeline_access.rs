@@ -37,6 +37,12 @@ pub(super) fn used_by(spec: &PipelineSpec, exists: impl Fn(&str) -> bool) -> Vec
             need(Operation::Read, Resource::Group(&stage.group));
         }
     }
+    for part in &spec.stdio {
+        for (topic, _) in &part.topics {
+            need(if part.is_input { Operation::Write } else { Operation::Read }, Resource::Topic(topic));
+            created.extend(part.is_input.then_some(topic.as_str()));
+        }
+    }
     for topic in created.into_iter().filter(|topic| !exists(topic)) {
         need(Operation::Create, Resource::Topic(topic));
     }
