@@ -44,7 +44,7 @@ pub struct ApplyOutcome {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub updated_topics: Vec<String>,
     /// The version of the stored pipeline. It stays the same if the same file is applied again.
-    pub version: u64,
+    pub pipeline_version: u64,
     #[serde(flatten)]
     pub stages: StageChanges,
     /// The sources that another broker runs.

@@ -183,7 +183,7 @@ impl Applier {
                 pipeline,
                 created_topics,
                 updated_topics,
-                version,
+                pipeline_version: version,
                 stages,
                 elsewhere,
                 warnings,

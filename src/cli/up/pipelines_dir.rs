@@ -201,7 +201,13 @@ impl Follower<'_> {
         let problems = |found: Vec<FileProblem>| all_problems(file, found, Vec::new());
         match self.node.pipelines.apply_if(&request, parameters, Box::new(|| Ok(()))).await {
             Ok(ApplyOutcome {
-                pipeline, version, created_topics, updated_topics, stages, warnings, ..
+                pipeline,
+                pipeline_version: version,
+                created_topics,
+                updated_topics,
+                stages,
+                warnings,
+                ..
             }) => {
                 tracing::info!(
                     pipeline,

@@ -73,7 +73,7 @@ fn apply_does_what_the_plan_says_and_nothing_the_second_time() {
 
     let (plan, second) = plan_and_apply(&node, &file, "");
     assert_eq!((&plan["action"], &plan["stores_file"]), (&json!("unchanged"), &json!(false)));
-    assert_eq!(second["version"], first["version"]);
+    assert_eq!(second["pipeline_version"], first["pipeline_version"]);
     assert_eq!(names(&second["unchanged"]), ["copy", "keep", "same"]);
     assert_eq!(run(&node, "plan", &file, "--exit-code").status.code(), Some(0));
     assert_eq!(stages("since_ms"), started);
@@ -81,7 +81,7 @@ fn apply_does_what_the_plan_says_and_nothing_the_second_time() {
     let changed = "--set MIN=6 --set TASKS=2";
     assert_eq!(run(&node, "plan", &file, &format!("--exit-code {changed}")).status.code(), Some(4));
     let (plan, third) = plan_and_apply(&node, &file, changed);
-    assert_ne!(third["version"], first["version"]);
+    assert_ne!(third["pipeline_version"], first["pipeline_version"]);
     let (keep, copy) = (named(&plan["parts"], "keep"), named(&plan["parts"], "copy"));
     assert_eq!((&keep["action"], &copy["action"]), (&json!("swap"), &json!("restart")));
     assert_eq!(keep["changes"], json!([{"path": "config.gte", "old": 2, "new": 6}]));
