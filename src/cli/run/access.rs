@@ -19,7 +19,7 @@ const SECRETS_KEY: &str = "plugin.secrets.dir";
 const SECRETS_DIR: &str = "secrets";
 
 /// The keys whose values are the directories below which granted paths may be.
-const KEYS_OF_GRANTED_DIRS: &[&str] = &["plugin.files.dirs"];
+const KEYS_OF_GRANTED_DIRS: &[&str] = &["plugin.files.dirs", "plugin.write.dirs"];
 
 /// The keys that variables of the environment may set. The others may be meant for a node of `millstream up`, whose
 /// directories and ports this one must not take.
