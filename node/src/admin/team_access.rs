@@ -83,13 +83,14 @@ pub(super) fn permit_grants(node: &AdminParts, caller: &Caller, grants: &Grants)
 
 /// Returns the name of each granted directory, and the names below it that an entry denies to somebody: a directory
 /// gives access to all its files.
-fn directory_names(node: &Parts, grants: &Grants) -> Vec<(Access, String)> {
+fn directory_names(node: &AdminParts, grants: &Grants) -> Vec<(Access, String)> {
     let filter = AclFilter { resource_type: Some(ResourceType::File), ..AclFilter::EVERYTHING };
     let mut names = Vec::new();
     for (access, _, path) in grants.directories() {
         let directory = node.pipelines.directory_name(access, path);
-        let denials =
-            node.broker.acls(&filter).into_iter().filter(|acl| acl.rule.permission == Permission::Deny);
+        // A worker has no entries.
+        let acls = node.broker.own().map(|broker| broker.acls(&filter)).unwrap_or_default();
+        let denials = acls.into_iter().filter(|acl| acl.rule.permission == Permission::Deny);
         let denied = denials.map(|acl| acl.pattern.name);
         let below = denied.filter(|name| directory == "/" || name.starts_with(&directory));
         names.extend(below.map(|name| (access, name)));
