@@ -103,6 +103,8 @@ pub(crate) fn run(args: &UpArgs, output: &mut Output) -> Result<(), Failure> {
     args.files.check()?;
     let runtime = runtime()?;
     let (config, security, tolerated) = runtime.block_on(configuration::read(args, output))?;
+    args.files
+        .check_write_dirs(&config.value::<Option<Vec<PathBuf>>>("plugin.write.dirs").unwrap_or_default())?;
     runtime.block_on(async {
         // The signal handlers are set before the node reports that it is ready: the reader of that line may stop it at
         // once.

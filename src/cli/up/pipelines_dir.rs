@@ -68,6 +68,18 @@ impl PipelinesDirArgs {
         }
     }
 
+    /// Refuses a directory in which a plugin could put a pipeline, which would run without any check of rights.
+    pub(super) fn check_write_dirs(&self, write_dirs: &[PathBuf]) -> Result<(), Failure> {
+        let Some(Ok(dir)) = self.pipelines.as_deref().map(Path::canonicalize) else { return Ok(()) };
+        match write_dirs.iter().find(|above| above.canonicalize().is_ok_and(|above| dir.starts_with(above))) {
+            Some(above) => Err(Failure::Usage(format!(
+                "plugins could write to the directory of --pipelines, because plugin.write.dirs has {}: choose separate directories",
+                above.display()
+            ))),
+            None => Ok(()),
+        }
+    }
+
     /// Passes the arguments on to the broker of a local cluster that applies the files.
     pub(super) fn pass_to(&self, broker: &mut std::process::Command, brokers: usize) {
         let Some(dir) = &self.pipelines else { return };
