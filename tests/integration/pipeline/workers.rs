@@ -38,21 +38,24 @@ struct Worker {
 
 impl Worker {
     fn spawn(cluster: &str, pipeline: &str, args: &[&str]) -> Self {
-        let dir = TempDir::new().unwrap();
-        fs::write(dir.path().join("p.yaml"), pipeline).unwrap();
+        let dir = TempDir::new().expect("a temporary directory");
+        fs::write(dir.path().join("p.yaml"), pipeline).expect("the directory is writable");
         fs::write(dir.path().join("old.jsonl"), "{\"shop\":\"old\",\"at\":1600000020000}\n".repeat(50))
-            .unwrap();
-        fs::copy(FILTER, dir.path().join("filter.wasm")).unwrap();
+            .expect("the directory is writable");
+        fs::copy(FILTER, dir.path().join("filter.wasm")).expect("the directory is writable");
         let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
         command.args(["run", "p.yaml", "--json", "--data-dir", "data", "--bootstrap", cluster]).args(args);
         command.current_dir(dir.path()).env_clear().stdin(Stdio::null()).stdout(Stdio::null());
         command.env("MILLSTREAM_CONFIG_PLUGIN_CACHE_DIR", concat!(env!("CARGO_TARGET_TMPDIR"), "/compiled"));
-        let child = command.stderr(File::create(dir.path().join("stderr")).unwrap()).spawn().unwrap();
+        let child = command
+            .stderr(File::create(dir.path().join("stderr")).expect("the directory is writable"))
+            .spawn()
+            .expect("the binary runs");
         Self { dir, child }
     }
 
     fn stderr(&self) -> String {
-        fs::read_to_string(self.dir.path().join("stderr")).unwrap()
+        fs::read_to_string(self.dir.path().join("stderr")).expect("the messages are text")
     }
 
     fn admin(&self, args: &[&str]) -> Ended {
@@ -62,7 +65,7 @@ impl Worker {
             self.stderr().lines().find_map(of_line)
         };
         assert!(until(|| address().is_some()), "{}", self.stderr());
-        millstream(&[args, &["--json", "--admin", &address().unwrap()]].concat())
+        millstream(&[args, &["--json", "--admin", &address().expect("it is ready")]].concat())
     }
 
     /// Waits until the status of a stage on all workers meets a condition.
@@ -101,7 +104,7 @@ fn runs_on(workers: usize) -> impl Fn(&Value) -> bool {
 fn send(node: &Node, topic: &str, values: impl Iterator<Item = Value>) {
     let producer = producer(&node.bootstrap());
     values.for_each(|value| produce(&producer, topic, &value.to_string()));
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(PATIENCE).expect("the node takes the records");
 }
 
 #[test]
