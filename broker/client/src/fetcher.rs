@@ -160,6 +160,12 @@ impl Fetcher {
             Ok(Answer::Offsets(found)) => {
                 for position in asked {
                     accept_offset(position, found.get(&position.partition), now);
+                    if position.wait_if_after_end(now) {
+                        self.cluster.forget_leaders([&position.partition]);
+                    } else if let Some(offset) = position.place.offset.and(position.out_of_range) {
+                        let TopicPartition { topic, partition } = &position.partition;
+                        tracing::warn!(target: LOG_TARGET, %topic, partition, offset, "the position is out of range: reading from the beginning");
+                    }
                     if let Some(skipped) = position.take_skipped() {
                         self.skips.report(&position.partition, skipped);
                     }
@@ -242,7 +248,6 @@ fn accept_partition(
     match code {
         ErrorCode::NONE => position.reset_retry(),
         ErrorCode::OFFSET_OUT_OF_RANGE => {
-            tracing::warn!(target: LOG_TARGET, %topic, partition = index, offset, "the position is out of range: reading from the beginning");
             position.place = Place { offset: None, begin: TIMESTAMP_EARLIEST };
             position.out_of_range = Some(offset);
             return Ok(None);

@@ -12,6 +12,10 @@ use crate::offsets::{TIMESTAMP_EARLIEST, TIMESTAMP_LATEST};
 const RETRY_FIRST: Duration = Duration::from_millis(20);
 const RETRY_LONGEST: Duration = Duration::from_millis(250);
 
+/// The time for which a position may be after the end of its partition. A former leader that does not know yet that it
+/// was replaced reports an old end.
+const AFTER_END_TIME_MAX: Duration = Duration::from_secs(10);
+
 /// An offset in a partition, or the timestamp from which to find it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Place {
@@ -33,6 +37,8 @@ pub(super) struct Position {
     pub(super) backlog: Option<RangeInclusive<i64>>,
     /// The offset that was out of range, until the new position is known.
     pub(super) out_of_range: Option<i64>,
+    /// The time since which the position is after the end of the partition.
+    after_end_since: Option<Instant>,
     /// The last wait after an error.
     retry_after: Duration,
 }
@@ -47,6 +53,7 @@ impl Position {
             retry_at: None,
             backlog: None,
             out_of_range: None,
+            after_end_since: None,
             retry_after: Duration::ZERO,
         }
     }
@@ -66,6 +73,20 @@ impl Position {
         (self.place, self.paused, self.retry_at) = (Place { offset, begin }, paused, None);
         self.backlog = None;
         self.out_of_range = None;
+        self.after_end_since = None;
+    }
+
+    /// Called when the beginning of the partition is known. Goes back to the offset that was out of range, if it is after
+    /// the end, and has not been so for long. Returns true if it does.
+    pub(super) fn wait_if_after_end(&mut self, now: Instant) -> bool {
+        let (Some(offset), Some(beginning)) = (self.out_of_range, self.place.offset) else { return false };
+        if offset < beginning || now >= *self.after_end_since.get_or_insert(now) + AFTER_END_TIME_MAX {
+            self.after_end_since = None;
+            return false;
+        }
+        self.place.offset = self.out_of_range.take();
+        self.retry_later(now);
+        true
     }
 
     /// Returns the offsets that were deleted before they were read, once their end is known.
@@ -83,6 +104,7 @@ impl Position {
     /// Records that the partition could be read, which resets the waits.
     pub(super) fn reset_retry(&mut self) {
         self.retry_after = Duration::ZERO;
+        self.after_end_since = None;
     }
 
     /// Removes a wait that is over.

@@ -324,6 +324,22 @@ async fn a_position_out_of_range_is_reset_to_the_beginning() {
     assert_eq!(positions(&fetched(&port).await), [(0, 100)]);
 }
 
+/// Symptom: a sink wrote a whole partition again after its broker was frozen. Cause: that broker still took itself for
+/// the leader, and refused the offset after its old end. Fix: such a position is tried again for a while.
+#[tokio::test(start_paused = true)]
+async fn a_position_after_the_end_of_a_former_leader_is_kept() {
+    let broker = FakeBroker::with_topics(&[("in", 1)]);
+    broker.append("in", 0, &batch(3));
+    let port = open(&broker);
+    assigned(&port).await;
+    fetched(&port).await;
+    broker.fail(ApiKey::Fetch, Fault::Code(ErrorCode::OFFSET_OUT_OF_RANGE));
+    for offset in [3, 4] {
+        broker.append("in", 0, &batch(1));
+        assert_eq!(positions(&fetched(&port).await), [(0, offset)]);
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_partition_without_a_leader_does_not_delay_others() {
     let broker = FakeBroker::with_topics(&[("in", 2)]);
