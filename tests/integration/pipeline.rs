@@ -31,6 +31,7 @@ mod plans;
 mod projects;
 mod random;
 mod redpanda;
+mod run;
 mod runners;
 mod signatures;
 mod state;

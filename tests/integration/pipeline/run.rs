@@ -1,0 +1,236 @@
+//! `millstream run`, used as a Unix tool.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::process::{Child, Command, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::millstream;
+use crate::node::{until, wait};
+
+const USABLE: &str = "the directory is usable";
+
+const COPY: &str = "\
+pipeline: copy
+sources: {in: {plugin: builtin:stdin, to: a}}
+stages: {copy: {from: a, to: b}}
+sinks: {out: {plugin: builtin:stdout, from: b}}
+";
+
+/// A directory with the file `job/p.yaml`, in which the command runs.
+struct Home(TempDir);
+
+impl Home {
+    fn new(pipeline: &str) -> Self {
+        let home = Self(TempDir::new().expect(USABLE));
+        for dir in ["job", "tmp"] {
+            fs::create_dir(home.0.path().join(dir)).expect(USABLE);
+        }
+        home.write("job/p.yaml", pipeline);
+        home
+    }
+
+    fn write(&self, path: &str, contents: impl AsRef<[u8]>) {
+        fs::write(self.0.path().join(path), contents).expect(USABLE);
+    }
+
+    fn read(&self, path: &str) -> String {
+        String::from_utf8_lossy(&fs::read(self.0.path().join(path)).expect(USABLE)).into_owned()
+    }
+
+    /// Returns a command whose output goes to the files `stdout` and `stderr`.
+    fn command(&self, args: &[&str]) -> Command {
+        let home = self.0.path();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
+        command.args(["run", "job/p.yaml"]).args(args).current_dir(home).env_clear();
+        command.env("TMPDIR", home.join("tmp"));
+        command.env("MILLSTREAM_CONFIG_PLUGIN_CACHE_DIR", concat!(env!("CARGO_TARGET_TMPDIR"), "/compiled"));
+        command.stdout(File::create(home.join("stdout")).expect(USABLE));
+        command.stderr(File::create(home.join("stderr")).expect(USABLE));
+        command
+    }
+
+    /// Runs the pipeline to the end of `input`, and returns its output.
+    #[track_caller]
+    fn pipe(&self, input: impl AsRef<[u8]>, args: &[&str], code: i32) -> Vec<u8> {
+        self.write("stdin", input);
+        let stdin = File::open(self.0.path().join("stdin")).expect(USABLE);
+        self.expect_end(
+            Running(self.command(args).arg("--until-end").stdin(stdin).spawn().expect("it starts")),
+            code,
+        );
+        fs::read(self.0.path().join("stdout")).expect(USABLE)
+    }
+
+    #[track_caller]
+    fn expect_end(&self, mut running: Running, code: i32) {
+        assert_eq!(
+            wait(&mut running.0).and_then(|status| status.code()),
+            Some(code),
+            "{}",
+            self.read("stderr")
+        );
+        assert_eq!(fs::read_dir(self.0.path().join("tmp")).expect(USABLE).count(), 0, "the data is deleted");
+    }
+
+    #[track_caller]
+    fn wait_for(&self, file: &str, words: &str) {
+        assert!(until(|| self.read(file).contains(words)), "no {words:?}: {}", self.read("stderr"));
+    }
+}
+
+/// Kills the process if a test fails.
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+fn documents(output: &[u8]) -> Vec<Value> {
+    output.lines().map(|line| serde_json::from_str(&line.expect("text")).expect("JSON")).collect()
+}
+
+#[test]
+fn lines_pass_unchanged_and_the_next_run_continues() {
+    let home = Home::new(COPY);
+    let long = vec![b'x'; 3_000_000];
+    let input = [b"\xef\xbb\xbfone\r\n\n\xff\xfe\n", &long[..], b"\nlast"].concat();
+    assert!(home.pipe(input, &[], 0) == [b"one\n\n\xff\xfe\n", &long[..], b"\nlast\n"].concat());
+    assert_eq!(home.pipe("", &["--quiet"], 0), b"");
+    assert_eq!(home.read("stderr"), "");
+    assert_eq!(home.pipe("a\nb\n", &["--data-dir", "data"], 0), b"a\nb\n");
+    assert_eq!(home.pipe("c\n", &["--data-dir", "data"], 0), b"c\n");
+}
+
+#[test]
+fn a_chain_of_windows_is_closed_after_its_table_is_loaded() {
+    let home = Home::new(
+        "pipeline: sales
+plugins: {shops: {file: builtin:file-lines, config: {file: shops}, grants: {files: {shops: ../shops.jsonl}}}}
+sources:
+  in: {plugin: builtin:stdin, to: sales}
+  shops: {plugin: shops, to: shops}
+stages:
+  key: {from: shops, plugin: builtin:rekey, config: {by: id}, to: shops.by-id}
+  enrich: {from: sales, time: at, tables: {shops: shops.by-id}, to: enriched, on_error: {dead_letter: bad},
+    plugin: builtin:enrich, config: {table: shops, by: shop, as: of}}
+  minutes: {from: enriched, plugin: builtin:aggregate, to: minutes,
+    config: {by: [of.town], window: 1m, values: {sum: {sum: amount}}}}
+  hours: {from: minutes, plugin: builtin:aggregate, config: {window: 1h, values: {sum: {sum: sum}}}, to: hours}
+sinks: {out: {plugin: builtin:stdout, from: hours, config: {key_separator: ' '}}}
+topics: {bad: {}}
+",
+    );
+    let shop = |id: i64| format!("{}\n", json!({"id": id, "town": format!("t{}", id % 3)}));
+    home.write("shops.jsonl", (0..2000).map(shop).collect::<String>());
+    let mut input = String::from("not JSON\n");
+    let mut expected = BTreeMap::new();
+    for sale in 0..500_i64 {
+        let (at, shop) = (1_700_000_000_000 + sale * 17_000, 1999 - sale);
+        input += &format!("{}\n", json!({"at": at, "shop": shop, "amount": sale}));
+        *expected.entry((format!("t{}", shop % 3), at - at % 3_600_000)).or_default() += sale;
+    }
+    let output = home.pipe(input, &["--json", "--quiet"], 0);
+    let result = |line: std::io::Result<String>| {
+        let line = line.unwrap();
+        let (town, value) = line.split_once(' ').unwrap();
+        let value: Value = serde_json::from_str(value).unwrap();
+        ((town.to_owned(), value["start"].as_i64().unwrap()), value["sum"].as_i64().unwrap())
+    };
+    let mut results: Vec<_> = output.lines().map(result).collect();
+    results.sort();
+    assert_eq!(results, Vec::from_iter(expected));
+    let summary: Value = serde_json::from_str(home.read("stderr").lines().last().unwrap()).unwrap();
+    let enrich = summary["parts"].as_array().unwrap().iter().find(|part| part["name"] == "enrich").unwrap();
+    assert_eq!(["records_in", "records_out", "records_rejected"].map(|key| &enrich[key]), [501, 500, 1]);
+    assert_eq!(summary["dead_letters"][0]["value"], "not JSON");
+}
+
+#[test]
+fn a_stage_that_fails_ends_the_run_after_the_records_before() {
+    let home = Home::new(&COPY.replace("to: b", "plugin: builtin:filter, config: {field: n, gte: 1}, to: b"));
+    let output = home.pipe("{\"n\":1}\nbroken\n{\"n\":2}\n", &[], 1);
+    assert!(!documents(&output).contains(&json!({"n": 2})));
+    assert!(home.read("stderr").contains("error: copy/copy has failed"), "{}", home.read("stderr"));
+}
+
+#[test]
+fn a_misspelt_topic_and_an_endless_source_are_refused() {
+    let home = Home::new(&COPY.replace("to: b", "to: parsed").replace("from: b", "from: prased"));
+    home.pipe("", &[], 1);
+    home.wait_for("stderr", "topic \"prased\" does not exist; did you mean \"parsed\"?");
+    home.write("job/p.yaml", COPY.replace("builtin:stdin", "builtin:file-lines, config: {follow: true}"));
+    home.pipe("", &[], 1);
+    home.wait_for("stderr", "source \"in\" never ends");
+}
+
+#[test]
+fn a_closed_pipe_ends_an_endless_input() {
+    let home = Home::new(COPY);
+    let mut command = home.command(&["--until-end", "--quiet"]);
+    let mut running = Running(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
+    let mut stdin = running.0.stdin.take().unwrap();
+    let writer = std::thread::spawn(move || while stdin.write_all(&b"0123456789\n".repeat(1000)).is_ok() {});
+    let mut first = String::new();
+    BufReader::new(running.0.stdout.take().unwrap().take(11)).read_line(&mut first).unwrap();
+    assert_eq!(first, "0123456789\n");
+    home.expect_end(running, 0);
+    assert_eq!(home.read("stderr"), "");
+    writer.join().unwrap();
+}
+
+#[test]
+fn changes_are_followed_and_only_the_run_applies_files() {
+    let home = Home::new(COPY);
+    let mut running = Running(home.command(&[]).stdin(Stdio::piped()).spawn().unwrap());
+    let mut stdin = running.0.stdin.take().unwrap();
+    let mut send = |n: u32| writeln!(stdin, "{{\"n\":{n}}}").unwrap();
+    send(1);
+    home.wait_for("stdout", "1");
+    home.write("job/p.yaml", COPY.replace("to: b", "plugin: builtin:fliter, to: b"));
+    home.wait_for("stderr", "its last version keeps running");
+    send(2);
+    home.wait_for("stdout", "2");
+    home.write(
+        "job/p.yaml",
+        COPY.replace("to: b", "plugin: builtin:filter, config: {field: n, gte: 4}, to: b"),
+    );
+    home.wait_for("stderr", "applied job/p.yaml");
+    send(3);
+    send(4);
+    home.wait_for("stdout", "4");
+    assert_eq!(documents(home.read("stdout").as_bytes()), [1, 2, 4].map(|n| json!({"n": n})));
+
+    let stderr = home.read("stderr");
+    let admin = stderr.lines().next().unwrap().rsplit_once("admin on ").unwrap().1;
+    assert!(millstream(&["status", "--admin", admin]).stdout.contains("copy"));
+    home.write("other.yaml", "pipeline: other\ntopics: {c: {}}\nstages: {s: {from: a, to: c}}");
+    let refused = millstream(&["apply", &super::text(&home.0.path().join("other.yaml")), "--admin", admin]);
+    assert!(refused.stderr.contains("`millstream run` controls this node"), "{}", refused.stderr);
+
+    kill_process(Pid::from_child(&running.0), Signal::INT).unwrap();
+    home.expect_end(running, 0);
+}
+
+#[test]
+fn a_new_pipeline_runs_and_a_node_refuses_its_stdin() {
+    let home = Home::new("");
+    let file = super::text(&home.0.path().join("job/p.yaml"));
+    assert_eq!(millstream(&["pipeline", "new", &file]).status.code(), Some(2), "the file exists");
+    fs::remove_file(&file).unwrap();
+    assert!(millstream(&["pipeline", "new", &file]).status.success());
+    let output = home.pipe("{\"customer\": \"ada\", \"amount\": 250}\n{\"amount\": 5}\n", &[], 0);
+    assert_eq!(documents(&output), [json!({"customer": "ada", "orders": 1, "turnover": 250})]);
+
+    let node = crate::node::Node::start();
+    assert!(super::admin(&node, &["validate", &file]).status.success());
+    let refused = super::admin(&node, &["apply", &file]);
+    assert!(refused.stderr.contains("builtin:stdin works only in `millstream run"), "{}", refused.stderr);
+}
