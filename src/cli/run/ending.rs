@@ -126,6 +126,18 @@ impl Ending {
             (Phase::Held, _) => None,
             (_, Kind::Stdin) => look.has_stdin_ended.then_some(Phase::Done),
             (_, Kind::Source) => (state == Some(&StageState::Finished)).then_some(Phase::Done),
+            (_, Kind::Sink) if state == Some(&StageState::Finished) && !self.has_failed => {
+                let is_complete = parts.writers(&part.from).all(is_done);
+                let ends = kafka.ends(&part.from)?;
+                if !is_complete || unread(&ends, &kafka.positions(&part.group, &ends)?, &BTreeMap::new()) > 0
+                {
+                    let remedy = "a sink must poll and commit until it is told to stop";
+                    self.failures
+                        .push(format!("{} has returned before the end of its input: {remedy}", part.label()));
+                    self.fail();
+                }
+                Some(Phase::Done)
+            }
             (_, Kind::Sink) if has_ended => Some(Phase::Done),
             _ if has_ended && self.has_failed => Some(Phase::Done),
             (Phase::Open, _) if !parts.writers(&part.from).all(is_done) => None,
