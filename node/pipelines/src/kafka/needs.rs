@@ -15,7 +15,7 @@ use super::KafkaBackend;
 use crate::client_ids::TRANSACTIONAL_ID_PREFIX;
 
 /// The built-in plugins that are known to have state before they are compiled.
-const WITH_STATE: [&str; 4] = ["aggregate", "dedupe", "enrich", "join"];
+const WITH_STATE: [&str; 5] = ["aggregate", "dedupe", "enrich", "join", "throttle"];
 
 pub(super) fn problem(spec: &PipelineSpec, place: Place, message: String, remedy: Option<String>) -> Problem {
     Problem { severity: Severity::Error, file: spec.file.clone(), place, message, remedy }
