@@ -14,6 +14,7 @@ mod csv;
 mod demo;
 mod earthquakes;
 mod event_time;
+mod everyday;
 mod failures;
 mod files;
 mod graphs;
