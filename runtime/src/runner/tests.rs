@@ -92,6 +92,17 @@ fn removed_records_are_no_lag() {
     assert_eq!(queue.lags().collect::<Vec<_>>(), [(partition(0), 3)]);
 }
 
+/// Symptom: the lag of a sink was that of one partition. Cause: a partition counted only after its first record was
+/// polled. Fix: until then, its lag starts at the first fetched record.
+#[test]
+fn a_partition_has_lag_before_it_is_polled() {
+    let mut queue = queue(&[0, 1]);
+    assert!(queue.accept(fetched(0, 0, &[3], b"v")).is_ok());
+    assert!(queue.accept(fetched(1, 10, &[4, 1], b"v")).is_ok());
+    assert_eq!(taken(&mut queue, 1), [(0, 1)]);
+    assert_eq!(queue.lags().collect::<Vec<_>>(), [(partition(0), 2), (partition(1), 5)]);
+}
+
 /// A record of any size is delivered. The limit on bytes applies to the records after the first.
 #[test]
 fn a_poll_is_bounded_by_bytes() {
