@@ -275,7 +275,10 @@ impl Reader {
         };
         let position = Offsets::from([(self.partition.clone(), from)]);
         let partitions = std::slice::from_ref(&self.partition);
-        Ok(Fetcher::new(Arc::clone(&self.cluster), topics, partitions, &position))
+        let mut fetcher = Fetcher::new(Arc::clone(&self.cluster), topics, partitions, &position);
+        // A store that is ahead of its changelog is reported at once.
+        fetcher.waits_after_end = false;
+        Ok(fetcher)
     }
 
     /// Returns an error if the topic was deleted. Then no records will ever come.

@@ -45,6 +45,8 @@ pub(crate) struct Fetcher {
     /// At most one request to each leader.
     requests: Vec<LeaderRequest>,
     pub(super) skips: SkipReporter,
+    /// True if a position after the end of its partition is tried again for a while, before reading starts over.
+    pub(super) waits_after_end: bool,
 }
 
 impl Fetcher {
@@ -60,7 +62,14 @@ impl Fetcher {
         // The member joins again when the missing topics exist.
         let known = partitions.iter().filter(|partition| topics.exists(&partition.topic));
         let positions = known.map(position).collect();
-        Self { cluster, topics, positions, requests: Vec::new(), skips: SkipReporter::default() }
+        Self {
+            cluster,
+            topics,
+            positions,
+            requests: Vec::new(),
+            skips: SkipReporter::default(),
+            waits_after_end: true,
+        }
     }
 
     /// Continues a partition from another position.
@@ -160,7 +169,7 @@ impl Fetcher {
             Ok(Answer::Offsets(found)) => {
                 for position in asked {
                     accept_offset(position, found.get(&position.partition), now);
-                    if position.wait_if_after_end(now) {
+                    if self.waits_after_end && position.wait_if_after_end(now) {
                         self.cluster.forget_leaders([&position.partition]);
                     } else if let Some(offset) = position.place.offset.and(position.out_of_range) {
                         let TopicPartition { topic, partition } = &position.partition;
