@@ -28,13 +28,13 @@ async fn all_brokers_run_an_applied_pipeline_and_replace_damaged_plugins() {
     fs::File::create(&unused).unwrap().set_len(1 << 40).unwrap();
     assert_eq!(first.apply(request).await.unwrap().warnings, []);
     assert_eq!(fs::read(&plugin).unwrap(), fs::read(FILTER).unwrap());
-    until(|| !unused.exists()).await;
 
     // A broker also replaces a damaged plugin that was not sent to it.
     fs::write(&plugin, "damaged").unwrap();
     first.change_elsewhere().await;
     until(|| second.internals.progress("p").runs == first.document().1).await;
     assert_eq!(fs::read(&plugin).unwrap(), fs::read(FILTER).unwrap());
+    until(|| !unused.exists()).await;
     second.node.stop().await;
     first.node.stop().await;
 }
