@@ -31,10 +31,13 @@ fn the_cases_of_the_jobs_pass() {
 
 #[test]
 fn distinct_clients_agree_with_a_plain_computation() {
-    let log = public_data("apache_access.log").unwrap_or_else(|| examples().join("access-log/access.log"));
+    let log = examples().join("access-log/access.log");
     let lines = fs::read_to_string(&log).unwrap();
     let mut hours = BTreeMap::<String, BTreeSet<&str>>::new();
-    for line in lines.lines().filter(|line| line.ends_with('"')) {
+    // The sample has lines that are cut, or that have no real time or status.
+    let is_request =
+        |line: &&str| line.contains("/May/2015:") && line.contains(" HTTP/1.") && !line.contains("\" OK ");
+    for line in lines.lines().filter(is_request) {
         let time = line.split_once('[').unwrap().1;
         let hour = format!("2015-05-{}T{}:00:00Z", &time[..2], &time[12..14]);
         hours.entry(hour).or_default().insert(line.split(' ').next().unwrap());
