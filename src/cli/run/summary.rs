@@ -117,6 +117,8 @@ impl Summary {
                 [row.records_in, row.records_out, row.records_rejected, row.records_late]
                     .map(|n| n.to_string());
             let read = if matches!(row.kind, Kind::Source) { "-".to_owned() } else { read };
+            let written =
+                if matches!(row.kind, Kind::Sink) && row.records_out == 0 { "-".to_owned() } else { written };
             table.row([row.label(), read, written, rejected, late]);
         }
         table.lines().iter().for_each(remark);
