@@ -1,4 +1,5 @@
-# Posts an alert to a webhook for each minute that has more errors than a threshold.
+# Posts an alert to a webhook for each minute that has more errors than a threshold. The body is a list of events,
+# each with an alert as its `value`.
 #
 #   tail -F access.log | millstream run alert.yaml --set HOST=https://hooks.example.com
 pipeline: alert
