@@ -93,7 +93,7 @@ pub(super) fn run(args: &RunArgs, output: &mut Output) -> Result<(), Failure> {
     let interrupt = interrupt.map_err(Failure::Signals)?;
     let token = access::token()?;
     let settings = Settings {
-        keys: access::keys(files.loaded()),
+        keys: access::keys(files.loaded(), args.worker.file(files.loaded())?.is_some()),
         dir,
         is_temporary: temporary.is_some(),
         admin: args.admin.clone(),

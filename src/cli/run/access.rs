@@ -18,9 +18,6 @@ const SECRETS_KEY: &str = "plugin.secrets.dir";
 /// The directory of the secrets, beside the pipeline's file.
 const SECRETS_DIR: &str = "secrets";
 
-/// The keys whose values are the directories below which granted paths may be.
-const KEYS_OF_GRANTED_DIRS: &[&str] = &["plugin.files.dirs", "plugin.write.dirs"];
-
 /// The keys that variables of the environment may set. The others may be meant for a node of `millstream up`, whose
 /// directories and ports this one must not take.
 const KEYS_OF_ENVIRONMENT: [&str; 10] = [
@@ -51,14 +48,44 @@ pub(super) fn token() -> Result<String, Failure> {
     Ok(BASE64_URL_SAFE_NO_PAD.encode(bytes))
 }
 
-/// Returns the node's configuration about plugins.
-pub(super) fn keys<'a>(files: impl Iterator<Item = &'a PipelineFile>) -> Vec<(&'static str, String)> {
-    let dirs: Vec<PathBuf> = files.map(|file| resolve(&file.dir)).collect();
+/// Returns the directories below which the plugins of a worker may get these paths: the directories of the files for
+/// relative paths, and the nearest directory that exists for each absolute one.
+fn dirs_of_paths(dirs: &[PathBuf], paths: &[&Path]) -> Vec<PathBuf> {
+    let relative = dirs.iter().filter(|_| paths.iter().any(|path| path.is_relative())).cloned();
+    let absolute = paths.iter().filter(|path| path.is_absolute());
+    let nearest = absolute.filter_map(|path| path.ancestors().find(|above| above.is_dir()));
+    relative.chain(nearest.map(Path::to_owned)).collect()
+}
+
+/// Returns the node's configuration about plugins. A worker also runs files that others have stored in the cluster, so it
+/// admits only the directories that its own files need.
+pub(super) fn keys<'a>(
+    files: impl Iterator<Item = &'a PipelineFile>,
+    is_worker: bool,
+) -> Vec<(&'static str, String)> {
+    let files: Vec<&PipelineFile> = files.collect();
+    let dirs: Vec<PathBuf> = files.iter().map(|file| resolve(&file.dir)).collect();
     let text = |path: &Path| path.display().to_string();
-    // Commas separate the directories. The last one admits all absolute paths.
-    let granted = dirs.iter().map(|dir| text(dir)).filter(|dir| !dir.contains(',')).chain(["/".to_owned()]);
-    let granted = granted.collect::<Vec<_>>().join(",");
-    let mut keys: Vec<_> = KEYS_OF_GRANTED_DIRS.iter().map(|key| (*key, granted.clone())).collect();
+    let grants = || files.iter().flat_map(|file| &file.spec.plugins).map(|plugin| &plugin.grants);
+    let read = grants().flat_map(|grants| grants.files.values().chain(grants.read.values()));
+    let written = grants().flat_map(|grants| grants.write.values());
+    let paths: [(_, Vec<&Path>); 2] = [
+        ("plugin.files.dirs", read.map(Path::new).collect()),
+        ("plugin.write.dirs", written.map(Path::new).collect()),
+    ];
+    let mut keys = Vec::new();
+    for (key, paths) in paths {
+        let admitted = match is_worker {
+            true => dirs_of_paths(&dirs, &paths),
+            false => dirs.iter().cloned().chain([PathBuf::from("/")]).collect(),
+        };
+        // Commas separate the directories.
+        let admitted: Vec<String> =
+            admitted.iter().map(|dir| text(dir)).filter(|dir| !dir.contains(',')).collect();
+        if !admitted.is_empty() {
+            keys.push((key, admitted.join(",")));
+        }
+    }
     keys.push(("plugin.http.private.networks", "true".to_owned()));
     keys.push(("plugin.cores.max", machine_cores().to_string()));
     let secrets = || dirs.iter().map(|dir| dir.join(SECRETS_DIR));
