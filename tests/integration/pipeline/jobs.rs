@@ -36,11 +36,11 @@ fn distinct_clients_agree_with_a_plain_computation() {
     let mut hours = BTreeMap::<String, BTreeSet<&str>>::new();
     // The sample has lines that are cut, or that have no real time or status.
     let is_request =
-        |line: &&str| line.contains("/May/2015:") && line.contains(" HTTP/1.") && !line.contains("\" OK ");
+        |line: &&str| line.contains("/May/2015:") && !line.ends_with(" HT") && !line.contains("\" OK ");
     for line in lines.lines().filter(is_request) {
-        let time = line.split_once('[').unwrap().1;
+        let (who, time) = line.split_once('[').unwrap();
         let hour = format!("2015-05-{}T{}:00:00Z", &time[..2], &time[12..14]);
-        hours.entry(hour).or_default().insert(line.split(' ').next().unwrap());
+        hours.entry(hour).or_default().insert(who.split_whitespace().nth_back(2).unwrap());
     }
     let expected: Vec<Value> =
         hours.iter().map(|(hour, clients)| json!({"hour": hour, "clients": clients.len()})).collect();
