@@ -1,7 +1,7 @@
 //! Writes records to files in a granted directory, each record exactly once. `docs/plugins/files.md` is the manual.
 //!
-//! Each partition has a [`Writer`], which appends to unfinished files in a hidden directory, notes their sizes and the
-//! records in a [journal], and later renames the files to their final names. Offsets are committed after each poll, when
+//! Each partition has a `Writer`, which appends to unfinished files in a hidden directory, notes their sizes and the
+//! records in a journal, and later renames the files to their final names. Offsets are committed after each poll, when
 //! the journal is on disk.
 
 mod config;

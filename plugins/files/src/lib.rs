@@ -1,6 +1,6 @@
 //! Produces the lines of all files that match a pattern, each line exactly once. `docs/plugins/files.md` is the manual.
 //!
-//! The position has a [mark](mark::Mark) for each file, which tells how far the file is read, and recognises the file by
+//! The position has a mark for each file, which tells how far the file is read, and recognises the file by
 //! its content under any name.
 
 mod config;
