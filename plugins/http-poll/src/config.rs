@@ -9,7 +9,7 @@ use crate::split::Split;
 #[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 pub(crate) struct Config {
-    /// What to request; its host must be granted.
+    /// The URL to request; its host must be granted.
     pub(crate) url: String,
     /// The time between two requests, like 30s; 60000 by default.
     #[serde(default = "default_interval_ms", deserialize_with = "millstream_sdk::units::milliseconds")]
