@@ -21,7 +21,7 @@ struct Config {
     by: Option<By>,
     /// The time after a record in which equal ones are duplicates, like 1h.
     within: Value,
-    /// Lets records wait so long for earlier ones, like 30s. Without it, they pass at once.
+    /// Lets records wait so long for earlier ones, like 30s; 0s by default. With `none`, the first to arrive wins.
     grace: Option<Value>,
     /// `drop`, the default, `reject`, or `{to: TOPIC}`.
     #[serde(default)]
@@ -51,7 +51,7 @@ impl Transform for Dedupe {
         let settings = Settings {
             by,
             missing: config.missing,
-            grace_ms: config.grace.map(|grace| milliseconds(configured_time("grace", &grace))).transpose()?,
+            grace_ms: record_gate::grace_ms(config.grace.as_ref())?,
             failing: config.duplicates,
             late: config.late.unwrap_or(Late::Keep),
         };

@@ -19,7 +19,7 @@ fn passed(harness: &mut Harness<Dedupe>, records: impl IntoIterator<Item = Input
 
 #[test]
 fn the_time_counts_from_the_record_that_has_passed() {
-    let mut harness = harness(r#"{"within":"60ms"}"#);
+    let mut harness = harness(r#"{"within":"60ms","grace":"none"}"#);
     assert_eq!(passed(&mut harness, [50, 50, 109, 110, 169, 300].map(|time| at(time, "v"))), [50, 110, 300]);
     assert_eq!((harness.counter("dropped_records"), harness.counter("late_records")), (3, 0));
     // The older entries have expired, so nobody knows whether this is a duplicate.
@@ -29,7 +29,7 @@ fn the_time_counts_from_the_record_that_has_passed() {
 
 #[test]
 fn entries_expire_also_behind_a_record_that_is_far_ahead() {
-    let mut harness = harness(r#"{"within":"10ms"}"#);
+    let mut harness = harness(r#"{"within":"10ms","grace":"none"}"#);
     harness.hold_event_time().run([at(1_000_000, "v")]).unwrap();
     for time in (0..1000).step_by(10) {
         assert_eq!(passed(&mut harness, [at(time, "v")]), [time]);
@@ -43,23 +43,27 @@ fn values_are_equal_however_they_are_spelt() {
     let ids = ["1", "1.0", "\"1\"", r#""\u0031""#, r#"{"a":1,"b":[2]}"#, r#"{"b": [2e0], "a": 1}"#];
     for by in ["id", "$value"] {
         let records = (0..).zip(ids).map(|(time, id)| at(time, &format!(r#"{{"id":{id}}}"#)));
-        assert_eq!(passed(&mut harness(&format!(r#"{{"within":"1h","by":"{by}"}}"#)), records), [0, 2, 4]);
+        assert_eq!(
+            passed(&mut harness(&format!(r#"{{"within":"1h","grace":"none","by":"{by}"}}"#)), records),
+            [0, 2, 4]
+        );
     }
 }
 
 #[test]
 fn records_without_the_field_are_merged_only_on_request() {
     for (missing, expect) in [("reject", (0, 2)), ("keep", (2, 0)), ("group", (1, 0))] {
-        let mut harness = harness(&format!(r#"{{"within":"1h","by":"id","missing":"{missing}"}}"#));
+        let mut harness =
+            harness(&format!(r#"{{"within":"1h","grace":"none","by":"id","missing":"{missing}"}}"#));
         let outcome = harness.run(["{}", r#"{"id":null}"#]).unwrap();
         assert_eq!((outcome.outputs.len(), outcome.rejected.len()), expect, "{missing}");
     }
 }
 
 #[test]
-fn without_a_grace_a_record_is_late_only_if_the_order_has_changed_the_answer() {
+fn without_a_wait_a_record_is_late_only_if_the_order_has_changed_the_answer() {
     let late = |records: &[(i64, &str)]| {
-        let mut harness = harness(r#"{"within":"60ms"}"#);
+        let mut harness = harness(r#"{"within":"60ms","grace":"none"}"#);
         let passed = passed(&mut harness, records.iter().map(|(time, value)| at(*time, value)));
         (passed, harness.counter("late_records"))
     };
@@ -70,13 +74,13 @@ fn without_a_grace_a_record_is_late_only_if_the_order_has_changed_the_answer() {
 }
 
 #[test]
-fn with_a_grace_the_answer_does_not_depend_on_the_order() {
+fn by_default_the_answer_does_not_depend_on_the_order() {
     let record = |number: i64| {
         let record = Input::value(number.to_string()).timestamp(number / 9).null_header("n").header("h", "x");
         record.key((number % 7).to_string())
     };
     let run = |step: i64| -> Vec<Emitted> {
-        let mut harness = harness(r#"{"within":"10ms","grace":"0s"}"#);
+        let mut harness = harness(r#"{"within":"10ms"}"#);
         harness.hold_event_time();
         assert!(passed(&mut harness, (0..6002).map(|number| record(number * step % 3001))).is_empty());
         let outputs = harness.advance_event_time(1000).unwrap().outputs;
@@ -91,9 +95,10 @@ fn with_a_grace_the_answer_does_not_depend_on_the_order() {
 
 #[test]
 fn records_are_remembered_after_a_change_of_the_time() {
-    let mut before = harness(r#"{"within":"1s"}"#);
+    let mut before = harness(r#"{"within":"1s","grace":"none"}"#);
     assert_eq!(passed(&mut before, [at(5000, "v")]), [5000]);
-    let mut after = before.upgrade::<Dedupe>(r#"{"within":"1h","duplicates":"reject"}"#).unwrap();
+    let mut after =
+        before.upgrade::<Dedupe>(r#"{"within":"1h","grace":"none","duplicates":"reject"}"#).unwrap();
     assert!(after.run([at(5999, "v")]).unwrap().rejected[0].reason.contains("duplicate"));
 }
 

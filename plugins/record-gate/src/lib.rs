@@ -2,8 +2,8 @@
 //!
 //! The right answer is that of records in the order of their times, but partitions are read in any order.
 //!
-//! - With a grace, records wait until event time has passed them, and the rule gets them in order.
-//! - Without one, the rule gets each record at once, and reports if that has changed the answer. Such a record is counted
+//! - By default, and with a grace, records wait until event time has passed them, and the rule gets them in order.
+//! - With `grace: none`, the rule gets each record at once, and reports if that has changed the answer. Such a record is counted
 //!   as late.
 //!
 //! No timer is later than a record and its grace. A flush moves event time to the last timer, so it would otherwise make
@@ -14,9 +14,11 @@ mod waiting;
 
 pub use memory::{Memory, Slot};
 use millstream_sdk::prelude::*;
+use millstream_sdk::window::configured_time;
 use record_identity::{Identity, Missing, first_bits, hex, sha256};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use waiting::{Held, Waiting};
 
 const DROPPED_RECORDS: &str = "dropped_records";
@@ -94,6 +96,7 @@ pub enum Late {
 pub struct Settings {
     pub by: Vec<String>,
     pub missing: Missing,
+    /// None if records are judged as they arrive.
     pub grace_ms: Option<i64>,
     pub failing: Failing,
     pub late: Late,
@@ -115,8 +118,8 @@ impl<R: Rule> Gate<R> {
     pub fn open(rule: R, settings: Settings) -> Result<Self> {
         if settings.grace_ms.is_some() && settings.failing == Failing::Reject {
             return Err(Error::stop(
-                "records that have waited for `grace` can't be rejected any more: write {to: TOPIC} in the place of \
-                 reject, and add that topic to the stage's `to`",
+                "records wait for earlier ones, and can't be rejected after that: write {to: TOPIC} in the place of \
+                 reject, and add that topic to the stage's `to`; or set `grace: none`, so that the first to arrive wins",
             ));
         }
         Ok(Self {
@@ -239,6 +242,15 @@ impl<R: Rule> Gate<R> {
     /// Sets a timer for the end of the wait of a record with this time.
     fn wake_after(&mut self, at: i64) -> Result<()> {
         self.timers.set(Clock::Event, WAKE, at + self.settings.grace_ms.unwrap_or(0) + 1)
+    }
+}
+
+/// Reads the option `grace`. Returns none for the word `none`.
+pub fn grace_ms(grace: Option<&Value>) -> Result<Option<i64>> {
+    match grace {
+        None => Ok(Some(0)),
+        Some(grace) if grace.as_str() == Some("none") => Ok(None),
+        Some(grace) => milliseconds(configured_time("grace", grace)).map(Some),
     }
 }
 

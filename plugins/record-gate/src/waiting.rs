@@ -42,7 +42,7 @@ impl Waiting {
         if parts.len() > RECORD_BYTES_MAX {
             return Err(format!(
                 "it has {} bytes, and a record that waits for `grace` can have {RECORD_BYTES_MAX}: make it smaller, \
-                 or delete `grace`",
+                 or set `grace: none`",
                 parts.len()
             )
             .into());

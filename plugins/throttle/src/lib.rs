@@ -22,7 +22,7 @@ struct Config {
     per: Value,
     /// The fields that make a group with a limit of its own, or `$key`. By default, all records are one group.
     by: Option<By>,
-    /// Lets records wait so long for earlier ones, like 30s. Without it, they pass at once.
+    /// Lets records wait so long for earlier ones, like 30s; 0s by default. With `none`, the first to arrive wins.
     grace: Option<Value>,
     /// `drop`, the default, `reject`, or `{to: TOPIC}`.
     #[serde(default)]
@@ -50,7 +50,7 @@ impl Transform for Throttle {
         let settings = Settings {
             by: config.by.map(By::paths).unwrap_or_default(),
             missing: config.missing,
-            grace_ms: config.grace.map(|grace| milliseconds(configured_time("grace", &grace))).transpose()?,
+            grace_ms: record_gate::grace_ms(config.grace.as_ref())?,
             failing: config.excess,
             late: config.late.unwrap_or(Late::Drop),
         };

@@ -31,12 +31,12 @@ stages:
     from: lines
     plugins:
       - {plugin: builtin:parse, config: {format: logfmt, types: {id: integer, user: integer}}}
-      - {plugin: builtin:dedupe, config: {by: user, within: 1m, grace: 0s}}
+      - {plugin: builtin:dedupe, config: {by: user, within: 1m}}
     to: unique
   few:
     from: unique
     plugin: builtin:throttle
-    config: {limit: 5, per: 1m, grace: 0s, excess: {to: rest}}
+    config: {limit: 5, per: 1m, excess: {to: rest}}
     to: [few, rest]
   totals:
     from: unique

@@ -5,9 +5,31 @@ use std::time::Duration;
 use super::super::fields::{Fields, string};
 use super::super::node::{Node, Value};
 use super::super::problem::Problems;
+use super::builtin::builtin_of;
+use super::repartition::GATES;
+use super::{PluginSpec, PluginUse};
 use crate::time::{IDLE, StageTime, TimeField};
 
-pub(super) fn stage_time(fields: &mut Fields<'_>, what: &str, problems: &mut Problems) -> StageTime {
+/// The default of `idle` for a stage in which only `builtin:dedupe` or `builtin:throttle` wait, without a `grace`. Each
+/// record of a quiet topic waits this long. A record that comes later is still judged, which a closed window can't do.
+const GATE_IDLE: Duration = Duration::from_secs(2);
+
+/// Returns the `idle` of a stage with these plugins that sets none.
+pub(super) fn default_idle(used: &[PluginUse], plugins: &[PluginSpec]) -> Duration {
+    let builtins = || used.iter().map(|used| builtin_of(used, plugins));
+    // A plugin that is not built in has no name here, and may have windows.
+    let needs_time = builtins().any(|(name, config)| {
+        matches!(name, "" | "access-log-errors" | "aggregate" | "join") || !config["grace"].is_null()
+    });
+    if !needs_time && builtins().any(|(name, _)| GATES.contains(&name)) { GATE_IDLE } else { IDLE }
+}
+
+pub(super) fn stage_time(
+    fields: &mut Fields<'_>,
+    default_idle: Duration,
+    what: &str,
+    problems: &mut Problems,
+) -> StageTime {
     let field = fields.take("time").and_then(|node| field(node, &format!("\"time\" of {what}"), problems));
     let idle = fields.string("idle", problems).and_then(|(text, place)| {
         let idle = if text == "never" {
@@ -21,7 +43,7 @@ pub(super) fn stage_time(fields: &mut Fields<'_>, what: &str, problems: &mut Pro
         }
         idle
     });
-    StageTime { field, idle: idle.unwrap_or(IDLE) }
+    StageTime { field, idle: idle.unwrap_or(default_idle) }
 }
 
 fn field(node: &Node, what: &str, problems: &mut Problems) -> Option<TimeField> {
@@ -36,4 +58,25 @@ fn field(node: &Node, what: &str, problems: &mut Problems) -> Option<TimeField> 
     field
         .map_err(|(message, remedy)| problems.error(node.place, format!("{what}: {message}"), Some(remedy)))
         .ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::parse;
+
+    #[test]
+    fn only_dedupe_and_throttle_without_a_grace_shorten_the_default_of_idle() {
+        for (stage, seconds) in [
+            ("plugin: builtin:dedupe", 2),
+            ("plugins: [builtin:parse, builtin:throttle]", 2),
+            ("plugin: builtin:dedupe, idle: 30s", 30),
+            ("plugin: builtin:dedupe, config: {grace: 1m}", 30),
+            ("plugins: [builtin:dedupe, builtin:aggregate]", 30),
+            ("plugin: builtin:mask", 30),
+        ] {
+            let text = format!("pipeline: p\nstages:\n  s: {{from: a, to: b, {stage}}}");
+            let spec = parse("p.yaml", &text).unwrap();
+            assert_eq!(spec.stages.last().unwrap().time.idle.as_secs(), seconds, "{stage}");
+        }
+    }
 }
