@@ -18,6 +18,8 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::run::directory::{Directory, DirectoryError, Reader};
 use serde::{Deserialize, Serialize};
 
+use crate::loss;
+
 pub(crate) const READ_BYTES: u32 = 1024 * 1024;
 /// The id of the head before the first state.
 const NO_STATE: &str = "0";
@@ -85,7 +87,10 @@ impl Journal {
             }
             entries => entries?,
         };
-        let head = entries.iter().find_map(|(name, _)| name.strip_prefix("head.")).ok_or(Failure::Fenced)?;
+        let Some(head) = entries.iter().find_map(|(name, _)| name.strip_prefix("head.")) else {
+            loss::check_journal(directory, &home).map_err(Failure::Failed)?;
+            return Err(Failure::Fenced);
+        };
         let paths = entries.iter().map(|(name, _)| format!("{home}/{name}")).collect();
         let journal = Self { directory: directory.clone(), home, head: head.to_owned(), is_uncertain: false };
         let state = if head == NO_STATE { State::default() } else { journal.load()? };

@@ -8,6 +8,7 @@ mod config;
 mod csv;
 mod format;
 mod journal;
+mod loss;
 mod name;
 mod writer;
 
@@ -33,8 +34,16 @@ const ATTEMPTS_MAX: u32 = 5;
 fn file_sink(sink: &mut Sink, config: &Config) -> Result<()> {
     let encoder = Encoder::new(config)?;
     let directory = Directory::to_write(config.dir.as_deref())?;
-    let home = format!(".millstream/{}", name::escaped(directory::owner().as_bytes()));
-    let mut writers = Writers { config, directory, home, open: BTreeMap::new(), was_assigned: false };
+    let home = format!("{}/{}", loss::HIDDEN, name::escaped(directory::owner().as_bytes()));
+    loss::check_start(&directory)?;
+    let mut writers = Writers {
+        config,
+        directory,
+        home,
+        open: BTreeMap::new(),
+        journals: BTreeSet::new(),
+        was_assigned: false,
+    };
     let ended = loop {
         if let Err(error) = writers.poll(sink, &encoder) {
             break error;
@@ -45,7 +54,11 @@ fn file_sink(sink: &mut Sink, config: &Config) -> Result<()> {
     if ended != Error::Stopping {
         return Err(ended);
     }
-    let closed = closed.and_then(|()| writers.publish_left_files());
+    let closed = closed
+        .and_then(|()| {
+            writers.journals.iter().try_for_each(|path| loss::check_journal(&writers.directory, path))
+        })
+        .and_then(|()| writers.publish_left_files());
     closed.inspect_err(|error| {
         log::error(format!("files stay unfinished until the next start: {}", error.reason()))
     })
@@ -58,6 +71,8 @@ struct Writers<'c> {
     /// The hidden directory of the sink's group. It has a directory for each partition.
     home: String,
     open: BTreeMap<Partition, Writer<'c>>,
+    /// The directories of the journals that this instance has opened. No writer ever removes one.
+    journals: BTreeSet<String>,
     was_assigned: bool,
 }
 
@@ -117,7 +132,12 @@ impl<'c> Writers<'c> {
             Entry::Vacant(place) => {
                 let topic = name::escaped(partition.topic.as_bytes());
                 let path = format!("{}/{topic}-{}", self.home, partition.partition);
-                Ok(place.insert(Writer::open(self.config, &self.directory, path)?))
+                if self.journals.contains(&path) {
+                    loss::check_journal(&self.directory, &path).map_err(Failure::Failed)?;
+                }
+                let writer = Writer::open(self.config, &self.directory, path.clone())?;
+                self.journals.insert(path);
+                Ok(place.insert(writer))
             }
         }
     }

@@ -103,9 +103,48 @@ fn a_second_run_writes_all_records_again_under_new_names() {
     let dir = TempDir::new().unwrap();
     run(numbers(0..3), dir.path(), "{}");
     run(numbers(0..3), dir.path(), "{}");
+    assert_eq!(written_numbers(dir.path()), [0, 1, 2, 0, 1, 2]);
+}
+
+#[test]
+fn finished_files_without_the_hidden_directory_stop_the_sink_until_it_is_created() {
+    let dir = TempDir::new().unwrap();
+    let config = r#"{"name": "{topic}/{date}/"}"#;
+    fs::write(dir.path().join("other-1-20260301.txt"), "").unwrap();
+    assert_eq!(run(numbers(0..3), dir.path(), config).result, Ok(()));
     fs::remove_dir_all(dir.path().join(".millstream")).unwrap();
-    run(numbers(0..2), dir.path(), "{}");
-    assert_eq!(written_numbers(dir.path()), [0, 1, 2, 0, 1, 2, 0, 1]);
+    let done = run(numbers(3..5), dir.path(), config);
+    let Err(Error::Stop(reason)) = &done.result else { panic!("{:?}", done.result) };
+    assert!(reason.contains("t/1970-01-01/0-00000001.jsonl exists"), "{reason}");
+    assert_eq!(done.committed("t", 0), None);
+    fs::create_dir(dir.path().join(".millstream")).unwrap();
+    assert_eq!(run(numbers(3..5), dir.path(), config).result, Ok(()));
+    assert_eq!(written_numbers(dir.path()), [0, 1, 2, 3, 4]);
+}
+
+#[test]
+fn a_journal_that_is_deleted_under_a_running_sink_stops_it() {
+    let dir = TempDir::new().unwrap();
+    let hidden = dir.path().join(".millstream");
+    let write = |sink: &mut Sink| -> Result<()> {
+        let config: Config = serde_json::from_str("{}")?;
+        let encoder = Encoder::new(&config)?;
+        let mut writers = Writers {
+            config: &config,
+            directory: Directory::to_write(None)?,
+            home: ".millstream/test".to_owned(),
+            open: BTreeMap::new(),
+            journals: BTreeSet::new(),
+            was_assigned: true,
+        };
+        writers.poll(sink, &encoder)?;
+        fs::remove_dir_all(&hidden).unwrap();
+        writers.poll(sink, &encoder)
+    };
+    let done = numbers(0..RECORDS).write_directory("out", dir.path()).sink(write);
+    let Err(Error::Stop(reason)) = &done.result else { panic!("{:?}", done.result) };
+    assert!(reason.contains(".millstream/test/t-0 was deleted"), "{reason}");
+    assert_eq!(done.committed("t", 0), Some(i64::from(POLL_RECORDS_MAX)));
 }
 
 /// Makes the writes in the range `steps` fail.
@@ -168,7 +207,14 @@ fn a_writer_that_is_overtaken_at_any_step_adds_nothing_twice() {
 
 fn write_without_commit(sink: &mut Sink, config: &Config) -> Result<()> {
     let (directory, home) = (Directory::to_write(None)?, ".millstream/test".to_owned());
-    let mut writers = Writers { config, directory, home, open: BTreeMap::new(), was_assigned: true };
+    let mut writers = Writers {
+        config,
+        directory,
+        home,
+        open: BTreeMap::new(),
+        journals: BTreeSet::new(),
+        was_assigned: true,
+    };
     let messages = sink.poll(100, Duration::ZERO)?;
     for (partition, batch) in encode(sink, &Encoder::new(config)?, messages).0 {
         writers.write(sink, &partition, &batch)?;
