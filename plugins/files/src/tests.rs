@@ -175,3 +175,17 @@ fn a_large_followed_file_is_not_read_again_when_it_grows() {
     );
     assert_eq!(done.counters["bytes_read"], fs::metadata(logs.dir().join("big")).unwrap().len());
 }
+
+#[test]
+fn positions_are_kept_while_the_directory_is_empty() {
+    let mut logs = Logs::new(&[("a", b"1\n"), ("b", b"2\n")]);
+    let unmount: fn(&Path) = |dir| {
+        fs::remove_file(dir.join("a")).unwrap();
+        fs::remove_file(dir.join("b")).unwrap();
+    };
+    let mut changes = vec![unmount];
+    changes.resize(150, |_| {});
+    changes.push(|dir| append(dir, "a", "1\n3\n"));
+    changes.push(|dir| append(dir, "b", "2\n"));
+    assert_eq!(logs.follow(&changes, 170), "1 2 3");
+}

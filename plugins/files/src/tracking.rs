@@ -48,7 +48,7 @@ pub(crate) struct Tracker<'d> {
     follow: bool,
     /// In the order in which they are read.
     pub(crate) files: Vec<File>,
-    /// The free marks, oldest first, each with the number of the listing that freed it.
+    /// The free marks, oldest first, each with the number of the listing that freed it, plus the empty listings since.
     free: Vec<(Mark, u64)>,
     checks: u64,
 }
@@ -234,8 +234,15 @@ impl<'d> Tracker<'d> {
         Ok(())
     }
 
-    /// Forgets the marks of files that are gone.
+    /// Forgets the marks of files that are gone. Listings without any file don't count, because a share that is not
+    /// mounted looks like that. The size of the position still limits the marks.
     pub(crate) fn forget_removed(&mut self) {
+        if self.files.is_empty() {
+            for (_, freed) in &mut self.free {
+                *freed += 1;
+            }
+            return;
+        }
         // A file that could not be examined may have one of the marks.
         let is_unknown = |file: &File| {
             file.progress.mark.is_none()
