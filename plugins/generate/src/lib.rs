@@ -33,7 +33,7 @@ const WAIT_MIN: Duration = Duration::from_millis(20);
 const BEHIND_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Deserialize, ConfigSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, remote = "Self")]
 struct Config {
     /// The template of the value. By default, it is `{id: $sequence, time: $time}`.
     value: Option<Value>,
@@ -50,6 +50,19 @@ struct Config {
     start: Option<String>,
     /// The time from one record to the next, with `start`. It is 1s by default.
     step: Option<Value>,
+}
+
+/// Checks the configuration when it is read, so that `validate` and `apply` report its mistakes.
+impl<'de> Deserialize<'de> for Config {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        // `remote = "Self"` has derived this function.
+        let config = Self::deserialize(deserializer)?;
+        // Only a record shows whether the value has the field that `key` names.
+        Generator::new(&config)
+            .and_then(|generator| generator.record(0, 0))
+            .map_err(serde::de::Error::custom)?;
+        Ok(config)
+    }
 }
 
 /// A checked configuration.
@@ -70,11 +83,8 @@ enum Key {
 #[source]
 fn generate(source: &mut Source, config: &Config) -> Result<()> {
     let generator = Generator::new(config).map_err(Error::stop)?;
-    let mut pace = match config.rate.or(config.count.is_none().then_some(1.0)) {
-        Some(rate) if rate >= 1e-6 => Some(Pace { rate, since: now(), sent: 0 }),
-        Some(rate) => return Err(Error::stop(format!("`rate` is {rate}: use a number of records above 0"))),
-        None => None,
-    };
+    let rate = config.rate.or(config.count.is_none().then_some(1.0));
+    let mut pace = rate.map(|rate| Pace { rate, since: now(), sent: 0 });
     let mut next = match source.load_position()? {
         Some(saved) => {
             str::from_utf8(&saved).ok().and_then(|digits| digits.parse().ok()).ok_or_else(|| {
@@ -105,6 +115,9 @@ fn generate(source: &mut Source, config: &Config) -> Result<()> {
 
 impl Generator {
     fn new(config: &Config) -> Result<Self, String> {
+        if let Some(rate) = config.rate.filter(|rate| *rate < 1e-6) {
+            return Err(format!("`rate` is {rate}: use a number of records above 0"));
+        }
         let default = json!({"id": "$sequence", "time": "$time"});
         let value = Template::new(config.value.as_ref().unwrap_or(&default), "value")?;
         let key = match &config.key {

@@ -6,7 +6,7 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::testing::{RunDone, RunTest};
 use serde_json::{Value, json};
 
-use super::{Pace, generate};
+use super::{Config, Pace, generate};
 
 fn run(test: RunTest, config: Value) -> RunDone {
     test.sleeps(10).source(|source| generate(source, &serde_json::from_value(config).unwrap()))
@@ -63,7 +63,7 @@ fn mistakes_name_their_place() {
         (json!({"rate": 0}), "`rate` is 0"),
         (json!({"start": "2026-03-01"}), "with its zone"),
     ] {
-        let refused = run(RunTest::new(), config).result.unwrap_err();
-        assert!(refused.reason().contains(expect), "{refused:?}");
+        let refused = serde_json::from_value::<Config>(config).err().unwrap();
+        assert!(refused.to_string().contains(expect), "{refused}");
     }
 }
