@@ -1,5 +1,5 @@
-# Posts an alert to a webhook for each minute that has more errors than a threshold. The body is a list of events,
-# each with an alert as its `value`.
+# Posts an alert to a webhook for each minute that has more errors than a threshold. Each alert is one request,
+# with a body like {"text": "…", "errors": 12}, as Slack's hooks take it.
 #
 #   tail -F access.log | millstream run alert.yaml --set HOST=https://hooks.example.com
 pipeline: alert
@@ -13,7 +13,7 @@ topics:
 plugins:
   webhook:
     file: builtin:webhook
-    config: {url: "${HOST:-http://127.0.0.1:8080}/alerts"}
+    config: {url: "${HOST:-http://127.0.0.1:8080}/alerts", format: value}
     grants: {http: ["${HOST:-http://127.0.0.1:8080}"]}
 
 sources:

@@ -17,6 +17,15 @@ pub(crate) fn body(messages: &[Message], lines: bool) -> String {
     }
 }
 
+/// Returns the media type of a value that is sent as it is.
+pub(crate) fn content_type(value: &[u8]) -> &'static str {
+    match Field::json(Some(value)) {
+        Field::Json(_) => "application/json",
+        Field::Text(_) => "text/plain; charset=utf-8",
+        Field::Null | Field::Bytes { .. } => "application/octet-stream",
+    }
+}
+
 #[derive(Serialize)]
 struct Event<'a> {
     topic: &'a str,

@@ -32,7 +32,7 @@ struct Config {
     /// {PARAMETER: {secret: NAME}}: keys in the URL's query.
     #[serde(default)]
     query: Query,
-    /// "json", the default: an array; or "ndjson".
+    /// "json", the default: an array of events; "ndjson"; or "value": a request for each record, with only its value.
     #[serde(default)]
     format: Format,
     /// The most records of one request; 100 by default.
@@ -68,6 +68,8 @@ enum Format {
     Json,
     /// One record per line.
     Ndjson,
+    /// The value of one record, unchanged.
+    Value,
 }
 
 /// Decides what happens to records that can't be delivered.
@@ -91,8 +93,9 @@ enum Outcome {
 
 #[sink]
 fn webhook(sink: &mut Sink, config: &Config) -> Result<()> {
+    let max_records = if config.format == Format::Value { 1 } else { config.max_records };
     loop {
-        let messages = sink.poll(config.max_records, Duration::from_secs(1))?;
+        let messages = sink.poll(max_records, Duration::from_secs(1))?;
         if !messages.is_empty() {
             deliver(sink, config, &messages)?;
             sink.commit()?;
@@ -129,7 +132,15 @@ fn offsets_after(messages: &[Message]) -> Vec<(Partition, i64)> {
 /// Sends a batch, and retries after temporary failures. A request that the node does not send, as to a host that is not
 /// granted, is an error.
 fn send(sink: &mut Sink, config: &Config, messages: &[Message]) -> Result<Outcome> {
-    let body = event::body(messages, config.format == Format::Ndjson);
+    let (body, content_type) = match (config.format, messages) {
+        (Format::Json, _) => (event::body(messages, false).into_bytes(), "application/json"),
+        (Format::Ndjson, _) => (event::body(messages, true).into_bytes(), "application/x-ndjson"),
+        (Format::Value, [message]) if message.is_tombstone() => {
+            return Ok(Outcome::Refused("it is a tombstone, and `format: value` needs a value".to_owned()));
+        }
+        (Format::Value, [message]) => (message.value().to_vec(), event::content_type(message.value())),
+        (Format::Value, _) => return Ok(Outcome::Refused("a request has only one value".to_owned())),
+    };
     if body.len() > BODY_BYTES_MAX {
         return Ok(Outcome::Refused(format!("the request would have more than {BODY_BYTES_MAX} bytes")));
     }
@@ -137,16 +148,17 @@ fn send(sink: &mut Sink, config: &Config, messages: &[Message]) -> Result<Outcom
     let mut attempt = 0_u32;
     loop {
         attempt = attempt.saturating_add(1);
-        let (reason, response) = match config.endpoint().send(&config.url, |url| post(config, url, &body)) {
-            Ok(answer) if answer.response.is_success() => return Ok(Outcome::Accepted),
-            Ok(answer) if is_temporary(&answer.response) => (answer.failure(), Some(answer.response)),
-            Ok(answer) if matches!(answer.response.status(), 400 | 409 | 413 | 422) => {
-                return Ok(Outcome::Refused(answer.failure()));
-            }
-            Ok(answer) => return Ok(Outcome::Failed(answer.failure())),
-            Err(Error::Retry(reason)) => (reason, None),
-            Err(error) => return Err(error),
-        };
+        let (reason, response) =
+            match config.endpoint().send(&config.url, |url| post(config, url, &body, content_type)) {
+                Ok(answer) if answer.response.is_success() => return Ok(Outcome::Accepted),
+                Ok(answer) if is_temporary(&answer.response) => (answer.failure(), Some(answer.response)),
+                Ok(answer) if matches!(answer.response.status(), 400 | 409 | 413 | 422) => {
+                    return Ok(Outcome::Refused(answer.failure()));
+                }
+                Ok(answer) => return Ok(Outcome::Failed(answer.failure())),
+                Err(Error::Retry(reason)) => (reason, None),
+                Err(error) => return Err(error),
+            };
         metrics::counter("retries", 1)?;
         if config.attempts.is_some_and(|attempts| attempt >= attempts) {
             let reason = format!("{reason}, {attempt} times");
@@ -160,14 +172,10 @@ fn send(sink: &mut Sink, config: &Config, messages: &[Message]) -> Result<Outcom
     }
 }
 
-fn post(config: &Config, url: String, body: &str) -> http::Request {
+fn post(config: &Config, url: String, body: &[u8], content_type: &str) -> http::Request {
     let timeout = Duration::from_millis(config.timeout_ms);
     let request = http::Request::post(url).timeout(timeout).body(body).discard_response_body();
-    match config.format {
-        _ if config.headers.has("content-type") => request,
-        Format::Json => request.header("Content-Type", "application/json"),
-        Format::Ndjson => request.header("Content-Type", "application/x-ndjson"),
-    }
+    if config.headers.has("content-type") { request } else { request.header("Content-Type", content_type) }
 }
 
 fn give_up(on_refused: OnRefused, messages: &[Message], reason: &str) -> Result<()> {

@@ -95,6 +95,17 @@ fn lines_and_small_batches_are_possible() {
 }
 
 #[test]
+fn bare_values_are_posted_one_by_one() {
+    let (done, asked) = run_with(&config(r#"{"format": "value"}"#), 0, vec![status(200), status(200)]);
+    assert_eq!((&done.result, done.committed("in", 0)), (&Ok(()), Some(9)));
+    let [json, bytes] = &asked[..] else { panic!("{asked:?}") };
+    assert_eq!(json.sent_body(), br#"{"a":1}"#);
+    assert_eq!(json.header_value("content-type"), Some("application/json"));
+    assert_eq!(bytes.sent_body(), [0xff]);
+    assert_eq!(bytes.header_value("content-type"), Some("application/octet-stream"));
+}
+
+#[test]
 fn temporary_errors_are_retried_before_the_commit() {
     let answers = || vec![status(503), Err(Error::retry("no connection")), status(429), status(200)];
     let (done, asked) = run_with(&config("{}"), 3, answers());
