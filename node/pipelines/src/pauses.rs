@@ -37,7 +37,7 @@ pub(crate) struct Pauser {
     run_state: Arc<RunState>,
     /// One change of pauses at a time.
     pausing: Arc<Mutex<()>>,
-    /// Pipelines that were paused through this node before their first `apply`.
+    /// Pipelines, and stages as `PIPELINE/STAGE`, that were paused through this node before their first `apply`.
     paused_ahead: Mutex<BTreeSet<String>>,
 }
 
@@ -103,13 +103,38 @@ impl Pauser {
         })
     }
 
-    /// Lets a pipeline that does not exist yet begin paused, if it is applied through this node.
-    pub(crate) async fn pause_ahead(&self, pipeline: &str) -> Result<PauseOutcome, PipelineError> {
-        let _pausing = self.lock().await;
-        let mut pauses = Pauses::default();
-        pauses.set(None, true);
-        self.put_pauses(pipeline, &pauses, pauses_version(&self.documents.snapshot(), pipeline)).await?;
-        self.paused_ahead.lock().await.insert(pipeline.to_owned());
+    /// Does the same, also for a pipeline or a stage that does not exist yet. It then begins paused, if it is applied
+    /// through this node.
+    pub(crate) async fn pause_ahead(
+        self: &Arc<Self>,
+        pipeline: &str,
+        stage: Option<&str>,
+        is_paused: bool,
+    ) -> Result<PauseOutcome, PipelineError> {
+        let exists = self.documents.snapshot().document(PIPELINE, pipeline).is_some();
+        let has_stage =
+            applied_spec(&self.documents.snapshot(), pipeline).is_ok_and(|spec| stages(&spec, stage).is_ok());
+        if has_stage || (stage.is_none() && (exists || !is_paused)) {
+            return self.pause(pipeline, stage, is_paused).await;
+        }
+        retry_overtaken(async || {
+            let _pausing = self.lock().await;
+            let mut ahead = self.paused_ahead.lock().await;
+            let is_new = self.documents.snapshot().document(PIPELINE, pipeline).is_none();
+            let (before, replaces) = pauses_of(&self.documents.snapshot(), pipeline);
+            // A new pipeline does not inherit the pauses of a deleted one.
+            let mut pauses = if is_new && !ahead.contains(pipeline) { Pauses::default() } else { before? };
+            pauses.set(stage, is_paused);
+            self.put_pauses(pipeline, &pauses, replaces).await?;
+            if is_new {
+                ahead.insert(pipeline.to_owned());
+            }
+            if let Some(stage) = stage {
+                ahead.insert(format!("{pipeline}/{stage}"));
+            }
+            Ok::<_, PipelineError>(())
+        })
+        .await?;
         Ok(PauseOutcome { pipeline: pipeline.to_owned(), ..PauseOutcome::default() })
     }
 
@@ -164,8 +189,10 @@ impl Pauser {
         let (old_pauses, replaces) = pauses_of(&self.documents.snapshot(), &after.name);
         let old_pauses = old_pauses?;
         let mut pauses = old_pauses.clone();
+        let ahead = self.paused_ahead.lock().await.clone();
         for (old, new) in renamed {
-            pauses.set(Some(new), old_pauses.is_paused(old));
+            let is_held = ahead.contains(&format!("{}/{new}", after.name)) && old_pauses.is_paused(new);
+            pauses.set(Some(new), is_held || old_pauses.is_paused(old));
         }
         if pauses == old_pauses { Ok(()) } else { self.put_pauses(&after.name, &pauses, replaces).await }
     }

@@ -156,12 +156,15 @@ impl Pipelines {
         Box::pin(self.pauser.pause(pipeline, stage, is_paused))
     }
 
-    /// Lets a pipeline that does not exist yet begin paused, if it is applied through this node.
+    /// Does the same, also for a pipeline or a stage that does not exist yet. It then begins paused, if it is applied
+    /// through this node.
     pub fn pause_ahead<'a>(
         &'a self,
         pipeline: &'a str,
+        stage: Option<&'a str>,
+        is_paused: bool,
     ) -> BoxFuture<'a, Result<PauseOutcome, PipelineError>> {
-        Box::pin(self.pauser.pause_ahead(pipeline))
+        Box::pin(self.pauser.pause_ahead(pipeline, stage, is_paused))
     }
 
     /// Moves the committed offsets of a stage or a sink, or of a whole pipeline, which must be paused. Once the first

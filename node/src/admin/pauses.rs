@@ -43,17 +43,30 @@ async fn pause(
     owner: Option<Extension<FromOwner>>,
     named: Named,
 ) -> Result<Json<PauseOutcome>, Response> {
-    let Path(Part { pipeline, stage }) = named.map_err(|error| failed(error.status(), error.body_text()))?;
-    // `millstream run` starts the parts of a new pipeline in an order of its own.
-    if owner.is_some() && stage.is_none() && node.pipelines.version(&pipeline) == 0 {
-        return node.pipelines.pause_ahead(&pipeline).await.map(Json).map_err(pipeline_failed);
-    }
-    node.pipelines.pause(&pipeline, stage.as_deref(), true).await.map(Json).map_err(pipeline_failed)
+    set_paused(State(node), owner.is_some(), named, true).await
 }
 
-async fn resume(State(node): Node, named: Named) -> Result<Json<PauseOutcome>, Response> {
+async fn resume(
+    State(node): Node,
+    owner: Option<Extension<FromOwner>>,
+    named: Named,
+) -> Result<Json<PauseOutcome>, Response> {
+    set_paused(State(node), owner.is_some(), named, false).await
+}
+
+async fn set_paused(
+    State(node): Node,
+    is_owner: bool,
+    named: Named,
+    is_paused: bool,
+) -> Result<Json<PauseOutcome>, Response> {
     let Path(Part { pipeline, stage }) = named.map_err(|error| failed(error.status(), error.body_text()))?;
-    node.pipelines.pause(&pipeline, stage.as_deref(), false).await.map(Json).map_err(pipeline_failed)
+    let outcome = match is_owner {
+        // `millstream run` starts new parts in an order of its own.
+        true => node.pipelines.pause_ahead(&pipeline, stage.as_deref(), is_paused).await,
+        false => node.pipelines.pause(&pipeline, stage.as_deref(), is_paused).await,
+    };
+    outcome.map(Json).map_err(pipeline_failed)
 }
 
 async fn flush(

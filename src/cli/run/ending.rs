@@ -83,6 +83,11 @@ impl Ending {
         self.phases.contains(&Phase::Held)
     }
 
+    /// Returns the stages that wait for their tables, each with its index.
+    pub(super) fn held<'a>(&self, parts: &'a Parts) -> Vec<(usize, &'a Part)> {
+        parts.0.iter().enumerate().filter(|(at, _)| self.is_held(*at)).collect()
+    }
+
     pub(super) fn is_done(&self) -> bool {
         self.phases.iter().all(|phase| *phase == Phase::Done)
     }

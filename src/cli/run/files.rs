@@ -5,16 +5,19 @@ use std::path::{Path, PathBuf};
 
 use millstream_api::pipelines::ApplyOutcome;
 use millstream_api::route;
+use millstream_api::stage::StageState;
 use millstream_runtime::grants::Grants;
 use millstream_runtime::pipeline::{BUILTIN, StdioPart};
 
 use super::access;
 use super::node::Settings;
+use super::parts::Part;
 use crate::admin::client::{AdminClient, refuse_errors, report_warnings};
 use crate::cli::pipeline::upload;
 use crate::input::pipeline_file::{PipelineFile, warn_of_unused};
 use crate::input::variables::VariableArgs;
 use crate::terminal::failure::Failure;
+use crate::terminal::output::print_error;
 
 /// The inode, the size and the time of the last change of a file; none if it is missing.
 type Stamp = Option<(u64, u64, i64, i64)>;
@@ -136,15 +139,11 @@ pub(super) struct Applier<'a> {
 }
 
 impl Applier<'_> {
-    /// Pauses the pipelines before they are applied, except those that other processes may be running. Returns true if it
-    /// has paused one.
+    /// Pauses the pipelines before they are applied. Returns true if it has paused one.
     pub(super) fn pause_ahead(&self, files: &Files) -> Result<bool, Failure> {
         let existing = self.client.call(&route::ListPipelines::request())?;
         let mut has_paused = false;
         for name in files.loaded().map(|file| &file.spec.name) {
-            if self.is_shared && existing.contains(name) {
-                continue;
-            }
             match self.client.call(&route::Pause::request(name)) {
                 // Its last version has no part that can be paused.
                 Err(Failure::Admin { .. }) if existing.contains(name) => {}
@@ -152,6 +151,33 @@ impl Applier<'_> {
             }
         }
         Ok(has_paused)
+    }
+
+    /// Pauses stages, which need not exist yet, and calls `apply`. If that fails, the stages continue as before.
+    pub(super) fn holding<T>(
+        &self,
+        held: &[&Part],
+        apply: impl FnOnce() -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        if held.is_empty() {
+            return apply();
+        }
+        let before = self.client.call(&route::GetStatus::request())?;
+        let paused = held.iter().try_for_each(|part| {
+            self.client.call(&route::PauseStage::request(&part.pipeline, &part.name)).map(drop)
+        });
+        let applied = paused.and_then(|()| apply());
+        if applied.is_err() {
+            for part in held {
+                if part.status(&before).is_none_or(|stage| stage.state != StageState::Paused) {
+                    let resumed = self.client.call(&route::ResumeStage::request(&part.pipeline, &part.name));
+                    if let Err(failure) = resumed {
+                        print_error(&failure);
+                    }
+                }
+            }
+        }
+        applied
     }
 
     /// Applies all files. A file may need topics that a later one declares, so it is tried again after the others.

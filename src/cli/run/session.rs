@@ -69,9 +69,17 @@ impl<'a> Session<'a> {
         let parts = Parts::of(files.loaded().map(|file| &file.spec));
         let ending = Ending::new(&parts, mode.until_end);
         // No pipeline begins before all files have been accepted.
-        let begins_paused = ending.holds_any() || (files.loaded().count() > 1 && !applier.is_shared);
-        let paused = begins_paused && !applier.is_applied && applier.pause_ahead(&files)?;
-        let outcomes = if applier.is_applied { Vec::new() } else { applier.apply_all(&files)? };
+        let begins_paused = !applier.is_shared && (ending.holds_any() || files.loaded().count() > 1);
+        let paused = begins_paused && applier.pause_ahead(&files)?;
+        let outcomes = match (applier.is_applied, applier.is_shared) {
+            (true, _) => Vec::new(),
+            (false, false) => applier.apply_all(&files)?,
+            // Other workers may be running the pipeline, so only the stages that wait for tables are paused.
+            (false, true) => {
+                let held: Vec<&Part> = ending.held(&parts).into_iter().map(|(_, part)| part).collect();
+                applier.holding(&held, || applier.apply_all(&files))?
+            }
+        };
         // The last run with this data directory has paused its pipelines.
         let was_paused =
             !applier.is_shared && outcomes.iter().any(|outcome| !outcome.stages.paused.is_empty());
@@ -295,11 +303,18 @@ impl<'a> Session<'a> {
         if old.spec.name != self.files.get(at).spec.name {
             report_warnings(&self.client.call(&route::DeletePipeline::request(&old.spec.name))?.warnings);
         }
-        self.parts = Parts::of(self.files.loaded().map(|file| &file.spec));
-        if std::mem::take(&mut self.ending).holds_any() {
-            // The stages keep waiting for their tables, if the new version still loads these.
-            self.ending = Ending::new(&self.parts, self.mode.until_end);
-            self.resume()?;
+        let parts = Parts::of(self.files.loaded().map(|file| &file.spec));
+        let ending = std::mem::replace(&mut self.ending, Ending::new(&parts, self.mode.until_end));
+        let before = std::mem::replace(&mut self.parts, parts);
+        let was_held = ending.held(&before);
+        for (at, part) in self.parts.0.iter().enumerate() {
+            let is_same = |other: &Part| other.pipeline == part.pipeline && other.name == part.name;
+            // A new part begins paused if the run has paused its pipeline, and has resumed the parts one by one.
+            let is_new = !self.applier.is_shared && !before.0.iter().any(is_same);
+            let may_wait = is_new || was_held.iter().any(|(_, other)| is_same(other));
+            if may_wait && part.is_pausable() && !self.ending.is_held(at) {
+                self.client.call(&route::ResumeStage::request(&part.pipeline, &part.name))?;
+            }
         }
         self.connect()
     }
@@ -312,8 +327,20 @@ impl<'a> Session<'a> {
                 "the source with builtin:stdin can't change while it runs: start `millstream run` again";
             return Err(Failure::Problems(vec![format!("{}: {why}", file.name)]));
         }
-        let stages = self.applier.apply(&file)?.stages;
+        let files = self.files.loaded().enumerate();
+        let parts = Parts::of(files.map(|(index, other)| if index == at { &file.spec } else { &other.spec }));
+        // Each apply lets the sources of the file look for new input, so the tables that they fill are incomplete again.
+        let is_affected = |stage: usize| {
+            let mut involved = parts.with_upstream(parts.table_writers(stage));
+            involved.insert(stage);
+            involved.iter().any(|part| parts.0[*part].pipeline == file.spec.name)
+        };
+        let held = Ending::new(&parts, self.mode.until_end).held(&parts);
+        let held: Vec<&Part> =
+            held.into_iter().filter(|(stage, _)| is_affected(*stage)).map(|(_, part)| part).collect();
+        let stages = self.applier.holding(&held, || self.applier.apply(&file))?.stages;
         let changes = [
+            (held.iter().map(|part| part.name.clone()).collect::<Vec<String>>(), "waiting for tables"),
             (stages.started, "started"),
             (stages.restarted, "restarted"),
             (stages.swapped, "swapped"),

@@ -219,6 +219,32 @@ fn changes_are_followed_and_only_the_run_applies_files() {
     home.expect_end(running, 0);
 }
 
+/// Symptom: a stage that a change added looked keys up in half a table. Cause: only the first apply held stages back.
+#[test]
+fn a_stage_that_a_change_adds_waits_for_its_table() {
+    let home = Home::new(COPY);
+    home.write("shops.jsonl", (0..2000).map(|id| format!("{{\"id\":{id}}}\n")).collect::<String>());
+    let mut running = Running(home.command(&[]).stdin(Stdio::piped()).spawn().unwrap());
+    let mut stdin = running.0.stdin.take().unwrap();
+    writeln!(stdin, "{}", json!({"shop": 1999})).unwrap();
+    home.wait_for("stdout", "1999");
+    home.write(
+        "job/p.yaml",
+        "pipeline: copy
+plugins: {shops: {file: builtin:file-lines, config: {file: shops}, grants: {files: {shops: ../shops.jsonl}}}}
+sources: {in: {plugin: builtin:stdin, to: a}, shops: {plugin: shops, to: shops}}
+stages:
+  key: {from: shops, plugin: builtin:rekey, config: {by: id}, to: shops.by-id}
+  enrich: {from: a, tables: {shops: shops.by-id}, plugin: builtin:enrich, config: {table: shops, by: shop, as: of}, to: b}
+sinks: {out: {plugin: builtin:stdout, from: b}}
+",
+    );
+    assert!(until(|| home.read("stdout").matches('\n').count() == 2), "{}", home.read("stderr"));
+    assert_eq!(documents(home.read("stdout").as_bytes())[1], json!({"shop": 1999, "of": {"id": 1999}}));
+    kill_process(Pid::from_child(&running.0), Signal::INT).unwrap();
+    home.expect_end(running, 0);
+}
+
 #[test]
 fn a_new_pipeline_runs_and_a_node_refuses_its_stdin() {
     let home = Home::new("");
