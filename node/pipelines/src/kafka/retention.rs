@@ -39,6 +39,14 @@ fn retention_in<'a>(spec: &'a PipelineSpec, topic: &str) -> Option<&'a String> {
     spec.topics.iter().find(|defined| defined.name == topic)?.config.get(RETENTION_MS)
 }
 
+/// Returns the groups of the stages and sinks that read a topic, including those of `builtin:stdout`.
+fn groups_reading<'a>(spec: &'a PipelineSpec, topic: &str) -> Vec<&'a String> {
+    let stages = spec.stages.iter().map(|stage| (&stage.group, &stage.from));
+    let printers = spec.stdio.iter().filter(|part| !part.is_input).map(|part| (&part.group, &part.topics));
+    let readers = stages.chain(printers).filter(|(_, from)| from.iter().any(|(from, _)| from == topic));
+    readers.map(|(group, _)| group).collect()
+}
+
 impl KafkaBackend {
     /// Returns the configuration with which a topic is created, and the retention that the workers then enforce.
     pub(super) async fn without_retention(
@@ -143,11 +151,9 @@ impl KafkaBackend {
         let expired = trimmed.ends.iter().take_while(|(at, _)| age_of(*at) >= trimmed.retention_ms).count();
         let last_expired = trimmed.ends.drain(..expired).next_back();
         if let Some((_, mut starts)) = last_expired {
-            // Records that a stage of the pipeline has not read yet stay.
-            for reader in spec.stages.iter().filter(|stage| stage.from.iter().any(|(from, _)| from == topic))
-            {
-                let committed =
-                    self.group(&reader.group).last_committed(&partitions).await.map_err(text_of)?;
+            // Records that a part of the pipeline has not read yet stay.
+            for group in groups_reading(spec, topic) {
+                let committed = self.group(group).last_committed(&partitions).await.map_err(text_of)?;
                 for (start, of) in starts.iter_mut().zip(&partitions) {
                     *start = committed.get(of).map_or(0, |(offset, _)| *offset).min(*start);
                 }
@@ -160,5 +166,22 @@ impl KafkaBackend {
         trimmed.ends.push((self.clock.wall_ms(), partitions.iter().map(|of| ends[of]).collect()));
         let put = self.put(TRIMMED, topic, to_json(&trimmed), Some(version)).await;
         put.map(drop).map_err(|error| error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use millstream_runtime::pipeline::parse;
+
+    use super::*;
+
+    /// Symptom: workers deleted old records that `builtin:stdout` had not printed. Cause: it is not among the stages.
+    #[test]
+    fn stdout_is_a_reader_of_its_topic() {
+        let text = "pipeline: p\nsources: {in: {plugin: builtin:stdin, to: a}}\nstages: {s: {from: a, to: b}}\n\
+                    sinks: {out: {from: b, plugin: builtin:stdout}}";
+        let spec = parse("p.yaml", text).unwrap();
+        assert_eq!(groups_reading(&spec, "a"), ["p.s"]);
+        assert_eq!(groups_reading(&spec, "b"), ["p.out"]);
     }
 }
