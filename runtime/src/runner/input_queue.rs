@@ -27,6 +27,8 @@ pub(super) struct InputQueue {
 struct AssignedPartition {
     /// The next offset that the plugin polls; none until it is known.
     next: Option<i64>,
+    /// The last committed offset, or else the start of the first fetch; none until it is known.
+    committed: Option<i64>,
     /// True if `next` is not committed.
     is_uncommitted: bool,
     is_paused: bool,
@@ -125,6 +127,7 @@ impl InputQueue {
         let key = TopicPartition { topic, partition };
         let Some(reader) = self.partitions.get_mut(&key) else { return Ok(()) };
         (reader.log_start_offset, reader.last_stable_offset) = (log_start_offset, last_stable_offset);
+        reader.committed.get_or_insert(position);
         let (mut from, mut start) = (position, 0);
         for batch in RecordBatch::batches(&batches) {
             let batch = match batch {
@@ -246,12 +249,19 @@ impl InputQueue {
 
     pub(super) fn committed(&mut self, offsets: &[(TopicPartition, i64)]) {
         for (partition, offset) in offsets {
-            if let Some(reader) = self.partitions.get_mut(partition)
-                && reader.next == Some(*offset)
-            {
-                reader.is_uncommitted = false;
+            if let Some(reader) = self.partitions.get_mut(partition) {
+                reader.committed = Some(*offset);
+                reader.is_uncommitted &= reader.next != Some(*offset);
             }
         }
+    }
+
+    /// Returns the lag of each partition that was fetched, including the records that are polled but not committed.
+    pub(super) fn uncommitted_lags(&self) -> impl Iterator<Item = (TopicPartition, i64)> {
+        self.partitions.iter().filter_map(|(partition, reader)| {
+            let lag = consumer_lag(reader.committed?, reader.log_start_offset, reader.last_stable_offset);
+            Some((partition.clone(), lag))
+        })
     }
 
     /// Returns the lag of each partition that was fetched. The new owners of revoked partitions report theirs.

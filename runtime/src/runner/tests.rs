@@ -103,6 +103,18 @@ fn a_partition_has_lag_before_it_is_polled() {
     assert_eq!(queue.lags().collect::<Vec<_>>(), [(partition(0), 2), (partition(1), 5)]);
 }
 
+/// Symptom: a sink had no lag until its first commit. Cause: only a commit reported the lag. Fix: a poll does too.
+#[test]
+fn polled_records_are_lag_until_they_are_committed() {
+    let mut queue = queue(&[0]);
+    assert!(queue.accept(fetched(0, 10, &[5], b"v")).is_ok());
+    assert_eq!(taken(&mut queue, 2), [(0, 2)]);
+    assert_eq!(queue.uncommitted_lags().collect::<Vec<_>>(), [(partition(0), 5)]);
+    let offsets = queue.uncommitted();
+    queue.committed(&offsets);
+    assert_eq!(queue.uncommitted_lags().collect::<Vec<_>>(), [(partition(0), 3)]);
+}
+
 /// A record of any size is delivered. The limit on bytes applies to the records after the first.
 #[test]
 fn a_poll_is_bounded_by_bytes() {

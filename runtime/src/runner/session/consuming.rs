@@ -88,6 +88,10 @@ impl Session {
                 self.counts.records_in += records;
                 self.counts.batches_in += batches.len() as u64;
                 self.counts.bytes_in += bytes;
+                // A sink that is slow or stuck may not commit for a long time.
+                for (partition, lag) in self.input.uncommitted_lags() {
+                    self.shared.metrics.set_lag(partition, lag);
+                }
                 return Ok(batches);
             }
             self.flush().await?;
