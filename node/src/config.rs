@@ -67,6 +67,12 @@ impl NodeConfig {
             state_memory_bytes_max: bytes("state.memory.bytes.max"),
         }
     }
+
+    /// Makes the file of the configuration private, because it can have passwords.
+    pub(super) fn with_file(mut self, file: Option<PathBuf>) -> Self {
+        self.private_paths.extend(file);
+        self
+    }
 }
 
 #[cfg(test)]
@@ -75,6 +81,12 @@ mod tests {
 
     fn config(flags: &[(&str, &str)]) -> NodeConfig {
         NodeConfig::new(&BrokerConfig::from_flags(flags).unwrap())
+    }
+
+    #[test]
+    fn the_file_of_the_configuration_is_private() {
+        let file = PathBuf::from("node.properties");
+        assert!(config(&[]).with_file(Some(file.clone())).private_paths.contains(&file));
     }
 
     #[test]

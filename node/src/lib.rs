@@ -122,7 +122,15 @@ impl Deref for Parts {
 impl Node {
     /// Opens the data directory, serves clients and the admin listener, and starts the pipelines that were applied.
     pub fn start(config: BrokerConfig) -> LocalBoxFuture<'static, Result<Self, NodeError>> {
-        Box::pin(Self::open(config, None))
+        Self::start_with_file(config, None)
+    }
+
+    /// Starts a node whose configuration comes from `file`. No granted directory lets a plugin reach that file.
+    pub fn start_with_file(
+        config: BrokerConfig,
+        file: Option<PathBuf>,
+    ) -> LocalBoxFuture<'static, Result<Self, NodeError>> {
+        Box::pin(Self::open(config, file, None))
     }
 
     /// Starts a node to which only `owner` may apply pipelines.
@@ -130,10 +138,14 @@ impl Node {
         config: BrokerConfig,
         owner: Owner,
     ) -> LocalBoxFuture<'static, Result<Self, NodeError>> {
-        Box::pin(Self::open(config, Some(owner)))
+        Box::pin(Self::open(config, None, Some(owner)))
     }
 
-    async fn open(mut config: BrokerConfig, owner: Option<Owner>) -> Result<Self, NodeError> {
+    async fn open(
+        mut config: BrokerConfig,
+        file: Option<PathBuf>,
+        owner: Option<Owner>,
+    ) -> Result<Self, NodeError> {
         let open_files = open_files::divide(config.max_connections);
         config.max_connections = open_files.connections_max;
         let path = config.data_dir.clone();
@@ -149,7 +161,7 @@ impl Node {
         admin.owner = owner;
         exposure::check(&config, &clients, &brokers, admin.address)?;
         let clock = millstream_runtime::clock::SystemClock::shared();
-        let node_config = NodeConfig::new(&config);
+        let node_config = NodeConfig::new(&config).with_file(file);
         let signatures = signature_policy(&node_config);
         let plugins = Arc::new(Plugins::open(&path.join("plugins"), signatures, Arc::clone(&clock))?);
         let state_stores = state_stores(&node_config, open_files.stores_max, &clock, &mut registry);

@@ -120,7 +120,8 @@ pub(crate) fn run(args: &UpArgs, output: &mut Output) -> Result<(), Failure> {
             return Err(Failure::Usage(why));
         }
         tolerated.before_start();
-        let started = signals.unless_stopped(Node::start(config.clone())).await;
+        let started =
+            signals.unless_stopped(Node::start_with_file(config.clone(), args.config.clone())).await;
         let Some(started) = started else { return Ok(()) };
         let node = started.map_err(|error| start_failure(&error, &config))?;
         tolerated.after_start(node.parts.broker.problems());
