@@ -8,6 +8,7 @@ use millstream_api::pipelines::ApplyRequest;
 use millstream_api::plan::{ApplyParameters, PipelinePlan, PlanAction, PlanRequest, ValueChange};
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
+use millstream_pipelines::to_api;
 use millstream_runtime::pipeline::PipelineSpec;
 
 use super::gate::Caller;
@@ -43,17 +44,19 @@ async fn plan(
         plugins: request.plugins.clone(),
     };
     let mut lacking = None;
+    let mut refusal = None;
     if let Some(spec) = node.pipelines.spec_of(&file) {
         // As in `validate`, the check starts the plugins with their grants, and its problems tell about topics.
         if !caller.is_administrator(&node.broker) {
             permit_file(&node, &caller, &spec)?;
         }
         lacking = permit_apply(&node, &caller, &spec, parameters).err().map(|Refused(_, why)| why);
-        lacking = lacking.or_else(|| spec.stdio_refusal());
+        refusal = spec.stdio_problem();
     }
     let hidden = HiddenNames::of(&node, &caller, &request.text);
     let planned = node.pipelines.plan(request, parameters).await.map(|mut plan| {
         restrict(&mut plan, |operation, resource| caller.may(&node.broker, operation, resource));
+        plan.problems.extend(to_api::problems(Vec::from_iter(refusal)));
         plan.problems.extend(lacking.map(|why| FileProblem {
             severity: Severity::Warning,
             file: file.file,

@@ -259,4 +259,7 @@ fn a_new_pipeline_runs_and_a_node_refuses_its_stdin() {
     assert!(super::admin(&node, &["validate", &file]).status.success());
     let refused = super::admin(&node, &["apply", &file]);
     assert!(refused.stderr.contains("builtin:stdin works only in `millstream run"), "{}", refused.stderr);
+    let planned = super::admin(&node, &["plan", "--exit-code", &file]);
+    assert_eq!(planned.status.code(), Some(1), "{}", planned.stderr);
+    assert!(planned.stderr.contains("builtin:stdin works only in `millstream run"), "{}", planned.stderr);
 }

@@ -4,7 +4,7 @@
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::super::problem::{Place, Problems};
+use super::super::problem::{Place, Problem, Problems, Severity};
 use super::{BUILTIN, OnErrorSpec, PipelineSpec, PluginSpec, StageDefinition, builtin_of};
 use crate::grants::RunnerKind;
 
@@ -52,15 +52,24 @@ impl StdioPart {
 impl PipelineSpec {
     /// Returns the reason why only `millstream run` can run this pipeline, with the remedy.
     pub fn stdio_refusal(&self) -> Option<String> {
+        let Problem { file, place: Place { line, column }, message, remedy, .. } = self.stdio_problem()?;
+        Some(format!("{file}:{line}:{column}: {message}; {}", remedy.unwrap_or_default()))
+    }
+
+    /// Returns the same as an error of the file.
+    pub fn stdio_problem(&self) -> Option<Problem> {
         let (part, file) = (self.stdio.first()?, &self.file);
-        let Place { line, column } = part.place;
-        Some(format!(
-            "{file}:{line}:{column}: {} works only in `millstream run {file}`; to apply the pipeline to a node, delete \
-             {:?}, declare its topic, and use `millstream {}`",
-            part.plugin(),
-            part.name,
-            if part.is_input { "produce" } else { "consume" }
-        ))
+        Some(Problem {
+            severity: Severity::Error,
+            file: file.clone(),
+            place: part.place,
+            message: format!("{} works only in `millstream run {file}`", part.plugin()),
+            remedy: Some(format!(
+                "to apply the pipeline to a node, delete {:?}, declare its topic, and use `millstream {}`",
+                part.name,
+                if part.is_input { "produce" } else { "consume" }
+            )),
+        })
     }
 }
 
