@@ -159,6 +159,6 @@ fn a_stage_counts_by_a_field_of_the_value() {
     assert_eq!(succeed(&apply(&node, &file))["warnings"], json!([]));
     let (_dir, other_by) = pipeline_file(&text.replace("by: customer", "by: shop"));
     let warnings = succeed(&apply(&node, &other_by))["warnings"].to_string();
-    assert!(warnings.contains("reset p/count.by --to beginning"), "{warnings}");
+    assert!(warnings.contains("reset p --to beginning"), "{warnings}");
     assert!(node.stop().status.success());
 }

@@ -215,9 +215,8 @@ impl RepartitionTopics {
             let message = format!(
                 "\"by\" of stage {name:?} has changed, but its state stays in the partitions of the old keys"
             );
-            let first = if now.is_some() { format!("{name}.by") } else { name.clone() };
             let remedy = format!(
-                "to compute it again, pause the pipeline and run `millstream pipeline reset {pipeline}/{first} --to beginning`"
+                "to compute all results again, pause the pipeline and run `millstream pipeline reset {pipeline} --to beginning`"
             );
             Some(problem_of(pipeline, Severity::Warning, message, Some(remedy)))
         };

@@ -63,7 +63,7 @@ fn add_part(
     lines: &mut Vec<String>,
 ) {
     let effect = match action {
-        PlanAction::Swap => ": it swaps its plugins and keeps running",
+        PlanAction::Swap => ": it swaps its plugins without a restart",
         PlanAction::Paused => ": it stays paused",
         PlanAction::Unchanged => ": it keeps running",
         _ => "",
