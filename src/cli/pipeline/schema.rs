@@ -1,15 +1,18 @@
 //! `millstream pipeline schema`: prints the JSON Schema of pipeline files, with the `config:` of each plugin.
 
+mod variables;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use millstream_builtin::BUILTINS;
-use millstream_runtime::pipeline::{BUILTIN, DirPlugins, PluginSource as _, json_schema, parse};
+use millstream_runtime::pipeline::{BUILTIN, DirPlugins, PluginSource as _, json_schema};
 use serde_json::{Map, Value, json};
 
 use crate::cli::plugin::config_schema;
-use crate::input::text::read_text;
+use crate::input::pipeline_file::PipelineFile;
+use crate::input::variables::VariableArgs;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{self, Output};
 
@@ -17,6 +20,9 @@ use crate::terminal::output::{self, Output};
 pub(crate) struct PipelineSchemaArgs {
     /// A pipeline file. The schema then also describes the `config:` of the plugins that this file names
     file: Option<PathBuf>,
+
+    #[command(flatten)]
+    variables: VariableArgs,
 }
 
 /// The schemas of plugins, and the texts by which a pipeline file refers to the plugins.
@@ -37,17 +43,15 @@ pub(super) fn run(args: &PipelineSchemaArgs, output: &mut Output) -> Result<(), 
         configs.files.insert(builtin.reference(), builtin.reference());
     }
     if let Some(file) = &args.file {
-        configs.add_those_of(file)?;
+        configs.add_those_of(file, &args.variables)?;
     }
     output.line(format_args!("{:#}", configs.into_schema()))
 }
 
 impl Configs {
-    fn add_those_of(&mut self, file: &Path) -> Result<(), Failure> {
-        let text = read_text(file).map_err(|source| Failure::Input { path: file.to_owned(), source })?;
-        let spec = parse(&file.display().to_string(), &text)
-            .map_err(|problems| Failure::Problems(problems.iter().map(ToString::to_string).collect()))?;
-        let plugins = DirPlugins { dir: file.parent().unwrap_or(Path::new("")).to_owned() };
+    fn add_those_of(&mut self, file: &Path, variables: &VariableArgs) -> Result<(), Failure> {
+        let PipelineFile { spec, dir, .. } = PipelineFile::load(file, variables)?;
+        let plugins = DirPlugins { dir };
         for plugin in spec.plugins {
             if !plugin.file.starts_with(BUILTIN) {
                 let unreadable = |source| Failure::Input { path: plugins.dir.join(&plugin.file), source };
@@ -94,6 +98,7 @@ impl Configs {
         }
         definitions["configOfPlugin"] = json!({ "allOf": by_name });
         definitions["configOfFile"] = json!({ "allOf": by_file });
+        variables::allow(&mut whole);
         whole
     }
 }
