@@ -95,9 +95,13 @@ impl Problems {
 
 /// Returns a remedy that names the candidate of which `name` is most likely a misspelling.
 pub fn did_you_mean<'a>(name: &str, candidates: impl Iterator<Item = &'a str>) -> Option<String> {
-    let near = candidates.map(|candidate| (distance(name, candidate), candidate)).min()?;
-    let (distance, candidate) = near;
-    (distance <= 1 + candidate.len() / 3).then(|| format!("did you mean {candidate:?}?"))
+    nearest(name, candidates).map(|candidate| format!("did you mean {candidate:?}?"))
+}
+
+/// Returns the candidate of which `name` is most likely a misspelling.
+pub(super) fn nearest<'a>(name: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let (distance, candidate) = candidates.map(|candidate| (distance(name, candidate), candidate)).min()?;
+    (distance <= 1 + candidate.len() / 3).then_some(candidate)
 }
 
 /// Returns the Levenshtein distance. Compares only the beginning of long names, so that the time is limited.

@@ -1,6 +1,6 @@
 //! Checks a pipeline's topics against the existing ones.
 
-use super::problem::{Place, Problems, did_you_mean};
+use super::problem::{Place, Problems, nearest};
 use super::spec::{OnErrorSpec, PipelineSpec, Repartition, StageDefinition, TopicSpec};
 use crate::batch::Position;
 
@@ -41,14 +41,25 @@ pub(super) fn check_topics(spec: &PipelineSpec, catalogue: &dyn TopicCatalogue, 
         let views = spec.stages.iter().filter(|stage| stage.position == Position::View);
         let views = views.map(|view| view.name.as_str());
         let own = || spec.topics.iter().map(|topic| topic.name.as_str()).chain(views.clone());
-        if own().any(|own| own == topic) || catalogue.partitions_of(topic).is_some() {
+        let is_known =
+            |topic: &str| own().any(|own| own == topic) || catalogue.partitions_of(topic).is_some();
+        if is_known(topic) {
             continue;
         }
-        // A topic between two parts is missing if one of them has misspelt its name.
+        // A topic between two parts is missing if one of them has misspelt its name. Either name may be the wrong one.
         let is_written = written(spec).any(|(other, _)| other == topic);
-        let unpaired = written(spec).map(|(other, _)| other).filter(|_| !is_written);
-        let remedy = did_you_mean(topic, own().chain(existing.iter().map(String::as_str)).chain(unpaired))
-            .unwrap_or_else(|| format!("create it, or add it to \"topics\": \"{topic}: {{partitions: 1}}\""));
+        let (verb, other_ends): (&str, Vec<(&str, Place)>) =
+            if is_written { ("read", read(spec).collect()) } else { ("written", written(spec).collect()) };
+        let other_ends = other_ends.into_iter().map(|(other, _)| other).filter(|other| *other != topic);
+        let create = format!("create it, or add it to \"topics\": \"{topic}: {{partitions: 1}}\"");
+        let remedy = match nearest(topic, own().chain(existing.iter().map(String::as_str)).chain(other_ends))
+        {
+            Some(other) if is_known(other) => format!("did you mean {other:?}?"),
+            Some(other) => format!(
+                "if it is the topic that is {verb} as {other:?}, correct one of the two names; otherwise {create}"
+            ),
+            None => create,
+        };
         problems.error(place, format!("topic {topic:?} does not exist"), Some(remedy));
     }
     let is_view = |topic: &str| {

@@ -165,7 +165,8 @@ fn a_stage_that_fails_ends_the_run_after_the_records_before() {
 fn a_misspelt_topic_and_an_endless_source_are_refused() {
     let home = Home::new(&COPY.replace("to: b", "to: parsed").replace("from: b", "from: prased"));
     home.pipe("", &[], 1);
-    home.wait_for("stderr", "topic \"prased\" does not exist; did you mean \"parsed\"?");
+    home.wait_for("stderr", "\"prased\" does not exist; if it is the topic that is written as \"parsed\"");
+    home.wait_for("stderr", "\"parsed\" does not exist; if it is the topic that is read as \"prased\"");
     home.write("job/p.yaml", COPY.replace("builtin:stdin", "builtin:file-lines, config: {follow: true}"));
     home.pipe("", &[], 1);
     home.wait_for("stderr", "source \"in\" never ends");
