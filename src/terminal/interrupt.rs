@@ -24,21 +24,31 @@ impl Interrupt {
     /// Handles SIGINT and SIGTERM from here on. The first signal sets the flag. A second signal, or the end of
     /// [`GRACE`], exits the process, because the command may wait for something that never happens.
     pub(crate) fn watch() -> std::io::Result<Self> {
-        Self::watch_with(|| ())
+        Self::watch_signals(false, || ())
     }
 
-    /// Does the same, and calls `clean_up` before it exits the process.
+    /// Does the same, and calls `clean_up` before it exits the process. SIGHUP also sets the flag, except under `nohup`.
     pub(crate) fn watch_with(clean_up: impl FnOnce() + Send + 'static) -> std::io::Result<Self> {
+        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        Self::watch_signals(hangup_ends(&status), clean_up)
+    }
+
+    fn watch_signals(with_hangup: bool, clean_up: impl FnOnce() + Send + 'static) -> std::io::Result<Self> {
         let interrupt = Self::default();
         let requested = Arc::clone(&interrupt.requested);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let (mut int, mut term) = {
+        let (mut int, mut term, hangup) = {
             let _entered = runtime.enter();
-            (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?)
+            let hangup = with_hangup.then(|| signal(SignalKind::hangup())).transpose()?;
+            (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?, hangup)
         };
         thread::Builder::new().name("interrupt".into()).spawn(move || {
             runtime.block_on(async {
-                either(&mut int, &mut term).await;
+                let hung_up = async move { hangup?.recv().await };
+                tokio::select! {
+                    () = either(&mut int, &mut term) => {}
+                    Some(()) = hung_up => {}
+                }
                 requested.store(true, Ordering::Relaxed);
                 if tokio::time::timeout(GRACE, either(&mut int, &mut term)).await.is_err() {
                     remark(format_args!("interrupted, and not done after {GRACE:?}: giving up"));
@@ -61,9 +71,28 @@ impl Interrupt {
     }
 }
 
+/// True if SIGHUP would end the process with this `/proc/self/status`. A handler would undo `nohup`, which ignores it.
+fn hangup_ends(status: &str) -> bool {
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    // SIGHUP is the lowest bit of the mask.
+    ignored.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| mask & 1 == 0)
+}
+
 async fn either(int: &mut Signal, term: &mut Signal) {
     tokio::select! {
         _ = int.recv() => {}
         _ = term.recv() => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hangup_that_is_ignored_stays_ignored() {
+        assert!(hangup_ends("Name:\tx\nSigIgn:\t0000000000001000\n"));
+        assert!(!hangup_ends("Name:\tx\nSigIgn:\t0000000000001001\n"));
+        assert!(!hangup_ends(""));
     }
 }
