@@ -22,6 +22,7 @@ mod needs;
 mod retention;
 mod state;
 mod topics;
+mod used_topics;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};

@@ -172,6 +172,28 @@ fn another_file_is_refused_unless_it_replaces_the_one_that_runs() {
 }
 
 #[test]
+fn an_undeclared_topic_with_records_of_another_pipeline_is_refused() {
+    let node = Node::start();
+    let file = |name: &str, declared: &str| {
+        format!(
+            "pipeline: {name}\ntopics: {{lines: {{}}, {name}: {{}}{declared}}}\n\
+             stages: {{a: {{from: lines, to: between}}, b: {{from: between, to: {name}}}}}\n"
+        )
+    };
+    let start = |file: &str, args: &[&str]| Worker::spawn(&node.bootstrap(), file, args);
+    let first = start(&file("first", ""), &[]);
+    first.await_stage("b", runs_on(1));
+    send(&node, "lines", (0..3).map(|n| json!({"n": n})));
+    assert!(until(|| read(&node, "first").len() == 3));
+
+    let refusal = start(&file("second", ""), &[]).failure();
+    assert!(refusal.contains("has records that pipeline second has not written"), "{refusal}");
+    // The pipeline that has written the records may be applied again, and a declared topic may be shared.
+    start(&file("first", ""), &["--replace"]).await_stage("b", runs_on(2));
+    start(&file("third", ", between: {}"), &[]).await_stage("b", runs_on(1));
+}
+
+#[test]
 fn ingests_and_views_are_refused_before_a_topic_is_created() {
     let node = Node::start();
     let mask = "plugin: builtin:mask, config: {hide: [a]}";

@@ -236,7 +236,9 @@ impl Topics for KafkaBackend {
             if let Err(missing) = self.check_rights(spec, checked).await {
                 return vec![needs::problem(spec, Place::default(), missing, None)];
             }
-            [self.refused_topics(spec, pipeline).await, self.retention_warnings(spec)].concat()
+            let refused = self.refused_topics(spec, pipeline).await;
+            let used = self.used_topics(spec).await;
+            [refused, used, self.retention_warnings(spec)].concat()
         })
     }
 
