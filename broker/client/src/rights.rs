@@ -46,6 +46,11 @@ impl Rights {
         self.add(ResourceType::TransactionalId, name, &[Operation::Write]);
     }
 
+    /// True if one of the resources has this operation.
+    pub fn includes(&self, operation: Operation) -> bool {
+        self.0.values().any(|operations| operations.contains(&operation))
+    }
+
     fn add(&mut self, kind: ResourceType, name: ResourceName, operations: &[Operation]) {
         self.0.entry((kind, name)).or_default().extend(operations);
     }

@@ -97,6 +97,7 @@ test_all_missing_rights_are_named() {
   matches 'Write[A-Za-z, ]* on topic refused.hours' "$message"
   matches 'Read on group refused.totals' "$message"
   matches 'kafka-acls.sh [^'$'\n'']* --operation Write --transactional-id millstream/refused/' "$message"
+  matches 'Instead of granting Create, an administrator can create' "$message"
   equal "" "$("$millstream" topic list -b "$plain" | grep refused)" "topics of the pipeline"
 }
 

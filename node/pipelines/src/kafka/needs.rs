@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use millstream_client::{Operation, ResourceName, Rights, check_rights};
+use millstream_client::{Operation, ResourceName, Rights, RightsError, check_rights};
 use millstream_runtime::batch::Position;
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{
@@ -16,6 +16,12 @@ use crate::client_ids::TRANSACTIONAL_ID_PREFIX;
 
 /// The built-in plugins that are known to have state before they are compiled.
 const WITH_STATE: [&str; 5] = ["aggregate", "dedupe", "enrich", "join", "throttle"];
+/// The remedy for a cluster in which only administrators create topics.
+const WITHOUT_CREATE: &str = "Instead of granting Create, an administrator can create these topics:
+  __millstream.*.documents, __millstream.*.plugins and __plugin_positions: 1 partition, cleanup.policy=compact
+  __millstream.*.workers: 1 partition, cleanup.policy=delete, retention.ms=3600000
+  __by.* and __state.*: as many partitions as the stage's input; __state.* with cleanup.policy=compact
+  __by.* and other topics that stages write: retention.ms=-1, if the data can have old timestamps";
 
 pub(super) fn problem(spec: &PipelineSpec, place: Place, message: String, remedy: Option<String>) -> Problem {
     Problem { severity: Severity::Error, file: spec.file.clone(), place, message, remedy }
@@ -122,6 +128,11 @@ impl KafkaBackend {
                 rights.transactional_id(ResourceName::Prefix(prefix));
             }
         }
-        check_rights(&self.connector, &rights).await.map_err(|error| error.to_string())
+        check_rights(&self.connector, &rights).await.map_err(|error| match &error {
+            RightsError::Missing { rights: missing, .. } if missing.includes(Create) => {
+                format!("{error}\n{WITHOUT_CREATE}")
+            }
+            _ => error.to_string(),
+        })
     }
 }

@@ -7,7 +7,9 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use millstream_api::pipelines::ApplyRequest;
 use millstream_client::{NewTopic, TopicAdminError, TopicConfig};
+use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Place, Problem};
+use millstream_runtime::runner::POSITIONS_TOPIC;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
@@ -235,6 +237,15 @@ impl Topics for KafkaBackend {
             let Some(pipeline) = checked.filter(|_| refusals.is_empty()) else { return refusals };
             if let Err(missing) = self.check_rights(spec, checked).await {
                 return vec![needs::problem(spec, Place::default(), missing, None)];
+            }
+            let has_source = spec.stages.iter().any(|part| part.runner == Some(RunnerKind::Source));
+            let policy = self.config(POSITIONS_TOPIC, CLEANUP_POLICY).filter(|policy| *policy != "compact");
+            if let Some(policy) = policy.filter(|_| has_source) {
+                let message = format!(
+                    "topic {POSITIONS_TOPIC} has {CLEANUP_POLICY}={policy}, so sources would lose their positions"
+                );
+                let remedy = format!("set its {CLEANUP_POLICY} to compact");
+                return vec![needs::problem(spec, Place::default(), message, Some(remedy))];
             }
             let refused = self.refused_topics(spec, pipeline).await;
             let used = self.used_topics(spec).await;
