@@ -8,7 +8,7 @@ variables:
   THRESHOLD: 10
 
 topics:
-  log.rejected:
+  alert.rejected:
 
 plugins:
   webhook:
@@ -17,27 +17,27 @@ plugins:
     grants: {http: ["${HOST:-http://127.0.0.1:8080}"]}
 
 sources:
-  lines: {plugin: builtin:stdin, to: log}
+  lines: {plugin: builtin:stdin, to: alert.log}
 
 stages:
   parse:
-    from: log
+    from: alert.log
     plugin: builtin:access-log-parser
     config: {timestamp: request}      # windows go by the time in the log
-    to: requests
-    on_error: {dead_letter: log.rejected}
+    to: alert.requests
+    on_error: {dead_letter: alert.rejected}
   errors:
-    from: requests
+    from: alert.requests
     plugin: builtin:jq
     config: {program: 'select(.status >= 400)'}
-    to: errors
+    to: alert.errors
   count:
-    from: errors
+    from: alert.errors
     plugin: builtin:aggregate
     config: {by: [], window: 1m, grace: 1m, values: {errors: count}}
-    to: minutes
+    to: alert.minutes
   check:
-    from: minutes
+    from: alert.minutes
     plugin: builtin:jq
     config:
       args:
@@ -45,7 +45,7 @@ stages:
       program: |
         select(.errors > $threshold)
         | {text: "\(.errors) errors in the minute from \(.start / 1000 | todate)", errors}
-    to: alerts
+    to: alert.alerts
 
 sinks:
-  notify: {from: alerts, plugin: webhook}
+  notify: {from: alert.alerts, plugin: webhook}

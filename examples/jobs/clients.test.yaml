@@ -1,6 +1,6 @@
 - name: counts a client once in each hour
   input:
-    log:
+    clients.log:
       - '10.0.0.1 - - [01/Mar/2026:10:00:00 +0000] "GET / HTTP/1.1" 200 1'
       - '10.0.0.2 - - [01/Mar/2026:10:10:00 +0000] "GET / HTTP/1.1" 200 1'
       - '10.0.0.1 - - [01/Mar/2026:10:20:00 +0000] "GET / HTTP/1.1" 200 1'

@@ -4,25 +4,25 @@
 pipeline: clients
 
 topics:
-  log.rejected:
+  clients.rejected:
 
 sources:
-  lines: {plugin: builtin:stdin, to: log}
+  lines: {plugin: builtin:stdin, to: clients.log}
 
 stages:
   parse:
-    from: log
+    from: clients.log
     plugin: builtin:access-log-parser
     config: {timestamp: request}      # windows go by the time in the log
-    to: requests
-    on_error: {dead_letter: log.rejected}
+    to: clients.requests
+    on_error: {dead_letter: clients.rejected}
   hourly:
-    from: requests
+    from: clients.requests
     plugin: builtin:aggregate
     config: {by: [], window: 1h, grace: 2m, values: {clients: {distinct: client}}}
-    to: hours
+    to: clients.hours
   format:
-    from: hours
+    from: clients.hours
     plugin: builtin:jq
     config: {program: '{hour: (.start / 1000 | todate), clients}'}
     to: clients

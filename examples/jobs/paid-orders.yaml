@@ -4,7 +4,7 @@
 pipeline: paid-orders
 
 topics:
-  customers: {config: {cleanup.policy: compact}}
+  shop.customers: {config: {cleanup.policy: compact}}
 
 plugins:
   files:
@@ -16,44 +16,44 @@ plugins:
     grants: {write: {out: out}}
 
 sources:
-  orders: {plugin: files, config: {pattern: "orders*.jsonl"}, to: orders}
-  payments: {plugin: files, config: {pattern: "payments*.jsonl"}, to: payments}
-  customers: {plugin: files, config: {pattern: customers.jsonl}, to: customer-lines}
+  orders: {plugin: files, config: {pattern: "orders*.jsonl"}, to: shop.orders}
+  payments: {plugin: files, config: {pattern: "payments*.jsonl"}, to: shop.payments}
+  customers: {plugin: files, config: {pattern: customers.jsonl}, to: shop.customer-lines}
 
 stages:
   customer-table:
-    from: customer-lines
+    from: shop.customer-lines
     plugin: builtin:jq
     config: {program: 'emit({key: .id})'}
-    to: customers
+    to: shop.customers
   unique-orders:                      # the shop sends an order again if it gets no answer
-    from: orders
+    from: shop.orders
     time: at
     plugin: builtin:dedupe
     config: {by: id, within: 1h, grace: 1m}
-    to: orders.unique
+    to: shop.orders.unique
   unique-payments:
-    from: payments
+    from: shop.payments
     time: at
     plugin: builtin:dedupe
     config: {by: id, within: 1h, grace: 1m}
-    to: payments.unique
+    to: shop.payments.unique
   join:
-    from: [orders.unique, payments.unique]
-    by: {orders.unique: id, payments.unique: order}
+    from: [shop.orders.unique, shop.payments.unique]
+    by: {shop.orders.unique: id, shop.payments.unique: order}
     plugin: builtin:join
-    config: {topics: {order: orders.unique, payment: payments.unique}, within: 30m, grace: 2m}
-    to: pairs
+    config: {topics: {order: shop.orders.unique, payment: shop.payments.unique}, within: 30m, grace: 2m}
+    to: shop.pairs
   enrich:
-    from: pairs
-    tables: {customers: customers}
+    from: shop.pairs
+    tables: {customers: shop.customers}
     plugins:
       - plugin: builtin:enrich
         config: {table: customers, by: order.customer, as: customer}
       - plugin: builtin:jq
         config:
           program: '{order: .order.id, at: .payment.at, customer: .customer.name, city: .customer.city, amount: .payment.amount}'
-    to: paid
+    to: shop.paid
 
 sinks:
-  save: {from: paid, plugin: csv}
+  save: {from: shop.paid, plugin: csv}

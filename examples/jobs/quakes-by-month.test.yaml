@@ -1,6 +1,6 @@
 - name: counts each month of the calendar
   input:
-    lines:
+    quakes.lines:
       - {value: "2016/01/31 23:59:59.99,2.8", headers: {columns: "DateTime,Magnitude"}}
       - {value: "2016/02/01 00:00:00.00,5.1", headers: {columns: "DateTime,Magnitude"}}
       - {value: "2016/02/29 12:00:00.00,1.2", headers: {columns: "DateTime,Magnitude"}}

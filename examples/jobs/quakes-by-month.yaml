@@ -4,26 +4,26 @@
 pipeline: quakes-by-month
 
 topics:
-  lines.rejected:
+  quakes.rejected:
 
 sources:
-  catalogue: {plugin: builtin:stdin, to: lines}
+  catalogue: {plugin: builtin:stdin, to: quakes.lines}
 
 stages:
   parse:
-    from: lines
+    from: quakes.lines
     time: {field: DateTime, format: "%Y/%m/%d %H:%M:%S%.f"}
     plugin: builtin:csv-lines
     config: {numbers: [Magnitude]}    # the names of the columns come from the header line
-    to: quakes
-    on_error: {dead_letter: lines.rejected}
+    to: quakes.parsed
+    on_error: {dead_letter: quakes.rejected}
   monthly:
-    from: quakes
+    from: quakes.parsed
     plugin: builtin:aggregate
     config: {by: [], window: 1mo, grace: 1d, values: {earthquakes: count, strongest: {max: Magnitude}}}
-    to: months
+    to: quakes.months
   format:
-    from: months
+    from: quakes.months
     plugin: builtin:jq
     config: {program: '{month: (.start / 1000 | strftime("%Y-%m")), earthquakes, strongest}'}
     to: quakes-by-month

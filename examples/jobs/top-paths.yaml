@@ -4,25 +4,25 @@
 pipeline: top-paths
 
 topics:
-  log.rejected:
+  top-paths.rejected:
 
 sources:
-  lines: {plugin: builtin:stdin, to: log}
+  lines: {plugin: builtin:stdin, to: top-paths.log}
 
 stages:
   parse:
-    from: log
+    from: top-paths.log
     plugin: builtin:access-log-parser
     config: {timestamp: request}      # windows go by the time in the log
-    to: requests
-    on_error: {dead_letter: log.rejected}
+    to: top-paths.requests
+    on_error: {dead_letter: top-paths.rejected}
   daily:
-    from: requests
+    from: top-paths.requests
     plugin: builtin:aggregate
     config: {by: [], window: 1d, grace: 2m, values: {paths: {top: 10, of: path}}}
-    to: days
+    to: top-paths.days
   rows:                               # a record for each entry of the list
-    from: days
+    from: top-paths.days
     plugin: builtin:jq
     config:
       program: |

@@ -4,29 +4,29 @@
 pipeline: traffic
 
 topics:
-  log.rejected:
+  traffic.rejected:
 
 sources:
-  lines: {plugin: builtin:stdin, to: log}
+  lines: {plugin: builtin:stdin, to: traffic.log}
 
 stages:
   parse:
-    from: log
+    from: traffic.log
     plugin: builtin:access-log-parser
     config: {timestamp: request}      # windows go by the time in the log
-    to: requests
-    on_error: {dead_letter: log.rejected}
+    to: traffic.requests
+    on_error: {dead_letter: traffic.rejected}
   hourly:
-    from: requests
+    from: traffic.requests
     plugin: builtin:aggregate
     config:
       by: [status]
       window: 1h
       grace: 2m                       # a server logs a request when it ends, with the time at which it began
       values: {requests: count, bytes: {sum: bytes}}
-    to: hours
+    to: traffic.hours
   format:
-    from: hours
+    from: traffic.hours
     plugin: builtin:jq
     config: {program: '{hour: (.start / 1000 | todate), status, requests, bytes}'}
     to: traffic
