@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs a pipeline on Apache Kafka with `millstream run --bootstrap`. This suite starts Kafka itself.
+# Runs pipelines, also those of examples/jobs, on Apache Kafka with `millstream run --bootstrap`. This suite starts Kafka itself.
 #
 #   run.sh [--gate | TEST ...]        KAFKA_VERSION=3.1.2 run.sh runs the tests without security on that version
 set -uo pipefail
@@ -9,42 +9,54 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 millstream=$(find_millstream) || exit 1
 unset MILLSTREAM_BOOTSTRAP MILLSTREAM_CLIENT_CONFIG
 umask 077
+examples=$here/../../../examples
 
 plain=127.0.0.1:$base scram=127.0.0.1:$((base + 2)) oauth=127.0.0.1:$((base + 3)) mutual=127.0.0.1:$((base + 4))
 
-# begin NAME: prepares a test of the pipeline NAME. Its workers end with the test, which shows their logs if it fails.
+# begin NAME [INPUT ...]: prepares a test of the pipeline NAME, or of the pipelines with these input topics. Its workers
+# end with the test, which shows their logs if it fails.
 begin() {
-  name=$1 copies=0 workers=()
+  name=$1 copies=0 workers=() inputs=("${@:2}")
+  [ $# -gt 1 ] || inputs=("$name.lines")
   trap '[ $? -eq 0 ] || tail -n 30 "$work/$name".*.log; kill -9 "${workers[@]}" 2> /dev/null || :' EXIT
-  "$millstream" topic create -b "$plain" -p 4 "$name.lines"
+  "$millstream" topic create -b "$plain" -p 4 "${inputs[@]}"
+}
+
+# start_run ARGUMENT ...: starts `millstream run` in the background.
+start_run() {
+  "$millstream" run "$@" < /dev/null > /dev/null 2> "$work/$name.${#workers[@]}.log" &
+  workers+=($!)
 }
 
 # start_worker ADDRESS [OPTION ...]
-start_worker() {
-  "$millstream" run "$here/pipeline.yaml" --set "NAME=$name" --bootstrap "$@" > "$work/$name.${#workers[@]}.log" 2>&1 &
-  workers+=($!)
-}
+start_worker() { start_run "$here/pipeline.yaml" --set "NAME=$name" --bootstrap "$@"; }
+
+# admin_of N: prints the admin address of the test's worker N, counted from 0.
+admin_of() { sed -n 's|.*admin on http://||p' "$work/$name.$1.log"; }
 
 # refusal ADDRESS [OPTION ...]: prints why a worker does not start.
 refusal() { fails timeout 90 "$millstream" run "$here/pipeline.yaml" --set NAME=refused --bootstrap "$@"; }
 
 # Writes the next copy of the access log.
 feed() {
-  python3 "$here/requests_log.py" lines "$copies" |
-    "$millstream" produce -b "$plain" -t "$name.lines" -k '\t' > /dev/null 2>&1 || exit 1
+  local topic
+  python3 "$here/requests_log.py" lines "$copies" > "$work/lines" || exit 1
+  for topic in "${inputs[@]}"; do
+    "$millstream" produce -b "$plain" -t "$topic" -k '\t' < "$work/lines" > /dev/null 2>&1 || exit 1
+  done
   copies=$((copies + 1))
 }
 
 read_topic() {
-  "$millstream" consume -b "$plain" -t "$name.$1" --from beginning --until-end -X isolation.level=read_committed 2> /dev/null
+  "$millstream" consume -b "$plain" -t "$1" --from beginning --until-end -X isolation.level=read_committed 2> /dev/null
 }
 
 # is_exact TOPIC: true if the topic has the results of all input so far, each once.
-is_exact() { read_topic "$1" | python3 "$here/requests_log.py" "$1" "$copies"; }
+is_exact() { read_topic "$name.$1" | python3 "$here/requests_log.py" "$1" "$copies"; }
 
-# has_workers N STAGE: true if this many workers have partitions of the stage.
+# has_workers N GROUP: true if this many workers have partitions of the stage with this group.
 has_workers() {
-  "$millstream" group describe -b "$plain" --json "$name.$2" 2> /dev/null | python3 -c '
+  "$millstream" group describe -b "$plain" --json "$2" 2> /dev/null | python3 -c '
 import json, re, sys
 members = json.loads(sys.stdin.read() or "{}").get("members", [])
 workers = {re.search(r"-node-(\d+)", member["member_id"])[1] for member in members if member["assignment"]}
@@ -52,7 +64,9 @@ sys.exit(len(workers) != int(sys.argv[1]))' "$1"
 }
 
 # has_more_results_than N: feeds the pipeline, and checks whether it has got further.
-has_more_results_than() { feed && [ "$(read_topic totals | wc -l)" -gt "$1" ]; }
+has_more_results_than() { feed && [ "$(read_topic "$name.totals" | wc -l)" -gt "$1" ]; }
+
+has_records() { [ -n "$(read_topic "$1")" ]; }
 
 # Closes the windows of all input so far, and waits for the exact results.
 finish() {
@@ -78,7 +92,7 @@ test_results_are_exact_if_one_of_two_workers_is_killed() {
   begin killed
   start_worker "$plain"
   if is_secured; then start_worker "$scram" --client-config "$(scram_config admin)"; else start_worker "$plain"; fi
-  for stage in parse hours totals; do eventually has_workers 2 "$stage"; done
+  for stage in parse hours totals; do eventually has_workers 2 "$name.$stage"; done
   eventually has_more_results_than 0
   # Both workers are busy with these records.
   feed
@@ -86,7 +100,37 @@ test_results_are_exact_if_one_of_two_workers_is_killed() {
   feed
   feed
   finish
-  has_workers 1 totals
+  has_workers 1 "$name.totals"
+}
+
+# The jobs run as they are, and side by side. Each has its result in the topic with its name.
+test_example_jobs_are_exact_if_one_of_two_workers_is_killed() {
+  local names=(traffic top-paths) windows=(hourly daily) job at
+  begin jobs "${names[@]/%/.log}"
+  for job in "${names[@]}" "${names[@]}"; do start_run "$examples/jobs/$job.yaml" --bootstrap "$plain"; done
+  for at in "${!names[@]}"; do
+    eventually has_workers 2 "${names[at]}.parse"
+    eventually has_workers 2 "${names[at]}.${windows[at]}"
+  done
+  feed
+  for job in "${names[@]}"; do eventually has_records "$job"; done
+  # The workers have open windows, and are busy with these records.
+  feed
+  kill -9 "${workers[@]:0:${#names[@]}}"
+  feed
+  feed
+  for at in "${!names[@]}"; do
+    job=${names[at]}
+    timeout 120 "$millstream" pipeline flush "$job" --admin "$(admin_of $((${#names[@]} + at)))"
+    read_topic "$job" | python3 "$here/requests_log.py" "$job" "$copies"
+  done
+}
+
+test_an_example_job_reads_stdin_and_writes_stdout() {
+  local catalogue=$examples/earthquakes/earthquakes.csv
+  timeout 120 "$millstream" run "$examples/jobs/quakes-by-month.yaml" --bootstrap "$plain" --until-end \
+    < "$catalogue" > "$work/months"
+  python3 "$here/quakes.py" "$catalogue" < "$work/months"
 }
 
 test_all_missing_rights_are_named() {
@@ -172,6 +216,7 @@ if ! is_secured; then
   set -- test_results_are_exact_if_one_of_two_workers_is_killed
 elif [ "${1:-}" = --gate ]; then
   set -- test_results_are_exact_if_one_of_two_workers_is_killed test_all_missing_rights_are_named \
+    test_example_jobs_are_exact_if_one_of_two_workers_is_killed test_an_example_job_reads_stdin_and_writes_stdout \
     test_a_wrong_connection_is_explained
 fi
 start_kafka
