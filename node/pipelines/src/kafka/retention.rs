@@ -47,6 +47,15 @@ fn groups_reading<'a>(spec: &'a PipelineSpec, topic: &str) -> Vec<&'a String> {
     readers.map(|(group, _)| group).collect()
 }
 
+/// True if records get their timestamps from `time`, from the requests of an access log, or from a generator's `start`.
+fn has_times_of_data(spec: &PipelineSpec) -> bool {
+    let of_stages =
+        spec.stages.iter().flat_map(|stage| &stage.plugins).filter_map(|used| used.config.as_ref());
+    let mut configs = of_stages.chain(spec.plugins.iter().map(|plugin| &plugin.config));
+    spec.stages.iter().any(|stage| stage.time.field.is_some())
+        || configs.any(|config| config["timestamp"] == "request" || config["start"].is_string())
+}
+
 impl KafkaBackend {
     /// Returns the configuration with which a topic is created, and the retention that the workers then enforce.
     pub(super) async fn without_retention(
@@ -92,7 +101,7 @@ impl KafkaBackend {
 
     /// Warns of each topic from which Kafka would delete results with old times at once.
     pub(super) fn retention_warnings(&self, spec: &PipelineSpec) -> Vec<Problem> {
-        if spec.stages.iter().all(|stage| stage.time.field.is_none()) {
+        if !has_times_of_data(spec) {
             return Vec::new();
         }
         let state = self.state();
@@ -183,5 +192,15 @@ mod tests {
         let spec = parse("p.yaml", text).unwrap();
         assert_eq!(groups_reading(&spec, "a"), ["p.s"]);
         assert_eq!(groups_reading(&spec, "b"), ["p.out"]);
+    }
+
+    #[test]
+    fn a_parser_can_take_times_from_the_data() {
+        let has_times = |config: &str| {
+            let stage = format!("{{from: a, to: b, plugin: builtin:access-log-parser, config: {config}}}");
+            has_times_of_data(&parse("p.yaml", &format!("pipeline: p\nstages: {{s: {stage}}}")).unwrap())
+        };
+        assert!(has_times("{timestamp: request}"));
+        assert!(!has_times("{timestamp: record}"));
     }
 }
