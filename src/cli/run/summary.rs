@@ -140,7 +140,8 @@ impl Summary {
             }
             if row.records_late > 0 {
                 remark(format_args!(
-                    "warning: {label} has had {} late record(s), which its results lack: raise its \"grace\"",
+                    "warning: {label} has had {} late record(s), which its results lack: raise its \"grace\"; or, if an \
+                     earlier run has closed their windows, reset the pipeline",
                     row.records_late
                 ));
             }
