@@ -48,6 +48,7 @@ use crate::memory::ResponseSlice;
 use crate::metadata::{BrokerImage, MetadataImage};
 use crate::security::acl::{Operation, ResourceType};
 use crate::security::{Address, ListenerSecurity, Resource, Session, Subject};
+use crate::write_order::Confirm;
 
 /// The permissions that a client needs for an API, each on the resources that the request names. Every API's file
 /// states them; its handler checks them with [`RequestContext::may`]. An empty list lets everyone in.
@@ -113,6 +114,8 @@ pub(crate) struct Peer {
     pub(crate) fetch_session: ConnectionSession,
     /// True if a response may have parts of segment files.
     pub(crate) takes_files: bool,
+    /// The moment at which records and offsets in a transaction are confirmed.
+    pub(crate) in_transactions: Confirm,
 }
 
 impl Peer {
@@ -142,6 +145,7 @@ impl Peer {
             mute: Arc::default(),
             fetch_session: ConnectionSession::default(),
             takes_files: false,
+            in_transactions: Confirm::Committed,
         }
     }
 }

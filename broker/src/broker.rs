@@ -21,6 +21,7 @@ use crate::replication::{Fetchers, Followers};
 use crate::security::{Access, Endpoints};
 use crate::transaction::{TRANSACTIONS_TOPIC, TransactionCoordinator};
 use crate::transaction_peers::TransactionPeers;
+use crate::write_order::WriteOrder;
 
 /// The state that every request handler gets.
 pub(crate) struct Broker {
@@ -35,6 +36,7 @@ pub(crate) struct Broker {
     pub(crate) endpoints: Endpoints,
     pub(crate) problems: OwnProblems,
     pub(crate) topics: Arc<LocalTopics>,
+    pub(crate) write_order: Arc<WriteOrder>,
     pub(crate) groups: GroupCoordinator,
     pub(crate) transactions: TransactionCoordinator,
     pub(crate) transaction_peers: TransactionPeers,

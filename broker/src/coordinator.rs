@@ -8,6 +8,9 @@
 //! The leader of a partition of the topic coordinates the groups or transactions in it. Their state is stored in the
 //! partition's records: a change is on disk before its client gets an answer, and a new leader replays the records
 //! before it serves requests.
+//!
+//! If all writes of the cluster go through one queue (`write_order.rs`), the actor tells the core that an append is
+//! complete as soon as it is queued. It then holds back the replies to clients until the append is on disk.
 
 #[cfg(test)]
 pub(crate) mod model_tests;
@@ -18,6 +21,7 @@ mod topic_log;
 mod writes;
 
 mod actor;
+mod held_replies;
 mod local_log;
 mod slots;
 

@@ -28,6 +28,7 @@ pub mod security;
 mod server;
 pub mod transaction;
 mod transaction_peers;
+mod write_order;
 
 use millstream_base::{blocking, durable_dir, own_problems};
 pub use millstream_base::{caught_panic, clock, ids};

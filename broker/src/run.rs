@@ -62,6 +62,7 @@ use crate::replication::{Fetchers, Followers, keep_isr};
 use crate::security::{Access, Endpoints, ListenerError};
 use crate::transaction::{TRANSACTIONS_TOPIC, TransactionConfig, TransactionCoordinator};
 use crate::transaction_peers::{Markers, TransactionPeers};
+use crate::write_order::WriteOrder;
 
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -153,9 +154,9 @@ impl RunningBroker {
             let (tasks, stopping) = (TaskTracker::new(), CancellationToken::new());
             let (decompression, metrics) = (Decompression::default(), Arc::new(BrokerMetrics::new(registry)));
             let response_bytes = usize::try_from(config.queued_max_response_bytes).unwrap_or(usize::MAX);
-            let groups = group_coordinator(&config, &clock, &topics);
-            let markers = Markers::new(metadata.clone(), Arc::clone(&topics), groups.clone());
-            let transactions = transaction_coordinator(&config, &clock, &topics, &markers);
+            let write_order = Arc::new(WriteOrder::new(metadata.clone(), Arc::clone(&topics)));
+            let (groups, transactions, markers) =
+                coordinators(&config, &clock, &metadata, &topics, &write_order);
             let broker = Arc::new(Broker {
                 lanes: Arc::new(Lanes::new(tasks.clone(), &decompression, &metrics, &stopping)),
                 views: ViewReader::new(
@@ -168,6 +169,7 @@ impl RunningBroker {
                 ),
                 hooks,
                 metrics,
+                write_order,
                 groups,
                 transaction_peers: TransactionPeers::new(metadata.clone(), transactions.clone(), markers),
                 transactions,
@@ -300,24 +302,28 @@ fn fetch_sessions(config: &BrokerConfig) -> FetchSessions {
     FetchSessions::new(sessions_max)
 }
 
-fn group_coordinator(
+/// Creates the coordinators of groups and transactions, and the writer of markers that connects them.
+fn coordinators(
     config: &BrokerConfig,
     clock: &SharedClock,
+    metadata: &Metadata,
     topics: &Arc<LocalTopics>,
-) -> GroupCoordinator {
-    let log = Arc::new(LocalLog::new(OFFSETS_TOPIC, Arc::clone(topics), Arc::clone(clock)));
-    let partition_count = config.offsets_topic_num_partitions;
-    GroupCoordinator::new(GroupConfig::new(config), partition_count, log, Arc::clone(clock))
-}
-
-fn transaction_coordinator(
-    config: &BrokerConfig,
-    clock: &SharedClock,
-    topics: &Arc<LocalTopics>,
-    markers: &Markers,
-) -> TransactionCoordinator {
-    let log = Arc::new(LocalLog::new(TRANSACTIONS_TOPIC, Arc::clone(topics), Arc::clone(clock)));
-    let partition_count = config.transaction_state_log_num_partitions;
-    let (config, markers) = (TransactionConfig::new(config), Arc::new(markers.clone()));
-    TransactionCoordinator::new(config, partition_count, log, Arc::clone(clock), markers)
+    order: &Arc<WriteOrder>,
+) -> (GroupCoordinator, TransactionCoordinator, Markers) {
+    let log = |topic| Arc::new(LocalLog::new(topic, Arc::clone(topics), Arc::clone(clock)).in_order(order));
+    let groups = GroupCoordinator::new(
+        GroupConfig::new(config),
+        config.offsets_topic_num_partitions,
+        log(OFFSETS_TOPIC),
+        Arc::clone(clock),
+    );
+    let markers = Markers::new(metadata.clone(), Arc::clone(topics), groups.clone(), Arc::clone(order));
+    let transactions = TransactionCoordinator::new(
+        TransactionConfig::new(config),
+        config.transaction_state_log_num_partitions,
+        log(TRANSACTIONS_TOPIC),
+        Arc::clone(clock),
+        Arc::new(markers.clone()),
+    );
+    (groups, transactions, markers)
 }

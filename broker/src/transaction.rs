@@ -11,7 +11,8 @@
 //! transactions. The records are Kafka's.
 //!
 //! A transaction is decided as soon as its outcome is on disk. Only then does its client get an answer, and only then
-//! are its markers written. From that point on, every coordinator completes the transaction with this outcome.
+//! are its markers written. From that point on, every coordinator completes the transaction with this outcome. If the
+//! markers can't reach the disk before the outcome (`write_order.rs`), they are queued right behind it.
 //!
 //! Kafka refuses a request while the previous transaction is not complete, and clients try again after a while. Here
 //! such a request waits in the core, and continues as soon as the markers are written. Each change starts from the

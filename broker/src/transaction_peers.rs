@@ -28,6 +28,7 @@ use crate::peer::Call as _;
 use crate::transaction::{
     AddPartitions, ProducerIds, TRANSACTIONS_TOPIC, TransactionCoordinator, TransactionError,
 };
+use crate::write_order::Confirm;
 
 pub(crate) struct TransactionPeers {
     metadata: Metadata,
@@ -55,14 +56,15 @@ impl TransactionPeers {
     }
 
     /// Asks the coordinator to add partitions to a transaction. In older versions of transactions, asks whether the
-    /// client has added them. Returns one result per partition, in the request's order.
+    /// client has added them. Returns one result per partition, in the request's order. The caller must write to the
+    /// partitions before it reports a success.
     pub(crate) async fn join(&self, request: AddPartitions) -> Vec<Result<(), TransactionError>> {
         let partitions = request.partitions.len();
         let Some(coordinator) = self.coordinator_of(&request.transactional_id) else {
             return unavailable(partitions);
         };
         if coordinator == self.metadata.node_id() {
-            return self.join_here(request).await;
+            return self.join_here(request, Confirm::Queued).await;
         }
         match self.calls.ask(coordinator, &JoinTransaction::from(request)).await {
             Some(TransactionJoined(joined)) => {
@@ -79,12 +81,15 @@ impl TransactionPeers {
         image.leader_of(topic.partition(self.transactions.partition_for(id))?)
     }
 
-    async fn join_here(&self, request: AddPartitions) -> Vec<Result<(), TransactionError>> {
+    async fn join_here(&self, request: AddPartitions, confirm: Confirm) -> Vec<Result<(), TransactionError>> {
         let partitions = request.partitions.len();
         let joined = match request.version.raises_epoch() {
             // The topic may be new. A partition that this broker does not know would count as deleted when the
             // transaction ends.
             true if !self.knows(&request.partitions) => Err(TransactionError::CoordinatorLoadInProgress),
+            true if confirm == Confirm::Queued => {
+                self.transactions.add_before_write(request).await.map(|()| vec![Ok(()); partitions])
+            }
             true => self.transactions.add_partitions(request).await.map(|()| vec![Ok(()); partitions]),
             false => self.transactions.verify_partitions(request).await,
         };
@@ -105,7 +110,7 @@ impl TransactionPeers {
         partition: &TopicPartition,
         end: &TransactionEnd,
     ) -> Result<(), EndError> {
-        self.markers.end_in(partition, end).await
+        self.markers.end_in(partition, end, Confirm::Committed).await
     }
 
     /// Answers a [request about a transaction](is_transaction_request) from another broker.
@@ -113,10 +118,10 @@ impl TransactionPeers {
         match api_key {
             EndTransaction::API_KEY => {
                 let (partitions, end) = read::<EndTransaction>(body)?.into_parts();
-                written(&TransactionEnded(self.markers.end_here(&partitions, &end).await))
+                written(&TransactionEnded(self.markers.end_here(&partitions, &end, Confirm::Committed).await))
             }
             JoinTransaction::API_KEY => {
-                let joined = self.join_here(read::<JoinTransaction>(body)?.into()).await;
+                let joined = self.join_here(read::<JoinTransaction>(body)?.into(), Confirm::Committed).await;
                 let joined = joined.into_iter().map(|joined| joined.map_err(Refusal)).collect();
                 written(&TransactionJoined(joined))
             }

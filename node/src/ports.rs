@@ -117,7 +117,7 @@ impl Connector for NodeConnector {
         let other = match to {
             Target::Broker(id) if BrokerId(id) != self.node_id => BrokerId(id),
             Target::Broker(_) | Target::Any => {
-                return Box::new(LocalTransport(self.broker.connect(client_id, principal)));
+                return Box::new(LocalTransport(self.broker.connect(client_id, principal).sharing_commits()));
             }
         };
         let broker = Arc::clone(&self.broker);

@@ -7,7 +7,7 @@ pub(crate) const BROKER: &[(&str, &str)] = &[
     (
         "run",
         "server connection api admin broker quotas security transaction_peers hooks replication group transaction \
-         coordinator partition metadata metrics peer memory log config codec clock blocking ids",
+         coordinator write_order partition metadata metrics peer memory log config codec clock blocking ids",
     ),
     // The path of a request.
     ("server", "connection api broker security config refusals address_counts"),
@@ -15,26 +15,27 @@ pub(crate) const BROKER: &[(&str, &str)] = &[
     (
         "api",
         "admin broker quotas security transaction_peers hooks partition metadata log group transaction memory \
-         config blocking ids",
+         write_order config blocking ids",
     ),
     ("admin", "broker quotas security metadata log group transaction config own_problems ids"),
     // The struct for request handlers. The modules below get only the parts that they use.
     (
         "broker",
         "quotas security transaction_peers hooks replication partition metadata metrics group transaction memory \
-         config own_problems clock ids",
+         write_order config own_problems clock ids",
     ),
     ("quotas", "security metadata config ids"),
     // Authenticates clients and brokers, and decides what clients may do.
     ("security", "metadata peer refusals config clock blocking ids"),
     // Carries transactions between their coordinators and the leaders of partitions.
-    ("transaction_peers", "group transaction partition metadata peer codec ids"),
+    ("transaction_peers", "group transaction write_order partition metadata peer codec ids"),
     ("hooks", "partition metadata metrics log memory config ids"),
     ("replication", "partition metadata log peer gathered_writes config codec blocking ids"),
     // Groups and transactions use the common part of coordinators.
-    ("group", "coordinator config clock ids"),
-    ("transaction", "coordinator config clock ids"),
-    ("coordinator", "partition log blocking clock ids"),
+    ("group", "coordinator write_order config clock ids"),
+    ("transaction", "coordinator write_order config clock ids"),
+    ("coordinator", "write_order partition log blocking clock ids"),
+    ("write_order", "partition metadata blocking"),
     ("partition", "metadata log config clock ids"),
     // Opens its file in the same way as the logs' files.
     ("metadata", "log peer config codec durable_dir caught_panic clock ids"),

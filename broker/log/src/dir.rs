@@ -216,6 +216,11 @@ impl LogDir {
         self.shared.flush()
     }
 
+    /// Waits until all listeners know of a commit, if some are being notified of it. A listener must not call this.
+    pub fn wait_for_listeners(&self) {
+        drop(self.shared.notifying.lock());
+    }
+
     /// Checks the free space of the disk. Other processes may fill it, too.
     pub fn check_space(&self) {
         let shared = &self.shared;

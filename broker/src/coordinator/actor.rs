@@ -6,19 +6,21 @@
 //! is bounded by the number of connections: each has one such request in flight.
 
 use std::collections::HashMap;
-use std::future::pending;
+use std::future::{pending, ready};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::held_replies::{Caller, HeldReplies};
 use super::{AppendError, Command, Core, Event, LogChunk, LogRecord, Now, Token, TopicLog};
 use crate::clock::SharedClock;
 use crate::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
+use crate::write_order::Confirm;
 
 /// Capacity of an actor's inbox.
 pub(super) const INBOX_MAX: usize = 1_024;
@@ -34,7 +36,7 @@ const STALL: Duration = Duration::from_millis(500);
 const STALL_GRACE: Duration = Duration::from_secs(1);
 
 pub(super) enum Message<C: Core> {
-    Request(C::Request, oneshot::Sender<C::Reply>),
+    Request(C::Request, Caller<C::Reply>),
     TopicsDeleted(Arc<[(TopicName, TopicId)]>),
     /// Reads the core's state between two events.
     Read(Box<dyn FnOnce(&C) + Send>),
@@ -50,32 +52,36 @@ pub(super) struct Actor<C: Core> {
     pub(super) settings: watch::Receiver<C::Settings>,
     pub(super) stop: CancellationToken,
     pub(super) answers: Answers<C::Reply>,
+    pub(super) held: HeldReplies<C::Reply>,
 }
 
 /// The requests that wait for a reply, by token.
 pub(super) struct Answers<Reply> {
-    waiting: HashMap<Token, oneshot::Sender<Reply>>,
+    waiting: HashMap<Token, Caller<Reply>>,
+    /// The number of waiting callers with [`Confirm::Queued`].
+    early_count: usize,
     next_token: u64,
 }
 
 impl<Reply> Default for Answers<Reply> {
     fn default() -> Self {
-        Self { waiting: HashMap::new(), next_token: 0 }
+        Self { waiting: HashMap::new(), early_count: 0, next_token: 0 }
     }
 }
 
 impl<Reply> Answers<Reply> {
-    fn add(&mut self, answer: oneshot::Sender<Reply>) -> Token {
+    fn add(&mut self, caller: Caller<Reply>) -> Token {
         let number = self.next_token;
         self.next_token += 1;
-        self.waiting.insert(Token(number), answer);
+        self.early_count += usize::from(caller.confirm == Confirm::Queued);
+        self.waiting.insert(Token(number), caller);
         Token(number)
     }
 
-    fn send(&mut self, token: &Token, reply: Reply) {
-        let answer = self.waiting.remove(token).expect("the core answers each token once");
-        // The client may have disconnected. The core's timers then remove its member.
-        let _gone = answer.send(reply);
+    fn remove(&mut self, token: &Token) -> Caller<Reply> {
+        let caller = self.waiting.remove(token).expect("the core answers each token once");
+        self.early_count -= usize::from(caller.confirm == Confirm::Queued);
+        caller
     }
 }
 
@@ -96,6 +102,11 @@ impl<C: Core> Actor<C> {
             let event = tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
+                error = self.held.until_failed() => {
+                    // The core's state is ahead of the log for good. The partition's next leader loads it again.
+                    tracing::warn!(partition = %self.partition, %error, "failed to append to the {} topic", C::TOPIC);
+                    break;
+                }
                 result = run_if_some(&mut appending) => {
                     appending = None;
                     Event::Appended(result)
@@ -134,13 +145,34 @@ impl<C: Core> Actor<C> {
         let now = self.now();
         for command in self.core.step(now, event) {
             match command {
-                Command::Reply(token, reply) => self.answers.send(&token, reply),
+                Command::Reply(token, reply) => self.reply(&token, reply),
                 Command::Append(records) => {
-                    let records = records.iter().map(C::encode).collect();
-                    *appending = Some(self.log.append(self.partition, self.leader_epoch, records));
+                    *appending = Some(self.append(records.iter().map(C::encode).collect()));
                 }
             }
         }
+    }
+
+    fn reply(&mut self, token: &Token, reply: C::Reply) {
+        let caller = self.answers.remove(token);
+        if caller.confirm == Confirm::Queued && self.log.has_total_order() {
+            caller.send(reply);
+        } else {
+            self.held.send(caller, reply);
+        }
+    }
+
+    /// Starts an append, and returns its result for the core. If a caller needs the records only to be queued, the core
+    /// gets the result at once.
+    fn append(&mut self, records: Vec<LogRecord>) -> BoxFuture<'static, Result<(), AppendError>> {
+        if self.answers.early_count > 0
+            && self.log.has_total_order()
+            && let Some(committed) = self.log.try_queue(self.partition, self.leader_epoch, &records)
+        {
+            self.held.add_append(committed);
+            return ready(Ok(())).boxed();
+        }
+        self.log.append(self.partition, self.leader_epoch, records)
     }
 
     /// Reads a chunk, and retries until that succeeds. No other broker coordinates the partition until another leader

@@ -20,6 +20,7 @@ use crate::log::read::ReadRequest;
 use crate::partition::{
     Acks, AppendError, FetchWait, InvalidBatch, LocalTopics, Origin, Partition, Unavailable,
 };
+use crate::write_order::WriteOrder;
 
 /// Size of the chunks in which a partition is replayed.
 const REPLAY_BYTES: usize = 1024 * 1024;
@@ -39,11 +40,17 @@ pub(crate) struct LocalLog {
     topic: &'static str,
     topics: Arc<LocalTopics>,
     clock: SharedClock,
+    order: Option<Arc<WriteOrder>>,
 }
 
 impl LocalLog {
     pub(crate) fn new(topic: &'static str, topics: Arc<LocalTopics>, clock: SharedClock) -> Self {
-        Self { topic, topics, clock }
+        Self { topic, topics, clock, order: None }
+    }
+
+    /// Lets appends share a commit with the writes that depend on them, if `order` allows it.
+    pub(crate) fn in_order(self, order: &Arc<WriteOrder>) -> Self {
+        Self { order: Some(Arc::clone(order)), ..self }
     }
 
     fn partition(&self, index: PartitionIndex) -> Result<Arc<Partition>, Unavailable> {
@@ -123,6 +130,20 @@ impl TopicLog for LocalLog {
             committed(&partition, leader_epoch, end).await
         }
         .boxed()
+    }
+
+    fn has_total_order(&self) -> bool {
+        self.order.as_ref().is_some_and(|order| order.is_total())
+    }
+
+    fn try_queue(
+        &self,
+        partition: PartitionIndex,
+        leader_epoch: LeaderEpoch,
+        records: &[LogRecord],
+    ) -> Option<BoxFuture<'static, Result<(), coordinator::AppendError>>> {
+        let (partition, end) = self.begin(partition, leader_epoch, records).ok()?;
+        Some(async move { committed(&partition, leader_epoch, end).await }.boxed())
     }
 
     fn read(

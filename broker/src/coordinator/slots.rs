@@ -9,9 +9,11 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::actor::{Actor, Answers, INBOX_MAX, Message};
+use super::held_replies::{Caller, HeldReplies};
 use super::{Core, TopicLog};
 use crate::clock::SharedClock;
 use crate::ids::{LeaderEpoch, PartitionIndex, TopicId, TopicName};
+use crate::write_order::Confirm;
 
 /// The loaded partitions. Clones share them.
 pub(crate) struct Slots<C: Core>(Arc<Shared<C>>);
@@ -129,6 +131,7 @@ impl<C: Core> Slots<C> {
             settings,
             stop: stop.clone(),
             answers: Answers::default(),
+            held: HeldReplies::default(),
         };
         let inbox = Inbox(inbox);
         if let Some(worker) = worker(inbox.clone()) {
@@ -205,13 +208,18 @@ impl<C: Core> Inbox<C> {
     /// Sends a request and waits for the reply. `None` if the actor stops first, because this broker no longer leads
     /// the partition.
     pub(crate) async fn ask(self, request: C::Request) -> Option<C::Reply> {
+        self.ask_until(Confirm::Committed, request).await
+    }
+
+    /// Like [`ask`](Self::ask), for a caller that may not need the state behind the reply to be on disk.
+    pub(crate) async fn ask_until(self, confirm: Confirm, request: C::Request) -> Option<C::Reply> {
         let (answer, reply) = oneshot::channel();
-        self.0.send(Message::Request(request, answer)).await.ok()?;
+        self.0.send(Message::Request(request, Caller { answer, confirm })).await.ok()?;
         drop(self);
         reply.await.ok()
     }
 
-    /// Reads the core's state between two events. `None` if the actor stops first.
+    /// Reads the core's state between two events. The state may not be on disk yet. `None` if the actor stops first.
     pub(crate) async fn read<T: Send + 'static>(
         self,
         read: impl FnOnce(&C) -> T + Send + 'static,

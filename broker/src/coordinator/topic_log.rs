@@ -18,6 +18,22 @@ pub trait TopicLog: Send + Sync + 'static {
         records: Vec<LogRecord>,
     ) -> BoxFuture<'static, Result<(), AppendError>>;
 
+    /// Returns true if no later write of the cluster can be committed without the records that are queued now.
+    fn has_total_order(&self) -> bool {
+        false
+    }
+
+    /// Does the same as [`append`](Self::append), if the records can be queued at once. They are queued when this
+    /// returns. `None` if nothing was appended.
+    fn try_queue(
+        &self,
+        _partition: PartitionIndex,
+        _leader_epoch: LeaderEpoch,
+        _records: &[LogRecord],
+    ) -> Option<BoxFuture<'static, Result<(), AppendError>>> {
+        None
+    }
+
     /// Reads a chunk of records from `from` on; 0 stands for the log start offset. The implementation chooses a chunk
     /// size that fits into memory.
     fn read(

@@ -14,6 +14,7 @@ use super::{
 use crate::clock::SharedClock;
 use crate::coordinator::{Inbox, Slots, TopicLog, partition_for};
 use crate::ids::{LeaderEpoch, PartitionIndex, Producer, TopicId, TopicName};
+use crate::write_order::Confirm;
 
 /// Coordinates the groups of the loaded partitions of `__consumer_offsets`.
 #[derive(Clone)]
@@ -138,29 +139,32 @@ impl GroupCoordinator {
         Ok(TransactionCommit { inbox, since })
     }
 
-    /// Stores offsets that count when the producer's transaction commits. Resolves when they are on disk; one result
-    /// per offset, in the request's order. Fails if the transaction has ended since `begun`, or if another broker has
-    /// coordinated the group meanwhile.
+    /// Stores offsets that count when the producer's transaction commits. Returns one result per offset, in the
+    /// request's order. Fails if the transaction has ended since `begun`, or if another broker has coordinated the group
+    /// meanwhile.
     pub(crate) async fn commit_transaction_offsets(
         &self,
         begun: TransactionCommit,
         request: CommitOffsets,
         producer: Producer,
+        confirm: Confirm,
     ) -> Result<Vec<Result<(), GroupError>>, GroupError> {
         let TransactionCommit { inbox, since } = begun;
         let request = Request::CommitTransactionOffsets(request, VerifiedProducer { producer, since });
-        expect_reply!(call_at(Some(inbox), request).await, CommitOffsets)
+        expect_reply!(call_at(Some(inbox), confirm, request).await, CommitOffsets)
     }
 
-    /// Ends a producer's transaction in one partition of `__consumer_offsets`: its offsets are committed or dropped,
-    /// and on disk when this returns. Idempotent.
+    /// Ends a producer's transaction in one partition of `__consumer_offsets`: its offsets are committed or dropped.
+    /// Idempotent.
     pub(crate) async fn end_transaction(
         &self,
         partition: PartitionIndex,
         end: EndTransaction,
+        confirm: Confirm,
     ) -> Result<(), GroupError> {
         let inbox = self.slots.inbox(|_| partition).ok_or(GroupError::NotCoordinator)?;
-        let reply = inbox.ask(Request::EndTransaction(end)).await.ok_or(GroupError::NotCoordinator)?;
+        let reply =
+            inbox.ask_until(confirm, Request::EndTransaction(end)).await.ok_or(GroupError::NotCoordinator)?;
         expect_reply!(reply, EndTransaction)
     }
 
@@ -201,7 +205,7 @@ impl GroupCoordinator {
 
     async fn call(&self, request: Request) -> Reply {
         let group_id = request.group_id().expect("a request for one group contains its id");
-        call_at(self.inbox_of(group_id), request).await
+        call_at(self.inbox_of(group_id), Confirm::Committed, request).await
     }
 
     /// Returns the inbox of the group's partition. `None` if another broker coordinates the group.
@@ -211,13 +215,13 @@ impl GroupCoordinator {
 }
 
 /// Sends a request for one group to the actor of its partition.
-async fn call_at(inbox: Option<Inbox<Shard>>, request: Request) -> Reply {
+async fn call_at(inbox: Option<Inbox<Shard>>, confirm: Confirm, request: Request) -> Reply {
     if request.needs_named_group() && request.group_id().is_some_and(|group_id| group_id.is_empty()) {
         return request.refuse(GroupError::InvalidGroupId);
     }
     let refusal = request.refuse(GroupError::NotCoordinator);
     match inbox {
-        Some(inbox) => inbox.ask(request).await.unwrap_or(refusal),
+        Some(inbox) => inbox.ask_until(confirm, request).await.unwrap_or(refusal),
         None => refusal,
     }
 }

@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use crate::api::{self, Peer, RequestError, in_memory};
 use crate::broker::Broker;
 use crate::ids::Principal;
+use crate::write_order::Confirm;
 
 /// A request that could not be answered; over a socket, the connection would have been closed.
 #[derive(Debug, thiserror::Error)]
@@ -24,6 +25,15 @@ pub struct LocalConnection {
 impl LocalConnection {
     pub(super) fn new(broker: Arc<Broker>, client_id: &str, principal: Principal) -> Self {
         Self { broker, peer: Peer::of_pipeline(principal), client_id: client_id.into() }
+    }
+
+    /// Lets the records and offsets of a transaction share a commit with its end. Their requests may then be answered
+    /// before they are on disk. EndTxn is answered only when the whole transaction is on disk, so the client must rely
+    /// on nothing before that.
+    #[must_use]
+    pub fn sharing_commits(mut self) -> Self {
+        self.peer.in_transactions = Confirm::Queued;
+        self
     }
 
     /// The client id in its request headers.

@@ -148,7 +148,11 @@ impl Service for PeerService {
         }
         match api_key {
             Replicate::API_KEY => {
-                let (followers, follower) = (Arc::clone(&self.broker()?.followers), peer.from.id);
+                let broker = self.broker()?;
+                if !broker.write_order.admit_follower().await {
+                    return Err("the log dir of this broker has failed".to_owned());
+                }
+                let (followers, follower) = (Arc::clone(&broker.followers), peer.from.id);
                 Ok(Answer::Attached(Box::new(move |stream| Box::pin(followers.serve(stream, follower)))))
             }
             ServeClient::API_KEY => self.serve_client(body).map(Answer::Attached),

@@ -19,6 +19,7 @@ use super::{
 use crate::clock::SharedClock;
 use crate::coordinator::{Slots, TopicLog, partition_for};
 use crate::ids::{LeaderEpoch, PartitionIndex, Producer, ProducerId, TopicId, TransactionalId};
+use crate::write_order::Confirm;
 
 /// Coordinates the transactions of the loaded partitions of `__transaction_state`.
 #[derive(Clone)]
@@ -96,6 +97,19 @@ impl TransactionCoordinator {
         self.call(ProducerRequest::AddPartitions(request)).await.map(drop)
     }
 
+    /// Adds the partitions for a caller that writes to them next. Resolves as soon as such a write can't be committed
+    /// without them.
+    pub(crate) async fn add_before_write(&self, request: AddPartitions) -> Result<(), TransactionError> {
+        let early = Request::Producer(ProducerRequest::AddPartitions(request.clone()));
+        match self.ask_until(Confirm::Queued, &request.transactional_id, early).await {
+            // A client that is fenced gives up, so the state behind this refusal must be on disk.
+            Err(TransactionError::ProducerFenced | TransactionError::InvalidProducerIdMapping) => {
+                self.add_partitions(request).await
+            }
+            reply => reply.map(drop),
+        }
+    }
+
     /// Checks that the partitions belong to the transaction. One result per partition, in the request's order.
     pub(crate) async fn verify_partitions(
         &self,
@@ -161,11 +175,15 @@ impl TransactionCoordinator {
     }
 
     async fn ask(&self, id: &TransactionalId, request: Request) -> Reply {
+        self.ask_until(Confirm::Committed, id, request).await
+    }
+
+    async fn ask_until(&self, confirm: Confirm, id: &TransactionalId, request: Request) -> Reply {
         if id.is_empty() || id.as_str().len() > ID_BYTES_MAX {
             return Err(TransactionError::InvalidTransactionalId);
         }
         let inbox = self.slots.inbox(|partition_count| partition_for(id.as_str(), partition_count));
         let inbox = inbox.ok_or(TransactionError::NotCoordinator)?;
-        inbox.ask(request).await.unwrap_or(Err(TransactionError::NotCoordinator))
+        inbox.ask_until(confirm, request).await.unwrap_or(Err(TransactionError::NotCoordinator))
     }
 }

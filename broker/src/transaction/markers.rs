@@ -15,16 +15,17 @@ use super::request::Request;
 use super::shard::Shard;
 use crate::coordinator::Inbox;
 use crate::ids::{LeaderEpoch, Producer, TopicPartition, TransactionalId};
+use crate::write_order::Confirm;
 
 /// Writes markers to the partitions of transactions.
 pub trait MarkerWriter: Send + Sync + 'static {
-    /// Writes the markers of a transaction. Resolves when each is committed, or its partition is deleted. Retries until
-    /// then. No marker may arrive after that: without transactions v2, it would end the next transaction. Dropping the
-    /// future ends it.
+    /// Writes the markers of a transaction. Resolves when no later write can be committed without them, or their
+    /// partitions are deleted. Retries until then. No marker may arrive after that: without transactions v2, it would end
+    /// the next transaction. Dropping the future ends it.
     fn write(&self, decided: DecidedTransaction) -> BoxFuture<'static, ()>;
 }
 
-/// A transaction whose outcome is on disk, but may not be in its partitions.
+/// A transaction whose outcome is on disk, or gets there before any later write. It may not be in its partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DecidedTransaction {
     pub transactional_id: TransactionalId,
@@ -44,7 +45,8 @@ pub(super) async fn write_markers(
     leader_epoch: LeaderEpoch,
     markers: Arc<dyn MarkerWriter>,
 ) {
-    let next_decided = || inbox.clone().ask(Request::NextDecided(leader_epoch)).boxed();
+    let next_decided =
+        || inbox.clone().ask_until(Confirm::Queued, Request::NextDecided(leader_epoch)).boxed();
     let mut next = next_decided();
     let mut writes = FuturesUnordered::new();
     loop {
@@ -69,5 +71,5 @@ pub(super) async fn write_markers(
 async fn complete(inbox: Inbox<Shard>, id: TransactionalId, markers: BoxFuture<'static, ()>) {
     markers.await;
     // If the partition is unloaded first, its next coordinator completes the transaction.
-    let _unloaded = inbox.ask(Request::MarkersWritten(id)).await;
+    let _unloaded = inbox.ask_until(Confirm::Queued, Request::MarkersWritten(id)).await;
 }

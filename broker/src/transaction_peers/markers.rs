@@ -18,6 +18,7 @@ use crate::ids::{BrokerId, Offset, TopicPartition};
 use crate::metadata::Metadata;
 use crate::partition::{EndTransactionError, LocalTopics, TransactionEnd, Unacknowledged, Unavailable};
 use crate::transaction::{DecidedTransaction, MarkerWriter, TRANSACTIONS_TOPIC};
+use crate::write_order::{Confirm, WriteOrder};
 
 /// Time between two attempts at the same marker.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -62,6 +63,7 @@ pub(crate) struct Markers {
     metadata: Metadata,
     topics: Arc<LocalTopics>,
     groups: GroupCoordinator,
+    order: Arc<WriteOrder>,
     calls: Calls,
     attempts: Arc<Attempts>,
 }
@@ -74,8 +76,20 @@ impl MarkerWriter for Markers {
 }
 
 impl Markers {
-    pub(crate) fn new(metadata: Metadata, topics: Arc<LocalTopics>, groups: GroupCoordinator) -> Self {
-        Self { calls: Calls::new(metadata.clone()), metadata, topics, groups, attempts: Arc::default() }
+    pub(crate) fn new(
+        metadata: Metadata,
+        topics: Arc<LocalTopics>,
+        groups: GroupCoordinator,
+        order: Arc<WriteOrder>,
+    ) -> Self {
+        Self {
+            calls: Calls::new(metadata.clone()),
+            metadata,
+            topics,
+            groups,
+            order,
+            attempts: Arc::default(),
+        }
     }
 
     /// Returns true if this broker has records about transactions.
@@ -130,7 +144,8 @@ impl Markers {
         partitions: Vec<TopicPartition>,
     ) -> Vec<TopicPartition> {
         let ended = if leader == self.metadata.node_id() {
-            self.end_here(&partitions, end).await
+            // The next write is the one that completes the transaction.
+            self.end_here(&partitions, end, Confirm::Queued).await
         } else {
             let answer = self.calls.ask(leader, &EndTransaction::new(partitions.clone(), end)).await;
             answer.map_or_else(Vec::new, |TransactionEnded(ended)| ended)
@@ -141,12 +156,17 @@ impl Markers {
     }
 
     /// Ends a transaction in partitions that this broker leads. Returns true for each partition in which it has ended.
-    pub(super) async fn end_here(&self, partitions: &[TopicPartition], end: &TransactionEnd) -> Vec<bool> {
-        join_all(partitions.iter().map(|partition| self.has_ended(partition, end))).await
+    pub(super) async fn end_here(
+        &self,
+        partitions: &[TopicPartition],
+        end: &TransactionEnd,
+        confirm: Confirm,
+    ) -> Vec<bool> {
+        join_all(partitions.iter().map(|partition| self.has_ended(partition, end, confirm))).await
     }
 
-    async fn has_ended(&self, partition: &TopicPartition, end: &TransactionEnd) -> bool {
-        match self.end_in(partition, end).await {
+    async fn has_ended(&self, partition: &TopicPartition, end: &TransactionEnd, confirm: Confirm) -> bool {
+        match self.end_in(partition, end, confirm).await {
             Ok(()) => true,
             Err(error) => {
                 let (producer, is_outdated) = (end.producer, error.is_outdated());
@@ -156,21 +176,29 @@ impl Markers {
         }
     }
 
-    /// Ends a transaction in one partition that this broker leads. Returns when the marker is committed.
+    /// Ends a transaction in one partition that this broker leads.
     pub(super) async fn end_in(
         &self,
         partition: &TopicPartition,
         end: &TransactionEnd,
+        confirm: Confirm,
     ) -> Result<(), EndError> {
-        let ended = timeout(COMMIT_TIME_MAX, self.until_ended(partition, end)).await;
+        let ended = timeout(COMMIT_TIME_MAX, self.until_ended(partition, end, confirm)).await;
         ended.unwrap_or(Err(EndError::Late))
     }
 
-    async fn until_ended(&self, id: &TopicPartition, end: &TransactionEnd) -> Result<(), EndError> {
+    async fn until_ended(
+        &self,
+        id: &TopicPartition,
+        end: &TransactionEnd,
+        confirm: Confirm,
+    ) -> Result<(), EndError> {
         if id.topic.as_str() == OFFSETS_TOPIC {
-            return end_in_groups(&self.groups, &self.topics, id, end).await;
+            return end_in_groups(&self.groups, &self.topics, id, end, confirm).await;
         }
-        match self.topics.partition(id)?.end_transaction(end)? {
+        let partition = self.topics.partition(id)?;
+        match partition.end_transaction(end)? {
+            Some(_) if self.order.confirms(confirm) && partition.has_enough_replicas() => Ok(()),
             // Without an outcome, the partition was deleted.
             Some(marker) => Ok(marker.done.await.map_err(|_| Unavailable::Unknown)??),
             None => Ok(()),
@@ -184,10 +212,11 @@ async fn end_in_groups(
     topics: &LocalTopics,
     id: &TopicPartition,
     end: &TransactionEnd,
+    confirm: Confirm,
 ) -> Result<(), EndError> {
     let TransactionEnd { producer, is_commit, coordinator_epoch, raises_epoch, attempt } = *end;
     let end = group::EndTransaction { producer, is_commit, coordinator_epoch, raises_epoch, attempt };
-    groups.end_transaction(id.partition, end).await?;
+    groups.end_transaction(id.partition, end, confirm).await?;
     // Groups that know no offsets of the transaction write nothing, so they do not notice that another broker leads the
     // partition now. Its groups may have such offsets.
     topics.partition(id)?;
@@ -223,13 +252,13 @@ mod tests {
             raises_epoch: true,
             attempt: None,
         };
-        while end_in_groups(&groups, &topics, &id, &end).await.is_err() {
+        while end_in_groups(&groups, &topics, &id, &end, Confirm::Committed).await.is_err() {
             // The groups are being loaded.
             tokio::task::yield_now().await;
         }
         cluster.change(0, Some(2), Some(&[1, 2]));
         topics.reconcile(|| Arc::clone(&cluster.0), |_, _| {});
-        let ended = end_in_groups(&groups, &topics, &id, &end).await;
+        let ended = end_in_groups(&groups, &topics, &id, &end, Confirm::Committed).await;
         assert!(matches!(ended, Err(EndError::Unavailable(Unavailable::NotLeader))), "{ended:?}");
     }
 }

@@ -47,6 +47,7 @@ pub(in crate::api) async fn handle(
     context: &RequestContext,
     request: ListOffsetsRequest<'_>,
 ) -> ListOffsetsResponse<'static> {
+    broker.write_order.wait_for_partitions();
     let read_committed = request.isolation_level == READ_COMMITTED;
     // As in Kafka, a repeated partition is refused without a look-up, and answered once. Each look-up may decompress a
     // batch.

@@ -38,6 +38,7 @@ use crate::partition::{
 };
 use crate::security::acl::{Operation, ResourceType};
 use crate::security::{Address, Resource};
+use crate::write_order::Confirm;
 
 pub(in crate::api) const NEEDS: Needs =
     &[(Operation::Write, ResourceType::Topic), (Operation::Write, ResourceType::TransactionalId)];
@@ -58,6 +59,7 @@ const STORED_TIME_MIN: Duration = Duration::from_secs(30);
 pub(in crate::api) struct Pending {
     acks: i16,
     timeout: Duration,
+    confirm: Confirm,
     topics: Vec<PendingTopic>,
 }
 
@@ -189,7 +191,8 @@ pub(in crate::api) fn start(
         topics.push(PendingTopic { name: topic.name.into_owned(), topic_id: topic.topic_id, partitions });
     }
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    Ok(Pending { acks, timeout, topics })
+    let confirm = if names_transaction { context.peer.in_transactions } else { Confirm::Committed };
+    Ok(Pending { acks, timeout, confirm, topics })
 }
 
 /// Checks that the request may have such a batch. One that can't be read is refused later.
@@ -267,11 +270,12 @@ pub(in crate::api) async fn finish(broker: &Broker, context: &RequestContext, pe
         return if has_failed { Err(RequestError::UnacknowledgedProduce) } else { Ok(None) };
     }
     let deadlines = Deadlines::new(pending.timeout);
+    let is_confirmed = || broker.write_order.confirms(pending.confirm);
     let mut decided = Vec::with_capacity(pending.topics.len());
     for PendingTopic { name, topic_id, partitions } in pending.topics {
         let mut acknowledged = Vec::with_capacity(partitions.len());
         for (index, begun) in partitions {
-            acknowledged.push((index, acknowledge(index, begun, deadlines).await));
+            acknowledged.push((index, acknowledge(index, begun, deadlines, is_confirmed).await));
         }
         decided.push((name, topic_id, acknowledged));
     }
@@ -322,20 +326,20 @@ async fn appended(begun: Result<Appending, Refusal>) -> Result<Appended, Refusal
     Ok(appended?)
 }
 
-/// Waits until the batch has the acknowledgements that its producer requested.
+/// Waits until the batch has the acknowledgements that its producer requested. `is_confirmed` returns true if it is
+/// enough that the batch is queued.
 async fn acknowledge(
     index: i32,
     begun: Result<Appending, Refusal>,
     deadlines: Deadlines,
+    is_confirmed: impl Fn() -> bool,
 ) -> Result<PartitionProduceResponse<'static>, Refusal> {
     let late = |_| Refusal::from(ErrorCode::REQUEST_TIMED_OUT);
-    let stored = async {
-        let mut appended = appended(begun).await?;
-        decided((&mut appended.stored).await)?;
-        Ok::<_, Refusal>(appended)
-    };
-    let appended = timeout_at(deadlines.stored, stored).await.map_err(late)??;
-    decided(timeout_at(deadlines.acknowledged, appended.done).await.map_err(late)?)?;
+    let appended = timeout_at(deadlines.stored, appended(begun)).await.map_err(late)??;
+    if !is_confirmed() {
+        decided(timeout_at(deadlines.stored, appended.stored).await.map_err(late)?)?;
+        decided(timeout_at(deadlines.acknowledged, appended.done).await.map_err(late)?)?;
+    }
     Ok(PartitionProduceResponse {
         index,
         base_offset: appended.base_offset.0,

@@ -87,7 +87,8 @@ async fn commit(
         knows_group_id_not_found: context.version >= NOT_FOUND_VERSION,
         offsets,
     };
-    codes(broker.groups.commit_transaction_offsets(begun, commit, producer).await)
+    let confirm = context.peer.in_transactions;
+    codes(broker.groups.commit_transaction_offsets(begun, commit, producer, confirm).await)
 }
 
 /// Returns the topic as OffsetCommit has it.

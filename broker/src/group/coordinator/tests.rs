@@ -199,7 +199,7 @@ async fn commit_in_transaction(
     producer: Producer,
 ) -> Result<Vec<Result<(), GroupError>>, GroupError> {
     let begun = coordinator.begin_transaction_commit(&GroupId::new(group)).await?;
-    coordinator.commit_transaction_offsets(begun, commit(group, 5), producer).await
+    coordinator.commit_transaction_offsets(begun, commit(group, 5), producer, Confirm::Committed).await
 }
 
 #[tokio::test(start_paused = true)]
@@ -213,18 +213,21 @@ async fn a_transaction_outlives_the_coordinator_and_ends_in_each_partition() {
     let begun = before.begin_transaction_commit(&GroupId::new("g")).await.unwrap();
     before.shutdown().await;
     // The transaction may have ended at the next coordinator.
-    let late = before.commit_transaction_offsets(begun, commit("g", 6), producer).await;
+    let late = before.commit_transaction_offsets(begun, commit("g", 6), producer, Confirm::Committed).await;
     assert_eq!(late, Err(GroupError::NotCoordinator));
     let partition = before.partition_for(&GroupId::new("g"));
     let end = ended(producer, true);
-    assert_eq!(before.end_transaction(partition, end).await, Err(GroupError::NotCoordinator));
+    assert_eq!(
+        before.end_transaction(partition, end, Confirm::Committed).await,
+        Err(GroupError::NotCoordinator)
+    );
 
     let after = coordinator(&log);
     ready(&after).await;
     let other = PartitionIndex((partition.0 + 1) % PARTITIONS);
-    assert_eq!(after.end_transaction(other, end).await, Ok(()));
+    assert_eq!(after.end_transaction(other, end, Confirm::Committed).await, Ok(()));
     assert_eq!(committed(&after, "g").await, Ok(None));
-    assert_eq!(after.end_transaction(partition, end).await, Ok(()));
+    assert_eq!(after.end_transaction(partition, end, Confirm::Committed).await, Ok(()));
     assert_eq!(committed(&after, "g").await, Ok(Some(5)));
     after.shutdown().await;
 }
