@@ -35,6 +35,7 @@ use millstream_wire::{
     ApiKey, Chunk, DecodeError, EncodeError, ErrorCode, Message, Reader, Response, decode_request_header,
     encode_response_chunks,
 };
+use tokio::sync::oneshot;
 
 use self::audit::AuditedChange;
 use self::cluster::api_versions;
@@ -97,6 +98,20 @@ pub(crate) fn in_memory(chunks: Vec<Chunk>) -> Vec<Bytes> {
 pub(crate) struct Begun {
     pub(crate) outcome: BoxFuture<'static, Outcome>,
     pub(crate) deferred: bool,
+    /// Set if the request starts while `outcome` is polled, and need not wait for its turn. Resolves when it has started.
+    pub(crate) starting: Option<oneshot::Receiver<()>>,
+}
+
+impl Begun {
+    /// Polls the request until it has started, unless it is deferred. Later requests may start then.
+    pub(crate) async fn start(&mut self) {
+        let Some(starting) = self.starting.take() else { return };
+        tokio::select! {
+            biased;
+            outcome = &mut self.outcome => self.outcome = Box::pin(async { outcome }),
+            _ = starting => {}
+        }
+    }
 }
 
 /// The client of a connection.
@@ -194,7 +209,7 @@ pub(crate) fn begin(
         // A client can't know which versions of ApiVersions are served, so it gets the list in version 0 (KIP-511).
         context.version = 0;
         let outcome = context.answer(broker, &api_versions::unsupported());
-        return Ok(Begun { outcome: Box::pin(async { outcome }), deferred: false });
+        return Ok(Begun { outcome: Box::pin(async { outcome }), deferred: false, starting: None });
     }
     let malformed = |source| RequestError::Malformed { api, version, source };
     let mut reader = Reader::new(&frame);
@@ -215,14 +230,18 @@ fn start(
     body: Bytes,
     may_begin: bool,
 ) -> Result<Begun, RequestError> {
-    // The leader may have to ask the coordinator of a transaction first. Then the later requests wait, too.
-    let is_produce = context.api == ApiKey::Produce && may_begin;
-    if is_produce && !produce::begins_transaction(&broker, &context, &body) {
-        let pending = start_produce(&broker, &context, &body, produce::Refusals::new())?;
-        let outcome = Box::pin(async move { produce::finish(&broker, &context, pending).await });
-        return Ok(Begun { outcome, deferred: false });
+    if context.api != ApiKey::Produce || !may_begin {
+        return Ok(Begun { outcome: dispatch(broker, context, body), deferred: true, starting: None });
     }
-    Ok(Begun { outcome: dispatch(broker, context, body), deferred: true })
+    // The leader has to ask the coordinator of the transaction first.
+    if produce::begins_transaction(&broker, &context, &body) {
+        let (started, starting) = oneshot::channel();
+        let outcome = answer_produce(broker, context, body, Some(started));
+        return Ok(Begun { outcome, deferred: false, starting: Some(starting) });
+    }
+    let pending = start_produce(&broker, &context, &body, produce::Refusals::new())?;
+    let outcome = Box::pin(async move { produce::finish(&broker, &context, pending).await });
+    Ok(Begun { outcome, deferred: false, starting: None })
 }
 
 /// Starts a Produce, and charges its bytes to the client's quota.
@@ -236,12 +255,18 @@ fn start_produce(
     produce::start(broker, context, body, refusals)
 }
 
-/// Answers a Produce whose turn has come.
-fn answer_produce(broker: Arc<Broker>, context: RequestContext, body: Bytes) -> BoxFuture<'static, Outcome> {
+/// Answers a Produce that has not started when it was read. Drops `started` when it has started.
+fn answer_produce(
+    broker: Arc<Broker>,
+    context: RequestContext,
+    body: Bytes,
+    started: Option<oneshot::Sender<()>>,
+) -> BoxFuture<'static, Outcome> {
     Box::pin(async move {
         const _: Needs = produce::NEEDS;
         let refusals = produce::join_transaction(&broker, &context, &body).await?;
         let pending = start_produce(&broker, &context, &body, refusals)?;
+        drop(started);
         produce::finish(&broker, &context, pending).await
     })
 }
@@ -345,7 +370,7 @@ macro_rules! dispatch {
             body: Bytes,
         ) -> BoxFuture<'static, Outcome> {
             match context.api {
-                ApiKey::Produce => answer_produce(broker, context, body),
+                ApiKey::Produce => answer_produce(broker, context, body, None),
                 ApiKey::Fetch => answer_fetch(broker, context, body),
                 $(ApiKey::$api => Box::pin(async move {
                     // An API that doesn't state the permissions that it needs doesn't compile.

@@ -161,7 +161,8 @@ async fn read_requests<R: AsyncRead + Unpin>(
         let Ok(place) = queue.reserve().await else { return Ok(ReadEnd::Closed) };
         broker.metrics.bytes_in(frame.len());
         let may_begin = deferred.load(Ordering::Acquire) == 0;
-        let request = api::begin(broker, peer, frame, may_begin)?;
+        let mut request = api::begin(broker, peer, frame, may_begin)?;
+        request.start().await;
         if request.deferred {
             deferred.fetch_add(1, Ordering::AcqRel);
         }

@@ -117,14 +117,14 @@ impl Begun {
     /// Measures how long threads are busy with the request.
     pub(super) fn measured(self, cost: Arc<Cost>, broker: Arc<Broker>) -> Self {
         cost.end_turn(broker.clock.monotonic());
-        let Self { mut outcome, deferred } = self;
+        let Self { mut outcome, deferred, starting } = self;
         let outcome = poll_fn(move |task| {
             cost.begin_turn(broker.clock.monotonic());
             let polled = outcome.as_mut().poll(task);
             cost.end_turn(broker.clock.monotonic());
             polled
         });
-        Self { outcome: Box::pin(outcome), deferred }
+        Self { outcome: Box::pin(outcome), deferred, starting }
     }
 }
 

@@ -2,9 +2,8 @@
 //! transaction's coordinator, which adds the partition to the transaction. Before version 12, the client has added it,
 //! and the coordinator verifies that (KIP-890).
 //!
-//! The coordinator may be another broker, so its answer takes time. If the request started when it is read, the next
-//! one could overtake it. So it starts when its turn to be answered comes, and all requests behind it on the connection
-//! wait. The batches that follow in the same transaction start at once again.
+//! The coordinator may be another broker, so its answer takes time. The next request must not overtake this one, so
+//! the connection reads no further until this one has started. It waits for no sync of the requests before it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
