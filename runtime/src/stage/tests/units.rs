@@ -18,8 +18,8 @@ async fn batches_gather_while_a_commit_is_in_flight() {
     }
     fixture.cluster.release_commits();
     fixture.until_committed(0, 20).await;
-    // After the first one: the commit in flight, the unit behind it, and all others together.
-    assert!(fixture.cluster.commits() <= 4, "{} commits", fixture.cluster.commits());
+    // After the first one: the commit in flight, and all others together.
+    assert!(fixture.cluster.commits() <= 3, "{} commits", fixture.cluster.commits());
     assert_eq!(values(&fixture.cluster, "out", 0).len(), 20);
     fixture.runtime.shutdown().await;
 }

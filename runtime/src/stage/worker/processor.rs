@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use millstream_port::{FetchedPartition, TopicPartition};
 use millstream_record::{BatchError, RecordBatch};
 use tokio::sync::mpsc;
@@ -106,8 +107,8 @@ impl BatchProcessor {
         self.send_unit(ending).await;
     }
 
-    /// Returns the next job. If none is queued, the unit is sent before the wait. If there is no room for it, because a
-    /// commit is in flight and another unit waits, the next job adds to it.
+    /// Returns the next job. If none is queued, the unit is sent before the wait. While a commit is in flight, the
+    /// next job adds to the unit instead: a unit that waited in the queue would delay later records by a whole commit.
     async fn next_job(&mut self, jobs: &mut mpsc::Receiver<Job>) -> Result<Option<Job>, Halt> {
         if self.finish.is_cancelled() {
             return Ok(None);
@@ -121,7 +122,7 @@ impl BatchProcessor {
             tokio::select! {
                 biased;
                 () = finish.cancelled() => return Ok(None),
-                room = units.reserve(), if !self.unit.is_empty() => match room {
+                room = self.unit.until_previous_committed().then(|()| units.reserve()), if !self.unit.is_empty() => match room {
                     Ok(room) => room.send(self.unit.take(None, self.shared.clock().wall_ms())),
                     // No one would commit later units.
                     Err(_) => finish.cancel(),

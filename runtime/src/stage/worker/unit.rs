@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use millstream_port::{Commit, CommittedOffset, OutputBatch, TopicPartition};
 use millstream_record::Compression;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::Topology;
 use crate::stage::output::assemble::Assembler;
@@ -28,6 +29,8 @@ pub(in crate::stage) struct Unit {
     pub(in crate::stage) ending: Option<Ending>,
     /// The changes of state that `commit` contains.
     pub(in crate::stage) changes: Vec<SentChanges>,
+    /// Tells the worker when the task is done with this unit.
+    _in_flight: Option<DropGuard>,
 }
 
 impl Unit {
@@ -39,6 +42,7 @@ impl Unit {
             jobs: 0,
             ending: Some(ending),
             changes: Vec::new(),
+            _in_flight: None,
         }
     }
 }
@@ -80,6 +84,8 @@ pub(in crate::stage) struct UnitBuilder {
     states: BTreeMap<i32, Arc<PartitionState>>,
     /// Memory of the changes.
     state_bytes: usize,
+    /// Cancelled when the task is done with the previous unit.
+    previous: Option<CancellationToken>,
 }
 
 impl UnitBuilder {
@@ -96,6 +102,7 @@ impl UnitBuilder {
             begun: None,
             states: BTreeMap::new(),
             state_bytes: 0,
+            previous: None,
         }
     }
 
@@ -160,10 +167,21 @@ impl UnitBuilder {
         self.jobs == 0 && self.next_offsets.is_empty()
     }
 
+    /// Resolves when the task is done with all earlier units.
+    pub(in crate::stage) fn until_previous_committed(&self) -> impl Future<Output = ()> + use<> {
+        let previous = self.previous.clone();
+        async move {
+            if let Some(previous) = previous {
+                previous.cancelled().await;
+            }
+        }
+    }
+
     /// Returns the unit, and starts the next one.
     pub(in crate::stage) fn take(&mut self, ending: Option<Ending>, now_ms: i64) -> Unit {
         let next = Self::new(Arc::clone(&self.topology), self.compression);
         let mut done = std::mem::replace(self, next);
+        let in_flight = self.previous.insert(CancellationToken::new()).clone().drop_guard();
         done.close_assembler(Assembler::new(&[], Compression::None));
         let mut changes = Vec::new();
         for state in done.states.values() {
@@ -182,7 +200,7 @@ impl UnitBuilder {
         };
         let offsets = done.next_offsets.into_iter().map(offset).collect();
         let commit = Commit { outputs: done.outputs, offsets, position: None };
-        Unit { commit, counts: done.counts, jobs: done.jobs, ending, changes }
+        Unit { commit, counts: done.counts, jobs: done.jobs, ending, changes, _in_flight: Some(in_flight) }
     }
 
     fn close_assembler(&mut self, next: Assembler) {
