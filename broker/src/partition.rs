@@ -209,6 +209,14 @@ impl Partition {
         }
     }
 
+    /// The leader epoch, if this broker leads the partition.
+    pub(crate) fn led_epoch(&self) -> Option<LeaderEpoch> {
+        match &self.state().role {
+            Role::Leader(leader) => Some(leader.epoch()),
+            Role::Follower(_) => None,
+        }
+    }
+
     pub fn is_leader(&self) -> bool {
         matches!(self.state().role, Role::Leader(_))
     }

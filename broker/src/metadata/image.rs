@@ -198,6 +198,12 @@ impl MetadataImage {
         partition.leader.filter(|leader| self.is_alive(*leader))
     }
 
+    /// The leader of a partition and its leader epoch, if there is a leader.
+    pub(crate) fn leadership(&self, topic: &str, index: PartitionIndex) -> Option<(BrokerId, LeaderEpoch)> {
+        let partition = self.topic(topic)?.partition(index)?;
+        Some((self.leader_of(partition)?, partition.leader_epoch))
+    }
+
     /// Returns the reassignments that are not complete.
     pub fn reassignments(&self) -> impl Iterator<Item = (&TopicIdPartition, &Reassignment)> {
         self.reassignments.iter()

@@ -120,10 +120,7 @@ fn confirm(
     partition: i32,
     this: BrokerId,
 ) -> Result<Found, ErrorCode> {
-    let leadership = current.and_then(|image| {
-        let partition = image.topic(topic)?.partition(PartitionIndex(partition))?;
-        Some((image.leader_of(partition)?, partition.leader_epoch))
-    });
+    let leadership = current.and_then(|image| image.leadership(topic, PartitionIndex(partition)));
     match leadership == Some((this, LeaderEpoch(end.leader_epoch))) {
         true => Ok(end),
         false => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),

@@ -148,3 +148,26 @@ async fn a_reader_at_the_end_waits() {
     assert_eq!(records_of(&answer.responses[0].partitions[0]), [at(1, "b")]);
     node.stop().await;
 }
+
+/// Symptom: consumers reset their positions after a leader had been suspended. Cause: it did not know of its successor
+/// yet, and answered OFFSET_OUT_OF_RANGE for the successor's records. Fix: the controller confirms the leader first.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_confirmed_leader_says_that_an_offset_is_beyond_its_log() {
+    let one = Node::start().await;
+    let two = one.join("2").await;
+    one.until(|image| image.is_alive(TWO)).await;
+    one.create_on("orders", &[TWO], &[]).await;
+    two.until_leading("orders").await;
+    assert_eq!(two.produce("orders", batch(&["x"])).await.error_code, ErrorCode::NONE);
+    assert_eq!(two.fetch("orders", 5).await.error_code, ErrorCode::OFFSET_OUT_OF_RANGE);
+
+    // Without a controller, broker 2 can't tell whether it still leads.
+    one.running.metadata().shutdown().await;
+    let mut diverging = fetch_request("orders", 5, 0);
+    diverging.topics[0].partitions[0].last_fetched_epoch = 0;
+    let (beyond, diverging) = join(two.fetch("orders", 5), two.call(&diverging, FETCH)).await;
+    assert_eq!(beyond.error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    assert_eq!(diverging.responses[0].partitions[0].error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    assert_eq!(records_of(&two.fetch("orders", 0).await), [at(0, "x")]);
+    join(two.stop(), one.stop()).await;
+}

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use millstream_wire::ErrorCode;
 use millstream_wire::fetch_response::{AbortedTransaction, EpochEndOffset};
+use tokio::sync::OnceCell;
 
 use super::partition_queue::{Outcome, Position, Wanted};
 use super::preferred_replica::preferred_replica;
@@ -16,7 +17,7 @@ use crate::ids::BrokerId;
 use crate::log::read::{ReadOutcome, ReadRequest};
 use crate::log::stored_bytes::StoredBytes;
 use crate::memory::{ResponseBudget, ResponseLease};
-use crate::metadata::ViewImage;
+use crate::metadata::{MetadataImage, ViewImage};
 use crate::partition::{Partition, ReadFrom};
 
 /// Memory that each part of a file takes from the budget of responses. It keeps the file open, and takes a little memory. So the
@@ -141,8 +142,10 @@ async fn read_queued(
     let mut pass = Pass::default();
     let views_until = tokio::time::Instant::now() + VIEW_TIME_MAX;
     let mut allowance = Allowance { bytes: bytes_max, nothing_yet: true, views_until };
+    let current = OnceCell::new();
     for (number, partition) in wanted.queue.queued() {
-        let read = match read_one(broker, context, partition, &allowance, &wanted.consumer).await {
+        let read = read_confirmed(broker, context, partition, &allowance, &wanted.consumer, &current);
+        let read = match read.await {
             Ok(read) => read,
             Err(error) => {
                 let is_unready = error == ErrorCode::OFFSET_NOT_AVAILABLE;
@@ -161,6 +164,35 @@ async fn read_queued(
         pass.reads.push((number, read));
     }
     pass
+}
+
+/// Reads a partition. Before a leader says that its log lacks the client's position, the controller must confirm that
+/// it still leads: after it was suspended or cut off, its successor may have these records, and the client would reset
+/// its position. `current` keeps the controller's answer for the other partitions.
+async fn read_confirmed(
+    broker: &Broker,
+    context: &RequestContext,
+    wanted: &Wanted<Arc<Partition>>,
+    allowance: &Allowance,
+    consumer: &Consumer,
+    current: &OnceCell<Option<Arc<MetadataImage>>>,
+) -> Result<Read, ErrorCode> {
+    let partition = wanted.partition.as_ref().map_err(|&code| code)?;
+    let led_epoch = partition.led_epoch();
+    let read = read_one(broker, context, wanted, allowance, consumer).await;
+    let lacks_position = match &read {
+        Ok(read) => matches!(read.outcome, Outcome::Diverged(_)),
+        Err(ErrorCode::OFFSET_OUT_OF_RANGE) => wanted.position.offset >= partition.log().log_start_offset(),
+        Err(_) => false,
+    };
+    let Some(epoch) = led_epoch.filter(|_| lacks_position) else { return read };
+    let current = current.get_or_init(|| Box::pin(broker.metadata.current_image())).await;
+    let id = partition.id();
+    let leadership = current.as_ref().and_then(|image| image.leadership(id.topic.as_str(), id.partition));
+    match leadership == Some((broker.metadata.node_id(), epoch)) {
+        true => read,
+        false => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
+    }
 }
 
 async fn read_one(
