@@ -7,7 +7,8 @@
 //! As in Kafka, a connection's requests are answered in the order in which they came. A Produce starts as soon as it is
 //! read, if all unanswered requests before it are Produces too: it is checked and queued for the disk or for its hook.
 //! So one commit serves all Produces that a client has in flight. Any other request starts when its turn to be answered
-//! comes, so it sees the effects of all requests before it.
+//! comes, so it sees the effects of all requests before it. If a Produce has to wait for its turn, no request is read
+//! until it is answered, so that the Produces behind it start as they are read again.
 
 mod file_writes;
 mod frame;
@@ -21,9 +22,9 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use millstream_wire::Chunk;
+use millstream_wire::{ApiKey, Chunk};
 use tokio::io::{AsyncRead, AsyncWriteExt};
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
 
 use self::file_writes::ResponseWriter;
@@ -119,10 +120,11 @@ pub(crate) async fn serve(
     peer.takes_files = writer.plain_socket().is_some();
     let (queue, exchanges) = mpsc::channel(PIPELINE_MAX);
     let deferred = AtomicUsize::new(0);
-    let mut read = pin!(read_requests(frames, &peer, &broker, queue, &deferred, &shutdown));
+    let none_deferred = Notify::new();
+    let mut read = pin!(read_requests(frames, &peer, &broker, queue, &deferred, &none_deferred, &shutdown));
     let budgets = [Some(&broker.response_budget), Some(&broker.view_response_budget)];
     let stall_limits = StallLimits { idle_max: limits.idle_max, budgets };
-    let mut write = pin!(write_responses(writer, exchanges, &deferred, &stall_limits));
+    let mut write = pin!(write_responses(writer, exchanges, &deferred, &none_deferred, &stall_limits));
     let read = tokio::select! {
         // A broken writer ends the reader at once. Without an error, the writer never ends before the reader.
         written = &mut write => return written,
@@ -145,6 +147,7 @@ async fn read_requests<R: AsyncRead + Unpin>(
     broker: &Arc<Broker>,
     queue: mpsc::Sender<Exchange>,
     deferred: &AtomicUsize,
+    none_deferred: &Notify,
     shutdown: &CancellationToken,
 ) -> Result<ReadEnd, ConnectionError> {
     loop {
@@ -157,6 +160,7 @@ async fn read_requests<R: AsyncRead + Unpin>(
                 None => return Ok(ReadEnd::Closed),
             },
         };
+        let is_produce = frame.starts_with(&(ApiKey::Produce as i16).to_be_bytes());
         // Reserve the place in the queue first: a request that has started must be answered.
         let Ok(place) = queue.reserve().await else { return Ok(ReadEnd::Closed) };
         broker.metrics.bytes_in(frame.len());
@@ -167,6 +171,13 @@ async fn read_requests<R: AsyncRead + Unpin>(
             deferred.fetch_add(1, Ordering::AcqRel);
         }
         place.send(Exchange { outcome: request.outcome, deferred: request.deferred });
+        // Each Produce that is read meanwhile would be deferred, too, and take a sync of its own. With a busy producer,
+        // that would never end.
+        while is_produce && deferred.load(Ordering::Acquire) > 0 {
+            if shutdown.run_until_cancelled(none_deferred.notified()).await.is_none() {
+                return Ok(ReadEnd::Shutdown);
+            }
+        }
     }
 }
 
@@ -174,6 +185,7 @@ async fn write_responses(
     mut writer: impl ResponseWriter,
     mut exchanges: mpsc::Receiver<Exchange>,
     deferred: &AtomicUsize,
+    none_deferred: &Notify,
     stall_limits: &StallLimits<'_>,
 ) -> Result<(), ConnectionError> {
     let mut gathered = Gathered::default();
@@ -187,8 +199,8 @@ async fn write_responses(
                     exchange.outcome.as_mut().await
                 }
             };
-            if exchange.deferred {
-                deferred.fetch_sub(1, Ordering::AcqRel);
+            if exchange.deferred && deferred.fetch_sub(1, Ordering::AcqRel) == 1 {
+                none_deferred.notify_one();
             }
             match outcome {
                 Ok(Some(chunks)) if chunks.iter().any(|chunk| matches!(chunk, Chunk::Opaque(_))) => {

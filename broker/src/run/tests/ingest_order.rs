@@ -67,6 +67,34 @@ async fn batches_of_a_partition_keep_their_order_whatever_order_the_hook_returns
     node.stop().await;
 }
 
+/// Symptom: after one Metadata request, a busy producer got one sync for each request, for as long as it was busy.
+/// Cause: a Produce that waited for its turn made all later ones wait for theirs. Fix: they are read when it is done.
+#[tokio::test]
+async fn produces_start_together_again_after_another_request() {
+    let node = Node::with_topic("orders", &[]).await;
+    let mut held = node.fakes.hold_ingest("orders");
+    let mut stream = TcpStream::connect(node.running.address()).await.unwrap();
+    let mut sent =
+        encode_request(&fetch_request("orders", 0, 0), FETCH, 0, None).unwrap().into_bytes().to_vec();
+    for (id, value) in (1..).zip(["a", "b", "c"]) {
+        let request = produce_request("orders", 0, ACKS_ALL, batch(&[value]));
+        sent.extend(encode_request(&request, PRODUCE, id, None).unwrap().into_bytes());
+    }
+    stream.write_all(&sent).await.unwrap();
+    answer(held.next().await);
+    let both = async { [held.next().await, held.next().await] };
+    let both = tokio::time::timeout(TIME_MAX, both).await.expect("the third starts before the second ends");
+    both.into_iter().for_each(answer);
+    let fetched_bytes = stream.read_u32().await.unwrap();
+    stream.read_exact(&mut vec![0; fetched_bytes as usize]).await.unwrap();
+    for id in 1..=3 {
+        let (correlation_id, response) = receive(&mut stream).await;
+        assert_eq!((correlation_id, response.base_offset), (id, i64::from(id - 1)));
+    }
+    assert_eq!(node.records("orders").await, [at(0, "A"), at(1, "B"), at(2, "C")]);
+    node.stop().await;
+}
+
 /// Later batches are neither blocked nor appended early. This also holds without acknowledgements, and if the hook is
 /// removed in the meantime.
 #[tokio::test]
