@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use millstream_record::{PATCHED_PREFIX_BYTES, RecordBatch};
-use redb::Database;
+use redb::{Database, ReadableDatabase};
 
 use super::LogNumber;
 use super::batch::BatchMeta;
@@ -85,6 +85,9 @@ impl Commit {
         position: u64,
     ) -> Result<(), StorageError> {
         let path = &segment.path;
+        // Without a reader, redb frees the replaced pages in a second transaction, between the sync and the
+        // acknowledgements. With one, it frees them in the next commit, which takes less time and writes a page less.
+        let _reader = database.begin_read().map_err(StorageError::segment(path))?;
         let transaction = database.begin_write().map_err(StorageError::segment(path))?;
         {
             let mut blocks = transaction.open_table(BLOCKS).map_err(StorageError::segment(path))?;
