@@ -1,5 +1,8 @@
 //! Sizes and limits of a log dir.
 
+/// Default of [`LogDirConfig::commit_bytes_max`]. redb's cache has room for such a commit.
+pub(crate) const COMMIT_BYTES_MAX: usize = 6 << 20;
+
 /// Configuration of a log dir. Fields have Kafka's names if Kafka has the setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogDirConfig {
@@ -27,7 +30,7 @@ impl Default for LogDirConfig {
         Self {
             segment_bytes: 512 << 20,
             segment_entries_max: 250_000,
-            commit_bytes_max: 16 << 20,
+            commit_bytes_max: COMMIT_BYTES_MAX,
             queue_bytes_max: 256 << 20,
             tail_cache_bytes: 32 << 20,
             block_cache_bytes: 16 << 20,

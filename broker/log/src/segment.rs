@@ -18,14 +18,15 @@ use reader::Pages;
 pub(crate) use reader::{BlockPiece, SegmentReader, each_piece};
 
 use super::backend::{AnyBackend, as_reader, failed_read};
+use super::config::COMMIT_BYTES_MAX;
 use super::disk::{Access, Disk};
 use super::error::StorageError;
 use super::places::Places;
 use super::schema::SegmentKind;
 
-/// redb's cache for the segment that is being written. redb reads only the right edges of two B-trees again. The
-/// batches are in the tail cache.
-const WRITE_CACHE_BYTES: usize = 8 << 20;
+/// redb's cache for the segment that is being written. A commit and its branch pages must fit into half of it.
+/// Otherwise redb writes pages early, reads them back for their checksums, and writes them again.
+const WRITE_CACHE_BYTES: usize = 2 * (COMMIT_BYTES_MAX + (512 << 10));
 /// redb's cache for a sealed segment: branch pages, and leaves of the index.
 const READ_CACHE_BYTES: usize = 1 << 20;
 

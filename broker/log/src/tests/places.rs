@@ -3,6 +3,7 @@
 use super::*;
 use crate::pieces::LEAF_OVERHEAD_BYTES;
 use crate::places::Place;
+use crate::testing::Faults;
 
 /// Nothing is cached, so every read goes to the file.
 fn uncached() -> LogDirConfig {
@@ -104,6 +105,22 @@ fn few_sealed_segments_keep_their_places() {
     assert!(segments.len() > 5);
     let known = segments.values().filter(|segment| segment.places.find(0).is_some()).count();
     assert!(known <= small_segments().open_segments_max + 1, "{known} of {} segments", segments.len());
+}
+
+/// Symptom: a busy log dir wrote each page twice. Cause: half of redb's cache was smaller than a commit, so redb wrote
+/// pages early, and read them back for their checksums. Fix: the largest commit fits.
+#[test]
+fn the_largest_commit_reads_no_page_back() {
+    let disk = FaultyDisk::new(1);
+    let config = LogDirConfig::default();
+    let dir = open(&disk, &config).unwrap();
+    let log = dir.create_log(tp(0)).unwrap();
+    dir.flush().unwrap();
+    // A failed read is retried once.
+    disk.set_faults(Faults { failing_reads: 2, ..Faults::default() });
+    append(&log, 1, config.commit_bytes_max, None);
+    dir.flush().unwrap();
+    assert_eq!(disk.faults().failing_reads, 2);
 }
 
 #[test]
