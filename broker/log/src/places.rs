@@ -31,16 +31,21 @@ pub(crate) struct Place {
 
 impl Place {
     /// Returns the place of the piece in a page, if it has one piece and nothing else.
+    pub(crate) fn in_page(page_offset: u64, page: &[u8]) -> Option<Self> {
+        let (start, rest) = page.split_first_chunk()?;
+        Self::of_leaf(page_offset, *start).filter(|place| place.length <= rest.len())
+    }
+
+    /// Does the same as [`in_page`](Self::in_page) with the first bytes of a page.
     ///
     /// A leaf with one pair begins with its type, an unused byte, the number of pairs, the end of the value, and the
     /// key of 8 bytes. The value follows.
-    pub(crate) fn in_page(page_offset: u64, page: &[u8]) -> Option<Self> {
-        let (start, _) = page.split_first_chunk::<LEAF_OVERHEAD_BYTES>()?;
-        let [LEAF, _, 1, 0, e0, e1, e2, e3, position @ ..] = *start else { return None };
+    pub(crate) fn of_leaf(page_offset: u64, start: [u8; LEAF_OVERHEAD_BYTES]) -> Option<Self> {
+        let [LEAF, _, 1, 0, e0, e1, e2, e3, position @ ..] = start else { return None };
         let value_end = u32::from_le_bytes([e0, e1, e2, e3]) as usize;
         let length = value_end.checked_sub(LEAF_OVERHEAD_BYTES)?;
-        let is_placed = length >= PLACED_BYTES_MIN && value_end <= page.len();
-        is_placed.then_some(Self { position: u64::from_le_bytes(position), page_offset, length })
+        let position = u64::from_le_bytes(position);
+        (length >= PLACED_BYTES_MIN).then_some(Self { position, page_offset, length })
     }
 
     /// Returns the offset in the file of the piece's first byte.
@@ -102,18 +107,35 @@ impl Places {
 
     /// Returns the parts of the file that have the `length` bytes from `position` on, each as an offset and a length.
     /// `None` unless all of them belong to batches that were intact when they were read there.
-    pub(crate) fn intact(&self, mut position: u64, length: usize) -> Option<Vec<(u64, usize)>> {
+    pub(crate) fn intact(&self, position: u64, length: usize) -> Option<Vec<(u64, usize)>> {
+        self.map_ranges(position, length, |known, range| {
+            known.is_intact(&range).then(|| (known.place.data_offset() + range.start as u64, range.len()))
+        })
+    }
+
+    /// Returns the places that have the `length` bytes from `position` on, each with the range of these bytes in its
+    /// piece. `None` unless all of them are known.
+    pub(crate) fn ranges(&self, position: u64, length: usize) -> Option<Vec<(Place, Range<usize>)>> {
+        self.map_ranges(position, length, |known, range| Some((known.place, range)))
+    }
+
+    fn map_ranges<T>(
+        &self,
+        mut position: u64,
+        length: usize,
+        map: impl Fn(&Known, Range<usize>) -> Option<T>,
+    ) -> Option<Vec<T>> {
         let by_position = self.lock();
         let end = position + length as u64;
         let mut parts = Vec::with_capacity(1);
         while position < end {
             let (start, known) = by_position.range(..=position).next_back()?;
             let range = (position - start) as usize..known.place.length.min((end - start) as usize);
-            if range.is_empty() || !known.is_intact(&range) {
+            if range.is_empty() {
                 return None;
             }
-            parts.push((known.place.data_offset() + range.start as u64, range.len()));
             position = start + range.end as u64;
+            parts.push(map(known, range)?);
         }
         Some(parts)
     }

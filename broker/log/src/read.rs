@@ -1,19 +1,21 @@
 //! Reads whole batches of a log: from the tail cache if they are there, otherwise from disk.
 
+mod parts;
+
 use std::cmp::Reverse;
 use std::ops::{ControlFlow, Range};
-use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use millstream_base::ids::Offset;
 
+use self::parts::{are_intact, parts_of};
 use super::batch::IndexEntry;
 use super::dir::DirShared;
 use super::error::StorageError;
 use super::partition::{Log, LogInner};
 use super::recovery::batch_is_intact;
-use super::segment::{BlockPiece, Segment, SegmentReader, each_piece};
+use super::segment::{BlockPiece, Segment, SegmentReader};
 use super::slices::Slices;
 use super::span::{Span, SpanIndex};
 use super::stored_bytes::StoredBytes;
@@ -148,7 +150,7 @@ impl Log {
         self.read_stored(request, false).map(ReadOutcome::in_memory)
     }
 
-    /// Like `read_blocking`. With `takes_files`, returns parts of files for large batches that were read before. If it
+    /// Like `read_blocking`. With `takes_files`, returns parts of files for large batches, which are verified. If it
     /// returns any, the first batch begins at or after the requested offset, so the caller needn't look into it.
     pub(crate) fn read_stored(
         &self,
@@ -445,6 +447,9 @@ impl DirShared {
 
 /// Smaller batches are always read. The kernel needs as long to send a small part of a file as to copy it.
 const FILE_PART_BYTES_MIN: u32 = 8 * 1024;
+/// From this size on, the first reader of a batch gets parts of the file, too. Smaller batches are read with their whole
+/// piece, which saves reads for their neighbours.
+const VERIFIED_ALONE_BYTES_MIN: u32 = 64 * 1024;
 
 /// Collects the batches of one read.
 struct Batches<'a> {
@@ -519,8 +524,14 @@ impl<'a> Batches<'a> {
         if !self.takes_files || entry.length < FILE_PART_BYTES_MIN || first_offset < self.request.from.0 {
             return false;
         }
-        let Some(parts) = reader.file_parts(entry.position, entry.length as usize) else { return false };
-        self.dir.metrics.read_from_disk(entry.length as usize);
+        let (position, length) = (entry.position, entry.length as usize);
+        let mut parts = reader.file_parts(position, length);
+        if parts.is_none() && entry.length >= VERIFIED_ALONE_BYTES_MIN {
+            let is_intact = |parts: &[&[u8]]| batch_is_intact(parts, entry);
+            parts = reader.verify_file_parts(position, length, &self.dir.piece_buffers, is_intact);
+        }
+        let Some(parts) = parts else { return false };
+        self.dir.metrics.read_from_disk(length);
         parts.into_iter().for_each(|part| self.slices.push_file(part));
         true
     }
@@ -572,27 +583,4 @@ impl<'a> Batches<'a> {
             is_full: self.is_full,
         }
     }
-}
-
-/// A part of a batch: a range of a piece.
-type Part = (BlockPiece, Range<usize>);
-
-/// Returns the parts of a batch. `piece_at` returns the piece that holds a position.
-fn parts_of(
-    entry: &IndexEntry,
-    path: &Path,
-    piece_at: impl FnMut(u64) -> Result<Option<BlockPiece>, StorageError>,
-) -> Result<Vec<Part>, StorageError> {
-    let mut parts = Vec::with_capacity(1);
-    let add = |piece: BlockPiece, range: Range<usize>| parts.push((piece, range));
-    if !each_piece(entry.position, entry.length as usize, piece_at, add)? {
-        let what = format!("there are no bytes at {}, which the index refers to", entry.position);
-        return Err(StorageError::inconsistent(path, what));
-    }
-    Ok(parts)
-}
-
-fn are_intact(parts: &[Part], entry: &IndexEntry) -> bool {
-    let slices: Vec<&[u8]> = parts.iter().map(|(piece, range)| &piece.data[range.clone()]).collect();
-    batch_is_intact(&slices, entry)
 }

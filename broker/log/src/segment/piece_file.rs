@@ -4,6 +4,7 @@ use std::fs::File;
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use redb::StorageBackend;
 
 use super::reader::BlockPiece;
@@ -41,6 +42,33 @@ impl PieceFile {
         if let (Some(place), Some(_)) = (&piece.place, &self.system_file) {
             self.places.add_intact(place, range);
         }
+    }
+
+    /// Reads the `length` bytes from `position` on, and notes that they are intact if `is_intact` says so. The buffers
+    /// are free again at once, so the next call finds them in the CPU's cache.
+    pub(super) fn verify(
+        &self,
+        position: u64,
+        length: usize,
+        buffers: &PieceBuffers,
+        is_intact: impl FnOnce(&[&[u8]]) -> bool,
+    ) -> Option<()> {
+        self.system_file.as_ref()?;
+        let ranges = self.places.ranges(position, length)?;
+        let read = |(place, range): &(Place, Range<usize>)| {
+            let mut start = [0; LEAF_OVERHEAD_BYTES];
+            self.file.read(place.page_offset, &mut start).ok()?;
+            Place::of_leaf(place.page_offset, start).filter(|found| found == place)?;
+            let offset = place.data_offset() + range.start as u64;
+            buffers.filled(range.len(), |bytes| self.file.read(offset, bytes)).ok()
+        };
+        let parts: Vec<Bytes> = ranges.iter().map(read).collect::<Option<_>>()?;
+        let parts: Vec<&[u8]> = parts.iter().map(Bytes::as_ref).collect();
+        is_intact(&parts).then(|| {
+            for (place, range) in ranges {
+                self.places.add_intact(&place, range);
+            }
+        })
     }
 
     /// Returns the parts of the file with the `length` bytes from `position` on. `None` if they must be read.

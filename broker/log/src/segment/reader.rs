@@ -124,6 +124,19 @@ impl<'a> SegmentReader<'a> {
         self.pieces.parts(position, length)
     }
 
+    /// Like [`file_parts`](Self::file_parts), for one batch that wasn't verified yet. `None` if the place of a piece is
+    /// unknown, if the file can't be read, or if `is_intact` returns false for the bytes.
+    pub(crate) fn verify_file_parts(
+        &self,
+        position: u64,
+        length: usize,
+        buffers: &PieceBuffers,
+        is_intact: impl FnOnce(&[&[u8]]) -> bool,
+    ) -> Option<Vec<FilePart>> {
+        self.pieces.verify(position, length, buffers, is_intact)?;
+        self.file_parts(position, length)
+    }
+
     /// Forgets the places of all pieces. redb finds the pieces from then on, and the places are noted again.
     pub(crate) fn forget_places(&self) {
         self.pieces.places.clear();

@@ -1,6 +1,7 @@
 //! Tests of batches that are returned as parts of segment files.
 
 use std::fs::File;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use millstream_base::clock::SystemClock;
@@ -54,7 +55,8 @@ fn parts_of_files_have_the_bytes_that_other_readers_get() {
         }
         dir.flush().unwrap();
     }
-    assert!(!fetch(&log, 0, usize::MAX).data.iter().any(StoredBytes::is_in_file), "nothing was verified yet");
+    let first = fetch(&log, 0, usize::MAX);
+    assert_eq!(sent(&first), read_all(&log, 1));
     let end = log.log_end_offset().0;
     let mut with_files = 0;
     for from in 0..end {
@@ -73,6 +75,41 @@ fn parts_of_files_have_the_bytes_that_other_readers_get() {
     }
     assert!(with_files > 20, "{with_files}");
     assert!(!fetch(&other, 0, usize::MAX).data.iter().any(StoredBytes::is_in_file), "its batches are small");
+}
+
+#[test]
+fn the_first_reader_gets_parts_of_the_file_only_for_intact_batches() {
+    let home = tempfile::tempdir().unwrap();
+    let dir = open_files(home.path(), &uncached(8 << 20));
+    let log = dir.create_log(tp(0)).unwrap();
+    // Each batch lies in two pieces.
+    let batches = [0; 3].map(|_| {
+        let batch = append(&log, 1, PIECE_BYTES_MAX + 127_000, None);
+        dir.flush().unwrap();
+        batch
+    });
+    let segment = log.inner().spans[0].segment.clone();
+    let file = File::options().read(true).write(true).open(&segment.path).unwrap();
+    let known = places(&log, 0);
+    let [_, _, first_piece, _, _, last_piece] = known[..] else { panic!("{known:?}") };
+    for damaged in
+        [first_piece.data_offset() + 1_000, last_piece.data_offset() + last_piece.length as u64 - 1]
+    {
+        let mut byte = [0];
+        file.read_exact_at(&mut byte, damaged).unwrap();
+        file.write_all_at(&[!byte[0]], damaged).unwrap();
+    }
+    let intact = fetch(&log, 0, 1);
+    assert!(is_all_in_files(&intact));
+    assert_eq!(sent(&intact), batches[0]);
+    for (offset, batch) in (0..).zip(&batches).skip(1) {
+        // A reader that finds damage forgets the places.
+        known.iter().for_each(|place| segment.places.insert(*place));
+        // redb still has the right pages in its cache.
+        let fetched = fetch(&log, offset, 1);
+        assert!(!fetched.data.iter().any(StoredBytes::is_in_file));
+        assert!(sent(&fetched) == *batch);
+    }
 }
 
 #[test]
