@@ -22,6 +22,7 @@ mod queries;
 mod racks;
 mod records;
 mod sent_files;
+mod shared_commits;
 mod topics;
 mod transactions;
 mod view_fetch;

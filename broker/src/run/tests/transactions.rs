@@ -30,7 +30,7 @@ use crate::transaction::TransactionVersion::{self, V1, V2};
 const ID: &str = "writer";
 const TIMEOUT_MS: i32 = 60_000;
 /// Longer than any test needs.
-const WAIT_MS: i32 = 30_000;
+pub(super) const WAIT_MS: i32 = 30_000;
 const READ_COMMITTED: i8 = 1;
 const NOTHING: [(i64, String); 0] = [];
 
@@ -70,7 +70,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Returns the next batch for partition 0 of a topic.
-    fn batch(&mut self, topic: &'static str, values: &[&str]) -> ProduceRequest<'static> {
+    pub(super) fn batch(&mut self, topic: &'static str, values: &[&str]) -> ProduceRequest<'static> {
         let sequence = self.sequences.entry(topic).or_default();
         let builder = BatchBuilder::new(1 << 20).producer(self.producer_id, self.epoch, *sequence);
         *sequence += values.len() as i32;
@@ -118,7 +118,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Commits an offset of partition 0 of `orders` in the transaction, for the group `readers`.
-    async fn commit_offset(&self, committed_offset: i64) {
+    pub(super) async fn commit_offset(&self, committed_offset: i64) {
         if !self.version.raises_epoch() {
             let request = AddOffsetsToTxnRequest {
                 transactional_id: ID.into(),
@@ -173,7 +173,7 @@ impl<'a> Writer<'a> {
 
 /// Returns the committed records of partition 0, as consumers do: they get all records up to the last stable offset,
 /// and drop those of aborted transactions. Waits until there are any, dropped or not.
-async fn committed(node: &Node, topic: &str, offset: i64, max_wait_ms: i32) -> Vec<(i64, String)> {
+pub(super) async fn committed(node: &Node, topic: &str, offset: i64, max_wait_ms: i32) -> Vec<(i64, String)> {
     let request =
         FetchRequest { isolation_level: READ_COMMITTED, ..fetch_request(topic, offset, max_wait_ms) };
     let data = node.call(&request, FETCH).await.responses.remove(0).partitions.remove(0);
@@ -197,7 +197,7 @@ async fn committed(node: &Node, topic: &str, offset: i64, max_wait_ms: i32) -> V
 }
 
 /// Returns the offset that the group `readers` has committed for partition 0 of `orders`.
-async fn offset(node: &Node, require_stable: bool) -> (ErrorCode, i64) {
+pub(super) async fn offset(node: &Node, require_stable: bool) -> (ErrorCode, i64) {
     let topic =
         OffsetFetchRequestTopics { name: "orders".into(), partition_indexes: vec![0], ..Default::default() };
     let group = OffsetFetchRequestGroup {
@@ -206,16 +206,20 @@ async fn offset(node: &Node, require_stable: bool) -> (ErrorCode, i64) {
         ..Default::default()
     };
     let request = OffsetFetchRequest { groups: vec![group], require_stable, ..Default::default() };
-    let partition = node.call(&request, 8).await.groups.remove(0).topics.remove(0).partitions.remove(0);
+    let mut group = node.call(&request, 8).await.groups.remove(0);
+    if group.error_code.is_error() {
+        return (group.error_code, -1);
+    }
+    let partition = group.topics.remove(0).partitions.remove(0);
     (partition.error_code, partition.committed_offset)
 }
 
 /// Returns the offset as soon as no open transaction can change it.
-async fn stable_offset(node: &Node) -> i64 {
+pub(super) async fn stable_offset(node: &Node) -> i64 {
     loop {
         match offset(node, true).await {
             (ErrorCode::NONE, offset) => return offset,
-            (ErrorCode::UNSTABLE_OFFSET_COMMIT, _) => tokio::task::yield_now().await,
+            (error, _) if error.is_retriable() => tokio::task::yield_now().await,
             (error, _) => panic!("{error:?}"),
         }
     }
