@@ -17,7 +17,7 @@ use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::state::{
@@ -42,16 +42,16 @@ pub struct StateStores {
     clock: SharedClock,
     budget: Arc<StateBudget>,
     files: Arc<Files>,
-    /// A node without state leaves the allocator as it is.
-    first_open: Once,
 }
 
 impl StateStores {
     /// The stores share `memory_bytes_max` of memory, and no more than `open_max` of their files stay open.
     pub fn new(data_dir: &Path, memory_bytes_max: u64, open_max: usize, clock: SharedClock) -> Self {
+        // Every node does this when it starts: the log's writers need the setting, too.
+        allocator::limit_kept_memory();
         let budget = Arc::new(StateBudget::new(memory_bytes_max));
         let files = Arc::new(Files::new(Arc::clone(budget.caches()), open_max));
-        Self { dir: data_dir.join("state"), clock, budget, files, first_open: Once::new() }
+        Self { dir: data_dir.join("state"), clock, budget, files }
     }
 
     /// Deletes the files of all stages but those for which `is_needed` returns true. It gets the names of the pipeline
@@ -87,7 +87,6 @@ impl StateStores {
 
 impl LocalStores for StateStores {
     fn open(&self, of: &Changelog, topic_id: &str) -> Result<Box<dyn LocalStore>, StateError> {
-        self.first_open.call_once(allocator::limit_kept_memory);
         let created = DirBuilder::new().recursive(true).mode(0o700).create(&self.dir);
         created.map_err(|error| {
             StateError::Unavailable(format!("can't create {}: {error}", self.dir.display()))
