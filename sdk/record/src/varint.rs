@@ -24,7 +24,7 @@ pub enum VarintError {
 }
 
 /// Takes an `i32` off the front of `input`. On error, `input` is unchanged.
-#[inline]
+#[inline(always)]
 pub fn take_varint(input: &mut &[u8]) -> Result<i32, VarintError> {
     if let Some(value) = take_short(input) {
         return Ok(unzigzag(value));
@@ -102,6 +102,7 @@ fn take_unsigned<const BYTES_MAX: usize>(input: &mut &[u8], last_byte_max: u8) -
     Err(VarintError::Truncated)
 }
 
+#[inline]
 fn put_unsigned(out: &mut Vec<u8>, mut value: u64) {
     while value > 0x7f {
         out.push(value.to_le_bytes()[0] | 0x80);

@@ -13,6 +13,7 @@ pub struct RecordBody<'a> {
 
 impl<'a> RecordBody<'a> {
     /// Checks `bytes`, which may come from outside, and returns them as a body.
+    #[inline]
     pub fn parse(bytes: &'a [u8]) -> Result<Self, RecordFault> {
         parse_body(bytes)?;
         Ok(Self { bytes })
@@ -30,6 +31,7 @@ impl<'a> RecordBody<'a> {
 
     /// Returns key, value and headers.
     #[must_use]
+    #[inline]
     pub fn fields(&self) -> (Option<&'a [u8]>, Option<&'a [u8]>, Headers<'a>) {
         match parse_body(self.bytes) {
             Ok(fields) => (fields.key, fields.value, fields.headers),

@@ -62,7 +62,7 @@ pub(super) struct BodyFields<'a> {
 }
 
 /// Takes a record off the front of `section`. On error, `section` is unchanged.
-#[inline]
+#[inline(always)]
 pub(super) fn take_record<'a>(section: &mut &'a [u8]) -> Result<Record<'a>, RecordFault> {
     let mut rest = *section;
     let length = take_varint(&mut rest)?;
@@ -87,7 +87,9 @@ pub(super) fn take_record<'a>(section: &mut &'a [u8]) -> Result<Record<'a>, Reco
 }
 
 /// Parses all fields from the key's length to the last header, which must be the end.
-#[inline]
+///
+/// It runs several times for each record. Inlined, it returns no fields that the caller does not use.
+#[inline(always)]
 pub(super) fn parse_body(body: &[u8]) -> Result<BodyFields<'_>, RecordFault> {
     let mut rest = body;
     let key = take_nullable_bytes(&mut rest)?;
@@ -109,7 +111,7 @@ pub(super) fn parse_body(body: &[u8]) -> Result<BodyFields<'_>, RecordFault> {
     }
 }
 
-#[inline]
+#[inline(always)]
 pub(super) fn take_nullable_bytes<'a>(input: &mut &'a [u8]) -> Result<Option<&'a [u8]>, RecordFault> {
     match take_varint(input)? {
         -1 => Ok(None),
