@@ -16,6 +16,9 @@ use crate::compression::Compression;
 const LEVEL: i32 = 3;
 /// The first estimate of the output's size is this multiple of the input's. Records seldom shrink more.
 const EXPANSION_GUESS: usize = 8;
+/// A declared size is plausible up to this multiple, which a second attempt would allocate anyway. Logs as JSON shrink to
+/// a tenth.
+const EXPANSION_PLAUSIBLE: usize = 4 * EXPANSION_GUESS;
 const GUESS_BYTES_MIN: usize = 4 * 1024;
 
 pub(super) fn decompress(input: &[u8], out: &mut Output<'_>) -> Result<(), DecompressError> {
@@ -52,8 +55,9 @@ pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
 /// Returns the declared size if it is plausible, so that a valid input needs no second attempt.
 fn first_guess(input: &[u8]) -> usize {
     let guess = input.len().saturating_mul(EXPANSION_GUESS).max(GUESS_BYTES_MIN);
+    let plausible = input.len().saturating_mul(EXPANSION_PLAUSIBLE);
     match zstd_safe::get_frame_content_size(input) {
-        Ok(Some(declared)) => usize::try_from(declared).map_or(guess, |declared| declared.min(guess)),
+        Ok(Some(declared)) => usize::try_from(declared).map_or(guess, |declared| declared.min(plausible)),
         _ => guess,
     }
 }
