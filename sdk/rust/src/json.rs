@@ -4,6 +4,8 @@ mod decimal;
 mod fields;
 mod inner;
 mod nesting;
+mod scan;
+mod writer;
 
 use std::borrow::Cow;
 use std::fmt;
@@ -16,6 +18,7 @@ use serde_json::value::RawValue;
 pub use decimal::Decimal;
 pub use fields::JsonFields;
 pub use nesting::{JSON_LEVELS_MAX, check_json_nesting};
+pub use writer::JsonWriter;
 
 use crate::Result;
 
@@ -63,14 +66,19 @@ enum Change {
 impl<'a> JsonObject<'a> {
     /// Reads an object, which may be nested up to [`JSON_LEVELS_MAX`] levels deep.
     pub fn parse(text: &'a str) -> Result<Self> {
+        let fields = scan_fields(text).map_or_else(|| Self::read_fields(text), Ok)?;
+        Ok(Self { text, fields, added: Vec::new() })
+    }
+
+    /// Reads the fields with serde_json, which says what is wrong with a text.
+    fn read_fields(text: &'a str) -> Result<Vec<Field<'a>>> {
         check_json_nesting(text.as_bytes())?;
         let mut deserializer = serde_json::Deserializer::from_str(text);
         let fields = deserializer.deserialize_map(Fields(text)).and_then(|fields| {
             deserializer.end()?;
             Ok(fields)
         });
-        let fields = fields.map_err(|error| format!("the value is not the JSON it should be: {error}"))?;
-        Ok(Self { text, fields, added: Vec::new() })
+        fields.map_err(|error| format!("the value is not the JSON it should be: {error}").into())
     }
 
     /// Returns the JSON of a field. If several fields have this name, returns the last one.
@@ -102,6 +110,10 @@ impl<'a> JsonObject<'a> {
 
     /// Does the same as [`set`](Self::set), with a value that is JSON already.
     pub fn set_json(&mut self, name: &str, json: &str) -> Result<()> {
+        if let Some(json) = scan::trimmed(json) {
+            self.put(name, json.to_owned());
+            return Ok(());
+        }
         check_json_nesting(json.as_bytes())?;
         let json: &RawValue =
             serde_json::from_str(json).map_err(|error| format!("{name} would not be JSON: {error}"))?;
@@ -121,7 +133,7 @@ impl<'a> JsonObject<'a> {
     pub(crate) fn to_text(&self) -> String {
         let added = self.added.iter().map(|(name, json)| name.len() + json.len() + r#","":"#.len());
         let mut text = String::with_capacity(self.text.len() + added.sum::<usize>());
-        fmt::Write::write_fmt(&mut text, format_args!("{self}")).expect("a string takes any text");
+        self.write(&mut text).expect("a string takes any text");
         text
     }
 
@@ -152,22 +164,30 @@ impl Field<'_> {
 impl fmt::Display for JsonObject<'_> {
     /// Writes the object, with the original text between its fields.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write(f)
+    }
+}
+
+impl JsonObject<'_> {
+    fn write(&self, f: &mut impl fmt::Write) -> fmt::Result {
         let Self { text, fields, added } = self;
         let (start, end) = match (fields.first(), fields.last()) {
             (Some(first), Some(last)) => (first.place.start, last.place.end),
             _ => text.find('{').map_or((0, 0), |at| (at + 1, at + 1)),
         };
-        f.write_str(&text[..start])?;
-        let mut is_first = true;
-        for (at, field) in fields.iter().enumerate().filter(|(_, field)| field.is_kept()) {
-            if !is_first {
-                f.write_str(&text[fields[at - 1].place.end..field.place.start])?;
-            }
-            is_first = false;
-            f.write_str(&text[field.place.start..field.value.start])?;
+        // The fields before the first change are copied at once.
+        let unchanged = fields.iter().take_while(|field| matches!(field.change, Change::None)).count();
+        f.write_str(&text[..fields[..unchanged].last().map_or(start, |last| last.place.end)])?;
+        let mut is_first = unchanged == 0;
+        for (at, field) in fields.iter().enumerate().skip(unchanged).filter(|(_, field)| field.is_kept()) {
+            let from =
+                if std::mem::take(&mut is_first) { field.place.start } else { fields[at - 1].place.end };
             match &field.change {
-                Change::Set(json) => f.write_str(json)?,
-                Change::None | Change::Remove => f.write_str(&text[field.value.clone()])?,
+                Change::Set(json) => {
+                    f.write_str(&text[from..field.value.start])?;
+                    f.write_str(json)?;
+                }
+                Change::None | Change::Remove => f.write_str(&text[from..field.value.end])?,
             }
         }
         for (name, json) in added {
@@ -176,12 +196,31 @@ impl fmt::Display for JsonObject<'_> {
             }
             match name.bytes().any(|byte| matches!(byte, ..b' ' | b'"' | b'\\')) {
                 true => write!(f, "{}:", serde_json::Value::from(name.as_str()))?,
-                false => ["\"", name, "\":"].into_iter().try_for_each(|part| f.write_str(part))?,
+                false => f.write_str("\"").and(f.write_str(name)).and(f.write_str("\":"))?,
             }
             f.write_str(json)?;
         }
         f.write_str(&text[end..])
     }
+}
+
+/// Returns the fields of a valid object.
+#[cfg_attr(target_family = "wasm", target_feature(enable = "simd128"))]
+fn scan_fields(text: &str) -> Option<Vec<Field<'_>>> {
+    /// Room for the fields of most objects.
+    const FIELDS: usize = 16;
+    let (json, mut fields) = (text.as_bytes(), Vec::with_capacity(FIELDS));
+    let member = |scan::Name { place, is_plain }, at| {
+        let end = scan::value_end(json, at, 1)?;
+        let name = match is_plain {
+            true => Cow::Borrowed(text.get(place.start + 1..place.end - 1)?),
+            false => unquoted(text.get(place.clone())?),
+        };
+        fields.push(Field { name, place: place.start..end, value: at..end, change: Change::None });
+        Some(end)
+    };
+    scan::whole(json, |at| if *json.get(at)? == b'{' { scan::object_end(json, at, member) } else { None })?;
+    Some(fields)
 }
 
 /// Finds the fields in the text.
@@ -280,6 +319,14 @@ mod tests {
         check(text, |object| object.set("card", "***").unwrap(), r#"{"card":"***","card":"***"}"#);
         check(text, |object| assert!(object.remove("card")), "{}");
         assert_eq!(JsonObject::parse(text).unwrap().get("card"), Some("2"));
+    }
+
+    #[test]
+    fn the_scan_finds_the_fields_that_serde_json_finds() {
+        for text in scan::tests::near_json().iter().filter_map(|text| str::from_utf8(text).ok()) {
+            let expect = JsonObject::read_fields(text).ok();
+            assert_eq!(format!("{:?}", scan_fields(text)), format!("{expect:?}"), "{text}");
+        }
     }
 
     #[test]

@@ -15,6 +15,7 @@
 //!   [`Output::record`] makes a new record from it.
 //! - To change some fields of a JSON value and leave the others as they are, use [`Record::json_object`].
 //!   [`JsonFields`] finds fields that the configuration names, and [`Expected`] reports one that no record has.
+//! - [`JsonWriter`] and [`find_byte`] make parsers of text fast.
 //! - An `Err` rejects this record, with its reason, and discards its outputs. `?` converts any error and any text to a
 //!   rejection. [`Error::retry`] and [`Error::stop`] affect the whole batch.
 //! - With `counts: &mut State<u64>` as a further parameter, the transform remembers values by key, and with `timers:
@@ -54,6 +55,7 @@ mod json;
 mod output;
 mod payload;
 mod record;
+mod search;
 mod transform;
 
 #[cfg(target_family = "wasm")]
@@ -62,13 +64,14 @@ pub mod guest;
 
 pub use error::{Error, Result};
 pub use expected::Expected;
-pub use json::{Decimal, JSON_LEVELS_MAX, JsonFields, JsonObject, check_json_nesting};
+pub use json::{Decimal, JSON_LEVELS_MAX, JsonFields, JsonObject, JsonWriter, check_json_nesting};
 pub use millstream_sdk_macros::{ConfigSchema, sink, source, transform};
 pub use output::{Output, RecordBuilder};
 pub use payload::Payload;
 pub use record::{Header, Headers, Position, Record};
 pub use run::{Message, Outgoing, Sink, Source, secret};
 pub use schema::ConfigSchema;
+pub use search::find_byte;
 pub use state::{Clock, State, Timer, Timers};
 pub use transform::{NoConfig, Transform};
 

@@ -5,6 +5,7 @@ use std::fmt;
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
+use super::scan;
 use crate::Result;
 
 /// Most names in a path. serde_json refuses more than 128 levels.
@@ -71,6 +72,15 @@ impl JsonFields {
         assert_eq!(found.len(), self.count, "each field has its place");
         let Some(json) = json.filter(|_| self.count > 0) else { return Ok(()) };
         let json = json.strip_prefix(b"\xef\xbb\xbf").unwrap_or(json);
+        if scan::whole(json, |at| self.root.scan(json, at, 0, found)).is_some() {
+            return Ok(());
+        }
+        found.fill(None);
+        self.read(json, found)
+    }
+
+    /// Finds the fields with serde_json, which reads unusual JSON too, and says what is wrong with a text.
+    fn read<'j>(&self, json: &'j [u8], found: &mut [Option<&'j str>]) -> Result<()> {
         super::check_json_nesting(json)?;
         let mut deserializer = serde_json::Deserializer::from_slice(json);
         let search = Search { node: &self.root, found }.deserialize(&mut deserializer);
@@ -88,12 +98,73 @@ impl Node {
         &mut self.inner[at].1
     }
 
+    /// Finds the fields in the value at a position, and returns its end. Returns `None` for invalid JSON, and also if a
+    /// name has an escape, or a path leads into a string or a number.
+    #[cfg_attr(target_family = "wasm", target_feature(enable = "simd128"))]
+    fn scan<'j>(
+        &self,
+        json: &'j [u8],
+        at: usize,
+        level: usize,
+        found: &mut [Option<&'j str>],
+    ) -> Option<usize> {
+        let end = match json.get(at)? {
+            _ if self.inner.is_empty() => scan::value_end(json, at, level)?,
+            b'{' => scan::object_end(json, at, |scan::Name { place, is_plain }, at| {
+                let name = json.get(place.start + 1..place.end - 1)?;
+                if !is_plain && str::from_utf8(name).ok()?.contains('\\') {
+                    return None;
+                }
+                let Some((_, node)) = self.inner.iter().find(|(other, _)| is_equal(other.as_bytes(), name))
+                else {
+                    return scan::value_end(json, at, level + 1);
+                };
+                if !node.inner.is_empty() {
+                    node.forget(found);
+                }
+                node.scan(json, at, level + 1, found)
+            })?,
+            b'[' => self.scan_array(json, at, level, found)?,
+            b'n' | b't' | b'f' => scan::value_end(json, at, level)?,
+            _ => return None,
+        };
+        if let Some(field) = self.field {
+            found[field] = Some(str::from_utf8(json.get(at..end)?).ok()?);
+        }
+        Some(end)
+    }
+
+    #[inline(never)]
+    #[cfg_attr(target_family = "wasm", target_feature(enable = "simd128"))]
+    fn scan_array<'j>(
+        &self,
+        json: &'j [u8],
+        at: usize,
+        level: usize,
+        found: &mut [Option<&'j str>],
+    ) -> Option<usize> {
+        let mut indexes = 0_usize..;
+        scan::array_end(json, at, |at| {
+            let index = indexes.next()?;
+            match self.inner.iter().find(|(name, _)| name.parse() == Ok(index)) {
+                Some((_, node)) => node.scan(json, at, level + 1, found),
+                None => scan::value_end(json, at, level + 1),
+            }
+        })
+    }
+
     fn forget(&self, found: &mut [Option<&str>]) {
         if let Some(field) = self.field {
             found[field] = None;
         }
         self.inner.iter().for_each(|(_, inner)| inner.forget(found));
     }
+}
+
+/// Compares two names. Most of those with the same length differ in the first byte, which spares a call of `memcmp`.
+#[inline(always)]
+fn is_equal(one: &[u8], other: &[u8]) -> bool {
+    one.len() == other.len() && one.first() == other.first() && one == other
 }
 
 /// Finds the fields in one value.
@@ -234,6 +305,22 @@ mod tests {
         assert_eq!(fields.find(Some(document.as_bytes())).unwrap().iter().flatten().count(), 7);
         assert!(fields.find(None).unwrap().iter().all(Option::is_none));
         assert!(fields.find(Some(b"\xef\xbb\xbf7")).unwrap().iter().all(Option::is_none));
+    }
+
+    #[test]
+    fn the_scan_finds_the_fields_that_serde_json_finds() {
+        for paths in [&["n", "é"][..], &["a.b.1.c", "a.b", "t.x", "1.n"], &["a", "a.c", "n.x", "0.1"]] {
+            let mut fields = JsonFields::default();
+            paths.iter().for_each(|path| drop(fields.add(path)));
+            let mut scanned = 0;
+            for json in scan::tests::near_json() {
+                let mut expect = vec![None; paths.len()];
+                let expect = fields.read(&json, &mut expect).map(|()| expect);
+                assert_eq!(fields.find(Some(&json)), expect, "{}", json.escape_ascii());
+                scanned += usize::from(fields.root.scan(&json, 0, 0, &mut [None; 4]).is_some());
+            }
+            assert!(scanned > 100, "{paths:?}");
+        }
     }
 
     #[test]

@@ -1,0 +1,205 @@
+//! Checks JSON and finds the ends of its values, several times as fast as serde_json does in WebAssembly.
+//!
+//! Each function takes the position of a value's first byte, and returns the position after its last byte. It returns
+//! `None` for invalid JSON. The caller then lets serde_json read the text, so that results and errors are its own. As in
+//! the values that serde_json skips, strings need not be UTF-8, and may have half of a surrogate pair.
+
+use std::ops::Range;
+
+use super::JSON_LEVELS_MAX;
+use crate::search::{CONTROL, CONTROL_OR_NOT_ASCII, first};
+
+/// The name of a member.
+pub(super) struct Name {
+    /// With its quotes.
+    pub(super) place: Range<usize>,
+    /// True if it is ASCII without escapes.
+    pub(super) is_plain: bool,
+}
+
+/// Returns the place of the only value of a text, without the blanks around it. `value` returns its end.
+#[inline(always)]
+pub(super) fn whole(json: &[u8], value: impl FnOnce(usize) -> Option<usize>) -> Option<Range<usize>> {
+    let start = after_blanks(json, 0);
+    let end = value(start)?;
+    (after_blanks(json, end) == json.len()).then_some(start..end)
+}
+
+/// Returns valid JSON without the blanks around it.
+#[cfg_attr(target_family = "wasm", target_feature(enable = "simd128"))]
+pub(super) fn trimmed(text: &str) -> Option<&str> {
+    text.get(whole(text.as_bytes(), |at| value_end(text.as_bytes(), at, 0))?)
+}
+
+/// Skips a value that lies in `level` arrays and objects.
+#[inline(always)]
+pub(super) fn value_end(json: &[u8], at: usize, level: usize) -> Option<usize> {
+    let rest = json.get(at..)?;
+    match rest.first()? {
+        b'"' => Some(string_end(json, at)?.0),
+        b'{' | b'[' => container_end(json, at, level),
+        b'n' => (rest.first_chunk()? == b"null").then_some(at + 4),
+        b't' => (rest.first_chunk()? == b"true").then_some(at + 4),
+        b'f' => (rest.first_chunk()? == b"false").then_some(at + 5),
+        _ => number_end(json, at),
+    }
+}
+
+#[inline(never)]
+#[cfg_attr(target_family = "wasm", target_feature(enable = "simd128"))]
+fn container_end(json: &[u8], at: usize, level: usize) -> Option<usize> {
+    match json.get(at)? {
+        _ if level >= JSON_LEVELS_MAX => None,
+        b'{' => object_end(json, at, |_, at| value_end(json, at, level + 1)),
+        _ => array_end(json, at, |at| value_end(json, at, level + 1)),
+    }
+}
+
+/// Calls `member` with each name of an object and the position of its value. `member` returns the value's end.
+#[inline(always)]
+pub(super) fn object_end(
+    json: &[u8],
+    at: usize,
+    mut member: impl FnMut(Name, usize) -> Option<usize>,
+) -> Option<usize> {
+    let mut at = after_blanks(json, at + 1);
+    if *json.get(at)? == b'}' {
+        return Some(at + 1);
+    }
+    loop {
+        let start = token(json, at, b'"')?;
+        let (end, is_plain) = string_end(json, start)?;
+        let value = after_blanks(json, token(json, end, b':')? + 1);
+        at = after_blanks(json, member(Name { place: start..end, is_plain }, value)?);
+        match json.get(at)? {
+            b',' => at += 1,
+            b'}' => return Some(at + 1),
+            _ => return None,
+        }
+    }
+}
+
+/// Calls `element` with the position of each element of an array. `element` returns its end.
+#[inline(always)]
+pub(super) fn array_end(
+    json: &[u8],
+    at: usize,
+    mut element: impl FnMut(usize) -> Option<usize>,
+) -> Option<usize> {
+    let mut at = after_blanks(json, at + 1);
+    if *json.get(at)? == b']' {
+        return Some(at + 1);
+    }
+    loop {
+        at = after_blanks(json, element(at)?);
+        match json.get(at)? {
+            b',' => at = after_blanks(json, at + 1),
+            b']' => return Some(at + 1),
+            _ => return None,
+        }
+    }
+}
+
+/// Returns the position of the next byte that is not a blank, if it is `byte`.
+#[inline(always)]
+fn token(json: &[u8], at: usize, byte: u8) -> Option<usize> {
+    if *json.get(at)? == byte {
+        return Some(at);
+    }
+    let at = after_blanks(json, at);
+    (*json.get(at)? == byte).then_some(at)
+}
+
+#[inline(always)]
+fn after_blanks(json: &[u8], mut at: usize) -> usize {
+    // Most JSON has no blanks, and the test before the loop spares the check of the time limit.
+    if json.get(at).is_some_and(|byte| *byte <= b' ') {
+        while matches!(json.get(at), Some(b' ' | b'\n' | b'\r' | b'\t')) {
+            at += 1;
+        }
+    }
+    at
+}
+
+/// Also returns true if the string is ASCII without escapes.
+#[inline(always)]
+fn string_end(json: &[u8], at: usize) -> Option<(usize, bool)> {
+    let stop = at + 1 + first::<2, CONTROL_OR_NOT_ASCII>(json.get(at + 1..)?, *b"\"\\")?;
+    if *json.get(stop)? == b'"' { Some((stop + 1, true)) } else { Some((rest_of_string(json, stop)?, false)) }
+}
+
+#[inline(never)]
+#[cfg_attr(target_family = "wasm", target_feature(enable = "simd128"))]
+fn rest_of_string(json: &[u8], mut at: usize) -> Option<usize> {
+    loop {
+        at += first::<2, CONTROL>(json.get(at..)?, *b"\"\\")?;
+        at += match json.get(at..)? {
+            [b'"', ..] => return Some(at + 1),
+            [b'\\', b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't', ..] => 2,
+            [b'\\', b'u', digits @ ..] if digits.first_chunk::<4>()?.iter().all(u8::is_ascii_hexdigit) => 6,
+            _ => return None,
+        };
+    }
+}
+
+#[inline(always)]
+fn number_end(json: &[u8], mut at: usize) -> Option<usize> {
+    at += usize::from(*json.get(at)? == b'-');
+    at = if *json.get(at)? == b'0' { at + 1 } else { digits_end(json, at)? };
+    if json.get(at) == Some(&b'.') {
+        at = digits_end(json, at + 1)?;
+    }
+    if matches!(json.get(at), Some(b'e' | b'E')) {
+        at = digits_end(json, at + 1 + usize::from(matches!(json.get(at + 1), Some(b'+' | b'-'))))?;
+    }
+    Some(at)
+}
+
+/// Skips at least one digit.
+#[inline(always)]
+fn digits_end(json: &[u8], start: usize) -> Option<usize> {
+    let mut at = start;
+    while json.get(at).is_some_and(u8::is_ascii_digit) {
+        at += 1;
+    }
+    (at > start).then_some(at)
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use serde_json::value::RawValue;
+
+    use super::*;
+
+    /// Returns valid texts, and all that differ from them in one byte or end early.
+    pub(in crate::json) fn near_json() -> Vec<Vec<u8>> {
+        let texts = [
+            r#"{"a":{"b":[1,{"c":"x"},null]},"n":-0.5e+3,"t":true,"a":{"b":[false,1e999]},"é":"a long text, é\n"}"#,
+            r#" { "\u0061" : { "b" : [ ] , "c" : { } } , "n" : "\ud800\"\\" , "t" : 10 } "#,
+            r#"[[0,"b"],{"n":1E2}]"#,
+            "-12.5",
+        ];
+        let mut all = Vec::new();
+        for text in texts.map(str::as_bytes) {
+            for at in 0..text.len() {
+                let (before, after) = (&text[..at], &text[at + 1..]);
+                all.extend([text[..=at].to_vec(), [before, after].concat()]);
+                for byte in b"\"\\{}[],: \t\x0c\x00\x7f\xff01-+.eun" {
+                    all.extend([
+                        [before, &[*byte], after].concat(),
+                        [before, &[*byte], &text[at..]].concat(),
+                    ]);
+                }
+            }
+        }
+        all
+    }
+
+    #[test]
+    fn the_same_texts_are_valid_as_for_serde_json() {
+        for text in near_json().iter().filter_map(|text| str::from_utf8(text).ok()) {
+            let expect = serde_json::from_str(text).ok().map(RawValue::get);
+            assert_eq!(trimmed(text), expect, "{text}");
+        }
+    }
+}
