@@ -1,14 +1,24 @@
 //! The values of a store that the present call has read or changed.
 
-use std::collections::HashMap;
+use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 use std::mem;
+
+use foldhash::SharedSeed;
+use foldhash::fast::FoldHasher;
+use hashbrown::HashTable;
 
 use super::host;
 
 /// The values of a store that the present call has read or changed.
 pub(super) struct Cache<T> {
-    slots: HashMap<Vec<u8>, usize>,
+    /// The slots, by the hashes of their keys. A slot is a position in `keys` and `entries`.
+    slots: HashTable<usize>,
+    /// It is random, so that no producer can choose keys that collide.
+    seed: SharedSeed,
+    keys: Vec<Vec<u8>>,
     entries: Vec<Entry<T>>,
+    /// The slot that was used last.
+    last: usize,
     /// The entries that the record `changed_by` has changed, as they were before.
     before: Vec<(usize, Entry<T>)>,
     changed_by: u64,
@@ -38,44 +48,64 @@ pub(super) struct Lifetime {
 
 impl<T> Default for Cache<T> {
     fn default() -> Self {
-        Self { slots: HashMap::new(), entries: Vec::new(), before: Vec::new(), changed_by: 0, read_until: 0 }
+        Self {
+            slots: HashTable::new(),
+            seed: SharedSeed::from_u64(RandomState::new().hash_one(0)),
+            keys: Vec::new(),
+            entries: Vec::new(),
+            last: 0,
+            before: Vec::new(),
+            changed_by: 0,
+            read_until: 0,
+        }
+    }
+}
+
+fn hash(seed: &SharedSeed, key: &[u8]) -> u64 {
+    let mut hasher = FoldHasher::with_seed(0, seed);
+    hasher.write(key);
+    hasher.finish()
+}
+
+/// Compares keys eight bytes at a time. The `memcmp` of WebAssembly takes one at a time.
+#[inline]
+fn is_equal(one: &[u8], other: &[u8]) -> bool {
+    match (one.last_chunk::<8>(), other.last_chunk::<8>()) {
+        _ if one.len() != other.len() => false,
+        (Some(end), Some(other_end)) => {
+            let mut words = one.as_chunks::<8>().0.iter().zip(other.as_chunks::<8>().0);
+            end == other_end && words.all(|(word, other_word)| word == other_word)
+        }
+        _ => one == other,
     }
 }
 
 impl<T> Cache<T> {
-    /// Returns the slot of a key, unless its value is unknown.
-    pub(super) fn known(&self, key: &[u8]) -> Option<usize> {
-        // A store of settings has one key, which each record reads. To compare it is faster than to hash it.
-        let slot = match self.slots.len() {
-            1 => *self.slots.iter().find(|(only, _)| *only == key)?.1,
-            _ => *self.slots.get(key)?,
-        };
-        (!matches!(self.entries[slot].value, Cached::Unread)).then_some(slot)
-    }
-
-    /// Returns the slot of a key. If there is none, adds one.
+    /// Returns the slot of a key. If there is none, adds one whose value is unread.
     pub(super) fn slot(&mut self, key: &[u8]) -> usize {
-        match self.slots.get(key) {
-            Some(slot) => *slot,
-            None => self.add(key.to_vec(), Cached::Unread),
+        // A record often reads a key and then changes it, and a store of settings has only one.
+        if !self.keys.get(self.last).is_some_and(|last| is_equal(last, key)) {
+            self.last = self.reserve(key);
         }
+        self.last
     }
 
-    /// Adds a slot for a key that is about to be read, unless the key has one.
-    pub(super) fn reserve(&mut self, key: &[u8]) -> Option<usize> {
-        (!self.slots.contains_key(key)).then(|| self.add(key.to_vec(), Cached::Unread))
+    /// Does the same as [`Self::slot`], for the key of a later record.
+    pub(super) fn reserve(&mut self, key: &[u8]) -> usize {
+        let Self { slots, seed, keys, entries, .. } = self;
+        let of_key = hash(seed, key);
+        if let Some(slot) = slots.find(of_key, |slot| is_equal(&keys[*slot], key)) {
+            return *slot;
+        }
+        slots.insert_unique(of_key, keys.len(), |slot| hash(seed, &keys[*slot]));
+        keys.push(key.to_vec());
+        entries.push(Entry { value: Cached::Unread, write: None });
+        keys.len() - 1
     }
 
-    /// Adds a value that was read.
-    pub(super) fn add(&mut self, key: Vec<u8>, value: Cached<T>) -> usize {
-        let slot = *self.slots.entry(key).or_insert(self.entries.len());
-        let entry = Entry { value, write: None };
-        if slot == self.entries.len() {
-            self.entries.push(entry);
-        } else {
-            self.entries[slot] = entry;
-        }
-        slot
+    /// Returns the keys by their slots. New ones are added at the end.
+    pub(super) fn keys(&self) -> &[Vec<u8>] {
+        &self.keys
     }
 
     pub(super) fn value(&mut self, slot: usize) -> &mut Cached<T> {
@@ -105,7 +135,7 @@ impl<T> Cache<T> {
 
     /// Returns the changed entries: their keys, and their values unless they are deleted.
     pub(super) fn changes(&self) -> impl Iterator<Item = (&[u8], Option<&T>)> {
-        self.slots.iter().filter_map(|(key, slot)| match &self.entries[*slot] {
+        self.keys.iter().zip(&self.entries).filter_map(|(key, entry)| match entry {
             Entry { value: Cached::Decoded(value), write: Some(_) } => Some((key.as_slice(), value.as_ref())),
             _ => None,
         })
@@ -115,20 +145,16 @@ impl<T> Cache<T> {
     pub(super) fn take_changes(&mut self) -> impl Iterator<Item = (Vec<u8>, Option<T>, Lifetime)> {
         self.before.clear();
         self.read_until = 0;
-        let mut entries = mem::take(&mut self.entries);
-        self.slots.drain().filter_map(move |(key, slot)| {
-            let taken = mem::replace(&mut entries[slot], Entry { value: Cached::Unread, write: None });
-            match taken {
-                Entry { value: Cached::Decoded(value), write: Some(lifetime) } => {
-                    Some((key, value, lifetime))
-                }
-                _ => None,
-            }
+        self.slots.clear();
+        self.keys.drain(..).zip(self.entries.drain(..)).filter_map(|(key, entry)| match entry {
+            Entry { value: Cached::Decoded(value), write: Some(lifetime) } => Some((key, value, lifetime)),
+            _ => None,
         })
     }
 
     pub(super) fn clear(&mut self) {
         self.slots.clear();
+        self.keys.clear();
         self.entries.clear();
         self.read_until = 0;
         self.before.clear();

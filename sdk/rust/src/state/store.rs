@@ -1,7 +1,7 @@
 //! A store of values by key.
 
 use std::cell::{Cell, RefCell};
-use std::collections::HashSet;
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -200,35 +200,24 @@ impl<T: Value> State<T> {
             cache.read_until = u64::MAX;
             return Ok(());
         };
-        let mut keys = Vec::new();
-        let mut slots = Vec::new();
+        let first = cache.keys().len();
         cache.read_until = record;
         for (key, other_time) in rest {
-            if keys.len() >= store.keys_max.get() {
+            if cache.keys().len() - first >= store.keys_max.get() {
                 break;
             }
             cache.read_until += 1;
             let Some(key) = key else { continue };
             keys_of(key, time.saturating_add(other_time.saturating_sub(first_time)), &mut |key| {
-                if let Some(slot) = cache.reserve(key) {
-                    keys.push(key.to_vec());
-                    slots.push(slot);
-                }
+                cache.reserve(key);
             });
         }
-        if keys.is_empty() {
-            return Ok(());
-        }
-        let values = match host::get(&store.name, &keys) {
+        let slots = first..cache.keys().len();
+        match store.load(&mut cache, slots) {
             // Each record reads its values alone then, and only the one with the invalid key is rejected.
-            Err(Error::Reject(_)) => return Ok(()),
-            values => values.map_err(|error| store.failed(error))?,
-        };
-        store.count_read(&keys, &values);
-        for (slot, value) in slots.into_iter().zip(values) {
-            *cache.value(slot) = value.map_or(Cached::Decoded(None), Cached::Encoded);
+            Err(Error::Reject(_)) => Ok(()),
+            loaded => loaded,
         }
-        Ok(())
     }
 
     /// Returns the entries with keys from `start` on.
@@ -266,51 +255,52 @@ impl<T: Value> Store<T> {
 
     /// Returns the slot of a key whose value is known. If it is not yet, reads it.
     fn read(&self, cache: &mut Cache<T>, key: &[u8]) -> Result<usize> {
-        if let Some(slot) = cache.known(key) {
-            return Ok(slot);
+        let slot = cache.slot(key);
+        if matches!(cache.value(slot), Cached::Unread) {
+            self.read_first(cache, slot, key)?;
         }
-        self.call.record()?;
-        let mut keys = self.keys_to_read(cache, key);
-        let values = match host::get(&self.name, &keys) {
-            // The key of another record may be the invalid one.
-            Err(Error::Reject(_)) if keys.len() > 1 => {
-                keys.truncate(1);
-                host::get(&self.name, &keys)
-            }
-            values => values,
-        };
-        let values = values.map_err(|error| self.failed(error))?;
-        self.count_read(&keys, &values);
-        for (key, value) in keys.into_iter().zip(values) {
-            cache.add(key, value.map_or(Cached::Decoded(None), Cached::Encoded));
-        }
-        cache.known(key).ok_or_else(|| Error::stop("the host returned fewer values than keys"))
+        Ok(slot)
     }
 
-    fn count_read(&self, keys: &[Vec<u8>], values: &[Option<host::Value>]) {
+    /// Reads the value of a key. If it is the current record's, also reads those for the keys of the records behind it:
+    /// they are about to be used.
+    fn read_first(&self, cache: &mut Cache<T>, slot: usize, key: &[u8]) -> Result<()> {
+        self.call.record()?;
+        let (records, position) = self.call.rest();
+        let mut rest = records.keys(position).map(|(key, _)| key);
+        if slot + 1 == cache.keys().len() && rest.next() == Some(Some(key)) {
+            for key in rest.flatten() {
+                if cache.keys().len() - slot >= self.keys_max.get() {
+                    break;
+                }
+                cache.reserve(key);
+            }
+            match self.load(cache, slot..cache.keys().len()) {
+                // The key of another record may be the invalid one.
+                Err(Error::Reject(_)) => {}
+                loaded => return loaded,
+            }
+        }
+        self.load(cache, slot..slot + 1)
+    }
+
+    /// Asks the host for the values of some slots.
+    fn load(&self, cache: &mut Cache<T>, slots: Range<usize>) -> Result<()> {
+        let keys = &cache.keys()[slots.clone()];
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let values = host::get(&self.name, keys).map_err(|error| self.failed(error))?;
+        if values.len() < keys.len() {
+            return Err(Error::stop("the host returned fewer values than keys"));
+        }
         let bytes: usize = values.iter().flatten().map(|value| value.bytes.len()).sum();
         self.adapt(keys.len(), bytes);
         self.call.cached(bytes + keys.iter().map(Vec::len).sum::<usize>());
-    }
-
-    /// Returns a key, and if it is the current record's, those of the records behind it: they are about to be used.
-    fn keys_to_read(&self, cache: &Cache<T>, key: &[u8]) -> Vec<Vec<u8>> {
-        let mut keys = vec![key.to_vec()];
-        let (records, position) = self.call.rest();
-        let mut rest = records.keys(position).map(|(key, _)| key);
-        if rest.next() != Some(Some(key)) {
-            return keys;
+        for (slot, value) in slots.zip(values) {
+            *cache.value(slot) = value.map_or(Cached::Decoded(None), Cached::Encoded);
         }
-        let mut found = HashSet::from([key]);
-        for key in rest.flatten() {
-            if keys.len() >= self.keys_max.get() {
-                break;
-            }
-            if found.insert(key) && cache.known(key).is_none() {
-                keys.push(key.to_vec());
-            }
-        }
-        keys
+        Ok(())
     }
 
     /// Sets how many keys are read together next time, after so many keys had values of so many bytes.

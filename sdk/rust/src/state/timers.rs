@@ -156,8 +156,12 @@ impl Part for Queue {
     }
 
     fn write(&self) -> Result<()> {
-        // The last change of a timer counts.
-        let changes: BTreeMap<KeyedTimer, bool> = self.changes.take().into_iter().collect();
+        let mut changes = self.changes.take();
+        if changes.iter().any(|(_, is_set)| !is_set) {
+            // The last change of a timer counts.
+            changes = BTreeMap::from_iter(changes).into_iter().collect();
+        }
+        changes.dedup();
         let (set, cancelled): (Vec<_>, Vec<_>) = changes.into_iter().partition(|(_, is_set)| *is_set);
         let timers = |changes: Vec<(KeyedTimer, bool)>| changes.into_iter().map(|(timer, _)| timer).collect();
         if !set.is_empty() {
