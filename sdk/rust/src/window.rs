@@ -71,7 +71,7 @@ pub use self::calendar::{Period, Zone, configured_period};
 use self::sessions::Pages;
 use self::settings::Settings;
 use self::span::Span;
-use self::stored::{Stored, entry_key};
+use self::stored::{EntryKeys, Stored};
 use crate::state::{Key, required};
 use crate::{Clock, Error, Record, Result, State, Timers, metrics};
 
@@ -106,7 +106,7 @@ pub struct Windows<T> {
     reviewed_in: u64,
     /// Memory that each record uses again: the bounds of its windows, and the key of an entry.
     bounds: Vec<(i64, i64)>,
-    entry_key: Vec<u8>,
+    entry_keys: EntryKeys,
 }
 
 /// Makes one value of those of two sessions.
@@ -135,7 +135,7 @@ impl<T: Serialize + DeserializeOwned + Clone + 'static> Windows<T> {
                 // An error is reported when its record is processed.
                 if settings.fixed_windows(time.max(0), &mut self.bounds).is_ok() {
                     for (_, end) in &self.bounds {
-                        wanted(entry_key(key, *end, &mut self.entry_key));
+                        wanted(self.entry_keys.of(key, *end));
                     }
                 }
             })?;
@@ -185,9 +185,9 @@ impl<T: Serialize + DeserializeOwned + Clone + 'static> Windows<T> {
         if settings.has_fixed_windows() {
             let end = timer.at.saturating_sub(settings.grace_ms);
             self.entries.read_ahead(key, end, |key, end, wanted| {
-                wanted(entry_key(key, end, &mut self.entry_key));
+                wanted(self.entry_keys.of(key, end));
             })?;
-            let entry_key = entry_key(key, end, &mut self.entry_key);
+            let entry_key = self.entry_keys.of(key, end);
             if let Some(Stored::Fixed(windows)) = self.entries.get(entry_key)? {
                 self.entries.delete(entry_key)?;
                 closed.extend(windows);
@@ -205,7 +205,7 @@ impl<T: Serialize + DeserializeOwned + Clone + 'static> Windows<T> {
         settings: &Settings,
         change: &mut impl FnMut(Option<T>) -> T,
     ) -> Result<Window<T>> {
-        let (window, is_new) = self.entries.modify(entry_key(key, end, &mut self.entry_key), |entry| {
+        let (window, is_new) = self.entries.modify(self.entry_keys.of(key, end), |entry| {
             let mut windows = match entry.take() {
                 Some(Stored::Fixed(windows)) => windows,
                 None => Vec::with_capacity(1),

@@ -109,7 +109,7 @@ impl<T: Serialize + DeserializeOwned + Clone + 'static> Builder<T> {
             timers: Timers::open()?,
             reviewed_in: 0,
             bounds: Vec::new(),
-            entry_key: Vec::new(),
+            entry_keys: super::EntryKeys::default(),
         })
     }
 }

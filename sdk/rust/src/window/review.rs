@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 
 use super::settings::Settings;
 use super::span::Span;
-use super::stored::{Stored, entry_key, key_in};
+use super::stored::{Stored, key_in};
 use super::{SETTINGS, Window, Windows};
 use crate::{Clock, Error, Result, log};
 
@@ -80,7 +80,7 @@ impl<T: Serialize + DeserializeOwned + Clone + 'static> Windows<T> {
         for window in windows {
             check_fit(&window, span)?;
             self.timers.set(Clock::Event, key, settings.closes(window.end))?;
-            self.entries.put(entry_key(key, window.end, &mut self.entry_key), Stored::Fixed(vec![window]))?;
+            self.entries.put(self.entry_keys.of(key, window.end), Stored::Fixed(vec![window]))?;
         }
         Ok(())
     }

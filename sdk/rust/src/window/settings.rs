@@ -112,6 +112,14 @@ impl Fields {
     /// Replaces `bounds` by those of the windows that have this time, in their order. Sessions are left out.
     pub(super) fn fixed_windows(&self, time: i64, bounds: &mut Vec<(i64, i64)>) -> Result<()> {
         bounds.clear();
+        // Most windows are tumbling ones whose size has never changed, and each record asks twice.
+        if let [Era { from: None, span: Span::Fixed { size, every } }] = self.eras[..]
+            && size == every
+        {
+            let start = time - time % size;
+            bounds.push((start, start.saturating_add(size)));
+            return Ok(());
+        }
         for (span, from, until) in self.eras_at(time) {
             span.windows(time, |start, end| {
                 // The last window of an era ends where the next era begins, so that no record counts twice.

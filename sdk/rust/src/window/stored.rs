@@ -43,17 +43,30 @@ impl<T: Serialize + DeserializeOwned + Clone + 'static> Value for Stored<T> {
     }
 }
 
-/// Returns the key of the entry with the windows of `key` that have this end. It lies in `buffer`.
-pub(super) fn entry_key<'b>(key: &[u8], end: i64, buffer: &'b mut Vec<u8>) -> &'b [u8] {
-    buffer.clear();
-    buffer.extend_from_slice(key);
-    buffer.extend_from_slice(SEPARATOR);
-    // This is faster than `write!`, and each record needs it.
-    serde_json::to_writer(&mut *buffer, &end.min(TIME_MAX)).expect("a vector can grow");
-    buffer
+/// Makes the keys of entries. Most have the end of the one before, so its digits are kept.
+#[derive(Default)]
+pub(super) struct EntryKeys {
+    key: Vec<u8>,
+    /// The end in `key`, and the length of the key before it.
+    last: Option<(i64, usize)>,
 }
 
-/// Returns the key from which [`entry_key`] has made this one.
+impl EntryKeys {
+    /// Returns the key of the entry with the windows of `key` that have this end.
+    pub(super) fn of(&mut self, key: &[u8], end: i64) -> &[u8] {
+        if self.last.replace((end, key.len())) == Some((end, key.len())) {
+            self.key[..key.len()].copy_from_slice(key);
+        } else {
+            self.key.clear();
+            self.key.extend_from_slice(key);
+            self.key.extend_from_slice(SEPARATOR);
+            self.key.extend_from_slice(itoa::Buffer::new().format(end.min(TIME_MAX)).as_bytes());
+        }
+        &self.key
+    }
+}
+
+/// Returns the key from which [`EntryKeys::of`] has made this one.
 pub(super) fn key_in(entry_key: &[u8]) -> &[u8] {
     let length = entry_key.windows(SEPARATOR.len()).rposition(|part| part == SEPARATOR);
     &entry_key[..length.unwrap_or(entry_key.len())]
