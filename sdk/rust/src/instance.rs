@@ -33,7 +33,7 @@ pub(crate) struct Rejected {
 pub(crate) fn instantiate<T: Transform>(config: &str) -> Result<Box<dyn Instance>> {
     let config = self::config(config)?;
     let (transform, state) = InstanceState::opened_by(|| T::new(config));
-    Ok(Box::new(Held { transform: transform?, state }))
+    Ok(Box::new(Held { transform: transform?, state, output_bytes: 0 }))
 }
 
 /// Reads the pipeline's configuration. None and an empty one are the same: a struct is read from `{}`, and `()` from
@@ -51,6 +51,8 @@ pub(crate) fn config<C: serde::de::DeserializeOwned>(text: &str) -> Result<C> {
 struct Held<T> {
     transform: T,
     state: InstanceState,
+    /// The size of the last packed outputs.
+    output_bytes: usize,
 }
 
 impl<T: Transform> Instance for Held<T> {
@@ -75,7 +77,7 @@ impl<T: Transform> Instance for Held<T> {
 
 impl<T: Transform> Held<T> {
     fn packed(&mut self, batch: &Batch, records: &[u8]) -> Result<(Vec<u8>, Vec<Rejected>)> {
-        let mut out = Output::new(Sink::Packed(Packed::new()));
+        let mut out = Output::new(Sink::Packed(Packed::expecting(self.output_bytes)));
         let mut rejected = Vec::new();
         let mut position = 0;
         for (index, record) in (0..).zip(RecordIter::new(records)) {
@@ -85,7 +87,11 @@ impl<T: Transform> Held<T> {
             position += length;
         }
         match out.into_sink() {
-            Sink::Packed(packed) => Ok((packed.finish(), rejected)),
+            Sink::Packed(packed) => {
+                let outputs = packed.finish();
+                self.output_bytes = outputs.len();
+                Ok((outputs, rejected))
+            }
             Sink::Typed(_) => unreachable!("the sink stays what it was made"),
         }
     }

@@ -11,6 +11,9 @@ pub(crate) const PARTITION: u8 = 0x04;
 pub(crate) const TIMESTAMP: u8 = 0x08;
 pub(crate) const RUN: u8 = 0x10;
 
+/// Most bytes that are allocated before the first output.
+const EXPECTED_BYTES_MAX: usize = 2 << 20;
+
 /// The packed outputs of a call.
 #[derive(Debug)]
 pub(crate) struct Packed {
@@ -49,6 +52,11 @@ fn length(bytes: usize) -> i32 {
 impl Packed {
     pub(crate) fn new() -> Self {
         Self { bytes: Vec::new(), last_index: -1, run: Run { first: 0, count: 0 } }
+    }
+
+    /// Returns outputs with room for about so many bytes, which spares the copies of a buffer that grows.
+    pub(crate) fn expecting(bytes: usize) -> Self {
+        Self { bytes: Vec::with_capacity((bytes + bytes / 8).min(EXPECTED_BYTES_MAX)), ..Self::new() }
     }
 
     /// Returns the packed outputs.
@@ -127,6 +135,7 @@ impl Packed {
         }
     }
 
+    #[inline]
     fn end_run(&mut self) {
         let Run { first, count } = self.run;
         self.run.count = 0;
@@ -141,6 +150,7 @@ impl Packed {
         }
     }
 
+    #[inline(always)]
     fn flags_and_index(&mut self, flags: u8, index: i32) {
         self.bytes.push(flags);
         put_varint(&mut self.bytes, index - self.last_index);
@@ -156,6 +166,7 @@ fn header_bytes(header: &Header<'_>) -> usize {
     field_bytes(Some(header.key)) + field_bytes(header.value)
 }
 
+#[inline(always)]
 fn put_field(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
     put_varint(out, length_of(bytes));
     out.extend_from_slice(bytes.unwrap_or_default());
