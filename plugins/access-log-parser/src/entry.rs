@@ -1,36 +1,29 @@
 //! The fields of a parsed line.
 
-use std::borrow::Cow;
+use millstream_sdk::JsonWriter;
 
-use serde::Serialize;
-
-use crate::line::{Line, LineError, excerpt, optional, text};
+use crate::line::{Line, LineError, excerpt, optional};
 use crate::quoted::{Closing, unescape};
 use crate::request::Request;
 use crate::start::Start;
 use crate::time::Time;
 
-/// An entry of an access log, as it is written to JSON.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+/// Room for the JSON of most entries.
+const JSON_BYTES: usize = 768;
+
+/// An entry of an access log. The fields in quotes still have their escapes.
+#[derive(Clone, Debug)]
 pub(crate) struct Entry<'a> {
     /// The virtual host, if the log has it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    host: Option<Cow<'a, str>>,
-    pub(crate) client: Option<Cow<'a, str>>,
-    user: Option<Cow<'a, str>>,
-    time: String,
-    pub(crate) time_ms: i64,
-    method: Option<Cow<'a, str>>,
-    path: Option<Cow<'a, str>>,
-    query: Option<Cow<'a, str>>,
-    protocol: Option<Cow<'a, str>>,
-    /// The text in place of an invalid request line.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    request: Option<Cow<'a, str>>,
+    host: Option<&'a [u8]>,
+    pub(crate) client: Option<&'a [u8]>,
+    user: Option<&'a [u8]>,
+    pub(crate) time: Time,
+    request: &'a [u8],
     status: u16,
     bytes: u64,
-    referrer: Option<Cow<'a, str>>,
-    agent: Option<Cow<'a, str>>,
+    referrer: Option<&'a [u8]>,
+    agent: Option<&'a [u8]>,
 }
 
 impl<'a> Entry<'a> {
@@ -45,7 +38,7 @@ impl<'a> Entry<'a> {
         if !space.is_empty() {
             return Err(LineError::NotQuoted { field: "request", found: excerpt(space) });
         }
-        let raw_request = rest.quoted("request", Closing::BeforeStatus)?;
+        let request = rest.quoted("request", Closing::BeforeStatus)?;
         let status = status(rest.word("status")?)?;
         let bytes = bytes(rest.word("size")?)?;
         rest.skip_unquoted();
@@ -55,23 +48,41 @@ impl<'a> Entry<'a> {
             let referrer = rest.quoted("referrer", Closing::BeforeQuote)?;
             (Some(referrer), Some(rest.quoted("agent", Closing::AtEnd)?))
         };
-        let request = Request::parse(raw_request);
         Ok(Self {
-            host: start.host.map(text),
-            client: optional(start.client).map(text),
-            user: optional(start.user).map(text),
-            time: time.to_rfc3339(),
-            time_ms: time.epoch_ms(),
-            method: request.map(|request| text(request.method)),
-            path: request.map(|request| plain(request.path)),
-            query: request.and_then(|request| request.query).map(plain),
-            protocol: request.and_then(|request| request.protocol).map(plain),
-            request: if request.is_none() { optional(raw_request).map(plain) } else { None },
+            host: start.host,
+            client: optional(start.client),
+            user: optional(start.user),
+            time,
+            request,
             status,
             bytes,
-            referrer: referrer.and_then(optional).map(plain),
-            agent: agent.and_then(optional).map(plain),
+            referrer: referrer.and_then(optional),
+            agent: agent.and_then(optional),
         })
+    }
+
+    pub(crate) fn to_json(&self) -> JsonWriter {
+        let request = Request::parse(self.request);
+        let mut json = JsonWriter::with_capacity(JSON_BYTES);
+        if self.host.is_some() {
+            json.text("host", self.host);
+        }
+        json.text("client", self.client);
+        json.text("user", self.user);
+        json.text("time", Some(self.time.to_rfc3339(&mut [0; _])));
+        json.integer("time_ms", self.time.epoch_ms());
+        json.text("method", request.map(|request| request.method));
+        json.text("path", request.map(|request| unescape(request.path)).as_deref());
+        json.text("query", request.and_then(|request| request.query).map(unescape).as_deref());
+        json.text("protocol", request.and_then(|request| request.protocol).map(unescape).as_deref());
+        if let (None, Some(invalid)) = (request, optional(self.request)) {
+            json.text("request", Some(&unescape(invalid)));
+        }
+        json.integer("status", self.status);
+        json.integer("bytes", self.bytes);
+        json.text("referrer", self.referrer.map(unescape).as_deref());
+        json.text("agent", self.agent.map(unescape).as_deref());
+        json
     }
 }
 
@@ -90,11 +101,4 @@ fn bytes(word: &[u8]) -> Result<u64, LineError> {
     }
     let digits = if word.iter().all(u8::is_ascii_digit) { str::from_utf8(word).ok() } else { None };
     digits.and_then(|digits| digits.parse().ok()).ok_or_else(|| LineError::Bytes(excerpt(word)))
-}
-
-fn plain(field: &[u8]) -> Cow<'_, str> {
-    match unescape(field) {
-        Cow::Borrowed(bytes) => text(bytes),
-        Cow::Owned(bytes) => Cow::Owned(text(&bytes).into_owned()),
-    }
 }

@@ -54,13 +54,13 @@ enum Timestamp {
 #[transform]
 fn access_log_parser(record: Record, out: &mut Output, config: &Config) -> Result<()> {
     let entry = Entry::parse(record.bytes()?)?;
-    let parsed = out.record(&record).json(&entry);
+    let parsed = out.record(&record).value(entry.to_json());
     let parsed = match config.timestamp {
         Timestamp::Record => parsed,
-        Timestamp::Request => parsed.timestamp(entry.time_ms),
+        Timestamp::Request => parsed.timestamp(entry.time.epoch_ms()),
     };
-    match &entry.client {
-        Some(client) => parsed.key(client.as_ref()).emit(),
+    match entry.client.map(line::text) {
+        Some(client) => parsed.key(client).emit(),
         None => parsed.null_key().emit(),
     }
 }

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use millstream_sdk::find_byte;
 use thiserror::Error;
 
 use crate::quoted::{self, Closing};
@@ -55,10 +56,13 @@ impl<'a> Line<'a> {
     }
 
     /// Takes all bytes before the next `separator`, and skips the separator.
-    pub(crate) fn until(&mut self, separator: &[u8]) -> Option<&'a [u8]> {
-        let at = self.rest.windows(separator.len()).position(|window| window == separator)?;
-        let taken = &self.rest[..at];
-        self.rest = &self.rest[at + separator.len()..];
+    pub(crate) fn until<const N: usize>(&mut self, separator: &[u8; N]) -> Option<&'a [u8]> {
+        let mut end = 0;
+        while self.rest[..end].last_chunk() != Some(separator) {
+            end += find_byte(&self.rest[end..], [separator[N - 1]])? + 1;
+        }
+        let taken = &self.rest[..end - N];
+        self.rest = &self.rest[end..];
         Some(taken)
     }
 
@@ -67,7 +71,7 @@ impl<'a> Line<'a> {
         if self.rest.is_empty() {
             return Err(LineError::Missing(field));
         }
-        let end = self.rest.iter().position(|&byte| byte == b' ').unwrap_or(self.rest.len());
+        let end = find_byte(self.rest, *b" ").unwrap_or(self.rest.len());
         let (word, rest) = self.rest.split_at(end);
         self.rest = rest.trim_ascii_start();
         Ok(word)
@@ -99,7 +103,8 @@ pub(crate) fn optional(field: &[u8]) -> Option<&[u8]> {
 
 /// Converts bytes to text, because JSON needs valid UTF-8.
 pub(crate) fn text(field: &[u8]) -> Cow<'_, str> {
-    String::from_utf8_lossy(field)
+    // The check alone is much faster than the conversion.
+    str::from_utf8(field).map_or_else(|_| String::from_utf8_lossy(field), Cow::Borrowed)
 }
 
 /// Returns the beginning of a field for an error.

@@ -6,6 +6,8 @@
 
 use std::borrow::Cow;
 
+use millstream_sdk::find_byte;
+
 /// The text that must follow a quote that closes the field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Closing {
@@ -22,8 +24,9 @@ pub(crate) fn split(inside: &[u8], closing: Closing) -> Option<(&[u8], &[u8])> {
     let split_at = |at: usize| (&inside[..at], &inside[at + 1..]);
     let mut at = 0;
     let mut might_close = None;
-    while let Some(&byte) = inside.get(at) {
-        match byte {
+    while let Some(skipped) = inside.get(at..).and_then(|rest| find_byte(rest, *b"\"\\")) {
+        at += skipped;
+        match inside[at] {
             b'\\' => at += 1,
             b'"' if closes(&inside[at + 1..], closing) => return Some(split_at(at)),
             b'"' if matches!(inside[at + 1..], [] | [b' ', ..]) && might_close.is_none() => {
@@ -52,7 +55,7 @@ fn closes(rest: &[u8], closing: Closing) -> bool {
 
 /// Returns the field without its escapes. Invalid escapes stay as they are.
 pub(crate) fn unescape(field: &[u8]) -> Cow<'_, [u8]> {
-    let Some(first) = field.iter().position(|&byte| byte == b'\\') else {
+    let Some(first) = find_byte(field, *b"\\") else {
         return Cow::Borrowed(field);
     };
     let mut plain = field[..first].to_vec();

@@ -1,5 +1,7 @@
 //! The request line.
 
+use millstream_sdk::find_byte;
+
 /// The longest method that is accepted.
 const METHOD_BYTES_MAX: usize = 32;
 
@@ -17,7 +19,7 @@ impl<'a> Request<'a> {
     /// Parses a request line. Returns `None` if it is invalid, because clients can send anything. A target may have
     /// spaces that were not encoded.
     pub(crate) fn parse(line: &'a [u8]) -> Option<Self> {
-        let space = line.iter().position(|&byte| byte == b' ')?;
+        let space = find_byte(line, *b" ")?;
         let (method, rest) = (&line[..space], line[space + 1..].trim_ascii());
         let is_method = |byte: &u8| byte.is_ascii_alphabetic() || matches!(byte, b'-' | b'_');
         if !(1..=METHOD_BYTES_MAX).contains(&method.len()) || !method.iter().all(is_method) {
@@ -33,7 +35,7 @@ impl<'a> Request<'a> {
         if target.is_empty() || (protocol.is_none() && target.starts_with(b"HTTP/")) {
             return None;
         }
-        let (path, query) = match target.iter().position(|&byte| byte == b'?') {
+        let (path, query) = match find_byte(target, *b"?") {
             Some(at) => (&target[..at], Some(&target[at + 1..])),
             None => (target, None),
         };

@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use millstream_sdk::find_byte;
+
 use crate::line::{Line, LineError, excerpt};
 
 /// The fields before the time.
@@ -36,7 +38,7 @@ fn host_and_client<'a>(start: &mut Line<'a>) -> Option<(Option<&'a [u8]>, &'a [u
     let first = address(start)?;
     let mut behind = *start;
     let Some(second) = address(&mut behind) else { return Some((None, first)) };
-    let is_second = is_ip(second) || is_host_and_port(first) && second != b"-" && has_two_words(behind);
+    let is_second = second != b"-" && (is_ip(second) || is_host_and_port(first) && has_two_words(behind));
     if !is_second {
         return Some((None, first));
     }
@@ -56,7 +58,7 @@ fn address<'a>(start: &mut Line<'a>) -> Option<&'a [u8]> {
     while last.ends_with(b",") {
         last = start.word("client").ok()?;
     }
-    first.split(|&byte| byte == b',').next()
+    Some(&first[..find_byte(first, *b",").unwrap_or(first.len())])
 }
 
 fn is_ip(word: &[u8]) -> bool {

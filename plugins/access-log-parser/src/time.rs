@@ -1,12 +1,15 @@
 //! The time of a request: `17/May/2015:10:05:03 +0000`.
 
 use jiff::civil::Date;
+use millstream_sdk::find_byte;
 
 use crate::line::{LineError, excerpt};
 
 const MONTHS: [&[u8; 3]; 12] =
     [b"Jan", b"Feb", b"Mar", b"Apr", b"May", b"Jun", b"Jul", b"Aug", b"Sep", b"Oct", b"Nov", b"Dec"];
 const EPOCH: Date = Date::constant(1970, 1, 1);
+/// The longest form of a time in the output.
+const RFC3339: [u8; 29] = *b"0000-00-00T00:00:00.000+00:00";
 
 /// A point in time, as the server's local time and its offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +23,8 @@ pub(crate) struct Time {
     second: u16,
     millis: u16,
     zone_minutes: i16,
+    /// The hours from 1970 to the local date, if the calendar has it.
+    date_hours: Option<i64>,
 }
 
 impl Time {
@@ -37,7 +42,7 @@ impl Time {
 
     fn read(time: &[u8]) -> Option<Self> {
         let (local, zone_minutes) = split_zone(time)?;
-        let (local, millis) = match local.iter().position(|&byte| byte == b'.') {
+        let (local, millis) = match find_byte(local, *b".") {
             Some(point) => (&local[..point], millis(&local[point + 1..])?),
             None => (local, 0),
         };
@@ -55,44 +60,54 @@ impl Time {
             }
             _ => return None,
         };
-        Some(Self { year, month, day, hour, minute, second, millis, zone_minutes })
+        let date_hours = date(year, month, day).map(|date| date.duration_since(EPOCH).as_hours());
+        Some(Self { year, month, day, hour, minute, second, millis, zone_minutes, date_hours })
     }
 
     /// Returns the time in the format of RFC 3339, with the server's own offset.
-    pub(crate) fn to_rfc3339(self) -> String {
-        let Self { year, month, day, hour, minute, second, millis, zone_minutes } = self;
-        let local = format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}");
-        let local = if millis == 0 { local } else { format!("{local}.{millis:03}") };
-        match zone_minutes {
-            0 => local + "Z",
-            _ => {
-                let sign = if zone_minutes < 0 { '-' } else { '+' };
-                let zone = zone_minutes.unsigned_abs();
-                format!("{local}{sign}{:02}:{:02}", zone / 60, zone % 60)
-            }
+    pub(crate) fn to_rfc3339(self, text: &mut [u8; RFC3339.len()]) -> &[u8] {
+        let Self { year, month, day, hour, minute, second, millis, zone_minutes, .. } = self;
+        *text = RFC3339;
+        let put = |digits: &mut [u8], number: u16| {
+            let [tens, ones] = [number / 10 % 10, number % 10].map(|digit| b'0' + digit.to_le_bytes()[0]);
+            (digits[0], digits[1]) = (tens, ones);
+        };
+        for (at, number) in
+            [(0, year / 100), (2, year), (5, month), (8, day), (11, hour), (14, minute), (17, second)]
+        {
+            put(&mut text[at..], number);
         }
+        put(&mut text[20..], millis / 10);
+        put(&mut text[21..], millis);
+        let zone = if millis == 0 { 19 } else { 23 };
+        if zone_minutes == 0 {
+            text[zone] = b'Z';
+            return &text[..=zone];
+        }
+        (text[zone], text[zone + 3]) = (if zone_minutes < 0 { b'-' } else { b'+' }, b':');
+        put(&mut text[zone + 1..], zone_minutes.unsigned_abs() / 60);
+        put(&mut text[zone + 4..], zone_minutes.unsigned_abs() % 60);
+        &text[..zone + 6]
     }
 
     /// Returns the milliseconds since the Unix epoch.
     pub(crate) fn epoch_ms(self) -> i64 {
-        let hours = self.date().map_or(0, |date| date.duration_since(EPOCH).as_hours());
-        let minutes = (hours + i64::from(self.hour)) * 60 + i64::from(self.minute);
+        let minutes = (self.date_hours.unwrap_or(0) + i64::from(self.hour)) * 60 + i64::from(self.minute);
         ((minutes - i64::from(self.zone_minutes)) * 60 + i64::from(self.second)) * 1000
             + i64::from(self.millis)
     }
 
-    /// Returns the local date, if the calendar has it.
-    fn date(self) -> Option<Date> {
-        Date::new(self.year.try_into().ok()?, self.month.try_into().ok()?, self.day.try_into().ok()?).ok()
-    }
-
     fn exists(self) -> bool {
-        self.date().is_some()
+        self.date_hours.is_some()
             && self.hour < 24
             && self.minute < 60
             && self.second <= 60
             && self.zone_minutes.unsigned_abs() < 24 * 60
     }
+}
+
+fn date(year: u16, month: u16, day: u16) -> Option<Date> {
+    Date::new(year.try_into().ok()?, month.try_into().ok()?, day.try_into().ok()?).ok()
 }
 
 /// Splits a time into the local time and its offset from UTC in minutes.
@@ -139,7 +154,7 @@ mod tests {
     #[track_caller]
     fn check(time: &str, rfc3339: &str, epoch_ms: i64) {
         let parsed = Time::parse(time.as_bytes()).unwrap();
-        assert_eq!((parsed.to_rfc3339().as_str(), parsed.epoch_ms()), (rfc3339, epoch_ms));
+        assert_eq!((parsed.to_rfc3339(&mut [0; _]), parsed.epoch_ms()), (rfc3339.as_bytes(), epoch_ms));
     }
 
     #[test]
