@@ -5,10 +5,13 @@ use std::fmt::Write as _;
 use std::num::NonZeroUsize;
 
 use millstream_sdk::prelude::*;
-use millstream_sdk::{Decimal, JsonFields};
+use millstream_sdk::{Decimal, JsonFields, find_byte};
 use serde_json::value::RawValue;
 
 use crate::config::GroupBy;
+
+/// Room for most keys.
+const KEY_BYTES: usize = 128;
 
 /// The value by which records are grouped.
 #[derive(Debug)]
@@ -52,7 +55,7 @@ impl Groups {
             }
             Self::Fields(fields) => fields,
         };
-        let mut key = String::new();
+        let mut key = String::with_capacity(KEY_BYTES);
         for GroupField { path, field, first, start } in fields {
             key.push_str(start);
             match (first, found[*field]) {
@@ -62,7 +65,10 @@ impl Groups {
                 (_, json) => put_canonical(&mut key, json, path)?,
             }
         }
-        key.push_str(if fields.is_empty() { "{}" } else { "}" });
+        if fields.is_empty() {
+            key.push('{');
+        }
+        key.push('}');
         Ok(key.into_bytes().into())
     }
 
@@ -72,6 +78,12 @@ impl Groups {
         json.push('{');
         let Self::Fields(fields) = self else { return Some(key.into()) };
         let key = std::str::from_utf8(key).ok()?;
+        if let [only] = &fields[..]
+            && let Some(value) = plain(key.strip_prefix(only.start.as_str())?.strip_suffix('}')?)
+        {
+            json.push_str(&key[1..key.len() - 1]);
+            return Some(value.as_bytes().into());
+        }
         let mut rest = key;
         let mut values = Vec::new();
         for GroupField { start, .. } in fields {
@@ -89,6 +101,14 @@ impl Groups {
             [value] => value.as_bytes().into(),
             values => format!("[{}]", values.join(",")).into_bytes().into(),
         })
+    }
+}
+
+/// Returns a number of digits, or a text without escapes and without its quotes. Most groups are one of these.
+fn plain(json: &str) -> Option<&str> {
+    match json.strip_prefix('"') {
+        Some(text) => text.strip_suffix('"').filter(|text| find_byte(text.as_bytes(), *b"\"\\").is_none()),
+        None => (!json.is_empty() && json.bytes().all(|byte| byte.is_ascii_digit())).then_some(json),
     }
 }
 

@@ -51,9 +51,6 @@ const STORED_BYTES_MAX: usize = 1_000_000;
 /// The sessions that the SDK keeps in one value.
 const SESSIONS_TOGETHER: usize = 8;
 
-/// Room for most outputs.
-const OUTPUT_BYTES: usize = 256;
-
 /// The format of the stores. Format 0 had totals as one text, and no settings.
 const FORMAT: u32 = 1;
 
@@ -71,6 +68,8 @@ struct Aggregate {
     made_with: MadeWith,
     emit: Emit,
     bounds: Bounds,
+    /// Memory that each output uses again.
+    json: String,
 }
 
 /// The bounds of the last window that was written, and their JSON. Most outputs have those of the one before.
@@ -135,6 +134,7 @@ impl Transform for Aggregate {
             made_with,
             emit,
             bounds: Bounds::default(),
+            json: String::new(),
         })
     }
 
@@ -202,16 +202,18 @@ impl Aggregate {
         totals: Totals,
         out: &mut Output<'_>,
     ) -> Result<()> {
-        let mut json = String::with_capacity(OUTPUT_BYTES);
-        let key =
-            self.groups.begin_output(key, &mut json).ok_or_else(|| made_with::changed("another `by`"))?;
+        let json = &mut self.json;
+        json.clear();
+        let key = self.groups.begin_output(key, json).ok_or_else(|| made_with::changed("another `by`"))?;
         if let Some((start, end)) = window {
-            json.push_str(if json.ends_with('{') { "" } else { "," });
-            self.bounds.write(start, end, &mut json)?;
+            if !json.ends_with('{') {
+                json.push(',');
+            }
+            self.bounds.write(start, end, json)?;
         }
-        self.summary.write(totals, &mut json);
+        self.summary.write(totals, json);
         json.push('}');
-        let output = out.record(record).key(&*key).value(json).clear_headers();
+        let output = out.record(record).key(&*key).value(json.as_str()).clear_headers();
         match window {
             // The time of a result belongs to its window, so that it can be aggregated again.
             Some((_, end)) if record.timestamp() >= end => output.timestamp(end - 1).emit(),

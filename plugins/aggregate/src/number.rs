@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 use std::f64::consts::LOG2_10;
-use std::fmt;
+use std::fmt::{self, Write as _};
 
 use millstream_sdk::Decimal;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
@@ -33,6 +33,10 @@ impl Number {
 
     /// Parses a JSON number. Returns `None` for other JSON, and for exponents beyond 32 bits.
     pub(crate) fn parse(json: &str) -> Option<Self> {
+        // Most numbers are small and whole, and WebAssembly is slow with 128 bits.
+        if let (Ok(digits), false) = (json.parse::<i64>(), json.starts_with('+')) {
+            return Some(Self { digits: digits.into(), exponent: 0 });
+        }
         let (is_negative, unsigned) = match json.strip_prefix('-') {
             Some(unsigned) => (true, unsigned),
             None => (false, json),
@@ -106,6 +110,9 @@ impl Number {
         if self.is_zero() || other.is_zero() {
             return if self.is_zero() { other } else { self };
         }
+        if self.exponent == other.exponent && (self.digits + other.digits).unsigned_abs() < LIMIT {
+            return Self { digits: self.digits + other.digits, ..self };
+        }
         let (high, low) = if self.exponent >= other.exponent { (self, other) } else { (other, self) };
         let distance = high.exponent.abs_diff(low.exponent);
         let zeros = distance.min(DIGITS_MAX - high.length());
@@ -142,6 +149,14 @@ impl Number {
         if value.is_nan() { 0.0 } else { value.clamp(f64::MIN, f64::MAX) }
     }
 
+    /// Does the same as `write!`, but faster for a small whole number.
+    pub(crate) fn write(self, json: &mut String) -> fmt::Result {
+        match i64::try_from(self.digits) {
+            Ok(digits) if self.exponent == 0 => json.write_str(itoa::Buffer::new().format(digits)),
+            _ => write!(json, "{self}"),
+        }
+    }
+
     /// Returns a number with one digit too many in the valid form.
     fn rounded(digits: u128, exponent: i32) -> Option<Self> {
         let is_long = digits >= LIMIT;
@@ -172,6 +187,9 @@ fn divided(digits: i128, removed: u32) -> i128 {
 
 impl Ord for Number {
     fn cmp(&self, other: &Self) -> Ordering {
+        if self.exponent == other.exponent {
+            return self.digits.cmp(&other.digits);
+        }
         let signs = self.digits.signum().cmp(&other.digits.signum());
         if signs.is_ne() || self.is_zero() {
             return signs;

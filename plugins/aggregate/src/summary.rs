@@ -273,13 +273,15 @@ impl Summary {
     pub(crate) fn write(&self, totals: Totals, json: &mut String) {
         let totals = self.conform(totals);
         for Value { name, source } in &self.values {
-            json.push_str(if json.ends_with('{') { "" } else { "," });
+            if !json.ends_with('{') {
+                json.push(',');
+            }
             json.push_str(name);
             let written = match source {
                 Source::Total(at) => match &totals.all[*at].amount {
-                    Amount::Count(count) => write!(json, "{count}"),
-                    Amount::Sum(Some(Sum { sum, .. })) => write!(json, "{sum}"),
-                    Amount::Min(Some(number)) | Amount::Max(Some(number)) => write!(json, "{number}"),
+                    Amount::Count(count) => json.write_str(itoa::Buffer::new().format(*count)),
+                    Amount::Sum(Some(Sum { sum, .. })) => sum.write(json),
+                    Amount::Min(Some(number)) | Amount::Max(Some(number)) => number.write(json),
                     Amount::Members(members) => write!(json, "{}", members.count),
                     Amount::First(Some((_, value))) | Amount::Last(Some((_, value))) => {
                         json.write_str(&value.0)
