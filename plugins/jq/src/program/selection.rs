@@ -13,8 +13,8 @@ use super::tree::{Term, listed, literal_text};
 use crate::functions::{self, ARGUMENTS_MAX, Compute};
 use crate::value::Value;
 
-/// Most fields of a condition.
-const FIELDS_MAX: usize = 16;
+/// Most fields of a condition, with the objects that they lie in.
+const FIELDS_MAX: usize = 48;
 
 pub(crate) struct Selection {
     condition: Expression,
@@ -26,8 +26,8 @@ pub(crate) struct Selection {
 enum Expression {
     Constant(Value),
     Variable(usize),
-    /// A field of the record: its number, and its path.
-    Field(usize, Vec<Value>),
+    /// A field of the record: its number, and those of the objects that it lies in.
+    Field(usize, Vec<usize>),
     HasField(usize),
     /// The output of the left side of a pipe. It is never the record.
     Input,
@@ -54,7 +54,6 @@ struct Builder<'b> {
 
 /// The parts of a record that expressions read.
 struct Scope<'r> {
-    json: &'r str,
     fields: &'r [Option<&'r str>],
     variables: &'r [Value],
 }
@@ -78,7 +77,7 @@ impl Selection {
         }
         let fields = &mut [None; FIELDS_MAX][..self.count];
         self.fields.find_into(Some(json.as_bytes()), fields).ok()?;
-        Some(Scope { json, fields, variables }.evaluate(&self.condition, &Value::Null)?.is_true())
+        Some(Scope { fields, variables }.evaluate(&self.condition, &Value::Null)?.is_true())
     }
 }
 
@@ -153,7 +152,9 @@ impl Builder<'_> {
             let name = |step: &&Term<'_>| literal_text(step).filter(|name| name.parse::<usize>().is_err());
             let names: Vec<_> = steps.iter().map_while(name).collect();
             steps.drain(..names.len());
-            Expression::Field(self.field(&names)?, names.into_iter().map(Value::from).collect())
+            let parents =
+                (1..names.len()).map(|length| self.field(&names[..length])).collect::<Option<_>>()?;
+            Expression::Field(self.field(&names)?, parents)
         } else {
             self.expression(start, on_record)?
         };
@@ -176,17 +177,9 @@ fn binary(left: Expression, operation: Operation, right: Expression) -> Expressi
 }
 
 impl Scope<'_> {
-    /// Returns true if the text shows that all members with this name, at any level, are objects or null.
-    fn is_object_or_null(&self, name: &Value) -> bool {
-        let Some(name) = name.as_text() else { return false };
-        let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-@$".contains(&byte));
-        // Only these escapes can hide a plain name.
-        let may_be_hidden = self.json.contains('\\') && self.json.contains("\\u00");
-        let mut values = self.json.match_indices(&**name).filter_map(|(at, _)| {
-            let after = self.json[at + name.len()..].strip_prefix('"')?;
-            Some(after.trim_ascii_start().strip_prefix(':')?.trim_ascii_start())
-        });
-        is_plain && !name.is_empty() && !may_be_hidden && values.all(|value| value.starts_with(['{', 'n']))
+    /// Returns true if a field is an object or null, or does not exist.
+    fn is_object_or_null(&self, number: usize) -> bool {
+        self.fields[number].is_none_or(|json| matches!(json.as_bytes(), [b'{' | b'n', ..]))
     }
 
     fn evaluate(&self, expression: &Expression, input: &Value) -> Option<Value> {
@@ -195,13 +188,11 @@ impl Scope<'_> {
             Expression::Variable(at) => self.variables[*at].clone(),
             Expression::Input => input.clone(),
             Expression::HasField(number) => self.fields[*number].is_some().into(),
-            Expression::Field(number, path) => match self.fields[*number] {
+            Expression::Field(number, parents) => match self.fields[*number] {
                 Some(json) => Value::from_valid(json, |part| part.into()),
-                None if path[..path.len() - 1].iter().all(|parent| self.is_object_or_null(parent)) => {
-                    Value::Null
-                }
+                None if parents.iter().all(|parent| self.is_object_or_null(*parent)) => Value::Null,
                 // A parent that is neither an object nor null is an error.
-                None => Value::parse(self.json).ok()?.get_path(path).ok()?,
+                None => return None,
             },
             Expression::Binary(left, operation, right) => {
                 let left = self.evaluate(left, input)?;
