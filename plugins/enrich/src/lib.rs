@@ -129,8 +129,10 @@ fn key_in(object: &mut JsonObject<'_>, path: &str) -> Result<Option<String>> {
 fn set(object: &mut JsonObject<'_>, field: &str, value: &[u8]) -> Result<()> {
     let text = std::str::from_utf8(value)
         .map_err(|_| Error::reject("the value in the table is not text, so it can't be a part of JSON"))?;
-    check_json_nesting(value)?;
-    object.set_json(field, text).or_else(|_| object.set(field, text))
+    object.set_json(field, text).or_else(|_| {
+        check_json_nesting(value)?;
+        object.set(field, text)
+    })
 }
 
 #[cfg(test)]

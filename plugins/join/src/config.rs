@@ -111,7 +111,7 @@ impl Plan {
         let (value, partner) = (value.text(), partner.map_or("null", Json::text));
         let [first, second] = if side == 0 { [value, partner] } else { [partner, value] };
         let [first_name, second_name] = self.sides.each_ref().map(|side| side.name.as_str());
-        format!("{{{first_name}:{first},{second_name}:{second}}}")
+        ["{", first_name, ":", first, ",", second_name, ":", second, "}"].concat()
     }
 }
 

@@ -233,7 +233,7 @@ fn canonical(json: &str) -> Result<Cow<'_, str>> {
     let is_escaped = json.starts_with('"') && json.contains('\\');
     let is_decimal = json.starts_with(|first: char| first == '-' || first.is_ascii_digit())
         && !json.bytes().all(|byte| byte.is_ascii_digit());
-    Ok(match Decimal::parse(json).filter(|_| is_decimal) {
+    Ok(match is_decimal.then(|| Decimal::parse(json)).flatten() {
         Some(number) => number.to_string().into(),
         None if is_escaped => serde_json::Value::from(unescaped(json)?).to_string().into(),
         None => json.into(),
