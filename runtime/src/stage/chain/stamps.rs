@@ -89,6 +89,10 @@ impl Stamps {
 
     /// Returns the time with which a record of the stage's input has reached the plugin with timers.
     pub(in crate::stage) fn at_timers(&self, origin: u32) -> i64 {
+        // Mostly, each record has passed.
+        if let Some((_, time)) = self.passed.get(origin as usize).filter(|(other, _)| *other == origin) {
+            return *time;
+        }
         let found = self.passed.binary_search_by_key(&origin, |(origin, _)| *origin);
         found.map_or(i64::MIN, |at| self.passed[at].1)
     }
