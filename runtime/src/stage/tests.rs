@@ -215,6 +215,22 @@ async fn records_keep_their_partition_order_and_timestamp() {
 }
 
 #[tokio::test]
+async fn large_batches_of_a_repartition_topic_are_compressed() {
+    let (fixture, topic) = (Fixture::new(), "__by.test.stage");
+    fixture.cluster.create_topic(topic, 1);
+    fixture.apply(vec![StageSpec { to: vec![topic.into()], ..fixture.stage(&[]) }]).await;
+    fixture.append(0, &["few"]);
+    fixture.until_committed(0, 1).await;
+    fixture.append(0, &["many"; 2000]);
+    fixture.until_committed(0, 2001).await;
+    let codec = |bytes: &Bytes| RecordBatch::new(bytes).unwrap().compression().unwrap();
+    let codecs: Vec<_> = fixture.cluster.read(topic, 0).iter().map(codec).collect();
+    assert_eq!(codecs, [Compression::None, Compression::Zstd]);
+    assert_eq!(values(&fixture.cluster, topic, 0)[1..], ["many"; 2000]);
+    fixture.runtime.shutdown().await;
+}
+
+#[tokio::test]
 async fn compressed_batches_are_read_and_written() {
     let fixture = Fixture::new();
     for compression in Compression::ALL {

@@ -20,6 +20,9 @@ const BATCH_BYTES_MAX: usize = 1024 * 1024 - 4096;
 const OVERHEAD_BYTES_MAX: usize = 128;
 /// The share of a topic's limit that is reserved for codecs, which make incompressible bytes longer: 1 / 256.
 const CODEC_SLACK_SHARE: usize = 256;
+/// Batches of a repartition topic are compressed from this size on, even if the stage does not compress. Smaller ones would
+/// shrink little, and would take longer.
+const REPARTITION_COMPRESSED_BYTES_MIN: usize = 16 * 1024;
 
 /// Gathers records into batches. A topic is identified by its index.
 pub(crate) struct Assembler {
@@ -223,7 +226,14 @@ impl Assembler {
 
     fn close(&mut self, topic: usize, partition: i32) {
         let at = usize::try_from(partition).expect("partitions are checked before");
-        if let Some(batch) = self.topics[topic].batches[at].take().filter(|batch| !batch.is_empty()) {
+        let open = &mut self.topics[topic];
+        if let Some(mut batch) = open.batches[at].take().filter(|batch| !batch.is_empty()) {
+            if open.is_repartitioned
+                && self.compression == Compression::None
+                && batch.size_in_bytes() >= REPARTITION_COMPRESSED_BYTES_MIN
+            {
+                batch = batch.compression(Compression::Zstd);
+            }
             let records = batch.records_count().unsigned_abs();
             self.put_finished(topic, partition, records, finished(batch));
         }
