@@ -1,7 +1,7 @@
 //! The state during one call of a plugin. Its changes are kept apart until the call has succeeded.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::sync::{Arc, Mutex};
 
 use millstream_port::{Changelog, StateError};
@@ -25,8 +25,8 @@ const ENTRY_OVERHEAD_BYTES: usize = 1024;
 /// Bytes of the keys that are noted for one table in one call.
 const LOOKED_UP_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// For each table whose look-ups are noted, the keys and their bytes.
-type LookedUp = BTreeMap<String, (Vec<Vec<u8>>, usize)>;
+/// For each table whose look-ups are noted, the bytes of the keys, and the place of each key in them.
+type LookedUp = BTreeMap<String, (Vec<u8>, Vec<Range<usize>>)>;
 
 /// The formats of a store that a version of the plugin can read.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -94,8 +94,9 @@ impl StateChanges {
     }
 
     /// Returns the keys that the call has looked up in a table that [`StateCall::noting`] has named.
-    pub(super) fn looked_up(&self, table: &str) -> &[Vec<u8>] {
-        self.looked_up.get(table).map_or(&[][..], |(keys, _)| keys)
+    pub(super) fn looked_up(&self, table: &str) -> impl Iterator<Item = &[u8]> + use<'_> {
+        let noted = self.looked_up.get(table).into_iter();
+        noted.flat_map(|(bytes, places)| places.iter().map(move |place| &bytes[place.clone()]))
     }
 
     /// True if the call has changed one of these keys in any store.
@@ -178,18 +179,20 @@ impl StateCall {
     /// Lets the call note the keys that it looks up in these tables.
     pub(crate) fn noting<'a>(self, tables: impl Iterator<Item = &'a str>) -> Self {
         Self {
-            looked_up: Mutex::new(tables.map(|table| (table.to_owned(), (Vec::new(), 0))).collect()),
+            looked_up: Mutex::new(tables.map(|table| (table.to_owned(), Default::default())).collect()),
             ..self
         }
     }
 
     fn note(&self, store: &str, keys: &[Vec<u8>]) {
         let mut looked_up = self.looked_up.lock().expect("no code panics while it holds this lock");
-        if let Some((noted, bytes)) =
-            looked_up.get_mut(store).filter(|(_, bytes)| *bytes < LOOKED_UP_BYTES_MAX)
+        if let Some((bytes, places)) = looked_up.get_mut(store)
+            && bytes.len() + size_of_val(places.as_slice()) < LOOKED_UP_BYTES_MAX
         {
-            *bytes += keys.iter().map(|key| size_of_val(key) + key.len()).sum::<usize>();
-            noted.extend_from_slice(keys);
+            for key in keys {
+                places.push(bytes.len()..bytes.len() + key.len());
+                bytes.extend_from_slice(key);
+            }
         }
     }
 
@@ -279,7 +282,7 @@ impl StateCall {
             )));
         }
         let has_values = wanted.iter().any(|(_, value, _)| value.is_some());
-        let (mut changes, mut whole) = (Changes::default(), Vec::new());
+        let (mut changes, mut whole) = (Changes::with_capacity(wanted.len()), Vec::new());
         for (key, value, lifetime_ms) in wanted {
             let bytes = store.len() + key.len() + value.as_ref().map_or(0, Vec::len);
             if bytes > ENTRY_BYTES_MAX - ENTRY_OVERHEAD_BYTES {
@@ -314,7 +317,7 @@ impl StateCall {
     }
 
     pub(crate) fn set_timers(&mut self, timers: &[Timer]) -> Result<(), CallError> {
-        let mut changes = Changes::default();
+        let mut changes = Changes::with_capacity(timers.len());
         for timer in timers {
             if timer.at < 0 || timer.key.len() > ENTRY_BYTES_MAX - ENTRY_OVERHEAD_BYTES {
                 let (at, bytes) = (timer.at, timer.key.len());
@@ -329,7 +332,7 @@ impl StateCall {
     }
 
     pub(crate) fn cancel_timers(&mut self, timers: &[Timer]) -> Result<(), CallError> {
-        let mut changes = Changes::default();
+        let mut changes = Changes::with_capacity(timers.len());
         for timer in timers {
             changes.delete(&timer.to_key());
         }

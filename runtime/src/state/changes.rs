@@ -11,7 +11,7 @@ use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 
 use super::entry::Entry;
-use super::key::sorted;
+use super::key::{is_of_host, sorted};
 use super::local_store::StoreChange;
 
 /// Memory of a change besides its key and its value.
@@ -31,8 +31,17 @@ pub(crate) struct Changes {
     by_key: HashTable<(u32, u32)>,
     /// Has a random seed, because users choose the keys.
     hasher: RandomState,
-    /// The indexes of the first places, in the order of their keys. Later places are added when the order is needed.
-    order: Mutex<Arc<Vec<u32>>>,
+    order: Mutex<Order>,
+    /// Has only the host's keys, so that the search for due timers does not sort those of the plugin.
+    host_order: Mutex<Order>,
+}
+
+/// Indexes of places in the order of their keys. New places are added when the order is needed.
+#[derive(Debug, Default)]
+struct Order {
+    indexes: Arc<Vec<u32>>,
+    /// The number of places that there were then.
+    places: usize,
 }
 
 /// The place of a change in the buffer.
@@ -59,6 +68,11 @@ impl Place {
 }
 
 impl Changes {
+    /// Returns no changes, with room for the places of this many.
+    pub(super) fn with_capacity(keys: usize) -> Self {
+        Self { places: Vec::with_capacity(keys), by_key: HashTable::with_capacity(keys), ..Self::default() }
+    }
+
     pub(super) fn put(&mut self, key: &[u8], entry: &Entry<impl AsRef<[u8]>>) {
         self.set(key, |buffer| entry.encode_into(buffer));
     }
@@ -141,13 +155,13 @@ impl Changes {
     }
 
     /// Returns all changes in the order of their keys.
-    pub(super) fn sorted(&self) -> impl Iterator<Item = StoreChange<'_>> {
-        self.in_order(self.order(), 0..self.len())
+    pub(super) fn sorted(&self) -> impl ExactSizeIterator<Item = StoreChange<'_>> {
+        self.in_order(self.order(false), 0..self.len())
     }
 
     /// Returns the changes of a range in the order of their keys.
     pub(super) fn range(&self, range: Range<&[u8]>) -> impl Iterator<Item = StoreChange<'_>> + use<'_> {
-        let order = self.order();
+        let order = self.order(is_of_host(range.start) && is_of_host(range.end));
         let positions = self.count_before(&order, range.start)..self.count_before(&order, range.end);
         self.in_order(order, positions)
     }
@@ -156,7 +170,7 @@ impl Changes {
         &self,
         order: Arc<Vec<u32>>,
         positions: Range<usize>,
-    ) -> impl Iterator<Item = StoreChange<'_>> {
+    ) -> impl ExactSizeIterator<Item = StoreChange<'_>> {
         positions.map(move |position| self.change(order[position] as usize))
     }
 
@@ -164,21 +178,27 @@ impl Changes {
         order.partition_point(|index| self.change(*index as usize).0 < key)
     }
 
-    /// Returns the indexes of all places in the order of their keys.
-    fn order(&self) -> Arc<Vec<u32>> {
-        let mut order = self.order.lock().expect("no code panics while it holds this lock");
-        if order.len() < self.len() {
-            let (mut merged, mut earlier) = (Vec::with_capacity(self.len()), order.as_slice());
-            for index in sorted(order.len()..self.len(), |index| self.change(index).0) {
+    /// Returns the indexes of all places, or of those with keys of the host, in the order of their keys.
+    fn order(&self, is_host_only: bool) -> Arc<Vec<u32>> {
+        let order = if is_host_only { &self.host_order } else { &self.order };
+        let mut order = order.lock().expect("no code panics while it holds this lock");
+        let new =
+            (order.places..self.len()).filter(|index| !is_host_only || is_of_host(self.change(*index).0));
+        let new = sorted(new, |index| self.change(index).0);
+        if !new.is_empty() {
+            let mut earlier = order.indexes.as_slice();
+            let mut merged = Vec::with_capacity(earlier.len() + new.len());
+            for index in new {
                 let before;
                 (before, earlier) = earlier.split_at(self.count_before(earlier, self.change(index).0));
                 merged.extend_from_slice(before);
                 merged.push(u32::try_from(index).expect("it was stored as such"));
             }
             merged.extend_from_slice(earlier);
-            *order = Arc::new(merged);
+            order.indexes = Arc::new(merged);
         }
-        Arc::clone(&order)
+        order.places = self.len();
+        Arc::clone(&order.indexes)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -217,8 +237,14 @@ mod tests {
 
     /// Returns few keys, so that they repeat. Some differ only in their length, or only behind a long common start.
     fn key() -> impl Strategy<Value = Vec<u8>> {
-        let key = |(start, rest): (usize, Vec<u8>)| [vec![0; start], rest].concat();
-        (prop_oneof![Just(0), Just(15), Just(40)], vec(0..3_u8, 0..3)).prop_map(key)
+        let key =
+            |(store, start, rest): (&str, usize, Vec<u8>)| [store.into(), vec![0; start], rest].concat();
+        (
+            prop_oneof![Just(""), Just("@"), Just("a")],
+            prop_oneof![Just(0), Just(15), Just(40)],
+            vec(0..3_u8, 0..3),
+        )
+            .prop_map(key)
     }
 
     proptest! {

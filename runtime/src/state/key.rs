@@ -53,20 +53,37 @@ pub(super) fn of_host() -> Range<Vec<u8>> {
 }
 
 /// Returns indexes in the order of their keys.
-pub(super) fn sorted<'a>(indexes: Range<usize>, key_of: impl Fn(usize) -> &'a [u8]) -> Vec<usize> {
-    // The first bytes of a key decide most comparisons. They are compared as a number, without reading the key again.
-    let with_head = |index: usize| {
-        let (key, mut head) = (key_of(index), [0; size_of::<u128>()]);
-        let bytes = key.len().min(head.len());
-        head[..bytes].copy_from_slice(&key[..bytes]);
-        (u128::from_be_bytes(head), index)
-    };
-    let mut heads: Vec<(u128, usize)> = indexes.map(with_head).collect();
-    heads.sort_unstable_by_key(|(head, _)| *head);
-    for same in heads.chunk_by_mut(|a, b| a.0 == b.0) {
-        same.sort_unstable_by_key(|(_, index)| key_of(*index));
+pub(super) fn sorted<'a>(
+    indexes: impl Iterator<Item = usize>,
+    key_of: impl Fn(usize) -> &'a [u8],
+) -> Vec<usize> {
+    let mut heads: Vec<(u128, usize)> = indexes.map(|index| (0, index)).collect();
+    // The second round is for keys with a long common start, such as those of timers.
+    for same_start in sort_by_heads(&mut heads, &key_of) {
+        for same in sort_by_heads(same_start, &key_of) {
+            same.sort_unstable_by_key(|(_, index)| key_of(*index));
+        }
     }
     heads.into_iter().map(|(_, index)| index).collect()
+}
+
+/// Sorts indexes by the first bytes behind the common start of their keys. These decide most comparisons, and are compared as
+/// a number. Returns the groups whose order is still open.
+fn sort_by_heads<'h, 'a>(
+    heads: &'h mut [(u128, usize)],
+    key_of: &dyn Fn(usize) -> &'a [u8],
+) -> impl Iterator<Item = &'h mut [(u128, usize)]> + use<'h> {
+    let common = heads.iter().map(|(_, index)| key_of(*index)).reduce(|common, key| {
+        &common[..common.iter().zip(key).take_while(|(one, other)| one == other).count()]
+    });
+    for (head, index) in heads.iter_mut() {
+        let (rest, mut bytes) = (&key_of(*index)[common.map_or(0, <[u8]>::len)..], [0; size_of::<u128>()]);
+        let count = rest.len().min(bytes.len());
+        bytes[..count].copy_from_slice(&rest[..count]);
+        *head = u128::from_be_bytes(bytes);
+    }
+    heads.sort_unstable_by_key(|(head, _)| *head);
+    heads.chunk_by_mut(|a, b| a.0 == b.0).filter(|same| same.len() > 1)
 }
 
 /// Returns the range of a store's keys from `start` on and before `end`; without an end, to the last one.

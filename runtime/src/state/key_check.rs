@@ -107,8 +107,7 @@ impl KeyCheck {
         // Two readers of one partition need two names.
         let reader = Changelog { stage: format!("{}{TABLE_SEPARATOR}", stage.stage), ..stage.clone() };
         for table in &self.tables {
-            let keys = call.looked_up(&table.name);
-            if keys.is_empty() {
+            if call.looked_up(&table.name).next().is_none() {
                 continue;
             }
             let mut surveys = self.surveys.lock().await;
@@ -116,7 +115,9 @@ impl KeyCheck {
             let survey = surveys.entry(Some(table.name.clone())).or_insert_with(new);
             survey.update(&*self.backend.changelogs, &reader, self.clock.monotonic()).await;
             let at = KeyPlace { topic: 0, partition: input.partition };
-            if let Some(misplaced) = keys.iter().find_map(|key| survey.sample.misplaced(key, at)) {
+            if let Some(misplaced) =
+                call.looked_up(&table.name).find_map(|key| survey.sample.misplaced(key, at))
+            {
                 return Err(self.table_failure(table, &misplaced, partitions));
             }
             self.warn_if_blind(&survey.sample, "write \"partitioned: false\" for the table");

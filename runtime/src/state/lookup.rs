@@ -1,4 +1,4 @@
-//! A look-up of several keys, one layer after the other. The keys are sorted first: neighbours share the pages of a store.
+//! A look-up of several keys, one layer after the other. The keys that reach a store are sorted: neighbours share its pages.
 
 use std::ops::ControlFlow;
 
@@ -22,9 +22,9 @@ impl<'a> Lookup<'a> {
         Self { values: vec![None; keys.len()], keys, room: Some(bytes_max) }
     }
 
-    /// Returns the indexes of all keys, in the order of the keys.
+    /// Returns the indexes of all keys.
     pub(super) fn all(&self) -> Vec<usize> {
-        sorted(0..self.keys.len(), |at| self.keys[at])
+        (0..self.keys.len()).collect()
     }
 
     pub(super) fn key(&self, at: usize) -> &[u8] {
@@ -54,6 +54,7 @@ impl<'a> Lookup<'a> {
         if wanted.is_empty() {
             return Ok(());
         }
+        let wanted = sorted(wanted.iter().copied(), |at| self.keys[at]);
         let keys: Vec<&[u8]> = wanted.iter().map(|at| self.keys[*at]).collect();
         let mut outcome = Ok(());
         store.get_each(&keys, &mut |at, value| match Entry::decode(value) {

@@ -56,6 +56,9 @@ struct Memory {
     formats: BTreeSet<(String, u32)>,
     /// For each clock, a time before which no timer is due.
     quiet_until: [i64; TimerClock::ALL.len()],
+    /// For each clock, a key before which there is no timer. The changes keep the keys of timers that have fired, and a search
+    /// from the beginning would pass all of them.
+    timers_from: [Vec<u8>; TimerClock::ALL.len()],
     /// The next offsets of the stage's input.
     positions: BTreeMap<Arc<str>, i64>,
 }
@@ -106,6 +109,7 @@ impl PartitionState {
             is_time_asked: false,
             formats,
             quiet_until: [i64::MIN; TimerClock::ALL.len()],
+            timers_from: TimerClock::ALL.map(|clock| clock.keys(0, None).start),
             positions,
         });
         let state =
@@ -188,9 +192,12 @@ impl PartitionState {
         self.settle();
         let mut memory = self.lock();
         for (key, _) in changes.iter().filter(|(key, value)| is_of_host(key) && value.is_some()) {
-            for (quiet_until, clock) in memory.quiet_until.iter_mut().zip(TimerClock::ALL) {
-                *quiet_until =
-                    Timer::of_key(clock, key).map_or(*quiet_until, |timer| timer.at.min(*quiet_until));
+            for (at, clock) in TimerClock::ALL.into_iter().enumerate() {
+                let Some(timer) = Timer::of_key(clock, key) else { continue };
+                memory.quiet_until[at] = memory.quiet_until[at].min(timer.at);
+                if key < memory.timers_from[at].as_slice() {
+                    key.clone_into(&mut memory.timers_from[at]);
+                }
             }
             memory.formats.extend(format_of(key));
         }
@@ -277,8 +284,9 @@ impl PartitionState {
             return Ok(Vec::new());
         }
         let mut due = Vec::new();
-        let mut next = i64::MAX;
-        self.copy.scan(&memory.layers(&[]), clock.keys(0, None), &mut |key, _| {
+        let (mut next, mut first, end) = (i64::MAX, None, clock.keys(0, None).end);
+        self.copy.scan(&memory.layers(&[]), memory.timers_from[at].clone()..end.clone(), &mut |key, _| {
+            first.get_or_insert_with(|| key.to_vec());
             let Some(timer) = Timer::of_key(clock, key) else { return ControlFlow::Continue(()) };
             if timer.at > now || due.len() == at_most {
                 next = timer.at;
@@ -287,6 +295,7 @@ impl PartitionState {
             due.push(timer);
             ControlFlow::Continue(())
         })?;
+        memory.timers_from[at] = first.unwrap_or(end);
         if due.is_empty() {
             memory.quiet_until[at] = next;
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millstream_record::{BatchBuilder, RecordBatch};
 
-use super::key::{key_of, range_of};
+use super::key::range_of;
 use crate::batch::{InputBatch, Position};
 
 /// The clock that makes a timer due.
@@ -57,17 +57,22 @@ impl TimerClock {
 
     /// Returns the range of the keys of timers from `start` on and before `end`.
     pub(super) fn keys(self, start: i64, end: Option<i64>) -> Range<Vec<u8>> {
-        let time = |at: i64| format!("{:0TIME_DIGITS$x}", at.max(0)).into_bytes();
-        range_of(self.store(), &time(start), end.map(time).as_deref())
+        range_of(self.store(), &digits(start), end.map(digits).as_ref().map(|end| end.as_slice()))
     }
+}
+
+/// Returns a time as hexadecimal digits.
+fn digits(at: i64) -> [u8; TIME_DIGITS] {
+    let bytes = at.max(0).to_be_bytes();
+    std::array::from_fn(|digit| {
+        let byte = bytes[digit / 2];
+        b"0123456789abcdef"[usize::from(if digit % 2 == 0 { byte >> 4 } else { byte & 15 })]
+    })
 }
 
 impl Timer {
     pub(super) fn to_key(&self) -> Vec<u8> {
-        let Self { clock, at, key } = self;
-        let mut place = format!("{:0TIME_DIGITS$x}/", at.max(&0)).into_bytes();
-        place.extend_from_slice(key);
-        key_of(clock.store(), &place)
+        [self.clock.store().as_bytes(), b"/", &digits(self.at), b"/", &self.key].concat()
     }
 
     /// Returns the timer with this key; none if the key is another one.
@@ -122,6 +127,7 @@ mod tests {
         let within: Vec<bool> = keys.iter().map(|timer| range.contains(&timer.to_key())).collect();
         assert_eq!(within, [false, true, true, true, false]);
         assert!(TimerClock::Event.keys(0, None).contains(&keys[4].to_key()));
+        assert_eq!(timer(0x1a2b, "k").to_key(), b"@timer-event/0000000000001a2b/k");
         for timer in keys {
             assert_eq!(Timer::of_key(TimerClock::Event, &timer.to_key()), Some(timer));
         }
