@@ -40,7 +40,7 @@ mod timer;
 pub use budget::StateBudget;
 pub use call::UsedFormats;
 pub use local_store::{
-    EachEntry, EachValue, LocalStore, LocalStores, Saved, StateBackend, StoreChange, StoreSize,
+    EachEntry, EachValue, LocalStore, LocalStores, Saved, SortedChanges, StateBackend, StoreChange, StoreSize,
 };
 pub use memory::MemoryStores;
 pub use millstream_port::{

@@ -5,8 +5,10 @@
 //! topic is deleted, and the runtime reads the changelog from its beginning.
 
 mod allocator;
+mod block;
 mod file;
 mod files;
+mod merge;
 mod metrics;
 mod store;
 #[cfg(test)]

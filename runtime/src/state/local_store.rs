@@ -42,6 +42,9 @@ pub struct StoreSize {
 /// A change of one key; none deletes it.
 pub type StoreChange<'a> = (&'a [u8], Option<&'a [u8]>);
 
+/// Changes of different keys, in the order of the keys.
+pub type SortedChanges<'a, 'c> = dyn ExactSizeIterator<Item = StoreChange<'c>> + 'a;
+
 /// Receives an entry of a scan, and returns whether to continue.
 pub type EachEntry<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
@@ -69,12 +72,9 @@ pub trait LocalStore: Send + Sync {
     /// Passes the entries from `start` on and before `end` to `each`, in the order of their keys.
     fn scan(&self, start: &[u8], end: &[u8], each: &mut EachEntry<'_>) -> Result<(), StateError>;
 
-    /// Writes all changes together, and `saved` with them. They are on disk when this returns. The keys are sorted.
-    fn write(
-        &self,
-        changes: &mut dyn Iterator<Item = StoreChange<'_>>,
-        saved: Saved,
-    ) -> Result<(), StateError>;
+    /// Writes the changes, and then `saved`. They are on disk when this returns. Readers may see some of the changes before,
+    /// and a crash may leave some. The first write is atomic, so only a store that knows its age has entries.
+    fn write(&self, changes: &mut SortedChanges<'_, '_>, saved: Saved) -> Result<(), StateError>;
 
     fn size(&self) -> Result<StoreSize, StateError>;
 }

@@ -12,7 +12,7 @@ use super::changes::Changes;
 use super::copy::LocalCopy;
 use super::entry::Entry;
 use super::key::{range_of, within};
-use super::local_store::{EachEntry, EachValue, LocalStore, LocalStores, Saved, StoreChange, StoreSize};
+use super::local_store::{EachEntry, EachValue, LocalStore, LocalStores, Saved, SortedChanges, StoreSize};
 use super::partition::PartitionState;
 use crate::clock::SystemClock;
 
@@ -85,11 +85,7 @@ impl LocalStore for MemoryStore {
         Ok(())
     }
 
-    fn write(
-        &self,
-        changes: &mut dyn Iterator<Item = StoreChange<'_>>,
-        saved: Saved,
-    ) -> Result<(), StateError> {
+    fn write(&self, changes: &mut SortedChanges<'_, '_>, saved: Saved) -> Result<(), StateError> {
         let mut content = self.lock();
         for (key, value) in changes {
             match value {

@@ -1,32 +1,36 @@
 //! The redb file of a local store. docs/FORMAT.md describes it.
 
-use std::ops::Bound;
 use std::path::Path;
 
 use millstream_base::caught_panic;
-use millstream_runtime::state::{EachValue, Saved, StoreChange, StoreSize};
+use millstream_runtime::state::{EachValue, Saved, SortedChanges, StoreSize};
 use redb::{
-    Builder, Cursor, Database, Durability, Error, OwnedRange, ReadOnlyTable, ReadableDatabase, ReadableTable,
-    ReadableTableMetadata, TableDefinition, TableError, WriteTransaction,
+    Builder, Database, Durability, Error, ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition,
+    TableError, WriteTransaction,
 };
 use serde::{Deserialize, Serialize};
 
 use super::TOMBSTONES_KEPT_MS;
+use super::block::{Entries, Found, seal, verified};
 use super::files::FileLease;
+use super::merge::Merge;
 
-const FORMAT_VERSION: u32 = 1;
+const FORMAT_VERSION: u32 = 2;
 
 /// A store without writes for this time is built again. Compaction may have removed tombstones that it has not read
 /// yet, and it would keep the deleted keys.
 const AGE_MAX_MS: i64 = TOMBSTONES_KEPT_MS / 2;
 
-/// The entries of the store. Each value has a checksum.
-const ENTRIES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("entries");
+/// Each [block](super::block), by the start of its range.
+const BLOCKS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("blocks");
 /// One row with the [`Header`].
 const HEADER: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("header");
 const HEADER_KEY: &str = "header";
 
-const CHECKSUM_BYTES: usize = 4;
+/// The file needs room for both versions of the blocks that one transaction replaces. So a transaction replaces only this
+/// fraction (1/16) of a store, or this many bytes of a small one.
+const REPLACED_DIVISOR: u64 = 16;
+const REPLACED_BYTES_MIN: u64 = 4 << 20;
 
 /// The partition of a changelog that a file is a copy of.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,7 +86,7 @@ impl Header {
     }
 }
 
-type Entries = ReadOnlyTable<&'static [u8], &'static [u8]>;
+type Blocks = ReadOnlyTable<&'static [u8], &'static [u8]>;
 
 pub(super) struct StoreFile {
     /// None only while it is dropped.
@@ -117,7 +121,8 @@ impl StoreFile {
     pub(super) fn begin(&self, copy_of: CopyOf) -> Result<(), Error> {
         let mut transaction = self.database().begin_write()?;
         transaction.set_durability(Durability::None)?;
-        transaction.open_table(ENTRIES)?;
+        let empty = Entries::default().encode(0..0, &[], &[]);
+        transaction.open_table(BLOCKS)?.insert(b"".as_slice(), empty.as_slice())?;
         let header =
             Header { format: FORMAT_VERSION, copy_of, next_offset: None, saved_ms: 0, keys: 0, bytes: 0 };
         write_header(&transaction, &header)?;
@@ -126,65 +131,47 @@ impl StoreFile {
 
     /// Passes the value of each key that has one to `each`.
     pub(super) fn get_each(&self, keys: &[&[u8]], each: &mut EachValue<'_>) -> Result<(), Error> {
-        let entries = self.entries()?;
-        for (at, key) in keys.iter().enumerate() {
-            let mut gap = entries.lower_bound(Bound::Included(*key))?;
-            match gap.peek_next()? {
-                Some((found, sealed)) if found.value() == *key => {
-                    if each(at, verified(key, sealed.value())?).is_break() {
-                        break;
-                    }
+        let (blocks, mut keys) = (self.blocks()?, keys.iter().enumerate().peekable());
+        while let Some((_, first)) = keys.peek() {
+            let found = Found::search(&blocks, first)?;
+            let block = found.verify(first)?;
+            while let Some((at, key)) = keys.next_if(|(_, key)| block.covers(key)) {
+                if block.find(key).is_ok_and(|index| each(at, block.entry(index).1).is_break()) {
+                    return Ok(());
                 }
-                _ => check_gap(&mut gap, key)?,
             }
         }
         Ok(())
     }
 
-    /// Returns the entries from `start` on. They are not verified.
-    pub(super) fn entries_from(
-        &self,
-        start: &[u8],
-    ) -> Result<OwnedRange<&'static [u8], &'static [u8]>, Error> {
-        let entries = self.entries()?;
-        check_gap(&mut entries.lower_bound(Bound::Included(start))?, start)?;
-        Ok(entries.range_owned(start..)?)
+    /// Returns the blocks as they are now.
+    pub(super) fn blocks(&self) -> Result<Blocks, Error> {
+        Ok(self.database().begin_read()?.open_table(BLOCKS)?)
     }
 
-    fn entries(&self) -> Result<Entries, Error> {
-        Ok(self.database().begin_read()?.open_table(ENTRIES)?)
-    }
-
-    pub(super) fn write(
-        &self,
-        changes: &mut dyn Iterator<Item = StoreChange<'_>>,
-        saved: Saved,
-    ) -> Result<(), Error> {
-        let mut transaction = self.database().begin_write()?;
-        // Without it, the first open after a crash reads the whole file. It costs a second sync of each commit.
-        transaction.set_quick_repair(true);
-        let mut header = read_header(&transaction.open_table(HEADER)?)?;
-        let mut entries = transaction.open_table(ENTRIES)?;
-        let mut sealed = Vec::new();
-        for (key, value) in changes {
-            let before = match value {
-                Some(value) => {
-                    seal(&mut sealed, key, value);
-                    header.bytes += (key.len() + value.len()) as u64;
-                    entries.insert(key, sealed.as_slice())?
-                }
-                None => entries.remove(key)?,
-            };
-            if let Some(before) = before {
-                let bytes = key.len() + before.value().len().saturating_sub(CHECKSUM_BYTES);
-                header.bytes = header.bytes.saturating_sub(bytes as u64);
+    /// Writes the changes in one or more transactions, and `saved` with the last one.
+    pub(super) fn write(&self, changes: &mut SortedChanges<'_, '_>, saved: Saved) -> Result<(), Error> {
+        let (count, mut changes) = (changes.len(), changes.peekable());
+        loop {
+            let mut transaction = self.database().begin_write()?;
+            // Without it, the first open after a crash reads the whole file. It costs a second sync of each commit.
+            transaction.set_quick_repair(true);
+            let mut header = read_header(&transaction.open_table(HEADER)?)?;
+            let mut size = header.size();
+            let replaced_bytes_max = REPLACED_BYTES_MIN.max(size.bytes / REPLACED_DIVISOR);
+            Merge::new(&mut transaction.open_table(BLOCKS)?, &mut size, count)
+                .run(&mut changes, replaced_bytes_max)?;
+            (header.keys, header.bytes) = (size.keys, size.bytes);
+            let is_last = changes.peek().is_none();
+            if is_last {
+                (header.next_offset, header.saved_ms) = (Some(saved.next_offset), saved.saved_ms);
+            }
+            write_header(&transaction, &header)?;
+            transaction.commit()?;
+            if is_last {
+                return Ok(());
             }
         }
-        header.keys = entries.len()?;
-        drop(entries);
-        (header.next_offset, header.saved_ms) = (Some(saved.next_offset), saved.saved_ms);
-        write_header(&transaction, &header)?;
-        Ok(transaction.commit()?)
     }
 }
 
@@ -196,20 +183,6 @@ impl Drop for StoreFile {
     }
 }
 
-/// Returns an error if damage may have misled a search for this key. A search ends between two entries. If it went the
-/// wrong way, the entry that has misled it is one of them, or they are not on both sides of the key.
-fn check_gap(gap: &mut Cursor<'_, &'static [u8], &'static [u8]>, key: &[u8]) -> Result<(), Error> {
-    let (before, after) = (gap.peek_prev()?, gap.peek_next()?);
-    for (found, sealed) in before.iter().chain(&after) {
-        verified(found.value(), sealed.value())?;
-    }
-    let is_before = before.is_none_or(|(found, _)| found.value() < key);
-    match is_before && after.is_none_or(|(found, _)| found.value() >= key) {
-        true => Ok(()),
-        false => Err(Error::Corrupted("its keys are not in order".to_owned())),
-    }
-}
-
 fn read_header(table: &impl ReadableTable<&'static str, &'static [u8]>) -> Result<Header, Error> {
     let damaged = || Error::Corrupted("it has no valid header".to_owned());
     let sealed = table.get(HEADER_KEY)?.ok_or_else(damaged)?;
@@ -218,30 +191,8 @@ fn read_header(table: &impl ReadableTable<&'static str, &'static [u8]>) -> Resul
 }
 
 fn write_header(transaction: &WriteTransaction, header: &Header) -> Result<(), Error> {
-    let bytes = serde_json::to_vec(header).expect("a header is a JSON object");
-    let mut sealed = Vec::new();
-    seal(&mut sealed, HEADER_KEY.as_bytes(), &bytes);
+    let mut sealed = serde_json::to_vec(header).expect("a header is a JSON object");
+    seal(HEADER_KEY.as_bytes(), &mut sealed);
     transaction.open_table(HEADER)?.insert(HEADER_KEY, sealed.as_slice())?;
     Ok(())
-}
-
-/// Replaces the content of `sealed` with the value and the checksum of key and value. redb has checksums of its pages,
-/// but does not verify them when it reads.
-fn seal(sealed: &mut Vec<u8>, key: &[u8], value: &[u8]) {
-    sealed.clear();
-    sealed.extend_from_slice(value);
-    sealed.extend_from_slice(&checksum(key, value).to_le_bytes());
-}
-
-/// Returns the value of a sealed one, if its checksum is right.
-pub(super) fn verified<'a>(key: &[u8], sealed: &'a [u8]) -> Result<&'a [u8], Error> {
-    let (value, stored) = sealed.split_last_chunk::<CHECKSUM_BYTES>().unwrap_or((&[], &[0; CHECKSUM_BYTES]));
-    match checksum(key, value) == u32::from_le_bytes(*stored) {
-        true => Ok(value),
-        false => Err(Error::Corrupted("the checksum of a value is wrong".to_owned())),
-    }
-}
-
-fn checksum(key: &[u8], value: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(key), value)
 }

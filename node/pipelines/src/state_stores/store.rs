@@ -12,12 +12,13 @@ use std::sync::{Arc, MutexGuard};
 
 use millstream_base::caught_panic;
 use millstream_runtime::state::{
-    EachEntry, EachValue, LocalStore, Saved, StateError, StoreChange, StoreSize,
+    EachEntry, EachValue, LocalStore, Saved, SortedChanges, StateError, StoreSize,
 };
 use rustix::io::Errno;
 
 use super::FULL_DISK_REMEDY;
-use super::file::{CopyOf, StoreFile, verified};
+use super::block::Found;
+use super::file::{CopyOf, StoreFile};
 use super::files::{FileLease, Files, Slot, State};
 
 pub(super) struct Store {
@@ -137,23 +138,21 @@ impl LocalStore for Store {
             return Ok(());
         }
         let file = self.file()?;
-        let mut entries = self.run_on(&file, |file| file.entries_from(start))?;
-        // `each` is called outside of `run_on`, because its panics are no damage.
-        while let Some((key, sealed)) = self.run_on(&file, |_| Ok(entries.next().transpose()?))? {
-            let value = self.run_on(&file, |_| verified(key.value(), sealed.value()))?;
-            // Compared only now, because a damaged key may seem to be behind the end.
-            if key.value() >= end || each(key.value(), value).is_break() {
-                break;
+        let (blocks, mut from) = (self.run_on(&file, StoreFile::blocks)?, start.to_vec());
+        loop {
+            let found = self.run_on(&file, |_| Found::search(&blocks, &from))?;
+            let block = self.run_on(&file, |_| found.verify(&from))?;
+            let (Ok(first) | Err(first)) = block.find(&from);
+            // `each` is called outside of `run_on`, because its panics are no damage.
+            let mut entries = (first..block.len()).map(|index| block.entry(index));
+            if entries.any(|(key, value)| key >= end || each(key, value).is_break()) || block.covers(end) {
+                return Ok(());
             }
+            block.end.clone_into(&mut from);
         }
-        Ok(())
     }
 
-    fn write(
-        &self,
-        changes: &mut dyn Iterator<Item = StoreChange<'_>>,
-        saved: Saved,
-    ) -> Result<(), StateError> {
+    fn write(&self, changes: &mut SortedChanges<'_, '_>, saved: Saved) -> Result<(), StateError> {
         self.run(|file| file.write(changes, saved))?;
         // A store that is written without a pause is idle only here.
         self.files.resize(&self.slot);

@@ -1,8 +1,9 @@
 //! Tests of local stores, with files that are damaged, cut off, old, or of another topic.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::ops::ControlFlow;
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -96,6 +97,115 @@ fn a_store_has_what_was_written_also_after_a_restart() {
     assert_eq!(scanned(&*store, "a", "z", 1).unwrap(), ["b=3"]);
     assert_eq!(scanned(&*store, "a", "c", 9).unwrap(), ["b=3"]);
     assert_eq!(scanned(&*store, "z", "a", 9).unwrap(), [""; 0]);
+}
+
+type Model<V> = BTreeMap<Vec<u8>, V>;
+
+/// Returns a function that returns numbers below its argument, always the same ones.
+fn dice() -> impl FnMut(usize) -> usize {
+    let mut state = 7_u64;
+    move |sides| {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (state >> 33) as usize % sides
+    }
+}
+
+fn write_all(store: &dyn LocalStore, changes: &Model<Option<Vec<u8>>>, saved: Saved) {
+    store.write(&mut changes.iter().map(|(key, value)| (key.as_slice(), value.as_deref())), saved).unwrap();
+}
+
+/// The writes are small and large, delete whole ranges, and have entries that are larger than each page.
+#[test]
+fn a_store_equals_a_sorted_map() {
+    let (fixture, mut roll, mut model) = (Fixture::new(), dice(), Model::new());
+    let store = fixture.open("one");
+    let key = |number: usize| match number % 500 {
+        0 if number == 0 => Vec::new(),
+        1 => [vec![b'5'; 70_000], number.to_string().into_bytes()].concat(),
+        _ => number.to_string().into_bytes(),
+    };
+    for round in 0..40_u8 {
+        let mut changes = Model::new();
+        let range = key(roll(4000))..key(roll(4000));
+        if round % 5 == 4 {
+            let deleted = model.keys().filter(|key| round == 19 || range.contains(*key));
+            changes.extend(deleted.map(|key| (Vec::clone(key), None)));
+        }
+        for _ in 0..[0, 3, 40, 2000][roll(4)] {
+            let bytes_max = if roll(50) == 0 { 80_000 } else { [1, 30, 1500][usize::from(round) % 3] };
+            changes.insert(key(roll(4000)), (roll(4) > 0).then(|| vec![round; roll(bytes_max)]));
+        }
+        write_all(&*store, &changes, fixture.now(round.into()));
+        for (key, value) in changes {
+            match value {
+                Some(value) => model.insert(key, value),
+                None => model.remove(&key),
+            };
+        }
+        let bytes = model.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum();
+        assert_eq!(store.size(), Ok(StoreSize { keys: model.len() as u64, bytes }));
+        for range in [range, Vec::new()..vec![0xff]] {
+            let mut expected = model.iter().filter(|(key, _)| range.contains(*key));
+            let mut each = |key: &[u8], value: &[u8]| {
+                assert!(
+                    expected.next().is_some_and(|next| next.0 == key && next.1 == value),
+                    "round {round}"
+                );
+                ControlFlow::Continue(())
+            };
+            store.scan(&range.start, &range.end, &mut each).unwrap();
+            assert!(expected.next().is_none(), "round {round}");
+        }
+        let keys: Vec<Vec<u8>> = (0..100).map(|_| key(roll(4000))).collect();
+        let mut found = vec![None; keys.len()];
+        let mut each = |at: usize, value: &[u8]| {
+            found[at] = Some(value.to_vec());
+            ControlFlow::Continue(())
+        };
+        store.get_each(&keys.iter().map(Vec::as_slice).collect::<Vec<_>>(), &mut each).unwrap();
+        assert!(
+            keys.iter().zip(&found).all(|(key, found)| model.get(key) == found.as_ref()),
+            "round {round}"
+        );
+    }
+}
+
+/// Regression: pages had room for only three such entries, and the file kept two versions of most pages.
+#[test]
+fn a_file_is_not_much_larger_than_its_entries() {
+    let (fixture, mut roll) = (Fixture::new(), dice());
+    let store = fixture.open("one");
+    for round in 0..5 {
+        let change = |_| (roll(1 << 31).to_string().into_bytes(), Some(vec![7; 1020]));
+        write_all(&*store, &(0..6000).map(change).collect(), fixture.now(round));
+    }
+    let (on_disk, bytes) = (fixture.path().metadata().unwrap().blocks() * 512, store.size().unwrap().bytes);
+    assert!(on_disk < bytes * 3 / 2, "{on_disk} bytes for {bytes}");
+}
+
+/// The changelog is read on from the offset of the store, so that must not be ahead of any entry.
+#[test]
+fn a_write_that_is_cut_short_keeps_the_old_offset() {
+    let (fixture, killed) = (Fixture::new(), changelog("p", "killed", 0));
+    let store = fixture.open("one");
+    let keys: Vec<[u8; 4]> = (0..6000_u32).map(u32::to_be_bytes).collect();
+    for value in [[1; 1000], [2; 1000]] {
+        let mut changes = keys.iter().map(|key| {
+            if key == &keys[5990] {
+                fs::copy(fixture.path(), fixture.stores.path(&killed)).unwrap();
+            }
+            (key.as_slice(), Some(value.as_slice()))
+        });
+        store.write(&mut changes, fixture.now(value[0].into())).unwrap();
+        let copy = fixture.stores.open(&killed, "one").unwrap();
+        let first_byte = |key: &[u8]| copy.get(key).unwrap().map(|value| value[0]);
+        let left = (copy.saved().unwrap(), first_byte(&keys[0]), first_byte(&keys[5999]));
+        assert_eq!(
+            left,
+            if value[0] == 1 { (None, None, None) } else { (Some(fixture.now(1)), Some(2), Some(1)) }
+        );
+    }
+    assert_eq!(store.saved(), Ok(Some(fixture.now(2))));
 }
 
 /// A copy of the file while the store is open is what a killed process leaves.
