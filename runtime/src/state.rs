@@ -28,6 +28,7 @@ mod memory;
 mod partition;
 mod pool;
 mod prefix_limit;
+mod row_cache;
 mod scan;
 mod size;
 mod stage_states;

@@ -2,7 +2,8 @@
 //!
 //! | share | for | when it is used up |
 //! | --- | --- | --- |
-//! | 3/8 | the caches of local stores | each store gets a smaller cache |
+//! | 2/8 | the caches of local stores | each store gets a smaller cache |
+//! | 1/8 | rows of tables that were looked up | a copy forgets its rows |
 //! | 3/8 | committed changes that local stores don't have yet | whoever adds changes writes the fullest copy first |
 //! | 1/8 | Bloom filters | filters get smaller, and then stores get none |
 //! | 1/8 | records that are being read, writes in progress, and the allocator's overhead | |
@@ -29,6 +30,7 @@ const READERS_MAX: u64 = 16;
 pub struct StateBudget {
     bytes_max: u64,
     caches: Arc<MemoryPool>,
+    rows: Arc<MemoryPool>,
     filters: Arc<MemoryPool>,
     /// The sum of all accounts.
     unsaved: AtomicU64,
@@ -73,7 +75,8 @@ impl StateBudget {
         let readers = (bytes_max / BYTES_PER_READER).clamp(READERS_MIN, READERS_MAX);
         Self {
             bytes_max,
-            caches: MemoryPool::new(bytes_max / 8 * 3),
+            caches: MemoryPool::new(bytes_max / 8 * 2),
+            rows: MemoryPool::new(bytes_max / 8),
             filters: MemoryPool::new(bytes_max / 8),
             unsaved: AtomicU64::new(0),
             copies: AtomicU64::new(0),
@@ -91,6 +94,16 @@ impl StateBudget {
     /// Returns the share of the local stores' caches.
     pub fn caches(&self) -> &Arc<MemoryPool> {
         &self.caches
+    }
+
+    /// Returns the share of the rows of tables, and the most that one copy may take of it.
+    pub(super) fn rows(&self) -> (&Arc<MemoryPool>, u64) {
+        (&self.rows, self.rows.bytes_max() / self.copies.load(Ordering::Relaxed).max(1))
+    }
+
+    /// Returns the memory that is in use, without that of readers and writes.
+    pub fn taken(&self) -> u64 {
+        self.caches.taken() + self.rows.taken() + self.unsaved_bytes() + self.filters.taken()
     }
 
     /// Returns the share of the Bloom filters.

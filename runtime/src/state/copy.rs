@@ -23,6 +23,7 @@ use super::key_filter::KeyFilter;
 use super::local_store::{LocalStore, LocalStores, Saved, StoreSize};
 use super::lookup::Lookup;
 use super::prefix_limit::{growth, lack_of_room};
+use super::row_cache::RowCache;
 use super::scan::scan;
 use crate::clock::SharedClock;
 
@@ -67,6 +68,8 @@ struct Memory {
     recent: Changes,
     /// Older changes, which are being written to it.
     saving: Arc<Changes>,
+    /// Empty unless this is the copy of a table.
+    rows: RowCache,
     /// None if the local store was never written.
     saved: Option<Saved>,
     /// The copy contains all records before this offset. It may contain later ones: reading them again does no harm.
@@ -122,8 +125,8 @@ impl LocalCopy {
         let saved = store.saved()?;
         let account = budget.open_account(&of, store.size()?);
         let next_offset = saved.map_or(bounds.start_offset, |saved| saved.next_offset);
-        let (recent, saving) = (Changes::default(), Arc::default());
-        let memory = Mutex::new(Memory { recent, saving, saved, next_offset, failure: None });
+        let (recent, saving, rows) = Default::default();
+        let memory = Mutex::new(Memory { recent, saving, rows, saved, next_offset, failure: None });
         let (topic_id, clock) = (bounds.topic_id.clone(), Arc::clone(clock));
         Ok(Self {
             of,
@@ -354,14 +357,20 @@ impl LocalCopy {
 
     /// Looks up the keys with these indexes.
     pub(super) fn look_up(&self, lookup: &mut Lookup<'_>, mut wanted: Vec<usize>) -> Result<(), StateError> {
-        for layer in self.usable()?.layers() {
-            lookup.in_layer(layer, &mut wanted);
-        }
+        let writes = {
+            let memory = self.usable()?;
+            memory.layers().into_iter().for_each(|layer| lookup.in_layer(layer, &mut wanted));
+            memory.rows.look_up(lookup, &mut wanted)
+        };
         // A change leaves the layers only after the filter and the store have it.
         let may_have = self.filter.may_have();
         wanted.retain(|at| may_have(lookup.key(*at)));
         lookup.in_store(&*self.store, &wanted)?;
-        self.filter.count_misses(wanted.iter().filter(|at| !lookup.has_value(**at)).count());
+        let misses = wanted.iter().filter(|at| lookup.value(**at).is_none()).count();
+        self.filter.count_misses(misses);
+        if self.form == Form::Table && misses < wanted.len() {
+            self.lock().rows.add(lookup, &wanted, writes, &self.account.budget);
+        }
         Ok(())
     }
 
@@ -473,6 +482,9 @@ impl LocalCopy {
         let written = self.write(&saving, saved);
         let mut memory = self.lock();
         memory.saving = Arc::default();
+        if !saving.is_empty() {
+            memory.rows.note_write();
+        }
         match &written {
             Ok(size) => {
                 memory.saved = Some(saved);

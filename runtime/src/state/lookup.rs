@@ -31,8 +31,8 @@ impl<'a> Lookup<'a> {
         self.keys[at]
     }
 
-    pub(super) fn has_value(&self, at: usize) -> bool {
-        self.values[at].is_some()
+    pub(super) fn value(&self, at: usize) -> Option<&Entry> {
+        self.values[at].as_ref()
     }
 
     /// Looks up the keys with these indexes, and removes those that the layer has changed or deleted.

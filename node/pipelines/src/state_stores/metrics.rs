@@ -31,7 +31,7 @@ impl Collector for StoreMetrics {
             gauge.encode(encoder.encode_descriptor(name, help, unit, gauge.metric_type())?)
         };
         let StateStores { budget, files, .. } = &*self.0;
-        let bytes = budget.caches().taken() + budget.unsaved_bytes() + budget.filters().taken();
+        let bytes = budget.taken();
         let help = "Memory that caches, unsaved changes and Bloom filters of state have taken of state.memory.bytes.max";
         show("node_state_memory", help, Some(&Unit::Bytes), bytes)?;
         show("node_state_open_files", "Local stores of state that are open", None, files.open_count() as u64)

@@ -356,8 +356,8 @@ fn many_stores_share_the_caches_and_the_open_files() {
     for (number, store) in stores.iter().enumerate() {
         assert_eq!(store.get(b"a"), Ok(Some(number.to_string().into_bytes())));
     }
-    // 20 caches of 512 KiB would exceed 3/8 of the budget.
-    assert_eq!((files.open_count(), budget.caches().taken()), (OPEN_MAX, OPEN_MAX as u64 * 256 * 1024));
+    // 20 caches of 256 KiB would exceed 2/8 of the budget.
+    assert_eq!((files.open_count(), budget.caches().taken()), (OPEN_MAX, OPEN_MAX as u64 * 128 * 1024));
     drop(stores);
     assert_eq!((files.divide_caches(), files.open_count(), budget.caches().taken()), (0, 0, 0));
 }

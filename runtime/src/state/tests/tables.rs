@@ -78,6 +78,20 @@ async fn a_table_equals_a_map_wherever_its_keys_are() {
 }
 
 #[tokio::test]
+async fn a_row_that_was_looked_up_changes_with_the_local_store() {
+    let fixture = with_table(1).await;
+    let budget = &fixture.stores.budget;
+    for (timestamp, value) in (1..).zip([Some("Ann"), Some("Bob"), None]) {
+        write(&fixture, 0, timestamp, "a", value);
+        for _ in 0..3 {
+            assert_eq!(seen(&fixture, &["a"], 9).await.get("a").map(String::as_str), value);
+            budget.unsaved_copies_of("").for_each(|copy| copy.save().unwrap());
+        }
+        assert!(budget.rows().0.taken() > 0);
+    }
+}
+
+#[tokio::test]
 async fn offsets_decide_within_a_partition_and_the_default_partitioner_between_equal_timestamps() {
     let fixture = with_table(3).await;
     write(&fixture, 0, 9, "a", Some("first"));
