@@ -7,9 +7,11 @@
 //! topic         the partitions of a topic, and its limits on records
 //! changelog     reads the topics that contain the state of stages
 //! stored_name   the name under which a stage's offsets and state are stored
+//! beat          lets the periodic work of all stages share its wake-ups
 //! contract      the checks that every port must pass (feature `testing`)
 //! ```
 
+mod beat;
 mod changelog;
 mod request;
 mod stage_port;
@@ -19,6 +21,7 @@ mod topic;
 #[cfg(feature = "testing")]
 pub mod contract;
 
+pub use beat::on_beat;
 pub use changelog::{
     CHANGELOG_PREFIX, Changelog, ChangelogBounds, ChangelogPart, Changelogs, Placement, StateError,
     TABLE_SEPARATOR, TopicEnds, changelog_topic,
