@@ -127,6 +127,10 @@ impl Connector for NodeConnector {
         };
         Box::new(StreamTransport::new(open, self.tasks.clone()))
     }
+
+    fn is_local(&self, broker: i32) -> bool {
+        BrokerId(broker) == self.node_id
+    }
 }
 
 /// Reaches the broker of this node without a socket.

@@ -20,6 +20,9 @@ pub(crate) const FETCH_PARTITION_BYTES_MAX: i32 = 1 << 20;
 /// How long the broker may wait for records before it answers a fetch.
 pub(crate) const FETCH_WAIT_MAX: Duration = Duration::from_millis(500);
 
+/// The wait of a fetch grows to this while no records come. The broker answers as soon as it has one.
+pub(crate) const QUIET_FETCH_WAIT_MAX: Duration = Duration::from_secs(5);
+
 /// The size limit of one Produce request, unless a single batch is larger.
 pub(crate) const PRODUCE_BYTES_MAX: usize = 16 << 20;
 
@@ -48,6 +51,9 @@ pub(crate) const METADATA_MAX_AGE: Duration = Duration::from_secs(10);
 
 /// The interval of a member's heartbeats. A member learns of a rebalance this late, and the others wait for it.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The interval of a member that has been alone in its group for a while. It keeps its partitions while a new member waits.
+pub(crate) const LONE_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
 
 const ANONYMOUS: &str = "User:ANONYMOUS";
 

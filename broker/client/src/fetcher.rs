@@ -16,7 +16,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millstream_port::{FetchedPartition, SeekTo, SkipReporter, TopicPartition};
+use millstream_port::{FetchedPartition, SeekTo, SkipReporter, TopicPartition, on_beat};
 use millstream_wire::{ApiKey, ErrorCode};
 use tokio::time::Instant;
 
@@ -25,7 +25,7 @@ use self::leader_request::{Answer, LeaderRequest, PartitionAnswer, drive, first_
 use self::position::{Place, Position};
 use self::whole_batches::{FetchedBatches, whole_batches};
 use super::cluster::Cluster;
-use super::config::FETCH_WAIT_MAX;
+use super::config::{FETCH_WAIT_MAX, QUIET_FETCH_WAIT_MAX};
 use super::error::{ClientError, is_misdirected};
 use super::offsets::{NO_OFFSET, Offsets, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, refused};
 use super::topic_ids::TopicIds;
@@ -44,6 +44,8 @@ pub(crate) struct Fetcher {
     positions: VecDeque<Position>,
     /// At most one request to each leader.
     requests: Vec<LeaderRequest>,
+    /// The time of the last records.
+    fetched_at: Instant,
     pub(super) skips: SkipReporter,
     /// True if a position after the end of its partition is tried again for a while, before reading starts over.
     pub(super) waits_after_end: bool,
@@ -67,6 +69,7 @@ impl Fetcher {
             topics,
             positions,
             requests: Vec::new(),
+            fetched_at: Instant::now(),
             skips: SkipReporter::default(),
             waits_after_end: true,
         }
@@ -93,6 +96,7 @@ impl Fetcher {
             };
             let fetched = self.accept(&request, answer)?;
             if !fetched.is_empty() {
+                self.fetched_at = Instant::now();
                 return Ok(fetched);
             }
         }
@@ -127,10 +131,7 @@ impl Fetcher {
                 Some(Ok(_)) | None => {}
             }
         }
-        // The brokers must not wait longer than until the next retry of a partition that was left out.
-        let wait_max = self
-            .earliest_retry()
-            .map_or(FETCH_WAIT_MAX, |at| FETCH_WAIT_MAX.min(at.saturating_duration_since(now)));
+        let wait_max = self.wait_max(now);
         let mut by_leader: BTreeMap<i32, Vec<&Position>> = BTreeMap::new();
         for position in &self.positions {
             if let Some(Ok(leader)) = leaders.get(&position.partition) {
@@ -150,6 +151,19 @@ impl Fetcher {
             self.requests.push(LeaderRequest::new(&self.cluster, &self.topics, leader, &positions, wait_max));
         }
         Ok(())
+    }
+
+    /// Returns how long a broker may wait for records.
+    fn wait_max(&self, now: Instant) -> Duration {
+        // The client asks another cluster for its leaders while a request waits, which costs more than a fetch.
+        let wait = match now.saturating_duration_since(self.fetched_at) {
+            quiet if quiet > FETCH_WAIT_MAX && !self.cluster.is_external() => {
+                on_beat(quiet.min(QUIET_FETCH_WAIT_MAX))
+            }
+            _ => FETCH_WAIT_MAX,
+        };
+        // The brokers must not wait longer than until the next retry of a partition that was left out.
+        self.earliest_retry().map_or(wait, |at| wait.min(at.saturating_duration_since(now)))
     }
 
     fn earliest_retry(&self) -> Option<Instant> {

@@ -9,14 +9,15 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millstream_port::FetchedPartition;
+use millstream_port::{FetchedPartition, on_beat};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::backoff::{Backoff, retry};
 use super::config::{
-    FETCHES_AHEAD_MAX, HEARTBEAT_INTERVAL, LEAVE_TIMEOUT, METADATA_MAX_AGE, PortConfig, RETRY_TIMEOUT,
+    FETCHES_AHEAD_MAX, HEARTBEAT_INTERVAL, LEAVE_TIMEOUT, LONE_HEARTBEAT_INTERVAL, METADATA_MAX_AGE,
+    PortConfig, RETRY_TIMEOUT,
 };
 use super::error::ClientError;
 use super::fetcher::Fetcher;
@@ -28,6 +29,9 @@ use crate::LOG_TARGET;
 
 /// The wait before a failed heartbeat is sent again. If the coordinator has died, the group waits for this member.
 const HEARTBEAT_RETRY: Duration = Duration::from_millis(100);
+
+/// The members of a stage that starts join within this time.
+const START_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// How long a member that is stopped waits for the answer to its JoinGroup.
 const JOIN_ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
@@ -219,16 +223,20 @@ impl Member {
 
     /// Sends heartbeats until one of them ends the membership.
     async fn keep_alive(&self, membership: &Membership) -> Result<Ended, ClientError> {
-        let mut answered_at = Instant::now();
+        let began = Instant::now();
+        let mut answered_at = began;
         let mut wait = HEARTBEAT_INTERVAL;
         loop {
             tokio::select! {
-                () = tokio::time::sleep(wait) => {}
+                () = tokio::time::sleep(on_beat(wait)) => {}
                 () = self.heartbeat_now.notified() => {}
             }
             let error = match self.group.heartbeat(membership).await {
                 Ok(()) => {
-                    (answered_at, wait) = (Instant::now(), HEARTBEAT_INTERVAL);
+                    answered_at = Instant::now();
+                    let is_lone = membership.is_alone && answered_at - began >= START_TIME_MAX;
+                    let lone = LONE_HEARTBEAT_INTERVAL.min(self.config.session_timeout / 5);
+                    wait = if is_lone { lone.max(HEARTBEAT_INTERVAL) } else { HEARTBEAT_INTERVAL };
                     continue;
                 }
                 Err(error) => error,
@@ -253,7 +261,7 @@ impl Member {
     async fn watch_topics(&self, membership: &Membership) -> Result<Ended, ClientError> {
         let Some(assigned) = &membership.assigned_topics else { return std::future::pending().await };
         loop {
-            tokio::time::sleep(METADATA_MAX_AGE).await;
+            tokio::time::sleep(on_beat(METADATA_MAX_AGE)).await;
             match self.group.has_changed(assigned).await {
                 Ok(false) => {}
                 Ok(true) => return Ok(Ended::Rebalance),

@@ -39,6 +39,8 @@ pub(crate) struct Membership {
     pub(crate) partitions: Vec<TopicPartition>,
     /// The ids of the partitions' topics.
     pub(crate) topics: Arc<TopicIds>,
+    /// True if the group has no other member.
+    pub(crate) is_alone: bool,
     /// For the group's leader: the topics of all members, and how many partitions each had at the assignment.
     pub(crate) assigned_topics: Option<AssignedTopics>,
 }
@@ -118,8 +120,15 @@ impl GroupClient {
         let partitions = decode_assignment(&assignment)?;
         // The topic ids are looked up first, so that the offsets belong to the same topics.
         let topics = Arc::new(TopicIds::find(&self.cluster, &partitions).await?);
-        let Joined { member_id, generation_id, .. } = joined;
-        Ok(Membership { member_id, generation_id, partitions, topics, assigned_topics })
+        let Joined { member_id, generation_id, members, .. } = joined;
+        Ok(Membership {
+            member_id,
+            generation_id,
+            partitions,
+            topics,
+            is_alone: members.len() == 1,
+            assigned_topics,
+        })
     }
 
     async fn join_group(&self, member_id: &mut String) -> Result<Joined, ClientError> {

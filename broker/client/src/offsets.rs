@@ -138,6 +138,7 @@ impl GroupClient {
             let partitions: Vec<TopicPartition> = offsets.iter().map(partition).collect();
             let topics = Arc::new(TopicIds::find(&self.cluster, &partitions).await?);
             let outsider = Membership {
+                is_alone: false,
                 member_id: String::new(),
                 generation_id: -1,
                 partitions,

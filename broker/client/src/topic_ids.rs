@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use millstream_port::TopicPartition;
+use millstream_port::{TopicPartition, on_beat};
 use millstream_wire::ErrorCode;
 use tokio::sync::Notify;
 use uuid::Uuid;
@@ -74,7 +74,7 @@ impl TopicIds {
         let max_age = if is_complete { METADATA_MAX_AGE } else { MISSING_CHECK_INTERVAL };
         loop {
             // The check follows both a timeout and a notification.
-            let _ = tokio::time::timeout(max_age, self.check_now.notified()).await;
+            let _ = tokio::time::timeout(on_beat(max_age), self.check_now.notified()).await;
             match self.are_current(cluster).await {
                 Ok(true) => {}
                 Ok(false) => return,

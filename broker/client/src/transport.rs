@@ -41,6 +41,11 @@ pub trait Connector: Send + Sync + 'static {
     /// Receives the address of a broker from an answer of the cluster, before the client connects to that broker.
     fn advertise(&self, _broker: i32, _host: &str, _port: i32) {}
 
+    /// True if this broker runs in this process.
+    fn is_local(&self, _broker: i32) -> bool {
+        false
+    }
+
     /// True if this process is not a node of the cluster, which may then be Apache Kafka.
     fn is_external(&self) -> bool {
         false

@@ -5,9 +5,9 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millstream_port::TopicPartition;
+use millstream_port::{TopicPartition, on_beat};
 use millstream_wire::metadata_request::{MetadataRequest, MetadataRequestTopic};
-use millstream_wire::{Api, ErrorCode, Request};
+use millstream_wire::{Api, ApiKey, ErrorCode, Request};
 
 use super::{Cluster, SILENCE_MAX, unless_replaced};
 use crate::connection::CallLimits;
@@ -74,12 +74,16 @@ impl Cluster {
         read: impl FnOnce(<R::Api as Api>::Response<'_>, &Bytes) -> O,
     ) -> Result<O, ClientError> {
         let answer = self.call(Target::Broker(leader), limits, request, read);
+        // The broker of this process can't be down, and ends the wait of a fetch when it stops leading.
+        if R::API_KEY == ApiKey::Fetch && self.connector.is_local(leader) {
+            return Ok(answer.await?);
+        }
         unless_replaced(answer, self.until_leader_changes(leader, partitions)).await
     }
 
     async fn until_leader_changes(&self, leader: i32, partitions: &[TopicPartition]) {
         loop {
-            tokio::time::sleep(SILENCE_MAX).await;
+            tokio::time::sleep(on_beat(SILENCE_MAX)).await;
             self.forget_leaders(partitions);
             if let Ok(leaders) = self.leaders(partitions).await
                 && !leaders.contains(&Ok(leader))

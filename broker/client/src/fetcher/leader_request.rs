@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use super::position::{Place, Position};
 use crate::by_topic::by_topic;
 use crate::cluster::Cluster;
-use crate::config::{FETCH_BYTES_MAX, FETCH_PARTITION_BYTES_MAX, FETCH_WAIT_MAX, millis};
+use crate::config::{FETCH_BYTES_MAX, FETCH_PARTITION_BYTES_MAX, millis};
 use crate::connection::REQUEST_TIMEOUT;
 use crate::error::{ClientError, check};
 use crate::offsets::{Offsets, READ_COMMITTED, REPLICA_ID_CONSUMER, list_offsets_at};
@@ -71,7 +71,7 @@ impl LeaderRequest {
             let topics = Arc::clone(topics);
             let partitions: Vec<_> = positions.iter().map(|position| position.partition.clone()).collect();
             let answer = async move {
-                let timeout = FETCH_WAIT_MAX + REQUEST_TIMEOUT;
+                let timeout = wait_max + REQUEST_TIMEOUT;
                 let read = |response: FetchResponse<'_>, frame: &Bytes| read_answer(&topics, response, frame);
                 let answer = cluster.call_leader(leader, &partitions, timeout, &request, read);
                 answer.await?.map(Answer::Records)
