@@ -20,9 +20,9 @@ mod outline;
 mod redpanda;
 mod ticker;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use sha2::{Digest as _, Sha256};
@@ -116,7 +116,7 @@ pub enum LoadError {
 
 /// Creates plugins by linking compiled code with the host's functions, which the engine does not know.
 pub trait Link: Sized + Send + Sync + 'static {
-    type Plugin;
+    type Plugin: Send + Sync;
 
     /// Called once per engine.
     fn new(engine: &wasmtime::Engine) -> wasmtime::Result<Self>;
@@ -140,9 +140,11 @@ pub(crate) enum CompiledCode {
 }
 
 /// Checks and compiles plugins, and passes them to the linker `L`.
-pub struct Engine<L> {
+pub struct Engine<L: Link> {
     config: EngineConfig,
     started: Mutex<Option<Started<L>>>,
+    /// The plugins that pipelines share, by the hashes of their files.
+    shared: Mutex<BTreeMap<[u8; 32], Weak<L::Plugin>>>,
 }
 
 type Started<L> = (Arc<EngineState>, Arc<L>);
@@ -158,7 +160,7 @@ pub(crate) struct EngineState {
 
 impl<L: Link> Engine<L> {
     pub fn new(config: EngineConfig) -> Self {
-        Self { config, started: Mutex::new(None) }
+        Self { config, started: Mutex::new(None), shared: Mutex::default() }
     }
 
     /// True once a plugin has been loaded.
@@ -220,6 +222,25 @@ impl<L: Link> Engine<L> {
         linker.link(Compiled { engine, sha256, code }).map_err(mismatch)
     }
 
+    /// Like [`Self::load_until`], but returns the same plugin for the same file as long as the plugin is in use. So its
+    /// machine code and its initial memory exist once, however many pipelines run it.
+    pub(crate) fn load_shared(
+        &self,
+        stop: &CancellationToken,
+        wasm: &[u8],
+    ) -> Result<Arc<L::Plugin>, LoadError> {
+        let shared = || self.shared.lock().expect("no code panics while it holds this lock");
+        let sha256: [u8; 32] = Sha256::digest(wasm).into();
+        if let Some(plugin) = shared().get(&sha256).and_then(Weak::upgrade) {
+            return Ok(plugin);
+        }
+        let plugin = Arc::new(self.load_until(stop, wasm)?);
+        let mut shared = shared();
+        shared.retain(|_, plugin| plugin.strong_count() > 0);
+        shared.insert(sha256, Arc::downgrade(&plugin));
+        Ok(plugin)
+    }
+
     /// Removes the compiled code of all components that are not in `sha256s`. From a shared cache, removes the oldest
     /// code instead.
     pub fn forget_others(&self, sha256s: &BTreeSet<String>) {
@@ -277,9 +298,9 @@ impl<L: Link> Engine<L> {
     fn make(&self) -> wasmtime::Result<Started<L>> {
         let engine = config::engine(self.config.instances_max)?;
         let linker = L::new(&engine)?;
-        let ticker = Ticker::start(&engine, EPOCH_TICK)?;
         let cache = self.config.cache_dir.clone().map(CompileCache::new);
         let cores = Cores::new(self.config.cores_max, SystemClock::shared(), EPOCH_TICK / 2);
+        let ticker = Ticker::start(&engine, Arc::clone(&cores), EPOCH_TICK)?;
         let memory = MemoryBudget::new(self.config.memory_bytes_max);
         Ok((Arc::new(EngineState { engine, cache, cores, memory, _ticker: ticker }), Arc::new(linker)))
     }

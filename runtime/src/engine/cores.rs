@@ -11,6 +11,7 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker, ready};
+use std::thread::Thread;
 use std::time::Duration;
 
 use crate::clock::{SharedClock, nanoseconds};
@@ -21,6 +22,7 @@ const LONG_EVERY: u32 = 4;
 
 /// The cores that all plugins of an engine share.
 pub(crate) struct Cores {
+    max: u32,
     state: Mutex<State>,
     clock: SharedClock,
     slice_min: Duration,
@@ -35,6 +37,10 @@ struct State {
     long: Queue,
     /// Number of cores that short instances got since the last one for a waiting long-running instance.
     skipped: u32,
+    /// True if a core was taken since the last tick of the epoch.
+    was_taken: bool,
+    /// The thread that advances the epoch, while it sleeps.
+    ticker: Option<Thread>,
 }
 
 /// Waiting instances by ticket, first come, first served. An instance that is no longer in its queue has been given a
@@ -99,9 +105,10 @@ impl Cores {
     /// Creates the cores. An instance may keep a core for `slice_min`. The next tick of the epoch takes the core
     /// away.
     pub(crate) fn new(max: u32, clock: SharedClock, slice_min: Duration) -> Arc<Self> {
+        let (max, (short, long)) = (max.max(1), Default::default());
         let state =
-            State { free: max.max(1), next_ticket: 0, short: Queue::new(), long: Queue::new(), skipped: 0 };
-        Arc::new(Self { state: Mutex::new(state), clock, slice_min, waited_nanos: AtomicU64::new(0) })
+            State { free: max, next_ticket: 0, short, long, skipped: 0, was_taken: false, ticker: None };
+        Arc::new(Self { max, state: Mutex::new(state), clock, slice_min, waited_nanos: AtomicU64::new(0) })
     }
 
     pub(crate) fn place(self: &Arc<Self>) -> Place {
@@ -127,6 +134,14 @@ impl Cores {
     /// Returns the total time that plugins have waited for a core.
     pub(super) fn waited(&self) -> Duration {
         Duration::from_nanos(self.waited_nanos.load(Ordering::Relaxed))
+    }
+
+    /// True if no core was held since the last call. Then `ticker` is unparked as soon as one is taken.
+    pub(super) fn may_sleep(&self, ticker: impl FnOnce() -> Thread) -> bool {
+        let mut state = self.state();
+        let is_unused = !std::mem::take(&mut state.was_taken) && state.free == self.max;
+        state.ticker = is_unused.then(ticker);
+        is_unused
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -176,6 +191,11 @@ impl Place {
             let mut state = self.cores.state();
             if state.free > 0 {
                 state.free -= 1;
+                state.was_taken = true;
+                if let Some(ticker) = state.ticker.take() {
+                    drop(state);
+                    ticker.unpark();
+                }
                 return Poll::Ready(());
             }
             let ticket = state.next_ticket;
@@ -417,6 +437,20 @@ mod tests {
         assert_eq!((cores.waited(), third.computing.0.held.total()), (Duration::from_millis(7), SLICE));
         give_back(second);
         assert_eq!(cores.state().free, 2);
+    }
+
+    #[test]
+    fn the_ticker_sleeps_only_while_no_core_is_held() {
+        let (cores, _) = cores(2);
+        let may_sleep = || cores.may_sleep(std::thread::current);
+        assert!(may_sleep());
+        let holder = hold(&cores);
+        assert!(cores.state().ticker.is_none(), "it is woken");
+        assert!(!may_sleep() && !may_sleep());
+        give_back(holder);
+        assert!(may_sleep());
+        give_back(hold(&cores));
+        assert!(!may_sleep() && may_sleep(), "short calls keep it awake for one more tick");
     }
 
     /// Symptom: on a busy machine, plugins crashed because they exceeded their time limit.

@@ -15,9 +15,9 @@ pub fn register<L: Link>(engine: &Arc<Engine<L>>, registry: &mut Registry) {
     registry.register_collector(Box::new(EngineMetrics(Arc::clone(engine))));
 }
 
-struct EngineMetrics<L>(Arc<Engine<L>>);
+struct EngineMetrics<L: Link>(Arc<Engine<L>>);
 
-impl<L> std::fmt::Debug for EngineMetrics<L> {
+impl<L: Link> std::fmt::Debug for EngineMetrics<L> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("EngineMetrics")
     }

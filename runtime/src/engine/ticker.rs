@@ -1,9 +1,11 @@
-//! The thread that advances the epoch, so that endless loops are interrupted.
+//! The thread that advances the epoch, so that endless loops are interrupted. It sleeps while no plugin computes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
+
+use super::cores::Cores;
 
 /// Owner of the thread. Ends and joins it when dropped.
 pub(super) struct Ticker {
@@ -12,14 +14,22 @@ pub(super) struct Ticker {
 }
 
 impl Ticker {
-    pub(super) fn start(engine: &wasmtime::Engine, tick: Duration) -> wasmtime::Result<Self> {
+    pub(super) fn start(
+        engine: &wasmtime::Engine,
+        cores: Arc<Cores>,
+        tick: Duration,
+    ) -> wasmtime::Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
         let engine = engine.clone();
         let thread = thread::Builder::new().name("wasm-epoch".to_owned()).spawn(move || {
             while !stopped.load(Ordering::Relaxed) {
-                thread::park_timeout(tick);
-                engine.increment_epoch();
+                if cores.may_sleep(thread::current) {
+                    thread::park();
+                } else {
+                    thread::park_timeout(tick);
+                    engine.increment_epoch();
+                }
             }
         })?;
         Ok(Self { stop, thread: Some(thread) })

@@ -228,8 +228,8 @@ impl Loader<'_> {
                 return None;
             }
         };
-        match self.engine.load_until(self.stop, &bytes) {
-            Ok(loaded) => Some(Arc::new(loaded)),
+        match self.engine.load_shared(self.stop, &bytes) {
+            Ok(loaded) => Some(loaded),
             Err(error) => {
                 let message = format!("{what}: {error}");
                 problems.error(plugin.file_place, message, load_remedy(&error, &bytes).map(str::to_owned));
