@@ -35,6 +35,9 @@ const BACKLOG_BYTES: usize = 256 * 1024;
 const BACKLOG_READ_TIME_MAX: Duration = Duration::from_millis(100);
 /// The number of unsaved changes up to which the reported size includes them. Each costs a look-up.
 const MEASURED_CHANGES_MAX: usize = 4096;
+/// A reader of the size waits for a small write this often, and this long each time.
+const WRITE_WAITS_MAX: u32 = 200;
+const WRITE_WAIT: Duration = Duration::from_millis(5);
 /// A local store is written at this interval even without changes, because an old one is not continued.
 const IDLE_SAVE_MS: i64 = 60 * 60 * 1000;
 /// The age from which the copy of a table is built again. Compaction keeps tombstones for a day by default
@@ -400,14 +403,22 @@ impl LocalCopy {
     }
 
     /// Returns the size of the plugin's keys, without the host's own. If many changes wait for the local store, they are
-    /// left out, so that a reader does not hold up a busy stage.
+    /// left out, so that a reader does not hold up a busy stage. During a long write, this returns the last known size.
     pub(super) fn plugin_size(&self) -> Result<StoreSize, StateError> {
-        let unsaved: usize = self.usable()?.layers().iter().map(|layer| layer.len()).sum();
-        let known = *self.saved_plugin_size();
-        if let Some(saved) = known.filter(|_| unsaved > MEASURED_CHANGES_MAX) {
-            return Ok(saved);
-        }
-        let _writing = self.writing.lock().expect("no code panics while it holds this lock");
+        let mut attempts = 0;
+        let _writing = loop {
+            let unsaved: usize = self.usable()?.layers().iter().map(|layer| layer.len()).sum();
+            let (known, is_busy) = (*self.saved_plugin_size(), unsaved > MEASURED_CHANGES_MAX);
+            attempts += 1;
+            match (known.filter(|_| is_busy), self.writing.try_lock()) {
+                (Some(saved), _) => return Ok(saved),
+                (None, Ok(writing)) => break writing,
+                (None, Err(_)) if is_busy || attempts > WRITE_WAITS_MAX => {
+                    return Ok(known.unwrap_or_else(|| self.saved_size()));
+                }
+                (None, Err(_)) => std::thread::sleep(WRITE_WAIT),
+            }
+        };
         let known = *self.saved_plugin_size();
         let saved = match known {
             Some(saved) => saved,
