@@ -264,6 +264,11 @@ impl OpenAccount {
         self.budget.unsaved.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
     }
 
+    pub(super) fn has_changes(&self) -> bool {
+        self.account.uncommitted.load(Ordering::Relaxed) > 0
+            || self.account.unsaved.load(Ordering::Relaxed) > 0
+    }
+
     pub(super) fn set_uncommitted(&self, bytes: u64) {
         self.account.uncommitted.store(bytes, Ordering::Relaxed);
     }

@@ -367,6 +367,11 @@ impl PartitionState {
         self.copy.saved_size()
     }
 
+    /// True if there are changes that the local store does not have. Never blocks.
+    pub(super) fn has_changes(&self) -> bool {
+        self.copy.account.has_changes()
+    }
+
     /// Returns the memory of the changes that were sent since the end of the changelog was last noted.
     pub(super) fn sent_bytes(&self) -> usize {
         self.sent_bytes.load(Ordering::Relaxed)

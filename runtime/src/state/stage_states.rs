@@ -11,7 +11,7 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use millstream_port::{Changelog, Placement, StateError};
+use millstream_port::{Changelog, Placement, StateError, on_beat};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -40,6 +40,8 @@ const STANDBY_RESTORES_MAX: usize = 2;
 /// that opens the partition again reads the changelog from there.
 const END_BYTES: usize = 256 * 1024;
 const END_TICKS: u64 = 10;
+/// The local store of a state without changes is looked after once in this many ticks, because that takes a thread.
+const UNCHANGED_TICKS: u64 = 30;
 
 /// An entry of a store, as it is committed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -232,28 +234,28 @@ impl StageStates {
     /// the next `standby` nodes have a copy. When it is told to stop, waits for the stage's `tasks` and closes all copies.
     pub(crate) async fn keep(self: Arc<Self>, standby: u32, tasks: TaskTracker, stop: CancellationToken) {
         let saving = async {
-            loop {
-                tokio::time::sleep(TICK).await;
-                self.save_due().await;
+            for tick in 1_u64.. {
+                tokio::time::sleep(on_beat(TICK)).await;
+                self.save_due(tick.is_multiple_of(UNCHANGED_TICKS)).await;
                 self.copies.close_unused().await;
             }
         };
         let placing = async {
             loop {
-                tokio::time::sleep(TICK).await;
+                tokio::time::sleep(on_beat(TICK)).await;
                 self.place_standbys(standby);
             }
         };
         let sweeping = async {
             loop {
-                tokio::time::sleep(SWEEP_INTERVAL).await;
+                tokio::time::sleep(on_beat(SWEEP_INTERVAL)).await;
                 self.remove_moved().await;
             }
         };
         // For timers and standbys. A task with records does this itself, and reports the errors.
         let growing = async {
             loop {
-                tokio::time::sleep(TICK).await;
+                tokio::time::sleep(on_beat(TICK)).await;
                 let _ = self.tables.add_partitions(&self.changelog).await;
             }
         };
@@ -309,10 +311,12 @@ impl StageStates {
         Standby::start(copies, restores, self.changelog(partition), open_tables, &self.followers)
     }
 
-    /// Saves the states that have many unsaved changes, or old ones.
-    async fn save_due(&self) {
+    /// Saves the states that have many unsaved changes, or old ones. Skips states without changes, unless `is_for_all`.
+    async fn save_due(&self, is_for_all: bool) {
         for partition in self.numbers() {
-            let Some(state) = self.of(partition) else { continue };
+            let Some(state) = self.of(partition).filter(|state| is_for_all || state.has_changes()) else {
+                continue;
+            };
             // A task that closes the state must not wait for the disk.
             let saved = blocking(move || {
                 let copy = Arc::clone(state.committed());
@@ -327,7 +331,7 @@ impl StageStates {
 
     async fn read_ends(&self) {
         for tick in 1.. {
-            tokio::time::sleep(TICK).await;
+            tokio::time::sleep(on_beat(TICK)).await;
             let bytes_min = if tick % END_TICKS == 0 { 1 } else { END_BYTES };
             for partition in self.numbers() {
                 if self.of(partition).is_some_and(|state| state.sent_bytes() >= bytes_min)
