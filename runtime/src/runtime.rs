@@ -4,7 +4,7 @@
 //! | --- | --- | --- |
 //! | a stage's task, `parallelism` of them | the stage's `TaskTracker`, here | its stage is stopped, or one of its siblings fails |
 //! | the follower of a stage's event time | the stage's `TaskTracker` | its stage is stopped or fails |
-//! | a task's worker thread | the stage's task | the task ends |
+//! | a task's worker thread | the stage's task | the task ends, or has had no work for a second |
 
 mod capacity;
 mod change;

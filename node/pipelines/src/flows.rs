@@ -14,6 +14,7 @@ use millstream_runtime::stage::TopicPartition;
 use millstream_runtime::time::{Flow, Flows, Reading, Readings, TimeNote};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 
 use crate::backend::{Documents, Snapshot};
 use crate::client_ids::PRINCIPAL;
@@ -46,7 +47,7 @@ pub struct NodeFlows {
     clock: SharedClock,
     parsed: Mutex<ParsedPipelines>,
     /// Wakes the stages of this node when a flush is requested.
-    pub(crate) flush_requested: Notify,
+    flush_requested: Notify,
 }
 
 impl NodeFlows {
@@ -55,6 +56,18 @@ impl NodeFlows {
     pub fn new(documents: Arc<dyn Documents>, connector: Arc<dyn Connector>, clock: SharedClock) -> Self {
         let cluster = Arc::new(Cluster::new(connector, CLIENT_ID, PRINCIPAL));
         Self { documents, cluster, clock, parsed: Mutex::default(), flush_requested: Notify::new() }
+    }
+
+    /// Wakes the stages whenever any node requests a flush, until this node stops.
+    pub(crate) async fn follow_flushes(self: Arc<Self>, stop: CancellationToken) {
+        let mut watch = self.documents.watch();
+        let (mut snapshot, mut known) = (Some(watch.snapshot()), 0);
+        while let Some(newest) = snapshot.map(|snapshot| snapshot.newest_document(FLUSH)) {
+            if std::mem::replace(&mut known, newest) != newest {
+                self.flush_requested.notify_waiters();
+            }
+            snapshot = stop.run_until_cancelled(watch.changed()).await.flatten();
+        }
     }
 
     /// Returns the applied pipelines. They are parsed again only if one has changed.

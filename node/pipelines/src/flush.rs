@@ -232,7 +232,6 @@ impl Flushes {
         let document = serde_json::to_vec(&FlushDocument { until_ms: self.clock.wall_ms() + left_ms });
         let number = self.documents.put(FLUSH, &name, document.expect("a number is JSON"), None).await;
         let number = number.map_err(PipelineError::Write)?;
-        self.flows.flush_requested.notify_waiters();
         let is_open = |of: &Reading| {
             of.committed.is_some()
                 && of.note.as_ref().and_then(|note| note.flushed).is_none_or(|flushed| flushed < number)

@@ -97,6 +97,7 @@ impl Pipelines {
         tasks.spawn(Arc::clone(&self.runner).resume_all());
         tasks.spawn(Arc::clone(&self.runner).follow_documents());
         tasks.spawn(Arc::clone(&self.runner).follow_stops());
+        tasks.spawn(Arc::clone(&self.flows).follow_flushes(stop.clone()));
         tasks.spawn(Arc::clone(&self.stalled).watch(stop.clone()));
         tasks.spawn(self.stage_topics.growth.clone().grow_changelogs(stop.clone()));
     }

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, StreamExt as _};
-use millstream_port::{Commit, Polled, PortError, SeekTo, TopicInfo, TopicPartition};
+use millstream_port::{Commit, Polled, PortError, SeekTo, TopicInfo, TopicPartition, on_beat};
 use tokio_util::sync::CancellationToken;
 
 use self::checked_poll::checked_poll;
@@ -30,7 +30,8 @@ use super::worker::unit::{Ending, Unit};
 use super::worker::{Job, Topology, Worker};
 use crate::state::SentChanges;
 
-const POLL_WAIT: Duration = Duration::from_millis(500);
+/// The interval at which a task without records checks its topics.
+const POLL_WAIT: Duration = Duration::from_secs(2);
 /// The age at which the topology is read again. A change of a topic's partitions or limits, and its deletion, are
 /// noticed this late.
 const TOPOLOGY_AGE_MAX: Duration = Duration::from_secs(10);
@@ -260,7 +261,7 @@ impl<'a> Session<'a> {
             }
         }
         if self.poll.is_none() && self.job.is_none() && self.revoked.is_empty() {
-            self.poll = Some(Box::pin(checked_poll(self.shared, self.port, POLL_WAIT)));
+            self.poll = Some(Box::pin(checked_poll(self.shared, self.port, on_beat(POLL_WAIT))));
         }
     }
 

@@ -1,24 +1,27 @@
 //! The worker thread of one task. It opens batches, calls the plugins and gathers the outputs. It owns the instances,
-//! so that a plugin that computes for a second delays only its own stage.
+//! so that a plugin that computes for a second delays only its own stage. A worker without work has no thread.
 
 mod appending;
 mod clocks;
 mod isolate;
 mod on_error;
 pub(super) mod processor;
+mod rest;
 mod state_limit;
 mod timers;
 pub(super) mod unit;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
-use std::thread::{self, JoinHandle};
+use std::{io, thread};
 
 use millstream_port::{FetchedPartition, TopicPartition};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use self::processor::BatchProcessor;
+use self::rest::Resting;
 use self::unit::{Ending, Unit};
 use super::output::topic::OutputTopic;
 use super::status::StageShared;
@@ -82,35 +85,41 @@ impl OwnedStates {
     }
 }
 
-/// The task's handle of its worker thread.
+/// The task's handle of its worker.
 pub(super) struct Worker {
     pub(super) jobs: mpsc::Sender<Job>,
     pub(super) units: mpsc::Receiver<Unit>,
     pub(super) owned: OwnedStates,
     finish: CancellationToken,
     cancel: CancellationToken,
-    thread: JoinHandle<()>,
+    /// The task that starts the worker's threads. It returns false if one of them has panicked.
+    threads: JoinSet<bool>,
 }
 
 impl Worker {
-    pub(super) fn start(shared: Arc<StageShared>, task: u32) -> std::io::Result<Self> {
+    pub(super) fn start(shared: Arc<StageShared>, task: u32) -> io::Result<Self> {
         let (jobs, job_receiver) = mpsc::channel(JOBS_QUEUED_MAX);
         let (unit_sender, units) = mpsc::channel(UNITS_QUEUED_MAX);
         let (finish, cancel) = (CancellationToken::new(), CancellationToken::new());
-        let (finishing, cancelled, owned) = (finish.clone(), cancel.clone(), OwnedStates::default());
-        let of_worker = owned.clone();
+        let (finishing, owned) = (finish.clone(), OwnedStates::default());
+        let (of_worker, sender) = (owned.clone(), unit_sender.clone());
         let name = format!("stage-{}-{task}", shared.spec.name);
-        // For timers only: the plugins' time limits, and the waits between retries.
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
-        let thread = thread::Builder::new().name(name).spawn(move || {
-            let starting =
-                BatchProcessor::start(shared, task, of_worker, unit_sender.clone(), finishing.clone());
-            let work = run(starting, job_receiver, unit_sender, finishing);
-            runtime.block_on(async {
-                tokio::select! { biased; () = cancelled.cancelled() => (), () = work => () }
-            });
+        let starter =
+            ThreadStarter { name, units: unit_sender, finish: finish.clone(), cancel: cancel.clone() };
+        let first = starter.spawn(async move || {
+            let starting = BatchProcessor::start(shared, task, of_worker, sender.clone(), finishing.clone());
+            match finishing.run_until_cancelled(starting).await? {
+                Ok(processor) => Resting::after_work(processor, job_receiver, None).await,
+                Err(ending) => {
+                    // A send fails only if the task no longer waits for the worker.
+                    let _ = sender.send(Unit::ending(ending)).await;
+                    None
+                }
+            }
         })?;
-        Ok(Self { jobs, units, owned, finish, cancel, thread })
+        let mut threads = JoinSet::new();
+        threads.spawn(starter.run(first));
+        Ok(Self { jobs, units, owned, finish, cancel, threads })
     }
 
     /// Lets the worker end after its current batch, even if jobs are queued. `units` then returns its last unit, and
@@ -119,31 +128,65 @@ impl Worker {
         self.finish.cancel();
     }
 
-    /// Ends the thread. This takes at most one tick, because the plugin yields at each tick. Returns false if the
+    /// Ends the worker. This takes at most one tick, because the plugin yields at each tick. Returns false if its
     /// thread panicked.
     pub(super) async fn stop(self) -> bool {
-        let Self { jobs, mut units, cancel, thread, .. } = self;
+        let Self { jobs, mut units, cancel, mut threads, .. } = self;
         cancel.cancel();
         drop(jobs);
-        // The channel closes when the thread drops its sender, so the join does not block.
         while units.recv().await.is_some() {}
-        thread.join().is_ok()
+        matches!(threads.join_next().await, Some(Ok(true)))
     }
 }
 
-async fn run(
-    starting: impl Future<Output = Result<BatchProcessor, Ending>>,
-    jobs: mpsc::Receiver<Job>,
+/// The last message of a thread: the worker, unless it has ended.
+type ThreadEnd = oneshot::Receiver<Option<Resting>>;
+
+/// Starts a thread whenever the worker has work.
+struct ThreadStarter {
+    name: String,
     units: mpsc::Sender<Unit>,
     finish: CancellationToken,
-) {
-    let started = finish.run_until_cancelled(starting).await;
-    match started {
-        None => {}
-        Some(Ok(mut worker)) => worker.run(jobs).await,
-        Some(Err(ending)) => {
-            // A send fails only if the task no longer waits for the worker.
-            let _ = units.send(Unit::ending(ending)).await;
+    cancel: CancellationToken,
+}
+
+impl ThreadStarter {
+    /// Runs until the worker has ended. Returns false if a thread has panicked.
+    async fn run(self, mut thread: ThreadEnd) -> bool {
+        loop {
+            let mut resting = match thread.await {
+                Ok(Some(resting)) => resting,
+                ended => return ended.is_ok(),
+            };
+            if self.finish.run_until_cancelled(resting.until_needed()).await != Some(true) {
+                return true;
+            }
+            thread = match self.spawn(move || resting.wake()) {
+                Ok(thread) => thread,
+                Err(error) => {
+                    let reason = format!("can't start a thread for the stage: {error}");
+                    let _ = self.units.send(Unit::ending(Ending::NoRoom(reason))).await;
+                    return true;
+                }
+            };
         }
+    }
+
+    fn spawn<F: Future<Output = Option<Resting>>>(
+        &self,
+        work: impl FnOnce() -> F + Send + 'static,
+    ) -> io::Result<ThreadEnd> {
+        let ((end, ended), cancel) = (oneshot::channel(), self.cancel.clone());
+        thread::Builder::new().name(self.name.clone()).spawn(move || {
+            // For timers only: the plugins' time limits, and the waits between retries.
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+            let runtime = runtime.expect("a runtime without I/O needs nothing from the system");
+            let resting = runtime.block_on(async {
+                tokio::select! { biased; () = cancel.cancelled() => None, resting = work() => resting }
+            });
+            drop(runtime);
+            let _ = end.send(resting);
+        })?;
+        Ok(ended)
     }
 }

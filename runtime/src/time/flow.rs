@@ -80,7 +80,7 @@ pub trait Flows: Send + Sync + 'static {
     /// Returns the number of the flush that waits for a stage to close its windows.
     fn flush(&self, pipeline: &str, stage: &str) -> Option<u64>;
 
-    /// Ends when this node requests a flush after this call. Stages find the requests of other nodes by polling.
+    /// Ends when a flush is requested after this call.
     fn next_flush(&self) -> BoxFuture<'_, ()> {
         Box::pin(std::future::pending())
     }

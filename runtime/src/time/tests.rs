@@ -168,3 +168,17 @@ fn a_long_backlog_keeps_few_cuts_and_moves_in_steps() {
     row.at(1, 0).committed = Some(4500);
     assert!(row.after(1).is_some_and(|time| (4400..=4500).contains(&time)));
 }
+
+#[test]
+fn readings_can_wait_while_nothing_changes_but_not_beyond_the_idle_time() {
+    let mut row = Row::new(&[Timing::Keeps]);
+    let patience = |row: &mut Row, seconds| {
+        row.after(seconds);
+        row.tracker.patience(IDLE).as_secs()
+    };
+    assert_eq!([1, 10, 18, 2].map(|seconds| patience(&mut row, seconds)), [0, 5, 2, 15]);
+    row.process(0, 0, Basis::Kept, 1);
+    assert_eq!([1, 4].map(|seconds| patience(&mut row, seconds)), [0, 2]);
+    row.tracker.miss("no answer".to_owned());
+    assert_eq!(patience(&mut row, 0), 0);
+}

@@ -40,6 +40,8 @@ pub(crate) struct Tracker {
     /// True if all were idle at the last reading: first the origins, then the last stage's own partitions.
     were_idle: [bool; 2],
     read_at: Duration,
+    /// The last readings, and since when they have been the same. None if the last attempt has failed.
+    unchanged: Option<(Readings, Duration)>,
     /// The sum of the ends of the last stage's partitions.
     own_ends: i64,
     /// True if these have grown while all stages upstream were idle: producers write to them, too.
@@ -83,6 +85,7 @@ impl Tracker {
     /// Notes that the flow could not be read.
     pub(crate) fn miss(&mut self, reason: String) {
         self.quiet.clear();
+        self.unchanged = None;
         self.held_by = Some(reason);
     }
 
@@ -96,7 +99,19 @@ impl Tracker {
         self.cuts.is_empty() && self.were_idle == [true; 2]
     }
 
+    /// Returns how long the next reading can wait: half as long as nothing has changed, and not beyond the moment at which a
+    /// partition becomes idle.
+    pub(crate) fn patience(&self, idle: Duration) -> Duration {
+        let Some((_, since)) = &self.unchanged else { return Duration::ZERO };
+        let until_idle =
+            self.quiet.values().map(|(_, since)| idle.saturating_sub(self.read_at.saturating_sub(*since)));
+        until_idle.filter(|left| !left.is_zero()).fold(self.read_at.saturating_sub(*since) / 2, Duration::min)
+    }
+
     pub(crate) fn read(&mut self, flow: &Flow, readings: &Readings, idle: Duration, now: Now) {
+        if self.unchanged.as_ref().is_none_or(|(before, _)| before != readings) {
+            self.unchanged = Some((readings.clone(), now.monotonic));
+        }
         let roles = roles(flow, readings);
         if self.flow != *flow || self.roles != roles {
             // A stage that is paused or resumed changes nothing for the cuts.

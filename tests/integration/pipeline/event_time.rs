@@ -131,6 +131,33 @@ fn the_last_window_of_live_records_closes_by_itself_and_a_flush_closes_that_of_t
     assert!(node.stop().status.success());
 }
 
+/// Waits until no stage has a thread.
+fn await_rest(node: &Node) {
+    let is_resting = || {
+        let mut threads =
+            fs::read_dir(format!("/proc/{}/task", node.pid())).expect("the node runs").flatten();
+        threads.all(|thread| !fs::read(thread.path().join("comm")).unwrap_or_default().starts_with(b"stage-"))
+    };
+    assert!(until(is_resting), "{:#}", status(node));
+}
+
+#[test]
+fn a_stage_without_a_thread_wakes_for_records_for_timers_and_for_a_flush() {
+    let (node, producer) = counting("3s");
+    send_at(&producer, 0, &[1]);
+    await_status(&node, "records_in", &json!(1));
+    await_rest(&node);
+    // The window closes when the other partition is idle, for which no record wakes the stage.
+    send_at(&producer, 0, &[2, 70]);
+    await_status(&node, "records_out", &json!(1));
+    assert_eq!(counts(&node), [(0, 2)]);
+    await_rest(&node);
+    flush(&node);
+    assert_eq!(counts(&node), [(0, 2), (60, 1)]);
+    await_rest(&node);
+    assert!(node.stop().status.success());
+}
+
 #[test]
 fn the_time_can_be_a_field_that_a_plugin_parses() {
     let (node, producer) = start(

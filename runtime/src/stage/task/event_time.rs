@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
-use millstream_port::{PortError, TopicPartition};
-use tokio::sync::watch;
+use millstream_port::{PortError, TopicPartition, on_beat};
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::stage::status::StageShared;
 use crate::time::{Flows, Now, TimeNote, Tracker};
@@ -15,6 +16,10 @@ use crate::time::{Flows, Now, TimeNote, Tracker};
 const READ_INTERVAL: Duration = Duration::from_millis(60);
 /// The interval while all inputs are idle, or the plugin uses no event time.
 const REST_INTERVAL: Duration = Duration::from_millis(250);
+/// The longest interval. It grows to this while the flow does not change, no worker works, and no timer is near.
+const CALM_INTERVAL: Duration = Duration::from_secs(4);
+/// A timer is near if the event time may reach it before the second reading from now.
+const NEAR_MS: i64 = 2 * CALM_INTERVAL.as_millis() as i64;
 /// The shortest time between two log lines about late records.
 const LATE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -41,18 +46,28 @@ pub(crate) struct EventTime {
     is_used: AtomicBool,
     /// The latest event time of a partition's state. A flush or an earlier owner can have moved it beyond the moment.
     reached: AtomicI64,
+    /// Notified when a worker needs the event time without delay.
+    needed: Notify,
 }
 
 impl EventTime {
     pub(crate) fn new(flows: Arc<dyn Flows>) -> Self {
         let (moment, held_by, is_used) = Default::default();
-        Self { flows, moment, held_by, is_used, reached: AtomicI64::new(-1) }
+        Self { flows, moment, held_by, is_used, reached: AtomicI64::new(-1), needed: Notify::new() }
     }
 
     /// Notes that the plugin uses event time in a partition, which has reached `time`.
     pub(in crate::stage) fn use_at(&self, time: Option<i64>) {
         self.is_used.store(true, Ordering::Relaxed);
         self.reached.fetch_max(time.unwrap_or(-1), Ordering::Relaxed);
+        self.needed.notify_one();
+    }
+
+    /// Notes that the event time has moved, and is this far before a timer.
+    pub(in crate::stage) fn expect_timer(&self, left_ms: i64) {
+        if left_ms <= NEAR_MS {
+            self.needed.notify_one();
+        }
     }
 
     /// Returns the event time, and the input that delays it.
@@ -78,13 +93,32 @@ impl StageShared {
     pub(crate) async fn follow_event_time(self: Arc<Self>) -> Infallible {
         let Some(event_time) = &self.event_time else { return std::future::pending().await };
         let (mut tracker, mut logged) = (Tracker::default(), (self.metrics.records_late.get(), None));
+        let mut needed_at = self.clock().monotonic();
         loop {
             let next_flush = event_time.flows.next_flush();
             let now = Now { monotonic: self.clock().monotonic(), wall_ms: self.clock().wall_ms() };
             let is_used = self.read_event_time(event_time, &mut tracker, now).await;
             self.log_late(event_time, &mut logged);
-            let interval = if is_used && !tracker.is_at_rest() { READ_INTERVAL } else { REST_INTERVAL };
-            let _ = tokio::time::timeout(interval, next_flush).await;
+            if event_time.moment.borrow().flush.is_some() {
+                needed_at = now.monotonic;
+            }
+            let shortest = if is_used && !tracker.is_at_rest() { READ_INTERVAL } else { REST_INTERVAL };
+            let mut interval = CALM_INTERVAL.min(now.monotonic.saturating_sub(needed_at) / 2);
+            if is_used {
+                interval = interval.min(tracker.patience(self.spec.time.idle));
+            }
+            let earliest = Instant::now() + shortest;
+            let needed = async {
+                event_time.needed.notified().await;
+                needed_at = self.clock().monotonic();
+                sleep_until(earliest).await;
+            };
+            tokio::select! {
+                biased;
+                () = next_flush => {}
+                () = needed => {}
+                () = sleep(on_beat(interval.max(shortest))) => {}
+            }
         }
     }
 

@@ -1,5 +1,6 @@
 //! Processes batches on the worker thread: opens a batch, maps it through the plugins, and handles their failures.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::clocks::Clocks;
+use super::rest::REST_AFTER;
 use super::unit::{BatchCounts, Ending, Unit, UnitBuilder};
 use super::{Job, OwnedStates, Topology};
 use crate::batch::{InputBatch, Position};
@@ -62,6 +64,14 @@ impl From<Box<StageFailure>> for Halt {
     }
 }
 
+/// The result of a wait for a job.
+enum Next {
+    Job(Job),
+    /// No job has come for a while, and all results are sent.
+    Rest,
+    End,
+}
+
 /// The reason why a batch was not mapped.
 pub(super) enum Unmapped {
     Halt(Halt),
@@ -89,12 +99,18 @@ impl BatchProcessor {
         Ok(Self { shared, task, chains, unit, topology, owned, clocks, reading, checked, units, finish })
     }
 
-    /// Processes jobs until there are none, one fails, or the worker is told to finish.
-    pub(super) async fn run(&mut self, mut jobs: mpsc::Receiver<Job>) {
+    /// Processes jobs until there are none, one fails, or the worker is told to finish. Returns true if the worker only
+    /// rests, and has to be run again.
+    pub(super) async fn run(&mut self, jobs: &mut mpsc::Receiver<Job>, mut first: Option<Job>) -> bool {
         let ending = loop {
-            let worked = match self.next_job(&mut jobs).await {
-                Ok(None) => break None,
-                Ok(Some(job)) => self.work(&job).await,
+            let next = match first.take() {
+                Some(job) => Ok(Next::Job(job)),
+                None => self.next_job(jobs).await,
+            };
+            let worked = match next {
+                Ok(Next::Rest) => return true,
+                Ok(Next::End) => break None,
+                Ok(Next::Job(job)) => self.work(&job).await,
                 Err(halt) => Err(halt),
             };
             match worked {
@@ -105,32 +121,35 @@ impl BatchProcessor {
             }
         };
         self.send_unit(ending).await;
+        false
     }
 
     /// Returns the next job. If none is queued, the unit is sent before the wait. While a commit is in flight, the
     /// next job adds to the unit instead: a unit that waited in the queue would delay later records by a whole commit.
-    async fn next_job(&mut self, jobs: &mut mpsc::Receiver<Job>) -> Result<Option<Job>, Halt> {
+    async fn next_job(&mut self, jobs: &mut mpsc::Receiver<Job>) -> Result<Next, Halt> {
         if self.finish.is_cancelled() {
-            return Ok(None);
+            return Ok(Next::End);
         }
         if let Ok(job) = jobs.try_recv() {
-            return Ok(Some(job));
+            return Ok(Next::Job(job));
         }
         let (finish, units) = (self.finish.clone(), self.units.clone());
+        let mut rest = pin!(tokio::time::sleep(REST_AFTER));
         loop {
             let shared = Arc::clone(&self.shared);
             tokio::select! {
                 biased;
-                () = finish.cancelled() => return Ok(None),
+                () = finish.cancelled() => return Ok(Next::End),
                 room = self.unit.until_previous_committed().then(|()| units.reserve()), if !self.unit.is_empty() => match room {
                     Ok(room) => room.send(self.unit.take(None, self.shared.clock().wall_ms())),
                     // No one would commit later units.
                     Err(_) => finish.cancel(),
                 },
-                job = jobs.recv() => return Ok(job),
+                job = jobs.recv() => return Ok(job.map_or(Next::End, Next::Job)),
                 () = self.until_next_moment() => self.fire_due_timers().await?,
                 () = self.until_timers() => self.fire_due_timers().await?,
                 () = shared.deployments.replaced(self.chains.generation()) => self.switch_deployment().await?,
+                () = &mut rest, if self.unit.is_empty() => return Ok(Next::Rest),
             }
         }
     }

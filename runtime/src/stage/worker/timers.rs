@@ -18,7 +18,7 @@ use crate::state::{
 };
 
 /// The longest wait before it is checked again whether a timer is due: the clock can be set.
-const WAIT_MAX: Duration = Duration::from_secs(1);
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(1);
 /// How many times a flush advances the event time to the last timer. A timer may set a later one, as those of sessions
 /// do, and some do so for ever.
 const FLUSH_ROUNDS: usize = 4;
