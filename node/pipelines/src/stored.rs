@@ -3,6 +3,7 @@
 pub(crate) mod document;
 pub(crate) mod history;
 pub(crate) mod lineage;
+mod parsed;
 pub(crate) mod parts;
 pub(crate) mod renames;
 
@@ -16,6 +17,7 @@ use crate::stored::document::{Basis, PAUSES, PIPELINE, PipelineDocument, changel
 
 /// Returns the applied pipelines. If the file of a pipeline can't be read, it is left out: it does not run either.
 pub(crate) fn applied_specs(snapshot: &Snapshot) -> Vec<PipelineSpec> {
+    parsed::forget_outdated(snapshot.documents(PIPELINE).count());
     let documents = snapshot.documents(PIPELINE);
     documents.filter_map(|(_, document)| PipelineDocument::spec_in(document.bytes)).collect()
 }

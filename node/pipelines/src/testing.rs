@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use millstream_client::{ClientError, Cluster};
-use millstream_runtime::pipeline::Problem;
+use millstream_runtime::pipeline::{PipelineSpec, Problem};
 use millstream_runtime::stage::{StageSpec, StageStatus};
 use tokio::sync::OwnedMutexGuard;
 use tokio_util::sync::CancellationToken;
@@ -68,12 +68,16 @@ impl Internals {
         self.0.stage_topics.views.sync().await
     }
 
+    fn applied(&self) -> Vec<PipelineSpec> {
+        self.0.names().iter().filter_map(|name| self.0.spec(name)).collect()
+    }
+
     pub async fn ensure_changelog(&self, stage: &StageSpec) -> Result<(), PipelineError> {
-        self.0.stage_topics.changelogs.ensure_changelog(stage).await
+        self.0.stage_topics.changelogs.ensure_changelog(stage, &self.applied()).await
     }
 
     pub fn check_changelog(&self, stage: &StageSpec) -> Result<Option<i32>, Problem> {
-        self.0.stage_topics.changelogs.check_changelog(stage, &[])
+        self.0.stage_topics.changelogs.check_changelog(stage, &[], &self.applied())
     }
 
     pub fn check_standby(&self, stage: &StageSpec) -> Option<Problem> {

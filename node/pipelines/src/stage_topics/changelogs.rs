@@ -37,8 +37,10 @@ impl ChangelogTopics {
     pub(crate) fn check(&self, pipeline: &Pipeline, repartition: &[TopicSpec]) -> Vec<Problem> {
         let defined = [&pipeline.topics[..], repartition].concat();
         let with_state = pipeline.stages.iter().filter(|stage| stage.has_state());
-        let problem =
-            |stage| self.check_changelog(stage, &defined).err().or_else(|| self.check_standby(stage));
+        let applied = applied_specs(&self.documents.snapshot());
+        let problem = |stage| {
+            self.check_changelog(stage, &defined, &applied).err().or_else(|| self.check_standby(stage))
+        };
         with_state.filter_map(problem).collect()
     }
 
@@ -67,15 +69,21 @@ impl ChangelogTopics {
 
     /// Creates the missing changelogs of a pipeline whose topics exist.
     pub(crate) async fn ensure(&self, pipeline: &Pipeline) -> Result<(), PipelineError> {
+        let applied = applied_specs(&self.documents.snapshot());
         for stage in pipeline.stages.iter().filter(|stage| stage.has_state()) {
-            self.ensure_changelog(stage).await?;
+            self.ensure_changelog(stage, &applied).await?;
         }
         Ok(())
     }
 
-    pub(crate) async fn ensure_changelog(&self, stage: &StageSpec) -> Result<(), PipelineError> {
-        let partitions =
-            self.check_changelog(stage, &[]).map_err(|problem| PipelineError::Problems(vec![problem]))?;
+    pub(crate) async fn ensure_changelog(
+        &self,
+        stage: &StageSpec,
+        applied: &[PipelineSpec],
+    ) -> Result<(), PipelineError> {
+        let partitions = self
+            .check_changelog(stage, &[], applied)
+            .map_err(|problem| PipelineError::Problems(vec![problem]))?;
         // Without an input, the stage waits for it.
         let Some(partitions) = partitions else { return Ok(()) };
         let name = stage.stored_name().changelog();
@@ -89,12 +97,13 @@ impl ChangelogTopics {
         &self,
         stage: &StageSpec,
         defined: &[TopicSpec],
+        applied: &[PipelineSpec],
     ) -> Result<Option<i32>, Problem> {
         let (snapshot, changelog) = (self.documents.snapshot(), stage.stored_name().changelog());
         let name = &stage.name;
         let failed =
             |message, remedy| Err(problem_of(&stage.pipeline, Severity::Error, message, Some(remedy)));
-        if let Some((pipeline, other)) = other_owner(&applied_specs(&snapshot), &stage.pipeline, &changelog) {
+        if let Some((pipeline, other)) = other_owner(applied, &stage.pipeline, &changelog) {
             let message = format!(
                 "stage {name:?} and {pipeline}/{other} would both store their state in topic {changelog}"
             );

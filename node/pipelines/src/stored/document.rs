@@ -11,6 +11,7 @@ use millstream_runtime::stage::StoredName;
 use serde::{Deserialize, Serialize};
 
 use crate::backend::Snapshot;
+use crate::stored::parsed::remembered;
 use crate::versions::{Content, PluginVersions, Versions};
 
 /// The kind of a pipeline's document in the metadata.
@@ -160,12 +161,12 @@ impl PipelineDocument {
 
 /// Parses the text of a document. After an upgrade, a pipeline keeps its meaning until its file is applied again.
 fn parse_stored(file: &str, text: &str) -> Result<PipelineSpec, Vec<Problem>> {
-    match text.strip_prefix(YAML_1_2) {
+    remembered(file, text, || match text.strip_prefix(YAML_1_2) {
         Some(text) => {
             text.strip_prefix(LEVEL_2).map_or_else(|| parse_level_1(file, text), |text| parse(file, text))
         }
         None => parse_yaml_1_1(file, text),
-    }
+    })
 }
 
 /// Returns the changelog of a stage of an applied pipeline.

@@ -1,0 +1,44 @@
+//! Remembers the pipelines that stored texts were parsed to. Most changes look at all applied pipelines several times, and to
+//! parse one takes a hundred times as long as to copy it.
+//!
+//! The result depends only on the file's name and text, so all nodes of a process can share it.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use millstream_runtime::pipeline::{PipelineSpec, Problem};
+
+/// Texts that may be remembered beyond two for each applied pipeline.
+const SPARE_TEXTS: usize = 8;
+
+/// Pipelines by the text and the name of their files.
+type Parsed = BTreeMap<(String, String), PipelineSpec>;
+
+static PARSED: Mutex<Parsed> = Mutex::new(BTreeMap::new());
+
+fn parsed() -> MutexGuard<'static, Parsed> {
+    PARSED.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns the result of `parse`, which is called only for a new file.
+pub(super) fn remembered(
+    file: &str,
+    text: &str,
+    parse: impl FnOnce() -> Result<PipelineSpec, Vec<Problem>>,
+) -> Result<PipelineSpec, Vec<Problem>> {
+    let key = (text.to_owned(), file.to_owned());
+    if let Some(spec) = parsed().get(&key) {
+        return Ok(spec.clone());
+    }
+    let spec = parse()?;
+    parsed().insert(key, spec.clone());
+    Ok(spec)
+}
+
+/// Forgets all texts if most of them can't belong to one of the `applied` pipelines.
+pub(super) fn forget_outdated(applied: usize) {
+    let mut parsed = parsed();
+    if parsed.len() > 2 * applied + SPARE_TEXTS {
+        parsed.clear();
+    }
+}
