@@ -1,6 +1,6 @@
 //! Compiles the plugins that `src/lib.rs` embeds.
 //!
-//! `GUEST_<NAME>` is the path of each plugin, for `env!`:
+//! `GUEST_<NAME>` is the path of each plugin, and `SHA256_<NAME>` its hash, for `env!`:
 //!
 //! ```text
 //! component: include_bytes!(env!("GUEST_ACCESS_LOG_PARSER")),
@@ -12,6 +12,7 @@
 mod plugins;
 
 use plugins::Plugins;
+use sha2::{Digest as _, Sha256};
 
 const BUILTIN: Plugins = Plugins {
     target: "wasm32-wasip2",
@@ -53,6 +54,10 @@ fn build() -> Result<(), String> {
     let out = plugins::directory("OUT_DIR")?;
     for (name, path) in plugins::build(&root, &out, &BUILTIN)? {
         println!("cargo::rustc-env=GUEST_{name}={}", path.display());
+        let component =
+            std::fs::read(&path).map_err(|error| format!("can't read {}: {error}", path.display()))?;
+        let sha256: String = Sha256::digest(component).iter().map(|byte| format!("{byte:02x}")).collect();
+        println!("cargo::rustc-env=SHA256_{name}={sha256}");
     }
     Ok(())
 }

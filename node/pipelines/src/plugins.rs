@@ -9,7 +9,6 @@ pub(crate) mod store;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use millstream_api::plugins::plugin_hash;
 use millstream_builtin as builtin;
 use millstream_runtime::clock::SharedClock;
 
@@ -33,7 +32,7 @@ impl Plugins {
         signatures: SignaturePolicy,
         clock: SharedClock,
     ) -> Result<Self, PluginStoreError> {
-        let shipped = builtin::BUILTINS.iter().map(|builtin| plugin_hash(builtin.component)).collect();
+        let shipped = builtin::BUILTINS.iter().map(|builtin| builtin.sha256.to_owned()).collect();
         Ok(Self { store: PluginStore::open(dir)?, shipped, signatures, clock })
     }
 

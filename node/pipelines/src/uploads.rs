@@ -69,7 +69,7 @@ impl Uploads {
         plugins.retain(|file, _| !file.starts_with(BUILTIN));
         for plugin in &spec.plugins {
             let Some(builtin) = plugin.file.strip_prefix(BUILTIN).and_then(builtin::find) else { continue };
-            let sha256 = plugin_hash(builtin.component);
+            let sha256 = builtin.sha256.to_owned();
             let stored = if stores { self.plugins.put(&sha256, builtin.component, None) } else { Ok(()) };
             stored.map_err(|error| Problem {
                 severity: Severity::Error,
