@@ -15,7 +15,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -35,6 +35,8 @@ const TICK: Duration = Duration::from_millis(100);
 /// A controller that did not run for this time has missed heartbeats itself, and must not blame the brokers.
 const STALL: Duration = Duration::from_millis(500);
 const VOTERS_INTERVAL: Duration = Duration::from_millis(200);
+/// Interval at which all topics are checked although the metadata has not changed, in case a proposal has failed.
+const RESCAN_INTERVAL: Duration = Duration::from_secs(2);
 /// The time limit for finding the controller that knows the state of the quorum: longer than an election.
 const QUORUM_STATE_TIME_MAX: Duration = Duration::from_secs(5);
 /// The longest time for which a broker may lack an entry of the metadata that a majority has.
@@ -369,6 +371,7 @@ impl Metadata {
     }
 
     async fn control_loop(&self) {
+        let mut scanned = (Weak::new(), Duration::ZERO);
         let (mut looked_at, mut voters_at, mut leaders_at) = (self.clock().monotonic(), Duration::ZERO, None);
         let mut known_controller = None;
         loop {
@@ -392,9 +395,13 @@ impl Metadata {
             if now.saturating_sub(voters_at) >= VOTERS_INTERVAL {
                 voters_at = now;
                 self.update_voters().await;
-                self.elect_unclean_leaders().await;
-                if self.limits().grow_internal_topics {
-                    self.grow_internal_topics().await;
+                let image = Arc::downgrade(&self.image());
+                if !image.ptr_eq(&scanned.0) || now.saturating_sub(scanned.1) >= RESCAN_INTERVAL {
+                    scanned = (image, now);
+                    self.elect_unclean_leaders().await;
+                    if self.limits().grow_internal_topics {
+                        self.grow_internal_topics().await;
+                    }
                 }
             }
             let interval = self.limits().leader_imbalance_check_interval;

@@ -176,7 +176,7 @@ impl LocalTopics {
     pub(crate) fn failed_replicas(&self, image: &MetadataImage) -> Vec<TopicIdPartition> {
         let mut failed = Vec::new();
         for topic in self.all() {
-            for (partition, _) in topic.image.partitions() {
+            for (partition, _) in topic.image.partitions().filter(|(_, state)| state.replicas.len() > 1) {
                 let (has_failed, may_be_in_isr) = match topic.replica(partition.0) {
                     Ok(replica) if replica.log().is_damaged() => (true, replica.may_be_in_isr()),
                     // A replica on a full disk enters the ISR again by itself when there is free space.
@@ -185,7 +185,7 @@ impl LocalTopics {
                 };
                 let id = TopicIdPartition { topic_id: topic.image.id, partition };
                 let known = || image.topic_by_id(id.topic_id)?.partition(partition);
-                let Some(known) = known().filter(|_| has_failed) else { continue };
+                let Some(known) = has_failed.then(known).flatten() else { continue };
                 let others_have_it = known.isr.iter().any(|id| *id != self.me());
                 if others_have_it && (may_be_in_isr || known.isr.contains(&self.me())) {
                     failed.push(id);
