@@ -91,6 +91,10 @@ impl Files {
         slots.iter().filter_map(Weak::upgrade).collect()
     }
 
+    pub(super) fn calls(&self) -> u64 {
+        self.calls.load(Ordering::Relaxed)
+    }
+
     pub(super) fn count_call(&self, slot: &Slot) {
         slot.last_call.store(self.calls.fetch_add(1, Ordering::Relaxed), Ordering::Relaxed);
     }

@@ -15,11 +15,15 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const DISK_FREE_BYTES_MIN: u64 = 1 << 20;
 /// Freed memory is returned to the system whenever the process has grown by this fraction (1/16) of the budget.
 const GROWTH_DIVISOR: u64 = 16;
+/// While no store is used, freed memory is returned after this much growth.
+const IDLE_GROWTH_BYTES: u64 = 2 << 20;
 
 /// The numbers after the last round.
 #[derive(Clone, Copy, Default)]
 struct Round {
     stores: usize,
+    /// The number of calls of all stores.
+    calls: u64,
     /// The least memory of the process since memory was last returned.
     resident_bytes: u64,
 }
@@ -42,12 +46,15 @@ impl StateStores {
             return last;
         }
         let resident_bytes = memory::resident().unwrap_or(0);
-        let has_grown = resident_bytes > last.resident_bytes + self.budget.bytes_max() / GROWTH_DIVISOR;
+        let calls = self.files.calls();
+        let growth_max =
+            if calls == last.calls { IDLE_GROWTH_BYTES } else { self.budget.bytes_max() / GROWTH_DIVISOR };
+        let has_grown = resident_bytes > last.resident_bytes + growth_max;
         if stores >= last.stores && !has_grown {
-            return Round { stores, resident_bytes: resident_bytes.min(last.resident_bytes) };
+            return Round { stores, calls, resident_bytes: resident_bytes.min(last.resident_bytes) };
         }
         allocator::return_free_memory();
-        Round { stores, resident_bytes: memory::resident().unwrap_or(0) }
+        Round { stores, calls, resident_bytes: memory::resident().unwrap_or(0) }
     }
 
     /// Reports a full disk before a write fails: stores are written only every few seconds.
