@@ -43,6 +43,8 @@ pub(crate) enum PeerApiKey {
     AskCommitted = 10_018,
     /// Asks for the cluster level that a broker supports.
     AskLevel = 10_019,
+    /// Asks a voter whether the controller's address refuses its connections, too.
+    PreVote = 10_020,
 }
 
 /// The kinds of encoded values: on disk, in requests between brokers, and in their responses. A kind without a comment
@@ -121,4 +123,7 @@ pub(crate) enum Kind {
     AskLevel = 44,
     /// The response to `AskLevel`.
     LevelAnswer = 45,
+    PreVote = 46,
+    /// The response to `PreVote`.
+    PreVoteAnswer = 47,
 }

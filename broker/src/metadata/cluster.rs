@@ -384,7 +384,8 @@ impl Metadata {
         commands: &Commands,
     ) -> Result<Vec<Outcome>, ProposeError> {
         let deadline = self.clock().monotonic() + CONTROLLER_WAIT_MAX;
-        let mut controller = self.controller();
+        let mut known = self.controller();
+        let mut controller = known;
         loop {
             if controller.is_none_or(|id| id == self.node_id()) {
                 match self.propose_all_here(&commands.0).await {
@@ -410,8 +411,9 @@ impl Metadata {
             if self.clock().monotonic() >= deadline {
                 return Err(ProposeError::NotController { leader: controller });
             }
-            tokio::time::sleep(RETRY_INTERVAL).await;
-            controller = self.controller();
+            let _ = tokio::time::timeout(RETRY_INTERVAL, self.until_other_controller(known)).await;
+            known = self.controller();
+            controller = known;
         }
     }
 

@@ -6,7 +6,8 @@
 //! A broker that is killed is detected without a timeout: its connections break, and if a new connection is refused,
 //! the broker has stopped. A broker that hangs or can't be reached is fenced when its session expires. Brokers that
 //! stop together are fenced together. If they were fenced one by one, the last one would be alone in the ISR, and
-//! after a power cut that may be the one that does not come back.
+//! after a power cut that may be the one that does not come back. If the controller itself has stopped, the voters
+//! first [elect](super::election) another one.
 //!
 //! | task | owner | ends when |
 //! | --- | --- | --- |
@@ -19,7 +20,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use openraft::ServerState;
+use openraft::{BasicNode, RaftMetrics, ServerState};
 use serde::{Deserialize, Serialize};
 
 use super::cluster::ByController;
@@ -43,8 +44,9 @@ const QUORUM_STATE_TIME_MAX: Duration = Duration::from_secs(5);
 const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(10);
 /// The time limit for connecting to a broker's address.
 const PROBE_TIME_MAX: Duration = Duration::from_secs(1);
-/// The time between the candidacies of two voters, so that they don't split the votes.
-const CANDIDATE_DELAY: Duration = Duration::from_millis(150);
+/// The time between two probes of a broker that seems to run. The listener of a process that is killed may be closed
+/// after its connections.
+const SECOND_PROBE_DELAY: Duration = Duration::from_millis(50);
 
 /// A broker's message that it is alive under this epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -154,7 +156,7 @@ impl Sessions {
 
 /// The result of a connection attempt to a broker's address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Probe {
+pub(super) enum Probe {
     /// The broker's process runs, though it may hang.
     Listening,
     /// The machine runs without the broker's process.
@@ -163,14 +165,21 @@ enum Probe {
     Unreachable,
 }
 
+/// Returns true if the broker leads Raft and a majority answers. Without a majority it can't judge which others are
+/// alive: it may be cut off, or the first one that has restarted.
+fn is_active(metrics: &RaftMetrics<u64, BasicNode>) -> bool {
+    let has_quorum = metrics.millis_since_quorum_ack.is_some_and(|ms| ms < ELECTION_TIMEOUT_MS.1);
+    metrics.state == ServerState::Leader && has_quorum
+}
+
+/// Returns true if the broker is the active controller, and its image has all changes of earlier controllers.
+fn has_taken_over(metrics: &RaftMetrics<u64, BasicNode>) -> bool {
+    is_active(metrics) && metrics.last_applied.is_some_and(|last| last.leader_id == metrics.vote.leader_id)
+}
+
 impl Metadata {
-    /// Returns true if this broker leads Raft and a majority answers. Without a majority this broker can't judge
-    /// which others are alive: it may be cut off, or the first one that has restarted.
     fn is_active_controller(&self) -> bool {
-        let metrics = self.raft().metrics();
-        let metrics = metrics.borrow();
-        let has_quorum = metrics.millis_since_quorum_ack.is_some_and(|ms| ms < ELECTION_TIMEOUT_MS.1);
-        metrics.state == ServerState::Leader && has_quorum
+        is_active(&self.raft().metrics().borrow())
     }
 
     /// Handles a heartbeat.
@@ -260,9 +269,11 @@ impl Metadata {
     }
 
     /// Probes a broker, unless a task does so already: a broker that stops breaks many connections.
-    fn start_probes(&self, id: BrokerId) {
-        let Some(epoch) = self.alive_epoch(id) else { return };
-        self.failovers().add(id, epoch, self.clock().monotonic());
+    pub(super) fn start_probes(&self, id: BrokerId) {
+        if !self.has_duties(id) {
+            return;
+        }
+        self.expect_failover(id);
         if !self.failovers().request_probe(id) {
             return;
         }
@@ -270,7 +281,14 @@ impl Metadata {
         self.spawn(Box::pin(async move {
             let probes = async {
                 while metadata.failovers().take_probe_request(id) {
-                    metadata.probe_and_fail_over(id).await;
+                    if metadata.probe_and_fail_over(id).await {
+                        continue;
+                    }
+                    // Clients wait for a requested probe, so that one comes at once.
+                    let again = metadata.failovers().until_probe_request(id);
+                    if tokio::time::timeout(SECOND_PROBE_DELAY, again).await.is_err() {
+                        metadata.probe_and_fail_over(id).await;
+                    }
                 }
             };
             metadata.stop().run_until_cancelled(probes).await;
@@ -283,21 +301,38 @@ impl Metadata {
         image.broker(id).filter(|_| image.is_alive(id)).map(|broker| broker.epoch)
     }
 
-    /// Probes a broker. If it has stopped, fences it or, if it was the controller, starts an election.
-    async fn probe_and_fail_over(&self, id: BrokerId) {
-        if self.alive_epoch(id).is_none() {
-            return;
-        }
-        if self.probe(id).await != Probe::Refused {
-            self.failovers().remove(id);
-        } else if self.is_active_controller() {
-            self.fence_stopped().await;
-        } else if self.controller() == Some(id) {
-            self.replace_controller(id).await;
+    /// Returns true if others must take over when the broker stops. A controller that stops cleanly has fenced itself,
+    /// but still needs a successor.
+    fn has_duties(&self, id: BrokerId) -> bool {
+        self.alive_epoch(id).is_some() || self.controller() == Some(id)
+    }
+
+    /// Makes requests for leaders wait until the broker is fenced or has turned out to be running.
+    fn expect_failover(&self, id: BrokerId) {
+        if let Some(epoch) = self.alive_epoch(id) {
+            self.failovers().add(id, epoch, self.clock().monotonic());
         }
     }
 
-    async fn probe(&self, id: BrokerId) -> Probe {
+    /// Probes a broker. If it has stopped, fences it or, if it was the controller, starts an election. Returns false
+    /// if the broker may be running.
+    async fn probe_and_fail_over(&self, id: BrokerId) -> bool {
+        if !self.has_duties(id) {
+            return true;
+        }
+        if self.probe(id).await != Probe::Refused {
+            self.failovers().remove(id);
+            return false;
+        }
+        self.expect_failover(id);
+        match self.is_active_controller() {
+            true => self.fence_stopped().await,
+            false => self.replace_controller(id).await,
+        }
+        true
+    }
+
+    pub(super) async fn probe(&self, id: BrokerId) -> Probe {
         let Some(address) = self.address_of(id) else { return Probe::Unreachable };
         let connecting = self.peers().pool.connector().probe(&address);
         match tokio::time::timeout(PROBE_TIME_MAX, connecting).await {
@@ -331,23 +366,8 @@ impl Metadata {
         join_all(others.map(probe)).await.into_iter().flatten().collect()
     }
 
-    /// Starts an election after the controller has stopped. Other voters don't vote before their lease for the old
-    /// controller has expired.
-    async fn replace_controller(&self, gone: BrokerId) {
-        let metrics = self.raft().metrics().borrow().clone();
-        let voters: Vec<u64> =
-            metrics.membership_config.membership().voter_ids().filter(|id| *id != gone.0 as u64).collect();
-        let Some(place) = voters.iter().position(|id| *id == metrics.id) else { return };
-        let lease = Duration::from_millis(ELECTION_TIMEOUT_MS.1);
-        tokio::time::sleep(lease + CANDIDATE_DELAY * place as u32).await;
-        if self.controller() == Some(gone) {
-            // If this fails, Raft starts an election by itself a little later.
-            let _ = self.raft().trigger().elect().await;
-        }
-    }
-
     /// Fences brokers, except those that have registered again since.
-    async fn fence(&self, gone: impl IntoIterator<Item = (BrokerId, BrokerEpoch)>, why: &str) {
+    pub(super) async fn fence(&self, gone: impl IntoIterator<Item = (BrokerId, BrokerEpoch)>, why: &str) {
         let gone = gone.into_iter().filter(|(id, epoch)| self.alive_epoch(*id) == Some(*epoch));
         let brokers: Vec<_> = gone.collect();
         if brokers.is_empty() {
@@ -373,23 +393,32 @@ impl Metadata {
     async fn control_loop(&self) {
         let mut scanned = (Weak::new(), Duration::ZERO);
         let (mut looked_at, mut voters_at, mut leaders_at) = (self.clock().monotonic(), Duration::ZERO, None);
-        let mut known_controller = None;
+        let (mut known_controller, mut predecessor, mut is_in_charge) = (None, None, false);
         loop {
-            tokio::time::sleep(TICK).await;
+            match is_in_charge {
+                true => tokio::time::sleep(TICK).await,
+                false => drop(tokio::time::timeout(TICK, self.until_taken_over()).await),
+            }
             self.log_new_controller(&mut known_controller);
             let now = self.clock().monotonic();
             let has_stalled = now.saturating_sub(looked_at) > STALL;
             looked_at = now;
             if !self.is_active_controller() || has_stalled {
                 self.sessions().lock().clear();
+                predecessor = None;
             }
-            if !self.is_active_controller() {
-                leaders_at = None;
+            if !has_taken_over(&self.raft().metrics().borrow()) {
+                (leaders_at, is_in_charge) = (None, false);
                 continue;
             }
-            if leaders_at.is_none() {
+            let followed = self.take_predecessor(now);
+            if !std::mem::replace(&mut is_in_charge, true) {
+                predecessor = followed;
                 // Brokers may have stopped together with the last controller, or while there was none.
                 self.others_alive().into_iter().for_each(|(id, _)| self.start_probes(id));
+            }
+            if let Some(expired) = predecessor.take_if(|predecessor| predecessor.expires_at <= now) {
+                self.fence_if_silent(expired).await;
             }
             self.end_sessions(now).await;
             if now.saturating_sub(voters_at) >= VOTERS_INTERVAL {
@@ -412,6 +441,13 @@ impl Metadata {
         }
     }
 
+    async fn until_taken_over(&self) {
+        if self.raft().metrics().wait_for(has_taken_over).await.is_err() {
+            // Raft has stopped.
+            std::future::pending().await
+        }
+    }
+
     /// Logs the controller if it is not the known one. A single node is always its own controller.
     fn log_new_controller(&self, known: &mut Option<BrokerId>) {
         let Some(controller) = self.controller().filter(|controller| Some(*controller) != *known) else {
@@ -423,7 +459,7 @@ impl Metadata {
         }
     }
 
-    fn others_alive(&self) -> Vec<(BrokerId, BrokerEpoch)> {
+    pub(super) fn others_alive(&self) -> Vec<(BrokerId, BrokerEpoch)> {
         let image = self.image();
         let others = image.alive_brokers().filter(|broker| broker.id != self.node_id());
         others.map(|broker| (broker.id, broker.epoch)).collect()

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use tokio::sync::Notify;
+
 use super::handle::Metadata;
 use super::image::BrokerEpoch;
 use crate::ids::BrokerId;
@@ -18,7 +20,10 @@ const TICK: Duration = Duration::from_millis(10);
 
 /// The pending failovers. The lock is never held across an await.
 #[derive(Debug, Default)]
-pub(super) struct Failovers(Mutex<State>);
+pub(super) struct Failovers {
+    state: Mutex<State>,
+    probe_requested: Notify,
+}
 
 #[derive(Debug, Default)]
 struct State {
@@ -31,7 +36,7 @@ struct State {
 
 impl Failovers {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no code panics while it holds this lock")
+        self.state.lock().expect("no code panics while it holds this lock")
     }
 
     pub(super) fn add(&self, id: BrokerId, epoch: BrokerEpoch, now: Duration) {
@@ -50,7 +55,20 @@ impl Failovers {
     /// Requests a probe of the broker. Returns true if no task is probing it: then the caller must probe it as long
     /// as [`take_probe_request`](Self::take_probe_request) returns true.
     pub(super) fn request_probe(&self, id: BrokerId) -> bool {
-        self.state().probes.insert(id, true).is_none()
+        let is_first = self.state().probes.insert(id, true).is_none();
+        self.probe_requested.notify_waiters();
+        is_first
+    }
+
+    /// Waits until there is a request to take.
+    pub(super) async fn until_probe_request(&self, id: BrokerId) {
+        loop {
+            let requested = self.probe_requested.notified();
+            if self.state().probes.get(&id) == Some(&true) {
+                return;
+            }
+            requested.await;
+        }
     }
 
     /// Returns true if a probe was requested since the last call. Otherwise ends the probing.

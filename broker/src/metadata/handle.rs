@@ -14,6 +14,7 @@ use tokio_util::task::TaskTracker;
 use super::cluster::{Commands, MemberAddresses, Peers, cluster_of};
 use super::command::{Command, ConfigResource, Outcome, Rejection, Response};
 use super::controller::Sessions;
+use super::election::Elections;
 use super::failover::Failovers;
 use super::failure::Failure;
 use super::image::MetadataImage;
@@ -21,6 +22,7 @@ use super::internal_topics::ManagedTopics;
 use super::log_store::LogStore;
 use super::peer_network::PeerNetwork;
 use super::placement::{PlacementError, place};
+use super::predecessor::LastAppend;
 use super::producer_ids::ProducerIds;
 use super::proposer::{self, COMMAND_BYTES_MAX, Proposal, QUEUE_COMMANDS_MAX, WriteError};
 use super::raft::{Identity, Origin, Raft, raft_config};
@@ -134,6 +136,8 @@ struct Inner {
     registration: Registration,
     sessions: Sessions,
     failovers: Failovers,
+    elections: Elections,
+    last_append: LastAppend,
     failure: Failure,
     limits: ControllerLimits,
     tasks: TaskTracker,
@@ -228,6 +232,8 @@ impl Metadata {
             registration: Registration::default(),
             sessions: Sessions::default(),
             failovers: Failovers::default(),
+            elections: Elections::default(),
+            last_append: LastAppend::default(),
             failure: Failure::new(has_founded.then_some(store)),
             limits: config.limits,
             tasks,
@@ -346,6 +352,14 @@ impl Metadata {
 
     pub(super) fn failovers(&self) -> &Failovers {
         &self.inner.failovers
+    }
+
+    pub(super) fn elections(&self) -> &Elections {
+        &self.inner.elections
+    }
+
+    pub(super) fn last_append(&self) -> &LastAppend {
+        &self.inner.last_append
     }
 
     pub(super) fn failure(&self) -> &Failure {

@@ -23,13 +23,14 @@ impl Metadata {
         let may_retry = commands.0.iter().all(is_retryable);
         let (began, mut was_retried) = (self.clock().monotonic(), false);
         loop {
+            let known = self.controller();
             match self.propose_to_controller(commands).await {
                 Err(ProposeError::Unknown(why))
                     if may_retry && self.clock().monotonic().saturating_sub(began) < RETRY_TIME_MAX =>
                 {
                     tracing::debug!(why, "retrying with the next controller");
                     was_retried = true;
-                    tokio::time::sleep(RETRY_INTERVAL).await;
+                    let _ = tokio::time::timeout(RETRY_INTERVAL, self.until_other_controller(known)).await;
                 }
                 done => return Ok((done?, was_retried)),
             }

@@ -1,9 +1,12 @@
 //! Requests about the metadata that a broker answers for its peers.
 
+use openraft::raft::VoteRequest;
+
 use super::cluster::{ByController, Commands, Forwarded, Join, Joined};
 use super::command::{Command, Rejection};
 use super::controller::{AskQuorum, Heartbeat, HeartbeatAnswer, QuorumAnswer};
 use super::current_image::{AskCommitted, CommittedAnswer};
+use super::election::PreVote;
 use super::handle::{Metadata, ProposeError};
 use super::level::{AskLevel, LEVEL_MAX, LevelAnswer, LevelRefusal};
 use super::peer_network::{AddressBook as _, answer_raft, is_raft_request};
@@ -53,7 +56,7 @@ impl Metadata {
         }
         if is_raft_request(api_key) {
             return Some(match self.wait_for_admission().await {
-                true => answer_raft(self.raft(), api_key, body).await,
+                true => self.answer_raft_request(peer, api_key, body).await,
                 false => Err("this broker has not joined the cluster yet".to_owned()),
             });
         }
@@ -64,8 +67,23 @@ impl Metadata {
             AskQuorum::API_KEY => written(&QuorumAnswer(self.quorum_here())),
             AskCommitted::API_KEY => written(&CommittedAnswer(self.committed_here().await)),
             AskLevel::API_KEY => written(&LevelAnswer(LEVEL_MAX)),
+            PreVote::API_KEY => self.answer_pre_vote(body).await,
             _ => return None,
         })
+    }
+
+    async fn answer_raft_request(&self, peer: &Hello, api_key: i16, body: &[u8]) -> Result<Vec<u8>, String> {
+        match api_key {
+            VoteRequest::<u64>::API_KEY => self.end_lease_for(&read(body)?).await,
+            _ => self.last_append().set(peer.from.id, self.clock().monotonic()),
+        }
+        let _request = self.elections().begin_request().await;
+        answer_raft(self.raft(), api_key, body).await
+    }
+
+    async fn answer_pre_vote(&self, body: &[u8]) -> Result<Vec<u8>, String> {
+        let answer = self.handle_pre_vote(read(body)?).await;
+        written(&answer.ok_or("the request names no controller, or this broker is stopping")?)
     }
 
     fn answer_heartbeat(&self, peer: &Hello, body: &[u8]) -> Result<Vec<u8>, String> {
