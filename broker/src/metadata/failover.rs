@@ -16,6 +16,8 @@ use crate::ids::BrokerId;
 
 /// Enough time for several controller elections and the leader elections after them.
 const FAILOVER_TIME_MAX: Duration = Duration::from_secs(5);
+/// Clients that have lost a leader have asked for the new one within this time.
+const JUST_STOPPED_TIME: Duration = Duration::from_secs(2);
 const TICK: Duration = Duration::from_millis(10);
 
 /// The pending failovers. The lock is never held across an await.
@@ -90,20 +92,32 @@ impl Metadata {
         }
     }
 
+    /// Returns the fenced brokers whose connections have ended a moment ago.
+    pub(crate) fn just_stopped(&self) -> Vec<BrokerId> {
+        self.lost_brokers(|is_alive, age| !is_alive && age < JUST_STOPPED_TIME)
+    }
+
     fn is_failover_pending(&self) -> bool {
+        !self.lost_brokers(|is_alive, _| is_alive).is_empty()
+    }
+
+    /// Returns brokers that seem to have stopped. `select` gets their state in the image, and the time since their
+    /// connections ended.
+    fn lost_brokers(&self, select: impl Fn(bool, Duration) -> bool) -> Vec<BrokerId> {
         let mut state = self.failovers().state();
         let since = &mut state.since;
         if since.is_empty() {
-            return false;
+            return Vec::new();
         }
         let (now, image) = (self.clock().monotonic(), self.image());
         // A broker that has registered again leads its partitions again.
-        let is_same =
-            |id, epoch| image.is_alive(id) && image.broker(id).is_some_and(|now| now.epoch == epoch);
+        let is_same = |id, epoch| image.broker(id).is_some_and(|now| now.epoch == epoch);
         since.retain(|id, (epoch, since)| {
             now.saturating_sub(*since) < FAILOVER_TIME_MAX && is_same(*id, *epoch)
         });
-        !since.is_empty()
+        let selected =
+            since.iter().filter(|(id, (_, at))| select(image.is_alive(**id), now.saturating_sub(*at)));
+        selected.map(|(id, _)| *id).collect()
     }
 }
 

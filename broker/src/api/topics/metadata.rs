@@ -59,8 +59,13 @@ pub(in crate::api) async fn handle(
         true if !context.may(broker, Operation::Describe, Resource::Cluster) => 0,
         is_asked => context.operations_if(is_asked, broker, Resource::Cluster),
     };
+    // Clients that ask for no topic, or for all, may be about to send a request to each broker.
+    let stopped = match asked.as_ref().is_none_or(Vec::is_empty) {
+        true => Vec::new(),
+        false => broker.metadata.just_stopped(),
+    };
     MetadataResponse {
-        brokers: cluster.brokers(),
+        brokers: cluster.brokers(&stopped),
         cluster_id: Some(image.cluster_id().to_string().into()),
         controller_id: cluster.controller().map_or(NO_LEADER, |id| id.0),
         topics,
@@ -142,14 +147,21 @@ impl<'a> VisibleCluster<'a> {
         Self { broker, context, image, addresses, has_operations }
     }
 
-    fn brokers(&self) -> Vec<MetadataResponseBroker<'static>> {
+    /// Lists the brokers that are alive, and those in `stopped`. If one response both moves a partition and drops its
+    /// old leader, librdkafka may forget the new leader for a second.
+    fn brokers(&self, stopped: &[BrokerId]) -> Vec<MetadataResponseBroker<'static>> {
+        let address = |id: &BrokerId| {
+            Some((*id, self.context.address_of(self.broker, self.image, self.image.broker(*id)?)?))
+        };
+        let stopped: BTreeMap<_, _> =
+            stopped.iter().filter(|id| !self.addresses.contains_key(id)).filter_map(address).collect();
         let describe = |(id, address): (&BrokerId, &Address)| MetadataResponseBroker {
             node_id: id.0,
             host: address.host.clone().into(),
             port: i32::from(address.port),
             rack: self.image.broker(*id).and_then(|broker| broker.rack.clone()).map(Into::into),
         };
-        self.addresses.iter().map(describe).collect()
+        self.addresses.iter().chain(&stopped).map(describe).collect()
     }
 
     /// Returns the broker to which the client sends changes. Every broker passes them on to the controller, so any that
