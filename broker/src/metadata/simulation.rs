@@ -12,6 +12,7 @@
 //!   Machine: a disk and one broker process after the other: opens, joins, registers, and is observed until it ends
 //!   Network: the `Connect` of each process: delays bytes, holds them back, or loses them with their connection
 //! invariants/: one file for each invariant
+//! failover: single faults of the controller, and the time until it is replaced
 //! ```
 //!
 //! The seed determines nearly everything: there is one thread, time stands still while code runs, a task instead of a
@@ -34,6 +35,7 @@
 
 mod client;
 mod clock;
+mod failover;
 mod faults;
 mod invariants;
 mod machine;
@@ -57,11 +59,15 @@ fn from_env(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|value| value.parse().expect("a number"))
 }
 
-fn run(seed: u64, history: &History) -> Result<usize, String> {
+fn runtime() -> tokio::runtime::Runtime {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-    let runtime = runtime.expect("a runtime can be built");
+    runtime.expect("a runtime can be built")
+}
+
+fn run(seed: u64, history: &History) -> Result<usize, String> {
     let mut random = SeededRandom::new(seed);
-    runtime.block_on(async { World::new(&mut random, History::clone(history)).run(random).await })
+    let machines = 3 + random.below(3) as usize;
+    runtime().block_on(async { World::new(machines, &mut random, History::clone(history)).run(random).await })
 }
 
 /// Formats log times like those of the history: since the start of the run.

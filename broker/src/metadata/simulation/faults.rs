@@ -52,7 +52,12 @@ impl World {
                     self.machines.iter().for_each(|machine| self.end(machine, End::Power, off));
                 }
                 24..37 => self.fail_disk(machine, &mut random),
-                37..60 => self.cut(machine, other, &mut random),
+                37..55 => self.cut(machine, other, &mut random),
+                55..60 => {
+                    note!(self, "{other} refuses the connections of {}", machine.index);
+                    self.network.refuse(machine.index, other, millis(&mut random, CUT_MS));
+                    self.network.break_connections(machine.index, other);
+                }
                 60..70 => {
                     note!(self, "the connections of {} and {other} break", machine.index);
                     self.network.break_connections(machine.index, other);
@@ -117,7 +122,7 @@ impl World {
     }
 
     fn choose_voters(&self, random: &mut SeededRandom) {
-        let count = [1, 3, 3][random.below(3) as usize];
+        let count = [1, 3, 3, 5, 5][random.below(5) as usize].min(self.machines.len());
         let mut ids: BTreeSet<i32> = BTreeSet::new();
         while ids.len() < count {
             ids.insert(random.below(self.machines.len() as u64) as i32);

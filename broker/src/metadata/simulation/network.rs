@@ -23,7 +23,7 @@ const BUFFER_BYTES: usize = 64 * 1024;
 /// In an address, stands for the port at which the machine's broker listens.
 pub(super) const ANY_PORT: u16 = 0;
 /// The longest delay of a message on a healthy link.
-const LATENCY_MS_MAX: u64 = 4;
+pub(super) const LATENCY_MS_MAX: u64 = 4;
 
 /// A process of a broker.
 #[derive(Debug, Clone)]
@@ -43,6 +43,8 @@ struct Link {
     random: SeededRandom,
     cut_until: Instant,
     slow_until: Instant,
+    /// Until then new connections are refused, as by a firewall.
+    refused_until: Instant,
 }
 
 struct OpenConnection {
@@ -67,8 +69,12 @@ impl Network {
         let (mut random, now) = (SeededRandom::new(seed), Instant::now());
         let pairs = (0..machines).flat_map(|from| (0..machines).map(move |to| (from, to)));
         // Each link has its own random numbers, so an additional event on one link changes nothing on the others.
-        let mut link =
-            || Link { random: SeededRandom::new(random.next_u64()), cut_until: now, slow_until: now };
+        let mut link = || Link {
+            random: SeededRandom::new(random.next_u64()),
+            cut_until: now,
+            slow_until: now,
+            refused_until: now,
+        };
         let links = pairs.map(|pair| (pair, link())).collect();
         let state = State { listeners: BTreeMap::new(), links, open: Vec::new() };
         Self { state: Arc::new(Mutex::new(state)), tasks: TaskTracker::new() }
@@ -91,6 +97,10 @@ impl Network {
         self.link(from, to, |link| link.slow_until = Instant::now() + time);
     }
 
+    pub(super) fn refuse(&self, from: usize, to: usize, time: Duration) {
+        self.link(from, to, |link| link.refused_until = Instant::now() + time);
+    }
+
     fn link<R>(&self, from: usize, to: usize, look: impl FnOnce(&mut Link) -> R) -> R {
         look(self.state().links.get_mut(&(from, to)).expect("there is a link between any two machines"))
     }
@@ -108,7 +118,7 @@ impl Network {
     pub(super) fn mend(&self) {
         let now = Instant::now();
         for link in self.state().links.values_mut() {
-            (link.cut_until, link.slow_until) = (now, now);
+            (link.cut_until, link.slow_until, link.refused_until) = (now, now, now);
         }
     }
 
@@ -145,6 +155,8 @@ impl Network {
             };
             listener.map(|listener| (listener.process.clone(), listener.metadata.clone()))
         };
+        let listener =
+            listener.filter(|_| self.link(from.machine, to, |link| link.refused_until <= Instant::now()));
         self.delay(to, from.machine).await;
         let Some((process, metadata)) = listener else { return Err(io::ErrorKind::ConnectionRefused.into()) };
         let (near, near_end) = tokio::io::duplex(BUFFER_BYTES);

@@ -20,7 +20,7 @@ const CHAOS: Duration = Duration::from_secs(10);
 const HEAL: Duration = Duration::from_secs(60);
 const HEALED_INTERVAL: Duration = Duration::from_millis(100);
 const CLIENTS: usize = 3;
-/// The number of voters that a controller chooses by itself.
+/// The number of voters that a controller chooses by itself. It keeps more if an operator had chosen them.
 const VOTERS: usize = 3;
 
 pub(super) struct World {
@@ -46,8 +46,7 @@ macro_rules! note {
 pub(super) use note;
 
 impl World {
-    pub(super) fn new(random: &mut SeededRandom, history: History) -> Arc<Self> {
-        let machines = 3 + random.below(3) as usize;
+    pub(super) fn new(machines: usize, random: &mut SeededRandom, history: History) -> Arc<Self> {
         Arc::new(Self {
             began: Instant::now(),
             machines: Arc::new((0..machines).map(|index| Machine::new(index, random)).collect()),
@@ -100,25 +99,36 @@ impl World {
     /// Runs the simulation until the faults are over and the cluster has healed. Returns the number of acknowledged
     /// writes.
     pub(super) async fn run(self: Arc<Self>, mut random: SeededRandom) -> Result<usize, String> {
-        for index in 0..self.machines.len() {
-            self.tasks.spawn(Arc::clone(&self).run_machine(index));
-        }
+        self.start_machines();
         for _ in 0..CLIENTS {
             self.tasks.spawn(Arc::clone(&self).run_client(SeededRandom::new(random.next_u64())));
         }
         self.tasks.spawn(Arc::clone(&self).run_faults(SeededRandom::new(random.next_u64())));
         let ended = self.is_broken.run_until_cancelled(self.heal_after(CHAOS)).await;
-        if let Some(why) = self.broken.lock().expect("it is only replaced").take() {
-            return Err(why);
-        }
+        self.first_violation()?;
         ended.unwrap_or(Ok(()))?;
         Ok(self.invariants().acknowledged.len())
+    }
+
+    pub(super) fn start_machines(self: &Arc<Self>) {
+        for index in 0..self.machines.len() {
+            self.tasks.spawn(Arc::clone(self).run_machine(index));
+        }
+    }
+
+    pub(super) fn first_violation(&self) -> Checked {
+        self.broken.lock().expect("it is only replaced").take().map_or(Ok(()), Err)
     }
 
     async fn heal_after(&self, chaos: Duration) -> Result<(), String> {
         sleep(chaos).await;
         note!(self, "the faults have ended");
         self.is_chaos.store(false, Ordering::Relaxed);
+        self.heal().await
+    }
+
+    /// Ends all faults, and waits until the cluster has healed.
+    pub(super) async fn heal(&self) -> Result<(), String> {
         self.network.mend();
         self.machines.iter().for_each(Machine::mend);
         let mut reason = String::new();
@@ -149,7 +159,7 @@ impl World {
                 return Err(format!("{} is not alive for {id}", other.node_id()));
             }
             let voters = metadata.voters().len();
-            if image.chosen_voters().is_none() && voters != VOTERS {
+            if image.chosen_voters().is_none() && voters < VOTERS {
                 return Err(format!("{voters} brokers vote, says {id}"));
             }
         }
