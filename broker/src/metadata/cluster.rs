@@ -230,6 +230,8 @@ impl Metadata {
         // replaced.
         let mut answer = match self.is_only_voter().await {
             true => self.admit(join).await,
+            // Other brokers don't name a controller that was removed, and it does not remove itself from Raft.
+            false if self.is_removed_controller() => self.redirect_to(Some(self.node_id())),
             false => ByController::Elsewhere(None),
         };
         let mut why = "no controller is known".to_owned();
@@ -286,6 +288,11 @@ impl Metadata {
             ByController::Done(admitted) => Ok(Ok(admitted?)),
             ByController::Elsewhere(_) => unreachable!("the loop ends with the response of the controller"),
         }
+    }
+
+    /// Returns true if this broker leads Raft, but is no member any more.
+    fn is_removed_controller(&self) -> bool {
+        self.controller() == Some(self.node_id()) && self.image().member(self.node_id()).is_none()
     }
 
     /// Returns true if this broker is the only voter.
