@@ -391,7 +391,8 @@ fn stage(
     let to = topics_of(&mut fields, "to", &what, problems);
     let tables = entries(fields.take("tables"), "tables", problems, table);
     let standby = fields.number("standby", 0, STANDBY_MAX, problems).unwrap_or(0);
-    let time = time::stage_time(&mut fields, time::default_idle(&plugins, splitter.plugins), &what, problems);
+    let waits_only_for_order = time::waits_only_for_order(&plugins, splitter.plugins);
+    let time = time::stage_time(&mut fields, waits_only_for_order, &what, problems);
     let was = renames::was(&mut fields, pipeline, problems);
     let group = fields.string("group", problems);
     if let Some((group, place)) = &group {

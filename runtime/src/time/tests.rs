@@ -9,6 +9,7 @@ struct Row {
     flow: Flow,
     readings: Readings,
     tracker: Tracker,
+    settings: StageTime,
     seconds: u64,
 }
 
@@ -28,7 +29,7 @@ impl Row {
         };
         let flow = Flow { stages: timings.iter().enumerate().map(stage).collect() };
         let readings = vec![vec![vec![Reading::default(); 2]]; timings.len()];
-        Self { flow, readings, tracker: Tracker::default(), seconds: 0 }
+        Self { flow, readings, tracker: Tracker::default(), settings: StageTime::default(), seconds: 0 }
     }
 
     fn at(&mut self, stage: usize, partition: usize) -> &mut Reading {
@@ -49,13 +50,26 @@ impl Row {
             self.seconds += 1;
             let wall_ms = WALL_MS + i64::try_from(self.seconds).unwrap() * 1000;
             let now = Now { monotonic: Duration::from_secs(self.seconds), wall_ms };
-            self.tracker.read(&self.flow, &self.readings, IDLE, now);
+            self.tracker.read(&self.flow, &self.readings, &self.settings, now);
         }
         self.tracker.time
     }
 
     fn held_by(&self) -> &str {
         self.tracker.held_by.as_deref().unwrap_or_default()
+    }
+}
+
+#[test]
+fn a_live_record_after_a_backlog_passes_if_it_waits_only_for_its_order() {
+    for (waits_only_for_order, latest, expected) in
+        [(true, WALL_MS, WALL_MS + 1), (false, WALL_MS, 900), (true, 5000, 900), (true, i64::MAX, 900)]
+    {
+        let mut row = Row::new(&[Timing::Keeps]);
+        row.settings.waits_only_for_order = waits_only_for_order;
+        row.process(0, 0, Basis::Kept, 900).latest = Some(latest);
+        assert_eq!(row.after(5), None);
+        assert_eq!(row.after(40), Some(expected));
     }
 }
 

@@ -10,8 +10,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use super::StageTime;
 use super::flow::{Flow, Reading, Readings, Timing};
 use super::note::{Basis, TimeNote};
+use super::origin_clock::FRESH_MS;
 
 /// Cuts that wait at a time. In a longer backlog, every second one is dropped.
 const CUTS_MAX: usize = 512;
@@ -108,7 +110,8 @@ impl Tracker {
         until_idle.filter(|left| !left.is_zero()).fold(self.read_at.saturating_sub(*since) / 2, Duration::min)
     }
 
-    pub(crate) fn read(&mut self, flow: &Flow, readings: &Readings, idle: Duration, now: Now) {
+    pub(crate) fn read(&mut self, flow: &Flow, readings: &Readings, settings: &StageTime, now: Now) {
+        let idle = settings.idle;
         if self.unchanged.as_ref().is_none_or(|(before, _)| before != readings) {
             self.unchanged = Some((readings.clone(), now.monotonic));
         }
@@ -151,6 +154,8 @@ impl Tracker {
                 Clocks::Idle(own) => (time.max(own), None),
             },
         };
+        let lets_pass = settings.waits_only_for_order && slowest.is_none();
+        let time = time.max(readings.last().filter(|_| lets_pass).and_then(|own| after_live(own, idle, now)));
         if let Some(time) = time.filter(|time| self.cuts.back().is_none_or(|cut| cut.clocks < *time)) {
             self.add(Cut { clocks: time, time, made: now.monotonic, stage: 0, ends: None });
         }
@@ -284,6 +289,14 @@ impl Cut {
             Some((self.stage, input, partition))
         })
     }
+}
+
+/// Returns the time just after the latest record, if that was live before the inputs became idle. After a backlog, one such
+/// record does not move the clocks.
+fn after_live(inputs: &[Vec<Reading>], idle: Duration, now: Now) -> Option<i64> {
+    let age_max = i64::try_from(idle.as_millis()).ok()?.saturating_add(FRESH_MS);
+    let live = now.wall_ms.saturating_sub(age_max)..=now.wall_ms;
+    notes(inputs).filter_map(|note| note.latest).filter(|latest| live.contains(latest)).max().map(|at| at + 1)
 }
 
 fn notes(inputs: &[Vec<Reading>]) -> impl Iterator<Item = &TimeNote> {

@@ -14,19 +14,19 @@ use crate::time::{IDLE, StageTime, TimeField};
 /// record of a quiet topic waits this long. A record that comes later is still judged, which a closed window can't do.
 const GATE_IDLE: Duration = Duration::from_secs(2);
 
-/// Returns the `idle` of a stage with these plugins that sets none.
-pub(super) fn default_idle(used: &[PluginUse], plugins: &[PluginSpec]) -> Duration {
+/// True if, of these plugins, only `builtin:dedupe` or `builtin:throttle` wait, without a `grace`.
+pub(super) fn waits_only_for_order(used: &[PluginUse], plugins: &[PluginSpec]) -> bool {
     let builtins = || used.iter().map(|used| builtin_of(used, plugins));
     // A plugin that is not built in has no name here, and may have windows.
     let needs_time = builtins().any(|(name, config)| {
         matches!(name, "" | "access-log-errors" | "aggregate" | "join") || !config["grace"].is_null()
     });
-    if !needs_time && builtins().any(|(name, _)| GATES.contains(&name)) { GATE_IDLE } else { IDLE }
+    !needs_time && builtins().any(|(name, _)| GATES.contains(&name))
 }
 
 pub(super) fn stage_time(
     fields: &mut Fields<'_>,
-    default_idle: Duration,
+    waits_only_for_order: bool,
     what: &str,
     problems: &mut Problems,
 ) -> StageTime {
@@ -43,7 +43,8 @@ pub(super) fn stage_time(
         }
         idle
     });
-    StageTime { field, idle: idle.unwrap_or(default_idle) }
+    let idle = idle.unwrap_or(if waits_only_for_order { GATE_IDLE } else { IDLE });
+    StageTime { field, idle, waits_only_for_order }
 }
 
 fn field(node: &Node, what: &str, problems: &mut Problems) -> Option<TimeField> {

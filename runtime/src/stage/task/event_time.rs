@@ -135,7 +135,7 @@ impl StageShared {
         let flow = (is_used || flush.is_some()).then(|| flows.flow(pipeline, stage)).flatten();
         if let Some(flow) = flow.as_ref().filter(|_| is_used) {
             match flows.read(flow).await {
-                Ok(readings) => tracker.read(flow, &readings, self.spec.time.idle, now),
+                Ok(readings) => tracker.read(flow, &readings, &self.spec.time, now),
                 Err(reason) => tracker.miss(format!("inputs that can't be read: {reason}")),
             }
             held_by.send_replace(tracker.held_by.clone());
