@@ -53,6 +53,11 @@ pub(super) struct Ending {
 impl Ending {
     /// Without `until_end`, it finishes only the parts that load a table from sources that are known to end.
     pub(super) fn new(parts: &Parts, until_end: bool) -> Self {
+        Self::holding(parts, until_end, |_| true)
+    }
+
+    /// Does the same, but a stage waits for its tables only if `may_hold` returns true for its index.
+    pub(super) fn holding(parts: &Parts, until_end: bool, may_hold: impl Fn(usize) -> bool) -> Self {
         let all = 0..parts.0.len();
         let ends = |at: &usize| match &parts.0[*at] {
             Part { kind: Kind::Stage, from, .. } => {
@@ -61,7 +66,9 @@ impl Ending {
             other => other.is_finite,
         };
         let loaders = |at: usize| parts.with_upstream(parts.table_writers(at));
-        let is_held = |at: &usize| !loaders(*at).is_empty() && (until_end || loaders(*at).iter().all(ends));
+        let is_held = |at: &usize| {
+            may_hold(*at) && !loaders(*at).is_empty() && (until_end || loaders(*at).iter().all(ends))
+        };
         let to_finish: BTreeSet<usize> = match until_end {
             true => all.clone().collect(),
             false => all.clone().filter(is_held).flat_map(loaders).collect(),

@@ -39,6 +39,10 @@ pub(super) struct Part {
 }
 
 impl Part {
+    pub(super) fn is_named_as(&self, other: &Self) -> bool {
+        self.pipeline == other.pipeline && self.name == other.name
+    }
+
     fn of_definition(spec: &PipelineSpec, part: &StageDefinition) -> Self {
         let (kind, to) = match (part.position, part.runner) {
             (Position::Ingest, _) => (Kind::Ingest, Vec::new()),
@@ -158,6 +162,14 @@ impl Parts {
     pub(super) fn table_writers(&self, stage: usize) -> Vec<usize> {
         let writers = self.writers(&self.0[stage].tables);
         writers.filter(|writer| !self.with_upstream([*writer]).contains(&stage)).collect()
+    }
+
+    /// True if the stage, or a part that fills its tables, belongs to the pipeline. Each apply lets the pipeline's sources
+    /// look for new input, so these tables are incomplete again.
+    pub(super) fn tables_depend_on(&self, stage: usize, pipeline: &str) -> bool {
+        let mut involved = self.with_upstream(self.table_writers(stage));
+        involved.insert(stage);
+        involved.iter().any(|part| self.0[*part].pipeline == pipeline)
     }
 }
 

@@ -304,14 +304,16 @@ impl<'a> Session<'a> {
             report_warnings(&self.client.call(&route::DeletePipeline::request(&old.spec.name))?.warnings);
         }
         let parts = Parts::of(self.files.loaded().map(|file| &file.spec));
-        let ending = std::mem::replace(&mut self.ending, Ending::new(&parts, self.mode.until_end));
         let before = std::mem::replace(&mut self.parts, parts);
-        let was_held = ending.held(&before);
+        let was_held = self.ending.held(&before);
+        let was_held = |part: &Part| was_held.iter().any(|(_, other)| other.is_named_as(part));
+        let changed = &self.files.get(at).spec.name;
+        let may_hold = |stage| self.parts.tables_depend_on(stage, changed) || was_held(&self.parts.0[stage]);
+        self.ending = Ending::holding(&self.parts, self.mode.until_end, may_hold);
         for (at, part) in self.parts.0.iter().enumerate() {
-            let is_same = |other: &Part| other.pipeline == part.pipeline && other.name == part.name;
             // A new part begins paused if the run has paused its pipeline, and has resumed the parts one by one.
-            let is_new = !self.applier.is_shared && !before.0.iter().any(is_same);
-            let may_wait = is_new || was_held.iter().any(|(_, other)| is_same(other));
+            let is_new = !self.applier.is_shared && !before.0.iter().any(|other| other.is_named_as(part));
+            let may_wait = is_new || was_held(part);
             if may_wait && part.is_pausable() && !self.ending.is_held(at) {
                 self.client.call(&route::ResumeStage::request(&part.pipeline, &part.name))?;
             }
@@ -329,15 +331,9 @@ impl<'a> Session<'a> {
         }
         let files = self.files.loaded().enumerate();
         let parts = Parts::of(files.map(|(index, other)| if index == at { &file.spec } else { &other.spec }));
-        // Each apply lets the sources of the file look for new input, so the tables that they fill are incomplete again.
-        let is_affected = |stage: usize| {
-            let mut involved = parts.with_upstream(parts.table_writers(stage));
-            involved.insert(stage);
-            involved.iter().any(|part| parts.0[*part].pipeline == file.spec.name)
-        };
-        let held = Ending::new(&parts, self.mode.until_end).held(&parts);
-        let held: Vec<&Part> =
-            held.into_iter().filter(|(stage, _)| is_affected(*stage)).map(|(_, part)| part).collect();
+        let may_hold = |stage| parts.tables_depend_on(stage, &file.spec.name);
+        let held = Ending::holding(&parts, self.mode.until_end, may_hold).held(&parts);
+        let held: Vec<&Part> = held.into_iter().map(|(_, part)| part).collect();
         let stages = self.applier.holding(&held, || self.applier.apply(&file))?.stages;
         let changes = [
             (held.iter().map(|part| part.name.clone()).collect::<Vec<String>>(), "waiting for tables"),
