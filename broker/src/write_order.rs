@@ -5,7 +5,8 @@
 //! each other's syncs: each follows as soon as the step before it is queued. `docs/internals/transactions.md` has the
 //! argument for each step.
 //!
-//! **Invariant**: no client outside this process learns of a write before it is on disk.
+//! **Invariant**: no client outside this process gets a record, an offset or the acknowledgement of a write before it is
+//! on disk.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,8 +22,8 @@ use crate::partition::LocalTopics;
 pub(crate) enum Confirm {
     /// When the write is committed: all replicas in sync have it on disk.
     Committed,
-    /// When the write is queued, if [`WriteOrder::is_total`]; otherwise when it is committed. The caller is in this
-    /// process, and reports no success before a later write of its own is committed.
+    /// When the write is queued, if [`WriteOrder::is_total`]; otherwise when it is committed. The caller reports
+    /// nothing as stored before a later write of its own is committed.
     Queued,
 }
 

@@ -113,7 +113,9 @@ impl GroupCoordinator {
     }
 
     pub(crate) async fn heartbeat(&self, request: Heartbeat) -> Result<(), GroupError> {
-        expect_reply!(self.call(Request::Heartbeat(request)).await, Heartbeat)
+        // The reply promises nothing durable, so a slow disk must not delay it.
+        let inbox = self.inbox_of(&request.group_id);
+        expect_reply!(call_at(inbox, Confirm::Queued, Request::Heartbeat(request)).await, Heartbeat)
     }
 
     pub(crate) async fn leave_group(&self, request: LeaveGroup) -> Result<Vec<MemberLeft>, GroupError> {
@@ -192,8 +194,9 @@ impl GroupCoordinator {
     pub(crate) async fn list_groups(&self, request: ListGroups) -> Result<Vec<ListedGroup>, GroupError> {
         let mut groups = Vec::new();
         for inbox in self.slots.inboxes() {
-            // If the actor stops first, the partition has moved to another broker.
-            let Some(reply) = inbox.ask(Request::ListGroups(request.clone())).await else { continue };
+            // Without a reply, the partition has moved or its disk is slow. The client asks again.
+            let reply = inbox.ask(Request::ListGroups(request.clone())).await;
+            let reply = reply.ok_or(GroupError::CoordinatorLoadInProgress)?;
             match expect_reply!(reply, ListGroups) {
                 Ok(listed) => groups.extend(listed),
                 Err(GroupError::NotCoordinator) => {}

@@ -146,7 +146,9 @@ impl TransactionCoordinator {
             match inbox.ask(Request::List(request.clone())).await {
                 Some(Ok(Answer::Listed(listed))) => transactions.extend(listed),
                 // The partition has moved to another broker.
-                Some(Err(TransactionError::NotCoordinator)) | None => {}
+                Some(Err(TransactionError::NotCoordinator)) => {}
+                // The partition has moved, or its disk is slow. The client asks again.
+                None => return Err(TransactionError::CoordinatorLoadInProgress),
                 Some(Err(error)) => return Err(error),
                 other => unreachable!("asked for a list, got {other:?}"),
             }

@@ -4,6 +4,7 @@
 use std::pin::pin;
 use std::sync::{Mutex, mpsc};
 
+use millstream_wire::heartbeat_request::HeartbeatRequest;
 use tokio::sync::Notify;
 use uuid::Uuid;
 
@@ -106,6 +107,8 @@ async fn a_whole_transaction_is_queued_before_one_sync() {
         let mut end = pin!(writer.end(true));
         until_queued(&node, 4, &mut end).await;
         assert_eq!(node.records("orders").await, [at(0, "a")], "readers see only synced records");
+        let heartbeat = HeartbeatRequest { group_id: "readers".into(), ..Default::default() };
+        assert_eq!(node.call(&heartbeat, 4).await.error_code, ErrorCode::UNKNOWN_MEMBER_ID, "it is not held");
         drop(held);
         assert_eq!(end.await, ErrorCode::NONE);
     }
