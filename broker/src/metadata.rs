@@ -62,6 +62,7 @@ pub use command::{
     Response, VIEWS_MAX,
 };
 pub use controller::{Quorum, QuorumMember};
+pub(crate) use current_image::Unconfirmed;
 pub use delta::TopicsDelta;
 pub use handle::{ControllerLimits, ImageWatch, Metadata, MetadataConfig, ProposeError};
 pub use image::{

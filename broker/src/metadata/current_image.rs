@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::handle::Metadata;
 use super::image::MetadataImage;
-use crate::peer::calls;
+use crate::peer::{Call as _, calls};
 
 /// The time limit for the controller's answer, and for the entries up to its index.
 const CURRENT_IMAGE_TIME_MAX: Duration = Duration::from_secs(2);
@@ -27,26 +27,40 @@ calls! {
     AskCommitted -> CommittedAnswer;
 }
 
+/// The reason why there is no current image.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Unconfirmed {
+    /// No controller has confirmed one in time.
+    NoAnswer,
+    /// The controller has release 0.1, which doesn't know the request. A retry won't help.
+    OlderController,
+}
+
 impl Metadata {
-    /// Returns an image with all changes that were committed before this call. Returns `None` if no controller confirms
-    /// one in time.
-    pub(crate) async fn current_image(&self) -> Option<Arc<MetadataImage>> {
+    /// Returns an image with all changes that were committed before this call.
+    pub(crate) async fn current_image(&self) -> Result<Arc<MetadataImage>, Unconfirmed> {
         let current = async {
             let committed = self.ask_committed().await?;
             let mut published = self.published();
-            let current = published.wait_for(|now| now.applied_index >= Some(committed)).await.ok()?;
-            Some(Arc::clone(&current.image))
+            let current = published.wait_for(|now| now.applied_index >= Some(committed)).await;
+            current.map(|current| Arc::clone(&current.image)).map_err(|_| Unconfirmed::NoAnswer)
         };
-        tokio::time::timeout(CURRENT_IMAGE_TIME_MAX, current).await.ok()?
+        tokio::time::timeout(CURRENT_IMAGE_TIME_MAX, current).await.unwrap_or(Err(Unconfirmed::NoAnswer))
     }
 
-    async fn ask_committed(&self) -> Option<u64> {
-        let controller = self.controller()?;
+    async fn ask_committed(&self) -> Result<u64, Unconfirmed> {
+        let controller = self.controller().ok_or(Unconfirmed::NoAnswer)?;
         if controller == self.node_id() {
-            return self.committed_here().await;
+            return self.committed_here().await.ok_or(Unconfirmed::NoAnswer);
         }
-        let address = self.address_of(controller)?;
-        self.ask_controller(controller, &address, &AskCommitted).await.ok()?.0
+        let address = self.address_of(controller).ok_or(Unconfirmed::NoAnswer)?;
+        match self.ask_controller(controller, &address, &AskCommitted).await {
+            Ok(CommittedAnswer(Some(committed))) => Ok(committed),
+            Err(error) if error.is_unknown_request(AskCommitted::API_KEY) => {
+                Err(Unconfirmed::OlderController)
+            }
+            Ok(CommittedAnswer(None)) | Err(_) => Err(Unconfirmed::NoAnswer),
+        }
     }
 
     /// Returns the index of the last committed entry, if a majority confirms that this broker is the controller.

@@ -82,7 +82,7 @@ pub(in crate::api) async fn handle(
                     let current = current.get_or_init(|| broker.metadata.current_image()).await;
                     confirm(
                         found,
-                        current.as_deref(),
+                        current.as_deref().ok(),
                         &topic.name,
                         partition_index,
                         broker.metadata.node_id(),

@@ -204,7 +204,7 @@ async fn commands_do_not_wait_for_a_controller_that_was_replaced() {
 async fn the_current_image_has_all_changes_and_needs_a_majority() {
     let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let first = Broker::start(1, &dirs[0], &[]).await;
-    assert!(first.metadata.current_image().await.is_some(), "a single broker is its own majority");
+    assert!(first.metadata.current_image().await.is_ok(), "a single broker is its own majority");
     let second = Broker::start(2, &dirs[1], &[&first]).await;
     let third = Broker::start(3, &dirs[2], &[&first]).await;
     until(|| [&first, &second, &third].iter().all(|broker| broker.voters() == [1, 2, 3].into())).await;
@@ -212,14 +212,14 @@ async fn the_current_image_has_all_changes_and_needs_a_majority() {
     for name in (0..20).map(|n| format!("p{n}")) {
         first.put(&name).await;
         // There is none during an election.
-        let Some(image) = third.metadata.current_image().await else { continue };
+        let Ok(image) = third.metadata.current_image().await else { continue };
         assert!(image.document("pipeline", &name).is_some());
         confirmed += 1;
     }
     assert!(confirmed > 0);
     second.stop().await;
     third.stop().await;
-    assert!(first.metadata.current_image().await.is_none());
+    assert_eq!(first.metadata.current_image().await.err(), Some(crate::metadata::Unconfirmed::NoAnswer));
     first.stop().await;
 }
 

@@ -17,7 +17,7 @@ use crate::ids::BrokerId;
 use crate::log::read::{ReadOutcome, ReadRequest};
 use crate::log::stored_bytes::StoredBytes;
 use crate::memory::{ResponseBudget, ResponseLease};
-use crate::metadata::{MetadataImage, ViewImage};
+use crate::metadata::{MetadataImage, Unconfirmed, ViewImage};
 use crate::partition::{Partition, ReadFrom};
 
 /// Memory that each part of a file takes from the budget of responses. It keeps the file open, and takes a little memory. So the
@@ -175,7 +175,7 @@ async fn read_confirmed(
     wanted: &Wanted<Arc<Partition>>,
     allowance: &Allowance,
     consumer: &Consumer,
-    current: &OnceCell<Option<Arc<MetadataImage>>>,
+    current: &OnceCell<Result<Arc<MetadataImage>, Unconfirmed>>,
 ) -> Result<Read, ErrorCode> {
     let partition = wanted.partition.as_ref().map_err(|&code| code)?;
     let led_epoch = partition.led_epoch();
@@ -187,9 +187,14 @@ async fn read_confirmed(
     };
     let Some(epoch) = led_epoch.filter(|_| lacks_position) else { return read };
     let current = current.get_or_init(|| Box::pin(broker.metadata.current_image())).await;
-    let id = partition.id();
-    let leadership = current.as_ref().and_then(|image| image.leadership(id.topic.as_str(), id.partition));
-    match leadership == Some((broker.metadata.node_id(), epoch)) {
+    let (id, me) = (partition.id(), broker.metadata.node_id());
+    let leads = match current {
+        Ok(image) => image.leadership(id.topic.as_str(), id.partition) == Some((me, epoch)),
+        // Otherwise no consumer could reset its position until the upgrade is complete.
+        Err(Unconfirmed::OlderController) => true,
+        Err(Unconfirmed::NoAnswer) => false,
+    };
+    match leads {
         true => read,
         false => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
     }
