@@ -9,7 +9,7 @@ import org.apache.kafka.streams.processor.api.FixedKeyRecord;
 import org.apache.kafka.streams.state.KeyValueStore;
 import org.apache.kafka.streams.state.Stores;
 
-/** Replaces each value by the number of records with its key so far: `Count BOOTSTRAP FROM TO THREADS GUARANTEE`. */
+/** Writes the number of records with each record's key so far, as `builtin:aggregate` does. */
 public class Count {
     private static final String COUNTS = "counts";
 
@@ -20,9 +20,9 @@ public class Count {
         // because with the cache it leaves out outputs.
         var store = Stores.persistentKeyValueStore(COUNTS);
         builder.addStateStore(Stores.keyValueStoreBuilder(store, bytes, Serdes.Long()).withCachingEnabled());
-        builder.stream(arguments[1], Consumed.with(bytes, bytes))
+        builder.stream("in", Consumed.with(bytes, bytes))
             .processValues(Counter::new, COUNTS)
-            .to(arguments[2], Produced.with(bytes, bytes));
+            .to("out", Produced.with(bytes, bytes));
         Streams.run(builder, arguments);
     }
 
@@ -40,7 +40,7 @@ public class Count {
             var before = counts.get(message.key());
             var count = before == null ? 1 : before + 1;
             counts.put(message.key(), count);
-            context().forward(message.withValue(Long.toString(count).getBytes(StandardCharsets.UTF_8)));
+            context().forward(message.withValue(("{\"count\":" + count + "}").getBytes(StandardCharsets.UTF_8)));
         }
     }
 }

@@ -9,10 +9,7 @@ import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.kstream.Consumed;
 import org.apache.kafka.streams.kstream.Produced;
 
-/**
- * Adds the field `row` to each JSON object, with the value that the topic FROM-table has for the record's key:
- * `Lookup BOOTSTRAP FROM TO THREADS GUARANTEE`.
- */
+/** Adds the field `row` to each JSON object, with the value that the topic `table` has for the record's key. */
 public class Lookup {
     private static final JsonFactory JSON = new JsonFactory();
     private static final byte[] FIELD = ",\"row\":".getBytes(StandardCharsets.UTF_8);
@@ -20,10 +17,10 @@ public class Lookup {
     public static void main(String[] arguments) {
         var bytes = Serdes.ByteArray();
         var builder = new StreamsBuilder();
-        var table = builder.table(arguments[1] + "-table", Consumed.with(bytes, bytes));
-        builder.stream(arguments[1], Consumed.with(bytes, bytes))
+        var table = builder.table("table", Consumed.with(bytes, bytes));
+        builder.stream("in", Consumed.with(bytes, bytes))
             .join(table, Lookup::withRow)
-            .to(arguments[2], Produced.with(bytes, bytes));
+            .to("out", Produced.with(bytes, bytes));
         Streams.run(builder, arguments);
     }
 

@@ -4,13 +4,8 @@ import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.errors.StreamsUncaughtExceptionHandler.StreamThreadExceptionResponse;
 
-/**
- * Runs a topology as `... BOOTSTRAP FROM TO THREADS at_least_once|exactly_once_v2` asks for. The application is named
- * like the topic TO. A system property `streams.NAME` sets the setting NAME.
- */
+/** Runs a topology exactly once. All jobs have the arguments `BOOTSTRAP APPLICATION THREADS STATE_DIRECTORY`. */
 final class Streams {
-    private static final String PREFIX = "streams.";
-
     static void run(StreamsBuilder builder, String[] arguments) {
         var settings = settings(arguments);
         var streams = new KafkaStreams(builder.build(settings), settings);
@@ -27,21 +22,17 @@ final class Streams {
 
     private static Properties settings(String[] arguments) {
         var settings = new Properties();
-        settings.put("application.id", arguments[2]);
         settings.put("bootstrap.servers", arguments[0]);
-        settings.put("num.stream.threads", arguments[3]);
-        settings.put("processing.guarantee", arguments[4]);
+        settings.put("application.id", arguments[1]);
+        settings.put("num.stream.threads", arguments[2]);
+        settings.put("state.dir", arguments[3]);
+        settings.put("processing.guarantee", "exactly_once_v2");
         settings.put("consumer.auto.offset.reset", "earliest");
         // As a stage writes: batches of a size that a broker likes.
         settings.put("producer.linger.ms", "5");
         settings.put("producer.batch.size", "262144");
         // The topic of a table is also its changelog, as for a stage.
         settings.put("topology.optimization", "all");
-        for (var name : System.getProperties().stringPropertyNames()) {
-            if (name.startsWith(PREFIX)) {
-                settings.put(name.substring(PREFIX.length()), System.getProperty(name));
-            }
-        }
         return settings;
     }
 

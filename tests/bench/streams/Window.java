@@ -10,10 +10,7 @@ import org.apache.kafka.streams.processor.api.FixedKeyRecord;
 import org.apache.kafka.streams.state.Stores;
 import org.apache.kafka.streams.state.WindowStore;
 
-/**
- * Replaces each value by the number of records with its key so far in its minute, as `builtin:aggregate` writes it:
- * `Window BOOTSTRAP FROM TO THREADS GUARANTEE`.
- */
+/** Writes the number of records with each record's key so far in its minute, as `builtin:aggregate` does. */
 public class Window {
     private static final String COUNTS = "counts";
     private static final Duration SIZE = Duration.ofMinutes(1);
@@ -25,9 +22,9 @@ public class Window {
         // used, because with the cache it leaves out outputs.
         var store = Stores.persistentWindowStore(COUNTS, SIZE, SIZE, false);
         builder.addStateStore(Stores.windowStoreBuilder(store, bytes, Serdes.Long()).withCachingEnabled());
-        builder.stream(arguments[1], Consumed.with(bytes, bytes))
+        builder.stream("in", Consumed.with(bytes, bytes))
             .processValues(Counter::new, COUNTS)
-            .to(arguments[2], Produced.with(bytes, bytes));
+            .to("out", Produced.with(bytes, bytes));
         Streams.run(builder, arguments);
     }
 

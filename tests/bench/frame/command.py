@@ -1,0 +1,123 @@
+"""The command line of `run.py`."""
+
+import argparse
+import os
+import signal
+import sys
+import tempfile
+import time
+import traceback
+from collections.abc import Sequence
+from datetime import date
+from pathlib import Path
+
+from frame import java, results, rounds
+from frame.lab import BENCH, ROOT, Failure, Lab, Shared
+from frame.model import Benchmark
+from frame.process import call
+from frame.tables import quantities_table
+
+ROUNDS_MIN = 3
+
+
+def parse(description: str, benchmarks: Sequence[Benchmark]) -> argparse.Namespace:
+    groups = {each.group: [other.name for other in benchmarks if other.group == each.group] for each in benchmarks}
+    names = "\n".join(f"  {group}: {' '.join(names)}" for group, names in groups.items())
+    parser = argparse.ArgumentParser(
+        description=description,
+        epilog=f"groups and their benchmarks:\n{names}",
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    add = parser.add_argument
+    choices = ["all", *groups, *(benchmark.name for benchmark in benchmarks)]
+    add("--only", nargs="+", action="extend", choices=choices, metavar="NAME", help="benchmarks, groups, or all")
+    add("--page", action="store_true", help="measure nothing: write the page from the results that are there")
+    add("--smoke", action="store_true", help="try it out: tiny sizes, one round, and --out target/bench-smoke")
+    add("--rounds", type=int, help=f"the number of runs of each side [default: {ROUNDS_MIN}]")
+    add("--access-log", type=Path, metavar="FILE", help="a log in the combined format, in place of the generated one")
+    add("--no-peers", action="store_true", help="leave out the sides that need Java; needs --out or --smoke")
+    add("--peer-binary", metavar="LABEL=PATH", help="compare with another Millstream binary, in place of the peers")
+    add("--commit", help="the commit of the binary [default: that of this checkout]")
+    add("--out", type=Path, metavar="DIR", help="write results, page and chart below DIR, and not into this checkout")
+    options = parser.parse_args()
+    options.out = options.out or (ROOT / "target/bench-smoke" if options.smoke else ROOT)
+    options.rounds = (1 if options.smoke else ROUNDS_MIN) if options.rounds is None else options.rounds
+    options.binary = os.path.abspath(os.environ.get("MILLSTREAM") or ROOT / "target/release/millstream")
+    options.other = None
+    if options.peer_binary:
+        label, _, path = options.peer_binary.partition("=")
+        if not label.replace("-", "").replace(".", "").isalnum() or not os.access(path, os.X_OK):
+            parser.error("--peer-binary needs a label and a program, like 8a406a6=old/target/release/millstream")
+        options.other = (label, os.path.abspath(path))
+    if options.rounds < 1:
+        parser.error("--rounds must be at least 1")
+    if options.out.resolve() == ROOT and (options.rounds < ROUNDS_MIN or options.no_peers or options.smoke):
+        parser.error(f"BENCHMARKS.md needs the full sizes, the peers and {ROUNDS_MIN} rounds: add --out DIR")
+    if not options.page and not os.access(options.binary, os.X_OK):
+        parser.error(f"there is no {options.binary}: run `cargo build --release`, or set MILLSTREAM")
+    if options.access_log and not options.access_log.is_file():
+        parser.error(f"there is no file {options.access_log}")
+    return options
+
+
+def checkout_commit() -> str:
+    git = ["git", "-C", ROOT]
+    ignored = [":!BENCHMARKS.md", ":!docs", ":!tests/bench/results"]
+    changes = call([*git, "status", "--porcelain", "--untracked-files=no", "--", *ignored])
+    return call([*git, "rev-parse", "--short=7", "HEAD"]).strip() + (" with changes" if changes else "")
+
+
+def measure(benchmark: Benchmark, lab: Lab, options: argparse.Namespace, directory: Path) -> None:
+    started = time.monotonic()
+    sides = rounds.lineup(benchmark, lab, not options.no_peers, options.other)
+    has_peers = any(side.needs_kafka for side, _ in sides)
+    if not has_peers:
+        # Even an idle Kafka takes CPU time.
+        lab.servers.close()
+    with lab.inputs:
+        samples = rounds.alternate(sides, options.rounds)
+    result = results.Result(
+        commit=options.commit,
+        date=date.today().isoformat(),
+        hardware=results.hardware(),
+        peers=java.versions() if has_peers else "",
+        access_log=f"`{lab.access_log.name}`" if lab.access_log else "generated",
+        is_smoke=lab.is_smoke,
+        seconds=round(time.monotonic() - started),
+        samples=samples,
+    )
+    result.save(directory / f"{benchmark.name}{f'.beside-{options.other[0]}' if options.other else ''}.json")
+    print(quantities_table(benchmark.quantities, samples))
+
+
+def measure_all(benchmarks: Sequence[Benchmark], options: argparse.Namespace, directory: Path) -> list[str]:
+    """Returns the names of the benchmarks that have failed. Their earlier results stay."""
+    wanted, failed = set(options.only or ["goals"]), []
+    options.commit = options.commit or checkout_commit()
+    with tempfile.TemporaryDirectory(prefix="millstream-bench-") as scratch, Shared() as servers:
+        for benchmark in benchmarks:
+            if wanted.isdisjoint({"all", benchmark.group, benchmark.name}):
+                continue
+            print(f"{benchmark.name}:", flush=True)
+            started = time.monotonic()
+            lab = Lab(options.binary, options.binary, Path(scratch), options.smoke, options.access_log, servers)
+            try:
+                measure(benchmark, lab, options, directory)
+            except Exception as error:
+                print(f"  FAILED: {error if isinstance(error, Failure) else traceback.format_exc()}")
+                failed.append(benchmark.name)
+                servers.close()
+            print(f"{benchmark.name} took {time.monotonic() - started:.0f} s\n", flush=True)
+    return failed
+
+
+def main(description: str, benchmarks: Sequence[Benchmark]) -> None:
+    options = parse(description, benchmarks)
+    # SIGTERM stops the servers and deletes their data, as Ctrl-C does.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    directory = options.out / BENCH.relative_to(ROOT) / "results"
+    started = time.monotonic()
+    failed = [] if options.page else measure_all(benchmarks, options, directory)
+    print(f"all took {time.monotonic() - started:.0f} s; the results are in {directory}")
+    if failed:
+        sys.exit(f"failed: {' '.join(failed)}")

@@ -1,0 +1,70 @@
+"""The options and the scratch directory of a benchmark, and the error that ends it."""
+
+import contextlib
+import os
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, TypeVar
+
+BENCH = Path(__file__).resolve().parent.parent
+ROOT = BENCH.parent.parent
+CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "millstream-bench"
+PATIENCE_SECONDS = 180
+
+T = TypeVar("T")
+
+
+class Failure(Exception):
+    """A result is wrong, or a program has failed. The benchmark then has no figures."""
+
+
+def require(condition: object, message: str) -> None:
+    if not condition:
+        raise Failure(message)
+
+
+def until(what: str, condition: Callable[[], object], interval: float = 0.1) -> None:
+    deadline = time.monotonic() + PATIENCE_SECONDS
+    while not condition():
+        require(time.monotonic() < deadline, f"waited {PATIENCE_SECONDS} s in vain until {what}")
+        time.sleep(interval)
+
+
+class Shared(contextlib.ExitStack):
+    """Things that are made at their first use, and ended together."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.things: dict[str, Any] = {}
+        self.callback(self.things.clear)
+
+    def get(self, name: str, make: Callable[[], contextlib.AbstractContextManager[T]]) -> T:
+        if name not in self.things:
+            self.things[name] = self.enter_context(make())
+        return self.things[name]
+
+
+@dataclass(frozen=True)
+class Lab:
+    # The binary that is measured.
+    binary: str
+    # The binary whose commands are the clients. It stays the same when another one is measured.
+    client: str
+    scratch: Path
+    is_smoke: bool
+    access_log: Path | None
+    # Lasts for all benchmarks, so that Kafka stays warm.
+    servers: Shared
+    # Lasts for one benchmark.
+    inputs: Shared = field(default_factory=Shared)
+
+    def size(self, full: int, smoke: int) -> int:
+        return smoke if self.is_smoke else full
+
+    @contextlib.contextmanager
+    def directory(self) -> Iterator[Path]:
+        with tempfile.TemporaryDirectory(dir=self.scratch) as path:
+            yield Path(path)

@@ -1,0 +1,66 @@
+"""A Millstream node of a benchmark's own, on free ports."""
+
+import contextlib
+import json
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from frame.broker import Broker
+from frame.lab import CACHE, Lab, until
+from frame.process import Command, call_for_json, running
+
+ANY_PORTS = ("--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--inter-broker", "127.0.0.1:0")
+
+
+def plugin_cache(lab: Lab) -> dict[str, str]:
+    """Returns the environment in which a plugin is compiled only once, and not by each new node."""
+    if lab.binary != lab.client:
+        # An older binary refuses a setting that it doesn't know.
+        return {}
+    (CACHE / "compiled").mkdir(mode=0o700, parents=True, exist_ok=True)
+    return {"MILLSTREAM_CONFIG_PLUGIN_CACHE_DIR": str(CACHE / "compiled")}
+
+
+@dataclass
+class Node(Broker):
+    admin: str
+    directory: Path
+
+    @property
+    def data(self) -> Path:
+        return self.directory / "data"
+
+    def control(self, *arguments: object) -> Any:
+        """Runs a command of `millstream` that takes `--admin`, and returns its JSON."""
+        return call_for_json([self.lab.binary, *arguments, "--admin", self.admin])
+
+    def apply(self, pipeline: str) -> None:
+        file = self.directory / "pipeline.yaml"
+        file.write_text(pipeline)
+        self.control("apply", file)
+
+
+@contextlib.contextmanager
+def node_in(
+    lab: Lab, directory: Path, flags: Command = ANY_PORTS, env: Mapping[str, str] | None = None
+) -> Iterator[Node]:
+    """Runs a node with the data that is in the directory."""
+    command = [lab.binary, "up", "--json", "--data-dir", directory / "data", *flags]
+    with running(command, directory / "node.log", plugin_cache(lab) | dict(env or {})) as process:
+
+        def ready_line() -> re.Match[str] | None:
+            process.require_running()
+            return re.search(r'^\{.*"ready":true.*\}$', process.output(), re.MULTILINE)
+
+        until("the node is ready", ready_line, 0.002)
+        ready = json.loads((ready_line() or "")[0])
+        yield Node(lab, ready["kafka"], process, ready["admin"], directory)
+
+
+@contextlib.contextmanager
+def new_node(lab: Lab, flags: Command = ANY_PORTS, env: Mapping[str, str] | None = None) -> Iterator[Node]:
+    with lab.directory() as directory, node_in(lab, directory, flags, env) as node:
+        yield node

@@ -1,0 +1,141 @@
+"""The sides that run a job: a node, a worker on Apache Kafka, Kafka Streams and Flink."""
+
+import contextlib
+import uuid
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+from frame.broker import Broker
+from frame.java import FLINK, JAVA, STREAMS, classpath
+from frame.job import DISK, INPUT, MEMORY, STORES, THREADS, Job, Stopwatch
+from frame.kafka import warm_kafka
+from frame.lab import Lab
+from frame.model import OURS, Figures, Run, Side
+from frame.node import new_node, node_in, plugin_cache
+from frame.process import Command, call, disk_bytes, running
+
+WORKER = "Millstream on Kafka"
+KAFKA_STREAMS = "Kafka Streams"
+APACHE_FLINK = "Flink"
+
+MakeJob = Callable[[Lab], Job]
+
+
+def compile_plugins(lab: Lab, job: Job) -> None:
+    """Fills the cache of compiled plugins. The peers' classes are compiled before their runs, too."""
+    with new_node(lab) as node:
+        for topic in job.inputs:
+            node.create(topic, *job.options.get(topic, ()))
+        job.create_outputs(node)
+        node.apply(job.pipeline("job"))
+
+
+def sizes(job: Job, stores: Path) -> Figures:
+    return {STORES: disk_bytes(stores) / 1e6} | ({INPUT: job.input_bytes / 1e6} if job.input_bytes else {})
+
+
+def on_node(make_job: MakeJob, name: str = OURS) -> Side:
+    """Each run has a new node with a copy of the same input, so that its memory and its files are its own."""
+
+    @contextlib.contextmanager
+    def prepare(lab: Lab) -> Iterator[Run]:
+        job = make_job(lab)
+        compile_plugins(lab, job)
+
+        def run() -> Figures:
+            with lab.directory() as directory:
+                call(["cp", "-a", filled.data, directory])
+                with node_in(lab, directory) as node:
+                    job.create_outputs(node)
+                    stopwatch = Stopwatch(job, node)
+                    node.apply(job.pipeline("job"))
+                    stopwatch.watch()
+                    memory = node.process.peak_megabytes()
+                    figures = stopwatch.checked_figures()
+                    node.process.stop()
+                    return (
+                        figures | {MEMORY: memory, DISK: disk_bytes(node.data) / 1e6} | sizes(job, node.data / "state")
+                    )
+
+        with new_node(lab) as filled:
+            job.fill(filled)
+            filled.process.stop()
+            yield run
+
+    return Side(name, prepare)
+
+
+@contextlib.contextmanager
+def topics_removed(kafka: Broker) -> Iterator[None]:
+    """Deletes the topics that are created meanwhile."""
+    kept = kafka.topics() | {"__consumer_offsets", "__transaction_state"}
+    try:
+        yield
+    finally:
+        if kafka.process.child.poll() is None:
+            kafka.delete(kafka.topics() - kept)
+
+
+@contextlib.contextmanager
+def filled_kafka(lab: Lab, job: Job) -> Iterator[Broker]:
+    kafka = warm_kafka(lab)
+    with topics_removed(kafka):
+        job.fill(kafka)
+        yield kafka
+
+
+def on_kafka(name: str, make_job: MakeJob, command: Callable[[Lab, Job, str, Path], Command]) -> Side:
+    """`command` gets Kafka's address and a new directory. It keeps local stores in `state` below that."""
+
+    @contextlib.contextmanager
+    def prepare(lab: Lab) -> Iterator[Run]:
+        job = make_job(lab)
+        if name == WORKER:
+            compile_plugins(lab, job)
+        kafka = lab.inputs.get("filled Kafka", lambda: filled_kafka(lab, job))
+
+        def run() -> Figures:
+            with lab.directory() as directory, topics_removed(kafka):
+                job.create_outputs(kafka)
+                words = command(lab, job, kafka.address, directory)
+                stopwatch = Stopwatch(job, kafka)
+                with running(words, directory / f"{name}.log", plugin_cache(lab)) as application:
+                    stopwatch.watch(application)
+                    memory = application.peak_megabytes()
+                    application.stop()
+                return stopwatch.checked_figures() | {MEMORY: memory} | sizes(job, directory / "state")
+
+        yield run
+
+    return Side(name, prepare, needs_kafka=True)
+
+
+def new_name() -> str:
+    """Returns a name for which Kafka has no committed offsets."""
+    return f"job-{uuid.uuid4().hex[:8]}"
+
+
+def worker(make_job: MakeJob) -> Side:
+    def command(lab: Lab, job: Job, address: str, directory: Path) -> Command:
+        file = directory / "pipeline.yaml"
+        file.write_text(job.pipeline(new_name()))
+        return [lab.binary, "run", file, "--bootstrap", address, "--data-dir", directory / "state", "--quiet"]
+
+    return on_kafka(WORKER, make_job, command)
+
+
+def java_peer(name: str, project: Path, make_job: MakeJob) -> Side:
+    def command(_: Lab, job: Job, address: str, directory: Path) -> Command:
+        # RocksDB unpacks its library into the temporary directory, and a JVM that is killed leaves it there.
+        java = [*JAVA, f"-Djava.io.tmpdir={directory}", "-cp", classpath(project)]
+        return [*java, job.java_class, address, new_name(), THREADS, directory / "state"]
+
+    return on_kafka(name, make_job, command)
+
+
+def kafka_streams(make_job: MakeJob) -> Side:
+    return java_peer(KAFKA_STREAMS, STREAMS, make_job)
+
+
+def flink(make_job: MakeJob) -> Side:
+    return java_peer(APACHE_FLINK, FLINK, make_job)

@@ -1,0 +1,53 @@
+"""Numbers and tables in Markdown."""
+
+import statistics
+from collections.abc import Iterable, Sequence
+
+from frame.model import Quantity, Samples
+
+NOT_MEASURED = "not measured"
+
+
+def number(value: float) -> str:
+    """Rounds to three digits."""
+    rounded = float(f"{value:.3g}")
+    return f"{rounded:,.0f}" if rounded >= 100 else f"{rounded:g}"
+
+
+def table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    return "\n".join(f"| {' | '.join(row)} |" for row in (headings, ["---"] * len(headings), *rows))
+
+
+def figures_table(samples: Samples) -> str:
+    """Has the median of each figure, and leaves out the columns that are 0 for all sides."""
+    columns = list(dict.fromkeys(name for figures in samples.values() for name in figures if any(figures[name])))
+    rows = [
+        [side, *(number(statistics.median(figures[name])) if name in figures else "" for name in columns)]
+        for side, figures in samples.items()
+    ]
+    return table(["", *columns], rows)
+
+
+def bound(goal: Quantity) -> str:
+    limit = f"≤ {goal.at_most:g}" if goal.at_least is None else f"≥ {goal.at_least:g}"
+    return f"{limit} {goal.unit}".strip() + (" in every round" if goal.in_every_round else "")
+
+
+def measured(quantity: Quantity, samples: Samples) -> str:
+    values = quantity.values(samples)
+    return f"{number(quantity.decisive(values))} {quantity.unit}".strip() if values else ""
+
+
+def verdict(goal: Quantity, samples: Samples) -> str:
+    values = goal.values(samples)
+    return NOT_MEASURED if not values else "yes" if goal.is_met(values) else "**no**"
+
+
+def quantities_table(quantities: Iterable[Quantity], samples: Samples) -> str:
+    rows = []
+    for quantity in quantities:
+        if values := quantity.values(samples):
+            goal = f"{bound(quantity)}: {verdict(quantity, samples)}" if quantity.is_goal else ""
+            median = f"{number(statistics.median(values))} {quantity.unit}".strip()
+            rows.append([quantity.text, median, ", ".join(map(number, values)), goal])
+    return table(["", "median", "each round", "goal"], rows) if rows else ""

@@ -1,0 +1,130 @@
+"""The access log job: parse lines, and count them by status."""
+
+import contextlib
+import itertools
+import time
+from collections import Counter
+from collections.abc import Iterator
+
+from frame import weblog
+from frame.checks import canonical, decoded, require_equal, require_records
+from frame.job import CPU, DISK, INPUT, OUTPUT, RATE, SECONDS, STEADY_RATE, THREADS, Job, Reader
+from frame.lab import Lab, require
+from frame.model import OURS, Benchmark, Figures, Quantity, Run, Side
+from frame.runners import APACHE_FLINK, KAFKA_STREAMS, WORKER, flink, kafka_streams, on_node, worker
+
+LINES = 1_000_000
+LOOP = "a plain Python loop"
+STAGES = (
+    f"parse: {{from: raw, plugin: builtin:access-log-parser, to: parsed, parallelism: {THREADS}, "
+    "on_error: {dead_letter: bad}}",
+    f"count: {{from: parsed, by: status, plugin: builtin:aggregate, to: {OUTPUT}, parallelism: {THREADS}, "
+    "config: {values: {n: count, bytes: {sum: bytes}}}}",
+)
+
+
+def job(lab: Lab, times: int = 1) -> Job:
+    count = times * lab.size(LINES, 10_000)
+    lines = weblog.repeated(lab, count)
+    parsed: Counter[tuple[bytes, str]] = Counter()
+    totals: dict[bytes, dict[str, int]] = {}
+    for line, repeats in lines:
+        entry = weblog.parse(line)
+        parsed[entry["client"].encode(), canonical(entry)] += repeats
+        total = totals.setdefault(b"%d" % entry["status"], {"n": 0, "bytes": 0})
+        total["n"] += repeats
+        total["bytes"] += repeats * entry["bytes"]
+
+    def check(read: Reader) -> None:
+        last: dict[bytes, dict[str, int]] = {}
+        for key, value in decoded(read(OUTPUT)):
+            if value["n"] != (last[key]["n"] if key in last else 0) + 1:
+                require(False, f"the count {value} follows {last.get(key)}")
+            last[key] = value
+        require_equal("the last counts", last, totals)
+        require_records("the topic parsed", read("parsed"), parsed)
+        require(not any(read("bad")), "a line was rejected")
+
+    records = [(None, line.encode(), 0) for line, _ in lines]
+    return Job(
+        inputs={"raw": lambda: itertools.islice(itertools.cycle(records), count)},
+        records=count,
+        outputs=count,
+        stages=STAGES,
+        check=check,
+        java_class="AccessLog",
+        other_topics=("parsed", "bad"),
+        input_bytes=sum((len(line.encode()) + 1) * repeats for line, repeats in lines),
+    )
+
+
+@contextlib.contextmanager
+def plain_loop(lab: Lab) -> Iterator[Run]:
+    count = lab.size(LINES, 10_000)
+    lines = list(itertools.islice(itertools.cycle(weblog.lines_of(lab.access_log)), count))
+
+    def run() -> Figures:
+        counts: Counter[str] = Counter()
+        started, cpu_before = time.monotonic(), time.thread_time()
+        for line in lines:
+            if match := weblog.LINE.match(line):
+                counts[match[8]] += 1
+        seconds, cpu_seconds = time.monotonic() - started, time.thread_time() - cpu_before
+        require(counts.total() == count, "the loop has missed lines")
+        return {RATE: count / seconds, SECONDS: seconds, CPU: cpu_seconds * 1e6 / count}
+
+    yield run
+
+
+METHOD = f"""
+{LINES:,} lines without keys wait in a topic: an access log, repeated. The job parses each line into JSON, and
+writes that to a topic. Then it repartitions by status, and writes the count and the sum of bytes so far for each line.
+
+```yaml
+stages:
+  {STAGES[0]}
+  {STAGES[1]}
+```
+
+- **{WORKER}** runs the same file with `millstream run --bootstrap`.
+- **{KAFKA_STREAMS}** has the same two steps. It repartitions only the status and the size.
+- **{APACHE_FLINK}** runs in one JVM, with state on the heap and a checkpoint each second. It writes the same topics,
+  but passes status and size on in memory, and does not read `parsed`.
+- **The plain loop** matches each line with one regular expression, and counts the status in memory. It writes nothing.
+- **Check:** each record of `parsed` equals Python's, each count is one more than the last, and the last totals are
+  Python's.
+"""
+
+BENCHMARK = Benchmark(
+    "access-log",
+    "The access log job",
+    METHOD,
+    (on_node(job), kafka_streams(job), worker(job), flink(job), Side(LOOP, plain_loop)),
+    (
+        Quantity(
+            "the access log job beside Kafka Streams, with the start",
+            (OURS, RATE),
+            (KAFKA_STREAMS, RATE),
+            at_least=10,
+            chart="Access log job, beside Kafka Streams",
+        ),
+        Quantity("the same after the start", (OURS, STEADY_RATE), (KAFKA_STREAMS, STEADY_RATE)),
+        Quantity(
+            "the access log job beside Flink, with the start",
+            (OURS, RATE),
+            (APACHE_FLINK, RATE),
+            chart="Access log job, beside Flink",
+        ),
+        Quantity("the same after the start", (OURS, STEADY_RATE), (APACHE_FLINK, STEADY_RATE)),
+        Quantity(
+            "the access log job on Apache Kafka beside Kafka Streams, with the start",
+            (WORKER, RATE),
+            (KAFKA_STREAMS, RATE),
+            at_least=3,
+            chart="The same job on Kafka, beside Kafka Streams",
+        ),
+        Quantity("the same after the start", (WORKER, STEADY_RATE), (KAFKA_STREAMS, STEADY_RATE)),
+        Quantity("the job's CPU time beside a plain Python loop", (OURS, CPU), (LOOP, CPU), at_most=3.5),
+        Quantity("the job's bytes on disk beside its input", (OURS, DISK), (OURS, INPUT), at_most=3.1),
+    ),
+)
