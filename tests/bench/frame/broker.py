@@ -1,14 +1,24 @@
 """Clients of a broker, which are the same for Millstream and for Apache Kafka. All are built on librdkafka."""
 
+import contextlib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, IsolationLevel, KafkaError, Message, Producer, TopicPartition
+from confluent_kafka import (
+    OFFSET_BEGINNING,
+    Consumer,
+    IsolationLevel,
+    KafkaError,
+    KafkaException,
+    Message,
+    Producer,
+    TopicPartition,
+)
 from confluent_kafka.admin import AdminClient, OffsetSpec
 
-from frame.lab import PATIENCE_SECONDS, Lab, require
+from frame.lab import PATIENCE_SECONDS, Lab, require, until
 from frame.process import Process, call_for_json
 
 PARTITIONS = 6
@@ -41,7 +51,15 @@ class Broker:
         return report
 
     def create(self, topic: str, *options: object, partitions: int = PARTITIONS) -> None:
+        """Creates a topic, and waits until all of its partitions answer."""
         self.call("topic", "create", topic, "--partitions", partitions, *options)
+
+        def answers() -> bool:
+            with contextlib.suppress(KafkaException):
+                return bool(self.ends(topic, partitions))
+            return False
+
+        until(f"the topic {topic} has leaders", answers, 0.02)
 
     def topics(self) -> set[str]:
         return set(self.admin_client.list_topics(timeout=PATIENCE_SECONDS).topics)
@@ -73,6 +91,12 @@ class Broker:
         level = IsolationLevel.READ_COMMITTED if committed else IsolationLevel.READ_UNCOMMITTED
         answers = self.admin_client.list_offsets(dict.fromkeys(wanted, OffsetSpec.latest()), isolation_level=level)
         return [answers[partition].result().offset for partition in wanted]
+
+    def require_count(self, topic: str, records: int, partitions: int = PARTITIONS) -> None:
+        # Offsets also count the markers of transactions. Only then is it necessary to read the records.
+        if sum(self.ends(topic, partitions)) != records:
+            found = sum(map(len, self.read(topic, partitions)))
+            require(found == records, f"{topic} has {found} of {records} records")
 
     def read(self, topic: str, partitions: int = PARTITIONS) -> Iterator[list[Message]]:
         """Yields all committed records of a topic, some thousands at a time."""

@@ -7,7 +7,7 @@ from typing import Any
 
 from confluent_kafka import Message
 
-from frame.lab import require
+from frame.lab import Failure
 
 
 def canonical(value: Any) -> str:
@@ -24,7 +24,7 @@ def decoded(batches: Iterable[list[Message]]) -> Iterator[tuple[bytes, Any]]:
 def require_equal(what: str, found: dict[Any, Any], expected: dict[Any, Any]) -> None:
     if found != expected:
         key = next(key for key in (*expected, *found) if found.get(key) != expected.get(key))
-        require(False, f"{what}: expected {expected.get(key)} and found {found.get(key)} for {key}")
+        raise Failure(f"{what}: expected {expected.get(key)} and found {found.get(key)} for {key}")
 
 
 def require_records(what: str, batches: Iterable[list[Message]], expected: Counter[tuple[bytes, str]]) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from datetime import date
 from pathlib import Path
 
-from frame import java, results, rounds
+from frame import java, page, results, rounds
 from frame.lab import BENCH, ROOT, Failure, Lab, Shared
 from frame.model import Benchmark
 from frame.process import call
@@ -76,18 +76,21 @@ def measure(benchmark: Benchmark, lab: Lab, options: argparse.Namespace, directo
         lab.servers.close()
     with lab.inputs:
         samples = rounds.alternate(sides, options.rounds)
+    log_name = f"`{lab.access_log.name}`" if lab.access_log else "generated"
     result = results.Result(
         commit=options.commit,
         date=date.today().isoformat(),
         hardware=results.hardware(),
         peers=java.versions() if has_peers else "",
-        access_log=f"`{lab.access_log.name}`" if lab.access_log else "generated",
+        access_log=log_name if benchmark.reads_access_log else "",
         is_smoke=lab.is_smoke,
         seconds=round(time.monotonic() - started),
         samples=samples,
     )
     result.save(directory / f"{benchmark.name}{f'.beside-{options.other[0]}' if options.other else ''}.json")
     print(quantities_table(benchmark.quantities, samples))
+    if options.other:
+        print(page.beside_binary(benchmark, options.other[0], samples))
 
 
 def measure_all(benchmarks: Sequence[Benchmark], options: argparse.Namespace, directory: Path) -> list[str]:
@@ -118,6 +121,7 @@ def main(description: str, benchmarks: Sequence[Benchmark]) -> None:
     directory = options.out / BENCH.relative_to(ROOT) / "results"
     started = time.monotonic()
     failed = [] if options.page else measure_all(benchmarks, options, directory)
-    print(f"all took {time.monotonic() - started:.0f} s; the results are in {directory}")
+    written = page.write(benchmarks, results.load(directory), options.out)
+    print(f"all took {time.monotonic() - started:.0f} s; wrote {written}")
     if failed:
         sys.exit(f"failed: {' '.join(failed)}")

@@ -1,6 +1,5 @@
 """A job that works through a backlog, and the measurement of one run of it."""
 
-import bisect
 import os
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -9,7 +8,7 @@ from dataclasses import dataclass, field
 from confluent_kafka import Message
 
 from frame.broker import PARTITIONS, Broker, Record
-from frame.lab import PATIENCE_SECONDS, require
+from frame.lab import PATIENCE_SECONDS, Failure
 from frame.model import Figures
 from frame.process import Process
 
@@ -19,6 +18,8 @@ OUTPUT = "out"
 POLL_SECONDS = 0.025
 # Offsets also count the markers of transactions. So a job has ended only when its output has rested for this long.
 REST_SECONDS = 1.0
+# Fewer commits say little about the speed after the start. It is then the speed with the start.
+COMMITS_MIN = 5
 
 RATE = "records/s"
 STEADY_RATE = "records/s after the start"
@@ -60,7 +61,8 @@ class Job:
             broker.fill(topic, records())
 
     def create_outputs(self, broker: Broker) -> None:
-        broker.call("topic", "create", OUTPUT, *self.other_topics, "--partitions", PARTITIONS)
+        for topic in (OUTPUT, *self.other_topics):
+            broker.create(topic)
 
 
 @dataclass(frozen=True)
@@ -98,7 +100,7 @@ class Stopwatch:
                 return
             if rest > PATIENCE_SECONDS:
                 log = processes[-1].output()[-2000:]
-                require(False, f"the job stands still at {sum(ends)} of {self.job.outputs} outputs: {log}")
+                raise Failure(f"the job stands still at {sum(ends)} of {self.job.outputs} outputs: {log}")
             time.sleep(POLL_SECONDS)
 
     def checked_figures(self) -> Figures:
@@ -119,9 +121,11 @@ class Stopwatch:
         return figures | {STEADY_RATE: records * self.share_per_second(end)}
 
     def share_per_second(self, end: Sample) -> float:
-        """Returns the speed from the first commit that has completed a fifth of the outputs."""
+        """Returns the speed from the commit that completes a fifth of the outputs."""
         total = sum(end.ends)
-        at = bisect.bisect_left([sum(sample.ends) for sample in self.samples], total / 5)
-        # If that commit is the last one, there is no later speed.
-        first = self.samples[at] if self.samples[at].seconds < end.seconds else self.samples[0]
-        return (1 - sum(first.ends) / total) / (end.seconds - first.seconds)
+        later = [sample for sample in self.samples if sum(sample.ends) >= total / 5 and sample.seconds <= end.seconds]
+        if len(later) < COMMITS_MIN:
+            return 1 / end.seconds
+        # When one thread commits, the other one has done half of the work of its next commit, on average.
+        done = (sum(later[0].ends) + sum(later[1].ends)) / 2
+        return (1 - done / total) / (end.seconds - later[0].seconds)

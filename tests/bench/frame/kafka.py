@@ -1,4 +1,4 @@
-"""Apache Kafka as one process, which is broker and controller."""
+"""Apache Kafka. Each of its processes is broker and controller."""
 
 import base64
 import contextlib
@@ -9,16 +9,18 @@ from collections.abc import Iterator
 from frame.broker import Broker
 from frame.java import JAVA, STREAMS, classpath
 from frame.lab import Lab, until
-from frame.process import call, free_ports, running
+from frame.process import Command, call, free_ports, running
 
 # Beside Kafka's defaults: internal topics fit one broker, a group starts at once, and deleted topics free the disk.
 SETTINGS = """
 process.roles=broker,controller
-node.id=1
+node.id={number}
 controller.listener.names=CONTROLLER
-controller.quorum.voters=1@127.0.0.1:{controller}
-listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}
-log.dirs={directory}/data
+controller.quorum.voters={voters}
+listeners=CLIENTS://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}
+listener.security.protocol.map=CLIENTS:PLAINTEXT,CONTROLLER:PLAINTEXT
+inter.broker.listener.name=CLIENTS
+log.dirs={data}
 offsets.topic.replication.factor=1
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
@@ -31,41 +33,59 @@ OPTIONS = ("-server", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPer
 
 
 @contextlib.contextmanager
-def new_kafka(lab: Lab, more_settings: str = "") -> Iterator[Broker]:
-    """Starts Kafka. In `more_settings`, a later line replaces an earlier one."""
+def new_kafka(lab: Lab, count: int = 1, settings: str = "", format_options: Command = ()) -> Iterator[list[Broker]]:
+    """Starts so many brokers. `settings` take precedence over the usual ones."""
     java = [*JAVA, *OPTIONS, "-cp", classpath(STREAMS)]
-    port, controller = free_ports(2)
-    with lab.directory() as directory:
-        file = directory / "server.properties"
-        file.write_text((SETTINGS + more_settings).format(port=port, controller=controller, directory=directory))
-        cluster = base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=")
-        call([*java, "kafka.tools.StorageTool", "format", f"--cluster-id={cluster}", "--config", file])
-        with running([*java, "kafka.Kafka", file], directory / "kafka.log") as process:
+    ports = free_ports(2 * count)
+    members = list(zip(range(1, count + 1), ports[:count], ports[count:], strict=True))
+    voters = ",".join(f"{number}@127.0.0.1:{controller}" for number, _, controller in members)
+    addresses = ",".join(f"127.0.0.1:{port}" for port in ports[:count])
+    cluster = base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=")
+    with contextlib.ExitStack() as stack:
+        brokers = []
+        for number, port, controller in members:
+            directory = stack.enter_context(lab.directory())
+            file = directory / "server.properties"
+            own = SETTINGS.format(
+                number=number, voters=voters, port=port, controller=controller, data=directory / "data"
+            )
+            file.write_text(own + settings)
+            call([*java, "kafka.tools.StorageTool", "format", f"--cluster-id={cluster}", "-c", file, *format_options])
+            process = stack.enter_context(running([*java, "kafka.Kafka", file], directory / "kafka.log"))
+            brokers.append(Broker(lab, addresses, process))
 
-            def listens() -> bool:
-                process.require_running()
-                with socket.socket() as probe:
-                    return probe.connect_ex(("127.0.0.1", port)) == 0
+        def listens(broker: Broker, port: int) -> bool:
+            broker.process.require_running()
+            with socket.socket() as probe:
+                return probe.connect_ex(("127.0.0.1", port)) == 0
 
-            until("Kafka listens", listens)
-            yield Broker(lab, f"127.0.0.1:{port}", process)
+        until("Kafka listens", lambda: all(map(listens, brokers, ports)))
+        yield brokers
 
 
-def warm_up(broker: Broker) -> None:
-    """Lets a JVM compile its hot code, and makes the broker create the topic of transactions."""
-    broker.bench("consume", broker.lab.size(500_000, 1000))
-    broker.bench(
-        "produce", broker.lab.size(300_000, 1000), "--size", 100, "--batch-bytes", 4096, "--transaction-ms", 20
-    )
+@contextlib.contextmanager
+def topics_removed(kafka: Broker) -> Iterator[None]:
+    """Deletes the topics that are created meanwhile."""
+    kept = kafka.topics() | {"__consumer_offsets", "__transaction_state"}
+    try:
+        yield
+    finally:
+        if kafka.process.child.poll() is None:
+            kafka.delete(kafka.topics() - kept)
+            kafka.process.settle()
 
 
 def warm_kafka(lab: Lab) -> Broker:
-    """Returns the Kafka that all benchmarks share."""
+    """Returns the Kafka that all benchmarks share. It has served enough to have compiled its hot code."""
 
     @contextlib.contextmanager
     def start() -> Iterator[Broker]:
-        with new_kafka(lab) as kafka:
-            warm_up(kafka)
+        with new_kafka(lab) as (kafka,):
+            kafka.bench("consume", lab.size(500_000, 1000))
+            kafka.bench(
+                "produce", lab.size(300_000, 1000), "--size", 100, "--batch-bytes", 4096, "--transaction-ms", 20
+            )
+            kafka.process.settle()
             yield kafka
 
     return lab.servers.get("kafka", start)

@@ -26,10 +26,10 @@ def require(condition: object, message: str) -> None:
         raise Failure(message)
 
 
-def until(what: str, condition: Callable[[], object], interval: float = 0.1) -> None:
-    deadline = time.monotonic() + PATIENCE_SECONDS
+def until(what: str, condition: Callable[[], object], interval: float = 0.1, seconds: int = PATIENCE_SECONDS) -> None:
+    deadline = time.monotonic() + seconds
     while not condition():
-        require(time.monotonic() < deadline, f"waited {PATIENCE_SECONDS} s in vain until {what}")
+        require(time.monotonic() < deadline, f"waited {seconds} s in vain until {what}")
         time.sleep(interval)
 
 

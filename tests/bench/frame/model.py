@@ -2,12 +2,13 @@
 
 import statistics
 from collections.abc import Callable
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 
 from frame.lab import Lab
 
 OURS = "Millstream"
+KAFKA = "Kafka"
 
 # The figures of one run, by the headings of their columns.
 Figures = dict[str, float]
@@ -25,6 +26,11 @@ class Side:
     prepare: Callable[[Lab], AbstractContextManager[Run]]
     # True if it runs Apache Kafka. `--peer-binary` and `--no-peers` leave these out.
     needs_kafka: bool = False
+
+
+def simple_side(name: str, run: Callable[[Lab], Figures], needs_kafka: bool = False) -> Side:
+    """Returns a side whose runs share nothing."""
+    return Side(name, lambda lab: nullcontext(lambda: run(lab)), needs_kafka)
 
 
 @dataclass(frozen=True)
@@ -75,3 +81,4 @@ class Benchmark:
     quantities: tuple[Quantity, ...] = ()
     # `goals` runs by default. The others are `tenfold` and `more`.
     group: str = "goals"
+    reads_access_log: bool = False

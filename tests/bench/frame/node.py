@@ -2,24 +2,28 @@
 
 import contextlib
 import json
+import mmap
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from typing import Any
 
 from frame.broker import Broker
-from frame.lab import CACHE, Lab, until
-from frame.process import Command, call_for_json, running
+from frame.lab import CACHE, Failure, Lab, until
+from frame.process import Command, call_for_json, free_ports, running
 
 ANY_PORTS = ("--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--inter-broker", "127.0.0.1:0")
 
 
-def plugin_cache(lab: Lab) -> dict[str, str]:
+@cache
+def plugin_cache(binary: str) -> dict[str, str]:
     """Returns the environment in which a plugin is compiled only once, and not by each new node."""
-    if lab.binary != lab.client:
-        # An older binary refuses a setting that it doesn't know.
-        return {}
+    with open(binary, "rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
+        # An old binary refuses a setting that it doesn't know.
+        if content.find(b"plugin.cache.dir") < 0:
+            return {}
     (CACHE / "compiled").mkdir(mode=0o700, parents=True, exist_ok=True)
     return {"MILLSTREAM_CONFIG_PLUGIN_CACHE_DIR": str(CACHE / "compiled")}
 
@@ -49,7 +53,7 @@ def node_in(
 ) -> Iterator[Node]:
     """Runs a node with the data that is in the directory."""
     command = [lab.binary, "up", "--json", "--data-dir", directory / "data", *flags]
-    with running(command, directory / "node.log", plugin_cache(lab) | dict(env or {})) as process:
+    with running(command, directory / "node.log", plugin_cache(lab.binary) | dict(env or {})) as process:
 
         def ready_line() -> re.Match[str] | None:
             process.require_running()
@@ -64,3 +68,25 @@ def node_in(
 def new_node(lab: Lab, flags: Command = ANY_PORTS, env: Mapping[str, str] | None = None) -> Iterator[Node]:
     with lab.directory() as directory, node_in(lab, directory, flags, env) as node:
         yield node
+
+
+@contextlib.contextmanager
+def new_cluster(lab: Lab) -> Iterator[list[Node]]:
+    """Runs three brokers, which all vote. Clients of each know the addresses of all."""
+    with contextlib.ExitStack() as stack:
+        nodes, ports = [], free_ports(3)
+        for number, port in enumerate(ports, 1):
+            flags = [*ANY_PORTS[:4], "--inter-broker", f"127.0.0.1:{port}", "--node-id", number]
+            joining = ["--join", f"127.0.0.1:{ports[0]}"] if nodes else []
+            nodes.append(stack.enter_context(new_node(lab, [*flags, *joining])))
+        addresses = ",".join(node.address for node in nodes)
+        for node in nodes:
+            node.address = addresses
+
+        def all_vote() -> bool:
+            with contextlib.suppress(Failure):
+                return sum(broker["is_voter"] for broker in nodes[0].control("cluster", "status")["brokers"]) == 3
+            return False
+
+        until("all brokers vote", all_vote)
+        yield nodes

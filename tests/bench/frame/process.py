@@ -5,6 +5,7 @@ import json
 import os
 import socket
 import subprocess
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -75,11 +76,19 @@ class Process:
         lines = Path(f"/proc/{self.child.pid}/status").read_text(errors="replace").splitlines()
         return next(int(line.split()[1]) for line in lines if line.startswith(f"{name}:"))
 
-    def megabytes(self) -> float:
-        return self.status("VmRSS") * 1024 / 1e6
+    def megabytes(self, name: str = "VmRSS") -> float:
+        return self.status(name) * 1024 / 1e6
 
     def peak_megabytes(self) -> float:
-        return self.status("VmHWM") * 1024 / 1e6
+        return self.megabytes("VmHWM")
+
+    def settle(self) -> None:
+        """Waits until the process has done its work in the background, such as deleting topics, for 30 s at most."""
+        for _ in range(100):
+            before = self.cpu_seconds()
+            time.sleep(0.3)
+            if self.cpu_seconds() - before < 0.04:
+                return
 
     def kill(self) -> None:
         self.child.kill()

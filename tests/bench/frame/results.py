@@ -17,6 +17,7 @@ class Result:
     hardware: str
     # The versions of the peers; empty if none ran.
     peers: str
+    # The name of the access log; empty if the benchmark reads none.
     access_log: str
     is_smoke: bool
     # The time that the whole benchmark took.

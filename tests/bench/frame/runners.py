@@ -8,7 +8,7 @@ from pathlib import Path
 from frame.broker import Broker
 from frame.java import FLINK, JAVA, STREAMS, classpath
 from frame.job import DISK, INPUT, MEMORY, STORES, THREADS, Job, Stopwatch
-from frame.kafka import warm_kafka
+from frame.kafka import topics_removed, warm_kafka
 from frame.lab import Lab
 from frame.model import OURS, Figures, Run, Side
 from frame.node import new_node, node_in, plugin_cache
@@ -66,17 +66,6 @@ def on_node(make_job: MakeJob, name: str = OURS) -> Side:
 
 
 @contextlib.contextmanager
-def topics_removed(kafka: Broker) -> Iterator[None]:
-    """Deletes the topics that are created meanwhile."""
-    kept = kafka.topics() | {"__consumer_offsets", "__transaction_state"}
-    try:
-        yield
-    finally:
-        if kafka.process.child.poll() is None:
-            kafka.delete(kafka.topics() - kept)
-
-
-@contextlib.contextmanager
 def filled_kafka(lab: Lab, job: Job) -> Iterator[Broker]:
     kafka = warm_kafka(lab)
     with topics_removed(kafka):
@@ -99,7 +88,7 @@ def on_kafka(name: str, make_job: MakeJob, command: Callable[[Lab, Job, str, Pat
                 job.create_outputs(kafka)
                 words = command(lab, job, kafka.address, directory)
                 stopwatch = Stopwatch(job, kafka)
-                with running(words, directory / f"{name}.log", plugin_cache(lab)) as application:
+                with running(words, directory / f"{name}.log", plugin_cache(lab.binary)) as application:
                     stopwatch.watch(application)
                     memory = application.peak_megabytes()
                     application.stop()

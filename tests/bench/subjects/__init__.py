@@ -1,5 +1,48 @@
-"""All benchmarks, in the order of the page."""
+"""All benchmarks, in the order in which they run and stand on the page."""
 
-from subjects import access_log, jq, short_run
+from subjects import (
+    access_log,
+    budget,
+    cluster,
+    consume,
+    delay,
+    failover,
+    hostile,
+    idle,
+    jq,
+    produce,
+    restart,
+    short_run,
+    state,
+    swaps,
+    tenfold,
+    tls,
+)
 
-BENCHMARKS = (access_log.BENCHMARK, jq.BENCHMARK, short_run.BENCHMARK)
+BENCHMARKS = (
+    # Kafka stays up, and warm, as long as one benchmark after the other needs it.
+    access_log.BENCHMARK,
+    state.WINDOWS,
+    state.JOINS,
+    state.LOOKUPS,
+    produce.PRODUCE,
+    consume.BENCHMARK,
+    produce.SPREAD,
+    produce.TRANSACTIONS,
+    delay.STAGES,
+    idle.BENCHMARK,
+    failover.BENCHMARK,
+    jq.BENCHMARK,
+    short_run.BENCHMARK,
+    *tenfold.BENCHMARKS,
+    state.COUNTS,
+    delay.LATENCY,
+    delay.HOOKS,
+    tls.BENCHMARK,
+    cluster.REPLICATION,
+    cluster.MANY_PARTITIONS,
+    restart.BENCHMARK,
+    swaps.BENCHMARK,
+    hostile.BENCHMARK,
+    budget.BENCHMARK,
+)

@@ -48,4 +48,5 @@ BENCHMARK = Benchmark(
     METHOD,
     tuple(on_node(partial(job, plugin), plugin) for plugin in CONFIGS),
     (Quantity("CPU time of a `select` in `builtin:jq` beside `builtin:filter`", (JQ, CPU), (FILTER, CPU), at_most=2),),
+    reads_access_log=True,
 )

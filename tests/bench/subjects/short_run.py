@@ -63,4 +63,5 @@ BENCHMARK = Benchmark(
     METHOD,
     (Side(WARM, partial(prepare, True)), Side(COLD, partial(prepare, False))),
     (Quantity("`run --until-end` on ten lines, with compiled plugins", (WARM, SECONDS), unit="s", at_most=1),),
+    reads_access_log=True,
 )
