@@ -5,7 +5,7 @@ use std::fs::{self, File, OpenOptions};
 use std::path::PathBuf;
 use std::process::{Child, Command};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 use super::clock::Clock;
 use super::network::Addresses;
@@ -115,6 +115,10 @@ impl Broker {
     /// Freezes the process until [`Self::resume`].
     pub(crate) fn pause(&self) {
         self.signal(Signal::STOP);
+        // On a busy machine, its threads can still answer requests until one of them has taken the signal.
+        let pid = Pid::from_child(self.child.as_ref().expect("it runs"));
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        waitid(WaitId::Pid(pid), options).expect("a child can be waited for");
     }
 
     pub(crate) fn resume(&self) {
