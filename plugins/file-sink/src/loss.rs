@@ -45,7 +45,7 @@ fn lost(finding: &str) -> Error {
     Error::stop(format!(
         "{finding}, so records may be lost or duplicated: restore {HIDDEN}; or move the finished files away, delete \
          {HIDDEN}, and write all records again with `millstream pipeline reset`; or, to continue with the files as they \
-         are, make {HIDDEN} an empty directory and start the sink again"
+         are, replace {HIDDEN} by an empty directory and start the sink again"
     ))
 }
 
