@@ -25,7 +25,7 @@ mod throttle;
 #[cfg(test)]
 mod reference;
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -114,6 +114,16 @@ impl Begun {
     }
 }
 
+/// A client of the admin listener, for which its node sends Kafka requests. Its permissions and its quotas are those
+/// of the same user on a Kafka listener.
+#[derive(Debug, Clone)]
+pub struct HttpCaller {
+    pub principal: Principal,
+    pub host: IpAddr,
+    /// True if the admin listener has no logins. The client may then do all that no access control entry denies.
+    pub is_trusted: bool,
+}
+
 /// The client of a connection.
 #[derive(Debug, Clone)]
 pub(crate) struct Peer {
@@ -122,8 +132,11 @@ pub(crate) struct Peer {
     /// The connection's slice of the response budget, for fetches while no other memory is free.
     pub(crate) slice: ResponseSlice,
     pub(crate) session: Arc<Session>,
-    /// The listener that the client uses. `None` for the clients of pipelines, which belong to the cluster.
+    /// The listener that the client uses. `None` for the clients of pipelines and of the admin listener.
     pub(crate) listener: Option<Arc<ListenerSecurity>>,
+    /// True if the client may do all that no access control entry denies.
+    pub(crate) is_trusted: bool,
+    pub(crate) has_quotas: bool,
     /// Set while the client is over a quota.
     pub(crate) mute: Arc<Mute>,
     pub(crate) fetch_session: ConnectionSession,
@@ -145,6 +158,13 @@ impl Peer {
         Self::with(address, principal.clone(), Session::of(principal), None)
     }
 
+    /// A client of the admin listener of this broker or of another one of the cluster.
+    pub(crate) fn of_http_caller(client: HttpCaller) -> Self {
+        let HttpCaller { principal, host, is_trusted } = client;
+        let address = SocketAddr::new(host, 0);
+        Self { address, is_trusted, has_quotas: true, ..Self::of_pipeline(principal) }
+    }
+
     fn with(
         address: SocketAddr,
         principal: Principal,
@@ -156,6 +176,8 @@ impl Peer {
             principal,
             slice: ResponseSlice::default(),
             session: Arc::new(session),
+            is_trusted: listener.is_none(),
+            has_quotas: listener.is_some(),
             listener,
             mute: Arc::default(),
             fetch_session: ConnectionSession::default(),
@@ -299,8 +321,8 @@ impl RequestContext {
     }
 
     fn subject(&self) -> Subject<'_> {
-        let Peer { address, principal, listener, .. } = &self.peer;
-        Subject { principal, host: address.ip(), is_internal: listener.is_none() }
+        let Peer { address, principal, is_trusted, .. } = &self.peer;
+        Subject { principal, host: address.ip(), is_internal: *is_trusted }
     }
 
     /// The answer to a client that may not do what it asks for.

@@ -44,6 +44,8 @@ pub use self::local_connection::{LocalConnection, LocalError};
 use self::peers::Peers;
 pub use self::starting::Starting;
 use crate::admin::OwnProblems;
+pub use crate::api::HttpCaller;
+use crate::api::Peer;
 use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::clock::SharedClock;
@@ -247,7 +249,12 @@ impl RunningBroker {
 
     /// Returns an in-process connection for a client that is known to be `principal`.
     pub fn connect(&self, client_id: &str, principal: Principal) -> LocalConnection {
-        LocalConnection::new(Arc::clone(&self.broker), client_id, principal)
+        LocalConnection::new(Arc::clone(&self.broker), client_id, Peer::of_pipeline(principal))
+    }
+
+    /// Returns an in-process connection for a client of the admin listener.
+    pub fn connect_http_caller(&self, client_id: &str, client: HttpCaller) -> LocalConnection {
+        LocalConnection::new(Arc::clone(&self.broker), client_id, Peer::of_http_caller(client))
     }
 
     /// Waits until the broker can't continue, and returns the reason.

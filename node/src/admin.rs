@@ -16,6 +16,8 @@ mod gate;
 mod guard;
 mod health;
 mod hidden_names;
+#[allow(dead_code, reason = "the routes for records, topics and groups will use it")]
+mod kafka;
 mod limits;
 mod listener;
 mod login;

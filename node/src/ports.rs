@@ -10,7 +10,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use millstream_api::plugins::plugin_hash;
 use millstream_broker::ids::{BrokerId, Principal};
-use millstream_broker::run::{LocalConnection, RunningBroker};
+use millstream_broker::run::{HttpCaller, LocalConnection, RunningBroker};
 use millstream_client::{
     ClientPort, ClusterChangelogs, Connector, NODE_MARK, PortConfig, StreamTransport, Target, Transport,
     TransportError,
@@ -130,6 +130,34 @@ impl Connector for NodeConnector {
 
     fn is_local(&self, broker: i32) -> bool {
         BrokerId(broker) == self.node_id
+    }
+}
+
+/// Connects a client of the admin listener to all brokers, which apply its permissions and its quotas.
+pub(crate) struct HttpCallerConnector {
+    pub(crate) broker: Arc<RunningBroker>,
+    pub(crate) client: HttpCaller,
+}
+
+impl Connector for HttpCallerConnector {
+    fn connect(&self, to: Target, client_id: &str, _principal: &str) -> Box<dyn Transport> {
+        let (broker, client) = (Arc::clone(&self.broker), self.client.clone());
+        let other = match to {
+            Target::Broker(id) if !self.is_local(id) => BrokerId(id),
+            Target::Broker(_) | Target::Any => {
+                return Box::new(LocalTransport(broker.connect_http_caller(client_id, client)));
+            }
+        };
+        let open = move || {
+            let (broker, client) = (Arc::clone(&broker), client.clone());
+            async move { broker.connect_http_caller_to(other, client).await }.boxed()
+        };
+        // The task of the connection ends with the HTTP request.
+        Box::new(StreamTransport::new(open, TaskTracker::new()))
+    }
+
+    fn is_local(&self, broker: i32) -> bool {
+        BrokerId(broker) == self.broker.metadata().node_id()
     }
 }
 

@@ -195,7 +195,8 @@ fn serve(
     let services = Services::new(dependencies);
     backend.answer_with(&services.queries);
     services.remove_unused();
-    let host = Host::Worker { backend: Arc::clone(backend), bootstrap };
+    let connector = Arc::clone(&dependencies.connector);
+    let host = Host::Worker { backend: Arc::clone(backend), bootstrap, connector };
     admin.serve_node(AdminParts::new(host, &services, metrics));
     services.spawn_tasks(dependencies, None);
     if let Some(owner) = admin.owner.clone() {

@@ -224,7 +224,7 @@ impl ClientError {
 }
 
 /// Returns an error and its causes in one line.
-pub(crate) fn with_causes(error: &dyn Error) -> String {
+pub fn with_causes(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(cause) = source {

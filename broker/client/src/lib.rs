@@ -72,7 +72,7 @@ pub use self::cluster::{Cluster, ContactError, Coordinated};
 pub use self::config::{PortConfig, TRANSACTION_TIMEOUT};
 pub use self::connection::CallError;
 pub use self::consumer_protocol::{ConsumerProtocolError, decode_assignment};
-pub use self::error::ClientError;
+pub use self::error::{ClientError, with_causes};
 pub use self::eviction::Eviction;
 pub use self::fetcher::aborted::AbortedTransactions;
 pub use self::membership::GroupClient;

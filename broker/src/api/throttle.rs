@@ -85,7 +85,7 @@ impl Cost {
         }
         let peer = &context.peer;
         // Clients of pipelines belong to the cluster. Others are unknown before they have authenticated.
-        let is_known = peer.listener.is_some() && peer.session.principal().is_some();
+        let is_known = peer.has_quotas && peer.session.principal().is_some();
         is_known.then(|| Arc::new(Self::new(context.received)))
     }
 

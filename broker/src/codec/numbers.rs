@@ -45,6 +45,8 @@ pub(crate) enum PeerApiKey {
     AskLevel = 10_019,
     /// Asks a voter whether the controller's address refuses its connections, too.
     PreVote = 10_020,
+    /// Uses the connection for the Kafka requests of a client of the admin listener.
+    ServeHttpCaller = 10_021,
 }
 
 /// The kinds of encoded values: on disk, in requests between brokers, and in their responses. A kind without a comment
@@ -126,4 +128,5 @@ pub(crate) enum Kind {
     PreVote = 46,
     /// The response to `PreVote`.
     PreVoteAnswer = 47,
+    ServeHttpCaller = 48,
 }

@@ -7,7 +7,6 @@ use futures_util::future::BoxFuture;
 
 use crate::api::{self, Peer, RequestError, in_memory};
 use crate::broker::Broker;
-use crate::ids::Principal;
 use crate::write_order::Confirm;
 
 /// A request that could not be answered; over a socket, the connection would have been closed.
@@ -23,8 +22,8 @@ pub struct LocalConnection {
 }
 
 impl LocalConnection {
-    pub(super) fn new(broker: Arc<Broker>, client_id: &str, principal: Principal) -> Self {
-        Self { broker, peer: Peer::of_pipeline(principal), client_id: client_id.into() }
+    pub(super) fn new(broker: Arc<Broker>, client_id: &str, peer: Peer) -> Self {
+        Self { broker, peer, client_id: client_id.into() }
     }
 
     /// Lets the records and offsets of a transaction share a commit with its end. Their requests may then be answered
@@ -45,6 +44,9 @@ impl LocalConnection {
     /// begins with its length. There is none for a Produce with acks=0.
     pub fn call(&self, request: Bytes) -> BoxFuture<'_, Result<Option<Vec<Bytes>>, LocalError>> {
         Box::pin(async move {
+            if self.peer.mute.is_used() {
+                self.peer.mute.over().await;
+            }
             let begun = api::begin(&self.broker, &self.peer, request, true)?;
             Ok(begun.outcome.await?.map(in_memory))
         })

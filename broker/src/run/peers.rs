@@ -2,6 +2,7 @@
 //! broker runs.
 
 use std::io;
+use std::net::IpAddr;
 use std::sync::{Arc, OnceLock, Weak};
 
 use futures_util::future::BoxFuture;
@@ -14,7 +15,7 @@ use zeroize::Zeroizing;
 use super::RunningBroker;
 use super::listeners::CERTIFICATES_INTERVAL;
 use super::queries::{BrokersWithoutQueries, Query};
-use crate::api::Peer;
+use crate::api::{HttpCaller, Peer};
 use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::clock::SharedClock;
@@ -44,6 +45,23 @@ impl Encoded for ServeClient {
 
 impl Call for ServeClient {
     const API_KEY: i16 = PeerApiKey::ServeClient as i16;
+    type Response = Accepted;
+}
+
+/// The same for an [`HttpCaller`].
+#[derive(Debug, Serialize, Deserialize)]
+struct ServeHttpCaller {
+    principal: String,
+    host: IpAddr,
+    is_trusted: bool,
+}
+
+impl Encoded for ServeHttpCaller {
+    const KIND: u8 = Kind::ServeHttpCaller as u8;
+}
+
+impl Call for ServeHttpCaller {
+    const API_KEY: i16 = PeerApiKey::ServeHttpCaller as i16;
     type Response = Accepted;
 }
 
@@ -112,16 +130,11 @@ impl PeerService {
         broker.ok_or_else(|| "this broker is starting, or about to stop".to_owned())
     }
 
-    fn serve_client(&self, body: &[u8]) -> Result<Attached, String> {
-        let ServeClient { principal } = read(body)?;
-        if !principal.contains(':') {
-            return Err(format!("{principal:?} is no principal"));
-        }
+    fn serve_client(&self, peer: Peer) -> Result<Attached, String> {
         let broker = self.broker()?;
         Ok(Box::new(move |stream| {
             Box::pin(async move {
                 let (reader, writer) = tokio::io::split(stream);
-                let peer = Peer::of_pipeline(Principal::new(&principal));
                 let (limits, stopping) = (frame_limits(&broker.config), broker.stopping.clone());
                 if let Err(error) = connection::serve(reader, writer, peer, broker, limits, stopping).await {
                     tracing::debug!(%error, "a client of another broker is gone");
@@ -155,7 +168,15 @@ impl Service for PeerService {
                 let (followers, follower) = (Arc::clone(&broker.followers), peer.from.id);
                 Ok(Answer::Attached(Box::new(move |stream| Box::pin(followers.serve(stream, follower)))))
             }
-            ServeClient::API_KEY => self.serve_client(body).map(Answer::Attached),
+            ServeClient::API_KEY => {
+                let ServeClient { principal } = read(body)?;
+                self.serve_client(Peer::of_pipeline(principal_of(&principal)?)).map(Answer::Attached)
+            }
+            ServeHttpCaller::API_KEY => {
+                let ServeHttpCaller { principal, host, is_trusted } = read(body)?;
+                let client = HttpCaller { principal: principal_of(&principal)?, host, is_trusted };
+                self.serve_client(Peer::of_http_caller(client)).map(Answer::Attached)
+            }
             Query::API_KEY => self.answer_query(body).await.map(Answer::Value),
             key if is_transaction_request(key) => {
                 self.broker()?.transaction_peers.answer(key, body).await.map(Answer::Value)
@@ -167,6 +188,10 @@ impl Service for PeerService {
     fn lost(&self, peer: &Hello) {
         self.metadata.lost(peer);
     }
+}
+
+fn principal_of(text: &str) -> Result<Principal, String> {
+    if text.contains(':') { Ok(Principal::new(text)) } else { Err(format!("{text:?} is not a principal")) }
 }
 
 /// Decodes the body of a request.
@@ -182,13 +207,40 @@ impl RunningBroker {
         principal: Principal,
     ) -> BoxFuture<'_, io::Result<BoxedStream>> {
         Box::pin(async move {
-            let metadata = &self.broker.metadata;
-            let address = metadata.address_of(broker).ok_or(io::ErrorKind::AddrNotAvailable)?;
-            let hello = Hello { to: Some(broker), ..metadata.hello() };
-            let connection = Connection::open(metadata.connector(), &address, &hello).await;
             let client = ServeClient { principal: principal.as_str().to_owned() };
-            connection.map_err(io::Error::other)?.attach(&client).await.map_err(io::Error::other)
+            self.open_connection(broker).await?.attach(&client).await.map_err(io::Error::other)
         })
+    }
+
+    /// Returns a connection to another broker of the cluster, for a client of the admin listener. A broker of an older
+    /// release would skip the client's permissions and quotas, so it is used only if there are none.
+    pub fn connect_http_caller_to(
+        &self,
+        broker: BrokerId,
+        client: HttpCaller,
+    ) -> BoxFuture<'_, io::Result<BoxedStream>> {
+        Box::pin(async move {
+            let HttpCaller { principal, host, is_trusted } = client;
+            let request = ServeHttpCaller { principal: principal.as_str().to_owned(), host, is_trusted };
+            let attached = self.open_connection(broker).await?.attach(&request).await;
+            if !attached.as_ref().is_err_and(|error| error.is_unknown_request(ServeHttpCaller::API_KEY)) {
+                return attached.map_err(io::Error::other);
+            }
+            if self.broker.quotas.has_limits() || (self.has_authorizer() && !is_trusted) {
+                return Err(io::Error::other(format!(
+                    "broker {broker} has an older release, which can't apply permissions and quotas to HTTP \
+                     requests: upgrade it, or use a Kafka client"
+                )));
+            }
+            self.connect_to(broker, principal).await
+        })
+    }
+
+    async fn open_connection(&self, broker: BrokerId) -> io::Result<Connection> {
+        let metadata = &self.broker.metadata;
+        let address = metadata.address_of(broker).ok_or(io::ErrorKind::AddrNotAvailable)?;
+        let hello = Hello { to: Some(broker), ..metadata.hello() };
+        Connection::open(metadata.connector(), &address, &hello).await.map_err(io::Error::other)
     }
 
     /// Makes a token with which one new broker gets a certificate within an hour: see

@@ -79,7 +79,7 @@ impl Login {
 #[derive(Debug, Clone)]
 pub(super) struct Caller {
     pub(super) login: Login,
-    address: IpAddr,
+    pub(super) address: IpAddr,
 }
 
 impl Caller {
@@ -270,19 +270,21 @@ impl Gate {
         response
     }
 
-    /// Returns an error if the client may not send requests to this route.
-    fn permit(&self, caller: &Caller, needs: Needs, pipeline: &str) -> Result<(), Refused> {
+    /// Returns an error if the client may not send requests to this route. `name` is the pipeline or the topic in the
+    /// path.
+    fn permit(&self, caller: &Caller, needs: Needs, name: &str) -> Result<(), Refused> {
         let broker = &self.node.broker;
         match needs {
             Needs::Nothing | Needs::Login => Ok(()),
             Needs::Cluster(operation) => caller.require(broker, &[(operation, Resource::Cluster)]),
             Needs::AnyPipeline(operation) => caller.require_on_any_pipeline(broker, operation),
             Needs::Pipeline(operation) => {
-                caller.require_named(broker, &[(operation, Resource::Pipeline(pipeline))])
+                caller.require_named(broker, &[(operation, Resource::Pipeline(name))])
             }
+            Needs::Topic(operation) => caller.require_named(broker, &[(operation, Resource::Topic(name))]),
             Needs::PipelineAndTopics => {
-                self.permit(caller, Needs::Pipeline(Operation::Alter), pipeline)?;
-                permit_topics(&self.node, caller, pipeline)
+                self.permit(caller, Needs::Pipeline(Operation::Alter), name)?;
+                permit_topics(&self.node, caller, name)
             }
         }
     }
@@ -311,8 +313,10 @@ pub(super) async fn check(
         is_change: route.is_change(),
         status: None,
     };
-    let pipeline = parameters.iter().flatten().find(|(name, _)| *name == "pipeline").map(|(_, name)| name);
-    let response = match gate.permit(&caller, route.needs, pipeline.unwrap_or_default()) {
+    let in_path = |key: &str| parameters.iter().flatten().find(|(of, _)| *of == key).map(|(_, name)| name);
+    let pipeline = in_path("pipeline");
+    let name = if matches!(route.needs, Needs::Topic(_)) { in_path("name") } else { pipeline };
+    let response = match gate.permit(&caller, route.needs, name.unwrap_or_default()) {
         Ok(()) => {
             let hidden = pipeline.and_then(|_| HiddenNames::of(&gate.node, &caller, ""));
             request.extensions_mut().insert(caller);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use millstream_api::status::Status;
 use millstream_broker::run::RunningBroker;
+use millstream_client::Connector;
 use millstream_pipelines::backend::{Documents as _, Peers as _, Snapshot};
 use millstream_pipelines::{ClusterQueries, Deployments, KafkaBackend, Limits, Pipelines, Services, Uploads};
 
@@ -18,6 +19,7 @@ pub(crate) enum Host {
     Worker {
         backend: Arc<KafkaBackend>,
         bootstrap: String,
+        connector: Arc<dyn Connector>,
     },
 }
 
@@ -44,7 +46,7 @@ impl Host {
                 let address = broker.address().to_string();
                 (id.0, image.cluster_id().to_string(), address, image.topic_count(), image.partition_count())
             }
-            Self::Worker { backend, bootstrap } => {
+            Self::Worker { backend, bootstrap, .. } => {
                 let snapshot = backend.snapshot();
                 let topics = snapshot.topics();
                 let partitions =

@@ -124,6 +124,9 @@ pub(super) enum Needs {
     /// The client must have ALTER on the pipeline in the path, and the permissions on its topics and groups. Otherwise
     /// a client could deploy a plugin that reads topics which the client may not read.
     PipelineAndTopics,
+    /// The client must have permission for this operation on the topic in the path.
+    #[allow(dead_code, reason = "the routes for records and topics will use it")]
+    Topic(Operation),
 }
 
 impl Needs {
@@ -142,6 +145,7 @@ impl Needs {
             Self::PipelineAndTopics => {
                 "Needs ALTER on the pipeline, and the permissions that the pipeline uses.".to_owned()
             }
+            Self::Topic(operation) => format!("Needs {operation} on the topic."),
         })
     }
 }
