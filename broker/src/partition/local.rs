@@ -94,6 +94,8 @@ impl LocalTopic {
 struct Tables {
     by_name: HashMap<TopicName, Arc<LocalTopic>>,
     by_id: HashMap<TopicId, Arc<LocalTopic>>,
+    /// The topics of which some partition has several replicas.
+    replicated: HashMap<TopicId, Arc<LocalTopic>>,
     rejected: RejectedBatches,
 }
 
@@ -152,6 +154,11 @@ impl LocalTopics {
         self.tables().by_id.values().cloned().collect()
     }
 
+    /// Returns the topics of which some partition has several replicas. Only their ISRs can change.
+    pub(crate) fn replicated(&self) -> Vec<Arc<LocalTopic>> {
+        self.tables().replicated.values().cloned().collect()
+    }
+
     /// Applies the latest metadata image to the replicas; returns when the partitions that this broker leads accept
     /// produces. Calls `follow` for each replica whose source may have changed, with the new source, if any.
     pub(crate) fn reconcile(
@@ -175,7 +182,7 @@ impl LocalTopics {
     /// reported if it [may enter the ISR](Partition::may_be_in_isr).
     pub(crate) fn failed_replicas(&self, image: &MetadataImage) -> Vec<TopicIdPartition> {
         let mut failed = Vec::new();
-        for topic in self.all() {
+        for topic in self.replicated() {
             for (partition, _) in topic.image.partitions().filter(|(_, state)| state.replicas.len() > 1) {
                 let (has_failed, may_be_in_isr) = match topic.replica(partition.0) {
                     Ok(replica) if replica.log().is_damaged() => (true, replica.may_be_in_isr()),
@@ -197,7 +204,7 @@ impl LocalTopics {
 
     /// Reports replicas that a full disk has kept out of the ISR to their leaders again, if there is free space.
     pub(crate) fn check_disk_space(&self) {
-        for topic in self.all() {
+        for topic in self.replicated() {
             topic.partitions().for_each(|replica| replica.check_disk_space());
         }
     }
@@ -244,6 +251,7 @@ impl LocalTopics {
         let mut deleted = Vec::with_capacity(delta.deleted.len());
         for topic in &delta.deleted {
             deleted.extend(tables.by_id.remove(&topic.id));
+            tables.replicated.remove(&topic.id);
             // The name may belong to a new topic already.
             if tables.by_name.get(&topic.name).is_some_and(|local| local.image.id == topic.id) {
                 tables.by_name.remove(&topic.name);
@@ -255,6 +263,10 @@ impl LocalTopics {
                     replica.expect_retry(&producer);
                 }
             }
+            match topic.image.partitions().any(|(_, state)| state.replicas.len() > 1) {
+                true => tables.replicated.insert(topic.image.id, Arc::clone(&topic)),
+                false => tables.replicated.remove(&topic.image.id),
+            };
             tables.by_name.insert(topic.image.name.clone(), Arc::clone(&topic));
             tables.by_id.insert(topic.image.id, topic);
         }

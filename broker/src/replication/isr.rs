@@ -24,7 +24,7 @@ pub(crate) async fn keep_isr(
 ) {
     while stopping.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_some() {
         let mut proposals = Vec::new();
-        for topic in topics.all() {
+        for topic in topics.replicated() {
             for partition in topic.partitions() {
                 if let Some(proposal) = partition.propose_isr(lag_time_max) {
                     proposals.push((Arc::clone(partition), proposal));
