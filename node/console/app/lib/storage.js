@@ -1,0 +1,24 @@
+// Values that the browser keeps between visits. Each path prefix has its own, because a proxy may serve several
+// clusters from one origin.
+
+/** @param {string} name */
+export const storageKey = (name) => `millstream:${location.pathname.replace(/[^/]*$/, '')}:${name}`;
+
+/** @param {string} name */
+export function stored(name) {
+  try {
+    return localStorage.getItem(storageKey(name));
+  } catch {
+    return null;
+  }
+}
+
+/** @param {string} name @param {string | null} value null deletes the value */
+export function store(name, value) {
+  try {
+    if (value === null) localStorage.removeItem(storageKey(name));
+    else localStorage.setItem(storageKey(name), value);
+  } catch {
+    // The browser's storage is full or switched off. The console works without it.
+  }
+}

@@ -1,0 +1,36 @@
+// The addresses of the console, each with the module that shows it. A module's default export is the view.
+
+/**
+ * @typedef {object} Route
+ * @property {string} path the address after `#/`; `:name` is a parameter
+ * @property {string} view the module below views/
+ * @property {string[]} styles the subjects whose views/SUBJECT/SUBJECT.css the view needs
+ */
+
+/** @type {Route[]} A path without parameters outranks one with them. */
+export const ROUTES = [
+  { path: '', view: 'overview/overview.js', styles: ['overview'] },
+
+  { path: 'pipelines', view: 'pipelines/list.js', styles: ['pipelines'] },
+  { path: 'pipelines/:pipeline', view: 'pipelines/graph.js', styles: ['pipelines', 'editor'] },
+  { path: 'pipelines/:pipeline/stages/:stage', view: 'pipelines/graph.js', styles: ['pipelines', 'editor'] },
+
+  { path: 'pipelines/new', view: 'editor/edit.js', styles: ['editor'] },
+  { path: 'pipelines/:pipeline/edit', view: 'editor/edit.js', styles: ['editor'] },
+  { path: 'pipelines/:pipeline/versions', view: 'editor/versions.js', styles: ['editor'] },
+
+  { path: 'topics', view: 'topics/list.js', styles: ['topics'] },
+  { path: 'topics/:topic/partitions', view: 'topics/partitions.js', styles: ['topics'] },
+  { path: 'topics/:topic/settings', view: 'topics/settings.js', styles: ['topics'] },
+  { path: 'groups', view: 'groups/list.js', styles: ['groups'] },
+  { path: 'groups/:group', view: 'groups/group.js', styles: ['groups'] },
+
+  { path: 'topics/:topic', view: 'records/records.js', styles: ['records'] },
+  { path: 'topics/:topic/records/:partition/:offset', view: 'records/record.js', styles: ['records'] },
+  { path: 'dead-letters', view: 'dead-letters/list.js', styles: ['records'] },
+  { path: 'dead-letters/:topic', view: 'dead-letters/topic.js', styles: ['records'] },
+
+  { path: 'cluster', view: 'cluster/brokers.js', styles: ['cluster'] },
+  { path: 'cluster/users', view: 'cluster/users.js', styles: ['cluster'] },
+  { path: 'cluster/acls', view: 'cluster/acls.js', styles: ['cluster'] },
+];

@@ -1,0 +1,91 @@
+// The frame around all views: the navigation, the view of the current address, the login, and the banner about a node
+// that does not answer.
+import { loginExpired } from '../lib/api.js';
+import { useActive, useReachable } from '../lib/load.js';
+import { address, href, loadView, navigate, parse } from '../lib/router.js';
+import { loadSession, session, sessionError } from '../lib/session.js';
+import { useStore } from '../lib/store.js';
+import { html, useEffect, useErrorBoundary, useState } from '../vendor/preact.js';
+import { Button } from './button.js';
+import { Login } from './login.js';
+import { Navigation, sectionsOf } from './navigation.js';
+import { Page } from './page.js';
+import { Empty, ErrorState, Loading } from './states.js';
+import { Toasts } from './toast.js';
+
+const RETRY_MS = 2000;
+
+/** @typedef {import('../routes.js').Route} Route */
+
+export function Frame() {
+  const current = useStore(session);
+  const error = useStore(sessionError);
+  const isExpired = useStore(loginExpired);
+  const isReachable = useReachable();
+  const { route, section, params, query } = parse(useStore(address));
+  // The view loads beside the session.
+  const loaded = useView(route);
+  useRetry(!isReachable || (!current && error !== null));
+  const home = current && sectionsOf(current)[0].id;
+  const isLoggedIn = current?.login === 'none' || Boolean(current?.user);
+  const isRedirected = isLoggedIn && section === '' && home !== '';
+  useEffect(() => void (isRedirected && navigate(href(home ?? ''), { replace: true })), [isRedirected]);
+
+  if (!current) return html`<main class="alone">${error && html`<${ErrorState} error=${error} />`}</main>`;
+  if (!isLoggedIn) return html`<${Login} session=${current} />`;
+  // A view keeps its state as long as the user, the module and the thing that it shows stay the same.
+  const key = JSON.stringify([current.user, route?.view, Object.values(params)[0]]);
+  return html`<div class="frame">
+      <button class="skip button" onClick=${() => document.querySelector('main')?.focus()}>Skip to the content</button>
+      <${Navigation} session=${current} section=${section} />
+      <main tabindex="-1">
+        ${
+          !isReachable &&
+          html`<div class="offline tone-warning" role="alert">
+          <span class="spinner" /><span><strong>The node does not answer.</strong> You see its last data. Trying again…</span>
+        </div>`
+        }
+        ${!isRedirected && html`<${View} key=${key} ...${{ route, loaded, params, query }} />`}
+      </main>
+    </div>
+    ${isExpired && html`<${Login} session=${current} />`}<${Toasts} />`;
+}
+
+/** Asks for the session until the node answers. @param {boolean} isNeeded */
+function useRetry(isNeeded) {
+  const isActive = useActive();
+  useEffect(() => {
+    if (!isNeeded || !isActive) return;
+    const timer = setInterval(loadSession, RETRY_MS);
+    return () => clearInterval(timer);
+  }, [isNeeded, isActive]);
+}
+
+/** @param {Route | undefined} route */
+function useView(route) {
+  const [views, setViews] = useState(/** @type {Record<string, {view?: unknown, error?: Error}>} */ ({}));
+  useEffect(() => {
+    if (!route) return;
+    loadView(route)
+      .then(
+        (view) => ({ view }),
+        (error) => ({ error }),
+      )
+      .then((loaded) => setViews((others) => ({ ...others, [route.view]: loaded })));
+  }, [route]);
+  return (route && views[route.view]) ?? {};
+}
+
+/** @param {ViewProps & {route?: Route, loaded: ReturnType<typeof useView>}} props */
+function View({ route, loaded, params, query }) {
+  const [crash] = useErrorBoundary((error) => reportError(error));
+  useEffect(() => scrollTo(0, 0), []);
+  if (!route) {
+    const home = html`<${Button} href="#/">Go to the start<//>`;
+    return html`<${Page} title="Not found"><${Empty} title="There is no such page" actions=${home} /><//>`;
+  }
+  const error = crash ?? loaded.error;
+  // A browser remembers that a module has failed to load, until the page is loaded again.
+  if (error) return html`<${Page} title="Error"><${ErrorState} error=${error} retry=${() => location.reload()} /><//>`;
+  return loaded.view ? html`<${loaded.view} params=${params} query=${query} />` : html`<${Loading} />`;
+}

@@ -1,0 +1,48 @@
+// The login. It covers the view, which stays as it is, so an expired login loses no unsaved text.
+import { useAction } from '../lib/load.js';
+import { logIn } from '../lib/session.js';
+import { html, useState } from '../vendor/preact.js';
+import { Button } from './button.js';
+import { Notice } from './card.js';
+import { useModal } from './dialog.js';
+import { Input } from './form.js';
+import { ErrorNotice } from './states.js';
+
+/** @param {{session: Api<'Session'>}} props */
+export function Login({ session }) {
+  const element = useModal();
+  const [user, setUser] = useState(session.user ?? '');
+  const [password, setPassword] = useState('');
+  const { run, busy, error } = useAction(logIn);
+  /** @param {Event} event */
+  function submit(event) {
+    event.preventDefault();
+    run(user.trim(), password);
+  }
+  const form = html`<p class="muted">
+      ${session.user ? 'Your login has expired. Log in again to continue where you were.' : 'Use your user of this cluster.'}
+    </p>
+    <${Input} label="User" name="user" autocomplete="username" required autofocus=${!session.user} value=${user} onChange=${setUser} />
+    <${Input}
+      label="Password"
+      type="password"
+      autocomplete="current-password"
+      required
+      autofocus=${Boolean(session.user)}
+      value=${password}
+      onChange=${setPassword}
+    />
+    <${ErrorNotice} error=${error} />
+    <${Button} type="submit" kind="primary" busy=${busy}>Log in<//>`;
+  const certificate = html`<${Notice} tone="warning" title="This node needs a client certificate">
+    Import yours into the browser, and load the page again.
+  <//>`;
+  // Escape closes a dialog, but there is nothing to go back to.
+  return html`<dialog class="login" ref=${element} aria-labelledby="login-title" closedby="none" onClose=${() => element.current?.showModal()}>
+    <form class="stack" onSubmit=${submit}>
+      <img src="logo.svg" alt="" width="40" height="40" />
+      <h1 id="login-title">Log in to Millstream</h1>
+      ${session.login === 'certificate' ? certificate : form}
+    </form>
+  </dialog>`;
+}

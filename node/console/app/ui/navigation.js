@@ -1,0 +1,49 @@
+// The navigation: a column at the side, and on a phone a bar at the top and one at the bottom.
+import { href } from '../lib/router.js';
+import { logOut } from '../lib/session.js';
+import { useStore } from '../lib/store.js';
+import { switchTheme, theme } from '../lib/theme.js';
+import { html } from '../vendor/preact.js';
+import { Button } from './button.js';
+import { Icon } from './icon.js';
+
+/** Returns the sections that the user may see. @param {Api<'Session'>} session */
+export function sectionsOf({ may, worker }) {
+  return [
+    { id: '', label: 'Overview', icon: 'overview', shown: may.describe_pipelines },
+    { id: 'pipelines', label: 'Pipelines', icon: 'pipeline', shown: may.describe_pipelines },
+    { id: 'topics', label: 'Topics', icon: 'topic', shown: true },
+    { id: 'dead-letters', label: 'Dead letters', icon: 'dead-letter', shown: may.describe_pipelines },
+    { id: 'groups', label: 'Groups', icon: 'group', shown: true },
+    { id: 'cluster', label: 'Cluster', icon: 'cluster', shown: may.describe_cluster && !worker },
+  ].filter((section) => section.shown);
+}
+
+/** @param {{session: Api<'Session'>, section: string}} props */
+export function Navigation({ session, section }) {
+  const isDark = useStore(theme) === 'dark';
+  const node = `${session.worker ? 'Worker' : `Broker ${session.node_id}`} · ${session.version}`;
+  return html`<header class="sidebar">
+    <a class="brand" href="#/"><img src="logo.svg" alt="" width="24" height="24" />Millstream</a>
+    <nav aria-label="Main">
+      ${sectionsOf(session).map(
+        ({ id, label, icon }) =>
+          html`<a href=${href(id)} aria-current=${id === section && 'page'}><${Icon} name=${icon} />${label}</a>`,
+      )}
+    </nav>
+    <div class="account">
+      <div>
+        ${session.user && html`<div class="truncate" title=${session.user}>${session.user}</div>`}
+        <div class="account-node muted small truncate">${node}</div>
+      </div>
+      <${Button}
+        kind="ghost"
+        small
+        icon=${isDark ? 'sun' : 'moon'}
+        label=${isDark ? 'Switch to light' : 'Switch to dark'}
+        onClick=${switchTheme}
+      />
+      ${session.login === 'password' && html`<${Button} kind="ghost" small icon="log-out" label="Log out" onClick=${logOut} />`}
+    </div>
+  </header>`;
+}
