@@ -13,10 +13,10 @@ mod cluster;
 mod connection_slots;
 mod credentials;
 mod gate;
+mod groups;
 mod guard;
 mod health;
 mod hidden_names;
-#[allow(dead_code, reason = "the routes for records, topics and groups will use it")]
 mod kafka;
 mod limits;
 mod listener;
@@ -25,16 +25,20 @@ mod logs;
 mod metrics;
 mod own_names;
 mod owner;
+mod page;
 mod parts;
 mod pauses;
 mod pipeline_access;
 mod plan;
 mod route;
 mod server;
+mod stage_names;
 mod state;
+mod survey;
 mod tap;
 mod team_access;
 mod tokens;
+mod topics;
 mod typed;
 mod users;
 mod versions;
@@ -84,7 +88,12 @@ fn routes() -> Routes {
 
 /// Returns the routes that a worker refuses.
 fn broker_routes() -> Routes {
-    cluster::routes().merge(login::routes()).merge(users::routes()).merge(acls::routes())
+    cluster::routes()
+        .merge(login::routes())
+        .merge(users::routes())
+        .merge(acls::routes())
+        .merge(topics::changes::routes())
+        .merge(groups::changes::routes())
 }
 
 fn pipeline_routes() -> Routes {
@@ -102,6 +111,8 @@ fn pipeline_routes() -> Routes {
         .serve(route::APPLY, apply)
         .serve(route::VALIDATE, validate)
         .serve(route::REMOVE, remove)
+        .merge(topics::routes())
+        .merge(groups::routes())
         .merge(plan::routes())
         .merge(logs::routes())
         .merge(tap::routes())
@@ -329,6 +340,18 @@ impl IntoResponse for Refused {
 impl From<Refused> for Response {
     fn from(refused: Refused) -> Self {
         refused.into_response()
+    }
+}
+
+impl From<PathRejection> for Refused {
+    fn from(error: PathRejection) -> Self {
+        Self(error.status(), error.body_text())
+    }
+}
+
+impl From<QueryRejection> for Refused {
+    fn from(error: QueryRejection) -> Self {
+        Self(error.status(), error.body_text())
     }
 }
 

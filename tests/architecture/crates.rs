@@ -21,7 +21,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     // The only crate that composes broker, runtime and pipelines.
     (
         "node",
-        "node/pipelines node/api broker broker/client broker/wire runtime sdk/record",
+        "node/pipelines node/api broker broker/client broker/wire runtime sdk/record sdk/units",
         "axum clap openraft openssl redb tokio wasmtime",
     ),
     // Pipelines reach their cluster through traits and the client, never through the broker.

@@ -23,6 +23,9 @@ mod crash;
 mod hostile;
 mod startup;
 
+// The admin listener.
+mod admin_topics;
+
 // The Kafka listener.
 mod hooks;
 mod librdkafka;

@@ -2,7 +2,7 @@
 //! is there.
 #![expect(clippy::unwrap_used, reason = "a test may panic, also outside its #[test] function")]
 
-mod admin_access;
+pub(crate) mod admin_access;
 mod local_cluster;
 mod secured;
 mod settings;

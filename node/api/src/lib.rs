@@ -8,6 +8,7 @@ pub mod acls;
 pub mod base64_bytes;
 pub mod cluster;
 pub mod error;
+pub mod groups;
 pub mod limits;
 pub mod logs;
 pub mod openapi;
@@ -23,6 +24,7 @@ pub mod state;
 pub mod status;
 pub mod tap;
 pub mod timestamp;
+pub mod topics;
 pub mod users;
 
 fn is_zero(number: &u32) -> bool {

@@ -87,7 +87,7 @@ pub struct FlushOutcome {
 #[serde(deny_unknown_fields)]
 pub struct ResetRequest {
     pub to: Position,
-    /// The topics to reset. Empty stands for all topics that the stage reads.
+    /// The topics to reset. Empty stands for all topics that the stage reads, or in which the group has offsets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub topics: Vec<String>,
     /// The partitions to reset. Empty stands for all partitions.

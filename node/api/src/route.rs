@@ -11,6 +11,9 @@ use crate::cluster::{
     RemoveBrokerParameters, StartRequest,
 };
 use crate::error::FileProblem;
+use crate::groups::{
+    Group, GroupList, GroupListParameters, GroupParameters, GroupReset, ResetGroupParameters,
+};
 use crate::limits::PrefixLimits;
 use crate::logs::{Logs, LogsParameters};
 use crate::openapi::{Content, Description};
@@ -26,6 +29,10 @@ use crate::request::{Component, Empty, Lines, Request, Text, path_segment};
 use crate::state::{StateParameters, StatePlaces, StorePage, StoreParameters};
 use crate::status::Status;
 use crate::tap::{TapLine, TapParameters};
+use crate::topics::{
+    AddPartitionsRequest, ChangeSettingsRequest, CreateTopicRequest, CreatedTopic, DryRunParameters, Topic,
+    TopicList, TopicListParameters, TopicSetting,
+};
 use crate::users::{CreateUserRequest, ListedToken, ListedUser, LoginRequest, NewLogin, PasswordRequest};
 
 /// A method and a path, with the types of its requests and responses.
@@ -128,6 +135,50 @@ routes! {
     "Lists the topics with their numbers of partitions"
     ListTopics(): Get "/v1/topics",
         Empty, Empty => BTreeMap<String, i32>, [200];
+
+    "Lists a page of the topics, with their sizes"
+    SearchTopics(): Get "/v1/topic-list",
+        TopicListParameters, Empty => TopicList, [200];
+
+    "Creates a topic"
+    CreateTopic(): Post "/v1/topics",
+        Empty, CreateTopicRequest => CreatedTopic, [201];
+
+    "Returns the partitions of a topic, and the stages that use it"
+    GetTopic(name): Get "/v1/topics/{name}",
+        Empty, Empty => Topic, [200];
+
+    "Deletes a topic and its records"
+    DeleteTopic(name): Delete "/v1/topics/{name}",
+        Empty, Empty => Empty, [204];
+
+    "Returns the settings of a topic"
+    GetTopicSettings(name): Get "/v1/topics/{name}/settings",
+        Empty, Empty => Vec<TopicSetting>, [200];
+
+    "Sets and resets settings of a topic"
+    ChangeTopicSettings(name): Post "/v1/topics/{name}/settings",
+        Empty, ChangeSettingsRequest => Empty, [204];
+
+    "Adds partitions to a topic, and names the stages that this stops"
+    AddPartitions(name): Post "/v1/topics/{name}/partitions",
+        DryRunParameters, AddPartitionsRequest => Growth, [200];
+
+    "Lists a page of the consumer groups, with their lag"
+    ListGroups(): Get "/v1/groups",
+        GroupListParameters, Empty => GroupList, [200];
+
+    "Returns the members, the offsets and the lag of a group"
+    GetGroup(): Get "/v1/group",
+        GroupParameters, Empty => Group, [200];
+
+    "Deletes a group without members, and its offsets"
+    DeleteGroup(): Delete "/v1/group",
+        GroupParameters, Empty => Empty, [204];
+
+    "Moves the committed offsets of a group without members"
+    ResetGroup(): Post "/v1/group/reset",
+        ResetGroupParameters, ResetRequest => GroupReset, [200];
 
     "Names the stages that more partitions of a topic would stop"
     CheckGrowth(name): Get "/v1/topics/{name}/growth",

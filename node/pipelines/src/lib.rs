@@ -75,6 +75,7 @@ pub use self::deployments::deploy::Deployment;
 pub use self::error::{FlushError, PauseError, PipelineError, ResetError};
 pub use self::flows::NodeFlows;
 pub use self::kafka::{JoinError, Joining, KafkaBackend};
+pub use self::offsets::reset_targets;
 pub use self::pipelines::Pipelines;
 pub use self::plugins::Plugins;
 pub use self::plugins::store::PluginStoreError;

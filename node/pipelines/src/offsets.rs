@@ -1,10 +1,13 @@
-//! Lists the partitions of topics, and commits offsets for the group of a stage that does not run.
+//! Lists the partitions of topics, finds positions in them, and commits offsets for the group of a stage that does not run.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_api::pipelines::ResetOffset;
-use millstream_client::{ClientError, GroupClient, retry};
+use millstream_api::position::Position;
+use millstream_client::{
+    ClientError, Cluster, GroupClient, Offsets, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, offsets_at, retry,
+};
 use millstream_runtime::stage::{CommittedOffset, PortError, TopicPartition};
 use tokio::time::Instant;
 
@@ -29,6 +32,28 @@ pub(crate) fn partitions_of<'a>(
             .extend((0..count).map(|partition| TopicPartition { topic: Arc::clone(&topic), partition }));
     }
     partitions
+}
+
+/// Returns the offsets of a position in these partitions, in the same order. A time after the last record stands for
+/// the end.
+pub async fn reset_targets(
+    cluster: &Cluster,
+    partitions: &[TopicPartition],
+    to: Position,
+) -> Result<Vec<i64>, ClientError> {
+    let find = |timestamp| retry(RETRY_TIME_MAX, move || offsets_at(cluster, partitions, timestamp));
+    let (starts, ends) = (find(TIMESTAMP_EARLIEST).await?, find(TIMESTAMP_LATEST).await?);
+    let found = match to {
+        Position::Timestamp(ms) => find(ms).await?,
+        _ => Offsets::new(),
+    };
+    let target = |of: &TopicPartition| match to {
+        Position::Beginning => starts[of],
+        Position::End => ends[of],
+        Position::Offset(offset) => Position::within(offset, starts[of], ends[of]),
+        Position::Timestamp(_) => found.get(of).copied().filter(|offset| *offset >= 0).unwrap_or(ends[of]),
+    };
+    Ok(partitions.iter().map(target).collect())
 }
 
 /// Commits the new offsets. Waits a moment if the group still has members.

@@ -204,6 +204,11 @@ impl Pipelines {
         find_spec(&self.documents.snapshot(), pipeline)
     }
 
+    /// Returns the definitions of all applied pipelines. They are parsed only after a change.
+    pub fn specs(&self) -> Arc<[PipelineSpec]> {
+        self.flows.pipelines(&self.documents.snapshot())
+    }
+
     /// Returns the pipeline that a file would become now; none if the file can't be parsed.
     pub fn spec_of(&self, request: &ApplyRequest) -> Option<PipelineSpec> {
         spec_of_file(&self.documents.snapshot(), request)

@@ -12,10 +12,7 @@ use std::sync::Arc;
 
 use millstream_api::pipelines::{ResetOffset, ResetOutcome, ResetRequest, ResetStage};
 use millstream_api::position::Position;
-use millstream_client::{
-    ClientError, ClientPort, Cluster, Connector, GroupClient, Offsets, PortConfig, TIMESTAMP_EARLIEST,
-    TIMESTAMP_LATEST, offsets_at, retry,
-};
+use millstream_client::{ClientError, ClientPort, Cluster, Connector, GroupClient, PortConfig, retry};
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::StageDefinition;
@@ -30,7 +27,7 @@ use crate::client_ids::{PRINCIPAL, RESET_CLIENT_ID};
 use crate::cluster_queries::ClusterQueries;
 use crate::dependencies::Dependencies;
 use crate::error::{PipelineError, ResetError};
-use crate::offsets::{RETRY_TIME_MAX, commit, partitions_of};
+use crate::offsets::{RETRY_TIME_MAX, commit, partitions_of, reset_targets};
 use crate::pauses::{Pauser, stages};
 use crate::reset::replay::{note_duplicates, plan_replay};
 use crate::stage_topics::StageTopics;
@@ -289,7 +286,7 @@ impl Resets {
         }
         let failed = |error: ClientError| ResetError::of(stage, error.to_port_error());
         let committed = retry(RETRY_TIME_MAX, || group.committed(&partitions)).await.map_err(failed)?;
-        let targets = targets(&group.cluster, &partitions, request.to).await.map_err(failed)?;
+        let targets = reset_targets(&group.cluster, &partitions, request.to).await.map_err(failed)?;
         let offset = |(of, to): (&TopicPartition, i64)| ResetOffset {
             topic: of.topic.to_string(),
             partition: of.partition,
@@ -346,26 +343,4 @@ fn check_reset(
 
 fn is_source(stage: &StageDefinition) -> bool {
     stage.runner == Some(RunnerKind::Source)
-}
-
-/// Returns the offsets of a position in these partitions, in the same order. A time after the last record stands for
-/// the end.
-async fn targets(
-    cluster: &Cluster,
-    partitions: &[TopicPartition],
-    to: Position,
-) -> Result<Vec<i64>, ClientError> {
-    let find = |timestamp| retry(RETRY_TIME_MAX, move || offsets_at(cluster, partitions, timestamp));
-    let (starts, ends) = (find(TIMESTAMP_EARLIEST).await?, find(TIMESTAMP_LATEST).await?);
-    let found = match to {
-        Position::Timestamp(ms) => find(ms).await?,
-        _ => Offsets::new(),
-    };
-    let target = |of: &TopicPartition| match to {
-        Position::Beginning => starts[of],
-        Position::End => ends[of],
-        Position::Offset(offset) => Position::within(offset, starts[of], ends[of]),
-        Position::Timestamp(_) => found.get(of).copied().filter(|offset| *offset >= 0).unwrap_or(ends[of]),
-    };
-    Ok(partitions.iter().map(target).collect())
 }

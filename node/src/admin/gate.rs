@@ -1,11 +1,12 @@
 //! The gate in front of all handlers: logs the client in, checks its permissions, and writes the audit log.
 
+use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::rejection::RawPathParamsRejection;
-use axum::extract::{RawPathParams, Request, State};
+use axum::extract::{Query, RawPathParams, Request, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
@@ -100,16 +101,24 @@ impl Caller {
         };
         allows(operation, resource)
             || match (operation, resource) {
-                // As in Kafka, CREATE on the cluster allows a client to create any topic.
-                (Operation::Create, _) | (Operation::Describe, Resource::Pipeline(_)) => {
-                    allows(operation, Resource::Cluster)
-                }
+                // As in Kafka, CREATE and DELETE on the cluster apply to any topic.
+                (Operation::Create, _)
+                | (Operation::Delete, Resource::Topic(_))
+                | (Operation::Describe, Resource::Pipeline(_)) => allows(operation, Resource::Cluster),
                 (Operation::Read, Resource::Pipeline(_)) => self.may(broker, Operation::Alter, resource),
                 (_, Resource::Pipeline(_) | Resource::Secret(_) | Resource::File(_) | Resource::Host(_)) => {
                     self.is_administrator(broker)
                 }
                 _ => false,
             }
+    }
+
+    /// Returns the names of the operations that the client may do on a topic or a group.
+    pub(super) fn operations(&self, broker: &Host, resource: Resource<'_>) -> Vec<String> {
+        let kind =
+            if matches!(resource, Resource::Group(_)) { ResourceType::Group } else { ResourceType::Topic };
+        let allowed = Operation::of(kind).iter().filter(|operation| self.may(broker, **operation, resource));
+        allowed.map(ToString::to_string).collect()
     }
 
     /// Returns true if the client has ALTER on the cluster.
@@ -270,8 +279,8 @@ impl Gate {
         response
     }
 
-    /// Returns an error if the client may not send requests to this route. `name` is the pipeline or the topic in the
-    /// path.
+    /// Returns an error if the client may not send requests to this route. `name` is the pipeline, the topic or the
+    /// group that the request names.
     fn permit(&self, caller: &Caller, needs: Needs, name: &str) -> Result<(), Refused> {
         let broker = &self.node.broker;
         match needs {
@@ -282,6 +291,7 @@ impl Gate {
                 caller.require_named(broker, &[(operation, Resource::Pipeline(name))])
             }
             Needs::Topic(operation) => caller.require_named(broker, &[(operation, Resource::Topic(name))]),
+            Needs::Group(operation) => caller.require_named(broker, &[(operation, Resource::Group(name))]),
             Needs::PipelineAndTopics => {
                 self.permit(caller, Needs::Pipeline(Operation::Alter), name)?;
                 permit_topics(&self.node, caller, name)
@@ -315,7 +325,18 @@ pub(super) async fn check(
     };
     let in_path = |key: &str| parameters.iter().flatten().find(|(of, _)| *of == key).map(|(_, name)| name);
     let pipeline = in_path("pipeline");
-    let name = if matches!(route.needs, Needs::Topic(_)) { in_path("name") } else { pipeline };
+    let group;
+    let name = match route.needs {
+        Needs::Topic(_) => in_path("name"),
+        Needs::Group(_) => {
+            // The path alone does not tell the audit log which group it is.
+            audited.path = format!("{}?{}", audited.path, request.uri().query().unwrap_or_default());
+            let query = Query::<HashMap<String, String>>::try_from_uri(request.uri());
+            group = query.ok().and_then(|mut query| query.remove("name"));
+            group.as_deref()
+        }
+        _ => pipeline,
+    };
     let response = match gate.permit(&caller, route.needs, name.unwrap_or_default()) {
         Ok(()) => {
             let hidden = pipeline.and_then(|_| HiddenNames::of(&gate.node, &caller, ""));

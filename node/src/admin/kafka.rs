@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use millstream_broker::ids::Principal;
 use millstream_broker::run::HttpCaller;
-use millstream_client::{ClientError, Cluster, Connector, with_causes};
+use millstream_client::{CallError, ClientError, Cluster, Connector, with_causes};
 use millstream_wire::ErrorCode;
 
 use super::gate::{Caller, Login};
@@ -56,6 +56,25 @@ impl From<ClientError> for Refused {
             }
         }
     }
+}
+
+impl From<CallError> for Refused {
+    fn from(error: CallError) -> Self {
+        ClientError::from(error).into()
+    }
+}
+
+/// Returns the refusal for an error code in an answer, with the broker's message if there is one.
+pub(super) fn check(code: ErrorCode, message: Option<&str>) -> Result<(), Refused> {
+    if !code.is_error() {
+        return Ok(());
+    }
+    Err(refused(status_of(code), message.filter(|text| !text.is_empty()).unwrap_or(code.message())))
+}
+
+/// Returns the refusal for an answer that lacks the topic or the group of its request.
+pub(super) fn incomplete() -> Refused {
+    refused(StatusCode::BAD_GATEWAY, "the broker's answer is incomplete")
 }
 
 /// Returns the HTTP status for an error code of Kafka.

@@ -33,6 +33,25 @@ pub(super) const STORE: Guarded<api::ReadStore> = needs(WATCH);
 pub(super) const TOPICS: Guarded<api::ListTopics> = needs(DESCRIBE);
 pub(super) const GROWTH: Guarded<api::CheckGrowth> = needs(WATCH);
 
+/// The handler leaves out the topics that the client may not describe.
+pub(super) const TOPIC_LIST: Guarded<api::SearchTopics> = needs(Needs::Login);
+/// The handler requires CREATE on the topic in the body.
+pub(super) const CREATE_TOPIC: Guarded<api::CreateTopic> = needs(Needs::Login);
+pub(super) const TOPIC: Guarded<api::GetTopic> = needs(Needs::Topic(Operation::Describe));
+pub(super) const DELETE_TOPIC: Guarded<api::DeleteTopic> = needs(Needs::Topic(Operation::Delete));
+pub(super) const TOPIC_SETTINGS: Guarded<api::GetTopicSettings> =
+    needs(Needs::Topic(Operation::DescribeConfigs));
+pub(super) const CHANGE_TOPIC_SETTINGS: Guarded<api::ChangeTopicSettings> =
+    needs(Needs::Topic(Operation::AlterConfigs));
+pub(super) const ADD_PARTITIONS: Guarded<api::AddPartitions> = needs(Needs::Topic(Operation::Alter));
+
+/// The brokers leave out the groups that the client may not list.
+pub(super) const GROUPS: Guarded<api::ListGroups> = needs(Needs::Login);
+pub(super) const GROUP: Guarded<api::GetGroup> = needs(Needs::Group(Operation::Describe));
+pub(super) const DELETE_GROUP: Guarded<api::DeleteGroup> = needs(Needs::Group(Operation::Delete));
+/// The handler also requires READ on the topics.
+pub(super) const RESET_GROUP: Guarded<api::ResetGroup> = needs(Needs::Group(Operation::Read));
+
 pub(super) const PLUGINS: Guarded<api::ListUploads> = needs(DESCRIBE);
 pub(super) const UPLOAD: Guarded<api::Upload> = Guarded { body: Some(Body::Component), ..needs(AUTHOR) };
 
@@ -125,8 +144,9 @@ pub(super) enum Needs {
     /// a client could deploy a plugin that reads topics which the client may not read.
     PipelineAndTopics,
     /// The client must have permission for this operation on the topic in the path.
-    #[allow(dead_code, reason = "the routes for records and topics will use it")]
     Topic(Operation),
+    /// The client must have permission for this operation on the group in the query parameter `name`.
+    Group(Operation),
 }
 
 impl Needs {
@@ -146,6 +166,7 @@ impl Needs {
                 "Needs ALTER on the pipeline, and the permissions that the pipeline uses.".to_owned()
             }
             Self::Topic(operation) => format!("Needs {operation} on the topic."),
+            Self::Group(operation) => format!("Needs {operation} on the group."),
         })
     }
 }
@@ -285,13 +306,14 @@ mod tests {
         }
     }
 
-    /// A client that may only read can change nothing except its own tokens.
+    /// A client that may only describe can change nothing except its own tokens.
     #[test]
     fn each_change_needs_alter() {
         let mut others = Vec::new();
         for Route { description: Description { method, path, .. }, needs, .. } in all() {
             let alters = matches!(needs, ALTER | AUTHOR | CHANGE | Needs::PipelineAndTopics);
-            if method != Method::Get && !alters {
+            let is_as_in_kafka = matches!(needs, Needs::Topic(operation) | Needs::Group(operation) if operation != Operation::Describe);
+            if method != Method::Get && !alters && !is_as_in_kafka {
                 others.push(path);
             }
         }
@@ -303,6 +325,7 @@ mod tests {
             "/v1/login",
             "/v1/pipelines/{pipeline}",
             "/v1/tokens/{id}",
+            "/v1/topics",
         ];
         assert_eq!(others, expected);
     }

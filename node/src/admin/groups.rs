@@ -1,0 +1,129 @@
+//! The routes that list and describe consumer groups.
+
+pub(super) mod changes;
+
+use std::collections::BTreeMap;
+
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
+use axum::{Extension, Json};
+use millstream_api::groups::{Group, GroupList, GroupListParameters, GroupParameters, ListedGroup};
+use millstream_broker::security::Resource;
+use millstream_broker::security::acl::Operation;
+
+use super::gate::Caller;
+use super::page::Page;
+use super::parts::Host;
+use super::route::{self, Routes};
+use super::stage_names::StageNames;
+use super::survey::{FoundGroup, Survey};
+use super::{Node, Refused, refused};
+
+/// Most groups that are examined to find those of a topic.
+const EXAMINED_MAX: usize = 2_000;
+const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
+/// Returns the routes that only read. A worker serves them too.
+pub(super) fn routes() -> Routes {
+    Routes::default().serve(route::GROUPS, list).serve(route::GROUP, describe)
+}
+
+async fn list(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+    parameters: Result<Query<GroupListParameters>, QueryRejection>,
+) -> Result<Json<GroupList>, Refused> {
+    let Query(parameters) = parameters?;
+    let page = Page::new(parameters.search.as_deref(), parameters.offset, parameters.limit)?;
+    if let Some(topic) = &parameters.topic {
+        caller.require_named(&node.broker, &[(Operation::Describe, Resource::Topic(topic))])?;
+    }
+    let survey = Survey::new(&node.broker, &caller).await?;
+    let mut found = survey.list_groups().await;
+    found.retain(|group| page.matches(&group.name));
+    let mut list = GroupList { total: found.len(), ..GroupList::default() };
+    let mut described;
+    if let Some(topic) = &parameters.topic {
+        list.not_examined = found.len().saturating_sub(EXAMINED_MAX);
+        found.truncate(EXAMINED_MAX);
+        described = survey.describe_groups(&found).await;
+        described.retain_mut(|group| {
+            group.partitions.retain(|of| of.topic == *topic);
+            !group.partitions.is_empty()
+        });
+        described.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        list.total = described.len();
+        described = page.of(described);
+        found.retain(|of| described.iter().any(|group| group.name == of.name));
+    } else {
+        found = page.of(found);
+        described = survey.describe_groups(&found).await;
+    }
+    survey.add_lag(&mut described).await?;
+    list.groups = rows(found, described, &StageNames::new(&node, &caller));
+    list.silent_brokers = survey.silent_brokers();
+    list.silent_brokers.extend(dead_coordinators(&node.broker));
+    list.silent_brokers.sort_unstable();
+    list.silent_brokers.dedup();
+    Ok(Json(list))
+}
+
+fn rows(found: Vec<FoundGroup>, described: Vec<Group>, stages: &StageNames) -> Vec<ListedGroup> {
+    let described: BTreeMap<String, Group> = described.into_iter().map(|of| (of.name.clone(), of)).collect();
+    let row = |FoundGroup { name, state, protocol_type, .. }| {
+        let group = described.get(&name);
+        let partitions = group.into_iter().flat_map(|group| &group.partitions);
+        let mut topics: Vec<&String> = partitions.map(|of| &of.topic).collect();
+        topics.dedup();
+        ListedGroup {
+            members: group.map(|group| group.members.len()),
+            topics: topics.into_iter().cloned().collect(),
+            lag: group.and_then(|group| group.lag),
+            stage: stages.of_group(&name),
+            name,
+            state,
+            protocol_type,
+        }
+    };
+    found.into_iter().map(row).collect()
+}
+
+/// Returns the brokers that are down, and whose groups no other broker has taken over.
+fn dead_coordinators(host: &Host) -> Vec<i32> {
+    let Some(broker) = host.own() else { return Vec::new() };
+    let image = broker.metadata().image();
+    let partitions = image.topic(OFFSETS_TOPIC).into_iter().flat_map(|topic| &topic.partitions);
+    let without_leader = partitions.filter(|partition| image.leader_of(partition).is_none());
+    without_leader.flat_map(|partition| partition.isr.iter().map(|id| id.0)).collect()
+}
+
+async fn describe(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+    parameters: Result<Query<GroupParameters>, QueryRejection>,
+) -> Result<Json<Group>, Refused> {
+    let Query(GroupParameters { name }) = parameters?;
+    let survey = Survey::new(&node.broker, &caller).await?;
+    let mut group = find(&node.broker, &survey, &name).await?.ok_or_else(|| unknown_group(&name))?;
+    survey.add_lag(std::slice::from_mut(&mut group)).await?;
+    Ok(Json(Group {
+        stage: StageNames::new(&node, &caller).of_group(&name),
+        allowed: caller.operations(&node.broker, Resource::Group(&name)),
+        silent_brokers: survey.silent_brokers(),
+        ..group
+    }))
+}
+
+/// Describes a group, without its lag. Returns none if it does not exist.
+async fn find(host: &Host, survey: &Survey, name: &str) -> Result<Option<Group>, Refused> {
+    // The search for a coordinator would create the topic.
+    if host.own().is_some() && host.snapshot().topic(OFFSETS_TOPIC).is_none() {
+        return Ok(None);
+    }
+    survey.find_group(name).await
+}
+
+fn unknown_group(name: &str) -> Refused {
+    refused(StatusCode::NOT_FOUND, format!("group {name} does not exist"))
+}

@@ -1,0 +1,153 @@
+//! The routes that create, change and delete topics. They send Kafka's requests, so they have the same refusals.
+
+use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use axum::http::StatusCode;
+use axum::{Extension, Json};
+use millstream_api::pipelines::Growth;
+use millstream_api::topics::{
+    AddPartitionsRequest, ChangeSettingsRequest, CreateTopicRequest, CreatedTopic, DryRunParameters,
+};
+use millstream_broker::security::Resource;
+use millstream_broker::security::acl::Operation;
+use millstream_client::Target;
+use millstream_wire::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
+use millstream_wire::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use millstream_wire::delete_topics_request::DeleteTopicsRequest;
+use millstream_wire::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+
+use super::settings::RESOURCE_TOPIC;
+use crate::admin::gate::Caller;
+use crate::admin::hidden_names::HiddenNames;
+use crate::admin::kafka::{check, incomplete};
+use crate::admin::route::{self, Routes};
+use crate::admin::{Node, Refused, read, refused};
+
+const CREATE_TOPICS_VERSION: i16 = 7;
+const CREATE_PARTITIONS_VERSION: i16 = 3;
+const ALTER_CONFIGS_VERSION: i16 = 1;
+/// Later versions name topics by id.
+const DELETE_TOPICS_VERSION: i16 = 5;
+/// How long the controller may take for a change.
+const TIMEOUT_MS: i32 = 20_000;
+/// Stands for the cluster's default number of partitions or replicas.
+const DEFAULT: i16 = -1;
+/// The operations of IncrementalAlterConfigs.
+const SET: i8 = 0;
+const RESET: i8 = 1;
+
+pub(in crate::admin) fn routes() -> Routes {
+    Routes::default()
+        .serve(route::CREATE_TOPIC, create)
+        .serve(route::CHANGE_TOPIC_SETTINGS, change_settings)
+        .serve(route::ADD_PARTITIONS, add_partitions)
+        .serve(route::DELETE_TOPIC, delete)
+}
+
+async fn create(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+    request: Result<Json<CreateTopicRequest>, JsonRejection>,
+) -> Result<(StatusCode, Json<CreatedTopic>), Refused> {
+    let CreateTopicRequest { name, partitions, replication_factor, settings } = read(request)?;
+    caller.require_named(&node.broker, &[(Operation::Create, Resource::Topic(&name))])?;
+    let mut configs = Vec::new();
+    for (key, value) in settings {
+        configs
+            .push(CreatableTopicConfig { value: Some(without_unit(&key, value)?.into()), name: key.into() });
+    }
+    let topic = CreatableTopic {
+        name: name.clone().into(),
+        num_partitions: partitions.unwrap_or(DEFAULT.into()),
+        replication_factor: replication_factor.unwrap_or(DEFAULT),
+        assignments: Vec::new(),
+        configs,
+    };
+    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false };
+    let cluster = caller.kafka(&node.broker);
+    let answer = cluster.call_in_version(Target::Any, CREATE_TOPICS_VERSION, &request, |response, _| {
+        let result = response.topics.first().ok_or_else(incomplete)?;
+        check(result.error_code, result.error_message.as_deref())
+    });
+    answer.await??;
+    Ok((StatusCode::CREATED, Json(CreatedTopic { name })))
+}
+
+async fn change_settings(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+    name: Result<Path<String>, PathRejection>,
+    request: Result<Json<ChangeSettingsRequest>, JsonRejection>,
+) -> Result<StatusCode, Refused> {
+    let Path(name) = name?;
+    let mut configs = Vec::new();
+    for (key, value) in read(request)?.settings {
+        let value = value.map(|value| without_unit(&key, value)).transpose()?;
+        let config_operation = if value.is_some() { SET } else { RESET };
+        configs.push(AlterableConfig { name: key.into(), config_operation, value: value.map(Into::into) });
+    }
+    let resource =
+        AlterConfigsResource { resource_type: RESOURCE_TOPIC, resource_name: name.into(), configs };
+    let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+    let cluster = caller.kafka(&node.broker);
+    let answer = cluster.call_in_version(Target::Any, ALTER_CONFIGS_VERSION, &request, |response, _| {
+        let result = response.responses.first().ok_or_else(incomplete)?;
+        check(result.error_code, result.error_message.as_deref())
+    });
+    answer.await??;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn add_partitions(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+    name: Result<Path<String>, PathRejection>,
+    parameters: Result<Query<DryRunParameters>, QueryRejection>,
+    request: Result<Json<AddPartitionsRequest>, JsonRejection>,
+) -> Result<Json<Growth>, Refused> {
+    let Path(name) = name?;
+    let validate_only = parameters?.dry_run == Some(true);
+    let count = read(request)?.partitions;
+    let mut warnings = node.pipelines.growth_warnings(&name);
+    if let Some(hidden) = HiddenNames::of(&node, &caller, &name) {
+        warnings.iter_mut().for_each(|warning| *warning = hidden.hide(warning));
+    }
+    let topics = vec![CreatePartitionsTopic { name: name.into(), count, assignments: None }];
+    let request = CreatePartitionsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only };
+    let cluster = caller.kafka(&node.broker);
+    let answer = cluster.call_in_version(Target::Any, CREATE_PARTITIONS_VERSION, &request, |response, _| {
+        let result = response.results.first().ok_or_else(incomplete)?;
+        check(result.error_code, result.error_message.as_deref())
+    });
+    answer.await??;
+    Ok(Json(Growth { warnings }))
+}
+
+async fn delete(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+    name: Result<Path<String>, PathRejection>,
+) -> Result<StatusCode, Refused> {
+    let Path(name) = name?;
+    let request =
+        DeleteTopicsRequest { topic_names: vec![name.into()], timeout_ms: TIMEOUT_MS, ..Default::default() };
+    let cluster = caller.kafka(&node.broker);
+    let answer = cluster.call_in_version(Target::Any, DELETE_TOPICS_VERSION, &request, |response, _| {
+        let result = response.responses.first().ok_or_else(incomplete)?;
+        check(result.error_code, result.error_message.as_deref())
+    });
+    answer.await??;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Converts a value like that of `retention.ms=7d` to the number that Kafka takes.
+fn without_unit(key: &str, value: String) -> Result<String, Refused> {
+    match millstream_units::in_unit_of_key(key, &value) {
+        Ok(number) => Ok(number.map_or(value, |number| number.to_string())),
+        Err(error) => {
+            Err(refused(StatusCode::UNPROCESSABLE_ENTITY, format!("invalid value for {key}: {error}")))
+        }
+    }
+}
