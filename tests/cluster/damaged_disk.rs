@@ -24,9 +24,8 @@ fn a_power_cut_that_damages_a_disk_loses_nothing() {
             cluster.wait_until_healthy();
         });
         let data_dir = cluster.broker(2).data_dir();
-        let of = |log_dir: &str| fs::read_dir(data_dir.join(log_dir)).expect("a log dir");
-        let mut names =
-            ["log-0", "log-1"].into_iter().flat_map(of).map(|entry| entry.expect("a log dir").file_name());
+        let entries = fs::read_dir(data_dir.join("log-0")).expect("a log dir");
+        let mut names = entries.map(|entry| entry.expect("a log dir").file_name());
         let is_aside = names.any(|name| name.to_string_lossy().starts_with(".damaged-"));
         assert!(is_aside, "its log dirs were fit for use");
         check(&mut cluster, &history);

@@ -53,7 +53,7 @@ config_table! {
     data_dir: PathBuf, "data.dir" = "./millstream-data", Valid::Any, Served, [],
         "Directory of the metadata. It also has the log dirs, unless log.dirs is set.";
     log_dirs: Option<Vec<PathBuf>>, "log.dirs" = null, Valid::Any, Served, ["log.dir" Same],
-        "Directories of the partitions. Each has its own writer. By default, there are two in data.dir, so that one can write while the other syncs.";
+        "Directories of the partitions. Each has its own writer. By default, this is log-0 in data.dir, and also log-1 if that directory exists.";
     log_dir: Option<Vec<PathBuf>>, "log.dir" = null, Valid::Any, Served, [], "The older name of log.dirs.";
 
     // Keys of the node. The broker does not use them.
@@ -321,8 +321,10 @@ const INTER_BROKER_PORTS: u16 = 100;
 /// The name of the inter-broker listener in `listener.security.protocol.map`, and in `listener.name.inter_broker.*`.
 pub const INTER_BROKER: &str = "INTER_BROKER";
 
-/// Log dirs where `log.dirs` names none.
-const LOG_DIRS_DEFAULT: [&str; 2] = ["log-0", "log-1"];
+/// The log dir in `data.dir`, if `log.dirs` names none.
+const LOG_DIR_DEFAULT: &str = "log-0";
+/// Releases before 0.3 made this log dir, too.
+const SECOND_LOG_DIR: &str = "log-1";
 
 /// Shows no value, because some are passwords and keys.
 impl fmt::Debug for BrokerConfig {
@@ -463,12 +465,13 @@ impl BrokerConfig {
         self.inter_broker_listener.clone().unwrap_or_else(derived)
     }
 
-    /// The directories that hold partitions.
+    /// The directories that hold partitions. Without `log.dirs`, the answer depends on the disk.
     pub fn log_dir_paths(&self) -> Vec<PathBuf> {
-        match &self.log_dirs {
-            Some(dirs) => dirs.clone(),
-            None => LOG_DIRS_DEFAULT.iter().map(|name| self.data_dir.join(name)).collect(),
-        }
+        self.log_dirs.clone().unwrap_or_else(|| {
+            let second =
+                Some(self.data_dir.join(SECOND_LOG_DIR)).filter(|dir| dir.symlink_metadata().is_ok());
+            [self.data_dir.join(LOG_DIR_DEFAULT)].into_iter().chain(second).collect()
+        })
     }
 
     /// Returns the addresses that clients connect to.

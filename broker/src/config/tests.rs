@@ -321,7 +321,7 @@ fn addresses_and_directories_are_read() {
     let listeners: Vec<_> = config.listeners.iter().map(ToString::to_string).collect();
     assert_eq!(listeners, ["PLAINTEXT://[::1]:9092", "PLAINTEXT://:9093"]);
     assert_eq!(config.advertised(), config.listeners);
-    assert_eq!(config.log_dir_paths(), [Path::new("/d/log-0"), Path::new("/d/log-1")]);
+    assert_eq!(config.log_dir_paths(), [Path::new("/d/log-0")]);
     let config = load("log.dirs=/a, /b", &[], &[]).unwrap();
     assert_eq!(config.log_dir_paths(), [Path::new("/a"), Path::new("/b")]);
 }
@@ -374,4 +374,13 @@ fn times_and_sizes_with_units_become_numbers() {
     assert_eq!(config.of_listener("A").connections_max_reauth_ms, 3_600_000);
     let error = load("log.retention.hours=90m").unwrap_err().to_string();
     assert!(error.ends_with("log.retention.hours: the value must be a whole number of hours"), "{error}");
+}
+
+#[test]
+fn a_data_dir_with_two_log_dirs_keeps_both() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = BrokerConfig::from_flags(&[("data.dir", dir.path().to_str().unwrap())]).unwrap();
+    let [first, second] = ["log-0", "log-1"].map(|name| dir.path().join(name));
+    std::fs::create_dir(&second).unwrap();
+    assert_eq!(config.log_dir_paths(), [first, second]);
 }

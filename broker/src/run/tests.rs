@@ -100,8 +100,10 @@ impl Node {
     /// Starts a node on the data directory of another one.
     async fn start_on(dir: &Arc<TempDir>, more: &[(&str, &str)]) -> Result<Self, StartError> {
         let path = dir.path().to_str().unwrap().to_owned();
+        let log_dirs = format!("{path}/log-0,{path}/log-1");
         let flags = [
             ("data.dir", path.as_str()),
+            ("log.dirs", log_dirs.as_str()),
             ("listeners", "PLAINTEXT://127.0.0.1:0"),
             ("log.retention.ms", "-1"),
             ("offsets.topic.num.partitions", "1"),
