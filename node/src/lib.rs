@@ -311,6 +311,7 @@ fn engine_config(config: &NodeConfig) -> Result<EngineConfig, NodeError> {
         cache_dir: Some(shared_dir.map_or_else(|| config.data_dir.join("compiled"), Path::to_path_buf)),
         shares_cache: shared_dir.is_some(),
         cores_max: cores_max.max(1),
+        has_spare_core: config.plugin_cores_max.is_none() && cores_max > 0,
         memory_bytes_max: memory_bytes_max.or_else(|| Some(memory::of_process()? / 2)).unwrap_or(u64::MAX),
         compiler: Box::new(compile_plugin::compiler(compile_time_max)),
         ..EngineConfig::default()

@@ -71,6 +71,8 @@ pub struct EngineConfig {
     pub instances_max: u32,
     /// Maximum number of plugins that compute at the same time, each on one core.
     pub cores_max: u32,
+    /// True if plugins whose calls end quickly may take one core more.
+    pub has_spare_core: bool,
     /// Maximum linear memory of all plugins together.
     pub memory_bytes_max: u64,
     /// Compiles WebAssembly to machine code.
@@ -85,6 +87,7 @@ impl Default for EngineConfig {
             shares_cache: false,
             instances_max: INSTANCES_MAX + 1,
             cores_max: machine_cores(),
+            has_spare_core: false,
             memory_bytes_max: u64::MAX,
             compiler: Box::new(InProcessCompiler),
         }
@@ -300,6 +303,9 @@ impl<L: Link> Engine<L> {
         let linker = L::new(&engine)?;
         let cache = self.config.cache_dir.clone().map(CompileCache::new);
         let cores = Cores::new(self.config.cores_max, SystemClock::shared(), EPOCH_TICK / 2);
+        if self.config.has_spare_core {
+            cores.add_spare();
+        }
         let ticker = Ticker::start(&engine, Arc::clone(&cores), EPOCH_TICK)?;
         let memory = MemoryBudget::new(self.config.memory_bytes_max);
         Ok((Arc::new(EngineState { engine, cache, cores, memory, _ticker: ticker }), Arc::new(linker)))

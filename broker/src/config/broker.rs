@@ -62,7 +62,7 @@ config_table! {
     _: i64, "plugin.compile.cpu.ms.max" = "120000", Valid::AtLeast(1), Served, [],
         "The most CPU time that the compilation of a plugin may take. On a busy machine, this is a longer time by the clock.";
     _: Option<i32>, "plugin.cores.max" = null, Valid::AtLeast(1), Served, [],
-        "The most plugins that compute at the same time, each on one core. By default, this is one less than the machine's cores, so that clients are served in the meantime.";
+        "The most plugins that compute at the same time, each on one core. By default, plugins whose calls end quickly get all cores of the machine, and the others one less, so that clients are served in the meantime.";
     _: Option<Vec<PathBuf>>, "plugin.files.dirs" = null, Valid::Any, Served, [],
         "Directories with the files and directories that pipelines may let plugins read. By default, there are none.";
     _: Option<PathBuf>, "plugin.http.ca.file" = null, Valid::Any, Served, [],

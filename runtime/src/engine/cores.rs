@@ -5,6 +5,9 @@
 //!
 //! There are two queues. Instances that compute only now and then go before those that have computed for at least a
 //! slice. So a call that takes microseconds waits for one slice of one busy plugin at most, not for all of them.
+//!
+//! There may be a spare core, for which nobody waits. An instance takes it if no other core is free, and if its calls
+//! are known to end. So stages work through a backlog on all cores, but plugins that loop or crash leave one free.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -19,6 +22,10 @@ use crate::clock::{SharedClock, nanoseconds};
 /// If both queues have waiting instances, one of this many released cores goes to the long-running ones, so that they
 /// do not starve.
 const LONG_EVERY: u32 = 4;
+/// An instance may take the spare core after this many calls. One that crashes is replaced, and begins anew.
+const SPARE_AFTER_CALLS: u32 = 8;
+/// A call may take the spare core until it has computed for this time.
+const SPARE_CALL_TIME_MAX: Duration = Duration::from_millis(50);
 
 /// The cores that all plugins of an engine share.
 pub(crate) struct Cores {
@@ -32,6 +39,7 @@ pub(crate) struct Cores {
 /// Both queues are empty while a core is free.
 struct State {
     free: u32,
+    spare: Spare,
     next_ticket: u64,
     short: Queue,
     long: Queue,
@@ -41,6 +49,13 @@ struct State {
     was_taken: bool,
     /// The thread that advances the epoch, while it sleeps.
     ticker: Option<Thread>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Spare {
+    Absent,
+    Free,
+    Held,
 }
 
 /// Waiting instances by ticket, first come, first served. An instance that is no longer in its queue has been given a
@@ -57,6 +72,9 @@ pub(crate) struct Place {
     released_at: Duration,
     /// Time since `computing` was called in which the instance had work to do, but did not compute.
     waited: Duration,
+    calls_ended: u32,
+    /// Time for which the present call has held cores.
+    call_time: Duration,
 }
 
 /// The time for which an instance has held a core. Shared with code that runs inside a call of the instance, on the
@@ -106,9 +124,23 @@ impl Cores {
     /// away.
     pub(crate) fn new(max: u32, clock: SharedClock, slice_min: Duration) -> Arc<Self> {
         let (max, (short, long)) = (max.max(1), Default::default());
-        let state =
-            State { free: max, next_ticket: 0, short, long, skipped: 0, was_taken: false, ticker: None };
+        let spare = Spare::Absent;
+        let state = State {
+            free: max,
+            spare,
+            next_ticket: 0,
+            short,
+            long,
+            skipped: 0,
+            was_taken: false,
+            ticker: None,
+        };
         Arc::new(Self { max, state: Mutex::new(state), clock, slice_min, waited_nanos: AtomicU64::new(0) })
+    }
+
+    /// Adds the spare core. Call it before the first instance computes.
+    pub(super) fn add_spare(&self) {
+        self.state().spare = Spare::Free;
     }
 
     pub(crate) fn place(self: &Arc<Self>) -> Place {
@@ -128,6 +160,8 @@ impl Cores {
             compute_debt: Duration::ZERO,
             released_at: self.clock.monotonic(),
             waited: Duration::ZERO,
+            calls_ended: 0,
+            call_time: Duration::ZERO,
         }
     }
 
@@ -139,7 +173,8 @@ impl Cores {
     /// True if no core was held since the last call. Then `ticker` is unparked as soon as one is taken.
     pub(super) fn may_sleep(&self, ticker: impl FnOnce() -> Thread) -> bool {
         let mut state = self.state();
-        let is_unused = !std::mem::take(&mut state.was_taken) && state.free == self.max;
+        let is_unused =
+            !std::mem::take(&mut state.was_taken) && state.free == self.max && state.spare != Spare::Held;
         state.ticker = is_unused.then(ticker);
         is_unused
     }
@@ -178,12 +213,13 @@ impl Place {
     }
 
     pub(crate) fn computing(&mut self) -> Computing<'_> {
-        self.waited = Duration::ZERO;
+        (self.waited, self.call_time) = (Duration::ZERO, Duration::ZERO);
         self.held.state_nanos.store(0, Ordering::Relaxed);
         Computing(self)
     }
 
-    fn poll_core(&mut self, context: &mut Context<'_>) -> Poll<()> {
+    /// Takes a core. The result is true if it is the spare one.
+    fn poll_core(&mut self, context: &mut Context<'_>) -> Poll<bool> {
         let now = self.cores.clock.monotonic();
         let Some(queued) = &self.queued else {
             self.compute_debt = self.compute_debt.saturating_sub(now.saturating_sub(self.released_at));
@@ -196,7 +232,13 @@ impl Place {
                     drop(state);
                     ticker.unpark();
                 }
-                return Poll::Ready(());
+                return Poll::Ready(false);
+            }
+            let ends_calls = self.calls_ended >= SPARE_AFTER_CALLS && self.call_time < SPARE_CALL_TIME_MAX;
+            // The ticker is awake, because the other cores are held.
+            if ends_calls && state.spare == Spare::Free {
+                state.spare = Spare::Held;
+                return Poll::Ready(true);
             }
             let ticket = state.next_ticket;
             state.next_ticket += 1;
@@ -214,7 +256,7 @@ impl Place {
         self.waited += waited;
         self.cores.waited_nanos.fetch_add(nanoseconds(waited), Ordering::Relaxed);
         self.queued = None;
-        Poll::Ready(())
+        Poll::Ready(false)
     }
 }
 
@@ -226,13 +268,15 @@ impl Computing<'_> {
         work: Pin<&mut F>,
     ) -> Poll<F::Output> {
         let place = &mut *self.0;
-        ready!(place.poll_core(context));
-        let core = Core(&place.cores);
+        let is_spare = ready!(place.poll_core(context));
+        let core = Core { cores: &place.cores, is_spare };
         place.held.begin();
         let polled = work.poll(context);
         let held = place.held.end();
         drop(core);
         place.compute_debt = (place.compute_debt + held.time).min(COMPUTE_DEBT_MAX);
+        place.call_time += held.time;
+        place.calls_ended = place.calls_ended.saturating_add(u32::from(polled.is_ready()));
         place.waited += held.time.saturating_sub(held.cpu);
         place.released_at = place.cores.clock.monotonic();
         polled
@@ -252,7 +296,7 @@ impl Drop for Computing<'_> {
         let Some(queued) = self.0.queued.take() else { return };
         let cores = &self.0.cores;
         if cores.state().queue(queued.is_long).remove(&queued.ticket).is_none() {
-            drop(Core(cores));
+            drop(Core { cores, is_spare: false });
         }
     }
 }
@@ -325,11 +369,18 @@ impl HeldTime {
 }
 
 /// A held core. It is released when dropped, however the work ended.
-struct Core<'a>(&'a Cores);
+struct Core<'a> {
+    cores: &'a Cores,
+    is_spare: bool,
+}
 
 impl Drop for Core<'_> {
     fn drop(&mut self) {
-        let next = self.0.state().give_back();
+        if self.is_spare {
+            self.cores.state().spare = Spare::Free;
+            return;
+        }
+        let next = self.cores.state().give_back();
         if let Some(waker) = next {
             waker.wake();
         }
@@ -337,221 +388,4 @@ impl Drop for Core<'_> {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::future::poll_fn;
-    use std::pin::pin;
-    use std::sync::atomic::AtomicBool;
-    use std::task::Wake;
-
-    use super::*;
-    use crate::clock::ManualClock;
-
-    const SLICE: Duration = Duration::from_millis(5);
-
-    fn cores(max: u32) -> (Arc<Cores>, Arc<ManualClock>) {
-        let clock = Arc::new(ManualClock::default());
-        (Cores::new(max, Arc::clone(&clock) as SharedClock, SLICE), clock)
-    }
-
-    #[test]
-    fn reads_of_state_extend_a_call_up_to_a_bound() {
-        let (cores, clock) = cores(1);
-        let mut place = cores.place();
-        let held = place.held();
-        let budget = Duration::from_millis(100);
-        clock.advance(budget);
-        held.read_state(|| clock.advance(3 * budget));
-        assert_eq!(held.state_time(budget), 3 * budget);
-        held.read_state(|| clock.advance(Duration::from_secs(60)));
-        assert_eq!(held.state_time(budget), STATE_TIME_FACTOR * budget);
-        assert_eq!(held.state_time(Duration::from_secs(5)), STATE_TIME_MAX);
-        drop(place.computing());
-        assert_eq!(held.state_time(budget), Duration::ZERO, "the next call begins anew");
-    }
-
-    #[derive(Default)]
-    struct Woken(AtomicBool);
-
-    impl Wake for Woken {
-        fn wake(self: Arc<Self>) {
-            self.0.store(true, Ordering::Relaxed);
-        }
-    }
-
-    /// An instance that computes forever, for `time` per poll.
-    struct Looping<'a> {
-        computing: Computing<'a>,
-        clock: Arc<ManualClock>,
-        time: Duration,
-        woken: Arc<Woken>,
-    }
-
-    impl<'a> Looping<'a> {
-        fn new(place: &'a mut Place, clock: &Arc<ManualClock>, time: Duration) -> Self {
-            let computing = place.computing();
-            Self { computing, clock: Arc::clone(clock), time, woken: Arc::default() }
-        }
-
-        /// Returns true if the instance got a core and computed.
-        fn poll(&mut self) -> bool {
-            self.woken.0.store(false, Ordering::Relaxed);
-            let waker = Arc::clone(&self.woken).into();
-            let mut computed = false;
-            let work = pin!(poll_fn::<(), _>(|_| {
-                computed = true;
-                self.clock.advance(self.time);
-                Poll::Pending
-            }));
-            assert!(self.computing.poll(&mut Context::from_waker(&waker), work).is_pending());
-            computed
-        }
-
-        fn is_woken(&self) -> bool {
-            self.woken.0.load(Ordering::Relaxed)
-        }
-    }
-
-    fn hold(cores: &Arc<Cores>) -> Place {
-        let mut place = cores.place();
-        assert!(place.poll_core(&mut Context::from_waker(Waker::noop())).is_ready());
-        place
-    }
-
-    fn give_back(place: Place) {
-        drop(Core(&place.cores));
-    }
-
-    #[test]
-    fn plugins_compute_on_no_more_than_the_allowed_cores() {
-        let (cores, clock) = cores(2);
-        let (first, second) = (hold(&cores), hold(&cores));
-        let mut place = cores.place();
-        let mut third = Looping::new(&mut place, &clock, SLICE);
-        assert!(!third.poll());
-        clock.advance(Duration::from_millis(7));
-        assert_eq!(third.computing.waited(), Duration::from_millis(7));
-        give_back(first);
-        assert!(third.is_woken());
-        assert!(third.poll());
-        assert_eq!(third.computing.waited(), Duration::from_millis(7));
-        assert_eq!((cores.waited(), third.computing.0.held.total()), (Duration::from_millis(7), SLICE));
-        give_back(second);
-        assert_eq!(cores.state().free, 2);
-    }
-
-    #[test]
-    fn the_ticker_sleeps_only_while_no_core_is_held() {
-        let (cores, _) = cores(2);
-        let may_sleep = || cores.may_sleep(std::thread::current);
-        assert!(may_sleep());
-        let holder = hold(&cores);
-        assert!(cores.state().ticker.is_none(), "it is woken");
-        assert!(!may_sleep() && !may_sleep());
-        give_back(holder);
-        assert!(may_sleep());
-        give_back(hold(&cores));
-        assert!(!may_sleep() && may_sleep(), "short calls keep it awake for one more tick");
-    }
-
-    /// Symptom: on a busy machine, plugins crashed because they exceeded their time limit.
-    #[test]
-    fn time_in_which_the_thread_does_not_run_counts_as_waiting() {
-        let (cores, clock) = cores(1);
-        let mut place = cores.place();
-        let held = place.held();
-        let mut computing = place.computing();
-        let work = pin!(async {
-            clock.advance(SLICE);
-            clock.advance_without_cpu(SLICE * 2);
-            assert_eq!((held.total(), held.total_cpu()), (SLICE * 3, SLICE));
-        });
-        assert!(computing.poll(&mut Context::from_waker(Waker::noop()), work).is_ready());
-        assert_eq!(computing.waited(), SLICE * 2);
-        assert_eq!((held.total(), held.total_cpu()), (SLICE * 3, SLICE));
-    }
-
-    /// Otherwise an instance that computes without a pause would get the core again before any other instance was
-    /// polled.
-    #[test]
-    fn a_returning_instance_queues_behind_waiting_ones() {
-        let (cores, clock) = cores(1);
-        let first = hold(&cores);
-        let [mut other, mut greedy] = [cores.place(), cores.place()];
-        let mut other = Looping::new(&mut other, &clock, SLICE);
-        assert!(!other.poll());
-        give_back(first);
-        let mut greedy = Looping::new(&mut greedy, &clock, SLICE);
-        assert!(!greedy.poll(), "the core is the other's, which did not look yet");
-        assert!(other.is_woken() && !greedy.is_woken());
-        assert!(other.poll());
-        assert!(greedy.is_woken());
-    }
-
-    /// Symptom: a call that takes microseconds waited for each busy plugin of the node in turn.
-    #[test]
-    fn short_instances_go_first_but_do_not_starve_long_running_ones() {
-        let (cores, clock) = cores(1);
-        let mut places: Vec<_> = (0..7).map(|_| cores.place()).collect();
-        let (last, places) = places.split_last_mut().unwrap();
-        let mut long = Looping::new(last, &clock, SLICE);
-        assert!(long.poll());
-        let holder = hold(&cores);
-        assert!(!long.poll());
-        let mut shorts: Vec<_> =
-            places.iter_mut().map(|place| Looping::new(place, &clock, SLICE / 10)).collect();
-        assert!(!shorts.iter_mut().any(Looping::poll));
-        give_back(holder);
-        for turn in 1..=7 {
-            if turn == LONG_EVERY {
-                assert!(long.is_woken() && long.poll());
-                continue;
-            }
-            let woken = shorts.iter().position(Looping::is_woken).unwrap();
-            assert!(turn > LONG_EVERY || !long.is_woken());
-            assert!(shorts.remove(woken).poll());
-        }
-        assert!(shorts.is_empty());
-    }
-
-    /// Symptom: busy plugins were queued with short ones, because the tick came a little early, or because they
-    /// waited briefly now and then.
-    #[test]
-    fn an_instance_that_rests_less_than_it_computes_is_long_running() {
-        let is_long = |computes: Duration, rests: Duration| {
-            let (cores, clock) = cores(1);
-            let mut place = cores.place();
-            let mut looping = Looping::new(&mut place, &clock, computes);
-            for _ in 0..100 {
-                assert!(looping.poll());
-                clock.advance(rests);
-            }
-            let holder = hold(&cores);
-            assert!(!looping.poll());
-            let is_long = !cores.state().long.is_empty();
-            drop(looping);
-            give_back(holder);
-            is_long
-        };
-        assert!(is_long(SLICE / 2, SLICE / 4));
-        assert!(is_long(SLICE * 2, Duration::from_micros(1)));
-        assert!(!is_long(SLICE / 2, SLICE / 2));
-        assert!(!is_long(SLICE * 10, SLICE * 10));
-    }
-
-    #[test]
-    fn an_instance_that_is_dropped_while_queued_keeps_no_core() {
-        let (cores, clock) = cores(1);
-        let holder = hold(&cores);
-        let mut place = cores.place();
-        let mut queued = Looping::new(&mut place, &clock, SLICE);
-        assert!(!queued.poll());
-        drop(queued);
-        assert!(cores.state().short.is_empty());
-        let mut given = Looping::new(&mut place, &clock, SLICE);
-        assert!(!given.poll());
-        give_back(holder);
-        assert_eq!(cores.state().free, 0);
-        drop(given);
-        assert_eq!(cores.state().free, 1);
-    }
-}
+mod tests;
