@@ -18,6 +18,7 @@ mod maintenance;
 mod operation;
 mod peers;
 mod queries;
+mod readings;
 mod starting;
 #[cfg(test)]
 mod tests;
@@ -42,6 +43,7 @@ use self::joining::join_cluster;
 use self::listeners::BoundListener;
 pub use self::local_connection::{LocalConnection, LocalError};
 use self::peers::Peers;
+pub use self::readings::Readings;
 pub use self::starting::Starting;
 use crate::admin::OwnProblems;
 pub use crate::api::HttpCaller;

@@ -62,6 +62,15 @@ impl TopicMetrics {
         traffic.bytes_out.inc_by(bytes as u64);
     }
 
+    /// Returns records in, bytes in, records out and bytes out of each topic. The sum of the others has no name.
+    pub(crate) fn counters(&self) -> Vec<(Option<String>, [u64; 4])> {
+        let read = |(topic, of): (&String, &Arc<Traffic>)| {
+            let counters = [&of.records_in, &of.bytes_in, &of.records_out, &of.bytes_out];
+            ((topic != OTHERS).then(|| topic.clone()), counters.map(|counter| counter.get()))
+        };
+        self.topics.read().unwrap_or_else(PoisonError::into_inner).iter().map(read).collect()
+    }
+
     /// Removes the series of topics that don't exist any more.
     pub(crate) fn retain(&self, exists: impl Fn(&str) -> bool) {
         self.topics.write().unwrap_or_else(PoisonError::into_inner).retain(|topic, _| {

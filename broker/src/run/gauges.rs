@@ -17,7 +17,7 @@ use crate::group::CommittedTopics;
 use crate::metrics::{GroupLag, LagTotals};
 
 /// Most topics of groups whose lag is shown.
-const LAGS_MAX: usize = 1_000;
+pub(super) const LAGS_MAX: usize = 1_000;
 const INTERVAL: Duration = Duration::from_secs(5);
 /// After this time, the metrics are returned with the old values of the gauges.
 const TIME_MAX: Duration = Duration::from_secs(2);
@@ -44,6 +44,11 @@ impl RunningBroker {
     }
 }
 
+/// Returns the lag in a partition. Records that retention has removed don't count, because they can't be read.
+pub(super) fn lag_of(committed: i64, (start, end): (i64, i64)) -> i64 {
+    (end - committed.max(start)).max(0)
+}
+
 fn measure(broker: &Broker, committed: CommittedTopics) {
     let image = broker.metadata.image();
     broker.metrics.topics.retain(|topic| image.listed(topic).is_some());
@@ -63,9 +68,7 @@ fn measure(broker: &Broker, committed: CommittedTopics) {
             match readable.topic.replica(partition.0) {
                 Ok(replica) => {
                     let log = replica.log();
-                    // Records that retention has removed don't count, because they can't be read.
-                    let position = offset.0.max(log.log_start_offset().0);
-                    records += (log.log_end_offset().0 - position).max(0);
+                    records += lag_of(offset.0, (log.log_start_offset().0, log.log_end_offset().0));
                 }
                 Err(_) => totals.unknown_partitions += 1,
             }

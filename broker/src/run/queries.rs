@@ -1,4 +1,5 @@
-//! Queries between the nodes of a cluster. The broker delivers them, and does not know what they mean.
+//! Queries between the nodes of a cluster. The broker delivers them, and knows the meaning of only one, in
+//! `readings.rs`.
 //!
 //! Older releases have no such request. They ask for a file instead, whose name consists of the query's name and its
 //! argument: `progress "orders"`. This broker answers that too, and sends it to brokers that don't know queries.
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::RunningBroker;
 use super::files::{AskError, AskFile, FileAnswer, USER_WAIT_MAX};
 use super::peers::{PeerService, read};
+use super::readings::{RANGES_QUERY, answer_ranges};
 use crate::blocking::blocking;
 use crate::codec;
 use crate::ids::BrokerId;
@@ -65,6 +67,9 @@ impl PeerService {
     pub(super) async fn answer_query(&self, body: &[u8]) -> Result<Vec<u8>, String> {
         let (Query { name, argument }, broker) = (read(body)?, self.broker()?);
         let answer = blocking(move || {
+            if name == RANGES_QUERY {
+                return answer_ranges(&broker, &argument);
+            }
             let answer = broker.hooks.peers.answer_query(&name, &argument);
             answer.unwrap_or_else(|| Err(format!("this broker does not know the query {name}")))
         });
