@@ -1,5 +1,7 @@
 //! The state that stages keep: its partitions and their sizes, and the entries of its stores.
 
+use std::collections::BTreeSet;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -85,6 +87,9 @@ pub struct StageId {
 #[derive(Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StatePlaces {
     pub partitions: Vec<StatePlace>,
+    /// The names of the stores that have had values, of all these stages.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub stores: BTreeSet<String>,
     /// Brokers that don't answer.
     pub unheard: Vec<i32>,
 }

@@ -120,7 +120,8 @@ impl ClusterQueries {
     /// Reads entries, one partition after the other.
     pub fn state_scan<'a>(self: &'a Arc<Self>, scan: &'a StateScan) -> BoxFuture<'a, StateEntries> {
         Box::pin(async move {
-            let StatePlaces { partitions, unheard } = self.state_places(vec![scan.store.of.clone()]).await;
+            let StatePlaces { partitions, unheard, .. } =
+                self.state_places(vec![scan.store.of.clone()]).await;
             let unheard: Vec<BrokerId> = unheard.into_iter().map(BrokerId).collect();
             let first = scan.after.as_ref().map_or(0, |after| after.partition);
             let mut read = StateEntries::default();
@@ -244,7 +245,8 @@ fn places(
             });
         }
     }
-    StatePlaces { partitions, unheard: unheard.into_iter().map(|broker| broker.0).collect() }
+    let stores = answers.iter().flat_map(|(_, stages)| stages).flat_map(|of| of.stores.clone()).collect();
+    StatePlaces { partitions, stores, unheard: unheard.into_iter().map(|broker| broker.0).collect() }
 }
 
 /// Returns the first possible key after this one.

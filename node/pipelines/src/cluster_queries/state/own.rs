@@ -26,6 +26,9 @@ pub(in crate::cluster_queries) struct PartitionEntries {
 pub(in crate::cluster_queries) struct OwnState {
     pub(super) partitions: Vec<PartitionState>,
     pub(super) standbys: Vec<StateStandby>,
+    /// The stores that have had values. Brokers of older releases report none.
+    #[serde(default)]
+    pub(super) stores: Vec<String>,
 }
 
 impl ClusterQueries {
@@ -34,6 +37,7 @@ impl ClusterQueries {
         let own = |of: &StageId| OwnState {
             partitions: self.own_partitions(of),
             standbys: self.runtime.state_standbys(&of.pipeline, &of.stage),
+            stores: self.runtime.state_formats(&of.pipeline, &of.stage).into_iter().map(|of| of.0).collect(),
         };
         stages.iter().map(own).collect()
     }

@@ -51,9 +51,12 @@ fn a_key_is_missing_only_if_all_partitions_were_read() {
 fn a_partition_is_listed_at_the_broker_that_has_all_of_it() {
     let copy =
         |partition, restoring| PartitionState { broker: None, partition, keys: 3, bytes: 10, restoring };
-    let one = OwnState { partitions: vec![copy(0, Some(0.5)), copy(1, Some(0.5))], standbys: Vec::new() };
+    let one = OwnState { partitions: vec![copy(0, Some(0.5)), copy(1, Some(0.5))], ..OwnState::default() };
     let standbys = vec![StateStandby { partition: 1, restoring: None, error: None }];
-    let answers = [(ONE, vec![one]), (TWO, vec![OwnState { partitions: vec![copy(0, None)], standbys }])];
+    let answers = [
+        (ONE, vec![one]),
+        (TWO, vec![OwnState { partitions: vec![copy(0, None)], standbys, stores: Vec::new() }]),
+    ];
     let places = places([(store().of, 3)].into_iter(), &answers, Vec::new());
     let place = |partition, broker: Option<i32>, restoring| StatePlace {
         of: store().of,
