@@ -12,11 +12,14 @@ mod body;
 mod cluster;
 mod connection_slots;
 mod credentials;
+mod demo;
 mod gate;
+mod graph;
 mod groups;
 mod guard;
 mod health;
 mod hidden_names;
+mod history;
 mod kafka;
 mod limits;
 mod listener;
@@ -94,6 +97,7 @@ fn broker_routes() -> Routes {
         .merge(acls::routes())
         .merge(topics::changes::routes())
         .merge(groups::changes::routes())
+        .merge(demo::routes())
 }
 
 fn pipeline_routes() -> Routes {
@@ -114,6 +118,8 @@ fn pipeline_routes() -> Routes {
         .merge(topics::routes())
         .merge(groups::routes())
         .merge(plan::routes())
+        .merge(history::routes())
+        .merge(graph::routes())
         .merge(logs::routes())
         .merge(tap::routes())
         .merge(state::routes())

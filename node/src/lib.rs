@@ -23,6 +23,7 @@ mod inline_hooks;
 mod metrics;
 mod open_files;
 mod ports;
+mod sampler;
 #[cfg(test)]
 mod tests;
 mod worker;
@@ -257,6 +258,7 @@ impl Parts {
         let served = AdminParts::new(Host::Broker(Arc::clone(&broker)), &services, metrics);
         admin.serve_node(served.clone());
         services.spawn_tasks(dependencies, watch_dir);
+        sampler::spawn(Some(Arc::clone(&broker)), &services.queries, dependencies);
         Self { broker, served }
     }
 }

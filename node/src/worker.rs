@@ -199,6 +199,7 @@ fn serve(
     let host = Host::Worker { backend: Arc::clone(backend), bootstrap, connector };
     admin.serve_node(AdminParts::new(host, &services, metrics));
     services.spawn_tasks(dependencies, None);
+    crate::sampler::spawn(None, &services.queries, dependencies);
     if let Some(owner) = admin.owner.clone() {
         let noting = note_grants(dependencies.documents.watch(), services.pipelines, owner);
         dependencies.tasks.spawn(dependencies.stop.clone().run_until_cancelled_owned(noting));

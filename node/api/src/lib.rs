@@ -7,8 +7,11 @@
 pub mod acls;
 pub mod base64_bytes;
 pub mod cluster;
+pub mod demo;
 pub mod error;
+pub mod graph;
 pub mod groups;
+pub mod history;
 pub mod limits;
 pub mod logs;
 pub mod openapi;

@@ -10,10 +10,13 @@ use crate::cluster::{
     ChooseRequest, ClusterHealth, Controllers, ElectRequest, Goal, Invitation, Outcomes, Plan,
     RemoveBrokerParameters, StartRequest,
 };
+use crate::demo::Demo;
 use crate::error::FileProblem;
+use crate::graph::Graph;
 use crate::groups::{
     Group, GroupList, GroupListParameters, GroupParameters, GroupReset, ResetGroupParameters,
 };
+use crate::history::{History, HistoryParameters, Traffic, TrafficParameters};
 use crate::limits::PrefixLimits;
 use crate::logs::{Logs, LogsParameters};
 use crate::openapi::{Content, Description};
@@ -115,6 +118,26 @@ routes! {
     "Returns the status of the node and of all stages of the cluster"
     GetStatus(): Get "/v1/status",
         Empty, Empty => Status, [200];
+
+    "Returns the last hour of traffic, lag and disks"
+    GetHistory(): Get "/v1/history",
+        HistoryParameters, Empty => History, [200];
+
+    "Returns the present traffic of topics"
+    GetTraffic(): Get "/v1/traffic",
+        TrafficParameters, Empty => BTreeMap<String, Traffic>, [200];
+
+    "Returns the parts and topics of a pipeline, and the ways of records between them"
+    GetGraph(pipeline): Get "/v1/pipelines/{pipeline}/graph",
+        Empty, Empty => Graph, [200];
+
+    "Applies a pipeline whose records keep flowing, unless such a demo runs already"
+    StartDemo(): Post "/v1/demo",
+        Empty, Empty => Demo, [200];
+
+    "Deletes a demo's pipeline and its topics"
+    RemoveDemo(pipeline): Delete "/v1/demo/{pipeline}",
+        Empty, Empty => Demo, [200];
 
     "Returns the log lines of plugins, from all brokers"
     GetLogs(): Get "/v1/logs",

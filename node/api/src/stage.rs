@@ -197,6 +197,7 @@ pub struct BrokerPart {
     pub versions: Vec<Option<u32>>,
     pub records_in: u64,
     pub records_out: u64,
+    pub records_rejected: u64,
     pub bytes_in: u64,
     pub plugins: Vec<PluginPart>,
 }

@@ -2,6 +2,7 @@
 //! has queried merges the parts.
 
 mod broker_query;
+mod history;
 mod logs;
 mod problems;
 mod progress;
@@ -9,7 +10,7 @@ mod stages;
 pub(crate) mod state;
 pub(crate) mod taps;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use millstream_api::status::NotRunning;
@@ -21,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use self::taps::OpenTaps;
 use crate::backend::{Documents, Peers};
 use crate::dependencies::Dependencies;
+use crate::history::Store;
 use crate::run_state::RunState;
 
 pub use self::broker_query::BrokerQuery;
@@ -37,6 +39,7 @@ pub struct ClusterQueries {
     runtime: Arc<Runtime>,
     run_state: Arc<RunState>,
     taps: OpenTaps,
+    history: Mutex<Store>,
     /// Fires when the node stops.
     stop: CancellationToken,
 }
@@ -51,6 +54,7 @@ impl ClusterQueries {
             runtime: Arc::clone(&dependencies.runtime),
             run_state,
             taps: OpenTaps::default(),
+            history: Mutex::default(),
             stop: dependencies.stop.clone(),
         }
     }

@@ -14,6 +14,7 @@
 //!   run             makes this node run what the documents say
 //!   stored          the documents, and the history of their parts
 //! cluster_queries   status, logs, taps and state of all nodes
+//! history           the last hour of traffic, lag and disks
 //! uploads, plugins  the components that this node stores, and their signatures
 //! kafka             the three traits on any Kafka cluster, for workers
 //! state_stores      the local copies of the state of stages
@@ -34,7 +35,9 @@ mod deployments;
 mod error;
 mod flows;
 mod flush;
+mod graph;
 mod hex;
+pub mod history;
 mod kafka;
 pub mod memory;
 mod offsets;
@@ -74,6 +77,7 @@ pub use self::deployments::Deployments;
 pub use self::deployments::deploy::Deployment;
 pub use self::error::{FlushError, PauseError, PipelineError, ResetError};
 pub use self::flows::NodeFlows;
+pub use self::graph::graph_of;
 pub use self::kafka::{JoinError, Joining, KafkaBackend};
 pub use self::offsets::reset_targets;
 pub use self::pipelines::Pipelines;

@@ -24,6 +24,14 @@ pub(super) const READYZ: Guarded<api::Readyz> = needs(Needs::Nothing);
 pub(super) const METRICS: Guarded<api::Metrics> = needs(DESCRIBE);
 pub(super) const OPENAPI: Guarded<api::GetOpenApi> = needs(Needs::Login);
 pub(super) const STATUS: Guarded<api::GetStatus> = needs(WATCH);
+/// The handlers require DESCRIBE on the selected things, and leave out the others.
+pub(super) const HISTORY: Guarded<api::GetHistory> = needs(Needs::Login);
+pub(super) const TRAFFIC: Guarded<api::GetTraffic> = needs(Needs::Login);
+pub(super) const GRAPH: Guarded<api::GetGraph> = needs(Needs::Pipeline(Operation::Describe));
+/// The handler also requires the permissions for everything that the demo uses.
+pub(super) const START_DEMO: Guarded<api::StartDemo> = needs(AUTHOR);
+/// The handler also requires DELETE on the demo's topics.
+pub(super) const REMOVE_DEMO: Guarded<api::RemoveDemo> = needs(Needs::Pipeline(Operation::Delete));
 pub(super) const LOGS: Guarded<api::GetLogs> = needs(WATCH);
 /// The handler also requires READ on the topics whose records it shows.
 pub(super) const TAP: Guarded<api::Tap> = needs(WATCH);
@@ -321,6 +329,7 @@ mod tests {
         let expected = [
             "/v1/cluster/invitations",
             "/v1/cluster/moves/plan",
+            "/v1/demo/{pipeline}",
             "/v1/login",
             "/v1/login",
             "/v1/pipelines/{pipeline}",

@@ -1,13 +1,12 @@
 //! `millstream pipeline graph`: prints the shape of a pipeline file as text, Mermaid or DOT, without a node.
 
 mod formats;
-mod shape;
 
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
+use millstream_pipelines::graph_of;
 
-use self::shape::Shape;
 use crate::admin::client::report_warnings;
 use crate::input::pipeline_file::PipelineFile;
 use crate::input::variables::VariableArgs;
@@ -39,7 +38,7 @@ enum Format {
 pub(super) fn run(args: &PipelineGraphArgs, output: &mut Output) -> Result<(), Failure> {
     let file = PipelineFile::load(&args.file, &args.variables)?;
     report_warnings(&file.warnings);
-    let shape = Shape::of(&file.spec);
+    let shape = graph_of(&file.spec);
     if output.json() {
         return output.document(&shape);
     }

@@ -45,6 +45,7 @@ impl Stage {
                 .collect(),
             records_in: self.records_in,
             records_out: self.records_out,
+            records_rejected: self.records_rejected,
             bytes_in: self.bytes_in,
             plugins: self.plugins.iter().map(part).collect(),
         }];

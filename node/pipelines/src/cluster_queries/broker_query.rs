@@ -13,6 +13,7 @@ use super::ClusterQueries;
 use super::logs::LogsQuery;
 use super::state::{KeyQuery, ScanQuery};
 use super::taps::TapQuery;
+use crate::history::HistoryQuery;
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum BrokerQuery {
@@ -33,6 +34,8 @@ pub enum BrokerQuery {
     StateKey(KeyQuery),
     /// Entries of a partition of the state of a stage.
     StateScan(ScanQuery),
+    /// Series of the last hour.
+    History(HistoryQuery),
 }
 
 impl BrokerQuery {
@@ -49,6 +52,7 @@ impl BrokerQuery {
             Self::StatePartitions(argument) => ("state-partitions", serde_json::to_vec(argument)),
             Self::StateKey(argument) => ("state-key", serde_json::to_vec(argument)),
             Self::StateScan(argument) => ("state-scan", serde_json::to_vec(argument)),
+            Self::History(argument) => ("history", serde_json::to_vec(argument)),
         };
         (name, argument.expect("arguments are texts, numbers and lists"))
     }
@@ -65,6 +69,7 @@ impl BrokerQuery {
             "state-partitions" => serde_json::from_slice(argument).ok().map(Self::StatePartitions),
             "state-key" => serde_json::from_slice(argument).ok().map(Self::StateKey),
             "state-scan" => serde_json::from_slice(argument).ok().map(Self::StateScan),
+            "history" => serde_json::from_slice(argument).ok().map(Self::History),
             _ => None,
         }
     }
@@ -83,6 +88,7 @@ impl ClusterQueries {
             BrokerQuery::StatePartitions(argument) => serde_json::to_vec(&self.own_state(argument)),
             BrokerQuery::StateKey(argument) => serde_json::to_vec(&self.own_values(argument)),
             BrokerQuery::StateScan(argument) => serde_json::to_vec(&self.own_entries(argument)),
+            BrokerQuery::History(argument) => serde_json::to_vec(&self.own_history().answer(argument)),
         }
     }
 

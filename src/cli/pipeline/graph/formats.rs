@@ -1,10 +1,11 @@
 //! Writes the shape of a pipeline. In Mermaid and DOT, nodes have numbers as their ids, and names are only escaped text.
 
-use super::shape::{Edge, Kind, Node, Shape};
+use millstream_api::graph::{Carries, Graph, GraphEdge as Edge, GraphNode as Node, NodeKind as Kind};
+
 use crate::terminal::output::safe;
 
 /// Writes a tree for each node at which records enter. A node that several ways lead to is continued only at the first.
-pub(super) fn text(shape: &Shape) -> Vec<String> {
+pub(super) fn text(shape: &Graph) -> Vec<String> {
     let mut lines = vec![format!("pipeline {}", shape.pipeline)];
     let mut is_shown = vec![false; shape.nodes.len()];
     let is_entry = |node: &&Node| shape.edges.iter().all(|edge| edge.to != node.id);
@@ -16,7 +17,7 @@ pub(super) fn text(shape: &Shape) -> Vec<String> {
         lines.push(String::new());
         let mut next = vec![(root.id, String::new(), String::new())];
         while let Some((id, branch, indent)) = next.pop() {
-            let (name, details) = shape.nodes[id].label();
+            let (name, details) = node_label(&shape.nodes[id]);
             let edges: Vec<&Edge> = shape.edges.iter().filter(|edge| edge.from == id).collect();
             if std::mem::replace(&mut is_shown[id], true) {
                 lines.push(format!("{branch}{name} (see above)"));
@@ -26,8 +27,9 @@ pub(super) fn text(shape: &Shape) -> Vec<String> {
             lines.push(format!("{branch}{name}{details}"));
             for (at, edge) in edges.iter().enumerate().rev() {
                 let (corner, below) = if at + 1 == edges.len() { ('└', ' ') } else { ('├', '│') };
-                let label =
-                    edge.carries.label().map(|label| format!("{}: ", one_line(&label))).unwrap_or_default();
+                let label = edge_label(&edge.carries)
+                    .map(|label| format!("{}: ", one_line(&label)))
+                    .unwrap_or_default();
                 next.push((edge.to, format!("{indent}{corner}─> {label}"), format!("{indent}{below}   ")));
             }
         }
@@ -35,7 +37,7 @@ pub(super) fn text(shape: &Shape) -> Vec<String> {
     lines
 }
 
-pub(super) fn mermaid(shape: &Shape) -> Vec<String> {
+pub(super) fn mermaid(shape: &Graph) -> Vec<String> {
     let mut lines = vec!["flowchart LR".to_owned()];
     for node in &shape.nodes {
         let (open, close) = match node.kind {
@@ -48,7 +50,7 @@ pub(super) fn mermaid(shape: &Shape) -> Vec<String> {
         lines.push(format!("  n{}{open}\"{}\"{close}", node.id, label(node, mermaid_text, "<br>")));
     }
     for Edge { from, to, carries } in &shape.edges {
-        lines.push(match carries.label() {
+        lines.push(match edge_label(carries) {
             Some(label) => format!("  n{from} -.->|\"{}\"| n{to}", mermaid_text(&label)),
             None => format!("  n{from} --> n{to}"),
         });
@@ -56,7 +58,7 @@ pub(super) fn mermaid(shape: &Shape) -> Vec<String> {
     lines
 }
 
-pub(super) fn dot(shape: &Shape) -> Vec<String> {
+pub(super) fn dot(shape: &Graph) -> Vec<String> {
     let mut lines = vec![format!("digraph \"{}\" {{", dot_text(&shape.pipeline)), "  rankdir=LR;".to_owned()];
     for node in &shape.nodes {
         let form = match node.kind {
@@ -69,7 +71,7 @@ pub(super) fn dot(shape: &Shape) -> Vec<String> {
         lines.push(format!("  n{} [label=\"{}\", shape={form}];", node.id, label(node, dot_text, "\\n")));
     }
     for Edge { from, to, carries } in &shape.edges {
-        lines.push(match carries.label() {
+        lines.push(match edge_label(carries) {
             Some(label) => format!("  n{from} -> n{to} [label=\"{}\", style=dashed];", dot_text(&label)),
             None => format!("  n{from} -> n{to};"),
         });
@@ -79,8 +81,35 @@ pub(super) fn dot(shape: &Shape) -> Vec<String> {
 }
 
 fn label(node: &Node, escape: fn(&str) -> String, line_break: &str) -> String {
-    let (name, details) = node.label();
+    let (name, details) = node_label(node);
     escape(&name) + &details.map(|details| format!("{line_break}{}", escape(&details))).unwrap_or_default()
+}
+
+/// Returns the node's kind and name, and its details if it has any.
+fn node_label(node: &Node) -> (String, Option<String>) {
+    let kind = match node.kind {
+        Kind::Topic => "topic",
+        Kind::Source => "source",
+        Kind::Ingest => "ingest",
+        Kind::Stage => "stage",
+        Kind::View => "view",
+        Kind::Sink => "sink",
+    };
+    let details = [
+        node.partitions.map(|count| format!("{count} partition{}", if count == 1 { "" } else { "s" })),
+        (!node.plugins.is_empty()).then(|| node.plugins.join(", ")),
+        node.by.as_ref().map(|by| format!("by {by}")),
+    ];
+    let details: Vec<String> = details.into_iter().flatten().collect();
+    (format!("{kind} {}", node.name), (!details.is_empty()).then(|| details.join(" ")))
+}
+
+fn edge_label(carries: &Carries) -> Option<String> {
+    match carries {
+        Carries::Records => None,
+        Carries::DeadLetters => Some("dead letters".to_owned()),
+        Carries::Table(name) => Some(format!("table {name}")),
+    }
 }
 
 fn one_line(text: &str) -> String {

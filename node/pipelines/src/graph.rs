@@ -1,90 +1,55 @@
-//! The parts and topics of a pipeline, and the ways of records between them. A stage with `by` is one part, as in its file.
+//! Builds the graph of a pipeline from its definition.
 
 use std::collections::BTreeMap;
 
+use millstream_api::graph::{Carries, Graph, GraphEdge, GraphNode, NodeKind as Kind};
 use millstream_runtime::batch::Position;
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{
     BUILTIN, OnErrorSpec, PipelineSpec, PluginUse, Repartition, StageDefinition, StdioPart,
 };
-use serde::Serialize;
 use serde_json::Value;
 
-#[derive(Debug, Serialize)]
-pub(super) struct Shape {
-    pub(super) pipeline: String,
-    pub(super) nodes: Vec<Node>,
-    pub(super) edges: Vec<Edge>,
-    #[serde(skip)]
+pub fn graph_of(spec: &PipelineSpec) -> Graph {
+    let mut shape = Shape::default();
+    for view in spec.stages.iter().filter(|part| part.position == Position::View) {
+        shape.node(Kind::View, &view.name);
+    }
+    spec.stdio.iter().filter(|part| part.is_input).for_each(|part| shape.add_stdio(part));
+    for part in &spec.stages {
+        shape.add(part, spec);
+    }
+    spec.stdio.iter().filter(|part| !part.is_input).for_each(|part| shape.add_stdio(part));
+    for topic in &spec.topics {
+        let id = shape.node(Kind::Topic, &topic.name);
+        shape.nodes[id].partitions = topic.partitions;
+    }
+    Graph { pipeline: spec.name.clone(), nodes: shape.nodes, edges: shape.edges, is_demo: false }
+}
+
+/// A graph that is being built.
+#[derive(Default)]
+struct Shape {
+    nodes: Vec<GraphNode>,
+    edges: Vec<GraphEdge>,
     ids: BTreeMap<(bool, String), usize>,
 }
 
-#[derive(Debug, Serialize)]
-pub(super) struct Node {
-    /// Its index.
-    pub(super) id: usize,
-    pub(super) kind: Kind,
-    pub(super) name: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    partitions: Option<i32>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    plugins: Vec<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    by: Option<String>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum Kind {
-    Topic,
-    Source,
-    Ingest,
-    Stage,
-    View,
-    Sink,
-}
-
-#[derive(Debug, Serialize)]
-pub(super) struct Edge {
-    pub(super) from: usize,
-    pub(super) to: usize,
-    #[serde(flatten)]
-    pub(super) carries: Carries,
-}
-
-#[derive(Debug, Serialize)]
-#[serde(tag = "kind", content = "name", rename_all = "snake_case")]
-pub(super) enum Carries {
-    Records,
-    DeadLetters,
-    Table(String),
-}
-
 impl Shape {
-    pub(super) fn of(spec: &PipelineSpec) -> Self {
-        let mut shape =
-            Self { pipeline: spec.name.clone(), nodes: Vec::new(), edges: Vec::new(), ids: BTreeMap::new() };
-        for view in spec.stages.iter().filter(|part| part.position == Position::View) {
-            shape.node(Kind::View, &view.name);
-        }
-        spec.stdio.iter().filter(|part| part.is_input).for_each(|part| shape.add_stdio(part));
-        for part in &spec.stages {
-            shape.add(part, spec);
-        }
-        spec.stdio.iter().filter(|part| !part.is_input).for_each(|part| shape.add_stdio(part));
-        for topic in &spec.topics {
-            let id = shape.node(Kind::Topic, &topic.name);
-            shape.nodes[id].partitions = topic.partitions;
-        }
-        shape
-    }
-
     /// Returns the id of a node, which is added if it is new. A view is read under its name, like a topic.
     fn node(&mut self, kind: Kind, name: &str) -> usize {
         let key = (matches!(kind, Kind::Topic | Kind::View), name.to_owned());
         *self.ids.entry(key).or_insert_with(|| {
             let (id, name) = (self.nodes.len(), name.to_owned());
-            self.nodes.push(Node { id, kind, name, partitions: None, plugins: Vec::new(), by: None });
+            self.nodes.push(GraphNode {
+                id,
+                kind,
+                name,
+                partitions: None,
+                plugins: Vec::new(),
+                by: None,
+                records_per_s: None,
+            });
             id
         })
     }
@@ -135,43 +100,12 @@ impl Shape {
 
     fn read(&mut self, topic: &str, to: usize, carries: Carries) {
         let from = self.node(Kind::Topic, topic);
-        self.edges.push(Edge { from, to, carries });
+        self.edges.push(GraphEdge { from, to, carries });
     }
 
     fn write(&mut self, from: usize, topic: &str, carries: Carries) {
         let to = self.node(Kind::Topic, topic);
-        self.edges.push(Edge { from, to, carries });
-    }
-}
-
-impl Node {
-    /// Returns the node's kind and name, and its details if it has any.
-    pub(super) fn label(&self) -> (String, Option<String>) {
-        let kind = match self.kind {
-            Kind::Topic => "topic",
-            Kind::Source => "source",
-            Kind::Ingest => "ingest",
-            Kind::Stage => "stage",
-            Kind::View => "view",
-            Kind::Sink => "sink",
-        };
-        let details = [
-            self.partitions.map(|count| format!("{count} partition{}", if count == 1 { "" } else { "s" })),
-            (!self.plugins.is_empty()).then(|| self.plugins.join(", ")),
-            self.by.as_ref().map(|by| format!("by {by}")),
-        ];
-        let details: Vec<String> = details.into_iter().flatten().collect();
-        (format!("{kind} {}", self.name), (!details.is_empty()).then(|| details.join(" ")))
-    }
-}
-
-impl Carries {
-    pub(super) fn label(&self) -> Option<String> {
-        match self {
-            Self::Records => None,
-            Self::DeadLetters => Some("dead letters".to_owned()),
-            Self::Table(name) => Some(format!("table {name}")),
-        }
+        self.edges.push(GraphEdge { from, to, carries });
     }
 }
 
