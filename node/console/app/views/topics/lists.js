@@ -1,0 +1,45 @@
+// Parts that the lists of topics and groups share: their pages, their cells of links, and silent brokers.
+import { setQuery } from '../../lib/router.js';
+import { Button, Empty, Notice, Pager } from '../../ui.js';
+import { html } from '../../vendor/preact.js';
+
+export const PAGE_SIZE = 50;
+export const LIST_POLL_MS = 5000;
+const LINKS_MAX = 2;
+
+/** Returns the parameters for the page that the address names. @param {ViewProps['query']} query */
+export function pageOf({ search, offset = '' }) {
+  return { search, offset: /^\d{1,9}$/.test(offset) ? Number(offset) : 0, limit: PAGE_SIZE };
+}
+
+/** @param {{offset: number, total: number}} props */
+export function AddressPager({ offset, total }) {
+  const turn = (/** @type {number} */ to) => {
+    setQuery({ offset: to || null });
+    scrollTo(0, 0);
+  };
+  return html`<${Pager} offset=${offset} size=${PAGE_SIZE} total=${total} onChange=${turn} />`;
+}
+
+/** For an address whose page is beyond the end of the list. */
+export function BeyondEnd() {
+  const first = html`<${Button} onClick=${() => setQuery({ offset: null })}>Show the first page<//>`;
+  return html`<${Empty} title="This page is empty" actions=${first} />`;
+}
+
+/** The first links, and the number of the others. @param {{links: [text: string, href: string][]}} props */
+export function FewLinks({ links }) {
+  const others = links.slice(LINKS_MAX).map(([text]) => text);
+  return [
+    links.slice(0, LINKS_MAX).map(([text, to], at) => html`${at > 0 && ', '}<a href=${to}>${text}</a>`),
+    others.length > 0 && html` <span class="muted nowrap" title=${others.join(', ')}>and ${others.length} more</span>`,
+  ];
+}
+
+/** The children say what is missing. @param {{brokers?: number[], children: Children}} props */
+export function SilentBrokers({ brokers = [], children }) {
+  if (brokers.length === 0) return null;
+  const title =
+    brokers.length === 1 ? `Broker ${brokers} does not answer` : `Brokers ${brokers.join(', ')} do not answer`;
+  return html`<${Notice} tone="warning" title=${title}>${children}<//>`;
+}

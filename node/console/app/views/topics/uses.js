@@ -1,0 +1,60 @@
+// The stages and the groups that use a topic.
+import { number } from '../../lib/format.js';
+import { usePoll } from '../../lib/load.js';
+import { href } from '../../lib/router.js';
+import { Async, Card, Notice, Pager, Table } from '../../ui.js';
+import { html, useState } from '../../vendor/preact.js';
+import { GroupTable } from '../groups/table.js';
+import { SilentBrokers } from './lists.js';
+
+const PAGE_SIZE = 10;
+/** The node has to look at every group for this list. */
+const GROUPS_POLL_MS = 10_000;
+
+const ROLES = {
+  view: 'Defines this view',
+  ingest: 'Processes new records',
+  output: 'Writes',
+  dead_letters: 'Writes dead letters',
+  input: 'Reads',
+  table: 'Reads it as a table',
+  state: 'Keeps its state here',
+};
+
+/** @param {{stages: Api<'TopicUse'>[]}} props */
+export function TopicStages({ stages }) {
+  /** @type {import('../../ui/table.js').Column<Api<'TopicUse'>>[]} */
+  const columns = [
+    { label: 'Stage', cell: (use) => `${use.pipeline}/${use.stage}` },
+    { label: 'Use', class: 'full', cell: (use) => ROLES[use.role] },
+  ];
+  return html`<${Card} title="Stages" flush>
+    <${Table}
+      label="Stages"
+      columns=${columns}
+      rows=${stages}
+      pageSize=${PAGE_SIZE}
+      href=${(/** @type {Api<'TopicUse'>} */ use) => href('pipelines', use.pipeline, 'stages', use.stage)}
+      empty=${html`<p class="topics-none muted">No pipeline uses this topic.</p>`}
+    />
+  <//>`;
+}
+
+/** @param {{topic: string}} props */
+export function TopicGroups({ topic }) {
+  const [offset, setOffset] = useState(0);
+  const list = usePoll('/v1/groups', { topic, offset, limit: PAGE_SIZE }, { every: GROUPS_POLL_MS, keep: true });
+  return html`<${Card} title="Groups" flush>
+    <${Async} of=${list} rows=${2}>
+      ${(/** @type {Api<'GroupList'>} */ { groups, total, not_examined, silent_brokers }) => html`
+        <${SilentBrokers} brokers=${silent_brokers}>Some groups may be missing.<//>
+        ${not_examined > 0 && html`<${Notice}>There are too many groups: ${number(not_examined)} were not examined.<//>`}
+        ${
+          total === 0
+            ? html`<p class="topics-none muted">No group reads this topic.</p>`
+            : html`<${GroupTable} groups=${groups} brief />`
+        }
+        <${Pager} offset=${offset} size=${PAGE_SIZE} total=${total} onChange=${setOffset} />`}
+    <//>
+  <//>`;
+}
