@@ -1,0 +1,35 @@
+// Runs a change of a pipeline, and reports its outcome: in a toast, or in a dialog if it has warnings.
+import { toast } from '../../ui.js';
+import { html, render } from '../../vendor/preact.js';
+import { Outcome, withProblems } from './problems.js';
+
+/**
+ * The dialog has a root of its own, because the change often removes the component that has asked for it.
+ * @param {(close: () => void) => Children} dialog
+ */
+export function showDialog(dialog) {
+  const root = document.body.appendChild(document.createElement('div'));
+  const close = () => {
+    render(null, root);
+    root.remove();
+  };
+  // The dialog that has asked for the change closes first, and returns the focus.
+  setTimeout(() => render(dialog(close), root));
+}
+
+/** @param {string} title @param {Api<'FileProblem'>[]} warnings */
+export function report(title, warnings = []) {
+  if (warnings.length === 0) toast(title);
+  else showDialog((close) => html`<${Outcome} title=${title} warnings=${warnings} onClose=${close} />`);
+}
+
+/**
+ * @template {{warnings?: Api<'FileProblem'>[]}} T
+ * @param {string} title the message after a success @param {Promise<T>} answer @param {() => void} [onChanged]
+ */
+export async function change(title, answer, onChanged) {
+  const outcome = await answer.catch((error) => Promise.reject(withProblems(error)));
+  report(title, outcome.warnings);
+  onChanged?.();
+  return outcome;
+}

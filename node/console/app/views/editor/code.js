@@ -1,0 +1,103 @@
+// The text area of the editor: CodeMirror with YAML, completion, and problems in place.
+import * as cm from '../../vendor/codemirror.js';
+import { html, useEffect, useLayoutEffect, useRef } from '../../vendor/preact.js';
+import { isError, problemText } from './problems.js';
+
+/**
+ * @typedef {object} Props
+ * @property {string} text
+ * @property {Api<'FileProblem'>[] | undefined} problems those of `text`; none while it is being checked
+ * @property {(text: string) => void} onChange
+ * @property {(cursor: number) => void} onCursor
+ * @property {() => void} onSubmit
+ * @property {(text: string, cursor: number) => ReturnType<typeof import('./completion.js').complete> | null} complete
+ * @property {{current: ((problem: Api<'FileProblem'>) => void) | null}} reveal gets a function that goes to a problem
+ */
+
+const COLOURS = cm.HighlightStyle.define([
+  { tag: cm.tags.propertyName, color: 'var(--code-key)' },
+  { tag: cm.tags.string, color: 'var(--code-string)' },
+  { tag: [cm.tags.labelName, cm.tags.typeName, cm.tags.keyword], color: 'var(--code-keyword)' },
+  { tag: [cm.tags.comment, cm.tags.punctuation], color: 'var(--text-muted)' },
+]);
+
+/** Returns the word at the place of a problem. @param {cm.EditorView} view @param {Api<'FileProblem'>} problem */
+function rangeOf({ state: { doc } }, problem) {
+  const line = doc.line(Math.min(Math.max(problem.line, 1), doc.lines));
+  // The node counts characters, and JavaScript counts some of them twice.
+  const start = [...line.text].slice(0, Math.max(problem.column - 1, 0)).join('').length;
+  const word = /^(?:"[^"]*"|'[^']*'|.[^\s,\]}]*?(?=:?(?:[\s,\]}]|$)))/.exec(line.text.slice(start))?.[0] ?? '';
+  return { from: line.from + start, to: line.from + start + word.length };
+}
+
+/** Tab is not bound to indentation, so that it leaves the editor. @param {{current: Props}} latest */
+function extensions(latest) {
+  /** @param {{state: cm.EditorState, pos: number, explicit: boolean}} context */
+  async function source({ state, pos, explicit }) {
+    const found = await latest.current.complete(state.doc.toString(), pos);
+    const isWanted = found && (explicit || found.from < pos || state.sliceDoc(pos - 2, pos) === ': ');
+    // With a whole word and nothing else to offer, Enter begins a new line.
+    const isDone = found?.options.some(({ label, apply = label }) => apply === state.sliceDoc(found.from, pos));
+    return isWanted && (explicit || !isDone) ? found : null;
+  }
+  const submit = () => {
+    latest.current.onSubmit();
+    return true;
+  };
+  const keys = [
+    { key: 'Tab', run: cm.acceptCompletion },
+    { key: 'Mod-Enter', run: submit },
+    { key: 'Mod-s', run: submit },
+  ];
+  return [
+    [cm.lintGutter(), cm.lineNumbers(), cm.highlightActiveLine(), cm.highlightActiveLineGutter()],
+    [cm.yaml(), cm.syntaxHighlighting(COLOURS), cm.bracketMatching(), cm.closeBrackets(), cm.indentOnInput()],
+    [cm.history(), cm.EditorView.lineWrapping],
+    cm.autocompletion({ override: [source], icons: false, activateOnCompletion: ({ apply }) => apply !== undefined }),
+    cm.keymap.of([...keys, ...cm.closeBracketsKeymap, ...cm.defaultKeymap, ...cm.historyKeymap]),
+    cm.EditorView.contentAttributes.of({ 'aria-label': 'Pipeline file', tabindex: '0' }),
+    cm.EditorView.updateListener.of(({ state, docChanged, selectionSet }) => {
+      if (docChanged) latest.current.onChange(state.doc.toString());
+      if (docChanged || selectionSet) latest.current.onCursor(state.selection.main.head);
+    }),
+  ];
+}
+
+/** @param {Props} props */
+export function Code(props) {
+  const { text, problems, reveal } = props;
+  const parent = useRef(/** @type {HTMLElement | null} */ (null));
+  const editor = useRef(/** @type {cm.EditorView | null} */ (null));
+  const latest = useRef(props);
+  latest.current = props;
+  useLayoutEffect(() => {
+    const view = new cm.EditorView({
+      doc: latest.current.text,
+      extensions: extensions(latest),
+      parent: parent.current ?? undefined,
+    });
+    editor.current = view;
+    reveal.current = (problem) => {
+      view.dispatch({ selection: { anchor: rangeOf(view, problem).from }, scrollIntoView: true });
+      view.focus();
+    };
+    return () => view.destroy();
+  }, [reveal]);
+  useLayoutEffect(() => {
+    const view = editor.current;
+    if (view && view.state.doc.toString() !== text)
+      view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert: text } });
+  }, [text]);
+  useEffect(() => {
+    const view = editor.current;
+    if (!view || !problems) return;
+    /** @param {Api<'FileProblem'>} problem */
+    const diagnostic = (problem) => ({
+      ...rangeOf(view, problem),
+      severity: /** @type {'error' | 'warning'} */ (isError(problem) ? 'error' : 'warning'),
+      message: problemText(problem),
+    });
+    view.dispatch(cm.setDiagnostics(view.state, problems.filter(({ line }) => line > 0).map(diagnostic)));
+  }, [problems]);
+  return html`<div class="code" ref=${parent} />`;
+}
