@@ -227,11 +227,7 @@ impl<L: Link> Engine<L> {
 
     /// Like [`Self::load_until`], but returns the same plugin for the same file as long as the plugin is in use. So its
     /// machine code and its initial memory exist once, however many pipelines run it.
-    pub(crate) fn load_shared(
-        &self,
-        stop: &CancellationToken,
-        wasm: &[u8],
-    ) -> Result<Arc<L::Plugin>, LoadError> {
+    pub fn load_shared(&self, stop: &CancellationToken, wasm: &[u8]) -> Result<Arc<L::Plugin>, LoadError> {
         let shared = || self.shared.lock().expect("no code panics while it holds this lock");
         let sha256: [u8; 32] = Sha256::digest(wasm).into();
         if let Some(plugin) = shared().get(&sha256).and_then(Weak::upgrade) {

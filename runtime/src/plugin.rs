@@ -46,7 +46,7 @@ pub use error::{PluginError, SharedMemory, StartError};
 pub use instance::{Instance, InstanceConfig, StageNames};
 pub use log::{LogLevel, PluginLog, TracingLog};
 pub use log_buffer::{ANSWER_LINES_MAX, LineFilter, LineOrigin, LogLine, LogLines, PluginLogs};
-pub use usage::UsageStatus;
+pub use usage::{UsageStatus, VersionUsageStatus};
 
 pub(crate) use call::{Call, crash, timed};
 pub(crate) use capabilities::{OpenFile, SecretHandle};
@@ -63,7 +63,7 @@ pub(crate) use store::{RunnerData, StoreData};
 pub(crate) use ticks::Ticks;
 pub(crate) use turn::Turn;
 pub(crate) use typed::{message_bytes, put_body};
-pub(crate) use usage::{CallUsage, InstanceUsage, PluginUsage};
+pub(crate) use usage::{CallUsage, InstanceUsage, PluginUsage, VersionUsage};
 pub(crate) use usage_metrics::UsageFamilies;
 pub(crate) use wasi::link as link_wasi;
 

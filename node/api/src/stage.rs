@@ -162,6 +162,27 @@ pub struct Canary {
     pub number: u32,
     pub version: String,
     pub partitions: Vec<i32>,
+    pub usage: VersionUsage,
+    /// The usage of the active version in the same time, on the other partitions.
+    pub active_usage: VersionUsage,
+}
+
+/// The usage of one version of a plugin since its canary began, or since the stage was started after that.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct VersionUsage {
+    pub calls: u64,
+    /// The number of calls that ended with an error.
+    pub failed_calls: u64,
+    /// Records of the calls that returned. A batch that is transformed again counts again.
+    pub records_in: u64,
+    pub records_out: u64,
+    pub records_rejected: u64,
+    /// CPU time of the calls.
+    pub cpu_us: u64,
+    /// Percentiles of the last 1024 calls, or 0 if there was none.
+    pub call_us_p50: u64,
+    pub call_us_p99: u64,
 }
 
 /// The usage of a plugin since its stage was started.

@@ -3,12 +3,12 @@
 
 use millstream_api::error::{self, FileProblem};
 use millstream_api::pipelines::StageChanges;
-use millstream_api::stage::{self, Canary, Plugin, Stage, Usage};
+use millstream_api::stage::{self, Canary, Plugin, Stage, Usage, VersionUsage};
 use millstream_api::state::PartitionState;
 use millstream_api::{logs, plugins};
 use millstream_runtime::grants::Grants;
 use millstream_runtime::pipeline::{Place, Problem, Severity};
-use millstream_runtime::plugin::{LineOrigin, LogLine, UsageStatus};
+use millstream_runtime::plugin::{LineOrigin, LogLine, UsageStatus, VersionUsageStatus};
 use millstream_runtime::runtime::{Applied, Runtime};
 use millstream_runtime::stage::{CanaryStatus, PluginStatus, StageFailure, StageState, StageStatus};
 use millstream_runtime::state::{StatePartition, TableCopy};
@@ -163,11 +163,26 @@ fn plugin(status: PluginStatus) -> Plugin {
             call_us_p50,
             call_us_p99,
         },
-        canary: canary.map(|CanaryStatus { number, version, partitions }| Canary {
+        canary: canary.map(|CanaryStatus { number, version, partitions, usage, active_usage }| Canary {
             number,
             version,
             partitions,
+            usage: version_usage(usage),
+            active_usage: version_usage(active_usage),
         }),
+    }
+}
+
+fn version_usage(VersionUsageStatus { usage, records_rejected }: VersionUsageStatus) -> VersionUsage {
+    VersionUsage {
+        calls: usage.calls,
+        failed_calls: usage.failed_calls,
+        records_in: usage.records_in,
+        records_out: usage.records_out,
+        records_rejected,
+        cpu_us: usage.cpu_us,
+        call_us_p50: usage.call_us_p50,
+        call_us_p99: usage.call_us_p99,
     }
 }
 

@@ -21,7 +21,7 @@ pub(crate) struct PluginUsage {
     metrics: UsageMetrics,
 }
 
-#[derive(Default)]
+#[derive(Debug, Clone, Default)]
 struct Counts {
     status: UsageStatus,
     cpu: Duration,
@@ -67,20 +67,8 @@ impl PluginUsage {
     }
 
     pub(crate) fn status(&self) -> UsageStatus {
-        let (mut status, mut recent) = {
-            let counts = self.lock();
-            let (cpu_us, throttled_us) = (micros(counts.cpu), micros(counts.throttled));
-            let status = UsageStatus { cpu_us, throttled_us, ..counts.status.clone() };
-            (status, counts.recent_us.clone())
-        };
-        // Sorted without the lock, so that no call of the plugin waits for it.
-        recent.sort_unstable();
-        let percentile = |percent: usize| {
-            let rank = (recent.len() * percent).div_ceil(100).max(1);
-            recent.get(rank - 1).copied().unwrap_or(0).into()
-        };
-        (status.call_us_p50, status.call_us_p99) = (percentile(50), percentile(99));
-        status
+        let counts = self.lock().clone();
+        counts.into_status()
     }
 
     fn lock(&self) -> MutexGuard<'_, Counts> {
@@ -88,7 +76,54 @@ impl PluginUsage {
     }
 }
 
+/// The calls of one version of a plugin, while a canary is compared with the active version.
+#[derive(Debug, Default)]
+pub(crate) struct VersionUsage(Mutex<(Counts, u64)>);
+
+/// Usage of one version since the canary began.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct VersionUsageStatus {
+    /// Has no instances, memory or throttled time.
+    #[serde(flatten)]
+    pub usage: UsageStatus,
+    pub records_rejected: u64,
+}
+
+impl VersionUsage {
+    pub(crate) fn count(&self, call: &CallUsage, rejected: usize) {
+        let (counts, records_rejected) = &mut *self.lock();
+        counts.count(call);
+        *records_rejected += rejected as u64;
+    }
+
+    pub(crate) fn status(&self) -> VersionUsageStatus {
+        let (counts, records_rejected) = self.lock().clone();
+        VersionUsageStatus { usage: counts.into_status(), records_rejected }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, (Counts, u64)> {
+        self.0.lock().expect("no code panics while it holds this lock")
+    }
+}
+
 impl Counts {
+    /// Sorts the times. Call it on a copy, so that no call of the plugin waits for it.
+    fn into_status(self) -> UsageStatus {
+        let Self { status, cpu, throttled, mut recent_us, oldest: _ } = self;
+        recent_us.sort_unstable();
+        let percentile = |percent: usize| {
+            let rank = (recent_us.len() * percent).div_ceil(100).max(1);
+            recent_us.get(rank - 1).copied().unwrap_or(0).into()
+        };
+        UsageStatus {
+            cpu_us: micros(cpu),
+            throttled_us: micros(throttled),
+            call_us_p50: percentile(50),
+            call_us_p99: percentile(99),
+            ..status
+        }
+    }
+
     fn count(&mut self, call: &CallUsage) {
         self.status.calls += 1;
         match call.records {

@@ -17,7 +17,9 @@ use super::status::StageShared;
 use crate::batch::{InputBatch, InputRecord, Lineage, Span};
 use crate::clock::SharedClock;
 use crate::outputs::{OutputRecord, Transformed};
-use crate::plugin::{CallUsage, Instance, InstanceConfig, InstanceUsage, Plugin, PluginError, StartError};
+use crate::plugin::{
+    CallUsage, Instance, InstanceConfig, InstanceUsage, Plugin, PluginError, StartError, VersionUsage,
+};
 use crate::state::{KeyCheck, StageStates, StateCall, StateChanges, timers_of};
 use crate::time::TimeField;
 
@@ -50,11 +52,22 @@ struct Link {
     name: String,
     instance: Instance,
     usage: InstanceUsage,
+    /// Set while the plugin has a canary.
+    version_usage: Option<Arc<VersionUsage>>,
     record: Arc<TrackRecord>,
     lines: Arc<CrashLines>,
     out: Transformed,
     plugin: Arc<Plugin>,
     config: InstanceConfig,
+}
+
+impl Link {
+    fn count(&mut self, call: &CallUsage) {
+        self.usage.count(call, self.instance.memory_bytes());
+        if let Some(usage) = &self.version_usage {
+            usage.count(call, call.records.map_or(0, |_| self.out.rejected.len()));
+        }
+    }
 }
 
 /// One record that leaves the chain.
@@ -106,7 +119,17 @@ impl Chain {
             let usage = InstanceUsage::new(shared.usage(index), account, instance.memory_bytes());
             let record = shared.deployments.track_record(link);
             let out = Transformed::default();
-            links.push(Link { name, instance, usage, record, lines, out, plugin, config });
+            links.push(Link {
+                name,
+                instance,
+                usage,
+                version_usage: None,
+                record,
+                lines,
+                out,
+                plugin,
+                config,
+            });
         }
         let topics = shared.spec.to.clone();
         let clock = Arc::clone(clock);
@@ -129,6 +152,11 @@ impl Chain {
             key_check,
             changes,
         })
+    }
+
+    /// Counts the calls of the plugin at this index in `usage`, too.
+    pub(super) fn count_version(&mut self, index: usize, usage: &Arc<VersionUsage>) {
+        self.links[index].version_usage = Some(Arc::clone(usage));
     }
 
     /// Replaces an instance that crashed. The other instances keep their state.
@@ -244,7 +272,7 @@ impl Chain {
             // The thread does no other work, not even while the guest waits.
             let cpu = self.clock.thread_cpu().saturating_sub(cpu_before);
             let records = result.as_ref().ok().map(|()| (current.len(), link.out.outputs.len()));
-            link.usage.count(&CallUsage { time, cpu, records }, link.instance.memory_bytes());
+            link.count(&CallUsage { time, cpu, records });
             link.usage.charge(before, cpu);
             if result.as_ref().is_err_and(PluginError::is_crash) {
                 link.lines.crashed();

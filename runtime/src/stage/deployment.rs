@@ -21,6 +21,7 @@ use self::instances::DeployedChains;
 use self::track_record::{PROVEN_RECORDS_MIN, TrackRecord, TrackRecords};
 use super::spec::{Previous, StagePlugin};
 use crate::clock::SharedClock;
+use crate::plugin::VersionUsage;
 
 /// A plugin version is rolled back after this many crashes within `CRASHES_TIME`, if the version before it is proven.
 const CRASHES_MAX: usize = 3;
@@ -33,6 +34,9 @@ pub(crate) struct Deployment {
     pub(crate) generation: u64,
     pub(crate) plugins: Vec<StagePlugin>,
     pub(crate) canary: Option<Canary>,
+    /// The calls of the version that the canary would replace, and those of the canary. Both count the same time.
+    pub(crate) active_usage: Arc<VersionUsage>,
+    pub(crate) canary_usage: Arc<VersionUsage>,
 }
 
 /// A canary: another version of one plugin, for some partitions of the stage's input.
@@ -51,6 +55,10 @@ impl Canary {
 }
 
 impl Deployment {
+    fn new(generation: u64, plugins: Vec<StagePlugin>, canary: Option<Canary>) -> Self {
+        Self { generation, plugins, canary, active_usage: Arc::default(), canary_usage: Arc::default() }
+    }
+
     /// Returns the plugins of the canary's partitions; none without a canary.
     pub(super) fn canary_plugins(&self) -> Option<Vec<StagePlugin>> {
         let Canary { index, plugin, .. } = self.canary.as_ref()?;
@@ -141,7 +149,7 @@ struct State {
 
 impl Deployments {
     pub(crate) fn new(plugins: Vec<StagePlugin>, canary: Option<Canary>) -> Self {
-        let current = Arc::new(Deployment { generation: 1, plugins, canary });
+        let current = Arc::new(Deployment::new(1, plugins, canary));
         let state = State {
             current,
             prepared: BTreeMap::new(),
@@ -183,7 +191,7 @@ impl Deployments {
 
     /// Creates the next deployment, for `replace`.
     pub(crate) fn next(&self, plugins: Vec<StagePlugin>, canary: Option<Canary>) -> Arc<Deployment> {
-        Arc::new(Deployment { generation: self.lock().current.generation + 1, plugins, canary })
+        Arc::new(Deployment::new(self.lock().current.generation + 1, plugins, canary))
     }
 
     /// Makes `next` the current deployment. `prepared` are its chains, for the tasks from 0 on.
@@ -256,7 +264,7 @@ impl Deployments {
             true => left = None,
             false => plugins[index] = replacement,
         }
-        let next = Deployment { generation: generation + 1, plugins, canary: left };
+        let next = Deployment::new(generation + 1, plugins, left);
         let unused = self.set(&mut state, Arc::new(next));
         drop(state);
         drop(unused);

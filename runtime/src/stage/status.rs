@@ -23,7 +23,7 @@ use crate::grants::RunnerKind;
 use crate::outputs::cut;
 use crate::plugin::{
     Capabilities, CpuAccount, CpuAccounts, InstanceConfig, LineOrigin, PipelinePrefixes, PluginLog,
-    PluginLogs, PluginMetrics, PluginUsage, UsageStatus,
+    PluginLogs, PluginMetrics, PluginUsage, UsageStatus, VersionUsageStatus,
 };
 use crate::state::{KeyCheck, StageStates, StateBackend};
 
@@ -128,6 +128,9 @@ pub struct CanaryStatus {
     pub number: u32,
     pub version: String,
     pub partitions: Vec<i32>,
+    pub usage: VersionUsageStatus,
+    /// The usage of the active version in the same time, on the other partitions.
+    pub active_usage: VersionUsageStatus,
 }
 
 fn is_zero(number: &u32) -> bool {
@@ -493,6 +496,8 @@ impl StageShared {
                 number: canary.plugin.version,
                 version: canary.plugin.plugin.version(),
                 partitions: canary.partitions.iter().copied().collect(),
+                usage: deployment.canary_usage.status(),
+                active_usage: deployment.active_usage.status(),
             })
         };
         let plugin = |(index, plugin): (usize, &super::StagePlugin)| PluginStatus {

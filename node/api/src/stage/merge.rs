@@ -2,7 +2,7 @@
 //!
 //! The patterns in the `add` functions have no `..`, so a new field does not compile until it has a rule.
 
-use super::{BrokerPart, Plugin, PluginPart, Stage, StageFailure, StageState, Usage};
+use super::{BrokerPart, Plugin, PluginPart, Stage, StageFailure, StageState, Usage, VersionUsage};
 
 /// Merges the stages of several brokers, which come with their ids.
 pub fn merge(reports: Vec<(i32, Vec<Stage>)>) -> Vec<Stage> {
@@ -166,10 +166,38 @@ impl StageFailure {
 
 impl Plugin {
     fn add(&mut self, other: Self) {
-        let Self { name: _, principal: _, number: _, version: _, form: _, contract, usage, canary: _ } =
-            other;
+        let Self { name: _, principal: _, number: _, version: _, form: _, contract, usage, canary } = other;
         fill(&mut self.contract, contract);
         self.usage.add(usage);
+        if let (Some(known), Some(canary)) = (&mut self.canary, canary)
+            && known.number == canary.number
+        {
+            known.usage.add(canary.usage);
+            known.active_usage.add(canary.active_usage);
+        }
+    }
+}
+
+impl VersionUsage {
+    fn add(&mut self, other: Self) {
+        let Self {
+            calls,
+            failed_calls,
+            records_in,
+            records_out,
+            records_rejected,
+            cpu_us,
+            call_us_p50,
+            call_us_p99,
+        } = other;
+        self.calls = self.calls.saturating_add(calls);
+        self.failed_calls = self.failed_calls.saturating_add(failed_calls);
+        self.records_in = self.records_in.saturating_add(records_in);
+        self.records_out = self.records_out.saturating_add(records_out);
+        self.records_rejected = self.records_rejected.saturating_add(records_rejected);
+        self.cpu_us = self.cpu_us.saturating_add(cpu_us);
+        self.call_us_p50 = self.call_us_p50.max(call_us_p50);
+        self.call_us_p99 = self.call_us_p99.max(call_us_p99);
     }
 }
 
@@ -241,6 +269,18 @@ mod tests {
         });
         assert_eq!(stage["brokers"][0], first);
         assert_eq!(stage["brokers"][1]["state"], "waiting");
+    }
+
+    #[test]
+    fn the_usage_of_a_canary_is_that_of_the_brokers_that_run_it() {
+        let part = |number: u32, calls: u64| {
+            let canary =
+                json!({"number": number, "usage": {"calls": calls}, "active_usage": {"records_rejected": 1}});
+            json!({"plugins": [{"canary": canary}]})
+        };
+        let stage = merged([part(3, 1), part(3, 10), part(2, 100)]);
+        let canary = &stage["plugins"][0]["canary"];
+        assert_eq!([&canary["usage"]["calls"], &canary["active_usage"]["records_rejected"]], [11, 2]);
     }
 
     #[test]

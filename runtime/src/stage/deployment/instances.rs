@@ -39,13 +39,13 @@ impl std::fmt::Display for NotStarted {
 impl DeployedChains {
     pub(crate) async fn start(shared: &StageShared, deployment: Arc<Deployment>) -> Result<Self, NotStarted> {
         let stable = VersionedChain::start(shared, &deployment.plugins).await;
-        let stable = stable.map_err(|(index, error)| NotStarted {
+        let mut stable = stable.map_err(|(index, error)| NotStarted {
             plugin: deployment.plugins[index].name.clone(),
             index,
             canary: false,
             error,
         })?;
-        let canary = match deployment.canary_plugins() {
+        let mut canary = match deployment.canary_plugins() {
             None => None,
             Some(plugins) => match VersionedChain::start(shared, &plugins).await {
                 Ok(chain) => Some(chain),
@@ -55,6 +55,10 @@ impl DeployedChains {
                 }
             },
         };
+        if let (Some(tried), Some(canary)) = (&deployment.canary, &mut canary) {
+            stable.chain.count_version(tried.index, &deployment.active_usage);
+            canary.chain.count_version(tried.index, &deployment.canary_usage);
+        }
         Ok(Self { deployment, stable, canary })
     }
 
