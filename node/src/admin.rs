@@ -32,6 +32,7 @@ mod page;
 mod parts;
 mod pauses;
 mod pipeline_access;
+mod pipeline_file;
 mod plan;
 mod route;
 mod server;
@@ -43,6 +44,7 @@ mod team_access;
 mod tokens;
 mod topics;
 mod typed;
+mod uploads;
 mod users;
 mod versions;
 mod viewer;
@@ -50,22 +52,18 @@ mod viewer;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::body::Bytes;
 use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
 use axum::extract::{DefaultBodyLimit, Path, Query, State};
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json, Router, middleware};
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use millstream_api::error::{ErrorBody, FileProblem};
 use millstream_api::pipelines::{ApplyOutcome, ApplyRequest, Growth, RemoveOutcome};
 use millstream_api::plan::ApplyParameters;
-use millstream_api::plugins::{SIGNATURE_HEADER, StoredPlugin};
 use millstream_api::status::Status;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
-use millstream_pipelines::{CheckError, PipelineError, PluginStoreError, VersionError, to_api};
+use millstream_pipelines::{CheckError, PipelineError, VersionError, to_api};
 use serde_json::Value;
 
 use self::gate::{Caller, Gate, Login};
@@ -109,8 +107,6 @@ fn pipeline_routes() -> Routes {
         .serve(route::STATUS, status)
         .serve(route::TOPICS, topics)
         .serve(route::GROWTH, growth)
-        .serve(route::PLUGINS, plugins)
-        .serve(route::UPLOAD, upload)
         .serve(route::PIPELINES, pipelines)
         .serve(route::APPLY, apply)
         .serve(route::VALIDATE, validate)
@@ -120,6 +116,8 @@ fn pipeline_routes() -> Routes {
         .merge(plan::routes())
         .merge(history::routes())
         .merge(graph::routes())
+        .merge(pipeline_file::routes())
+        .merge(uploads::routes())
         .merge(logs::routes())
         .merge(tap::routes())
         .merge(state::routes())
@@ -211,31 +209,6 @@ async fn growth(
     Ok(Json(answer))
 }
 
-async fn plugins(State(node): Node) -> Result<Json<Vec<StoredPlugin>>, Refused> {
-    node.uploads.list().map(Json).map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))
-}
-
-async fn upload(
-    State(node): Node,
-    sha256: Result<Path<String>, PathRejection>,
-    headers: HeaderMap,
-    body: Bytes,
-) -> Result<StatusCode, Response> {
-    let Path(sha256) = sha256.map_err(|error| failed(error.status(), error.body_text()))?;
-    let signature = headers.get(SIGNATURE_HEADER).map(|header| BASE64_STANDARD.decode(header)).transpose();
-    let signature = signature.map_err(|error| {
-        failed(StatusCode::UNPROCESSABLE_ENTITY, format!("header {SIGNATURE_HEADER} is not base64: {error}"))
-    })?;
-    let put = move || node.uploads.put(&sha256, &body, signature.as_deref());
-    let stored = tokio::task::spawn_blocking(put).await;
-    match stored {
-        Ok(Ok(())) => Ok(StatusCode::NO_CONTENT),
-        Ok(Err(error @ PluginStoreError::Io { .. })) => Err(failed(StatusCode::INTERNAL_SERVER_ERROR, error)),
-        Ok(Err(error)) => Err(failed(StatusCode::UNPROCESSABLE_ENTITY, error)),
-        Err(error) => Err(failed(StatusCode::INTERNAL_SERVER_ERROR, error)),
-    }
-}
-
 async fn pipelines(State(node): Node, Extension(caller): Extension<Caller>) -> Json<Vec<String>> {
     let mut names = node.pipelines.names();
     names.retain(|name| caller.may(&node.broker, Operation::Describe, Resource::Pipeline(name)));
@@ -317,6 +290,7 @@ fn pipeline_failed(error: PipelineError) -> Response {
         | PipelineError::Flush(_)
         | PipelineError::Overtaken(_)
         | PipelineError::Changed(_)
+        | PipelineError::OtherVersion { .. }
         | PipelineError::Crashed { .. } => StatusCode::CONFLICT,
         PipelineError::Pause(error) => pauses::pause_failed(error),
         PipelineError::Reset(error) => pauses::reset_failed(error),

@@ -4,7 +4,6 @@ mod approve;
 mod build;
 mod builtin;
 pub(super) mod compile;
-pub(super) mod config_schema;
 mod inspect;
 mod keys;
 mod limits;

@@ -19,6 +19,25 @@ pub struct ApplyRequest {
     pub plugins: BTreeMap<String, String>,
 }
 
+/// The file of a pipeline as it was applied last, with the values of its variables.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct AppliedFile {
+    /// The name under which the file was applied.
+    pub file: String,
+    /// Passwords in URLs are replaced by `[secret]`.
+    pub text: String,
+    /// The sha-256 of each uploaded plugin as it was applied, by the path that the file names.
+    pub plugins: BTreeMap<String, String>,
+    /// The same for the plugins that run another component now, because one was deployed since. Apply the file with
+    /// these to keep them. A path is absent if its plugins run different components.
+    pub deployed: BTreeMap<String, String>,
+    /// The version of the stored pipeline, for the parameter `if_version`. Each deployment changes it, too.
+    pub pipeline_version: u64,
+    /// The ways in which `text` may not mean what runs.
+    pub warnings: Vec<String>,
+}
+
 /// The stages that an `apply` or a `delete` has changed or left alone, by their names.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]

@@ -14,6 +14,9 @@ pub struct ApplyParameters {
     /// Also gives existing topics the settings and the partitions that the file names.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub update_topics: bool,
+    /// Refuses the file unless the stored pipeline has this `pipeline_version`. 0 means that there is no such pipeline.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub if_version: Option<u64>,
 }
 
 /// A pipeline file, with the plugins that it names. The node does not store them.

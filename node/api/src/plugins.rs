@@ -24,6 +24,25 @@ pub struct StoredPlugin {
     pub bytes: u64,
 }
 
+/// The properties of a component, as a node determines them.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct InspectedPlugin {
+    pub bytes: u64,
+    pub sha256: String,
+    /// `transform`, `transform-batch`, `run` or `redpanda-transform`.
+    pub form: String,
+    /// The version of the plugin contract, such as `0.3`; absent for a module of Redpanda.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub contract: Option<String>,
+    /// The imported interfaces that not every plugin may use. `secrets`, `files`, `directories` and `http` need a
+    /// grant. `consumer`, `producer` and `positions` need a place in a source or sink.
+    pub needs: Vec<String>,
+    /// The JSON Schema of the plugin's `config`, if it publishes one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub config_schema: Option<Map<String, Value>>,
+}
+
 /// A request to deploy a version. Absent fields keep the values of the active version.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

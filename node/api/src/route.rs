@@ -21,11 +21,13 @@ use crate::limits::PrefixLimits;
 use crate::logs::{Logs, LogsParameters};
 use crate::openapi::{Content, Description};
 use crate::pipelines::{
-    ApplyOutcome, ApplyRequest, FlushOutcome, Growth, PauseOutcome, RemoveOutcome, ResetOutcome, ResetRequest,
+    AppliedFile, ApplyOutcome, ApplyRequest, FlushOutcome, Growth, PauseOutcome, RemoveOutcome, ResetOutcome,
+    ResetRequest,
 };
 use crate::plan::{ApplyParameters, PipelinePlan, PlanRequest};
 use crate::plugins::{
-    ApproveRequest, DeployOutcome, DeployRequest, ListedPlugins, RejectRequest, RollbackRequest, StoredPlugin,
+    ApproveRequest, DeployOutcome, DeployRequest, InspectedPlugin, ListedPlugins, RejectRequest,
+    RollbackRequest, StoredPlugin,
 };
 pub use crate::request::Method;
 use crate::request::{Component, Empty, Lines, Request, Text, path_segment};
@@ -214,6 +216,22 @@ routes! {
     "Uploads a component"
     Upload(sha256): Put "/v1/plugins/{sha256}",
         Empty, Component => Empty, [204];
+
+    "Uploads a component, and returns its sha-256"
+    AddUpload(): Post "/v1/plugins",
+        Empty, Component => StoredPlugin, [200];
+
+    "Describes an uploaded component: its form, its contract, and the grants that it needs"
+    InspectUpload(sha256): Get "/v1/plugins/{sha256}",
+        Empty, Empty => InspectedPlugin, [200];
+
+    "Returns the JSON Schema of pipeline files, with the configurations of the built-in plugins"
+    GetPipelineSchema(): Get "/v1/pipeline-schema",
+        Empty, Empty => Value, [200];
+
+    "Returns the file of a pipeline as it was applied last"
+    GetPipelineFile(pipeline): Get "/v1/pipelines/{pipeline}/file",
+        Empty, Empty => AppliedFile, [200];
 
     "Lists the names of the pipelines"
     ListPipelines(): Get "/v1/pipelines",

@@ -88,7 +88,7 @@ impl Applier {
     pub(crate) async fn apply_if(
         self: &Arc<Self>,
         request: &ApplyRequest,
-        ApplyParameters { update_topics, .. }: ApplyParameters,
+        ApplyParameters { update_topics, if_version }: ApplyParameters,
         permit: Permit<'_>,
     ) -> Result<ApplyOutcome, PipelineError> {
         retry_overtaken(async || {
@@ -102,6 +102,7 @@ impl Applier {
             }
             // If another broker has changed a pipeline since the check began, this attempt is overtaken.
             permit().map_err(PipelineError::Forbidden)?;
+            checked.require_version(if_version)?;
             self.run_checked(applying, checked).await
         })
         .await

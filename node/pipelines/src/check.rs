@@ -36,6 +36,7 @@ use crate::check::new_topics::end_other_versions;
 use crate::check::topic_updates::{TopicDifference, differences};
 use crate::check_queue::{CheckError, Checks};
 use crate::dependencies::Dependencies;
+use crate::error::PipelineError;
 use crate::stage_topics::StageTopics;
 use crate::stored::document::{Basis, PIPELINE, PipelineDocument};
 use crate::stored::renames::{check_stored_names, name_before, stored_names};
@@ -349,6 +350,18 @@ pub(crate) struct Checked {
 }
 
 impl Checked {
+    /// Returns an error if the file would replace another version of its pipeline than the one that its author has seen.
+    pub(crate) fn require_version(&self, seen: Option<u64>) -> Result<(), PipelineError> {
+        let (Some(pipeline), Some(seen)) = (&self.validated.pipeline, seen) else { return Ok(()) };
+        let change = match (seen, self.basis.replaces) {
+            (seen, stored) if seen == stored => return Ok(()),
+            (0, _) => "exists already",
+            (_, 0) => "was deleted since its file was read",
+            _ => "was changed since its file was read",
+        };
+        Err(PipelineError::OtherVersion { pipeline: pipeline.name.clone(), change })
+    }
+
     fn refused(problems: Vec<Problem>) -> Self {
         Self {
             validated: Validated { problems, pipeline: None, needs: BTreeMap::new() },

@@ -28,6 +28,8 @@ pub enum PipelineError {
          and apply the file again"
     )]
     Changed(String),
+    #[error("pipeline {pipeline:?} {change}: check its current state before you apply this file")]
+    OtherVersion { pipeline: String, change: &'static str },
     /// The client lacks a permission.
     #[error("{0}")]
     Forbidden(String),

@@ -16,6 +16,7 @@
 //! cluster_queries   status, logs, taps and state of all nodes
 //! history           the last hour of traffic, lag and disks
 //! uploads, plugins  the components that this node stores, and their signatures
+//! schema, inspect   the JSON Schema of pipeline files; the properties of a component
 //! kafka             the three traits on any Kafka cluster, for workers
 //! state_stores      the local copies of the state of stages
 //! ```
@@ -30,6 +31,7 @@ mod check;
 mod check_queue;
 mod client_ids;
 mod cluster_queries;
+pub mod config_schema;
 mod dependencies;
 mod deployments;
 mod error;
@@ -38,6 +40,7 @@ mod flush;
 mod graph;
 mod hex;
 pub mod history;
+mod inspect;
 mod kafka;
 pub mod memory;
 mod offsets;
@@ -50,6 +53,7 @@ pub mod regular_file;
 mod reset;
 mod run;
 mod run_state;
+mod schema;
 mod services;
 pub mod signature;
 mod stage_topics;
@@ -78,12 +82,14 @@ pub use self::deployments::deploy::Deployment;
 pub use self::error::{FlushError, PauseError, PipelineError, ResetError};
 pub use self::flows::NodeFlows;
 pub use self::graph::graph_of;
+pub use self::inspect::describe_plugin;
 pub use self::kafka::{JoinError, Joining, KafkaBackend};
 pub use self::offsets::reset_targets;
 pub use self::pipelines::Pipelines;
 pub use self::plugins::Plugins;
 pub use self::plugins::store::PluginStoreError;
 pub use self::prefix_limits::{Limits, PrefixLimitsError};
+pub use self::schema::PluginSchemas;
 pub use self::services::Services;
 pub use self::stage_topics::growth::grows_with_input;
 pub use self::stage_topics::{is_node_topic, use_of_topic};

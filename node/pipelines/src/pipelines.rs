@@ -18,9 +18,11 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use millstream_api::pipelines::{
-    ApplyOutcome, ApplyRequest, FlushOutcome, PauseOutcome, RemoveOutcome, ResetOutcome, ResetRequest,
+    AppliedFile, ApplyOutcome, ApplyRequest, FlushOutcome, PauseOutcome, RemoveOutcome, ResetOutcome,
+    ResetRequest,
 };
 use millstream_api::plan::{ApplyParameters, PipelinePlan, PlanRequest};
+use millstream_api::plugins::InspectedPlugin;
 use millstream_runtime::environment::Environment;
 use millstream_runtime::grants::{Access, Grants};
 use millstream_runtime::pipeline::{PipelineSpec, Problem};
@@ -37,15 +39,17 @@ use crate::error::PipelineError;
 use crate::flows::NodeFlows;
 use crate::flush::Flushes;
 use crate::pauses::Pauser;
+use crate::plugins::store::PluginStoreError;
 use crate::reset::Resets;
 use crate::run::stalled::StalledLag;
 use crate::run::{OnRun, Runner};
 use crate::run_state::RunState;
 use crate::stage_topics::StageTopics;
+use crate::stored::applied_file::applied_file;
 use crate::stored::document::PIPELINE;
 use crate::stored::lineage::Lineage;
 use crate::stored::renames::spec_of_file;
-use crate::stored::{find_spec, grants_of};
+use crate::stored::{find_spec, grants_of, read_document};
 use crate::uploads::Uploads;
 
 /// Applies, pauses, resets, flushes and removes pipelines.
@@ -53,6 +57,7 @@ pub struct Pipelines {
     documents: Arc<dyn Documents>,
     flows: Arc<NodeFlows>,
     environment: Environment,
+    uploads: Arc<Uploads>,
     pub(crate) stage_topics: Arc<StageTopics>,
     pub(crate) checker: Arc<Checker>,
     pub(crate) pauser: Arc<Pauser>,
@@ -82,6 +87,7 @@ impl Pipelines {
             documents: Arc::clone(&dependencies.documents),
             flows: Arc::clone(&dependencies.flows),
             environment: dependencies.environment.clone(),
+            uploads: Arc::clone(uploads),
             applier: Arc::new(applier),
             stalled: Arc::new(StalledLag::new(dependencies)),
             resets: Arc::new(Resets::new(dependencies, queries, &stage_topics, &pauser, &applying)),
@@ -116,6 +122,21 @@ impl Pipelines {
         parameters: ApplyParameters,
     ) -> BoxFuture<'_, Result<PipelinePlan, PipelineError>> {
         Box::pin(self.applier.planner.plan(request, parameters))
+    }
+
+    /// Describes an uploaded component. It is compiled in turn with the checks of pipelines.
+    pub fn inspect(
+        &self,
+        sha256: String,
+    ) -> BoxFuture<'_, Result<Result<InspectedPlugin, PluginStoreError>, CheckError>> {
+        let uploads = Arc::clone(&self.uploads);
+        Box::pin(self.checker.checks.run(move |stop| uploads.inspect(&sha256, stop)))
+    }
+
+    /// Returns the file of a pipeline as it was applied last.
+    pub fn applied_file(&self, pipeline: &str) -> Result<AppliedFile, PipelineError> {
+        let (document, basis) = read_document(&self.documents.snapshot(), pipeline)?;
+        Ok(applied_file(&document, basis.replaces))
     }
 
     /// Returns the existing topics that differ from their definitions in a file.

@@ -63,12 +63,13 @@ impl Planner {
     pub(crate) async fn plan(
         &self,
         PlanRequest { file, text, plugins, components, after }: PlanRequest,
-        ApplyParameters { update_topics, .. }: ApplyParameters,
+        ApplyParameters { update_topics, if_version }: ApplyParameters,
     ) -> Result<PipelinePlan, PipelineError> {
         let earlier = after.iter().filter_map(|text| parse("an earlier file", text).ok()).collect();
         let options = FileOptions { update_topics, preview: Some(Arc::new(Preview { components, earlier })) };
         let mut plan = PipelinePlan { file: file.clone(), ..PipelinePlan::default() };
         let checked = self.checker.checked_file(ApplyRequest { file, text, plugins }, options).await?;
+        checked.require_version(if_version)?;
         let mut problems = checked.validated.problems.clone();
         // A change that is under way comes first, such as the start of this pipeline after that of the node.
         drop(self.applying.lock().await);

@@ -1,5 +1,6 @@
 //! Reads the applied pipelines from their documents in a snapshot.
 
+pub(crate) mod applied_file;
 pub(crate) mod document;
 pub(crate) mod history;
 pub(crate) mod lineage;

@@ -7,13 +7,15 @@ use std::panic::resume_unwind;
 use std::sync::Arc;
 
 use millstream_api::plan::PlanComponent;
-use millstream_api::plugins::{StoredPlugin, plugin_hash};
+use millstream_api::plugins::{InspectedPlugin, StoredPlugin, plugin_hash};
 use millstream_builtin as builtin;
 use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::pipeline::{self, BUILTIN, PipelineSpec, PluginSource, Problem, Severity};
+use tokio_util::sync::CancellationToken;
 
 use crate::backend::{Documents, Peers};
 use crate::dependencies::Dependencies;
+use crate::inspect::describe_plugin;
 use crate::plugins::Plugins;
 use crate::plugins::store::{PluginStoreError, Unused};
 use crate::stored::document::PipelineDocument;
@@ -81,6 +83,17 @@ impl Uploads {
             plugins.insert(plugin.file.clone(), sha256);
         }
         Ok(())
+    }
+
+    /// Compiles an uploaded plugin, unless it runs already, and describes it. Blocks.
+    pub(crate) fn inspect(
+        &self,
+        sha256: &str,
+        stop: &CancellationToken,
+    ) -> Result<InspectedPlugin, PluginStoreError> {
+        let bytes = self.plugins.store.get(sha256)?;
+        let plugin = self.engine.load_shared(stop, &bytes)?;
+        Ok(describe_plugin(&plugin, &bytes))
     }
 
     pub fn list(&self) -> Result<Vec<StoredPlugin>, PluginStoreError> {

@@ -62,7 +62,13 @@ pub(super) const RESET_GROUP: Guarded<api::ResetGroup> = needs(Needs::Group(Oper
 
 pub(super) const PLUGINS: Guarded<api::ListUploads> = needs(DESCRIBE);
 pub(super) const UPLOAD: Guarded<api::Upload> = Guarded { body: Some(Body::Component), ..needs(AUTHOR) };
+pub(super) const ADD_UPLOAD: Guarded<api::AddUpload> =
+    Guarded { body: Some(Body::Component), ..needs(AUTHOR) };
+pub(super) const INSPECT: Guarded<api::InspectUpload> = needs(AUTHOR);
 
+pub(super) const PIPELINE_SCHEMA: Guarded<api::GetPipelineSchema> = needs(Needs::Login);
+/// The file has the configurations of plugins, and the values of variables.
+pub(super) const PIPELINE_FILE: Guarded<api::GetPipelineFile> = needs(Needs::Pipeline(Operation::Read));
 pub(super) const PIPELINES: Guarded<api::ListPipelines> = needs(WATCH);
 /// The handler also requires the permissions for everything that the pipeline in the body uses.
 pub(super) const APPLY: Guarded<api::Apply> = needs(AUTHOR);

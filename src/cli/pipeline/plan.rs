@@ -41,7 +41,7 @@ pub(crate) struct ApplyArgs {
 
 impl ApplyArgs {
     pub(super) fn parameters(&self) -> ApplyParameters {
-        ApplyParameters { update_topics: self.update_topics }
+        ApplyParameters { update_topics: self.update_topics, if_version: None }
     }
 }
 

@@ -5,10 +5,10 @@ use std::fs;
 use std::path::Path;
 
 use millstream_builtin::{BUILTINS, Builtin};
+use millstream_pipelines::config_schema::{self, Setting};
 use millstream_runtime::pipeline::{BUILTIN, unknown_builtin};
 use serde::Serialize;
 
-use super::config_schema::{self, Setting};
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, Table};
 

@@ -1,18 +1,15 @@
 //! `millstream plugin inspect`: describes a WebAssembly file, and checks that a node could run it.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use millstream_api::plugins::plugin_hash;
+use millstream_api::plugins::InspectedPlugin;
+use millstream_pipelines::config_schema::{self, Setting};
+use millstream_pipelines::describe_plugin;
 use millstream_pipelines::signature::{Signature, SignatureError, TrustedKeys, read_beside, signature_path};
-use millstream_runtime::engine::{Contract, PluginForm};
-use millstream_runtime::grants::Capability;
 use serde::Serialize;
-use serde_json::{Map, Value};
 
 use super::builtin::Described;
-use super::config_schema::{self, Setting};
 use super::{builtin, compile};
 use crate::admin::client::AdminConnection;
 use crate::terminal::failure::Failure;
@@ -36,23 +33,14 @@ pub(crate) struct PluginInspectArgs {
 #[derive(Debug, Serialize)]
 pub(super) struct Findings {
     file: PathBuf,
-    bytes: usize,
-    sha256: String,
-    form: PluginForm,
-    /// The version of the plugin contract; none for a module of Redpanda.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    contract: Option<Contract>,
-    /// Imported interfaces that not every plugin may use.
-    needs: BTreeSet<Capability>,
+    #[serde(flatten)]
+    plugin: InspectedPlugin,
     /// The signature in the file beside the plugin.
     #[serde(skip_serializing_if = "Option::is_none")]
     signature: Option<SignatureFindings>,
     /// Set if the plugin ships with this binary.
     #[serde(skip_serializing_if = "Option::is_none")]
     builtin: Option<Described>,
-    /// The JSON Schema of the plugin's `config`, if it publishes one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    config_schema: Option<Map<String, Value>>,
     #[serde(skip)]
     settings: Vec<Setting>,
 }
@@ -72,14 +60,9 @@ impl Findings {
         let plugin = compile::load(file, bytes)?;
         Ok(Self {
             file: file.to_owned(),
-            bytes: bytes.len(),
-            sha256: plugin_hash(bytes),
-            form: plugin.form(),
-            contract: plugin.contract(),
-            needs: plugin.needs().clone(),
+            plugin: describe_plugin(&plugin, bytes),
             signature: None,
             builtin: None,
-            config_schema: config_schema::read(bytes),
             settings: config_schema::settings(bytes),
         })
     }
@@ -95,10 +78,12 @@ impl Findings {
         let signature = text.map(|text| Signature::parse(&text)).transpose().map_err(failed)?;
         let trusted_as = match (&signature, &trusted) {
             (None, None) => None,
-            (Some(signature), None) => signature.check_file(&self.sha256).map(|()| None).map_err(failed)?,
+            (Some(signature), None) => {
+                signature.check_file(&self.plugin.sha256).map(|()| None).map_err(failed)?
+            }
             (None, Some(_)) => return Err(failed(SignatureError::Missing)),
             (Some(signature), Some(trusted)) => {
-                Some(signature.verify(&self.sha256, trusted).map_err(failed)?.to_owned())
+                Some(signature.verify(&self.plugin.sha256, trusted).map_err(failed)?.to_owned())
             }
         };
         self.signature =
@@ -111,31 +96,15 @@ impl Findings {
         if output.json() {
             return output.document(self);
         }
-        let Self {
-            file,
-            bytes,
-            sha256,
-            form,
-            contract,
-            needs,
-            signature,
-            builtin,
-            settings,
-            config_schema: _,
-        } = self;
-        let contract = match contract {
-            Some(Contract::V0_1) => " of contract 0.1",
-            Some(Contract::V0_2) => " of contract 0.2",
-            Some(Contract::V0_3) => " of contract 0.3",
-            Some(Contract::V0_4) => " of contract 0.4",
-            None => "",
-        };
-        let (role, user) = match form {
-            PluginForm::Run => ("a source or sink", "sources and sinks have"),
+        let Self { file, plugin, signature, builtin, settings } = self;
+        let InspectedPlugin { bytes, sha256, form, contract, needs, config_schema: _ } = plugin;
+        let contract = contract.as_ref().map(|version| format!(" of contract {version}")).unwrap_or_default();
+        let (role, user) = match form.as_str() {
+            "run" => ("a source or sink", "sources and sinks have"),
             _ => ("a transform", "stages provide"),
         };
-        output.line(format_args!("{what}: {role}, in the form {}{contract}", form_name(*form)))?;
-        let size = human_bytes(u64::try_from(*bytes).unwrap_or(u64::MAX));
+        output.line(format_args!("{what}: {role}, in the form {form}{contract}"))?;
+        let size = human_bytes(*bytes);
         output.line(format_args!("  {}: {size} ({bytes} bytes), sha-256 {sha256}", file.display()))?;
         match signature {
             Some(SignatureFindings { key, trusted_as: Some(name) }) => {
@@ -149,7 +118,6 @@ impl Findings {
         if needs.is_empty() {
             output.line(format_args!("  every import is one that {user}"))?;
         } else {
-            let needs: Vec<&str> = needs.iter().map(|need| need.interface()).collect();
             let needs = needs.join(", ");
             output.line(format_args!("  imports what its place and its grants must allow: {needs}"))?;
         }
@@ -168,16 +136,6 @@ fn describe(settings: &[Setting], output: &mut Output) -> Result<(), Failure> {
     settings.iter().try_for_each(|Setting { name, description }| {
         output.line(format!("    {name:width$}  {description}").replace(char::is_control, " ").trim_end())
     })
-}
-
-/// Returns the name of the interface that the component exports, or of the module's ABI.
-fn form_name(form: PluginForm) -> &'static str {
-    match form {
-        PluginForm::TransformBatch => "transform-batch",
-        PluginForm::Transform => "transform",
-        PluginForm::Run => "run",
-        PluginForm::RedpandaTransform => "redpanda-transform",
-    }
 }
 
 pub(super) fn run(args: &PluginInspectArgs, output: &mut Output) -> Result<(), Failure> {

@@ -209,7 +209,7 @@ impl Follower<'_> {
         if self.applied.get(&file.spec.name) == Some(&request) {
             return Ok(());
         }
-        let parameters = ApplyParameters { update_topics: self.args.update_topics };
+        let parameters = ApplyParameters { update_topics: self.args.update_topics, if_version: None };
         let problems = |found: Vec<FileProblem>| all_problems(file, found, Vec::new());
         match self.node.pipelines.apply_if(&request, parameters, Box::new(|| Ok(()))).await {
             Ok(ApplyOutcome {

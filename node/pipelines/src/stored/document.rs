@@ -101,6 +101,12 @@ impl PipelineDocument {
         Some(parse_stored(&file, &text).ok()?.with_stored_names(&stored_as))
     }
 
+    /// Returns the text as it was applied. The flag is true if an older release has given it another meaning.
+    pub(crate) fn applied_text(&self) -> (&str, bool) {
+        let text = self.text.strip_prefix(YAML_1_2).unwrap_or(&self.text);
+        text.strip_prefix(LEVEL_2).map_or((text, true), |text| (text, false))
+    }
+
     pub fn to_bytes(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("maps of strings and numbers are JSON")
     }

@@ -10,9 +10,9 @@ const SECTION: &str = "millstream:config-schema";
 
 /// A key of a plugin's `config`.
 #[derive(Debug, Serialize)]
-pub(super) struct Setting {
-    pub(super) name: String,
-    pub(super) description: String,
+pub struct Setting {
+    pub name: String,
+    pub description: String,
 }
 
 /// Returns the last section with a schema, in the component or in one of its modules.
@@ -26,12 +26,12 @@ fn text(plugin: &[u8]) -> Option<&[u8]> {
 }
 
 /// Returns the schema, unless the plugin has none that is a JSON object.
-pub(in crate::cli) fn read(plugin: &[u8]) -> Option<Map<String, Value>> {
+pub fn read(plugin: &[u8]) -> Option<Map<String, Value>> {
     serde_json::from_slice(text(plugin)?).ok()
 }
 
 /// Returns the keys that the schema describes, in its order.
-pub(super) fn settings(plugin: &[u8]) -> Vec<Setting> {
+pub fn settings(plugin: &[u8]) -> Vec<Setting> {
     #[derive(Deserialize)]
     struct Object {
         properties: IndexMap<String, Value>,
@@ -45,7 +45,7 @@ pub(super) fn settings(plugin: &[u8]) -> Vec<Setting> {
 }
 
 /// Adds a schema to a plugin. It takes the place of one that the plugin has.
-pub(super) fn add(plugin: &mut Vec<u8>, schema: &str) -> Result<(), serde_json::Error> {
+pub fn add(plugin: &mut Vec<u8>, schema: &str) -> Result<(), serde_json::Error> {
     serde_json::from_str::<Map<String, Value>>(schema)?;
     if text(plugin) != Some(schema.as_bytes()) {
         CustomSection { name: SECTION.into(), data: schema.as_bytes().into() }.append_to(plugin);

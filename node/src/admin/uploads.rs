@@ -1,0 +1,77 @@
+//! Routes that upload, list and inspect components.
+
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, StatusCode};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use millstream_api::plugins::{InspectedPlugin, SIGNATURE_HEADER, StoredPlugin, plugin_hash};
+use millstream_pipelines::PluginStoreError;
+
+use super::route::{self, Routes};
+use super::{AdminParts, Node, Refused, check_failed, refused};
+
+type Hash = Result<Path<String>, PathRejection>;
+
+pub(super) fn routes() -> Routes {
+    Routes::default()
+        .serve(route::PLUGINS, list)
+        .serve(route::UPLOAD, upload)
+        .serve(route::ADD_UPLOAD, add)
+        .serve(route::INSPECT, inspect)
+}
+
+async fn list(State(node): Node) -> Result<Json<Vec<StoredPlugin>>, Refused> {
+    node.uploads.list().map(Json).map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))
+}
+
+async fn upload(
+    State(node): Node,
+    sha256: Hash,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<StatusCode, Refused> {
+    let Path(sha256) = sha256.map_err(|error| refused(error.status(), error.body_text()))?;
+    store(node, Some(sha256), &headers, body).await.map(|_| StatusCode::NO_CONTENT)
+}
+
+/// For clients that can't compute a sha-256, such as browsers on a page without TLS.
+async fn add(State(node): Node, headers: HeaderMap, body: Bytes) -> Result<Json<StoredPlugin>, Refused> {
+    store(node, None, &headers, body).await.map(Json)
+}
+
+async fn store(
+    node: AdminParts,
+    sha256: Option<String>,
+    headers: &HeaderMap,
+    body: Bytes,
+) -> Result<StoredPlugin, Refused> {
+    let signature = headers.get(SIGNATURE_HEADER).map(|header| BASE64_STANDARD.decode(header)).transpose();
+    let signature = signature.map_err(|error| {
+        refused(StatusCode::UNPROCESSABLE_ENTITY, format!("header {SIGNATURE_HEADER} is not base64: {error}"))
+    })?;
+    let put = move || {
+        let sha256 = sha256.unwrap_or_else(|| plugin_hash(&body));
+        let stored = node.uploads.put(&sha256, &body, signature.as_deref());
+        stored.map(|()| StoredPlugin { sha256, bytes: body.len() as u64 })
+    };
+    let stored = tokio::task::spawn_blocking(put).await;
+    stored.map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))?.map_err(store_failed)
+}
+
+async fn inspect(State(node): Node, sha256: Hash) -> Result<Json<InspectedPlugin>, Refused> {
+    let Path(sha256) = sha256.map_err(|error| refused(error.status(), error.body_text()))?;
+    let inspected = node.pipelines.inspect(sha256).await;
+    inspected.map_err(|error| refused(check_failed(&error), error))?.map(Json).map_err(store_failed)
+}
+
+fn store_failed(error: PluginStoreError) -> Refused {
+    let status = match error {
+        PluginStoreError::Io { .. } => StatusCode::INTERNAL_SERVER_ERROR,
+        PluginStoreError::Unknown(_) => StatusCode::NOT_FOUND,
+        _ => StatusCode::UNPROCESSABLE_ENTITY,
+    };
+    refused(status, error)
+}
