@@ -71,7 +71,7 @@ use self::guard::Guard;
 use self::hidden_names::HiddenNames;
 use self::owner::FromOwner;
 use self::route::Routes;
-use self::team_access::permit_file;
+use self::team_access::permit_check;
 use self::typed::Encoded;
 use self::viewer::Viewer;
 
@@ -221,12 +221,7 @@ async fn validate(
     request: Result<Json<ApplyRequest>, JsonRejection>,
 ) -> Result<Encoded<Vec<FileProblem>>, Refused> {
     let request = read(request)?;
-    // The check starts the plugins with their grants, and its problems tell about topics.
-    if !caller.is_administrator(&node.broker)
-        && let Some(spec) = node.pipelines.spec_of(&request)
-    {
-        permit_file(&node, &caller, &spec)?;
-    }
+    permit_check(&node, &caller, &request)?;
     let hidden = HiddenNames::of(&node, &caller, &request.text);
     let problems = node.pipelines.validate(request).await;
     let problems = problems.map_err(|error| refused(check_failed(&error), error))?;
@@ -279,6 +274,7 @@ fn pipeline_failed(error: PipelineError) -> Response {
         | PipelineError::TopicUpdate { .. }
         | PipelineError::State { .. }
         | PipelineError::Write(_)
+        | PipelineError::Trial(_)
         | PipelineError::OwnConfig { .. }
         | PipelineError::Version(
             VersionError::Limits(_) | VersionError::Grants(_) | VersionError::Password,

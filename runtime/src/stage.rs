@@ -59,6 +59,7 @@ pub(crate) use deployment::instances::{DeployedChains, start_chains};
 pub(crate) use deployment::{AfterCrash, Crash, Deployment};
 pub(crate) use observe::tap::TappedBatch;
 pub(crate) use output::assemble::Assembler;
+pub(crate) use output::repartition::with_source;
 pub(crate) use output::topic::OutputTopic;
 pub(crate) use ports::any_port::{AnyFactory, AnyPort};
 pub(crate) use rejection::encoding::{Cause, Original};

@@ -1,6 +1,7 @@
 //! Runs a plugin without a stage and a broker, so that its author can test it as it will run.
 
 mod run;
+mod stage;
 mod state;
 
 use std::collections::BTreeMap;
@@ -22,6 +23,7 @@ use crate::plugin::{Instance, InstanceConfig, Plugin, PluginError, StartError};
 use crate::state::{PartitionState, TimerClock, timers_of};
 
 pub use run::{RunTrial, RunTrialEnd, RunTrialMessage, RunTrialOutcome};
+pub use stage::{NotPassed, StageTrial};
 pub use state::TrialEntry;
 
 /// Bytes of the records that one call may get.

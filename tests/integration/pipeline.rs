@@ -13,6 +13,7 @@ mod conformance;
 mod csv;
 mod demo;
 mod earthquakes;
+mod editing;
 mod event_time;
 mod everyday;
 mod failures;

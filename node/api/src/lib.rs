@@ -28,6 +28,7 @@ pub mod status;
 pub mod tap;
 pub mod timestamp;
 pub mod topics;
+pub mod trial;
 pub mod users;
 
 fn is_zero(number: &u32) -> bool {

@@ -38,6 +38,7 @@ use crate::topics::{
     AddPartitionsRequest, ChangeSettingsRequest, CreateTopicRequest, CreatedTopic, DryRunParameters, Topic,
     TopicList, TopicListParameters, TopicSetting,
 };
+use crate::trial::{TrialOutcome, TrialRequest};
 use crate::users::{CreateUserRequest, ListedToken, ListedUser, LoginRequest, NewLogin, PasswordRequest};
 
 /// A method and a path, with the types of its requests and responses.
@@ -248,6 +249,10 @@ routes! {
     "Returns the problems of a pipeline's file"
     Validate(): Post "/v1/pipelines/validate",
         Empty, ApplyRequest => Vec<FileProblem>, [200];
+
+    "Passes records through a stage of a pipeline's file, and stores nothing"
+    TryStage(): Post "/v1/trials",
+        Empty, TrialRequest => TrialOutcome, [200];
 
     "Deletes a pipeline"
     DeletePipeline(pipeline): Delete "/v1/pipelines/{pipeline}",

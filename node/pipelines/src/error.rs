@@ -30,6 +30,8 @@ pub enum PipelineError {
     Changed(String),
     #[error("pipeline {pipeline:?} {change}: check its current state before you apply this file")]
     OtherVersion { pipeline: String, change: &'static str },
+    #[error("can't try the stage: {0}")]
+    Trial(String),
     /// The client lacks a permission.
     #[error("{0}")]
     Forbidden(String),

@@ -10,6 +10,7 @@
 //! pipelines         the front for apply, pauses, reset and flush
 //!   check           checks a file and compiles its plugins
 //!   plan            says what applying a checked file would change
+//!   trial           passes given records through a stage of a checked file
 //!   stage_topics    changelogs, repartition topics and views
 //!   run             makes this node run what the documents say
 //!   stored          the documents, and the history of their parts
@@ -62,6 +63,7 @@ mod stored;
 #[doc(hidden)]
 pub mod testing;
 pub mod to_api;
+mod trial;
 mod uploads;
 mod versions;
 

@@ -23,6 +23,8 @@ use millstream_api::pipelines::{
 };
 use millstream_api::plan::{ApplyParameters, PipelinePlan, PlanRequest};
 use millstream_api::plugins::InspectedPlugin;
+use millstream_api::trial::{TrialOutcome, TrialRequest};
+use millstream_runtime::clock::SharedClock;
 use millstream_runtime::environment::Environment;
 use millstream_runtime::grants::{Access, Grants};
 use millstream_runtime::pipeline::{PipelineSpec, Problem};
@@ -50,6 +52,7 @@ use crate::stored::document::PIPELINE;
 use crate::stored::lineage::Lineage;
 use crate::stored::renames::spec_of_file;
 use crate::stored::{find_spec, grants_of, read_document};
+use crate::trial::try_stage;
 use crate::uploads::Uploads;
 
 /// Applies, pauses, resets, flushes and removes pipelines.
@@ -57,6 +60,7 @@ pub struct Pipelines {
     documents: Arc<dyn Documents>,
     flows: Arc<NodeFlows>,
     environment: Environment,
+    clock: SharedClock,
     uploads: Arc<Uploads>,
     pub(crate) stage_topics: Arc<StageTopics>,
     pub(crate) checker: Arc<Checker>,
@@ -87,6 +91,7 @@ impl Pipelines {
             documents: Arc::clone(&dependencies.documents),
             flows: Arc::clone(&dependencies.flows),
             environment: dependencies.environment.clone(),
+            clock: Arc::clone(&dependencies.clock),
             uploads: Arc::clone(uploads),
             applier: Arc::new(applier),
             stalled: Arc::new(StalledLag::new(dependencies)),
@@ -122,6 +127,11 @@ impl Pipelines {
         parameters: ApplyParameters,
     ) -> BoxFuture<'_, Result<PipelinePlan, PipelineError>> {
         Box::pin(self.applier.planner.plan(request, parameters))
+    }
+
+    /// Passes records through a stage of a file. Changes and stores nothing.
+    pub fn try_stage(&self, request: TrialRequest) -> BoxFuture<'_, Result<TrialOutcome, PipelineError>> {
+        Box::pin(try_stage(&self.checker, &self.environment, &self.clock, request))
     }
 
     /// Describes an uploaded component. It is compiled in turn with the checks of pipelines.

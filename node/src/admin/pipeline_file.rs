@@ -1,19 +1,27 @@
-//! Routes for editors of pipeline files: the applied file, and the schema of all files.
+//! Routes for editors of pipeline files: the applied file, the schema of all files, and the trial of a stage.
 
-use axum::Json;
-use axum::extract::rejection::PathRejection;
+use axum::extract::rejection::{JsonRejection, PathRejection};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use millstream_api::pipelines::AppliedFile;
+use axum::{Extension, Json};
+use millstream_api::pipelines::{AppliedFile, ApplyRequest};
+use millstream_api::trial::{TrialOutcome, TrialRequest};
 use millstream_pipelines::PluginSchemas;
 use serde_json::Value;
 
+use super::gate::Caller;
+use super::hidden_names::HiddenNames;
 use super::route::{self, Routes};
-use super::{Node, Refused, failed, pipeline_failed, refused};
+use super::team_access::permit_check;
+use super::typed::Encoded;
+use super::{Node, Refused, failed, pipeline_failed, read, refused};
 
 pub(super) fn routes() -> Routes {
-    Routes::default().serve(route::PIPELINE_FILE, file).serve(route::PIPELINE_SCHEMA, schema)
+    Routes::default()
+        .serve(route::PIPELINE_FILE, file)
+        .serve(route::PIPELINE_SCHEMA, schema)
+        .serve(route::TRY_STAGE, try_stage)
 }
 
 async fn file(
@@ -28,4 +36,21 @@ async fn schema() -> Result<Json<Value>, Refused> {
     // This reads the sections of all built-in components, which may not be in memory yet.
     let schema = tokio::task::spawn_blocking(|| PluginSchemas::of_builtins().into_schema()).await;
     schema.map(Json).map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))
+}
+
+async fn try_stage(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+    request: Result<Json<TrialRequest>, JsonRejection>,
+) -> Result<Encoded<TrialOutcome>, Refused> {
+    let request = read(request)?;
+    let TrialRequest { file, text, plugins, .. } = &request;
+    permit_check(
+        &node,
+        &caller,
+        &ApplyRequest { file: file.clone(), text: text.clone(), plugins: plugins.clone() },
+    )?;
+    let hidden = HiddenNames::of(&node, &caller, text);
+    let tried = node.pipelines.try_stage(request).await;
+    Ok(HiddenNames::hide_in_answer(hidden, tried.map(Json).map_err(pipeline_failed)).await)
 }

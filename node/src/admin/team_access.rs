@@ -1,6 +1,7 @@
 //! Checks whether a client may give a pipeline what it uses: topics and groups, secrets, files and hosts, and the state
 //! of earlier stages. A client with ALTER on the cluster needs only the permissions on topics and groups.
 
+use millstream_api::pipelines::ApplyRequest;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::{AclFilter, Operation, Permission, ResourceType};
 use millstream_runtime::batch::Position;
@@ -11,6 +12,17 @@ use super::Refused;
 use super::gate::Caller;
 use super::parts::AdminParts;
 use super::pipeline_access::used_by;
+
+/// Returns the refusal if the client may not have a file checked. The check starts the plugins with their grants, and
+/// its problems tell about topics.
+pub(super) fn permit_check(
+    node: &AdminParts,
+    caller: &Caller,
+    request: &ApplyRequest,
+) -> Result<(), Refused> {
+    let spec = (!caller.is_administrator(&node.broker)).then(|| node.pipelines.spec_of(request)).flatten();
+    spec.map_or(Ok(()), |spec| permit_file(node, caller, &spec))
+}
 
 /// Returns the refusal if the client may not apply the file of this pipeline.
 pub(super) fn permit_file(node: &AdminParts, caller: &Caller, spec: &PipelineSpec) -> Result<(), Refused> {

@@ -95,7 +95,7 @@ pub(crate) struct ChainOutput<'a> {
 
 impl Chain {
     /// Starts an instance of each plugin. The error contains the index of the plugin.
-    pub(super) async fn start(
+    pub(crate) async fn start(
         shared: &StageShared,
         plugins: &[StagePlugin],
     ) -> Result<Self, (usize, StartError)> {

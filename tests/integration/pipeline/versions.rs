@@ -226,6 +226,12 @@ fn a_version_is_tried_on_some_partitions_first() {
     // Consumers see a transaction when its markers are written, which may be after the stage has counted it.
     assert!(until(|| stored(&node, "out") > 0), "{:#}", status(&node));
     assert_eq!((stored(&node, "out"), &stage_of(&status(&node), "s")["records_out"]), (1, &json!(1)));
+    let canary = stage_of(&status(&node), "s")["plugins"][0]["canary"].clone();
+    let counts = |usage: &Value| json!([usage["calls"], usage["records_in"], usage["records_out"]]);
+    assert_eq!(
+        [counts(&canary["active_usage"]), counts(&canary["usage"])],
+        [json!([1, 1, 1]), json!([1, 1, 0])]
+    );
     let shown = admin(&node, &["status"]).stdout;
     assert!(shown.contains("plugin f: version 2 is tried on partitions 1"), "{shown}");
     let beyond = plugin(&node, &["deploy", "p/f", FILTER, "--config", nothing, "--partitions", "0,7"]);

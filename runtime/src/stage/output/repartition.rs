@@ -30,7 +30,7 @@ pub fn repartition_topic(pipeline: &str, stage: &str) -> String {
 
 /// Moves the source headers of a batch from a repartition topic to [`InputBatch::source`], and its key headers to the
 /// keys. Other batches stay as they are.
-pub(in crate::stage) fn with_source(input: InputBatch) -> InputBatch {
+pub(crate) fn with_source(input: InputBatch) -> InputBatch {
     if !input.topic.starts_with(REPARTITION_PREFIX) {
         return input;
     }
