@@ -51,7 +51,7 @@ fn an_edit_keeps_a_deployed_component_and_replaces_no_change_unseen() {
     let node = Node::start();
     let client = Client { node: &node, user: "anyone" };
     let upload = |path: &str| client.call("plugins", Some(fs::read(path).unwrap())).1["sha256"].clone();
-    let (filter, jq) = (upload(FILTER), upload(test_plugins::JQ));
+    let (filter, mask) = (upload(FILTER), upload(test_plugins::MASK));
     let inspected = client.get(&format!("plugins/{}", filter.as_str().unwrap())).1;
     let mut printed = succeed(&millstream(&["plugin", "inspect", FILTER, "--json"]));
     printed.as_object_mut().unwrap().remove("file");
@@ -71,7 +71,7 @@ fn an_edit_keeps_a_deployed_component_and_replaces_no_change_unseen() {
         [&json!(text), &request["plugins"], &json!({})]
     );
 
-    let deploy = json!({"sha256": jq, "config": {"program": "."}});
+    let deploy = json!({"sha256": mask, "config": {"hide": ["a"]}});
     assert_eq!(client.post("pipelines/p/plugins/f/deploy", &deploy).0, 200);
     for route in ["plans", "pipelines"] {
         let (status, answer) =
@@ -79,7 +79,7 @@ fn an_edit_keeps_a_deployed_component_and_replaces_no_change_unseen() {
         assert!(status == 409 && answer.to_string().contains("was changed since"), "{answer}");
     }
     let read = client.get("pipelines/p/file").1;
-    assert_eq!(read["deployed"], json!({"f.wasm": jq}));
+    assert_eq!(read["deployed"], json!({"f.wasm": mask}));
     let path = format!("pipelines?if_version={}", read["pipeline_version"]);
     assert_eq!(client.post(&path, &request).1["swapped"], json!(["s"]));
     succeed(&admin(&node, &["pipeline", "delete", "p", "--json"]));
