@@ -1,0 +1,44 @@
+// The overview: problems with their remedies, the last hour, and the pipelines.
+import { count } from '../../lib/format.js';
+import { usePoll } from '../../lib/load.js';
+import { useSession } from '../../lib/session.js';
+import { Async, Card, Page } from '../../ui.js';
+import { HISTORY_MS } from '../../ui/history-chart.js';
+import { html } from '../../vendor/preact.js';
+import { useLiveStatus } from '../pipelines/meter.js';
+import { PipelineTable } from '../pipelines/table.js';
+import { Charts } from './charts.js';
+import { Problems, problemsOf } from './problems.js';
+import { Welcome } from './welcome.js';
+
+const STATUS_MS = 3000;
+/** The health of a cluster looks at all its partitions. */
+const CLUSTER_MS = 5000;
+
+export default function Overview() {
+  const { may, worker } = useSession();
+  const status = useLiveStatus(STATUS_MS);
+  const cluster = usePoll(may.describe_cluster && !worker ? '/v1/cluster' : null, {}, { every: CLUSTER_MS });
+  const history = usePoll('/v1/history', { partial: true }, { every: HISTORY_MS });
+
+  /** @param {import('../pipelines/meter.js').LiveStatus} status */
+  function content(status) {
+    const summary = [
+      cluster.data && count(cluster.data.brokers.length, 'broker'),
+      count(status.topics, 'topic'),
+      count(status.partitions, 'partition'),
+      count(status.pipelines.length, 'pipeline'),
+    ];
+    const hasPipelines = status.pipelines.length > 0;
+    const welcome = !hasPipelines && !worker && html`<${Welcome} kafka=${status.kafka} />`;
+    const isEmpty = status.topics === 0;
+    return html`<${Problems} problems=${problemsOf(status, cluster.data)} summary=${summary.filter(Boolean).join(' · ')} />
+      ${isEmpty && welcome}
+      <${Async} of=${history}>${(/** @type {Api<'History'>} */ history) => html`<${Charts} history=${history} />`}<//>
+      ${!isEmpty && welcome}
+      ${hasPipelines && html`<${Card} flush title="Pipelines"><${PipelineTable} status=${status} pageSize=${10} /><//>`}`;
+  }
+  // The verdict waits for the cluster's health, so that "all is well" never turns out to be premature.
+  const loaded = { ...status, data: cluster.loading ? undefined : status.data };
+  return html`<${Page} title="Overview"><${Async} of=${loaded}>${content}<//><//>`;
+}

@@ -1,0 +1,65 @@
+// The table of pipelines, each with the sums of its stages.
+import { compact, number, percent, rate } from '../../lib/format.js';
+import { href } from '../../lib/router.js';
+import { Badge, Empty, Table } from '../../ui.js';
+import { html } from '../../vendor/preact.js';
+import { holdupsOf, mostUrgent, StateBadge } from './health.js';
+import { sum } from './meter.js';
+
+/** @typedef {import('./meter.js').LiveStage} LiveStage */
+/** @typedef {{name: string, stages: LiveStage[], isBroken: boolean}} Row */
+
+/** @param {(number | null)[]} rates */
+const total = (rates) => (rates.every((rate) => rate === null) ? null : sum(rates.map((rate) => rate ?? 0)));
+
+/** Returns the rate at which records enter: from sources and ingests, and from topics that others write. @param {LiveStage[]} stages */
+function inflow(stages) {
+  const written = new Set(stages.flatMap((stage) => (stage.position === 'view' ? [] : [...stage.to, stage.dead_letter])));
+  const isEntry = (/** @type {LiveStage} */ stage) =>
+    stage.position === 'ingest' || !stage.from.some((topic) => written.has(topic));
+  /** Stages that read the same topics get the same records. @type {Map<string, number | null>} */
+  const entries = new Map();
+  for (const stage of stages.filter(isEntry)) {
+    const [key, rate] = stage.runner === 'source' ? [` ${stage.stage}`, stage.rates.output] : [stage.from.join(), stage.rates.input];
+    entries.set(key, rate === null ? (entries.get(key) ?? null) : Math.max(rate, entries.get(key) ?? 0));
+  }
+  return total([...entries.values()]);
+}
+
+/** @param {Row} row */
+function stateOf({ stages, isBroken }) {
+  if (isBroken) return html`<${Badge} dot tone="danger">not running<//>`;
+  const state = mostUrgent(stages) ?? 'starting';
+  const isBehind = state === 'running' && holdupsOf(stages).length > 0;
+  return isBehind ? html`<${Badge} dot tone="warning">behind<//>` : html`<${StateBadge} state=${state} />`;
+}
+
+/** @type {import('../../ui/table.js').Column<Row>[]} */
+const COLUMNS = [
+  { label: 'Pipeline', cell: (row) => row.name },
+  { label: 'State', cell: stateOf },
+  { label: 'Stages', numeric: true, optional: true, cell: (row) => number(row.stages.length) },
+  { label: 'Records in', numeric: true, cell: (row) => rate(inflow(row.stages)) },
+  { label: 'Lag', numeric: true, cell: (row) => number(sum(row.stages.map((stage) => stage.lag))) },
+  { label: 'Rejected', numeric: true, optional: true, cell: (row) => compact(sum(row.stages.map((stage) => stage.records_rejected))) },
+  { label: 'CPU', numeric: true, optional: true, cell: (row) => percent(total(row.stages.map((stage) => stage.rates.cpu))) },
+];
+
+/** @param {{status: import('./meter.js').LiveStatus, search?: string, pageSize: number}} props */
+export function PipelineTable({ status, search = '', pageSize }) {
+  const rows = status.pipelines
+    .filter((name) => name.toLowerCase().includes(search.toLowerCase()))
+    .map((name) => ({
+      name,
+      stages: status.stages.filter((stage) => stage.pipeline === name),
+      isBroken: status.not_running.some((of) => of.pipeline === name),
+    }));
+  return html`<${Table}
+    label="Pipelines"
+    columns=${COLUMNS}
+    rowKey=${(/** @type {Row} */ row) => row.name}
+    href=${(/** @type {Row} */ row) => href('pipelines', row.name)}
+    empty=${html`<${Empty} title="No pipeline has this name" />`}
+    ...${{ rows, pageSize }}
+  />`;
+}
