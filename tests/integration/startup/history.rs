@@ -61,7 +61,7 @@ fn each_user_gets_the_history_and_the_graphs_of_what_it_may_describe() {
     assert_eq!(newest(&node, "admin", "?group=bank.p.s", "lag"), Some(20.0));
     assert_eq!(newest(&node, "admin", "?group=nobody", "lag"), None);
     assert_eq!(newest(&node, "alice", "?topic=shop.out", "records_in"), Some(0.0));
-    assert_eq!(call(&node, "admin", "GET /v1/history").1["disks"].as_array().unwrap().len(), 1);
+    assert!(call(&node, "admin", "GET /v1/history").1["disks"][0]["size_bytes"].as_f64() > Some(0.0));
     assert_eq!(call(&node, "alice", "GET /v1/history").1["disks"], json!([]));
     let traffic = call(&node, "alice", "GET /v1/traffic?topics=shop.in,bank.in,shop.none").1;
     assert_eq!(traffic.as_object().unwrap().keys().collect::<Vec<_>>(), ["shop.in"]);
