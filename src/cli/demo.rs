@@ -19,6 +19,7 @@ use self::feed::{ErrorRecord, Follower, HourRecord, MinuteRecord, Sent, send_lin
 use self::report::Report;
 use super::up::{chain, runtime};
 use crate::admin::client::DEFAULT_ADMIN;
+use crate::admin::console::console_url;
 use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::Interrupt;
@@ -291,6 +292,7 @@ fn keep_running(node: &Node, dir: &str, interrupt: &Interrupt, output: &mut Outp
     output.line(format_args!("  millstream state scan {MINUTES_STORE} --admin {admin}"))?;
     output.line(format_args!("  millstream status --admin {admin}"))?;
     output.line(format_args!("  curl http://{admin}/metrics"))?;
+    output.line(format_args!("console: {}", console_url(&admin.to_string())))?;
     output.flush()?;
     while !interrupt.requested() {
         std::thread::sleep(LOOK_INTERVAL);

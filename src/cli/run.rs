@@ -41,6 +41,7 @@ use self::session::{Mode, Session};
 use self::worker::WorkerArgs;
 use super::up::runtime;
 use crate::admin::client::AdminClient;
+use crate::admin::console::console_url;
 use crate::input::variables::VariableArgs;
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::Interrupt;
@@ -135,9 +136,13 @@ fn data_dir(args: &RunArgs) -> Result<(PathBuf, Option<TempDir>), Failure> {
 }
 
 fn report_addresses(Started { admin, kafka, .. }: &Started, args: &RunArgs, output: &Output) {
+    let console = console_url(admin);
     match (args.quiet, output.json()) {
         (true, _) => {}
-        (false, true) => remark(json!({"ready": true, "kafka": kafka, "admin": admin})),
-        (false, false) => remark(format_args!("ready: Kafka clients on {kafka}, admin on http://{admin}")),
+        (false, true) => remark(json!({"ready": true, "kafka": kafka, "admin": admin, "console": console})),
+        (false, false) => {
+            remark(format_args!("ready: Kafka clients on {kafka}, admin on http://{admin}"));
+            remark(format_args!("console: {console}"));
+        }
     }
 }

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use millstream_broker::config::BrokerConfig;
+use millstream_broker::config::{BrokerConfig, HostPort};
 use millstream_broker::run::StartError;
 use millstream_node::{Node, NodeError};
 use serde::Serialize;
@@ -21,6 +21,8 @@ use tokio::sync::oneshot;
 pub(super) use self::local_cluster::is_cluster_dir;
 use self::pipelines_dir::PipelinesDirArgs;
 use self::secure::{FirstLogin, LoginDocument, Security};
+
+use crate::admin::console::console_url;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 
@@ -95,6 +97,7 @@ struct ReadyDocument<'a> {
     ready: bool,
     kafka: String,
     admin: String,
+    console: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     security: Option<LoginDocument<'a>>,
 }
@@ -125,7 +128,7 @@ pub(crate) fn run(args: &UpArgs, output: &mut Output) -> Result<(), Failure> {
         let Some(started) = started else { return Ok(()) };
         let node = started.map_err(|error| start_failure(&error, &config))?;
         tolerated.after_start(node.parts.broker.problems());
-        let stopped = match report(&node, security.as_ref(), args, output).await {
+        let stopped = match report(&node, &config, security.as_ref(), args, output).await {
             Ok(()) => tokio::select! {
                 stopped = signals.wait(&node) => stopped,
                 never = pipelines_dir::follow(&node.parts, &args.files) => match never {},
@@ -152,6 +155,7 @@ fn start_failure(error: &NodeError, config: &BrokerConfig) -> Failure {
 /// administrator.
 async fn report(
     node: &Node,
+    config: &BrokerConfig,
     security: Option<&Security>,
     args: &UpArgs,
     output: &mut Output,
@@ -161,15 +165,21 @@ async fn report(
         None => None,
     };
     let kafka = node.kafka_address();
+    // The certificate has the configured host, which may be a name.
+    let scheme = if node.admin_url().starts_with("https") { "https" } else { "http" };
+    let admin = HostPort { port: node.admin_address().port(), ..config.admin_listener.clone() };
+    let console = console_url(&format!("{scheme}://{admin}"));
     if output.json() {
         output.document(&ReadyDocument {
             ready: true,
             kafka: kafka.to_string(),
             admin: node.admin_address().to_string(),
+            console,
             security: login.as_ref().map(FirstLogin::document),
         })?;
     } else {
         output.line(format_args!("ready: Kafka clients on {kafka}, admin on {}", node.admin_url()))?;
+        output.line(format_args!("console: {console}"))?;
         login.as_ref().map_or(Ok(()), |login| login.show(output))?;
     }
     output.flush()?;

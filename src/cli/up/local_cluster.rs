@@ -19,6 +19,7 @@ use zeroize::Zeroizing;
 use self::processes::{Event, Processes};
 use super::secure::{FirstLogin, Security};
 use super::{ReadyDocument, StopSignals, UpArgs, chain};
+use crate::admin::console::console_url;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, remark};
 
@@ -299,6 +300,7 @@ impl LocalCluster<'_> {
         };
         let kafka = join(&|broker| broker.kafka.address.to_string());
         let admin = join(&|broker| format!("{}{}", self.admin_scheme, broker.admin));
+        let console = console_url(admin.split(',').next().unwrap_or_default());
         let login = match (self.security, started.password) {
             (Some(security), Some(password)) => {
                 let listener =
@@ -314,9 +316,10 @@ impl LocalCluster<'_> {
         };
         if output.json() {
             let security = login.as_ref().map(FirstLogin::document);
-            output.document(&ReadyDocument { ready: true, kafka, admin, security })?;
+            output.document(&ReadyDocument { ready: true, kafka, admin, console, security })?;
         } else {
             output.line(format_args!("ready: {brokers}, Kafka clients on {kafka}, admin on {admin}"))?;
+            output.line(format_args!("console: {console}"))?;
             login.as_ref().map_or(Ok(()), |login| login.show(output))?;
         }
         output.flush()?;
