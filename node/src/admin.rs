@@ -2,7 +2,7 @@
 //! default.
 //!
 //! ```text
-//! connection -> TLS -> guard (foreign web pages) -> gate (login, permissions, audit log) -> handler
+//! connection -> TLS -> guard (foreign web pages) -> console (its files) -> gate (login, permissions, audit log) -> handler
 //! ```
 //! `route.rs` has the table of the routes, and `docs/ADMIN.md` describes them.
 
@@ -11,6 +11,7 @@ mod audit;
 mod body;
 mod cluster;
 mod connection_slots;
+mod console;
 mod credentials;
 mod demo;
 mod gate;
@@ -36,6 +37,7 @@ mod pipeline_file;
 mod plan;
 mod route;
 mod server;
+mod session;
 mod stage_names;
 mod state;
 mod survey;
@@ -83,6 +85,9 @@ pub(crate) use self::parts::Host;
 
 type Node = State<AdminParts>;
 
+/// The console sends this header with each request. A browser lets no page of another origin send it.
+const SCRIPT_HEADER: &str = "x-requested-with";
+
 fn routes() -> Routes {
     pipeline_routes().merge(broker_routes())
 }
@@ -104,6 +109,7 @@ fn pipeline_routes() -> Routes {
         .serve(route::READYZ, is_ready)
         .serve(route::METRICS, metrics::metrics)
         .serve(route::OPENAPI, openapi)
+        .serve(route::SESSION, session::session)
         .serve(route::STATUS, status)
         .serve(route::TOPICS, topics)
         .serve(route::GROWTH, growth)
@@ -140,6 +146,7 @@ fn router(node: AdminParts, gate: Gate, guard: Guard) -> Router {
         .method_not_allowed_fallback(|| async {
             failed(StatusCode::METHOD_NOT_ALLOWED, "this path does not take this method")
         })
+        .layer(middleware::from_fn(console::serve))
         .layer(middleware::from_fn_with_state(guard, guard::refuse_foreign_pages))
         // `body::read_whole` has its own limit for each body.
         .layer(DefaultBodyLimit::disable())

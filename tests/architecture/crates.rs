@@ -21,7 +21,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     // The only crate that composes broker, runtime and pipelines.
     (
         "node",
-        "node/pipelines node/api broker broker/client broker/wire runtime sdk/record sdk/units",
+        "node/pipelines node/api node/console broker broker/client broker/wire runtime sdk/record sdk/units",
         "axum clap openraft openssl redb tokio wasmtime",
     ),
     // Pipelines reach their cluster through traits and the client, never through the broker.
@@ -49,6 +49,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("tests/plugins", "plugins/builtin", ""),
     ("plugins/builtin", "", ""),
     ("sdk/templates", "", ""),
+    ("node/console", "", ""),
     // Guests, and the code that they share with the host.
     (
         "plugins/*",

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test may panic, also outside its #[test] function")]
 
 pub(crate) mod admin_access;
+mod console;
 mod history;
 mod local_cluster;
 mod secured;

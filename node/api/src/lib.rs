@@ -22,6 +22,7 @@ pub mod position;
 pub mod record_json;
 pub mod request;
 pub mod route;
+pub mod session;
 pub mod stage;
 pub mod state;
 pub mod status;

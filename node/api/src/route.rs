@@ -31,6 +31,7 @@ use crate::plugins::{
 };
 pub use crate::request::Method;
 use crate::request::{Component, Empty, Lines, Request, Text, path_segment};
+use crate::session::Session;
 use crate::state::{StateParameters, StatePlaces, StorePage, StoreParameters};
 use crate::status::Status;
 use crate::tap::{TapLine, TapParameters};
@@ -365,6 +366,10 @@ routes! {
     "Creates a token with which one new broker joins"
     Invite(): Post "/v1/cluster/invitations",
         Empty, Empty => Invitation, [200];
+
+    "Returns the client's user and permissions, and the kind of this node"
+    GetSession(): Get "/v1/session",
+        Empty, Empty => Session, [200];
 
     "Creates a token for the user and the password of this request"
     LogIn(): Post "/v1/login",

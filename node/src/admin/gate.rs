@@ -25,7 +25,7 @@ use super::hidden_names::HiddenNames;
 use super::parts::{AdminParts, Host};
 use super::route::{Needs, Route};
 use super::team_access::permit_topics;
-use super::{Refused, failed, refused, tokens};
+use super::{Refused, SCRIPT_HEADER, failed, refused, tokens};
 
 /// The number of passwords that are checked at the same time. Each check takes milliseconds of a core. Kafka clients
 /// that log in with passwords need the same cores, and must not wait because somebody guesses passwords here.
@@ -48,7 +48,7 @@ pub(super) struct FailedLogin(pub(super) Duration);
 pub(super) enum Login {
     /// The listener has no security: everyone may do everything.
     Open,
-    /// A probe, which needs no login.
+    /// A client without a login, on a route that needs none.
     Nobody,
     Certificate(Principal),
     /// `user_version` is the version of the document with the password.
@@ -157,14 +157,16 @@ impl Caller {
         if lacking.is_empty() { Ok(()) } else { Err(self.refusal(&lacking.join(", "))) }
     }
 
-    /// Returns an error unless the client may do this on the cluster, or on at least one pipeline.
-    fn require_on_any_pipeline(&self, broker: &Host, operation: Operation) -> Result<(), Refused> {
-        let has_pipeline = |principal: &Principal| {
-            broker
-                .own()
-                .is_some_and(|own| own.allows_any(principal, self.address, operation, ResourceType::Pipeline))
+    /// Returns true if the client may do this on the cluster, or on at least one resource of this type.
+    pub(super) fn may_on_any(&self, broker: &Host, operation: Operation, of_type: ResourceType) -> bool {
+        let has_one = |principal: &Principal| {
+            broker.own().is_some_and(|own| own.allows_any(principal, self.address, operation, of_type))
         };
-        if self.may(broker, operation, Resource::Cluster) || self.principal().is_some_and(has_pipeline) {
+        self.may(broker, operation, Resource::Cluster) || self.principal().is_some_and(has_one)
+    }
+
+    fn require_on_any_pipeline(&self, broker: &Host, operation: Operation) -> Result<(), Refused> {
+        if self.may_on_any(broker, operation, ResourceType::Pipeline) {
             return Ok(());
         }
         Err(self.refusal(&format!("{operation} on the cluster or on a pipeline")))
@@ -234,6 +236,7 @@ impl Gate {
             SecurityProtocol::Ssl => {
                 return peer.principal.clone().map(Login::Certificate).ok_or(LoginError::NoCertificate);
             }
+            _ if needs == Needs::OptionalLogin && authorization.is_none() => return Ok(Login::Nobody),
             SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl => {}
         }
         let authorization = authorization.ok_or(LoginError::Missing)?;
@@ -260,8 +263,12 @@ impl Gate {
     fn refuse(&self, peer: &Peer, request: &Request, error: &LoginError) -> Response {
         let mut response = failed(StatusCode::UNAUTHORIZED, error);
         if *error != LoginError::NoCertificate {
-            let scheme = HeaderValue::from_static("Basic realm=\"Millstream\", charset=\"UTF-8\"");
-            response.headers_mut().insert(header::WWW_AUTHENTICATE, scheme);
+            // `Basic` would make a browser open its own login over that of the console.
+            let scheme = match request.headers().contains_key(SCRIPT_HEADER) {
+                true => "Bearer realm=\"Millstream\"",
+                false => "Basic realm=\"Millstream\", charset=\"UTF-8\"",
+            };
+            response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(scheme));
         }
         let user = match error {
             LoginError::Password { user } => format!(" by {user:?}"),
@@ -284,7 +291,7 @@ impl Gate {
     fn permit(&self, caller: &Caller, needs: Needs, name: &str) -> Result<(), Refused> {
         let broker = &self.node.broker;
         match needs {
-            Needs::Nothing | Needs::Login => Ok(()),
+            Needs::Nothing | Needs::OptionalLogin | Needs::Login => Ok(()),
             Needs::Cluster(operation) => caller.require(broker, &[(operation, Resource::Cluster)]),
             Needs::AnyPipeline(operation) => caller.require_on_any_pipeline(broker, operation),
             Needs::Pipeline(operation) => {

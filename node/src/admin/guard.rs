@@ -17,9 +17,9 @@ use axum::middleware::Next;
 use axum::response::Response;
 
 use super::audit::Audit;
-use super::failed;
 use super::gate::Peer;
 use super::own_names::OwnNames;
+use super::{SCRIPT_HEADER, console, failed};
 
 #[derive(Clone)]
 pub(super) struct Guard {
@@ -35,7 +35,12 @@ pub(super) async fn refuse_foreign_pages(
     request: Request,
     next: Next,
 ) -> Response {
-    let Err(error) = check(guard.listener, &guard.names, request.headers()) else {
+    // A browser asks for modules with an Origin and without the console's header. They hold no data.
+    let origin = match console::file_of(&request) {
+        Some(_) => Ok(()),
+        None => check_origin(&guard.names, request.headers()),
+    };
+    let Err(error) = check(guard.listener, &guard.names, request.headers()).and(origin) else {
         return next.run(request).await;
     };
     if let Some(peer) = request.extensions().get::<Peer>() {
@@ -45,20 +50,41 @@ pub(super) async fn refuse_foreign_pages(
     failed(StatusCode::FORBIDDEN, error)
 }
 
+fn host_of(headers: &HeaderMap) -> Option<Authority> {
+    text(headers, "host").and_then(|host| host.parse().ok())
+}
+
+/// Returns an error if the request has the Origin of a foreign page.
+fn check_origin(names: &OwnNames, headers: &HeaderMap) -> Result<(), &'static str> {
+    let Some(origin) = text(headers, "origin") else { return Ok(()) };
+    let origin = origin.parse::<Uri>().ok().and_then(|origin| origin.authority().cloned());
+    // A proxy may replace the Host header, or drop its port. These headers still prove that the page has the proxy's
+    // origin, whose name must then be one that nobody can rebind.
+    let is_same_origin =
+        text(headers, "sec-fetch-site") == Some("same-origin") || headers.contains_key(SCRIPT_HEADER);
+    match origin {
+        Some(origin) if Some(&origin) == host_of(headers).as_ref() => Ok(()),
+        Some(origin) if is_same_origin => {
+            let name = origin.host();
+            match is_loopback(name) || address(name).is_some() || names.contains(name) {
+                true => Ok(()),
+                false => Err(
+                    "the Origin header names an unknown host: add the proxy's host name to admin.allowed.hosts",
+                ),
+            }
+        }
+        _ => Err("the Origin header names another site: a proxy must pass on the Host header with its port"),
+    }
+}
+
 fn check(listener: IpAddr, names: &OwnNames, headers: &HeaderMap) -> Result<(), &'static str> {
-    let host = text(headers, "host").and_then(|host| host.parse::<Authority>().ok());
+    let host = host_of(headers);
     let name = host.as_ref().map_or("", Authority::host);
     let is_own = is_loopback(name) || names.contains(name);
     if listener.is_loopback() && !is_own {
         return Err(
-            "the Host header must name localhost, a loopback address or a host of admin.allowed.hosts",
+            "the Host header must name localhost or a loopback address: add other names to admin.allowed.hosts",
         );
-    }
-    if let Some(origin) = text(headers, "origin") {
-        let origin = origin.parse::<Uri>().ok().and_then(|origin| origin.authority().cloned());
-        if origin.is_none() || origin != host {
-            return Err("the Origin header names another site");
-        }
     }
     // Images and scripts are loaded without an Origin. A link that the user follows is harmless.
     let is_foreign = matches!(text(headers, "sec-fetch-site"), Some("cross-site" | "same-site"));
@@ -108,7 +134,7 @@ fn address(host: &str) -> Option<IpAddr> {
 mod tests {
     use millstream_broker::config::BrokerConfig;
 
-    use super::{OwnNames, check};
+    use super::{OwnNames, check, check_origin};
     use axum::http::{HeaderMap, HeaderName, HeaderValue};
 
     fn allowed(listener: &str, headers: &[(&str, &str)]) -> bool {
@@ -116,7 +142,8 @@ mod tests {
             (name.parse::<HeaderName>().unwrap(), value.parse::<HeaderValue>().unwrap())
         });
         let names = OwnNames::new(&BrokerConfig::default(), vec!["own.example".to_owned()]);
-        check(listener.parse().unwrap(), &names, &headers.collect::<HeaderMap>()).is_ok()
+        let headers = headers.collect::<HeaderMap>();
+        check(listener.parse().unwrap(), &names, &headers).and(check_origin(&names, &headers)).is_ok()
     }
 
     #[test]
@@ -190,6 +217,24 @@ mod tests {
             let with_host = |host| allowed("0.0.0.0", &[headers, &[("host", host)]].concat());
             assert_eq!(with_host("rebound.example:9644"), !is_page, "{headers:?}");
             assert!(with_host("own.example:9644") && with_host("10.0.0.1:9644"), "{headers:?}");
+        }
+    }
+
+    #[test]
+    fn the_console_works_behind_a_proxy_that_changes_the_host_header() {
+        for (origin, accepted) in [
+            ("https://own.example:8443", true),
+            ("http://localhost:8080", true),
+            ("http://10.0.0.1", true),
+            ("http://rebound.example", false),
+            ("null", false),
+        ] {
+            for host in ["127.0.0.1:9644", "own.example"] {
+                let with = |proof| allowed("127.0.0.1", &[("host", host), ("origin", origin), proof]);
+                assert_eq!(with(("x-requested-with", "millstream-console")), accepted, "{origin}");
+                assert_eq!(with(("sec-fetch-site", "same-origin")), accepted, "{origin}");
+                assert!(!with(("access-control-request-headers", "x-requested-with")), "{origin}");
+            }
         }
     }
 

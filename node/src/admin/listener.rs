@@ -1,5 +1,5 @@
-//! The admin listener, which serves from the start of the node. While the node starts, `/healthz` works, and the
-//! answer to every other request says what the node waits for.
+//! The admin listener, which serves from the start of the node. While the node starts, `/healthz` and the files of
+//! the console are served, and the answer to every other request says what the node waits for.
 
 use std::io;
 use std::net::SocketAddr;
@@ -23,7 +23,7 @@ use super::gate::Gate;
 use super::guard::{Guard, refuse_foreign_pages};
 use super::parts::AdminParts;
 use super::server::{self, Serving};
-use super::{OwnNames, Owner, failed, is_alive, router};
+use super::{OwnNames, Owner, console, failed, is_alive, router};
 
 /// Stops when it is dropped. Open requests have a moment to end.
 pub(crate) struct AdminListener {
@@ -82,6 +82,7 @@ fn while_starting(starting: Option<Starting>, guard: Guard) -> Router {
     Router::new()
         .route("/healthz", get(is_alive))
         .fallback(not_yet)
+        .layer(middleware::from_fn(console::serve))
         .layer(middleware::from_fn_with_state(guard, refuse_foreign_pages))
         .with_state(starting)
 }

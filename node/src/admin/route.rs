@@ -111,6 +111,7 @@ pub(super) const CHOOSE_CONTROLLERS: Guarded<api::ChooseControllers> = needs(ALT
 /// An invitation lets a new broker join, and a broker can read and change everything. So ALTER is not enough.
 pub(super) const INVITE: Guarded<api::Invite> = needs(Needs::Cluster(Operation::ClusterAction));
 
+pub(super) const SESSION: Guarded<api::GetSession> = needs(Needs::OptionalLogin);
 pub(super) const LOG_IN: Guarded<api::LogIn> = needs(Needs::Login);
 pub(super) const LOG_OUT: Guarded<api::LogOut> = needs(Needs::Login);
 /// For tokens of other users, the handlers also require ALTER on the cluster.
@@ -147,6 +148,8 @@ const PLAN_BYTES_MAX: usize = 3 * COMPONENT_BYTES_MAX;
 pub(super) enum Needs {
     /// Probes are answered without a login.
     Nothing,
+    /// A client that sends no password or token is let in as nobody, and so learns that it has to log in.
+    OptionalLogin,
     /// The client must be logged in. That is enough to manage its own tokens.
     Login,
     /// The client must have permission for this operation on the cluster.
@@ -169,6 +172,9 @@ impl Needs {
     fn text(self) -> Option<String> {
         Some(match self {
             Self::Nothing => return None,
+            Self::OptionalLogin => {
+                "Without a password or a token, the answer says only how to log in.".to_owned()
+            }
             Self::Login => "Needs a login.".to_owned(),
             Self::Cluster(operation) => format!("Needs {operation} on the cluster."),
             Self::AnyPipeline(operation) => {

@@ -144,6 +144,8 @@ pub(super) async fn serve(listener: TcpListener, serving: Serving) {
 }
 
 async fn connection(stream: TcpStream, address: IpAddr, slot: ConnectionSlot, serving: Serving) {
+    // A browser must not wait for the last packet of an answer. If this fails, the peer has gone.
+    let _ = stream.set_nodelay(true);
     let slot = Arc::new(slot);
     let accepted = tokio::select! {
         biased;

@@ -1,6 +1,6 @@
 // The frame around all views: the navigation, the view of the current address, the login, and the banner about a node
 // that does not answer.
-import { loginExpired } from '../lib/api.js';
+import { ApiError, loginExpired } from '../lib/api.js';
 import { useActive, useReachable } from '../lib/load.js';
 import { address, href, loadView, navigate, parse } from '../lib/router.js';
 import { loadSession, session, sessionError } from '../lib/session.js';
@@ -31,7 +31,7 @@ export function Frame() {
   const isRedirected = isLoggedIn && section === '' && home !== '';
   useEffect(() => void (isRedirected && navigate(href(home ?? ''), { replace: true })), [isRedirected]);
 
-  if (!current) return html`<main class="alone">${error && html`<${ErrorState} error=${error} />`}</main>`;
+  if (!current) return html`<main class="alone">${error && html`<${NoSession} error=${error} />`}</main>`;
   if (!isLoggedIn) return html`<${Login} session=${current} />`;
   // A view keeps its state as long as the user, the module and the thing that it shows stay the same.
   const key = JSON.stringify([current.user, route?.view, Object.values(params)[0]]);
@@ -49,6 +49,15 @@ export function Frame() {
       </main>
     </div>
     ${isExpired && html`<${Login} session=${current} />`}<${Toasts} />`;
+}
+
+/** @param {{error: Error}} props */
+function NoSession({ error }) {
+  // A listener with passwords answers without a login, so only one with certificates refuses.
+  if (!(error instanceof ApiError && error.status === 401)) return html`<${ErrorState} error=${error} />`;
+  return html`<${Empty} icon="lock" title="This node needs a client certificate">
+    Import yours into the browser, and load the page again.
+  <//>`;
 }
 
 /** Asks for the session until the node answers. @param {boolean} isNeeded */

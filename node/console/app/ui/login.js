@@ -3,7 +3,6 @@ import { useAction } from '../lib/load.js';
 import { logIn } from '../lib/session.js';
 import { html, useState } from '../vendor/preact.js';
 import { Button } from './button.js';
-import { Notice } from './card.js';
 import { useModal } from './dialog.js';
 import { Input } from './form.js';
 import { ErrorNotice } from './states.js';
@@ -34,15 +33,12 @@ export function Login({ session }) {
     />
     <${ErrorNotice} error=${error} />
     <${Button} type="submit" kind="primary" busy=${busy}>Log in<//>`;
-  const certificate = html`<${Notice} tone="warning" title="This node needs a client certificate">
-    Import yours into the browser, and load the page again.
-  <//>`;
   // Escape closes a dialog, but there is nothing to go back to.
   return html`<dialog class="login" ref=${element} aria-labelledby="login-title" closedby="none" onClose=${() => element.current?.showModal()}>
     <form class="stack" onSubmit=${submit}>
       <img src="logo.svg" alt="" width="40" height="40" />
       <h1 id="login-title">Log in to Millstream</h1>
-      ${session.login === 'certificate' ? certificate : form}
+      ${form}
     </form>
   </dialog>`;
 }

@@ -28,6 +28,7 @@ const FAILURES = {
   401: ['lock', 'Log in to see this'],
   403: ['lock', 'You may not see this'],
   404: ['search', 'Not found'],
+  503: ['clock', 'Waiting for the node'],
 };
 
 /** A failure in place of the content. @param {{error: Error, retry?: () => void}} props */

@@ -25,7 +25,7 @@ const OPERATIONS = {
   TRANSACTIONAL_ID: ['WRITE', 'DESCRIBE', 'ALL'],
   SECRET: ['READ', 'ALL'],
   FILE: ['READ', 'WRITE', 'ALL'],
-  HOST: ['READ', 'WRITE', 'ALL'],
+  HOST: ['READ', 'ALL'],
 };
 const CLUSTER_PATTERN = /** @type {const} */ ({ name: 'kafka-cluster', pattern_type: 'LITERAL' });
 

@@ -1,0 +1,42 @@
+//! The route that tells a client who it is and what it may do, so that the console offers only that.
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use millstream_api::session::{LoginKind, Permissions, Session};
+use millstream_broker::security::Resource;
+use millstream_broker::security::acl::{Operation, ResourceType};
+use millstream_pipelines::backend::Peers as _;
+
+use super::Node;
+use super::gate::{Caller, Login};
+use super::parts::Host;
+
+pub(super) async fn session(State(node): Node, Extension(caller): Extension<Caller>) -> Json<Session> {
+    let login = match caller.login {
+        Login::Nobody => return Json(Session { login: LoginKind::Password, ..Session::default() }),
+        Login::Open => LoginKind::None,
+        Login::Certificate(_) => LoginKind::Certificate,
+        Login::Password { .. } | Login::Token { .. } => LoginKind::Password,
+    };
+    let host = &node.broker;
+    let may = Permissions {
+        describe_cluster: caller.may(host, Operation::Describe, Resource::Cluster),
+        alter_cluster: caller.is_administrator(host),
+        describe_pipelines: caller.may_on_any(host, Operation::Describe, ResourceType::Pipeline),
+        alter_pipelines: caller.may_on_any(host, Operation::Alter, ResourceType::Pipeline),
+        create_topics: caller.may_on_any(host, Operation::Create, ResourceType::Topic),
+    };
+    let node_id = match host {
+        Host::Broker(broker) => broker.metadata().node_id().0,
+        Host::Worker { backend, .. } => backend.own_id().0,
+    };
+    Json(Session {
+        login,
+        user: caller.principal().map(|principal| principal.name().to_owned()),
+        may,
+        worker: host.own().is_none(),
+        node_id,
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        acls_enforced: host.own().is_some_and(|broker| broker.has_authorizer()),
+    })
+}
