@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
 # Checks the console's code: its types against the API of the binary $MILLSTREAM, lints, the format, and that
-# app/vendor is what vendor.js writes. Needs `npm ci` in this directory.
+# app/vendor is what vendor.js writes.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 PATH=$PWD/node/console/node_modules/.bin:$PATH
+node/console/install.sh
 
-node tests/console/harness/openapi.js | openapi-typescript --default-non-nullable=true >node/console/types/openapi.d.ts
+node tests/console/harness/openapi.js | openapi-typescript >node/console/types/openapi.d.ts
 
 # All checks run, so that one run shows everything.
 failed=0

@@ -1,15 +1,13 @@
 // Opens the console in headless Chromium. A test fails on any error in the browser's console, and on serious findings
 // of axe-core.
 import assert from 'node:assert/strict';
-import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { after } from 'node:test';
 
+import { launchChromium, require } from './chromium.js';
 import { TIMEOUT_MS } from './node.js';
 import { startProxy } from './proxy.js';
 
-const require = createRequire(join(import.meta.dirname, '../../../node/console/package.json'));
-const { chromium } = require('playwright-core');
 const axe = require('axe-core');
 
 const SIZES = { wide: { width: 1360, height: 860 }, narrow: { width: 390, height: 844 } };
@@ -32,7 +30,7 @@ after(closeBrowser);
  * With $CONSOLE_FROM_DISK, the page gets the files of node/console/app, and not those in the binary.
  */
 export async function openConsole(t, node, hash = '#/', { user, password, allowErrors } = {}) {
-  browser ??= chromium.launch({ executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium' });
+  browser ??= launchChromium();
   const proxy = process.env.CONSOLE_FROM_DISK && node.dir ? await startProxy(node, { fromDisk: true }) : null;
   const options = { viewport: SIZES.wide, ignoreHTTPSErrors: true, reducedMotion: 'reduce', timezoneId: 'UTC' };
   const context = await (await browser).newContext(options);

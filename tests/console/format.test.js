@@ -1,0 +1,31 @@
+// The formats of numbers and times.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+
+import {
+  ago,
+  bytes,
+  compact,
+  dateTime,
+  duration,
+  number,
+  percent,
+  sentence,
+} from '../../node/console/app/lib/format.js';
+
+test('numbers keep their meaning at the edges', () => {
+  assert.equal(number('9223372036854775807'), '9,223,372,036,854,775,807');
+  assert.deepEqual([null, 0, 0.001, 12.31, 999_999].map(compact), ['–', '0', '<0.01', '12.3', '1M']);
+  assert.deepEqual([0, 999, 1536, 2 ** 30].map(bytes), ['0 B', '999 B', '1.5 KiB', '1 GiB']);
+  assert.deepEqual([0.25, 1500, 90_000, 3 * 86_400_000].map(duration), ['250 µs', '1.5 s', '2 min', '3 days']);
+  assert.equal(percent(0.125), '12.5%');
+});
+
+test('a time that no calendar has is shown as its number', () => {
+  assert.equal(dateTime(9e18), '9000000000000000000');
+  assert.deepEqual([ago(0, 60_000), ago(60_000, 0), ago(0, 500)], ['1 min ago', 'in 1 min', 'just now']);
+});
+
+test('a name at the start of a message keeps its case', () => {
+  assert.deepEqual(['the disk is full', 'log.dirs is empty'].map(sentence), ['The disk is full', 'log.dirs is empty']);
+});
