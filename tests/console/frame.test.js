@@ -12,7 +12,7 @@ after(() => node.stop());
 
 test('below a path prefix, each view loads, and changes reach the node', async (t) => {
   const prefix = '/tools/millstream/';
-  const proxy = await startProxy(node, { prefix, keepHost: false, fromDisk: Boolean(process.env.CONSOLE_FROM_DISK) });
+  const proxy = await startProxy(node, { prefix, keepHost: false });
   const page = await openConsole(t, proxy, '#/cluster/users');
   t.after(proxy.stop);
   const views = ROUTES.map(({ view }) => `${proxy.url}views/${view}`);
@@ -70,6 +70,24 @@ test('the page keeps its data while the node is dead, and recovers by itself', a
   const { partitions } = await node.api('GET', '/v1/cluster');
   assert.ok(partitions >= 7);
   await page.locator('.stat', { hasText: new RegExp(`^Partitions${partitions}$`) }).waitFor();
+});
+
+test('a node that hangs is noticed, and a view that could not load comes with the node', async (t) => {
+  const proxy = await startProxy(node);
+  const page = await openConsole(t, proxy, '#/cluster', { allowErrors: /ERR_CONNECTION|ERR_EMPTY/ });
+  await page.getByRole('row', { name: /Broker 1/ }).waitFor();
+  node.process.kill('SIGSTOP');
+  try {
+    await page.getByRole('alert').getByText('The node does not answer').waitFor();
+  } finally {
+    proxy.stop();
+    node.process.kill('SIGCONT');
+  }
+  await page.getByRole('link', { name: 'Access control' }).click();
+  await page.getByText('Waiting for the node').waitFor();
+  const again = await startProxy(node, { port: Number(new URL(proxy.url).port) });
+  t.after(again.stop);
+  await page.getByText('No access control entries').waitFor();
 });
 
 test('a hidden tab asks for nothing', async (t) => {

@@ -31,7 +31,7 @@ after(closeBrowser);
  */
 export async function openConsole(t, node, hash = '#/', { user, password, allowErrors } = {}) {
   browser ??= launchChromium();
-  const proxy = process.env.CONSOLE_FROM_DISK && node.dir ? await startProxy(node, { fromDisk: true }) : null;
+  const proxy = process.env.CONSOLE_FROM_DISK && node.dir ? await startProxy(node) : null;
   const options = { viewport: SIZES.wide, ignoreHTTPSErrors: true, reducedMotion: 'reduce', timezoneId: 'UTC' };
   const context = await (await browser).newContext(options);
   context.setDefaultTimeout(TIMEOUT_MS);

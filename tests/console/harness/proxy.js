@@ -13,7 +13,10 @@ const TYPES = { '.html': 'text/html', '.js': 'text/javascript', '.css': 'text/cs
  * `node` needs only a `url`. With `keepHost: false` the node gets its own address as the Host header, as from nginx
  * with its defaults. Returns the console's `url`, and `stop`.
  */
-export async function startProxy(node, { prefix = '/', fromDisk = false, keepHost = true, port = 0 } = {}) {
+export async function startProxy(
+  node,
+  { prefix = '/', fromDisk = Boolean(process.env.CONSOLE_FROM_DISK), keepHost = true, port = 0 } = {},
+) {
   const server = http.createServer((request, response) => {
     if (!`${request.url}/`.startsWith(prefix)) return response.writeHead(404).end();
     const path = `/${request.url.slice(prefix.length)}`;

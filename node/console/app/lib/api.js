@@ -3,6 +3,9 @@
 import { stored } from './storage.js';
 import { Store } from './store.js';
 
+/** After this time without an answer, a probe finds out whether the request is slow or the node hangs. */
+const PATIENCE_MS = 4000;
+
 export const token = new Store(stored('token'));
 /** False from a request that the node did not answer, until one that it did. */
 export const reachable = new Store(true);
@@ -49,6 +52,7 @@ export async function request(method, path, parameters, { body, headers, signal 
   const sentToken = token.value;
   const isRaw = body instanceof Blob || body instanceof ArrayBuffer || ArrayBuffer.isView(body);
   const isJson = body !== undefined && !isRaw;
+  const watchdog = setTimeout(probe, PATIENCE_MS);
   const response = await fetch(urlOf(path, parameters), {
     method,
     signal,
@@ -61,7 +65,9 @@ export async function request(method, path, parameters, { body, headers, signal 
       ...(sentToken && { authorization: `Bearer ${sentToken}` }),
       ...headers,
     },
-  }).catch((error) => lost(error, signal));
+  })
+    .finally(() => clearTimeout(watchdog))
+    .catch((error) => lost(error, signal));
   if (response.ok) {
     reachable.set(true);
     return response;
@@ -73,6 +79,13 @@ export async function request(method, path, parameters, { body, headers, signal 
   if (response.status === 401 && !headers?.authorization && sentToken === token.value) loginExpired.set(true);
   const message = refusal?.error ?? `the answer is ${response.status} ${response.statusText}`;
   throw new ApiError(response.status, message, refusal?.problems);
+}
+
+/** Finds out whether the node answers, and sets `reachable`. */
+export async function probe() {
+  const options = /** @type {const} */ ({ cache: 'no-store', signal: AbortSignal.timeout(PATIENCE_MS) });
+  const response = await fetch('healthz', options).catch(() => null);
+  reachable.set(response !== null && response.status < 500);
 }
 
 /** @param {unknown} error @param {AbortSignal} [signal] @returns {never} */

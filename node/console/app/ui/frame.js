@@ -1,7 +1,7 @@
 // The frame around all views: the navigation, the view of the current address, the login, and the banner about a node
 // that does not answer.
-import { ApiError, loginExpired } from '../lib/api.js';
-import { useActive, useReachable } from '../lib/load.js';
+import { ApiError, loginExpired, probe, reachable } from '../lib/api.js';
+import { useLoad, useReachable } from '../lib/load.js';
 import { address, href, loadView, navigate, parse } from '../lib/router.js';
 import { loadSession, session, sessionError } from '../lib/session.js';
 import { useStore } from '../lib/store.js';
@@ -25,7 +25,10 @@ export function Frame() {
   const { route, section, params, query } = parse(useStore(address));
   // The view loads beside the session.
   const loaded = useView(route);
-  useRetry(!isReachable || (!current && error !== null));
+  useLoad(isReachable ? null : probe, [], { every: RETRY_MS });
+  useLoad(!current && error ? loadSession : null, [], { every: RETRY_MS });
+  // The user's permissions may have changed meanwhile.
+  useEffect(() => void (current && loadSession()), [section]);
   const home = current && sectionsOf(current)[0].id;
   const isLoggedIn = current?.login === 'none' || Boolean(current?.user);
   const isRedirected = isLoggedIn && section === '' && home !== '';
@@ -60,14 +63,11 @@ function NoSession({ error }) {
   <//>`;
 }
 
-/** Asks for the session until the node answers. @param {boolean} isNeeded */
-function useRetry(isNeeded) {
-  const isActive = useActive();
-  useEffect(() => {
-    if (!isNeeded || !isActive) return;
-    const timer = setInterval(loadSession, RETRY_MS);
-    return () => clearInterval(timer);
-  }, [isNeeded, isActive]);
+/** A browser remembers that a module has failed to load, until the page is loaded again. @param {Error} error */
+async function failedView(error) {
+  await probe();
+  if (reachable.value) return { error };
+  return { error: new ApiError(0, 'this view loads as soon as the node answers') };
 }
 
 /** @param {Route | undefined} route */
@@ -76,10 +76,7 @@ function useView(route) {
   useEffect(() => {
     if (!route) return;
     loadView(route)
-      .then(
-        (view) => ({ view }),
-        (error) => ({ error }),
-      )
+      .then((view) => ({ view }), failedView)
       .then((loaded) => setViews((others) => ({ ...others, [route.view]: loaded })));
   }, [route]);
   return (route && views[route.view]) ?? {};
@@ -88,13 +85,15 @@ function useView(route) {
 /** @param {ViewProps & {route?: Route, loaded: ReturnType<typeof useView>}} props */
 function View({ route, loaded, params, query }) {
   const [crash] = useErrorBoundary((error) => reportError(error));
-  useEffect(() => scrollTo(0, 0), []);
+  useEffect(() => void scrollTo(0, 0), []);
+  const canLoadAgain = useReachable() && loaded.error instanceof ApiError;
+  useEffect(() => void (canLoadAgain && location.reload()), [canLoadAgain]);
   if (!route) {
     const home = html`<${Button} href="#/">Go to the start<//>`;
     return html`<${Page} title="Not found"><${Empty} title="There is no such page" actions=${home} /><//>`;
   }
   const error = crash ?? loaded.error;
-  // A browser remembers that a module has failed to load, until the page is loaded again.
-  if (error) return html`<${Page} title="Error"><${ErrorState} error=${error} retry=${() => location.reload()} /><//>`;
+  if (error)
+    return html`<${Page} title="Not available"><${ErrorState} error=${error} retry=${() => location.reload()} /><//>`;
   return loaded.view ? html`<${loaded.view} params=${params} query=${query} />` : html`<${Loading} />`;
 }

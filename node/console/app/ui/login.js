@@ -19,7 +19,7 @@ export function Login({ session }) {
     run(user.trim(), password);
   }
   const form = html`<p class="muted">
-      ${session.user ? 'Your login has expired. Log in again to continue where you were.' : 'Use your user of this cluster.'}
+      ${session.user ? 'Your login has expired. Log in again to continue where you were.' : 'Enter a user of this cluster and its password.'}
     </p>
     <${Input} label="User" name="user" autocomplete="username" required autofocus=${!session.user} value=${user} onChange=${setUser} />
     <${Input}
