@@ -1,4 +1,5 @@
 //! The routes that an editor uses: the applied file, its version, uploads without a hash, and trials of a stage.
+#![expect(clippy::unwrap_used, reason = "a test may panic, also outside its #[test] function")]
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
