@@ -1,0 +1,117 @@
+// Shows a record: JSON as a tree, text as it is, and other bytes in hex. Its styles are in views/records/records.css.
+import { bytes as formatBytes, count } from '../lib/format.js';
+import { bytesOf, download, hexDump, hexOf, payloadOf, visible } from '../lib/payload.js';
+import { html, useMemo, useState } from '../vendor/preact.js';
+import { Button, CopyButton, Segmented } from './button.js';
+import { highlighted, isJson, JsonTree } from './json-tree.js';
+
+/** @typedef {import('../lib/payload.js').Payload} Payload */
+/** @typedef {import('../lib/payload.js').KeyAndValue} KeyAndValue */
+/** @typedef {KeyAndValue & {headers?: KeyAndValue[]}} AnyRecord */
+
+/** The parts that are shown before the user asks for more. */
+const PREVIEW_CHARACTERS = 240;
+const TEXT_CHARACTERS = 8192;
+const HEX_BYTES = 512;
+const HEADERS = 20;
+
+/** The beginning of a payload, without line breaks. @param {{payload: Payload, length?: number}} props */
+export function Preview({ payload, length = PREVIEW_CHARACTERS }) {
+  if (payload === null) return html`<i class="muted">null</i>`;
+  if (payload.length === 0) return html`<i class="muted">empty</i>`;
+  if (typeof payload !== 'string') {
+    const head = payload.subarray(0, length / 3);
+    return html`<span class="payload-tag">hex</span>${hexOf(head)}${head.length < payload.length && '…'}`;
+  }
+  const head = visible(payload.slice(0, length).replace(/\s*\n\s*/g, ' '));
+  return html`${/^\s*[[{]/.test(head) ? highlighted(head) : head}${payload.length > length && '…'}`;
+}
+
+/** @param {{payload: NonNullable<Payload>, isHex: boolean}} props */
+function Plain({ payload, isHex }) {
+  const [shown, setShown] = useState(isHex ? HEX_BYTES : TEXT_CHARACTERS);
+  const all = isHex ? bytesOf(payload) : payload;
+  const width = matchMedia('(max-width: 720px)').matches ? 8 : 16;
+  const text = typeof all === 'string' ? visible(all.slice(0, shown)) : hexDump(all.subarray(0, shown), width);
+  return html`<pre class="code-block ${isHex ? 'hex' : ''}">${text}</pre>
+    ${
+      all.length > shown &&
+      html`<div class="row">
+        <${Button} small onClick=${() => setShown(shown * 4)}>Show more<//>
+        <span class="muted small">${count(all.length - shown, isHex ? 'more byte' : 'more character')}</span>
+      </div>`
+    }`;
+}
+
+/** A whole payload, in the form that the user chooses. @param {{label: string, payload: Payload}} props */
+export function PayloadView({ label, payload }) {
+  const [chosen, choose] = useState('');
+  const { forms, size } = useMemo(() => {
+    const isText = typeof payload === 'string';
+    const forms = [...(isText && isJson(payload) ? ['JSON'] : []), ...(isText ? ['Text'] : []), 'Hex'];
+    return { forms, size: payload === null ? 0 : bytesOf(payload).length };
+  }, [payload]);
+  if (payload === null || size === 0) {
+    const note = payload === null ? 'null (a tombstone)' : 'empty (0 bytes)';
+    return html`<div class="payload" role="group" aria-label=${label}>
+      <div class="row payload-header"><b>${label}</b></div>
+      <p class="code-block mono"><i class="muted">${payload === null && label !== 'Value' ? 'null' : note}</i></p>
+    </div>`;
+  }
+  const form = forms.includes(chosen) ? chosen : forms[0];
+  const name = label.toLowerCase();
+  const save = () => download(`${name}.${{ JSON: 'json', Text: 'txt' }[forms[0]] ?? 'bin'}`, new Blob([payload]));
+  return html`<div class="payload" role="group" aria-label=${label}>
+    <div class="row payload-header">
+      <b>${label}</b><span class="muted small grow">${formatBytes(size)}${forms.length === 1 && ', not UTF-8'}</span>
+      ${
+        forms.length > 1 &&
+        html`<${Segmented} label="Form of the ${name}" value=${form} options=${forms.map((of) => [of, of])} onChange=${choose} />`
+      }
+      <${CopyButton} label="Copy the ${name}" text=${() => (typeof payload === 'string' ? payload : hexOf(payload))} />
+      <${Button} kind="ghost" small icon="download" label="Download the ${name}" onClick=${save} />
+    </div>
+    ${form === 'JSON' ? html`<${JsonTree} text=${payload} />` : html`<${Plain} key=${form} payload=${payload} isHex=${form === 'Hex'} />`}
+  </div>`;
+}
+
+/** A key or a header: in a line if it is short. @param {{label: string, payload: Payload}} props */
+function Short({ label, payload }) {
+  const isLong = payload !== null && (payload.length > 80 || (typeof payload === 'string' && payload.includes('\n')));
+  const [isOpen, setOpen] = useState(false);
+  if (isOpen) return html`<${PayloadView} label=${label} payload=${payload} />`;
+  return html`<span class="mono"><${Preview} payload=${payload} /></span>
+    ${isLong && html`<button type="button" class="json-more" onClick=${() => setOpen(true)}>Show all</button>`}`;
+}
+
+/** @param {{record: AnyRecord, facts?: [string, Children][]}} props `facts` are shown before the key */
+export function RecordView({ record, facts = [] }) {
+  const [shown, setShown] = useState(HEADERS);
+  const value = useMemo(() => payloadOf(record, 'value'), [record]);
+  const { headers = [] } = record;
+  return html`<div class="record">
+    <div class="record-parts">
+      <${PayloadView} label="Value" payload=${value} />
+      <div class="stack tight record-facts">
+        <dl class="facts">
+          ${facts.map(([name, fact]) => html`<dt>${name}</dt><dd>${fact}</dd>`)}
+          <dt>Key</dt>
+          <dd><${Short} label="Key" payload=${payloadOf(record, 'key')} /></dd>
+          <dt>Headers</dt>
+          <dd>${headers.length || html`<span class="muted">none</span>`}</dd>
+        </dl>
+        ${
+          headers.length > 0 &&
+          html`<dl class="facts record-headers">
+            ${headers.slice(0, shown).map(
+              (header) =>
+                html`<dt class="mono"><${Preview} payload=${payloadOf(header, 'key')} /></dt>
+                  <dd><${Short} label="Header" payload=${payloadOf(header, 'value')} /></dd>`,
+            )}
+          </dl>`
+        }
+        ${headers.length > shown && html`<div><${Button} small onClick=${() => setShown(shown * 5)}>Show more headers<//></div>`}
+      </div>
+    </div>
+  </div>`;
+}

@@ -1,0 +1,82 @@
+// Asks before dead letters are replayed or dismissed, and lets the user correct one.
+import { post } from '../../lib/api.js';
+import { count } from '../../lib/format.js';
+import { Checkbox, Dialog, Notice, toast } from '../../ui.js';
+import { html, useEffect, useState } from '../../vendor/preact.js';
+import { DraftForm, draftOf, recordOf } from '../records/draft.js';
+
+/**
+ * Selects one letter, those of a cause, or all.
+ * @typedef {object} Task
+ * @property {Api<'DeadLetter'>} [letter] with its whole record
+ * @property {Api<'LetterCause'>} [cause]
+ * @property {boolean} [dismiss]
+ * @property {boolean} [corrects]
+ */
+
+/** @param {string} name @param {Task} task */
+function titleOf(name, { letter, cause, dismiss, corrects }) {
+  const verb = dismiss ? 'Dismiss' : corrects ? 'Correct and replay' : 'Replay';
+  if (letter) return `${verb} letter ${letter.record.partition}/${letter.record.offset} of ${name}`;
+  return `${verb} ${cause ? 'these letters' : 'all letters'} of ${name}`;
+}
+
+/** @param {{name: string, task: Task, onClose: () => void, onChanged: () => void}} props */
+export function ReplayDialog({ name, task, onClose, onChanged }) {
+  const { letter, cause, dismiss = false, corrects } = task;
+  const [draft, setDraft] = useState(() => corrects && draftOf(letter?.record));
+  const [newTimes, setNewTimes] = useState(false);
+  const [done, setDone] = useState(0);
+  const [abort] = useState(() => new AbortController());
+  useEffect(() => () => abort.abort(), []);
+
+  async function run() {
+    const request = {
+      letter: letter && { partition: letter.record.partition, offset: letter.record.offset },
+      cause: cause?.id,
+      record: draft ? recordOf(draft) : undefined,
+      again: Boolean(letter?.is_done),
+      dismiss,
+      new_timestamps: newTimes,
+    };
+    let [letters, unreplayable] = [0, 0];
+    /** @type {string | null | undefined} */
+    let cursor;
+    try {
+      do {
+        const outcome = await post('/v1/dead-letters/{name}/replay', { name }, { ...request, cursor }, abort);
+        letters += Object.values(outcome.to).reduce((sum, written) => sum + written, outcome.dismissed);
+        unreplayable += outcome.unreplayable;
+        setDone(letters);
+        cursor = outcome.cursor;
+      } while (cursor);
+    } finally {
+      onChanged();
+    }
+    toast(`${dismiss ? 'Dismissed' : 'Replayed'} ${count(letters, 'letter')}`);
+    if (unreplayable > 0) toast(`Passed over ${count(unreplayable, 'letter')} without a whole record`, 'warning');
+  }
+
+  const target = letter?.error ? html`<b>${letter.error.topic}</b>` : 'the topics that they came from';
+  const effect = dismiss
+    ? `A later replay passes over ${letter ? 'this letter' : 'these letters'}. Nothing is deleted from the topic.`
+    : html`${letter ? 'The record goes' : 'The records that wait go'} back to ${target}, where every reader gets${' '}
+      ${letter ? 'it' : 'them'} again. A record that fails again becomes a new letter.`;
+  return html`<${Dialog}
+    wide=${corrects}
+    title=${titleOf(name, task)}
+    action=${dismiss ? 'Dismiss' : 'Replay'}
+    danger=${dismiss}
+    onSubmit=${run}
+    onClose=${onClose}
+    footer=${done > 0 && html`<span class="grow muted" role="status">${count(done, 'letter')} so far</span>`}
+  >
+    ${cause && html`<${Notice} title=${count(cause.letters, 'letter')}>${cause.reason}<//>`}
+    ${corrects && letter?.error && html`<${Notice} tone="danger">${letter.error.reason}<//>`}
+    ${letter?.is_done && html`<${Notice} tone="warning">This letter was replayed or dismissed before.<//>`}
+    ${letter?.incomplete && !dismiss && html`<${Notice} tone="warning">This is not the whole record: ${letter.incomplete}.<//>`}
+    <p class="dialog-text">${effect}</p>
+    ${draft && html`<${DraftForm} draft=${draft} onChange=${setDraft} />`}
+    ${!dismiss && html`<${Checkbox} label="Use the present time in place of the original one" checked=${newTimes} onChange=${setNewTimes} />`}
+  <//>`;
+}

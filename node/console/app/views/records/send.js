@@ -1,0 +1,73 @@
+// Sends a new record, a changed copy of one, or the records of a file.
+import { post } from '../../lib/api.js';
+import { count } from '../../lib/format.js';
+import { Checkbox, Dialog, Field, Segmented, Select, toast } from '../../ui.js';
+import { html, useState } from '../../vendor/preact.js';
+import { DraftForm, draftOf, recordOf } from './draft.js';
+
+const SOURCES = [
+  ['record', 'One record'],
+  ['file', 'A file'],
+];
+
+/** @param {Api<'Topic'> | undefined} topic */
+export const maySend = (topic) => topic?.kind === 'topic' && topic.allowed.includes('WRITE');
+
+/**
+ * @param {{name: string, partitions: number, record?: Api<'TopicRecord'>, onClose: () => void, onSent?: () => void}} props
+ */
+export function SendDialog({ name, partitions, record, onClose, onSent }) {
+  const [original] = useState(() => draftOf(record));
+  const [draft, setDraft] = useState(original);
+  const [source, setSource] = useState('record');
+  const [file, setFile] = useState(/** @type {File | undefined} */ (undefined));
+  const [isExport, setExport] = useState(false);
+  const [chosen, choose] = useState(/** @type {string | null} */ (null));
+  // A copy goes to the partition of its original, unless it has another key.
+  const partition = chosen ?? (record && draft.key === original.key ? String(record.partition) : '');
+
+  async function send() {
+    const format = source === 'record' || isExport ? 'records' : 'values';
+    const body = source === 'record' ? new Blob([JSON.stringify(recordOf(draft))]) : file;
+    const { records } = await post('/v1/topics/{name}/records', { name, format, partition: partition || null }, body);
+    const [first] = records;
+    toast(
+      records.length === 1
+        ? `Sent to partition ${first.partition} at offset ${first.offset}`
+        : `Sent ${count(records.length, 'record')}`,
+    );
+    onSent?.();
+  }
+  /** @param {{currentTarget: HTMLInputElement}} event */
+  const pick = ({ currentTarget }) => setFile(currentTarget.files?.[0]);
+  const options = Array.from({ length: partitions }, (_, at) => String(at));
+
+  return html`<${Dialog}
+    wide
+    title=${record ? `Resend to ${name}` : `Send to ${name}`}
+    action="Send"
+    disabled=${source === 'file' && !file}
+    onSubmit=${send}
+    onClose=${onClose}
+  >
+    ${
+      record
+        ? html`<p class="muted">This sends a new record with the present time. The original stays in the topic.</p>`
+        : html`<div><${Segmented} label="Source" value=${source} options=${SOURCES} onChange=${setSource} /></div>`
+    }
+    ${
+      source === 'record'
+        ? html`<${DraftForm} draft=${draft} onChange=${setDraft} />`
+        : html`<${Field} label="JSON or JSON lines" hint="Each document becomes the value of a record. At most 8 MiB.">
+              ${(/** @type {object} */ attributes) => html`<input type="file" onChange=${pick} ...${attributes} />`}
+            <//>
+            <${Checkbox} label="The file is an export, with keys, headers, times and partitions" checked=${isExport} onChange=${setExport} />`
+    }
+    ${
+      partitions > 1 &&
+      html`<div class="row">
+        <${Select} label="Partition" value=${partition} options=${[['', 'Automatic'], ...options]} onChange=${choose} />
+      </div>`
+    }
+  <//>`;
+}
