@@ -5,7 +5,7 @@ import { useLoad, useReachable } from '../lib/load.js';
 import { address, href, loadView, navigate, parse } from '../lib/router.js';
 import { loadSession, session, sessionError } from '../lib/session.js';
 import { useStore } from '../lib/store.js';
-import { html, useEffect, useErrorBoundary, useState } from '../vendor/preact.js';
+import { html, useEffect, useErrorBoundary, useLayoutEffect, useState } from '../vendor/preact.js';
 import { Button } from './button.js';
 import { Login } from './login.js';
 import { Navigation, sectionsOf } from './navigation.js';
@@ -73,7 +73,7 @@ async function failedView(error) {
 /** @param {Route | undefined} route */
 function useView(route) {
   const [views, setViews] = useState(/** @type {Record<string, {view?: unknown, error?: Error}>} */ ({}));
-  useEffect(() => {
+  useLayoutEffect(() => {
     if (!route) return;
     loadView(route)
       .then((view) => ({ view }), failedView)
