@@ -25,7 +25,8 @@ const ASK: &str = "ask an administrator, who sees all pipelines and topics";
 /// The fields of answers that have messages, or names of topics between stages.
 const TEXT_FIELDS: [&str; 6] = ["error", "message", "remedy", "warnings", "held_back_by", "rewritten"];
 /// The texts after which a word is the name of a pipeline.
-const BEFORE_PIPELINE: [&str; 4] = ["pipeline ", "pipeline \"", "flush ", "delete "];
+const BEFORE_PIPELINE: [&str; 7] =
+    ["pipeline ", "pipeline \"", "flush ", "delete ", "pause ", "resume ", "reset "];
 /// The texts after which a word is a name of any kind. Elsewhere, a word that has only letters is English.
 const BEFORE_NAME: [&str; 5] = ["\"", "topic ", "group: ", "write to ", "writes to "];
 
@@ -170,6 +171,10 @@ mod tests {
             (r#"by way of pipeline "hr.pay" and "bank""#, r#"by way of pipeline "(hidden)" and "(hidden)""#),
             ("records-3, in which bank/count lags", "(hidden), in which (hidden) lags"),
             ("run `millstream pipeline flush bank` first", "run `millstream pipeline flush (hidden)` first"),
+            (
+                "`pipeline pause bank`, `pipeline resume bank`",
+                "`pipeline pause (hidden)`, `pipeline resume (hidden)`",
+            ),
             ("topic records also has records of others", "topic (hidden) also has records of others"),
             ("to count the records of shop/count", "to count the records of shop/count"),
             ("records", "(hidden)"),
