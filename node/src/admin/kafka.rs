@@ -60,7 +60,13 @@ impl From<ClientError> for Refused {
 
 impl From<CallError> for Refused {
     fn from(error: CallError) -> Self {
-        ClientError::from(error).into()
+        match error {
+            CallError::Encode { .. } => refused(
+                StatusCode::UNPROCESSABLE_ENTITY,
+                "a name or a value is too long: Kafka's protocol takes texts of up to 32,767 bytes",
+            ),
+            error => ClientError::from(error).into(),
+        }
     }
 }
 
