@@ -5,16 +5,15 @@ import { useLoad, usePoll } from '../../lib/load.js';
 import { href, navigate } from '../../lib/router.js';
 import { useSession } from '../../lib/session.js';
 import { Async, Button, Card, Confirm, Dialog, Notice, Page, Stat, Stats, toast } from '../../ui.js';
-import { HistoryChart } from '../../ui/history-chart.js';
+import { HISTORY_MS, HistoryChart } from '../../ui/history-chart.js';
 import { html, useState } from '../../vendor/preact.js';
 import { SilentBrokers } from '../topics/lists.js';
 import { Members, Offsets } from './details.js';
 import { exactly } from './exact.js';
 import { ResetGroup } from './reset.js';
-import { GroupState } from './table.js';
+import { GroupState, NO_NAME } from './table.js';
 
 const POLL_MS = 3000;
-const HISTORY_POLL_MS = 10_000;
 
 /** @param {ViewProps} props */
 export default function GroupView({ params: { group: name } }) {
@@ -28,7 +27,7 @@ export default function GroupView({ params: { group: name } }) {
     ${may('READ') && html`<${Button} icon="undo" onClick=${() => setDialog('reset')}>Reset offsets<//>`}
     ${may('DELETE') && html`<${Button} icon="trash" onClick=${() => setDialog('delete')}>Delete group<//>`}`;
   const badges = group.data && html`<${GroupState} state=${group.data.state} />`;
-  return html`<${Page} title=${name} crumbs=${[['Groups', href('groups')]]} badges=${badges} actions=${actions}>
+  return html`<${Page} title=${name || NO_NAME} crumbs=${[['Groups', href('groups')]]} badges=${badges} actions=${actions}>
     <${Async} of=${group}>
       ${(/** @type {Api<'Group'>} */ data) => html`
         <${SilentBrokers} brokers=${data.silent_brokers}>The lag in some partitions is not known.<//>
@@ -65,7 +64,7 @@ function Figures({ group: { lag, members, partitions, protocol, coordinator } })
 
 /** @param {{group: string}} props */
 function LagCurve({ group }) {
-  const history = usePoll('/v1/history', { group }, { every: HISTORY_POLL_MS });
+  const history = usePoll('/v1/history', { group }, { every: HISTORY_MS });
   return html`<${Card} title="Lag over time">
     <${Async} of=${history}>
       ${(/** @type {Api<'History'>} */ data) =>

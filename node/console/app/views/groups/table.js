@@ -12,6 +12,12 @@ const STATES = {
   CompletingRebalance: ['warning', 'Rebalancing'],
 };
 
+/** Kafka allows a group whose name is empty. */
+export const NO_NAME = '(no name)';
+
+/** The router ignores one slash at the end. @param {string} name */
+const addressOf = (name) => (name ? href('groups', name) : href('groups', '', ''));
+
 /** @param {{state: string}} props */
 export function GroupState({ state }) {
   const [tone, text] = STATES[state] ?? ['neutral', state];
@@ -28,7 +34,7 @@ function lagOf({ lag, topics }) {
 export function GroupTable({ groups, brief }) {
   /** @type {(import('../../ui/table.js').Column<Api<'ListedGroup'>> | false)[]} */
   const columns = [
-    { label: 'Group', cell: (group) => group.name || '(no name)' },
+    { label: 'Group', cell: (group) => group.name || NO_NAME },
     { label: 'State', cell: (group) => html`<${GroupState} state=${group.state} />` },
     !brief && {
       label: 'Topics',
@@ -52,6 +58,6 @@ export function GroupTable({ groups, brief }) {
     columns=${columns}
     rows=${groups}
     rowKey=${(/** @type {Api<'ListedGroup'>} */ group) => group.name}
-    href=${(/** @type {Api<'ListedGroup'>} */ group) => href('groups', group.name)}
+    href=${(/** @type {Api<'ListedGroup'>} */ group) => addressOf(group.name)}
   />`;
 }

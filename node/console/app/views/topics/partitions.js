@@ -4,7 +4,7 @@ import { usePoll } from '../../lib/load.js';
 import { href } from '../../lib/router.js';
 import { useSession } from '../../lib/session.js';
 import { Async, Badge, Button, Card, Notice, Stat, Stats, Table, TopicPage } from '../../ui.js';
-import { HistoryChart } from '../../ui/history-chart.js';
+import { HISTORY_MS, HistoryChart } from '../../ui/history-chart.js';
 import { html, useState } from '../../vendor/preact.js';
 import { TopicBadges } from './badges.js';
 import { AddPartitions } from './grow.js';
@@ -12,7 +12,6 @@ import { LIST_POLL_MS, SilentBrokers } from './lists.js';
 import { TopicGroups, TopicStages } from './uses.js';
 
 const PAGE_SIZE = 25;
-const HISTORY_POLL_MS = 10_000;
 
 /** @param {ViewProps} props */
 export default function Partitions({ params: { topic: name } }) {
@@ -83,7 +82,7 @@ function PartitionTable({ topic: { partitions } }) {
 
 /** @param {{topic: string}} props */
 function Traffic({ topic }) {
-  const history = usePoll('/v1/history', { topic }, { every: HISTORY_POLL_MS });
+  const history = usePoll('/v1/history', { topic, partial: true }, { every: HISTORY_MS });
   return html`<${Card} title="Records per second">
     <${Async} of=${history}>
       ${(/** @type {Api<'History'>} */ data) => {
