@@ -96,7 +96,7 @@ test('all brokers are asked, and one that hangs makes only its part unknown', as
   const brokers = readdirSync(tasks).flatMap(
     (task) => readFileSync(`${tasks}/${task}/children`, 'utf8').match(/\d+/g) ?? [],
   );
-  const last = Math.max(...brokers.map(Number));
+  const last = Number(brokers.at(-1));
   t.after(() => {
     process.kill(last, 'SIGCONT');
     return cluster.stop();

@@ -100,7 +100,7 @@ test('a topic is created, changed and deleted', async (t) => {
   await press('Change max.message.bytes');
   await dialog.getByLabel('Value').fill('2MiB');
   await dialog.getByLabel('Value').press('Enter');
-  await page.getByRole('cell', { name: '2097152 2 MiB' }).waitFor();
+  await page.getByRole('cell', { name: '2097152 (2 MiB)' }).waitFor();
   assert.deepEqual(await settingsOf('new'), { 'retention.bytes': '9007199254740993', 'max.message.bytes': '2097152' });
 
   for (const topic of ['orders', 'new']) {

@@ -20,7 +20,7 @@ export function SettingValue({ name, value }) {
   if (!value) return html`<span class="muted">${NONE}</span>`;
   const isUnlimited = value === LONG_MAX || (value === '-1' && name.startsWith('retention.'));
   const words = isUnlimited ? 'no limit' : Number(value) >= 1000 && unitOf(name)?.format(Number(value));
-  return html`<span class="mono">${value}</span>${words && html` <span class="muted nowrap">${words}</span>`}`;
+  return html`<span class="mono">${value}</span>${words && html` <span class="muted nowrap">(${words})</span>`}`;
 }
 
 /** @param {{topic: string, setting: Api<'TopicSetting'>, onChanged: () => void, onClose: () => void}} props */
