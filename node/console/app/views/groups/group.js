@@ -33,7 +33,7 @@ export default function GroupView({ params: { group: name } }) {
         <${SilentBrokers} brokers=${data.silent_brokers}>The lag in some partitions is not known.<//>
         ${data.stage && html`<${StageNotice} ...${data.stage} />`}
         <${Figures} group=${data} />
-        ${!worker && html`<${LagCurve} group=${name} />`}
+        ${!worker && name && html`<${LagCurve} group=${name} />`}
         <${Offsets} group=${data} />
         <${Members} group=${data} />
         ${dialog && html`<${Change} kind=${dialog} group=${data} onChanged=${group.refresh} onClose=${() => setDialog('')} />`}`}
