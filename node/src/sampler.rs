@@ -64,8 +64,11 @@ fn add_lags(sample: &mut Sample, readings: &Readings, stages: &[StageStatus]) {
     sample.set(Metric::StageLag, "", "", total);
     let of_stages: BTreeSet<&str> = stages.iter().map(|stage| stage.group.as_str()).collect();
     let mut others = 0.0;
+    // The limit may have cut off some topics of the last group.
+    let cut_group = readings.lags.last().filter(|_| readings.has_more_lags).map(|last| &last.0);
     for (group, topic, lag) in &readings.lags {
-        sample.set(Metric::GroupLag, group, topic, lag.unwrap_or(-1) as f64);
+        let known = lag.filter(|_| Some(group) != cut_group);
+        sample.set(Metric::GroupLag, group, topic, known.unwrap_or(-1) as f64);
         if !of_stages.contains(group.as_str()) {
             others += lag.unwrap_or(0) as f64;
         }
