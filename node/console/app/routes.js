@@ -12,8 +12,8 @@ export const ROUTES = [
   { path: '', view: 'overview/overview.js', styles: ['overview'] },
 
   { path: 'pipelines', view: 'pipelines/list.js', styles: ['pipelines'] },
-  { path: 'pipelines/:pipeline', view: 'pipelines/graph.js', styles: ['pipelines', 'editor'] },
-  { path: 'pipelines/:pipeline/stages/:stage', view: 'pipelines/graph.js', styles: ['pipelines', 'editor'] },
+  { path: 'pipelines/:pipeline', view: 'pipelines/graph.js', styles: ['pipelines', 'editor', 'records'] },
+  { path: 'pipelines/:pipeline/stages/:stage', view: 'pipelines/graph.js', styles: ['pipelines', 'editor', 'records'] },
 
   { path: 'pipelines/new', view: 'editor/edit.js', styles: ['editor'] },
   { path: 'pipelines/:pipeline/edit', view: 'editor/edit.js', styles: ['editor'] },

@@ -1,6 +1,6 @@
 // The overview: problems with their remedies, the last hour, and the pipelines.
 import { count } from '../../lib/format.js';
-import { usePoll } from '../../lib/load.js';
+import { useGet, usePoll } from '../../lib/load.js';
 import { useSession } from '../../lib/session.js';
 import { Async, Card, Page } from '../../ui.js';
 import { HISTORY_MS } from '../../ui/history-chart.js';
@@ -14,12 +14,16 @@ import { Welcome } from './welcome.js';
 const STATUS_MS = 3000;
 /** The health of a cluster looks at all its partitions. */
 const CLUSTER_MS = 5000;
+const OWN_TOPICS_MAX = 10;
 
 export default function Overview() {
   const { may, worker } = useSession();
   const status = useLiveStatus(STATUS_MS);
   const cluster = usePoll(may.describe_cluster && !worker ? '/v1/cluster' : null, {}, { every: CLUSTER_MS });
   const history = usePoll('/v1/history', { partial: true }, { every: HISTORY_MS });
+  // The status also counts the node's own topics, such as those that a removed demo has needed.
+  const mayBeEmpty = status.data?.pipelines.length === 0 && status.data.topics > 0 && status.data.topics <= OWN_TOPICS_MAX;
+  const topics = useGet(mayBeEmpty ? '/v1/topic-list' : null, { limit: 1 });
 
   /** @param {import('../pipelines/meter.js').LiveStatus} status */
   function content(status) {
@@ -31,7 +35,7 @@ export default function Overview() {
     ];
     const hasPipelines = status.pipelines.length > 0;
     const welcome = !hasPipelines && !worker && html`<${Welcome} kafka=${status.kafka} />`;
-    const isEmpty = status.topics === 0;
+    const isEmpty = status.topics === 0 || topics.data?.total === 0;
     return html`<${Problems} problems=${problemsOf(status, cluster.data)} summary=${summary.filter(Boolean).join(' · ')} />
       ${isEmpty && welcome}
       <${Async} of=${history}>${(/** @type {Api<'History'>} */ history) => html`<${Charts} history=${history} />`}<//>
@@ -39,6 +43,6 @@ export default function Overview() {
       ${hasPipelines && html`<${Card} flush title="Pipelines"><${PipelineTable} status=${status} pageSize=${10} /><//>`}`;
   }
   // The verdict waits for the cluster's health, so that "all is well" never turns out to be premature.
-  const loaded = { ...status, data: cluster.loading ? undefined : status.data };
+  const loaded = { ...status, data: cluster.loading || topics.loading ? undefined : status.data };
   return html`<${Page} title="Overview"><${Async} of=${loaded}>${content}<//><//>`;
 }

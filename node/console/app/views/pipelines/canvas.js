@@ -4,6 +4,7 @@ import { useWidth } from '../../ui/chart.js';
 import { html, useEffect, useMemo, useState } from '../../vendor/preact.js';
 import { Edges } from './edges.js';
 import { layOut } from './layout.js';
+import { Minimap } from './minimap.js';
 import { PartNode, TopicNode } from './nodes.js';
 import { MARGIN, READABLE, useViewport } from './viewport.js';
 
@@ -26,9 +27,16 @@ const ZOOM_STEP = 1.25;
 /** @type {Record<string, [x: number, y: number]>} */
 const ARROWS = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] };
 
-/** Returns the id of the nearest node in a direction. @param {Box[]} boxes @param {number} from @param {[number, number]} direction */
-function neighbour(boxes, from, [right, down]) {
-  const distances = boxes.map((box) => {
+/**
+ * Returns the id of the nearest node in a direction. Along the flow, it follows an edge.
+ * @param {Api<'Graph'>} graph @param {import('./layout.js').Layout} layout @param {number} from
+ * @param {[number, number]} direction
+ */
+function neighbour({ edges }, { boxes, isVertical }, from, [right, down]) {
+  const along = isVertical ? down : right;
+  const linked = edges.flatMap((edge) => (along > 0 && edge.from === from ? edge.to : along < 0 && edge.to === from ? edge.from : []));
+  const distances = boxes.map((box, id) => {
+    if (linked.length > 0 && !linked.includes(id)) return Infinity;
     const [x, y] = [box.x - boxes[from].x, box.y - boxes[from].y];
     const ahead = x * right + y * down;
     return ahead > 1 ? ahead + 2 * Math.abs(x * down + y * right) : Infinity;
@@ -60,16 +68,16 @@ function Drawing({ graph, parts, selected, onFiles, layout, width }) {
   });
   const [current, setCurrent] = useState(first);
   const scale = Math.min((width - 2 * MARGIN) / layout.width, 1);
-  const wanted = layout.height * (scale < READABLE ? 0.85 : scale) + 2 * MARGIN + (isVertical ? 16 : 48);
-  const height = Math.round(Math.max(Math.min(wanted, isVertical ? innerHeight - 220 : innerHeight * 0.62), HEIGHT_MIN));
-  const { view, isWhole, handlers, zoom, reveal, fitAll } = useViewport(layout, { width, height }, boxes[first]);
+  const wanted = layout.height * (scale < READABLE ? 0.85 : scale) + 2 * MARGIN + 48;
+  const height = Math.round(Math.max(Math.min(wanted, isVertical ? innerHeight - 180 : innerHeight * 0.62), HEIGHT_MIN));
+  const { view, isWhole, handlers, zoom, reveal, centre, fitAll } = useViewport(layout, { width, height }, boxes[first]);
   useEffect(() => void (selected !== undefined && reveal(boxes[selected])), [selected]);
 
   /** @param {KeyboardEvent & {currentTarget: Element}} event */
   function onKeyDown(event) {
     if (event.ctrlKey || event.metaKey || event.altKey) return;
     if (event.key in ARROWS) {
-      const next = event.currentTarget.querySelector(`[data-node="${neighbour(boxes, current, ARROWS[event.key])}"]`);
+      const next = event.currentTarget.querySelector(`[data-node="${neighbour(graph, layout, current, ARROWS[event.key])}"]`);
       if (next instanceof SVGElement) next.focus({ preventScroll: true });
     } else if (event.key === '+' || event.key === '=') zoom(ZOOM_STEP);
     else if (event.key === '-') zoom(1 / ZOOM_STEP);
@@ -111,6 +119,7 @@ function Drawing({ graph, parts, selected, onFiles, layout, width }) {
     >
       <g transform="translate(${view.x.toFixed(1)} ${view.y.toFixed(1)}) scale(${view.scale.toFixed(4)})">${content}</g>
     </svg></div>
+    ${!isWhole && html`<${Minimap} frame=${{ width, height }} onPoint=${centre} ...${{ layout, parts, view }} />`}
     <div class="graph-tools" role="group" aria-label="Zoom">
       <${Button} small kind="ghost" icon="minus" label="Zoom out" onClick=${() => zoom(1 / ZOOM_STEP)} />
       <${Button} small kind="ghost" icon="plus" label="Zoom in" onClick=${() => zoom(ZOOM_STEP)} />

@@ -22,7 +22,7 @@ export function RemoveDemo({ pipeline }) {
     toast(kept.length > 0 ? `Removed the demo. Other pipelines use ${kept.join(', ')}` : 'Removed the demo');
     navigate(href());
   }
-  return html`<${Button} kind="ghost" onClick=${() => setAsking(true)}>Remove the demo<//>
+  return html`<${Button} onClick=${() => setAsking(true)}>Remove the demo<//>
     ${isAsking &&
     html`<${Confirm} title="Remove the demo ${pipeline}?" action="Remove" onConfirm=${remove} onClose=${() => setAsking(false)}>
       <p>This deletes the pipeline <b>${pipeline}</b> and the topics that it has created, with all their records.</p>

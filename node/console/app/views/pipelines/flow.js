@@ -1,9 +1,10 @@
 // The records that go into a stage and come out of it, side by side.
-import { count, sentence, time } from '../../lib/format.js';
+import { count, dateTime, sentence, time } from '../../lib/format.js';
 import { usePoll } from '../../lib/load.js';
+import { payloadOf } from '../../lib/payload.js';
 import { href } from '../../lib/router.js';
-import { Badge, Button, Dialog, ErrorNotice, Loading, Prose, Segmented } from '../../ui.js';
-import { Payload, RecordDetail } from '../../ui/record.js';
+import { Badge, Button, Dialog, ErrorNotice, Loading, Notice, Prose, Segmented } from '../../ui.js';
+import { Preview, RecordView } from '../../ui/record.js';
 import { html, useEffect, useState } from '../../vendor/preact.js';
 import { useTap } from './tap.js';
 
@@ -71,7 +72,7 @@ export function Flow({ stage }) {
       <ol class="flow" aria-label="Records in and out">
         ${pairs.map((pair) => html`<${PairRow} key=${pair.id} pair=${pair} stage=${stage} open=${open} />`)}
       </ol>`}
-    ${opened && html`<${Dialog} wide title="Record of ${opened.topic}" onClose=${() => open(null)}><${RecordDetail} record=${opened} /><//>`}`;
+    ${opened && html`<${Detail} record=${opened} onClose=${() => open(null)} />`}`;
 }
 
 /** @param {{stage: LiveStage}} props */
@@ -106,16 +107,25 @@ function PairRow({ pair: { input, outputs }, stage, open }) {
   </li>`;
 }
 
+/** @param {{record: Shown, onClose: () => void}} props */
+function Detail({ record, onClose }) {
+  const facts = [['Partition', record.partition], ['Time', dateTime(record.timestamp, { millis: true })]];
+  return html`<${Dialog} wide title="Record of ${record.topic}" onClose=${onClose}>
+    ${record.cut && html`<${Notice}>This is only its beginning. Its topic has the whole record.<//>`}
+    <${RecordView} record=${record} facts=${facts} />
+  <//>`;
+}
+
 /** @param {{record: Shown, open: Open}} props */
 function Brief({ record, open }) {
   // An output has no offset of its own yet.
   const offset = 'side' in record && record.side === 'out' ? '' : `, offset ${record.offset}`;
   return html`<button type="button" class="flow-record" onClick=${() => open(record)}>
     <span class="flow-place muted">
-      <span class="truncate mono"><${Payload} of=${record} field="key" /></span>
+      <span class="truncate mono"><${Preview} payload=${payloadOf(record, 'key')} /></span>
       <span class="numeric" title=${record.topic}>partition ${record.partition}${offset} · ${time(record.timestamp)}</span>
     </span>
-    <span class="flow-value mono"><${Payload} of=${record} field="value" /></span>
+    <span class="flow-value mono"><${Preview} payload=${payloadOf(record, 'value')} /></span>
   </button>`;
 }
 

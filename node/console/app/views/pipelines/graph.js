@@ -8,7 +8,7 @@ import { PipelineActions } from '../editor/actions.js';
 import { DeployDialog } from '../editor/deploy.js';
 import { Canvas } from './canvas.js';
 import { RemoveDemo } from './demo.js';
-import { holdupsOf, kindOf, mostUrgent, StateBadge } from './health.js';
+import { holdupsOf, kindOf, PipelineBadge, StateBadge } from './health.js';
 import { useLiveStatus } from './meter.js';
 import { StagePanel } from './panel.js';
 import { partsOf } from './parts.js';
@@ -18,20 +18,21 @@ import { partsOf } from './parts.js';
 const STATUS_MS = 2000;
 const GRAPH_MS = 5000;
 const PAGE_SIZE = 20;
+const BY_NAME = new Intl.Collator('en', { numeric: true });
 
 /** @param {ViewProps} props */
 export default function PipelineGraph({ params: { pipeline, stage }, query }) {
   const graph = usePoll('/v1/pipelines/{pipeline}/graph', { pipeline }, { every: GRAPH_MS });
   const status = useLiveStatus(STATUS_MS);
   const stages = useMemo(() => status.data?.stages.filter((of) => of.pipeline === pipeline), [status.data]);
-  const state = stages && mostUrgent(stages);
   const actions =
     graph.data &&
     stages &&
     html`${graph.data.is_demo && html`<${RemoveDemo} pipeline=${pipeline} />`}
       <${PipelineActions} pipeline=${pipeline} stages=${stages} onChanged=${status.refresh} />`;
   const both = { ...graph, data: status.data && graph.data, error: graph.error ?? status.error };
-  const badges = state && html`<${StateBadge} state=${state} />`;
+  const isBroken = status.data?.not_running.some((of) => of.pipeline === pipeline);
+  const badges = graph.data && stages && html`<${PipelineBadge} stages=${stages} isBroken=${isBroken} />`;
   return html`<${PipelinePage} name=${pipeline} tab="graph" badges=${badges} actions=${actions}>
     <${Async} of=${both}>
       ${(/** @type {Api<'Graph'>} */ graph) =>
@@ -51,8 +52,8 @@ function Live({ graph, status, stages, stage, tab, onChanged }) {
   const part = parts.find((of) => of.kind !== 'topic' && (of.name === stage || of.stages.some((of) => of.stage === stage)));
   const onFiles = (/** @type {{name: string}} */ { name }, /** @type {File[]} */ files) => setDropped({ name, files });
   const unknown = html`<${Card}><${Empty} title="There is no such stage">${graph.pipeline} has no stage ${stage}.<//><//>`;
-  return html`<${Troubles} pipeline=${graph.pipeline} status=${status} stages=${stages} selected=${stage} />
-    <${Canvas} selected=${part?.id} ...${{ graph, parts, onFiles }} />
+  return html`<${Canvas} selected=${part?.id} ...${{ graph, parts, onFiles }} />
+    <${Troubles} pipeline=${graph.pipeline} status=${status} stages=${stages} selected=${stage} />
     ${stage === undefined && html`<${StageList} pipeline=${graph.pipeline} stages=${stages} />`}
     ${stage !== undefined &&
     (part ? html`<${StagePanel} key=${stage} pipeline=${graph.pipeline} name=${stage} ...${{ part, tab, onChanged }} />` : unknown)}
@@ -61,7 +62,7 @@ function Live({ graph, status, stages, stage, tab, onChanged }) {
 }
 
 /**
- * Says why a pipeline does not run, or which stage holds it up.
+ * Says why a pipeline does not run, or which stage holds it up. It lies below the graph, which so stays in its place.
  * @param {{pipeline: string, status: import('./meter.js').LiveStatus, stages: LiveStage[], selected?: string}} props
  */
 function Troubles({ pipeline, status, stages, selected }) {
@@ -97,6 +98,7 @@ function StageList({ pipeline, stages }) {
     { label: 'CPU', numeric: true, optional: true, cell: (stage) => percent(stage.rates.cpu) },
   ];
   const rows = stages.filter((stage) => stage.stage.toLowerCase().includes(search.toLowerCase()));
+  rows.sort((a, b) => BY_NAME.compare(a.stage, b.stage));
   const box = stages.length > 8 && html`<${SearchBox} label="Find a stage" value=${search} onChange=${setSearch} />`;
   return html`<${Card} flush title="Stages" actions=${box}>
     <${Table}

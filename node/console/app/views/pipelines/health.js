@@ -43,6 +43,19 @@ export function mostUrgent(stages) {
 /** @param {{state: string}} props */
 export const StateBadge = ({ state }) => html`<${Badge} dot tone=${toneOf(state)}>${state}<//>`;
 
+/** The state of a whole pipeline. @param {{stages: LiveStage[], isBroken: boolean}} props */
+export function PipelineBadge({ stages, isBroken }) {
+  if (isBroken) return html`<${Badge} dot tone="danger">not running<//>`;
+  const state = mostUrgent(stages) ?? 'starting';
+  if (state !== 'running') return html`<${StateBadge} state=${state} />`;
+  const streams = stages.filter((stage) => stage.position === 'stream');
+  const paused = streams.filter((stage) => stage.state === 'paused').length;
+  // Ingests and views can't be paused.
+  if (paused > 0 && paused === streams.length) return html`<${StateBadge} state="paused" />`;
+  const trouble = paused > 0 ? 'partly paused' : holdupsOf(stages).length > 0 && 'behind';
+  return trouble ? html`<${Badge} dot tone="warning">${trouble}<//>` : html`<${StateBadge} state=${state} />`;
+}
+
 /** Returns `stage`, `source`, `sink`, `ingest` or `view`. @param {Api<'Stage'>} stage */
 export const kindOf = (stage) => stage.runner ?? (stage.position === 'stream' ? 'stage' : stage.position);
 
@@ -84,6 +97,8 @@ export function holdupOf(stage) {
   }
   const { input, lastingLag } = stage.rates;
   if (stage.state !== 'running' || lastingLag === 0 || lastingLag < BEHIND_MIN_S * (input ?? 0)) return null;
+  // A sink that collects records for a file commits rarely.
+  if (lastingLag < stage.records_uncommitted) return null;
   const seconds = input ? stage.lag / input : 1e15;
   const [cause, remedy] = causeOfLag(stage);
   const label = input ? `${duration(Math.round(seconds) * 1000)} behind` : 'Stalled';

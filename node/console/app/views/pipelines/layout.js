@@ -6,6 +6,7 @@ import { Graph, layout } from '../../vendor/dagre.js';
 /** @typedef {{path: string, start: Point, middle: Point, end: Point}} Route */
 /** @typedef {{boxes: Box[], routes: Route[], width: number, height: number, isVertical: boolean}} Layout */
 
+const BALANCED_MAX = 30;
 const CARD_HEIGHT = 104;
 const TOPIC_HEIGHT = 46;
 export const TOPIC_TEXT_LEFT = 34;
@@ -50,7 +51,9 @@ function sizeOf({ kind, name }, showsRate) {
 /** @param {Api<'Graph'>} graph @param {{showsRate: boolean}[]} parts @param {boolean} isVertical @returns {Layout} */
 export function layOut({ nodes, edges }, parts, isVertical) {
   const placed = new Graph({ multigraph: true });
-  placed.setGraph({ rankdir: isVertical ? 'TB' : 'LR', ranksep: isVertical ? 64 : 88, nodesep: isVertical ? 14 : 40 });
+  // In a large graph, a node lies beside its first successor. In the middle of all, it would have no neighbour in sight.
+  const align = nodes.length > BALANCED_MAX ? 'UL' : undefined;
+  placed.setGraph({ align, rankdir: isVertical ? 'TB' : 'LR', ranksep: isVertical ? 64 : 88, nodesep: isVertical ? 14 : 40 });
   for (const node of nodes) placed.setNode(String(node.id), sizeOf(node, parts[node.id].showsRate));
   edges.forEach(({ from, to, kind }, at) => {
     // The main way of the records stays straight.

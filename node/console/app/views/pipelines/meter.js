@@ -8,6 +8,9 @@ import { useState } from '../../vendor/preact.js';
 const WINDOW_MS = 10_500;
 /** A shorter time between two answers gives no rate. */
 const SPAN_MIN_MS = 500;
+/** A lag counts after this time, or at once if it is large. */
+const LASTING_MS = 5000;
+const LARGE_LAG = 10_000;
 
 /**
  * @typedef {object} Rates per second; null until there are two answers
@@ -66,7 +69,7 @@ export class Meter {
       const seconds = (at - readings[0].at) / 1000;
       if (seconds * 1000 < SPAN_MIN_MS) return [];
       const rates = counts.map((count, index) => (count - readings[0].counts[index]) / seconds);
-      return [{ rates, lag: Math.min(...readings.map((reading) => reading.lag)) }];
+      return [{ rates, lag: seconds * 1000 < LASTING_MS && lag < LARGE_LAG ? 0 : Math.min(...readings.map((reading) => reading.lag)) }];
     });
     const [input, output, rejected, cpu, throttled] = [0, 1, 2, 3, 4].map((index) =>
       spans.length > 0 ? sum(spans.map((span) => span.rates[index])) : null,

@@ -49,25 +49,18 @@ export function TopicNode({ part, box, link }) {
   </a>`;
 }
 
-/** @param {Part} part @returns {Figure[]} */
+/** Returns three figures at most. @param {Part} part @returns {Figure[]} */
 function figuresOf(part) {
-  /** @type {Figure} */
-  const errors = ['Errors', compact(part.errors), part.errors > 0 && 'danger'];
+  /** @type {(label: string, value: number, tone: Tone) => Figure} */
+  const trouble = (label, value, tone) => [label, compact(value), value > 0 && tone];
+  const errors = trouble('Errors', part.errors, 'danger');
   if (part.kind === 'source') return [['Written', compact(part.written)], errors];
-  /** @type {Figure[]} */
-  const figures = [
-    part.kind === 'ingest' || part.kind === 'view'
-      ? ['Read', compact(part.read)]
-      : ['Lag', compact(part.lag), part.holdup?.tone],
-    errors,
-  ];
-  const showsLate = part.late > 0 || (part.eventTime !== null && part.rejected === 0);
-  figures.push(
-    showsLate
-      ? ['Late', compact(part.late), part.late > 0 && 'warning']
-      : ['Rejected', compact(part.rejected), part.rejected > 0 && 'warning'],
-  );
-  return figures;
+  const rejected = trouble('Rejected', part.rejected, 'warning');
+  const late = trouble('Late', part.late, 'warning');
+  const troubles = part.eventTime !== null || part.late > 0 ? [errors, late, rejected] : [errors, rejected];
+  if (troubles.length > 2) troubles.splice(troubles.findLastIndex(([, , tone]) => !tone), 1);
+  const hasLag = part.kind !== 'ingest' && part.kind !== 'view';
+  return [hasLag ? ['Lag', compact(part.lag), part.holdup?.tone] : ['Read', compact(part.read)], ...troubles];
 }
 
 /** The time of day, or the date if that is not today. @param {number} ms */
@@ -77,9 +70,9 @@ const shortTime = (ms) => (Math.abs(Date.now() - ms) < 43_200_000 ? time(ms) : d
 export function PartNode({ part, box, pipeline, isSelected, link, onFiles }) {
   const drop = useWasmDrop(onFiles);
   const { width, height } = box;
-  const column = (width - 2 * PADDING) / 3;
   const state = part.state ?? 'without a status';
   const figures = part.state ? figuresOf(part) : [];
+  const column = (width - 2 * PADDING + 4) / figures.length;
   const eventTime = part.eventTime !== null && shortTime(part.eventTime);
   const plugins = (part.plugins ?? []).join(' › ') || 'copies';
   const note = [part.kind !== 'stage' && part.kind, plugins, part.by && `by ${part.by}`].filter(Boolean).join(' · ');

@@ -2,13 +2,15 @@
 import { get } from '../../lib/api.js';
 import { bytes, count, dateTime, percent } from '../../lib/format.js';
 import { useGet, useLoad } from '../../lib/load.js';
+import { payloadOf } from '../../lib/payload.js';
 import { href } from '../../lib/router.js';
 import { Async, Button, Checkbox, Empty, Notice, SearchBox, Segmented, Table } from '../../ui.js';
-import { Payload } from '../../ui/record.js';
+import { Preview } from '../../ui/record.js';
 import { html, useState } from '../../vendor/preact.js';
 import { sum } from './meter.js';
 
 const PAGE_SIZE = 25;
+const VALUE_CHARACTERS = 2000;
 
 /** @type {import('../../ui/table.js').Column<Api<'TableCopy'>>[]} */
 const TABLE_COLUMNS = [
@@ -59,8 +61,8 @@ function Stores({ stage, stores }) {
   function content({ entries, after, missing }) {
     /** @type {(import('../../ui/table.js').Column<Api<'StoreEntry'>> | false)[]} */
     const columns = [
-      { label: 'Key', class: 'mono state-key', cell: (entry) => html`<${Payload} of=${entry} field="key" />` },
-      { label: 'Value', class: 'mono full state-value', cell: (entry) => html`<${Payload} of=${entry} field="value" />` },
+      { label: 'Key', class: 'mono state-key', cell: (entry) => html`<${Preview} payload=${payloadOf(entry, 'key')} />` },
+      { label: 'Value', class: 'mono full state-value', cell: (entry) => html`<${Preview} payload=${payloadOf(entry, 'value')} length=${VALUE_CHARACTERS} />` },
       entries.some((entry) => entry.expires_ms) && { label: 'Expires', numeric: true, cell: (entry) => dateTime(entry.expires_ms) },
       { label: 'Partition', numeric: true, cell: (entry) => entry.partition },
     ];

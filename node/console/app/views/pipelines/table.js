@@ -1,9 +1,9 @@
 // The table of pipelines, each with the sums of its stages.
 import { compact, number, percent, rate } from '../../lib/format.js';
 import { href } from '../../lib/router.js';
-import { Badge, Empty, Table } from '../../ui.js';
+import { Empty, Table } from '../../ui.js';
 import { html } from '../../vendor/preact.js';
-import { holdupsOf, mostUrgent, StateBadge } from './health.js';
+import { PipelineBadge } from './health.js';
 import { sum } from './meter.js';
 
 /** @typedef {import('./meter.js').LiveStage} LiveStage */
@@ -26,18 +26,10 @@ function inflow(stages) {
   return total([...entries.values()]);
 }
 
-/** @param {Row} row */
-function stateOf({ stages, isBroken }) {
-  if (isBroken) return html`<${Badge} dot tone="danger">not running<//>`;
-  const state = mostUrgent(stages) ?? 'starting';
-  const isBehind = state === 'running' && holdupsOf(stages).length > 0;
-  return isBehind ? html`<${Badge} dot tone="warning">behind<//>` : html`<${StateBadge} state=${state} />`;
-}
-
 /** @type {import('../../ui/table.js').Column<Row>[]} */
 const COLUMNS = [
   { label: 'Pipeline', cell: (row) => row.name },
-  { label: 'State', cell: stateOf },
+  { label: 'State', cell: (row) => html`<${PipelineBadge} stages=${row.stages} isBroken=${row.isBroken} />` },
   { label: 'Stages', numeric: true, optional: true, cell: (row) => number(row.stages.length) },
   { label: 'Records in', numeric: true, cell: (row) => rate(inflow(row.stages)) },
   { label: 'Lag', numeric: true, cell: (row) => number(sum(row.stages.map((stage) => stage.lag))) },

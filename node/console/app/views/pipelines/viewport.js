@@ -6,7 +6,7 @@ import { useRef, useState } from '../../vendor/preact.js';
 /** @typedef {{width: number, height: number}} Size */
 /** @typedef {Point & {scale: number}} View the place of the drawing's corner */
 
-export const MARGIN = 24;
+export const MARGIN = 16;
 /** Below this scale, the texts are hard to read. */
 export const READABLE = 0.62;
 const SCALE_MAX = 2;
@@ -102,5 +102,6 @@ export function useViewport(drawing, frame, first) {
     },
   };
   const fitAll = () => setMoved(whole === initial ? null : whole);
-  return { view, isWhole: view === whole, handlers, pan, zoom, reveal, fitAll };
+  const centre = (/** @type {Point} */ point) => change((old) => around(point, Math.max(old.scale, READABLE), drawing, frame));
+  return { view, isWhole: view === whole, handlers, zoom, reveal, centre, fitAll };
 }
