@@ -44,7 +44,10 @@ test('an empty node shows commands that work, and starts and removes the demo', 
   page.allowErrors(/status of 404.*demo\/graph/);
   await shows(page, 'Watch records flow');
   const topics = Object.keys(await node.api('GET', '/v1/topics'));
-  assert.deepEqual(topics.filter((name) => !name.startsWith('__') || name.includes('demo')), ['orders']);
+  assert.deepEqual(
+    topics.filter((name) => !name.startsWith('__') || name.includes('demo')),
+    ['orders'],
+  );
 });
 
 const SHOP = `pipeline: shop
@@ -67,13 +70,23 @@ test('the panel pairs records, and shows the log, the state and the usage', asyn
   await page.locator('[data-tap=open]').waitFor();
   const markup = '<img src=x onerror=alert(1)>';
   const big = '9007199254740993';
-  const sales = [`{"shop":"oslo","n":5,"id":${big},"note":"${markup}"}`, '{"n":0}', '{"n":-1}', '{"shop":"lima","n":7}'];
-  await produce('sales', sales.map((sale) => `${markup}|${sale}`));
+  const sales = [
+    `{"shop":"oslo","n":5,"id":${big},"note":"${markup}"}`,
+    '{"n":0}',
+    '{"n":-1}',
+    '{"shop":"lima","n":7}',
+  ];
+  await produce(
+    'sales',
+    sales.map((sale) => `${markup}|${sale}`),
+  );
 
   const rows = page.getByRole('list', { name: 'Records in and out' }).getByRole('listitem');
   await rows.nth(3).waitFor();
-  const read = (selector) => rows.evaluateAll((all, selector) => all.map((row) => row.querySelector(selector)?.textContent), selector);
-  const values = async (side) => (await read(`[data-side=${side}] .flow-value`)).map((text) => text?.replace(/([:,]) (?=\S)(?!src|onerror)/g, '$1'));
+  const read = (selector) =>
+    rows.evaluateAll((all, selector) => all.map((row) => row.querySelector(selector)?.textContent), selector);
+  const values = async (side) =>
+    (await read(`[data-side=${side}] .flow-value`)).map((text) => text?.replace(/([:,]) (?=\S)(?!src|onerror)/g, '$1'));
   const stored = await eventually(async () => {
     const lines = (await node.kcat(['-C', '-t', 'sales.good', '-e', '-q'])).trim().split('\n');
     assert.equal(lines.length, 2);
@@ -105,7 +118,12 @@ test('the panel pairs records, and shows the log, the state and the usage', asyn
   await page.getByRole('button', { name: 'State', exact: true }).click();
   const { entries } = await node.api('GET', '/v1/pipelines/shop/stages/sum/state/totals');
   const keys = async () => (await rowsOf(page, 'Entries')).map((row) => row.Key.replaceAll(' ', ''));
-  await eventually(async () => assert.deepEqual(await keys(), entries.map(({ key }) => key)));
+  await eventually(async () =>
+    assert.deepEqual(
+      await keys(),
+      entries.map(({ key }) => key),
+    ),
+  );
   await screenshots(page, 'stage-state');
   await page.getByLabel('Whole key').check();
   await page.getByLabel('Look up a key').fill(entries[1].key);
@@ -124,8 +142,16 @@ stages: {parse: {from: raw, plugin: builtin:jq, config: {program: .}, to: clean}
   const health = page.getByRole('region', { name: 'Health' });
   await health.getByText('40 records wait. Resume it').waitFor();
   await health.getByText('It stopped at raw-0, offset 0').waitFor();
-  assert.deepEqual(await health.locator('li b').allInnerTexts(), ['Stage strict/parse has failed', 'Stage shop/check is paused']);
-  await eventually(async () => assert.deepEqual((await rowsOf(page, 'Pipelines')).map((row) => row.Lag), ['40', '3']));
+  assert.deepEqual(await health.locator('li b').allInnerTexts(), [
+    'Stage strict/parse has failed',
+    'Stage shop/check is paused',
+  ]);
+  await eventually(async () =>
+    assert.deepEqual(
+      (await rowsOf(page, 'Pipelines')).map((row) => row.Lag),
+      ['40', '3'],
+    ),
+  );
   await eventually(async () => assert.equal((await node.api('GET', '/v1/history')).lag.at(-1), 43));
   await page.reload();
   await page.locator('.figure-card', { hasText: 'Lag' }).getByText('Stages 43').waitFor();
@@ -137,7 +163,12 @@ stages: {parse: {from: raw, plugin: builtin:jq, config: {program: .}, to: clean}
   assert.equal(await page.locator('.node.flagged').count(), 1);
   await screenshots(page, 'graph-held-up');
   await page.show('#/pipelines?search=str');
-  await eventually(async () => assert.deepEqual((await rowsOf(page, 'Pipelines')).map((row) => row.State), ['failed']));
+  await eventually(async () =>
+    assert.deepEqual(
+      (await rowsOf(page, 'Pipelines')).map((row) => row.State),
+      ['failed'],
+    ),
+  );
   await screenshots(page, 'pipelines');
 });
 

@@ -16,7 +16,9 @@ test('each broker has the history of the cluster, and a dead broker leaves gaps'
   // The group's coordinator has a replica of only one partition.
   await node.cli(['topic', 'create', 'clicks', '--partitions', '3', '--replication-factor', '1']);
   await node.kcat(['-P', '-t', 'clicks', '-K', '|'], Array.from({ length: RECORDS }, (_, at) => `${at}|x\n`).join(''));
-  await eventually(() => node.cli(['group', 'reset', 'readers', '--topic', 'clicks', '--to', 'beginning', '--execute']));
+  await eventually(() =>
+    node.cli(['group', 'reset', 'readers', '--topic', 'clicks', '--to', 'beginning', '--execute']),
+  );
   for (const url of node.urls) {
     await eventually(async () => assert.equal((await historyOf(url, 'group=readers')).lag.at(-1), RECORDS));
   }
@@ -29,7 +31,11 @@ test('each broker has the history of the cluster, and a dead broker leaves gaps'
   await page.getByText(`Other groups ${RECORDS}`).waitFor();
   await page.getByText('Broker 3').waitFor();
   node.killBroker(3);
-  await page.getByRole('region', { name: 'Health' }).getByText(/broker 3/i).first().waitFor();
+  await page
+    .getByRole('region', { name: 'Health' })
+    .getByText(/broker 3/i)
+    .first()
+    .waitFor();
   const gaps = await historyOf(node.url, '');
   assert.deepEqual(gaps.missing_brokers.at(-1), { broker: 3, until_ms: null });
   assert.deepEqual(new Set(gaps.records_in), new Set([null]));

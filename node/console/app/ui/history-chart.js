@@ -17,7 +17,9 @@ export const newest = (values) => values.at(-1) ?? values.at(-2) ?? null;
 /** Says which brokers the sums of a history lack. @param {Api<'History'>} history */
 export function missingOf({ missing_brokers: missing }) {
   const note = (/** @type {Api<'MissingBroker'>} */ { broker, until_ms: until }) =>
-    until === null ? `Without broker ${broker}, which does not answer.` : `Without broker ${broker} before ${time(until)}.`;
+    until === null
+      ? `Without broker ${broker}, which does not answer.`
+      : `Without broker ${broker} before ${time(until)}.`;
   return missing.map(note).join(' ');
 }
 

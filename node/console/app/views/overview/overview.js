@@ -22,7 +22,8 @@ export default function Overview() {
   const cluster = usePoll(may.describe_cluster && !worker ? '/v1/cluster' : null, {}, { every: CLUSTER_MS });
   const history = usePoll('/v1/history', { partial: true }, { every: HISTORY_MS });
   // The status also counts the node's own topics, such as those that a removed demo has needed.
-  const mayBeEmpty = status.data?.pipelines.length === 0 && status.data.topics > 0 && status.data.topics <= OWN_TOPICS_MAX;
+  const mayBeEmpty =
+    status.data?.pipelines.length === 0 && status.data.topics > 0 && status.data.topics <= OWN_TOPICS_MAX;
   const topics = useGet(mayBeEmpty ? '/v1/topic-list' : null, { limit: 1 });
 
   /** @param {import('../pipelines/meter.js').LiveStatus} status */

@@ -33,13 +33,26 @@ export function problemsOf(status, cluster) {
   const nameOf = (/** @type {Api<'Stage'>} */ stage) => `${kindOf(stage)} ${stage.pipeline}/${stage.stage}`;
   const placeOf = (/** @type {Api<'Stage'>} */ stage) => href('pipelines', stage.pipeline, 'stages', stage.stage);
   for (const { stage, tone, verb, why, remedy = '' } of holdupsOf(status.stages)) {
-    all.push({ tone, what: `${nameOf(stage)} ${verb}`, remedy: `${why} ${remedy}`, link: ['Show the stage', placeOf(stage)] });
+    all.push({
+      tone,
+      what: `${nameOf(stage)} ${verb}`,
+      remedy: `${why} ${remedy}`,
+      link: ['Show the stage', placeOf(stage)],
+    });
   }
   for (const stage of status.stages) {
     const link = /** @type {Problem['link']} */ (['Show the stage', placeOf(stage)]);
-    all.push(...stage.warnings.map((remedy) => ({ tone: /** @type {Tone} */ ('warning'), what: `${nameOf(stage)} has a warning`, remedy, link })));
+    all.push(
+      ...stage.warnings.map((remedy) => ({
+        tone: /** @type {Tone} */ ('warning'),
+        what: `${nameOf(stage)} has a warning`,
+        remedy,
+        link,
+      })),
+    );
   }
-  for (const { file, error } of status.not_deployed) all.push({ tone: 'warning', what: `File ${file} is not deployed`, remedy: error });
+  for (const { file, error } of status.not_deployed)
+    all.push({ tone: 'warning', what: `File ${file} is not deployed`, remedy: error });
   for (const { pipeline, plugin, version, needs } of status.waiting) {
     const what = `Version ${version} of ${pipeline}/${plugin} waits for approval`;
     const link = withQuery(href('pipelines', pipeline, 'versions'), { plugin });
@@ -73,8 +86,10 @@ export function Problems({ problems, summary }) {
       </div>
     </header>
     ${problems.length > 0 && html`<ul>${(showsAll ? problems : problems.slice(0, SHOWN)).map(item)}</ul>`}
-    ${!showsAll &&
-    problems.length > SHOWN &&
-    html`<footer><${Button} small kind="ghost" icon="down" onClick=${() => setShowsAll(true)}>Show ${problems.length - SHOWN} more<//></footer>`}
+    ${
+      !showsAll &&
+      problems.length > SHOWN &&
+      html`<footer><${Button} small kind="ghost" icon="down" onClick=${() => setShowsAll(true)}>Show ${problems.length - SHOWN} more<//></footer>`
+    }
   </section>`;
 }

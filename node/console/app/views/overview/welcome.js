@@ -41,11 +41,13 @@ export function Welcome({ kafka }) {
           The demo checks, enriches and sums up the orders of a made-up shop. It has its own topics, and you can remove it again.
         </p>
       </div>
-      ${may.alter_pipelines
-        ? html`<div class="row">
+      ${
+        may.alter_pipelines
+          ? html`<div class="row">
             <${StartDemo} kind="primary" /><${Button} href=${href('pipelines', 'new')}>Write a pipeline<//>
           </div>`
-        : html`<p class="muted">To start it, you need the permission to alter pipelines.</p>`}
+          : html`<p class="muted">To start it, you need the permission to alter pipelines.</p>`
+      }
     </div>
     <div class="stack">
       <div>
@@ -53,10 +55,13 @@ export function Welcome({ kafka }) {
         <p class="muted">Any Kafka client can connect to <code>${kafka}</code>.</p>
       </div>
       ${commands.map(
-        (command) => html`<div class="command code-block"><code>${command.split(' ').map((word, at) => html`${at > 0 && ' '}<span class="nowrap">${word}</span>`)}</code><${CopyButton} text=${command} label="Copy the command" /></div>`,
+        (command) =>
+          html`<div class="command code-block"><code>${command.split(' ').map((word, at) => html`${at > 0 && ' '}<span class="nowrap">${word}</span>`)}</code><${CopyButton} text=${command} label="Copy the command" /></div>`,
       )}
-      ${login !== 'none' &&
-      html`<p class="muted small">This node is secured, so <code>client.properties</code> must have your login, as for Kafka's own tools.</p>`}
+      ${
+        login !== 'none' &&
+        html`<p class="muted small">This node is secured, so <code>client.properties</code> must have your login, as for Kafka's own tools.</p>`
+      }
     </div>
   </section>`;
 }

@@ -34,7 +34,9 @@ const ARROWS = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], Arrow
  */
 function neighbour({ edges }, { boxes, isVertical }, from, [right, down]) {
   const along = isVertical ? down : right;
-  const linked = edges.flatMap((edge) => (along > 0 && edge.from === from ? edge.to : along < 0 && edge.to === from ? edge.from : []));
+  const linked = edges.flatMap((edge) =>
+    along > 0 && edge.from === from ? edge.to : along < 0 && edge.to === from ? edge.from : [],
+  );
   const distances = boxes.map((box, id) => {
     if (linked.length > 0 && !linked.includes(id)) return Infinity;
     const [x, y] = [box.x - boxes[from].x, box.y - boxes[from].y];
@@ -69,15 +71,23 @@ function Drawing({ graph, parts, selected, onFiles, layout, width }) {
   const [current, setCurrent] = useState(first);
   const scale = Math.min((width - 2 * MARGIN) / layout.width, 1);
   const wanted = layout.height * (scale < READABLE ? 0.85 : scale) + 2 * MARGIN + 48;
-  const height = Math.round(Math.max(Math.min(wanted, isVertical ? innerHeight - 180 : innerHeight * 0.62), HEIGHT_MIN));
-  const { view, isWhole, handlers, zoom, reveal, centre, fitAll } = useViewport(layout, { width, height }, boxes[first]);
+  const height = Math.round(
+    Math.max(Math.min(wanted, isVertical ? innerHeight - 180 : innerHeight * 0.62), HEIGHT_MIN),
+  );
+  const { view, isWhole, handlers, zoom, reveal, centre, fitAll } = useViewport(
+    layout,
+    { width, height },
+    boxes[first],
+  );
   useEffect(() => void (selected !== undefined && reveal(boxes[selected])), [selected]);
 
   /** @param {KeyboardEvent & {currentTarget: Element}} event */
   function onKeyDown(event) {
     if (event.ctrlKey || event.metaKey || event.altKey) return;
     if (event.key in ARROWS) {
-      const next = event.currentTarget.querySelector(`[data-node="${neighbour(graph, layout, current, ARROWS[event.key])}"]`);
+      const next = event.currentTarget.querySelector(
+        `[data-node="${neighbour(graph, layout, current, ARROWS[event.key])}"]`,
+      );
       if (next instanceof SVGElement) next.focus({ preventScroll: true });
     } else if (event.key === '+' || event.key === '=') zoom(ZOOM_STEP);
     else if (event.key === '-') zoom(1 / ZOOM_STEP);

@@ -23,8 +23,10 @@ export function RemoveDemo({ pipeline }) {
     navigate(href());
   }
   return html`<${Button} onClick=${() => setAsking(true)}>Remove the demo<//>
-    ${isAsking &&
-    html`<${Confirm} title="Remove the demo ${pipeline}?" action="Remove" onConfirm=${remove} onClose=${() => setAsking(false)}>
+    ${
+      isAsking &&
+      html`<${Confirm} title="Remove the demo ${pipeline}?" action="Remove" onConfirm=${remove} onClose=${() => setAsking(false)}>
       <p>This deletes the pipeline <b>${pipeline}</b> and the topics that it has created, with all their records.</p>
-    <//>`}`;
+    <//>`
+    }`;
 }

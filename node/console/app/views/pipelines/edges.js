@@ -48,7 +48,8 @@ export function Edges({ graph, parts, layout }) {
       const [{ x, y }, distance] = isInput ? [end, -SHARED_LABEL] : [start, SHARED_LABEL];
       place = layout.isVertical ? { x, y: y + distance * 0.7 } : { x: x + distance, y };
     }
-    const text = kind === 'table' ? 'table' : rate(value && value < 100 ? Number(value.toPrecision(value < 1 ? 1 : 2)) : value);
+    const text =
+      kind === 'table' ? 'table' : rate(value && value < 100 ? Number(value.toPrecision(value < 1 ? 1 : 2)) : value);
     return html`<${Tag} class="rate ${kind} ${value ? 'flowing' : ''}" x=${place.x} y=${place.y} text=${text} />`;
   });
   return html`<g aria-hidden="true">${lines}${labels}</g>`;

@@ -47,31 +47,42 @@ export function Flow({ stage }) {
   }, []);
 
   const showsStored = pairs.length === 0 && fate === '' && (isQuiet || !hasTap);
-  let note = isSample ? 'A sample every 10 s, because records pass too fast to show them all.' : 'Live, the newest first.';
+  let note = isSample
+    ? 'A sample every 10 s, because records pass too fast to show them all.'
+    : 'Live, the newest first.';
   if (showsStored) {
     const why = stage.runner ? '' : hasTap ? 'Nothing passes right now. ' : `The stage is ${stage.state}. `;
     note = `${why}These are the newest stored records${stage.runner ? '' : ', which are not paired'}.`;
   } else if (isFrozen) note = 'Frozen. The stage keeps running.';
   else if (!hasTap) note = `The stage is ${stage.state}.`;
   else if (pairs.length === 0) note = `Waiting for a ${fate ? 'rejected ' : ''}record…`;
-  const options = [['', 'All'], [stage.dead_letter ? 'dead_lettered' : 'skipped', 'Rejected']];
+  const options = [
+    ['', 'All'],
+    [stage.dead_letter ? 'dead_lettered' : 'skipped', 'Rejected'],
+  ];
   return html`<div class="panel-bar" data-tap=${isOpen ? 'open' : undefined}>
       <p class="grow muted small">${note}</p>
-      ${stage.runner !== 'source' &&
-      (stage.dead_letter || (stage.position === 'stream' && stage.records_rejected > 0)) &&
-      html`<${Segmented} label="Records to show" value=${fate} options=${options} onChange=${setFate} />`}
-      ${(pairs.length > 0 || isFrozen) &&
-      html`<${Button} small kind="ghost" icon=${isFrozen ? 'play' : 'stop'} onClick=${() => setFrozen(!isFrozen)}>
+      ${
+        stage.runner !== 'source' &&
+        (stage.dead_letter || (stage.position === 'stream' && stage.records_rejected > 0)) &&
+        html`<${Segmented} label="Records to show" value=${fate} options=${options} onChange=${setFate} />`
+      }
+      ${
+        (pairs.length > 0 || isFrozen) &&
+        html`<${Button} small kind="ghost" icon=${isFrozen ? 'play' : 'stop'} onClick=${() => setFrozen(!isFrozen)}>
         ${isFrozen ? 'Follow' : 'Freeze'}
-      <//>`}
+      <//>`
+      }
     </div>
     ${hasTap && html`<${ErrorNotice} error=${error} />`}
     ${showsStored && html`<${Stored} stage=${stage} open=${open} />`}
-    ${pairs.length > 0 &&
-    html`<${Heads} stage=${stage} />
+    ${
+      pairs.length > 0 &&
+      html`<${Heads} stage=${stage} />
       <ol class="flow" aria-label="Records in and out">
         ${pairs.map((pair) => html`<${PairRow} key=${pair.id} pair=${pair} stage=${stage} open=${open} />`)}
-      </ol>`}
+      </ol>`
+    }
     ${opened && html`<${Detail} record=${opened} onClose=${() => open(null)} />`}`;
 }
 
@@ -98,18 +109,23 @@ function PairRow({ pair: { input, outputs }, stage, open }) {
       ${outputs.map((record) => html`<${Brief} record=${record} open=${open} />`)}
       ${more > 0 && html`<p class="muted small">${count(more, 'more output')}</p>`}
       ${input?.fate === 'dropped' && html`<p class="muted small">${kept}</p>`}
-      ${input?.reason &&
-      html`<div>
+      ${
+        input?.reason &&
+        html`<div>
         <p class="flow-place muted">Rejected${input.plugin && ` by ${input.plugin}`}${input.fate === 'dead_lettered' && `, and written to ${stage.dead_letter}`}</p>
         <p class="text-warning">${input.reason}</p>
-      </div>`}
+      </div>`
+      }
     </div>
   </li>`;
 }
 
 /** @param {{record: Shown, onClose: () => void}} props */
 function Detail({ record, onClose }) {
-  const facts = [['Partition', record.partition], ['Time', dateTime(record.timestamp, { millis: true })]];
+  const facts = [
+    ['Partition', record.partition],
+    ['Time', dateTime(record.timestamp, { millis: true })],
+  ];
   return html`<${Dialog} wide title="Record of ${record.topic}" onClose=${onClose}>
     ${record.cut && html`<${Notice}>This is only its beginning. Its topic has the whole record.<//>`}
     <${RecordView} record=${record} facts=${facts} />
@@ -132,7 +148,10 @@ function Brief({ record, open }) {
 /** @param {{stage: LiveStage, open: Open}} props */
 function Stored({ stage, open }) {
   // Reading a view would run its plugins.
-  const sides = [['In', inputsOf(stage)], ['Out', stage.position === 'view' ? [] : stage.to]];
+  const sides = [
+    ['In', inputsOf(stage)],
+    ['Out', stage.position === 'view' ? [] : stage.to],
+  ];
   const columns = /** @type {[string, string[]][]} */ (sides).filter(([, topics]) => topics.length > 0);
   return html`<div class="stored">
     ${columns.map(([side, topics]) => html`<${StoredColumn} key=${side} ...${{ side, topics, open }} />`)}
@@ -146,9 +165,11 @@ function StoredColumn({ side, topics, open }) {
   const records = data?.records.toSorted((a, b) => (b.timestamp ?? 0) - (a.timestamp ?? 0) || b.offset - a.offset);
   return html`<section aria-label="Stored records of ${name}">
     <div class="flow-row flow-head">
-      ${topics.length > 1
-        ? html`<${Segmented} label=${side} value=${name} options=${topics.map((topic) => [topic, topic])} onChange=${setName} />`
-        : html`<span class="truncate"><b>${side}</b> <a href=${href('topics', name)}>${name}</a></span>`}
+      ${
+        topics.length > 1
+          ? html`<${Segmented} label=${side} value=${name} options=${topics.map((topic) => [topic, topic])} onChange=${setName} />`
+          : html`<span class="truncate"><b>${side}</b> <a href=${href('topics', name)}>${name}</a></span>`
+      }
     </div>
     ${records?.map((record) => html`<div class="flow-row"><${Brief} record=${record} open=${open} /></div>`)}
     ${records?.length === 0 && html`<p class="flow-row muted small">The topic has no records.</p>`}

@@ -49,16 +49,24 @@ function Live({ graph, status, stages, stage, tab, onChanged }) {
   const parts = useMemo(() => partsOf(graph, stages), [graph, stages]);
   const [dropped, setDropped] = useState(/** @type {{name: string, files: File[]} | null} */ (null));
   const target = stages.find((of) => of.stage === dropped?.name);
-  const part = parts.find((of) => of.kind !== 'topic' && (of.name === stage || of.stages.some((of) => of.stage === stage)));
+  const part = parts.find(
+    (of) => of.kind !== 'topic' && (of.name === stage || of.stages.some((of) => of.stage === stage)),
+  );
   const onFiles = (/** @type {{name: string}} */ { name }, /** @type {File[]} */ files) => setDropped({ name, files });
   const unknown = html`<${Card}><${Empty} title="There is no such stage">${graph.pipeline} has no stage ${stage}.<//><//>`;
   return html`<${Canvas} selected=${part?.id} ...${{ graph, parts, onFiles }} />
     <${Troubles} pipeline=${graph.pipeline} status=${status} stages=${stages} selected=${stage} />
     ${stage === undefined && html`<${StageList} pipeline=${graph.pipeline} stages=${stages} />`}
-    ${stage !== undefined &&
-    (part ? html`<${StagePanel} key=${stage} pipeline=${graph.pipeline} name=${stage} ...${{ part, tab, onChanged }} />` : unknown)}
-    ${target &&
-    html`<${DeployDialog} stage=${target} files=${dropped?.files} onClose=${() => setDropped(null)} onChanged=${onChanged} />`}`;
+    ${
+      stage !== undefined &&
+      (part
+        ? html`<${StagePanel} key=${stage} pipeline=${graph.pipeline} name=${stage} ...${{ part, tab, onChanged }} />`
+        : unknown)
+    }
+    ${
+      target &&
+      html`<${DeployDialog} stage=${target} files=${dropped?.files} onClose=${() => setDropped(null)} onChanged=${onChanged} />`
+    }`;
 }
 
 /**
@@ -69,18 +77,26 @@ function Troubles({ pipeline, status, stages, selected }) {
   const broken = status.not_running.find((of) => of.pipeline === pipeline);
   const [worst] = holdupsOf(stages);
   const name = worst?.stage.stage;
-  const show = name !== selected && html`<${Button} small href=${worst && href('pipelines', pipeline, 'stages', name)}>Show the stage<//>`;
+  const show =
+    name !== selected &&
+    html`<${Button} small href=${worst && href('pipelines', pipeline, 'stages', name)}>Show the stage<//>`;
   const silent = status.silent_brokers;
-  return html`${broken &&
+  return html`${
+    broken &&
     html`<${Notice} tone="danger" title="The pipeline does not run on broker ${broken.broker}">
       ${broken.problems.map(({ message, remedy }) => html`<p><${Prose} text=${sentence([message, remedy].filter(Boolean).join(': '))} /></p>`)}
-    <//>`}
-    ${silent.length > 0 &&
-    html`<${Notice} tone="warning" title="No answer from broker ${silent.join(', ')}">Its part of the figures is missing.<//>`}
-    ${worst &&
-    html`<${Notice} tone=${worst.tone} title=${sentence(`${kindOf(worst.stage)} ${name} ${worst.verb}`)} actions=${show}>
+    <//>`
+  }
+    ${
+      silent.length > 0 &&
+      html`<${Notice} tone="warning" title="No answer from broker ${silent.join(', ')}">Its part of the figures is missing.<//>`
+    }
+    ${
+      worst &&
+      html`<${Notice} tone=${worst.tone} title=${sentence(`${kindOf(worst.stage)} ${name} ${worst.verb}`)} actions=${show}>
       <${Prose} text="${worst.why} ${worst.remedy ?? ''}" />
-    <//>`}`;
+    <//>`
+    }`;
 }
 
 /** @param {{pipeline: string, stages: LiveStage[]}} props */

@@ -53,7 +53,12 @@ export function layOut({ nodes, edges }, parts, isVertical) {
   const placed = new Graph({ multigraph: true });
   // In a large graph, a node lies beside its first successor. In the middle of all, it would have no neighbour in sight.
   const align = nodes.length > BALANCED_MAX ? 'UL' : undefined;
-  placed.setGraph({ align, rankdir: isVertical ? 'TB' : 'LR', ranksep: isVertical ? 64 : 88, nodesep: isVertical ? 14 : 40 });
+  placed.setGraph({
+    align,
+    rankdir: isVertical ? 'TB' : 'LR',
+    ranksep: isVertical ? 64 : 88,
+    nodesep: isVertical ? 14 : 40,
+  });
   for (const node of nodes) placed.setNode(String(node.id), sizeOf(node, parts[node.id].showsRate));
   edges.forEach(({ from, to, kind }, at) => {
     // The main way of the records stays straight.

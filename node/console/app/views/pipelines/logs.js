@@ -24,8 +24,10 @@ export function Logs({ stage }) {
   return html`${trace || null}<${Async} of=${logs}>
       ${(/** @type {Api<'Logs'>} */ { lines, unheard }) =>
         html`${unheard.length > 0 && html`<${Notice} tone="warning">The lines of broker ${unheard.join(', ')} are missing.<//>`}
-        ${lines.length === 0
-          ? html`<${Empty} icon="code" title="Nothing was logged">The lines that this stage's plugins log appear here.<//>`
-          : html`<ol class="log mono" tabindex="0" aria-label="Log, the newest line first">${lines.toReversed().map(row)}</ol>`}`}
+        ${
+          lines.length === 0
+            ? html`<${Empty} icon="code" title="Nothing was logged">The lines that this stage's plugins log appear here.<//>`
+            : html`<ol class="log mono" tabindex="0" aria-label="Log, the newest line first">${lines.toReversed().map(row)}</ol>`
+        }`}
     <//>`;
 }

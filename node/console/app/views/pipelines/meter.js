@@ -69,7 +69,12 @@ export class Meter {
       const seconds = (at - readings[0].at) / 1000;
       if (seconds * 1000 < SPAN_MIN_MS) return [];
       const rates = counts.map((count, index) => (count - readings[0].counts[index]) / seconds);
-      return [{ rates, lag: seconds * 1000 < LASTING_MS && lag < LARGE_LAG ? 0 : Math.min(...readings.map((reading) => reading.lag)) }];
+      return [
+        {
+          rates,
+          lag: seconds * 1000 < LASTING_MS && lag < LARGE_LAG ? 0 : Math.min(...readings.map((reading) => reading.lag)),
+        },
+      ];
     });
     const [input, output, rejected, cpu, throttled] = [0, 1, 2, 3, 4].map((index) =>
       spans.length > 0 ? sum(spans.map((span) => span.rates[index])) : null,

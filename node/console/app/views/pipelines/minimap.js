@@ -34,7 +34,8 @@ export function Minimap({ layout, parts, view, frame, onPoint }) {
   };
   const marks = parts.map(
     ({ id, holdup }) =>
-      holdup && html`<circle class="tone-${holdup.tone}" cx=${layout.boxes[id].x * across} cy=${layout.boxes[id].y * down} r="3" />`,
+      holdup &&
+      html`<circle class="tone-${holdup.tone}" cx=${layout.boxes[id].x * across} cy=${layout.boxes[id].y * down} r="3" />`,
   );
   return html`<div class="minimap" aria-hidden="true">
     <svg width=${width} height=${height} onPointerDown=${point} onPointerMove=${point}>

@@ -58,7 +58,11 @@ function figuresOf(part) {
   const rejected = trouble('Rejected', part.rejected, 'warning');
   const late = trouble('Late', part.late, 'warning');
   const troubles = part.eventTime !== null || part.late > 0 ? [errors, late, rejected] : [errors, rejected];
-  if (troubles.length > 2) troubles.splice(troubles.findLastIndex(([, , tone]) => !tone), 1);
+  if (troubles.length > 2)
+    troubles.splice(
+      troubles.findLastIndex(([, , tone]) => !tone),
+      1,
+    );
   const hasLag = part.kind !== 'ingest' && part.kind !== 'view';
   return [hasLag ? ['Lag', compact(part.lag), part.holdup?.tone] : ['Read', compact(part.read)], ...troubles];
 }

@@ -45,16 +45,18 @@ export function StagePanel({ pipeline, name, part, tab, onChanged }) {
       </div>
     </header>
     ${notes?.map((note) => html`<${Notice} tone="warning"><${Prose} text=${sentence(note)} /><//>`)}
-    ${stage
-      ? html`<${Tabs}
+    ${
+      stage
+        ? html`<${Tabs}
             label="Details of the stage"
             tabs=${shown.map((id) => ({ id, label: LABELS[id] }))}
             current=${current}
             onChange=${(/** @type {string} */ id) => setQuery({ tab: id === 'records' ? null : id })}
           />
           <div class="panel-body panel-${current}"><${VIEWS[current]} stage=${stage} onChanged=${onChanged} /></div>`
-      : html`<${Empty} icon="clock" title="No broker reports this ${part.kind}">
+        : html`<${Empty} icon="clock" title="No broker reports this ${part.kind}">
           It has not started yet, or <code>millstream run</code> runs it on its standard input or output.
-        <//>`}
+        <//>`
+    }
   </section>`;
 }

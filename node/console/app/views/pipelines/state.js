@@ -36,8 +36,10 @@ export function State({ stage }) {
   function content({ stores = [], partitions: known }) {
     if (stores.length > 0) return html`<${Stores} stage=${stage} stores=${stores} />`;
     if (tables.length > 0) return null;
-    if (known.length === 0) return html`<${Empty} icon="stage" title="No state">Its plugins remember nothing between records.<//>`;
-    const why = partitions.length > 0 ? 'Its plugins have stored nothing yet.' : 'The state can be read while the stage runs.';
+    if (known.length === 0)
+      return html`<${Empty} icon="stage" title="No state">Its plugins remember nothing between records.<//>`;
+    const why =
+      partitions.length > 0 ? 'Its plugins have stored nothing yet.' : 'The state can be read while the stage runs.';
     return html`<${Empty} icon="stage" title="No entries">${why}<//>`;
   }
   return html`<${Async} of=${places}>${content}<//>
@@ -48,7 +50,12 @@ export function State({ stage }) {
 function Stores({ stage, stores }) {
   const { pipeline, state_partitions: partitions = [] } = stage;
   const preferred = stores.find((store) => store === 'windows' || store === 'totals') ?? stores[0];
-  const [query, setQuery] = useState({ store: preferred, text: '', isExact: false, pages: /** @type {string[]} */ ([]) });
+  const [query, setQuery] = useState({
+    store: preferred,
+    text: '',
+    isExact: false,
+    pages: /** @type {string[]} */ ([]),
+  });
   const { store, text, isExact, pages } = query;
   const change = (/** @type {Partial<typeof query>} */ changes) => setQuery({ ...query, pages: [], ...changes });
   const selection = isExact && text ? { key: text } : { prefix: text || null, limit: PAGE_SIZE, after: pages.at(-1) };
@@ -61,20 +68,36 @@ function Stores({ stage, stores }) {
   function content({ entries, after, missing }) {
     /** @type {(import('../../ui/table.js').Column<Api<'StoreEntry'>> | false)[]} */
     const columns = [
-      { label: 'Key', class: 'mono state-key', cell: (entry) => html`<${Preview} payload=${payloadOf(entry, 'key')} />` },
-      { label: 'Value', class: 'mono full state-value', cell: (entry) => html`<${Preview} payload=${payloadOf(entry, 'value')} length=${VALUE_CHARACTERS} />` },
-      entries.some((entry) => entry.expires_ms) && { label: 'Expires', numeric: true, cell: (entry) => dateTime(entry.expires_ms) },
+      {
+        label: 'Key',
+        class: 'mono state-key',
+        cell: (entry) => html`<${Preview} payload=${payloadOf(entry, 'key')} />`,
+      },
+      {
+        label: 'Value',
+        class: 'mono full state-value',
+        cell: (entry) => html`<${Preview} payload=${payloadOf(entry, 'value')} length=${VALUE_CHARACTERS} />`,
+      },
+      entries.some((entry) => entry.expires_ms) && {
+        label: 'Expires',
+        numeric: true,
+        cell: (entry) => dateTime(entry.expires_ms),
+      },
       { label: 'Partition', numeric: true, cell: (entry) => entry.partition },
     ];
     const empty = html`<${Empty} title=${!text ? 'The store is empty' : isExact ? 'No entry has this key' : 'No key begins with this'} />`;
-    return html`${missing.length > 0 &&
-      html`<${Notice} tone="warning">${count(missing.length, 'partition')} can't be read: ${missing[0].reason}<//>`}
+    return html`${
+      missing.length > 0 &&
+      html`<${Notice} tone="warning">${count(missing.length, 'partition')} can't be read: ${missing[0].reason}<//>`
+    }
       <${Table} label="Entries" columns=${columns} rows=${entries} empty=${empty} />
-      ${(after || pages.length > 0) &&
-      html`<div class="pager">
+      ${
+        (after || pages.length > 0) &&
+        html`<div class="pager">
         <${Button} small icon="left" label="Previous page" disabled=${pages.length === 0} onClick=${() => change({ pages: pages.slice(0, -1) })} />
         <${Button} small icon="right" label="Next page" disabled=${!after} onClick=${() => change({ pages: [...pages, JSON.stringify(after)] })} />
-      </div>`}`;
+      </div>`
+      }`;
   }
   return html`<div class="panel-bar">
       <${Segmented} label="Store" value=${store} options=${stores.map((store) => [store, store])} onChange=${(/** @type {string} */ store) => change({ store })} />

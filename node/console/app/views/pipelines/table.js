@@ -14,13 +14,16 @@ const total = (rates) => (rates.every((rate) => rate === null) ? null : sum(rate
 
 /** Returns the rate at which records enter: from sources and ingests, and from topics that others write. @param {LiveStage[]} stages */
 function inflow(stages) {
-  const written = new Set(stages.flatMap((stage) => (stage.position === 'view' ? [] : [...stage.to, stage.dead_letter])));
+  const written = new Set(
+    stages.flatMap((stage) => (stage.position === 'view' ? [] : [...stage.to, stage.dead_letter])),
+  );
   const isEntry = (/** @type {LiveStage} */ stage) =>
     stage.position === 'ingest' || !stage.from.some((topic) => written.has(topic));
   /** Stages that read the same topics get the same records. @type {Map<string, number | null>} */
   const entries = new Map();
   for (const stage of stages.filter(isEntry)) {
-    const [key, rate] = stage.runner === 'source' ? [` ${stage.stage}`, stage.rates.output] : [stage.from.join(), stage.rates.input];
+    const [key, rate] =
+      stage.runner === 'source' ? [` ${stage.stage}`, stage.rates.output] : [stage.from.join(), stage.rates.input];
     entries.set(key, rate === null ? (entries.get(key) ?? null) : Math.max(rate, entries.get(key) ?? 0));
   }
   return total([...entries.values()]);
@@ -33,8 +36,18 @@ const COLUMNS = [
   { label: 'Stages', numeric: true, optional: true, cell: (row) => number(row.stages.length) },
   { label: 'Records in', numeric: true, cell: (row) => rate(inflow(row.stages)) },
   { label: 'Lag', numeric: true, cell: (row) => number(sum(row.stages.map((stage) => stage.lag))) },
-  { label: 'Rejected', numeric: true, optional: true, cell: (row) => compact(sum(row.stages.map((stage) => stage.records_rejected))) },
-  { label: 'CPU', numeric: true, optional: true, cell: (row) => percent(total(row.stages.map((stage) => stage.rates.cpu))) },
+  {
+    label: 'Rejected',
+    numeric: true,
+    optional: true,
+    cell: (row) => compact(sum(row.stages.map((stage) => stage.records_rejected))),
+  },
+  {
+    label: 'CPU',
+    numeric: true,
+    optional: true,
+    cell: (row) => percent(total(row.stages.map((stage) => stage.rates.cpu))),
+  },
 ];
 
 /** @param {{status: import('./meter.js').LiveStatus, search?: string, pageSize: number}} props */

@@ -40,7 +40,11 @@ export class Pairs {
       last.outputs.push(record);
       return;
     }
-    const pair = { id: this.#count++, input: record.side === 'in' ? record : null, outputs: record.side === 'in' ? [] : [record] };
+    const pair = {
+      id: this.#count++,
+      input: record.side === 'in' ? record : null,
+      outputs: record.side === 'in' ? [] : [record],
+    };
     this.#open.set(record.broker, pair);
     this.list.unshift(pair);
     // Inputs without outputs don't push out all results of a stage that writes few.
@@ -66,7 +70,9 @@ function delay(ms, signal) {
 /** @param {ApiParameters} selection the parameters of /v1/tap @param {boolean} isWanted */
 export function useTap(selection, isWanted) {
   const key = JSON.stringify(selection);
-  const [state, setState] = useState(/** @type {Tapped & {key?: string}} */ ({ pairs: [], isSample: false, isOpen: false }));
+  const [state, setState] = useState(
+    /** @type {Tapped & {key?: string}} */ ({ pairs: [], isSample: false, isOpen: false }),
+  );
   const isActive = useActive();
   useEffect(() => {
     if (!isActive || !isWanted) return;

@@ -16,7 +16,11 @@ const COLUMNS = [
   { label: 'Calls', numeric: true, cell: ({ usage }) => compact(usage.calls) },
   { label: 'Failed calls', numeric: true, cell: ({ usage }) => compact(usage.failed_calls) },
   { label: 'Median call', numeric: true, cell: ({ usage }) => duration(usage.calls ? usage.call_us_p50 / 1000 : null) },
-  { label: '99th percentile', numeric: true, cell: ({ usage }) => duration(usage.calls ? usage.call_us_p99 / 1000 : null) },
+  {
+    label: '99th percentile',
+    numeric: true,
+    cell: ({ usage }) => duration(usage.calls ? usage.call_us_p99 / 1000 : null),
+  },
 ];
 
 /** @param {{stage: import('./meter.js').LiveStage}} props */
@@ -25,7 +29,10 @@ export function Usage({ stage }) {
   const history = usePoll(stage.group ? '/v1/history' : null, selection, { every: HISTORY_MS }).data;
   const total = (/** @type {keyof Api<'Usage'>} */ name) => sum(stage.plugins.map(({ usage }) => usage[name]));
   const facts = [
-    ['Records', `${number(stage.records_in)} in, ${number(stage.records_out)} out, ${number(stage.records_rejected)} rejected`],
+    [
+      'Records',
+      `${number(stage.records_in)} in, ${number(stage.records_out)} out, ${number(stage.records_rejected)} rejected`,
+    ],
     stage.event_time_ms !== null && ['Event time', dateTime(stage.event_time_ms)],
     stage.held_back_by && ['Held back by', stage.held_back_by],
     (stage.event_time_ms !== null || stage.records_late > 0) && ['Late records', number(stage.records_late)],

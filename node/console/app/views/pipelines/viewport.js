@@ -50,7 +50,8 @@ export function useViewport(drawing, frame, first) {
   const zoom = (factor, centre = { x: frame.width / 2, y: frame.height / 2 }) =>
     change((old) => {
       const scale = Math.min(Math.max(old.scale * factor, Math.min(whole.scale, 0.3)), SCALE_MAX);
-      const place = (/** @type {keyof Point} */ axis) => centre[axis] - ((centre[axis] - old[axis]) * scale) / old.scale;
+      const place = (/** @type {keyof Point} */ axis) =>
+        centre[axis] - ((centre[axis] - old[axis]) * scale) / old.scale;
       return { x: place('x'), y: place('y'), scale };
     });
 
@@ -102,6 +103,7 @@ export function useViewport(drawing, frame, first) {
     },
   };
   const fitAll = () => setMoved(whole === initial ? null : whole);
-  const centre = (/** @type {Point} */ point) => change((old) => around(point, Math.max(old.scale, READABLE), drawing, frame));
+  const centre = (/** @type {Point} */ point) =>
+    change((old) => around(point, Math.max(old.scale, READABLE), drawing, frame));
   return { view, isWhole: view === whole, handlers, zoom, reveal, centre, fitAll };
 }
