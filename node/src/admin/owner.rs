@@ -50,7 +50,8 @@ impl Owner {
             _ if method == Method::GET || method == Method::HEAD => true,
             ["v1", "pipelines", _, "pause" | "resume" | "flush" | "reset"]
             | ["v1", "pipelines", _, "stages", _, "pause" | "resume" | "flush" | "reset"] => true,
-            ["v1", "plugins", _]
+            ["v1", "plugins"]
+            | ["v1", "plugins", _]
             | ["v1", "pipelines", _, "plugins", _, "deploy" | "rollback" | "promote"] => {
                 !self.has_grants.load(Ordering::SeqCst)
             }
