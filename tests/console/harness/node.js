@@ -10,7 +10,7 @@ import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
 
 export const TIMEOUT_MS = Number(process.env.CONSOLE_TIMEOUT_MS ?? 60_000);
-const BINARY = resolve(process.env.MILLSTREAM ?? join(import.meta.dirname, '../../../target/debug/millstream'));
+export const BINARY = resolve(process.env.MILLSTREAM ?? join(import.meta.dirname, '../../../target/debug/millstream'));
 const FREE = '127.0.0.1:0';
 
 /** Calls `check` until it does not throw, and returns its result. */
