@@ -15,8 +15,8 @@ export const ROUTES = [
   { path: 'pipelines/:pipeline', view: 'pipelines/graph.js', styles: ['pipelines', 'editor', 'records'] },
   { path: 'pipelines/:pipeline/stages/:stage', view: 'pipelines/graph.js', styles: ['pipelines', 'editor', 'records'] },
 
-  { path: 'pipelines/new', view: 'editor/edit.js', styles: ['editor'] },
-  { path: 'pipelines/:pipeline/edit', view: 'editor/edit.js', styles: ['editor'] },
+  { path: 'pipelines/new', view: 'editor/edit.js', styles: ['editor', 'records'] },
+  { path: 'pipelines/:pipeline/edit', view: 'editor/edit.js', styles: ['editor', 'records'] },
   { path: 'pipelines/:pipeline/versions', view: 'editor/versions.js', styles: ['editor'] },
 
   { path: 'topics', view: 'topics/list.js', styles: ['topics'] },

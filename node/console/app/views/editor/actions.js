@@ -2,10 +2,11 @@
 import { del, get } from '../../lib/api.js';
 import { useAction } from '../../lib/load.js';
 import { href, navigate } from '../../lib/router.js';
+import { useSession } from '../../lib/session.js';
 import { Button, Confirm, toast } from '../../ui.js';
 import { html, useState } from '../../vendor/preact.js';
 import { change } from './change.js';
-import { download } from './download.js';
+import { downloadText } from './draft.js';
 import { ResetDialog } from './reset.js';
 import { hasState, isPaused, nameOf, send } from './target.js';
 
@@ -17,6 +18,7 @@ const isStream = (stage) => stage.position === 'stream';
 /** @param {{pipeline: string, stages: Api<'Stage'>[], onChanged?: () => void}} props */
 export function PipelineActions({ pipeline, stages, onChanged }) {
   const [isDeleting, setDeleting] = useState(false);
+  if (!useSession().may.alter_pipelines) return null;
   return html`<${Actions} target=${{ pipeline, stages: stages.filter(isStream), onChanged }} />
     <${Button} icon="trash" label="Delete the pipeline" onClick=${() => setDeleting(true)} />
     ${isDeleting && html`<${DeleteDialog} ...${{ pipeline, stages }} onClose=${() => setDeleting(false)} />`}`;
@@ -32,7 +34,7 @@ export function StageActions({ stage, onChanged }) {
 function Actions({ target, small }) {
   const [Open, setOpen] = useState(/** @type {unknown} */ (null));
   const { stages } = target;
-  if (stages.length === 0) return null;
+  if (!useSession().may.alter_pipelines || stages.length === 0) return null;
   return html`${!stages.every(isPaused) && html`<${PauseButton} verb="pause" ...${{ target, small }} />`}
     ${stages.some(isPaused) && html`<${PauseButton} verb="resume" ...${{ target, small }} />`}
     ${
@@ -74,7 +76,7 @@ function DeleteDialog({ pipeline, stages, onClose }) {
   const leave = () => navigate(href('pipelines'));
   const remove = () => change(`Deleted ${pipeline}`, del('/v1/pipelines/{pipeline}', { pipeline }), leave);
   const save = () =>
-    get('/v1/pipelines/{pipeline}/file', { pipeline }).then(({ text }) => download(pipeline, text), toast);
+    get('/v1/pipelines/{pipeline}/file', { pipeline }).then(({ text }) => downloadText(pipeline, text), toast);
   const named = (/** @type {string} */ position) =>
     stages
       .filter((stage) => stage.position === position)

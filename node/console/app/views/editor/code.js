@@ -30,6 +30,16 @@ function rangeOf({ state: { doc } }, problem) {
   return { from: line.from + start, to: line.from + start + word.length };
 }
 
+/**
+ * If Chromium replaces a selection itself, it adds inline styles, which the Content-Security-Policy refuses.
+ * @param {InputEvent} event @param {cm.EditorView} view
+ */
+function replaceSelection({ inputType, data }, view) {
+  if (inputType !== 'insertText' || data === null || view.state.selection.main.empty) return false;
+  view.dispatch(view.state.replaceSelection(data), { userEvent: 'input.type', scrollIntoView: true });
+  return true;
+}
+
 /** Tab is not bound to indentation, so that it leaves the editor. @param {{current: Props}} latest */
 function extensions(latest) {
   /** @param {{state: cm.EditorState, pos: number, explicit: boolean}} context */
@@ -55,6 +65,7 @@ function extensions(latest) {
     [cm.history(), cm.EditorView.lineWrapping],
     cm.autocompletion({ override: [source], icons: false, activateOnCompletion: ({ apply }) => apply !== undefined }),
     cm.keymap.of([...keys, ...cm.closeBracketsKeymap, ...cm.defaultKeymap, ...cm.historyKeymap]),
+    cm.EditorView.domEventHandlers({ beforeinput: replaceSelection }),
     cm.EditorView.contentAttributes.of({ 'aria-label': 'Pipeline file', tabindex: '0' }),
     cm.EditorView.updateListener.of(({ state, docChanged, selectionSet }) => {
       if (docChanged) latest.current.onChange(state.doc.toString());

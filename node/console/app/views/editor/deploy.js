@@ -1,6 +1,7 @@
 // The part of a stage's panel that deploys versions of its plugins.
 import { usePoll } from '../../lib/load.js';
 import { href } from '../../lib/router.js';
+import { useSession } from '../../lib/session.js';
 import { html, useState } from '../../vendor/preact.js';
 import { DeployDialog } from './deploy-dialog.js';
 import { Pending } from './pending.js';
@@ -14,6 +15,7 @@ export function StageDeploy({ stage, onChanged: tell }) {
   const versions = usePoll(plugins.length > 0 ? '/v1/versions' : null, {}, { every: 5000 });
   const [files, setFiles] = useState(/** @type {File[] | null} */ (null));
   const { isOver, props } = useWasmDrop(setFiles);
+  const { may } = useSession();
   if (plugins.length === 0) return null;
   const onChanged = () => {
     versions.refresh();
@@ -26,7 +28,8 @@ export function StageDeploy({ stage, onChanged: tell }) {
         listed && html`<${Pending} key=${plugin} stages=${[stage]} ...${{ pipeline, plugin, listed, onChanged }} />`
       );
     })}
-    <div class="drop-zone ${isOver ? 'over' : ''}" ...${props}>
+    ${!may.alter_pipelines && html`<p class="muted">To deploy a version, you need ALTER on the pipeline.</p>`}
+    <div class="drop-zone ${isOver ? 'over' : ''}" hidden=${!may.alter_pipelines} ...${props}>
       <p class="muted">Drop a <code>.wasm</code> here to deploy it. <a href=${href('pipelines', pipeline, 'versions')}>All versions</a></p>
       <${FileButton} small onFiles=${setFiles}>Deploy a file<//>
     </div>

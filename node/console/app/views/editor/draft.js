@@ -1,4 +1,5 @@
 // The unsaved text of a pipeline. The browser keeps it for each user, until it is applied or discarded.
+import { download } from '../../lib/payload.js';
 import { useLeaveWarning } from '../../lib/router.js';
 import { useSession } from '../../lib/session.js';
 import { store, stored } from '../../lib/storage.js';
@@ -50,3 +51,6 @@ export function pluginsOf(text, ...sources) {
   const all = sources.flatMap((source) => Object.entries(source ?? {}));
   return Object.fromEntries(all.filter(([path]) => text.includes(path)));
 }
+
+/** @param {string} pipeline @param {string} text */
+export const downloadText = (pipeline, text) => download(`${pipeline}.yaml`, new Blob([text]));

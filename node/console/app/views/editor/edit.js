@@ -3,12 +3,12 @@ import { get, post } from '../../lib/api.js';
 import { count, sentence } from '../../lib/format.js';
 import { useAction, useGet, useLoad } from '../../lib/load.js';
 import { href } from '../../lib/router.js';
-import { Async, Badge, Button, Confirm, Icon, Notice, Page, PipelinePage, Prose, toast } from '../../ui.js';
+import { useSession } from '../../lib/session.js';
+import { Async, Badge, Button, Confirm, Empty, Icon, Notice, Page, PipelinePage, Prose, toast } from '../../ui.js';
 import { html, useEffect, useMemo, useRef, useState } from '../../vendor/preact.js';
 import { Code } from './code.js';
 import { complete } from './completion.js';
-import { download } from './download.js';
-import { pluginsOf, useDraft, withNewlines } from './draft.js';
+import { downloadText, pluginsOf, useDraft, withNewlines } from './draft.js';
 import { entriesOf, valueAt } from './outline.js';
 import { isError, problemText } from './problems.js';
 import { ReviewDialog } from './review.js';
@@ -26,11 +26,22 @@ const CHECK_DELAY_MS = 300;
 export default function EditorView({ params: { pipeline } }) {
   const [draft, setDraft] = useDraft(pipeline);
   const loaded = useGet(pipeline === undefined ? null : '/v1/pipelines/{pipeline}/file', { pipeline });
+  if (!useSession().may.alter_pipelines) return html`<${ReadOnly} ...${{ pipeline, loaded }} />`;
   // The unsaved text of a deleted pipeline is still shown.
   if (pipeline === undefined || loaded.data || (draft && loaded.error?.status === 404)) {
     return html`<${Editor} applied=${loaded.data} reload=${loaded.refresh} ...${{ pipeline, draft, setDraft }} />`;
   }
   return html`<${PipelinePage} name=${pipeline} tab="edit"><${Async} of=${loaded}>${() => null}<//><//>`;
+}
+
+/** @param {{pipeline?: string, loaded: import('../../lib/load.js').Loaded<Api<'AppliedFile'>>}} props */
+function ReadOnly({ pipeline, loaded }) {
+  if (pipeline === undefined) {
+    return html`<${Page} title="New pipeline"><${Empty} icon="lock" title="You may not create pipelines">That needs ALTER on the pipeline.<//><//>`;
+  }
+  const show = (/** @type {Api<'AppliedFile'>} */ { text }) =>
+    html`<p class="muted">To change this text, you need ALTER on the pipeline.</p><pre class="code-block">${text}</pre>`;
+  return html`<${PipelinePage} name=${pipeline} tab="edit"><${Async} of=${loaded}>${show}<//><//>`;
 }
 
 /** Returns the value when it has not changed for a moment. @template T @param {T} value */
@@ -103,7 +114,7 @@ function Editor({ pipeline, applied, reload, draft, setDraft }) {
   useEffect(() => void (adding.error && toast(adding.error)), [adding.error]);
 
   const close = () => setDialog('');
-  const save = () => download(valueAt(entriesOf(text), ['pipeline']) ?? 'pipeline', text);
+  const save = () => downloadText(valueAt(entriesOf(text), ['pipeline']) ?? 'pipeline', text);
   const actions = html`${draft && html`<${Button} kind="ghost" onClick=${() => setDialog('discard')}>Discard<//>`}
     <${Button} kind="primary" icon="check" onClick=${() => setDialog('review')}>Review and apply<//>`;
   const frame = { fill: true, actions, badges: draft && html`<${Badge} tone="warning">Not applied<//>` };
@@ -120,7 +131,7 @@ function Editor({ pipeline, applied, reload, draft, setDraft }) {
         <${ProblemList} problems=${check.data?.problems} error=${check.error} reveal=${reveal} />
         <footer class="editor-keys muted small"><kbd>Ctrl+Space</kbd> completes, <kbd>Ctrl+]</kbd> indents, <kbd>Ctrl+Enter</kbd> shows the plan.</footer>
       </section>
-      <${Trial} ...${{ text, cursor }} checked=${check.data} samples=${pipeline === undefined ? SAMPLES : ''} />
+      <${Trial} ...${{ text, cursor }} checked=${check.data} isRefused=${Boolean(check.error)} samples=${pipeline === undefined ? SAMPLES : ''} />
     </div>
     ${dialog === 'review' && html`<${ReviewDialog} file=${file.file} draft=${current} ...${{ pipeline, setDraft, reload }} onClose=${close} />`}
     ${

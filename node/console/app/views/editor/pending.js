@@ -1,6 +1,7 @@
 // The versions of a plugin that wait for a decision: a canary beside the active version, and one that needs approval.
 import { post } from '../../lib/api.js';
 import { duration, NONE, number, percent } from '../../lib/format.js';
+import { useSession } from '../../lib/session.js';
 import { Button, Confirm, Dialog, Notice } from '../../ui.js';
 import { html, useState } from '../../vendor/preact.js';
 import { change } from './change.js';
@@ -78,8 +79,11 @@ function Canary({ pipeline, plugin, canary, active, stages, onChanged }) {
         <h3>Version ${canary.version} of ${plugin} is tried on ${partitions}</h3>
         <p class="muted small">Both versions are counted since the trial began.</p>
       </div>
-      <${Button} small icon="undo" onClick=${() => setOpen('rollback')}>Roll back<//>
-      <${Button} small kind="primary" icon="check" onClick=${() => setOpen('promote')}>Promote<//>
+      ${
+        useSession().may.alter_pipelines &&
+        html`<${Button} small icon="undo" onClick=${() => setOpen('rollback')}>Roll back<//>
+        <${Button} small kind="primary" icon="check" onClick=${() => setOpen('promote')}>Promote<//>`
+      }
     </div>
     ${stages.map(({ stage, plugins }) => {
       const tried = plugins.find(({ name, canary: of }) => name === plugin && of?.number === canary.version)?.canary;
@@ -112,7 +116,9 @@ function Waiting({ waiting, ...named }) {
       post('/v1/pipelines/{pipeline}/plugins/{plugin}/reject', { pipeline, plugin }, { version }),
       onChanged,
     );
-  const actions = html`<${Button} small onClick=${show('reject')}>Reject<//>
+  const actions =
+    useSession().may.alter_pipelines &&
+    html`<${Button} small onClick=${show('reject')}>Reject<//>
     <${Button} small kind="primary" onClick=${show('approve')}>Approve<//>`;
   return html`<${Notice} tone="warning" title="Version ${waiting.number} of ${plugin} waits for approval" actions=${actions}>
       It ${needsText(waiting.needs)}, which the plugin is not granted.

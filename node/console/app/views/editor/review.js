@@ -5,8 +5,7 @@ import { href, navigate } from '../../lib/router.js';
 import { Async, Button, Checkbox, Dialog, Notice, Prose } from '../../ui.js';
 import { html, useState } from '../../vendor/preact.js';
 import { report } from './change.js';
-import { download } from './download.js';
-import { pluginsOf, withNewlines } from './draft.js';
+import { downloadText, pluginsOf, withNewlines } from './draft.js';
 import { requestExact } from './exact.js';
 import { lossesOf, Plan } from './plan.js';
 import { isError, Problems, withProblems } from './problems.js';
@@ -143,7 +142,7 @@ function Conflict({ pipeline = '', theirs, draft, setDraft, reload, onClose }) {
     setDraft({ ...draft, base: theirs });
     reload();
   };
-  const footer = html`<${Button} kind="ghost" icon="download" onClick=${() => download(pipeline, draft.text)}>Download mine<//>
+  const footer = html`<${Button} kind="ghost" icon="download" onClick=${() => downloadText(pipeline, draft.text)}>Download mine<//>
     <${Button} onClick=${takeTheirs}>Discard mine<//>
     <${Button} kind="danger" onClick=${keepMine}>Plan to replace theirs<//>`;
   return html`<${Dialog} wide title="Somebody has changed ${pipeline}" ...${{ footer, onClose }}>

@@ -6,7 +6,7 @@ const TYPED_MAX = 100;
 /** A request may have 2 MiB, and the pipeline's text is in it, too. */
 const JSON_BYTES_MAX = 1536 * 1024;
 
-/** @typedef {Api<'TrialInput'>} Sample */
+/** @typedef {ApiBody<'post', '/v1/trials'>['records'][number]} Sample */
 
 /**
  * Returns the newest records of a topic, and the number of those that a trial can't take.

@@ -20,7 +20,7 @@ export const hasState = (stage) => (stage.state_partitions?.length ?? 0) > 0;
 
 /**
  * @template {'pause' | 'resume' | 'flush' | 'reset'} V
- * @param {Target} target @param {V} verb @param {Api<'ResetRequest'>} [body]
+ * @param {Target} target @param {V} verb @param {ApiBody<'post', '/v1/pipelines/{pipeline}/reset'>} [body]
  * @returns {Promise<ApiAnswer<'post', `/v1/pipelines/{pipeline}/${V}`>>}
  */
 export function send({ pipeline, stage }, verb, body) {

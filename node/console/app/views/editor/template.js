@@ -2,7 +2,7 @@
 
 export const TEMPLATE = `pipeline: orders
 
-# Sources write records to topics. This one makes them up.
+# This source makes records up.
 sources:
   shop:
     plugin: builtin:generate
@@ -16,7 +16,7 @@ sources:
         amount: {$number: [1, 200]}
     to: orders.new
 
-# A stage reads topics, passes their records to a plugin, and writes topics.
+# Stages pass records through plugins.
 stages:
   large:
     from: orders.new
@@ -25,7 +25,7 @@ stages:
       program: 'select(.amount >= 100) | {id, shop, amount}'
     to: orders.large
 
-# Declare a topic that no part reads, or that needs settings.
+# Declare the topics that no part reads.
 topics:
   orders.large: {partitions: 1}
 `;

@@ -2,7 +2,9 @@
 import { post } from '../../lib/api.js';
 import { count, number, sentence } from '../../lib/format.js';
 import { useLoad } from '../../lib/load.js';
+import { payloadOf } from '../../lib/payload.js';
 import { Badge, Button, Empty, ErrorNotice, Loading, Notice, Prose, Segmented, Select, TextArea } from '../../ui.js';
+import { Preview } from '../../ui/record.js';
 import { html, useMemo, useRef, useState } from '../../vendor/preact.js';
 import { placeAt } from './place.js';
 import { isError } from './problems.js';
@@ -13,10 +15,10 @@ const OUTPUTS_MAX = 20;
 
 /** @typedef {import('./place.js').Place} Place */
 /** @typedef {import('./samples.js').Sample} Sample */
-/** @typedef {{file: Api<'ApplyRequest'>, problems: Api<'FileProblem'>[]}} Checked */
+/** @typedef {{file: ApiBody<'post', '/v1/pipelines'>, problems: Api<'FileProblem'>[]}} Checked */
 
-/** @param {{text: string, cursor: number, checked?: Checked, samples: string}} props */
-export function Trial({ text, cursor, checked, samples }) {
+/** @param {{text: string, cursor: number, checked?: Checked, isRefused: boolean, samples: string}} props */
+export function Trial({ text, cursor, checked, isRefused, samples }) {
   const before = useRef(/** @type {Place | undefined} */ (undefined));
   const place = useMemo(() => placeAt(text, cursor, before.current), [text, cursor]);
   before.current = place;
@@ -24,14 +26,17 @@ export function Trial({ text, cursor, checked, samples }) {
   return html`<section class="card trial" aria-label="Trial">
     ${
       place
-        ? html`<${StageTrial} key=${place.stage} isCurrent=${checked?.file.text === text} ...${{ place, checked, typed, setTyped }} />`
+        ? html`<${StageTrial} key=${place.stage} isCurrent=${checked?.file.text === text} ...${{ place, checked, isRefused, typed, setTyped }} />`
         : html`<${Empty} icon="stage" title="Try a stage on real records">Add one, and you see its results here while you type.<//>`
     }
   </section>`;
 }
 
-/** @param {{place: Place, checked?: Checked, isCurrent: boolean, typed: string, setTyped: (text: string) => void}} props */
-function StageTrial({ place, checked, isCurrent, typed, setTyped }) {
+/**
+ * @param {{place: Place, checked?: Checked, isCurrent: boolean, isRefused: boolean,
+ *   typed: string, setTyped: (text: string) => void}} props
+ */
+function StageTrial({ place, checked, isCurrent, isRefused, typed, setTyped }) {
   const [chosen, setChosen] = useState({ source: '', topic: '' });
   const isValid = checked && !checked.problems.some(isError);
   // The last text without errors is tried, so that the results stay while a word is incomplete.
@@ -56,6 +61,8 @@ function StageTrial({ place, checked, isCurrent, typed, setTyped }) {
   const isStale = checked && !isValid;
   function results() {
     if (error) return html`<div class="trial-notes"><${ErrorNotice} error=${error} /></div>`;
+    if (!file && isRefused)
+      return html`<${Empty} icon="lock" title="The node has not checked the text">A stage is tried after that.<//>`;
     if (!file && isStale)
       return html`<${Empty} icon="warning" title="The text has errors">Correct them to try ${place.stage}.<//>`;
     if (records.length > 0 && tried.data) return html`<${Results} tried=${tried.data} isTyped=${isTyped} />`;
@@ -64,7 +71,7 @@ function StageTrial({ place, checked, isCurrent, typed, setTyped }) {
     return !isTyped && html`<${Empty} icon="topic" title="${topic} has no records to try" actions=${own} />`;
   }
   return html`<header class="editor-bar">
-      <h2 class="grow truncate">Try ${place.stage}</h2>
+      <h2 class="grow truncate"><span class="muted">Trial of</span> ${place.stage}</h2>
       ${isStale && file && html`<${Badge} tone="warning">Before the error<//>`}
       ${topics.length > 1 && html`<${Select} label="Input" hideLabel options=${topics} value=${topic} onChange=${(/** @type {string} */ topic) => choose({ topic })} />`}
       ${!isTyped && html`<${Button} small kind="ghost" icon="refresh" label="Read the newest records again" onClick=${newest.refresh} />`}
@@ -131,25 +138,22 @@ function Result({ result: { outputs, rejected, failed } }) {
   ${outputs.length > OUTPUTS_MAX && html`<p class="muted small">and ${number(outputs.length - OUTPUTS_MAX)} more</p>`}`;
 }
 
-/** @param {string | null | undefined} text @param {string | null | undefined} base64 */
-function bytesText(text, base64) {
-  const hex = (/** @type {string} */ byte) => byte.charCodeAt(0).toString(16).padStart(2, '0');
-  const whole = base64 ? [...atob(base64).slice(0, TEXT_MAX)].map(hex).join(' ') : text;
-  if (!whole) return html`<i class="muted">${whole === '' ? 'empty' : 'null'}</i>`;
-  return html`${base64 && html`<i class="muted">hex </i>`}${whole.slice(0, TEXT_MAX)}${whole.length > TEXT_MAX && html`<i class="muted">… cut</i>`}`;
-}
+/** @param {import('../../lib/payload.js').KeyAndValue} fields @param {'key' | 'value'} name @param {number} [length] */
+const shown = (fields, name, length) => html`<${Preview} payload=${payloadOf(fields, name)} length=${length} />`;
 
-/** @param {{record: Partial<Sample>, place?: string | false | null}} props */
-function Record({ record: { key, key_base64, value, value_base64, headers = [] }, place }) {
+/**
+ * @param {{record: import('../../ui/record.js').AnyRecord, place?: string | false | null}} props
+ */
+function Record({ record, place }) {
   const facts = [
     place,
-    (key ?? key_base64) != null && html`key ${bytesText(key, key_base64)}`,
-    ...headers
+    payloadOf(record, 'key') !== null && html`key ${shown(record, 'key')}`,
+    ...(record.headers ?? [])
       .slice(0, OUTPUTS_MAX)
-      .map((header) => html`${header.key}: ${bytesText(header.value, header.value_base64)}`),
+      .map((header) => html`${shown(header, 'key')}: ${shown(header, 'value')}`),
   ];
   return html`<div class="trial-record">
     <p class="trial-facts muted small">${facts.map((fact) => fact && html`<span>${fact}</span>`)}</p>
-    <pre>${bytesText(value, value_base64)}</pre>
+    <pre>${shown(record, 'value', TEXT_MAX)}</pre>
   </div>`;
 }

@@ -1,5 +1,6 @@
 // Takes a component and its signature from the user, by a drop or from a file chooser, and uploads them.
 import { post } from '../../lib/api.js';
+import { useSession } from '../../lib/session.js';
 import { Button } from '../../ui.js';
 import { html, useRef, useState } from '../../vendor/preact.js';
 
@@ -36,11 +37,13 @@ export async function upload(files, signal) {
  */
 export function useWasmDrop(onFiles) {
   const [isOver, setOver] = useState(false);
+  const { may } = useSession();
   /** @param {boolean} over @returns {(event: DragEvent) => void} */
   const handler = (over) => (event) => {
     if (!event.dataTransfer?.types.includes('Files')) return;
     event.preventDefault();
     event.stopPropagation();
+    if (!may.alter_pipelines) return;
     setOver(over);
     if (event.type === 'drop') onFiles([...event.dataTransfer.files]);
   };

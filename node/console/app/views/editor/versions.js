@@ -2,6 +2,7 @@
 import { post } from '../../lib/api.js';
 import { ago, dateTime } from '../../lib/format.js';
 import { useLoad, usePoll } from '../../lib/load.js';
+import { useSession } from '../../lib/session.js';
 import { Async, Badge, Button, Card, Dialog, Empty, Facts, PipelinePage, Table } from '../../ui.js';
 import { html, useState } from '../../vendor/preact.js';
 import { change } from './change.js';
@@ -66,6 +67,7 @@ function Plugin(props) {
   const [open, setOpen] = useState(/** @type {{version: Version, runs?: boolean} | null} */ (null));
   const drop = useWasmDrop(setFiles);
   const { versions } = listed;
+  const mayChange = useSession().may.alter_pipelines;
   /** @type {import('../../ui/table.js').Column<Version>[]} */
   const columns = [
     {
@@ -89,6 +91,7 @@ function Plugin(props) {
       label: 'Actions',
       actions: true,
       cell: (version) => html`${
+        mayChange &&
         version.number !== listed.active &&
         version.number !== listed.canary?.version &&
         html`<${Button} small kind="ghost" icon="undo" label="Roll back to version ${version.number}" onClick=${() => setOpen({ version, runs: true })}>Roll back<//>`
@@ -97,7 +100,7 @@ function Plugin(props) {
     },
   ];
   const hint = stages.length > 0 && `Used by ${stages.map(({ stage }) => stage).join(', ')}`;
-  const actions = stages.length > 0 && html`<${FileButton} small onFiles=${setFiles}>Deploy a file<//>`;
+  const actions = mayChange && stages.length > 0 && html`<${FileButton} small onFiles=${setFiles}>Deploy a file<//>`;
   return html`<div class="plugin ${drop.isOver ? 'over' : ''}" role="group" aria-label="Plugin ${plugin}" ...${stages.length > 0 && drop.props}>
     <${Card} flush title=${plugin} ...${{ hint, actions }}>
       ${(listed.canary || listed.waiting) && html`<div class="plugin-pending stack"><${Pending} ...${props} /></div>`}
