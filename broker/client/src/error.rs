@@ -108,7 +108,7 @@ impl ClientError {
     }
 
     /// Returns the broker's error code, if it refused a request about a group, a transaction or a partition.
-    fn code(&self) -> Option<ErrorCode> {
+    pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Refused { code, .. } | Self::PartitionRefused { code, .. } => Some(*code),
             _ => None,

@@ -9,7 +9,7 @@ pub(super) mod aborted;
 mod alignment;
 mod leader_request;
 mod position;
-mod whole_batches;
+pub(super) mod whole_batches;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::convert::Infallible;

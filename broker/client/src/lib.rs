@@ -16,6 +16,7 @@
 //!   changelog      the state of stages, read with a fetcher
 //! rights         finds the rights that a worker lacks in an external cluster
 //! topic_admin, single_partition   the topics of an external cluster, and the partitions that its workers share
+//! topic_client   reads and writes one topic at the request of a client of the admin listener
 //! cluster        leaders, coordinators, and the connections to the brokers
 //!   connection     one request and its answer, at a version that both sides support
 //!     transport      how bytes reach a broker
@@ -59,6 +60,7 @@ mod socket;
 mod stage_port;
 mod stream_transport;
 mod topic_admin;
+mod topic_client;
 mod topic_ids;
 mod topics;
 mod transaction_offsets;
@@ -92,6 +94,7 @@ pub use self::stream_transport::StreamTransport;
 pub use self::topic_admin::{
     ClusterDescription, NewTopic, TopicAdmin, TopicAdminError, TopicConfig, TopicDescription,
 };
+pub use self::topic_client::{AppendFailure, TopicClient};
 pub use self::transactional_ids::transactional_ids;
 pub use self::transport::{Connector, Target, Transport, TransportError};
 pub use self::versions::{OLDEST_KAFKA, VersionError};

@@ -49,7 +49,7 @@ pub(crate) async fn topic_ids(
 }
 
 /// Returns the result of `read` for each topic that exists.
-async fn describe<T>(
+pub(crate) async fn describe<T>(
     cluster: &Cluster,
     topics: impl IntoIterator<Item = &str>,
     read: impl Fn(&MetadataResponseTopic<'_>) -> T,

@@ -11,13 +11,13 @@ use super::aborted::AbortedTransactions;
 
 /// Adjacent batches, and the offset after them.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct FetchedBatches {
-    pub(super) batches: Bytes,
-    pub(super) next_offset: i64,
+pub(crate) struct FetchedBatches {
+    pub(crate) batches: Bytes,
+    pub(crate) next_offset: i64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum WholeBatchesError {
+pub(crate) enum WholeBatchesError {
     #[error(transparent)]
     Batch(#[from] BatchError),
     #[error("the batch ends too early, at offset {last_offset}")]
@@ -26,7 +26,7 @@ pub(super) enum WholeBatchesError {
 
 /// Returns the complete batches from `position` on, without those of the aborted transactions. None if there are no
 /// records.
-pub(super) fn whole_batches(
+pub(crate) fn whole_batches(
     records: &Bytes,
     position: i64,
     aborted: Vec<AbortedTransaction>,
