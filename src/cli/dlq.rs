@@ -1,7 +1,6 @@
 //! `millstream dlq`: lists, shows and replays dead letters. A dead letter is a record that a stage has written to
 //! another topic because the stage could not process it.
 
-mod letter;
 mod list;
 mod reader;
 mod replay;

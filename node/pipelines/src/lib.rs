@@ -19,6 +19,8 @@
 //! uploads, plugins  the components that this node stores, and their signatures
 //! schema, inspect   the JSON Schema of pipeline files; the properties of a component
 //! kafka             the three traits on any Kafka cluster, for workers
+//! sandbox           runs the jq condition of a search
+//! dead_letters      the errors of dead letters, and the memory of their replays
 //! state_stores      the local copies of the state of stages
 //! ```
 //!
@@ -33,6 +35,7 @@ mod check_queue;
 mod client_ids;
 mod cluster_queries;
 pub mod config_schema;
+pub mod dead_letters;
 mod dependencies;
 mod deployments;
 mod error;
@@ -54,6 +57,7 @@ pub mod regular_file;
 mod reset;
 mod run;
 mod run_state;
+mod sandbox;
 mod schema;
 mod services;
 pub mod signature;
@@ -91,6 +95,7 @@ pub use self::pipelines::Pipelines;
 pub use self::plugins::Plugins;
 pub use self::plugins::store::PluginStoreError;
 pub use self::prefix_limits::{Limits, PrefixLimitsError};
+pub use self::sandbox::{Sandbox, SandboxError, SandboxOutcome, SandboxRecord, SandboxSession};
 pub use self::schema::PluginSchemas;
 pub use self::services::Services;
 pub use self::stage_topics::growth::grows_with_input;

@@ -11,6 +11,7 @@ use crate::plugins::store::Unused;
 use crate::prefix_limits;
 use crate::prefix_limits::Limits;
 use crate::run_state::RunState;
+use crate::sandbox::Sandbox;
 use crate::stored::applied_specs;
 use crate::uploads::Uploads;
 
@@ -22,6 +23,7 @@ pub struct Services {
     pub deployments: Arc<Deployments>,
     pub queries: Arc<ClusterQueries>,
     pub limits: Arc<Limits>,
+    pub sandbox: Arc<Sandbox>,
 }
 
 impl Services {
@@ -37,7 +39,14 @@ impl Services {
         let pipelines = Arc::new(Pipelines::new(dependencies, &uploads, &queries, &run_state, on_run));
         let deployments = Arc::new(Deployments::new(dependencies, &pipelines, &uploads, &queries, watched));
         let limits = Arc::new(Limits::new(dependencies));
-        Self { uploads, pipelines, deployments, queries, limits }
+        Self {
+            uploads,
+            pipelines,
+            deployments,
+            queries,
+            limits,
+            sandbox: Arc::new(Sandbox::new(dependencies)),
+        }
     }
 
     /// Deletes the plugins and the local state that no pipeline needs. Call it before clients can upload plugins.

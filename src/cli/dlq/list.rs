@@ -8,7 +8,6 @@ use millstream_api::status::{NotRunning, Status};
 use millstream_runtime::printable::printable;
 use serde::Serialize;
 
-use super::letter::{Error, Letter};
 use super::reader::{self, Next};
 use crate::admin::client::{AdminClient, AdminConnection};
 use crate::kafka::connection::Connection;
@@ -17,6 +16,7 @@ use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::output::{Output, Table, remark};
 use millstream_api::timestamp;
+use millstream_pipelines::dead_letters::{Error, Letter};
 
 /// Most causes that are counted separately. The others are counted as one.
 const CAUSES_MAX: usize = 200;
@@ -228,7 +228,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::cli::dlq::letter::tests::letter;
+    use millstream_pipelines::dead_letters::examples::letter;
 
     #[test]
     fn dead_letter_topics_come_from_the_stages() {
@@ -244,7 +244,7 @@ mod tests {
     #[test]
     fn causes_are_safe_to_print() {
         let mut causes = Causes::default();
-        let letters = crate::cli::dlq::letter::tests::letters_with_control_characters();
+        let letters = millstream_pipelines::dead_letters::examples::letters_with_control_characters();
         letters.iter().for_each(|letter| causes.count(letter));
         for Count { cause: Cause { stage, plugin, reason }, .. } in causes.sorted() {
             let shown = [stage, plugin.unwrap_or_default(), reason].concat();

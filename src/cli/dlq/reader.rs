@@ -5,16 +5,18 @@ use std::ops::Range;
 
 use rdkafka::Message as _;
 use rdkafka::error::KafkaError;
+use rdkafka::message::{BorrowedMessage, Header};
 
-use super::letter::Letter;
 use crate::cli::consume::source::{Source, check_stall};
 use crate::cli::consume::{POLL, is_transient};
 use crate::kafka::connection::Connection;
+use crate::kafka::headers;
 use crate::kafka::queries::{Cluster, TopicPartition};
 use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::Interrupt;
 use millstream_api::position::Position;
+use millstream_pipelines::dead_letters::Letter;
 
 /// The most offsets that are read to count letters.
 const COUNTED_MAX: u64 = 10_000;
@@ -90,7 +92,7 @@ pub(super) fn read(
             Some(Ok(message)) => {
                 let (partition, offset) = (message.partition(), message.offset());
                 let is_wanted = ranges.get(&partition).is_some_and(|range| range.contains(&offset));
-                let letter = (is_wanted && source.is_unread(partition)).then(|| Letter::of(&message));
+                let letter = (is_wanted && source.is_unread(partition)).then(|| letter_of(&message));
                 drop(message);
                 source.mark_read(partition, offset);
                 match letter.map(&mut visit).transpose()? {
@@ -110,6 +112,22 @@ pub(super) fn read(
         }
     }
     Ok(true)
+}
+
+fn letter_of(message: &BorrowedMessage<'_>) -> Letter {
+    let (headers, unreadable) = message.headers().map(headers::read).unwrap_or_default();
+    let owned = |header: Header<'_, &[u8]>| (header.key.to_owned(), header.value.map(<[u8]>::to_vec));
+    Letter {
+        timestamp: message.timestamp().to_millis(),
+        key: message.key().map(<[u8]>::to_vec),
+        value: message.payload().map(<[u8]>::to_vec),
+        unreadable,
+        ..Letter::with_headers(
+            message.partition(),
+            message.offset(),
+            headers.into_iter().map(owned).collect(),
+        )
+    }
 }
 
 /// Returns the number of letters in these ranges. Transactions and compaction leave offsets without a letter, so the

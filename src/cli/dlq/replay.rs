@@ -22,16 +22,16 @@ use rdkafka::producer::{BaseProducer, BaseRecord};
 use self::delivery::{Deliveries, Place, Refused, positions};
 use self::filter::Filter;
 use self::report::Report;
-use super::letter::{Error, Letter};
 use super::reader::{self, Next};
 use crate::cli::produce::{deliver_rest, fatal_reason, not_sent, producer};
 use crate::kafka::connection::Connection;
 use crate::kafka::delivery::DeliveryContext;
-use crate::kafka::queries::{Cluster, TopicPartition};
+use crate::kafka::queries::{Cluster, Committed, TopicPartition};
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::output::{Output, remark};
 use millstream_api::position::Position;
+use millstream_pipelines::dead_letters::{Error, Letter, Replayed, replay_group};
 
 /// Most letters, and most bytes, that are sent before the replay waits for the cluster.
 const CHUNK_LETTERS_MAX: u64 = 500;
@@ -75,12 +75,13 @@ pub(super) fn run(args: &ReplayArgs, output: &mut Output) -> Result<(), Failure>
     }
     let held = reader::offset_ranges(&cluster, &args.topic, args.filter.partition)?;
     // A filtered replay is about some letters only, so it does not commit offsets.
-    let group = args.filter.is_empty().then(|| format!("millstream-dlq-replay.{}", args.topic));
+    let group = args.filter.is_empty().then(|| replay_group(&args.topic));
     let progress = match &group {
         Some(group) => Some(Cluster::connect_for_group(&args.connection, group)?),
         None => None,
     };
-    let ranges = ranges(args, &cluster, held, progress.as_ref())?;
+    let replayed = progress.as_ref().map(|progress| replayed(args, progress, &held)).transpose()?;
+    let ranges = ranges(args, &cluster, held, replayed.as_ref())?;
     let deliveries = Arc::new(Deliveries::default());
     let settings = [
         ("acks", "all"),
@@ -96,6 +97,7 @@ pub(super) fn run(args: &ReplayArgs, output: &mut Output) -> Result<(), Failure>
         producer: producer(&args.connection, &settings, DeliveryContext(Arc::clone(&deliveries)))?,
         deliveries,
         progress,
+        replayed: replayed.unwrap_or_default(),
         targets: BTreeMap::new(),
         chunk: Chunk::default(),
         report: Report::new(&args.topic, group, args.dry_run),
@@ -122,18 +124,26 @@ pub(super) fn run(args: &ReplayArgs, output: &mut Output) -> Result<(), Failure>
     replayed.and(printed)
 }
 
+/// Returns the letters that earlier replays have sent, by partition.
+fn replayed(
+    args: &ReplayArgs,
+    progress: &Cluster,
+    held: &BTreeMap<i32, Range<i64>>,
+) -> Result<BTreeMap<i32, Replayed>, Failure> {
+    let partitions: Vec<TopicPartition> = held.keys().map(|index| (args.topic.clone(), *index)).collect();
+    let committed = progress.committed(&partitions)?.into_iter();
+    Ok(committed.map(|((_, partition), of)| (partition, Replayed::new(of.offset, &of.metadata))).collect())
+}
+
 /// Returns the offsets to read: from the end of the last replay on, or those that the filter selects.
 fn ranges(
     args: &ReplayArgs,
     cluster: &Cluster,
     mut held: BTreeMap<i32, Range<i64>>,
-    progress: Option<&Cluster>,
+    replayed: Option<&BTreeMap<i32, Replayed>>,
 ) -> Result<BTreeMap<i32, Range<i64>>, Failure> {
-    if let Some(progress) = progress {
-        let partitions: Vec<TopicPartition> = held.keys().map(|index| (args.topic.clone(), *index)).collect();
-        let committed = progress.committed(&partitions)?;
-        let committed =
-            committed.into_iter().map(|((_, partition), committed)| (partition, committed.offset));
+    if let Some(replayed) = replayed {
+        let committed = replayed.iter().map(|(partition, replayed)| (*partition, replayed.offset()));
         let from_start = skip_replayed(&mut held, &committed.collect());
         if !from_start.is_empty() {
             remark(first_replay_remark(&from_start));
@@ -199,6 +209,8 @@ struct Replay<'a> {
     deliveries: Arc<Deliveries>,
     /// Commits the offsets up to which letters are replayed; none for a filtered replay.
     progress: Option<Cluster>,
+    /// The letters that are done, including single ones that were replayed through the admin listener.
+    replayed: BTreeMap<i32, Replayed>,
     /// Number of partitions of each topic that was written to.
     targets: BTreeMap<String, i32>,
     chunk: Chunk,
@@ -223,6 +235,7 @@ impl Replay<'_> {
             return Ok(Next::Letter);
         }
         match (letter.incomplete(), &letter.error) {
+            _ if self.replayed.get(&letter.partition).is_some_and(|replayed| replayed.has(letter)) => {}
             (None, Some(error)) => {
                 self.send(letter, error)
                     .map_err(|failure| self.stopped(letter.partition, letter.offset, &failure))?;
@@ -292,8 +305,15 @@ impl Replay<'_> {
         if let Some(progress) = &self.progress
             && !next.is_empty()
         {
-            let offset = |(partition, offset): (&i32, &i64)| ((self.args.topic.clone(), *partition), *offset);
-            progress.commit(&next.iter().map(offset).collect())?;
+            let committed = |(partition, offset): (&i32, &i64)| {
+                let replayed = self.replayed.entry(*partition).or_default();
+                replayed.advance(*offset);
+                (
+                    (self.args.topic.clone(), *partition),
+                    Committed { offset: *offset, metadata: replayed.metadata() },
+                )
+            };
+            progress.commit_with_metadata(&next.iter().map(committed).collect())?;
             self.report.positions.extend(next);
         }
         match refused.first_key_value() {

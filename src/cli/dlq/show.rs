@@ -8,7 +8,6 @@ use millstream_api::record_json::{self, RecordHeader, key, value};
 use millstream_runtime::printable::printable;
 use serde::Serialize;
 
-use super::letter::{Error, Letter};
 use super::reader::{self, Next};
 use crate::kafka::connection::Connection;
 use crate::kafka::queries::Cluster;
@@ -17,6 +16,7 @@ use crate::terminal::interrupt::Interrupt;
 use crate::terminal::output::Output;
 use millstream_api::position::Position;
 use millstream_api::timestamp;
+use millstream_pipelines::dead_letters::{Error, Letter};
 
 /// Longest part of a key, a value or a header in the text output. JSON has all of it.
 const SHOWN_BYTES_MAX: usize = 4096;
@@ -257,7 +257,7 @@ fn text(bytes: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::dlq::letter::tests::letter;
+    use millstream_pipelines::dead_letters::examples::letter;
 
     #[test]
     fn a_letter_is_readable_and_safe_to_print() {
@@ -287,7 +287,7 @@ mod tests {
 
     #[test]
     fn control_characters_in_headers_are_not_printed() {
-        use crate::cli::dlq::letter::tests::letters_with_control_characters;
+        use millstream_pipelines::dead_letters::examples::letters_with_control_characters;
         for letter in letters_with_control_characters() {
             let shown = lines("dead", &letter).join("\n");
             assert!(!shown.contains(['\x1b', '\x07', '\r', '\u{202e}']), "{shown:?}");

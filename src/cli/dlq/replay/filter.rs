@@ -2,8 +2,8 @@
 
 use clap::Args;
 
-use crate::cli::dlq::letter::Letter;
 use millstream_api::position::Position;
+use millstream_pipelines::dead_letters::Letter;
 
 /// Conditions that a letter must meet, all of them. Without any, a replay continues where the last one ended.
 #[derive(Debug, Default, Args)]
@@ -64,7 +64,7 @@ impl Filter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::dlq::letter::tests::letter;
+    use millstream_pipelines::dead_letters::examples::letter;
 
     #[test]
     fn each_condition_must_hold() {

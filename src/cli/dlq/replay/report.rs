@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::cli::dlq::letter::{Error, Letter};
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, remark};
+use millstream_pipelines::dead_letters::{Error, Letter};
 
 /// Most letters that are listed one by one.
 const NAMED_MAX: usize = 20;

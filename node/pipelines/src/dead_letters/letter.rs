@@ -3,82 +3,67 @@
 use millstream_base::ids::TopicName;
 use millstream_runtime::printable::printable;
 use millstream_runtime::stage::dead_letter_headers as names;
-use rdkafka::message::{BorrowedMessage, Message as _};
 
-use crate::kafka::headers;
-
-type Header = (String, Option<Vec<u8>>);
+pub(super) type Header = (String, Option<Vec<u8>>);
 
 /// Longest name in a block of headers. Stages write far shorter ones.
 const NAME_BYTES_MAX: usize = 1024;
 
 /// A record of a dead letter topic.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Letter {
-    pub(super) partition: i32,
-    pub(super) offset: i64,
+pub struct Letter {
+    pub partition: i32,
+    pub offset: i64,
     /// Milliseconds since 1970.
-    pub(super) timestamp: Option<i64>,
+    pub timestamp: Option<i64>,
     /// None if no stage has written the record.
-    pub(super) error: Option<Error>,
-    pub(super) key: Option<Vec<u8>>,
-    pub(super) value: Option<Vec<u8>>,
+    pub error: Option<Error>,
+    pub key: Option<Vec<u8>>,
+    pub value: Option<Vec<u8>>,
     /// The record's own headers, without those that describe `error`.
-    pub(super) headers: Vec<Header>,
+    pub headers: Vec<Header>,
     /// Number of headers whose names are not UTF-8. They are not in `headers`.
-    pub(super) unreadable: usize,
+    pub unreadable: usize,
 }
 
 /// The error of a letter, and the position of the original record.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(super) struct Error {
-    pub(super) reason: String,
-    pub(super) plugin: Option<String>,
-    pub(super) version: Option<String>,
-    pub(super) sha256: Option<String>,
-    pub(super) stage: String,
-    pub(super) topic: String,
-    pub(super) partition: i32,
-    pub(super) offset: i64,
+pub struct Error {
+    pub reason: String,
+    pub plugin: Option<String>,
+    pub version: Option<String>,
+    pub sha256: Option<String>,
+    pub stage: String,
+    pub topic: String,
+    pub partition: i32,
+    pub offset: i64,
     /// Time of the original record. Letters from older nodes have none.
-    pub(super) timestamp: Option<i64>,
+    pub timestamp: Option<i64>,
     /// Original size of the value, if it was truncated.
-    pub(super) truncated: Option<u64>,
+    pub truncated: Option<u64>,
     /// Number of records, if the value is a whole batch.
-    pub(super) batch_records: Option<u64>,
+    pub batch_records: Option<u64>,
 }
 
 impl Letter {
-    pub(super) fn of(message: &BorrowedMessage<'_>) -> Self {
-        let (headers, unreadable) = message.headers().map(headers::read).unwrap_or_default();
-        let owned = |header: rdkafka::message::Header<'_, &[u8]>| {
-            (header.key.to_owned(), header.value.map(<[u8]>::to_vec))
-        };
-        let (headers, error) = split(headers.into_iter().map(owned).collect());
-        Self {
-            partition: message.partition(),
-            offset: message.offset(),
-            timestamp: message.timestamp().to_millis(),
-            error,
-            key: message.key().map(<[u8]>::to_vec),
-            value: message.payload().map(<[u8]>::to_vec),
-            headers,
-            unreadable,
-        }
+    /// Returns the letter with these headers, without a time, a key and a value.
+    pub fn with_headers(partition: i32, offset: i64, headers: Vec<Header>) -> Self {
+        let (headers, error) = split(headers);
+        Self { partition, offset, timestamp: None, error, key: None, value: None, headers, unreadable: 0 }
     }
 
-    pub(super) fn place(&self) -> String {
+    pub fn place(&self) -> String {
         format!("partition {} offset {}", self.partition, self.offset)
     }
 
     /// Returns the timestamp of the original record, or else that of the letter.
-    pub(super) fn original_timestamp(&self) -> Option<i64> {
+    pub fn original_timestamp(&self) -> Option<i64> {
         let original = self.error.as_ref().and_then(|error| error.timestamp);
         original.or(self.timestamp).filter(|timestamp| *timestamp >= 0)
     }
 
     /// Returns the reason why the original record can't be restored from this letter; none if it can.
-    pub(super) fn incomplete(&self) -> Option<&'static str> {
+    pub fn incomplete(&self) -> Option<&'static str> {
         match &self.error {
             None => Some("no stage has written it"),
             Some(Error { truncated: Some(_), .. }) => Some("its value is cut"),
@@ -139,64 +124,9 @@ fn read(block: &[Header]) -> Option<Error> {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
+    use super::super::examples::{block, letter};
     use super::*;
-
-    fn block(reason: &str) -> Vec<Header> {
-        let headers = [
-            (names::REASON, reason),
-            (names::PLUGIN, "a@b@v3:0f1e"),
-            (names::PLUGIN_SHA256, "0f1e2d"),
-            (names::STAGE, "p.s"),
-            (names::TOPIC, "orders"),
-            (names::PARTITION, "2"),
-            (names::OFFSET, "42"),
-            (names::TIMESTAMP, "1000"),
-        ];
-        headers.map(|(name, value)| (name.to_owned(), Some(value.into()))).into()
-    }
-
-    pub(in super::super) fn letter(reason: &str) -> Letter {
-        let (headers, error) = split(block(reason));
-        Letter {
-            partition: 0,
-            offset: 7,
-            timestamp: Some(2000),
-            error,
-            key: None,
-            value: None,
-            headers,
-            unreadable: 0,
-        }
-    }
-
-    /// Returns letters whose headers contain control characters for the terminal of the person who reads them: one
-    /// letter for each header that has them, and one in which all headers do.
-    pub(in super::super) fn letters_with_control_characters() -> Vec<Letter> {
-        let poison = |(_, value): &mut Header| {
-            let bytes = value.as_deref().unwrap_or_default();
-            let poison = b"\x1b]52;c;cm0=\x07\r\xe2\x80\xae";
-            *value = Some([poison, bytes, poison].concat());
-        };
-        let letter = |headers: Vec<Header>| {
-            let (headers, error) = split(headers);
-            Letter { headers, error, ..letter("why") }
-        };
-        let mut letters: Vec<Letter> = (0..block("").len())
-            .map(|at| {
-                let mut headers = block("why");
-                poison(&mut headers[at]);
-                letter(headers)
-            })
-            .collect();
-        let mut all = block("why");
-        all.iter_mut().for_each(poison);
-        all.insert(0, ("\x1b[2J".to_owned(), Some(b"\x1b[2J".to_vec())));
-        letters.push(letter(all));
-        // These headers are readable despite the control characters.
-        assert_eq!(letters.iter().filter(|letter| letter.error.is_some()).count(), 5);
-        letters
-    }
 
     #[test]
     fn the_last_block_of_headers_is_the_latest_error() {

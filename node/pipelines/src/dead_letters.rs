@@ -1,0 +1,11 @@
+//! Dead letters, for `millstream dlq` and for the admin listener: the error in a letter's headers, its cause, and the
+//! memory of replays.
+
+mod cause;
+#[doc(hidden)]
+pub mod examples;
+mod letter;
+mod replayed;
+
+pub use self::letter::{Error, Letter};
+pub use self::replayed::{Replayed, replay_group};
