@@ -13,6 +13,7 @@ mod cluster;
 mod connection_slots;
 mod console;
 mod credentials;
+mod dead_letters;
 mod demo;
 mod gate;
 mod graph;
@@ -35,6 +36,7 @@ mod pauses;
 mod pipeline_access;
 mod pipeline_file;
 mod plan;
+mod records;
 mod route;
 mod server;
 mod session;
@@ -126,6 +128,8 @@ fn pipeline_routes() -> Routes {
         .merge(uploads::routes())
         .merge(logs::routes())
         .merge(tap::routes())
+        .merge(records::routes())
+        .merge(dead_letters::routes())
         .merge(state::routes())
         .merge(versions::routes())
         .merge(pauses::routes())

@@ -22,14 +22,19 @@ stages: {count: {from: shop.in, to: bank.out, plugin: count, on_error: skip, gro
 ";
 
 /// A client of the admin listener.
-struct Http<'a> {
-    node: &'a Node,
-    user: &'a str,
+pub(crate) struct Http<'a> {
+    pub(crate) node: &'a Node,
+    pub(crate) user: &'a str,
 }
 
 impl Http<'_> {
     /// Sends a request such as `GET /v1/groups`. Returns the status and the answer.
     fn send(&self, request: &str, body: &Value) -> (u16, Value) {
+        let (status, text) = self.send_text(request, (!body.is_null()).then(|| body.to_string()).as_deref());
+        (status, serde_json::from_str(&text).unwrap_or_default())
+    }
+
+    pub(crate) fn send_text(&self, request: &str, body: Option<&str>) -> (u16, String) {
         let (method, path) = request.split_once(' ').unwrap();
         let login = BASE64_STANDARD.encode(format!("{0}:password-of-{0}", self.user));
         let request = ureq::http::Request::builder()
@@ -39,29 +44,29 @@ impl Http<'_> {
             .header("content-type", "application/json");
         let agent = ureq::Agent::config_builder().http_status_as_error(false).build().new_agent();
         let mut response = match body {
-            Value::Null => agent.run(request.body(()).unwrap()),
-            body => agent.run(request.body(body.to_string()).unwrap()),
+            None => agent.run(request.body(()).unwrap()),
+            Some(body) => agent.run(request.body(body).unwrap()),
         }
         .unwrap();
         let text = response.body_mut().read_to_string().unwrap();
-        (response.status().as_u16(), serde_json::from_str(&text).unwrap_or_default())
+        (response.status().as_u16(), text)
     }
 
     #[track_caller]
-    fn call(&self, request: &str, body: &Value) -> Value {
+    pub(crate) fn call(&self, request: &str, body: &Value) -> Value {
         let (status, answer) = self.send(request, body);
         assert!(status < 300, "{request}: {status} {answer}");
         answer
     }
 
     #[track_caller]
-    fn get(&self, path: &str) -> Value {
+    pub(crate) fn get(&self, path: &str) -> Value {
         self.call(&format!("GET {path}"), &Value::Null)
     }
 
     /// Returns the error.
     #[track_caller]
-    fn refuses(&self, request: &str, body: &Value, status: u16, words: &str) -> String {
+    pub(crate) fn refuses(&self, request: &str, body: &Value, status: u16, words: &str) -> String {
         let (found, answer) = self.send(request, body);
         let error = answer["error"].as_str().unwrap_or_default();
         assert!(found == status && error.contains(words), "{request}: {found} {answer}");
@@ -71,14 +76,14 @@ impl Http<'_> {
 
 /// Runs a command that is a Kafka client, and returns its JSON.
 #[track_caller]
-fn cli(node: &Node, arguments: &[&str]) -> Value {
+pub(crate) fn cli(node: &Node, arguments: &[&str]) -> Value {
     let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
     let ended = run_to_end(command.args(arguments).args(["--json", "--bootstrap", &node.bootstrap()]));
     assert!(ended.status.success(), "{arguments:?}: {}", ended.stderr);
     serde_json::from_str(&ended.stdout).unwrap()
 }
 
-fn column(rows: &Value, field: &str) -> Value {
+pub(crate) fn column(rows: &Value, field: &str) -> Value {
     rows.as_array().unwrap().iter().map(|row| row[field].clone()).collect()
 }
 

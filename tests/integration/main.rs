@@ -24,6 +24,7 @@ mod hostile;
 mod startup;
 
 // The admin listener.
+mod admin_records;
 mod admin_topics;
 
 // The Kafka listener.

@@ -7,6 +7,7 @@
 pub mod acls;
 pub mod base64_bytes;
 pub mod cluster;
+pub mod dead_letters;
 pub mod demo;
 pub mod error;
 pub mod graph;
@@ -20,6 +21,7 @@ pub mod plan;
 pub mod plugins;
 pub mod position;
 pub mod record_json;
+pub mod records;
 pub mod request;
 pub mod route;
 pub mod session;

@@ -10,6 +10,10 @@ use crate::cluster::{
     ChooseRequest, ClusterHealth, Controllers, ElectRequest, Goal, Invitation, Outcomes, Plan,
     RemoveBrokerParameters, StartRequest,
 };
+use crate::dead_letters::{
+    LetterPage, LetterTopic, LetterTopics, LetterTopicsParameters, LettersParameters, ReplayOutcome,
+    ReplayRequest,
+};
 use crate::demo::Demo;
 use crate::error::FileProblem;
 use crate::graph::Graph;
@@ -28,6 +32,9 @@ use crate::plan::{ApplyParameters, PipelinePlan, PlanRequest};
 use crate::plugins::{
     ApproveRequest, DeployOutcome, DeployRequest, InspectedPlugin, ListedPlugins, RejectRequest,
     RollbackRequest, StoredPlugin,
+};
+use crate::records::{
+    ReadParameters, RecordLine, RecordPage, RecordsBody, SendOutcome, SendParameters, TopicRecord,
 };
 pub use crate::request::Method;
 use crate::request::{Component, Empty, Lines, Request, Text, path_segment};
@@ -210,6 +217,46 @@ routes! {
     "Names the stages that more partitions of a topic would stop"
     CheckGrowth(name): Get "/v1/topics/{name}/growth",
         Empty, Empty => Growth, [200];
+
+    "Returns a page of a topic's records; large ones are cut"
+    ReadRecords(name): Get "/v1/topics/{name}/records",
+        ReadParameters, Empty => RecordPage, [200];
+
+    "Writes JSON or JSON lines to a topic, and answers when the records are on disk"
+    SendRecords(name): Post "/v1/topics/{name}/records",
+        SendParameters, RecordsBody => SendOutcome, [200];
+
+    "Returns one record, whole"
+    ReadRecord(name, partition, offset): Get "/v1/topics/{name}/records/{partition}/{offset}",
+        Empty, Empty => TopicRecord, [200];
+
+    "Streams the new records of a topic, or a sample of them"
+    FollowTopic(name): Get "/v1/topics/{name}/follow",
+        ReadParameters, Empty => Lines<RecordLine>, [200];
+
+    "Streams the records that meet some conditions, and the progress of the search"
+    SearchTopic(name): Get "/v1/topics/{name}/search",
+        ReadParameters, Empty => Lines<RecordLine>, [200];
+
+    "Streams whole records; breaks off if it can't return all of them"
+    ExportTopic(name): Get "/v1/topics/{name}/export",
+        ReadParameters, Empty => Lines<TopicRecord>, [200];
+
+    "Lists the dead letter topics, with their stages and the letters that wait"
+    ListLetterTopics(): Get "/v1/dead-letters",
+        LetterTopicsParameters, Empty => LetterTopics, [200];
+
+    "Counts the dead letters of a topic that wait, by cause"
+    GetLetterTopic(name): Get "/v1/dead-letters/{name}",
+        Empty, Empty => LetterTopic, [200];
+
+    "Returns a page of dead letters"
+    ListLetters(name): Get "/v1/dead-letters/{name}/letters",
+        LettersParameters, Empty => LetterPage, [200];
+
+    "Replays or dismisses one dead letter, those of a cause, or all"
+    ReplayLetters(name): Post "/v1/dead-letters/{name}/replay",
+        Empty, ReplayRequest => ReplayOutcome, [200];
 
     "Lists the uploaded components"
     ListUploads(): Get "/v1/plugins",

@@ -6,8 +6,11 @@ use millstream_api::status::Status;
 use millstream_broker::run::RunningBroker;
 use millstream_client::Connector;
 use millstream_pipelines::backend::{Documents as _, Peers as _, Snapshot};
-use millstream_pipelines::{ClusterQueries, Deployments, KafkaBackend, Limits, Pipelines, Services, Uploads};
+use millstream_pipelines::{
+    ClusterQueries, Deployments, KafkaBackend, Limits, Pipelines, Sandbox, Services, Uploads,
+};
 
+use super::records::RecordPermits;
 use crate::broker_backend::snapshot_of;
 use crate::metrics::NodeMetrics;
 
@@ -68,13 +71,25 @@ pub struct AdminParts {
     pub(crate) deployments: Arc<Deployments>,
     pub queries: Arc<ClusterQueries>,
     pub(crate) limits: Arc<Limits>,
+    pub(super) sandbox: Arc<Sandbox>,
+    pub(super) records: Arc<RecordPermits>,
     pub(crate) metrics: Arc<NodeMetrics>,
 }
 
 impl AdminParts {
     pub(crate) fn new(broker: Host, services: &Services, metrics: Arc<NodeMetrics>) -> Self {
-        let Services { uploads, pipelines, deployments, queries, limits } = services.clone();
-        Self { broker, uploads, pipelines, deployments, queries, limits, metrics }
+        let Services { uploads, pipelines, deployments, queries, limits, sandbox } = services.clone();
+        Self {
+            broker,
+            uploads,
+            pipelines,
+            deployments,
+            queries,
+            limits,
+            sandbox,
+            records: Arc::default(),
+            metrics,
+        }
     }
 
     /// Returns the broker, for the routes that only a broker serves and for clients that have logged in.

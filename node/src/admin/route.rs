@@ -60,6 +60,22 @@ pub(super) const DELETE_GROUP: Guarded<api::DeleteGroup> = needs(Needs::Group(Op
 /// The handler also requires READ on the topics.
 pub(super) const RESET_GROUP: Guarded<api::ResetGroup> = needs(Needs::Group(Operation::Read));
 
+pub(super) const READ_RECORDS: Guarded<api::ReadRecords> = needs(CONSUME);
+pub(super) const READ_RECORD: Guarded<api::ReadRecord> = needs(CONSUME);
+pub(super) const FOLLOW: Guarded<api::FollowTopic> = needs(CONSUME);
+pub(super) const SEARCH: Guarded<api::SearchTopic> = needs(CONSUME);
+pub(super) const EXPORT: Guarded<api::ExportTopic> = needs(CONSUME);
+pub(super) const SEND_RECORDS: Guarded<api::SendRecords> =
+    Guarded { body: Some(Body::Records), ..needs(PRODUCE) };
+
+/// The handler leaves out the topics that the client may not read.
+pub(super) const LETTER_TOPICS: Guarded<api::ListLetterTopics> = needs(Needs::Login);
+pub(super) const LETTER_TOPIC: Guarded<api::GetLetterTopic> = needs(CONSUME);
+pub(super) const LETTERS: Guarded<api::ListLetters> = needs(CONSUME);
+/// The brokers also require READ on the group that remembers replays, and WRITE on the topics of the records.
+pub(super) const REPLAY: Guarded<api::ReplayLetters> =
+    Guarded { body: Some(Body::Records), ..needs(CONSUME) };
+
 pub(super) const PLUGINS: Guarded<api::ListUploads> = needs(DESCRIBE);
 pub(super) const UPLOAD: Guarded<api::Upload> = Guarded { body: Some(Body::Component), ..needs(AUTHOR) };
 pub(super) const ADD_UPLOAD: Guarded<api::AddUpload> =
@@ -137,7 +153,12 @@ const WATCH: Needs = Needs::AnyPipeline(Operation::Describe);
 const AUTHOR: Needs = Needs::AnyPipeline(Operation::Alter);
 /// The permission to change the pipeline in the path.
 const CHANGE: Needs = Needs::Pipeline(Operation::Alter);
+/// The permissions to read and to write the topic in the path.
+const CONSUME: Needs = Needs::Topic(Operation::Read);
+const PRODUCE: Needs = Needs::Topic(Operation::Write);
 
+/// Enough for a record of one mebibyte, however JSON has to escape it.
+const RECORDS_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Enough for a pipeline file of one mebibyte with the overhead of JSON.
 const JSON_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Enough for two of the largest components in base64.
@@ -197,6 +218,7 @@ impl Needs {
 enum Body {
     Unread,
     Json,
+    Records,
     Component,
     /// JSON that has components in it.
     WithComponents,
@@ -223,9 +245,10 @@ pub(super) struct Route {
 }
 
 impl Route {
-    /// Returns true if requests change something. The audit log contains each of these requests.
+    /// Returns true if requests change something. The audit log contains each of these requests, except those
+    /// that write records.
     pub(super) fn is_change(&self) -> bool {
-        self.description.method != Method::Get && self.needs != DESCRIBE
+        self.description.method != Method::Get && self.needs != DESCRIBE && self.needs != PRODUCE
     }
 }
 
@@ -280,11 +303,14 @@ impl Routes {
         let few_uploads = middleware::from_fn_with_state(body::upload_permits(), body::limit_uploads);
         let with_components = middleware::from_fn_with_state(PLAN_BYTES_MAX, body::read_whole);
         let few_plans = middleware::from_fn_with_state(body::upload_permits(), body::limit_uploads);
+        let records = middleware::from_fn_with_state(RECORDS_BYTES_MAX, body::read_whole);
+        let few_records = middleware::from_fn_with_state(body::records_permits(), body::limit_uploads);
         let mut router = Router::new();
         for (route, handler) in self.0 {
             let handler = match route.body {
                 Body::Unread => handler,
                 Body::Json => handler.route_layer(json.clone()),
+                Body::Records => handler.route_layer(records.clone()).route_layer(few_records.clone()),
                 Body::Component => handler.route_layer(component.clone()).route_layer(few_uploads.clone()),
                 Body::WithComponents => {
                     handler.route_layer(with_components.clone()).route_layer(few_plans.clone())
@@ -342,12 +368,14 @@ mod tests {
         let expected = [
             "/v1/cluster/invitations",
             "/v1/cluster/moves/plan",
+            "/v1/dead-letters/{name}/replay",
             "/v1/demo/{pipeline}",
             "/v1/login",
             "/v1/login",
             "/v1/pipelines/{pipeline}",
             "/v1/tokens/{id}",
             "/v1/topics",
+            "/v1/topics/{name}/records",
         ];
         assert_eq!(others, expected);
     }

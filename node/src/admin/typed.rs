@@ -9,6 +9,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
+use millstream_api::records::RecordsBody;
 use millstream_api::request::{Component, Empty, Lines, Text};
 use millstream_api::route::Endpoint;
 use millstream_api::users::LoginRequest;
@@ -47,6 +48,7 @@ impl<Q, B> Reads<Q, B> for HeaderMap {}
 impl<Q, B> Reads<Q, B> for Result<Query<Q>, QueryRejection> {}
 impl<Q, B> Reads<Q, B> for Result<Json<B>, JsonRejection> {}
 impl<Q> Reads<Q, Component> for Bytes {}
+impl<Q> Reads<Q, RecordsBody> for Bytes {}
 /// The body of a login may be empty.
 impl<Q> Reads<Q, LoginRequest> for Bytes {}
 

@@ -1,0 +1,124 @@
+//! The routes that count, list and replay dead letters. They act as the caller's Kafka client, and share their memory of
+//! replays with `millstream dlq replay`.
+
+mod letters;
+mod replay;
+mod summary;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use axum::{Extension, Json};
+use futures_util::future::join_all;
+use millstream_api::dead_letters::{
+    LetterPage, LetterStage, LetterTopic, LetterTopics, LetterTopicsParameters, LettersParameters,
+};
+use millstream_api::records::{Direction, ReadParameters};
+use millstream_broker::security::Resource;
+use millstream_broker::security::acl::Operation;
+use millstream_runtime::pipeline::OnErrorSpec;
+
+use self::letters::{Listed, ReplayGroup, Wanted};
+use self::replay::Replays;
+use self::summary::summary;
+use super::gate::Caller;
+use super::page::Page;
+use super::parts::AdminParts;
+use super::records::lane::lanes;
+use super::records::page::page;
+use super::records::shown::Shown;
+use super::records::{open, page_limit, reader};
+use super::route::{self, Routes};
+use super::{Node, Refused};
+
+/// The topics of a page. The letters of each are counted.
+const PAGE_TOPICS: usize = 20;
+
+pub(super) fn routes() -> Routes {
+    Routes::default()
+        .serve(route::REPLAY, replay::replay)
+        .with(&Arc::new(Replays::default()))
+        .serve(route::LETTER_TOPICS, list_topics)
+        .serve(route::LETTER_TOPIC, describe_topic)
+        .serve(route::LETTERS, list_letters)
+}
+
+async fn list_topics(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+    parameters: Result<Query<LetterTopicsParameters>, QueryRejection>,
+) -> Result<Json<LetterTopics>, Refused> {
+    let Query(LetterTopicsParameters { search, offset }) = parameters?;
+    let wanted = Page::new(search.as_deref(), Some(offset), Some(PAGE_TOPICS))?;
+    let matches = |name: &str| wanted.matches(name);
+    let mut all = letter_topics(&node, &caller);
+    all.retain(|topic, stages| {
+        caller.may(&node.broker, Operation::Read, Resource::Topic(topic))
+            && (matches(topic) || stages.iter().any(|of| matches(&format!("{}.{}", of.pipeline, of.stage))))
+    });
+    let (total, mut counts) = (all.len(), Vec::new());
+    for (topic, stages) in wanted.of(all.into_iter().collect::<Vec<_>>()) {
+        let (node, caller) = (&node, &caller);
+        counts.push(async move {
+            let counted = summary(node, caller, &topic).await;
+            let counted =
+                counted.unwrap_or_else(|why| LetterTopic { problem: Some(why.1), ..Default::default() });
+            LetterTopic { topic, stages, ..counted }
+        });
+    }
+    Ok(Json(LetterTopics { topics: join_all(counts).await, total }))
+}
+
+async fn describe_topic(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+    name: Result<Path<String>, PathRejection>,
+) -> Result<Json<LetterTopic>, Refused> {
+    let Path(name) = name?;
+    let counted = summary(&node, &caller, &name).await?;
+    let stages = letter_topics(&node, &caller).remove(&name).unwrap_or_default();
+    Ok(Json(LetterTopic { topic: name, stages, ..counted }))
+}
+
+async fn list_letters(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+    name: Result<Path<String>, PathRejection>,
+    parameters: Result<Query<LettersParameters>, QueryRejection>,
+) -> Result<Json<LetterPage>, Refused> {
+    let (Path(name), Query(LettersParameters { cause, done, cursor, limit })) = (name?, parameters?);
+    let limit = page_limit(limit)?;
+    let reader = reader(&node, open(&node, &caller, &name).await?);
+    let (direction, mut lanes) =
+        lanes(&reader.topic, &ReadParameters { cursor, ..Default::default() }).await?;
+    let (replayed, _) = ReplayGroup::new(&node, &caller, &name).read_if_allowed(&reader.topic).await?;
+    for lane in lanes.iter_mut().filter(|_| !done) {
+        lane.skip_to(Direction::Newer, replayed.get(&lane.partition).map_or(0, |of| of.offset()));
+        lane.held.start = lane.unread.start;
+    }
+    let listed = Listed { wanted: Wanted { replayed, cause, includes_done: done }, shown: Shown::cut(&name) };
+    let page = page(&reader, lanes, direction, Arc::new(listed), limit).await?;
+    Ok(Json(LetterPage { older: page.older(), letters: page.items }))
+}
+
+/// Returns the dead letter topics of the pipelines that the caller may see, each with the stages that write to it.
+fn letter_topics(node: &AdminParts, caller: &Caller) -> BTreeMap<String, Vec<LetterStage>> {
+    let mut topics = BTreeMap::<String, Vec<LetterStage>>::new();
+    for spec in node.pipelines.specs().iter() {
+        let pipeline = &spec.name;
+        if !caller.may(&node.broker, Operation::Describe, Resource::Pipeline(pipeline)) {
+            continue;
+        }
+        for stage in &spec.stages {
+            let OnErrorSpec::DeadLetter { topic, .. } = &stage.on_error else { continue };
+            let stage = LetterStage { pipeline: pipeline.clone(), stage: stage.name_in_file().to_owned() };
+            let stages = topics.entry(topic.clone()).or_default();
+            if !stages.contains(&stage) {
+                stages.push(stage);
+            }
+        }
+    }
+    topics
+}

@@ -1,0 +1,147 @@
+//! Reads fetched records as dead letters, and finds out which of them were replayed.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use millstream_api::dead_letters::{DeadLetter, LetterError};
+use millstream_client::{GroupClient, PortConfig, TopicClient, retry};
+use millstream_pipelines::dead_letters::{Error, Letter, Replayed, replay_group};
+use millstream_runtime::limits::REASON_BYTES_MAX;
+use millstream_runtime::stage::CommittedOffset;
+
+use crate::admin::Refused;
+use crate::admin::gate::Caller;
+use crate::admin::kafka::CLIENT_ID;
+use crate::admin::parts::AdminParts;
+use crate::admin::records::select::{Found, Selector, Verdict};
+use crate::admin::records::shown::Shown;
+
+/// How long the group's coordinator may be unavailable.
+const RETRY_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// The letters that are done, by partition.
+pub(super) type ReplayedByPartition = BTreeMap<i32, Replayed>;
+
+/// The consumer group whose offsets remember the replays of a topic.
+pub(super) struct ReplayGroup(GroupClient);
+
+impl ReplayGroup {
+    pub(super) fn new(node: &AdminParts, caller: &Caller, topic: &str) -> Self {
+        let config = Arc::new(PortConfig::new(CLIENT_ID, &replay_group(topic), Vec::new()));
+        Self(GroupClient { cluster: caller.kafka(&node.broker), config })
+    }
+
+    pub(super) async fn read(&self, topic: &TopicClient) -> Result<ReplayedByPartition, Refused> {
+        let partitions: Vec<_> = (0..topic.partitions()).map(|index| topic.partition(index)).collect();
+        let committed = retry(RETRY_TIME_MAX, || self.0.last_committed(&partitions)).await;
+        let committed = committed.map_err(|error| self.explain(error.into()))?;
+        Ok(committed
+            .into_iter()
+            .map(|(of, (offset, noted))| (of.partition, Replayed::new(offset, &noted)))
+            .collect())
+    }
+
+    /// Like `read`, but for a caller who may not see the group no letter is done. The reason comes second.
+    pub(super) async fn read_if_allowed(
+        &self,
+        topic: &TopicClient,
+    ) -> Result<(ReplayedByPartition, Option<String>), Refused> {
+        match self.read(topic).await {
+            Err(Refused(StatusCode::FORBIDDEN, why)) => Ok((BTreeMap::new(), Some(why))),
+            read => Ok((read?, None)),
+        }
+    }
+
+    pub(super) async fn commit(
+        &self,
+        topic: &TopicClient,
+        replayed: &ReplayedByPartition,
+    ) -> Result<(), Refused> {
+        let offset = |(partition, replayed): (&i32, &Replayed)| CommittedOffset {
+            topic: Arc::clone(topic.name()),
+            partition: *partition,
+            next_offset: replayed.offset(),
+            metadata: replayed.metadata().into(),
+        };
+        let offsets: Vec<CommittedOffset> = replayed.iter().map(offset).collect();
+        let committed = retry(RETRY_TIME_MAX, || self.0.commit_to_empty_group(&offsets)).await;
+        committed.map_err(|error| self.explain(error.into()))
+    }
+
+    fn explain(&self, Refused(status, why): Refused) -> Refused {
+        let why = if status == StatusCode::FORBIDDEN { "you need READ on it" } else { &why };
+        Refused(status, format!("can't use group {}, which remembers replays: {why}", self.0.config.group_id))
+    }
+}
+
+/// Returns the letter of a record, without its key and its value.
+pub(super) fn envelope(found: &Found<'_>) -> Letter {
+    let (mut headers, mut unreadable) = (Vec::new(), 0);
+    for header in found.record.headers.clone() {
+        match header.key_str() {
+            Ok(name) => headers.push((name.to_owned(), header.value.map(<[u8]>::to_vec))),
+            Err(_) => unreadable += 1,
+        }
+    }
+    let timestamp = Some(found.timestamp);
+    Letter { timestamp, unreadable, ..Letter::with_headers(found.partition, found.offset, headers) }
+}
+
+/// The letters that a request is about.
+pub(super) struct Wanted {
+    pub(super) replayed: ReplayedByPartition,
+    pub(super) cause: Option<String>,
+    pub(super) includes_done: bool,
+}
+
+impl Wanted {
+    pub(super) fn is_done(&self, letter: &Letter) -> bool {
+        self.replayed.get(&letter.partition).is_some_and(|replayed| replayed.has(letter))
+    }
+}
+
+/// Selects whole letters.
+impl Selector for Wanted {
+    type Item = Letter;
+
+    fn judge(&self, records: &[Found<'_>]) -> Result<Vec<Verdict>, Refused> {
+        let is_wanted = |letter: Letter| {
+            (self.includes_done || !self.is_done(&letter))
+                && self.cause.as_ref().is_none_or(|cause| *cause == letter.cause_id())
+        };
+        Ok(records.iter().map(|found| Ok(is_wanted(envelope(found)))).collect())
+    }
+
+    fn item(&self, found: &Found<'_>) -> (Letter, usize) {
+        let (key, value) = (found.record.key.map(<[u8]>::to_vec), found.record.value.map(<[u8]>::to_vec));
+        (Letter { key, value, ..envelope(found) }, found.record.body.as_bytes().len())
+    }
+}
+
+/// Selects letters for a list.
+pub(super) struct Listed {
+    pub(super) wanted: Wanted,
+    pub(super) shown: Shown,
+}
+
+impl Selector for Listed {
+    type Item = DeadLetter;
+
+    fn judge(&self, records: &[Found<'_>]) -> Result<Vec<Verdict>, Refused> {
+        self.wanted.judge(records)
+    }
+
+    fn item(&self, found: &Found<'_>) -> (DeadLetter, usize) {
+        let letter = envelope(found);
+        let (record, bytes) = self.shown.record(found, letter.headers.len() + letter.unreadable);
+        let (incomplete, is_done) = (letter.incomplete().map(str::to_owned), self.wanted.is_done(&letter));
+        let error = letter.error.map(|error| {
+            let Error { mut reason, stage, plugin, version, topic, partition, offset, .. } = error;
+            reason.truncate(reason.floor_char_boundary(2 * REASON_BYTES_MAX));
+            LetterError { reason, stage, plugin, version, topic, partition, offset }
+        });
+        (DeadLetter { record, error, incomplete, is_done }, bytes)
+    }
+}

@@ -1,0 +1,199 @@
+//! The routes that read, search, follow, export and send the records of a topic. They use the caller's Kafka client, and
+//! read only committed records.
+//!
+//! ```text
+//! page, follow, search      in which order the partitions are read, and when it ends
+//!   select                  decodes fetched batches on a blocking thread, and picks records
+//!   lane                    the unread offsets of a partition; fetches them forwards or backwards
+//! ```
+
+mod body;
+mod conditions;
+mod follow;
+pub(super) mod lane;
+pub(super) mod page;
+mod search;
+pub(super) mod select;
+pub(super) mod send;
+pub(super) mod shown;
+
+use std::sync::Arc;
+
+use axum::body::{Body, Bytes};
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
+use axum::{Extension, Json};
+use futures_util::{Stream, StreamExt as _};
+use millstream_api::records::{
+    Direction, ReadParameters, RecordPage, SendOutcome, SendParameters, TopicRecord,
+};
+use millstream_broker::clock::SystemClock;
+use millstream_client::TopicClient;
+use millstream_record::Compression;
+use serde::Serialize;
+use tokio::sync::Semaphore;
+
+pub(super) use self::body::record_bytes;
+use self::lane::{Lane, lanes};
+use self::page::page;
+use self::select::Reader;
+use self::shown::Shown;
+use super::gate::Caller;
+use super::parts::AdminParts;
+use super::route::{self, Routes};
+use super::{Node, Refused, refused};
+
+/// The records of a page, by default and at most.
+const PAGE_RECORDS: usize = 50;
+const PAGE_RECORDS_MAX: usize = 500;
+/// The limit for searches and exports at a time.
+const SCANS_MAX: usize = 4;
+/// The limit for topics that are followed. Each occupies one of the requests that the listener answers at a time.
+const FOLLOWS_MAX: usize = 16;
+
+/// The permits that all requests for records share.
+pub(super) struct RecordPermits {
+    scans: Arc<Semaphore>,
+    follows: Arc<Semaphore>,
+    /// All searches and exports together decode on one thread at a time.
+    scan_threads: Arc<Semaphore>,
+    /// All other requests decode on two.
+    page_threads: Arc<Semaphore>,
+}
+
+impl Default for RecordPermits {
+    fn default() -> Self {
+        let permits = |count| Arc::new(Semaphore::new(count));
+        Self {
+            scans: permits(SCANS_MAX),
+            follows: permits(FOLLOWS_MAX),
+            scan_threads: permits(1),
+            page_threads: permits(2),
+        }
+    }
+}
+
+pub(super) fn routes() -> Routes {
+    Routes::default()
+        .serve(route::READ_RECORDS, read_page)
+        .serve(route::READ_RECORD, read_one)
+        .serve(route::SEND_RECORDS, send_records)
+        .serve(route::FOLLOW, follow::follow)
+        .serve(route::SEARCH, search::search)
+        .serve(route::EXPORT, search::export)
+}
+
+/// Opens a topic as the caller.
+pub(super) async fn open(node: &AdminParts, caller: &Caller, name: &str) -> Result<TopicClient, Refused> {
+    let topic = TopicClient::open(caller.kafka(&node.broker), name).await?;
+    topic.ok_or_else(|| refused(StatusCode::NOT_FOUND, format!("there is no topic {name}: create it first")))
+}
+
+/// Returns a reader for pages.
+pub(super) fn reader(node: &AdminParts, topic: TopicClient) -> Reader {
+    Reader::for_pages(topic, Arc::clone(&node.records.page_threads))
+}
+
+async fn read_page(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+    name: Result<Path<String>, PathRejection>,
+    parameters: Result<Query<ReadParameters>, QueryRejection>,
+) -> Result<Json<RecordPage>, Refused> {
+    let (Path(name), Query(parameters)) = (name?, parameters?);
+    refuse_conditions(&parameters)?;
+    let limit = page_limit(parameters.limit)?;
+    let reader = reader(&node, open(&node, &caller, &name).await?);
+    let (direction, lanes) = lanes(&reader.topic, &parameters).await?;
+    let page = page(&reader, lanes, direction, Arc::new(Shown::cut(&name)), limit).await?;
+    let (older, newer, is_newest) = (page.older(), page.newer(), page.is_newest());
+    Ok(Json(RecordPage { records: page.items, older, newer, is_newest }))
+}
+
+async fn read_one(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+    place: Result<Path<(String, i32, i64)>, PathRejection>,
+) -> Result<Json<TopicRecord>, Refused> {
+    let Path((name, partition, offset)) = place?;
+    let reader = reader(&node, open(&node, &caller, &name).await?);
+    let lane = Lane::of_record(&reader.topic, partition, offset).await?;
+    let mut page = page(&reader, vec![lane], Direction::Newer, Arc::new(Shown::whole(&name)), 1).await?;
+    page.items.pop().map(Json).ok_or_else(|| no_record(partition, offset))
+}
+
+async fn send_records(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+    name: Result<Path<String>, PathRejection>,
+    parameters: Result<Query<SendParameters>, QueryRejection>,
+    bytes: Bytes,
+) -> Result<(StatusCode, Json<SendOutcome>), Refused> {
+    let (Path(name), Query(parameters)) = (name?, parameters?);
+    let topic = open(&node, &caller, &name).await?;
+    let parsed = tokio::task::spawn_blocking(move || body::parse(&bytes, &parameters)).await;
+    let records = parsed.map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))??;
+    let sent = send::send(&topic, &records, Compression::None).await?;
+    let (status, outcome) = sent.into_outcome();
+    Ok((status, Json(outcome)))
+}
+
+pub(super) fn no_record(partition: i32, offset: i64) -> Refused {
+    let why = format!(
+        "partition {partition} has no record at offset {offset}: it was compacted, dropped or aborted, or the offset \
+         belongs to the marker of a transaction"
+    );
+    refused(StatusCode::NOT_FOUND, why)
+}
+
+pub(super) fn page_limit(limit: Option<usize>) -> Result<usize, Refused> {
+    match limit.unwrap_or(PAGE_RECORDS) {
+        limit @ 1..=PAGE_RECORDS_MAX => Ok(limit),
+        _ => Err(refused(
+            StatusCode::BAD_REQUEST,
+            format!(
+                "limit must be from 1 to {PAGE_RECORDS_MAX}: the cursor of an answer leads to more records"
+            ),
+        )),
+    }
+}
+
+fn refuse_conditions(parameters: &ReadParameters) -> Result<(), Refused> {
+    match (&parameters.key, &parameters.text, &parameters.jq) {
+        (None, None, None) => Ok(()),
+        _ => Err(refused(StatusCode::BAD_REQUEST, "key, text and jq need the route /v1/topics/NAME/search")),
+    }
+}
+
+/// Returns the result of the next step of a stream, unless the node stops or the caller's login has ended. The brokers
+/// check the caller's permissions with each fetch.
+async fn next_step<T>(
+    node: &AdminParts,
+    caller: &Caller,
+    step: impl Future<Output = Result<T, Refused>>,
+) -> Result<T, Refused> {
+    let result = tokio::select! {
+        biased;
+        () = node.queries.stopping() => Err(refused(StatusCode::GONE, "the node stops")),
+        result = step => result,
+    };
+    let now_ms = SystemClock::shared().wall_ms();
+    match node.broker.own().is_none_or(|broker| caller.login.is_valid(&broker.metadata().image(), now_ms)) {
+        true => result,
+        false => Err(refused(StatusCode::UNAUTHORIZED, "your login has ended")),
+    }
+}
+
+fn push_line(lines: &mut Vec<u8>, line: &impl Serialize) {
+    serde_json::to_writer(&mut *lines, line).expect("lines are texts, numbers and lists");
+    lines.push(b'\n');
+}
+
+/// Returns a response of JSON lines. After an error it breaks off, so that its client can't take it for complete.
+fn streamed(chunks: impl Stream<Item = Result<Vec<u8>, Refused>> + Send + 'static) -> Response {
+    let chunks = chunks.map(|chunk| chunk.map_err(|refused| std::io::Error::other(refused.1)));
+    let headers = [("content-type", "application/x-ndjson")];
+    (headers, Body::from_stream(chunks)).into_response()
+}

@@ -1,0 +1,195 @@
+//! Searches and exports. Both read a topic only while their client takes the lines, and end when it leaves.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use futures_util::stream;
+use millstream_api::position::Position;
+use millstream_api::records::{
+    Direction, ReadParameters, RecordLine, SearchEnd, SearchProgress, TopicRecord,
+};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
+
+use super::conditions::Conditions;
+use super::lane::{Lane, cursor_of, lanes};
+use super::select::{Reader, Room};
+use super::shown::Shown;
+use super::{SCANS_MAX, next_step, open, page_limit, push_line, streamed};
+use crate::admin::gate::Caller;
+use crate::admin::parts::AdminParts;
+use crate::admin::{Node, Refused, refused};
+
+/// One request of a search ends after this many bytes, or this time. Its cursor continues it.
+const SEARCH_BYTES_MAX: u64 = 1 << 30;
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(30);
+/// The interval of progress lines.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
+/// The bytes of records that are selected before they are sent.
+const STEP_BYTES: usize = 8 << 20;
+/// How long a quota may pause a search or an export.
+const QUOTA_WAIT_MAX: Duration = Duration::from_secs(60);
+
+pub(super) async fn search(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+    name: Result<Path<String>, PathRejection>,
+    parameters: Result<Query<ReadParameters>, QueryRejection>,
+) -> Result<Response, Refused> {
+    let (Path(name), Query(parameters)) = (name?, parameters?);
+    let limit = page_limit(parameters.limit)?;
+    let scan = Scan::open(node, caller, &name, &parameters, Shown::cut(&name), limit).await?;
+    let until = Instant::now() + SEARCH_TIME_MAX;
+    Ok(streamed(stream::unfold(Some(scan), move |scan| async move {
+        let mut scan = scan?;
+        let (lines, goes_on) = scan.search_lines(until).await;
+        Some((Ok(lines), goes_on.then_some(scan)))
+    })))
+}
+
+pub(super) async fn export(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+    name: Result<Path<String>, PathRejection>,
+    parameters: Result<Query<ReadParameters>, QueryRejection>,
+) -> Result<Response, Refused> {
+    let (Path(name), Query(mut parameters)) = (name?, parameters?);
+    if parameters.direction != Some(Direction::Older) {
+        parameters.from.get_or_insert(Position::Beginning);
+    }
+    let limit = parameters.limit.unwrap_or(usize::MAX);
+    let scan = Scan::open(node, caller, &name, &parameters, Shown::whole(&name), limit).await?;
+    Ok(streamed(stream::try_unfold(scan, |mut scan| async move {
+        let mut lines = Vec::new();
+        while lines.is_empty() {
+            if scan.is_complete() || scan.matches_left == 0 {
+                return Ok(None);
+            }
+            scan.step().await?.iter().for_each(|record| push_line(&mut lines, record));
+        }
+        Ok::<_, Refused>(Some((lines, scan)))
+    })))
+}
+
+struct Scan {
+    node: AdminParts,
+    caller: Caller,
+    reader: Reader,
+    direction: Direction,
+    lanes: Vec<Lane>,
+    /// The time of the last record that was read in each lane.
+    times: Vec<Option<i64>>,
+    conditions: Arc<Conditions>,
+    matches_left: usize,
+    progress: SearchProgress,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Scan {
+    async fn open(
+        node: AdminParts,
+        caller: Caller,
+        name: &str,
+        parameters: &ReadParameters,
+        shown: Shown,
+        limit: usize,
+    ) -> Result<Self, Refused> {
+        let Ok(permit) = Arc::clone(&node.records.scans).try_acquire_owned() else {
+            let why = format!("{SCANS_MAX} searches or exports are running already: try again later");
+            return Err(refused(StatusCode::SERVICE_UNAVAILABLE, why));
+        };
+        let topic = open(&node, &caller, name).await?.with_quota_wait(QUOTA_WAIT_MAX);
+        let conditions = Arc::new(Conditions::new(&node.sandbox, name, parameters, shown).await?);
+        let (direction, lanes) = lanes(&topic, parameters).await?;
+        let reader = Reader::for_scans(topic, Arc::clone(&node.records.scan_threads));
+        let (times, progress) = (vec![None; lanes.len()], SearchProgress::default());
+        let matches_left = limit;
+        Ok(Self {
+            node,
+            caller,
+            reader,
+            direction,
+            lanes,
+            times,
+            conditions,
+            matches_left,
+            progress,
+            _permit: permit,
+        })
+    }
+
+    fn is_complete(&self) -> bool {
+        self.lanes.iter().all(|lane| lane.unread.is_empty())
+    }
+
+    /// Returns the lane that lags in time, so that all partitions are read at about the same time of their records.
+    fn next_lane(&self) -> Option<usize> {
+        let unread = (0..self.lanes.len()).filter(|at| !self.lanes[*at].unread.is_empty());
+        match self.direction {
+            Direction::Older => unread.max_by_key(|at| self.times[*at].unwrap_or(i64::MAX)),
+            Direction::Newer => unread.min_by_key(|at| self.times[*at]),
+        }
+    }
+
+    /// Reads some records, and returns those that match.
+    async fn step(&mut self) -> Result<Vec<TopicRecord>, Refused> {
+        let Some(at) = self.next_lane() else { return Ok(Vec::new()) };
+        // The lane moves only if the records are returned.
+        let mut lane = self.lanes[at].clone();
+        let room = Room { records: self.matches_left, bytes: STEP_BYTES };
+        let step = self.reader.step(&mut lane, self.direction, &self.conditions, room);
+        let selection = next_step(&self.node, &self.caller, step).await?;
+        let progress = &mut self.progress;
+        progress.offsets_done += self.lanes[at].offsets_left() - lane.offsets_left();
+        progress.records += selection.records;
+        progress.bytes += selection.fetched_bytes as u64;
+        progress.matches += selection.items.len() as u64;
+        progress.failed += selection.failed;
+        progress.first_failure = progress.first_failure.take().or(selection.first_failure);
+        self.lanes[at] = lane;
+        self.times[at] = selection.last_timestamp.or(self.times[at]);
+        self.matches_left -= selection.items.len();
+        Ok(selection.items.into_iter().map(|selected| selected.item).collect())
+    }
+
+    fn end(&self, until: Instant) -> Option<SearchEnd> {
+        let ends = [
+            (self.is_complete(), SearchEnd::Complete),
+            (self.matches_left == 0, SearchEnd::Matches),
+            (self.progress.bytes >= SEARCH_BYTES_MAX, SearchEnd::Bytes),
+            (Instant::now() >= until, SearchEnd::Time),
+        ];
+        ends.into_iter().find_map(|(is_reached, end)| is_reached.then_some(end))
+    }
+
+    /// Searches for a moment. Returns the matches and the progress, and false if the search has ended.
+    async fn search_lines(&mut self, until: Instant) -> (Vec<u8>, bool) {
+        let (mut lines, mut failure, report_at) = (Vec::new(), None, Instant::now() + PROGRESS_INTERVAL);
+        while failure.is_none() && self.end(until).is_none() && Instant::now() < report_at {
+            match self.step().await {
+                Ok(records) => {
+                    records.into_iter().for_each(|of| push_line(&mut lines, &RecordLine::Record(of)))
+                }
+                Err(refused) => failure = Some(refused.1),
+            }
+        }
+        let end = self.end(until).filter(|_| failure.is_none());
+        let progress = SearchProgress {
+            offsets_left: self.lanes.iter().map(Lane::offsets_left).sum(),
+            cursor: (!self.is_complete()).then(|| cursor_of(self.direction, &self.lanes)),
+            end,
+            ..self.progress.clone()
+        };
+        push_line(&mut lines, &RecordLine::Progress(progress));
+        let goes_on = end.is_none() && failure.is_none();
+        if let Some(why) = failure {
+            push_line(&mut lines, &RecordLine::Error(why));
+        }
+        (lines, goes_on)
+    }
+}
