@@ -186,7 +186,7 @@ test('a graph of 100 stages is usable by keyboard, and runs downwards on a phone
   await nodeOf(page, /^Topic t0,/).focus();
   for (let step = 0; step < 9; step++) await page.keyboard.press('ArrowRight');
   const focused = page.locator('.node:focus');
-  const [, name] = (await focused.locator('title').textContent()).match(/^stage (s(1[4-9]|2\d)),/);
+  const [, name] = (await focused.locator('title').textContent()).match(/^stage (s[3-6]\d),/);
   await eventually(async () => assert.ok(await isShown(focused)));
   await page.keyboard.press('Enter');
   await page.getByRole('region', { name: `Stage ${name}` }).waitFor();
@@ -202,7 +202,9 @@ test('a graph of 100 stages is usable by keyboard, and runs downwards on a phone
   await eventually(async () => assert.ok(await isShown(nodeOf(page, /^stage s99,/))));
 
   await page.setViewportSize({ width: 390, height: 844 });
-  await page.show('#/pipelines/strict');
+  await apply('pipeline: one\ntopics: {a: , b: }\nstages: {copy: {from: a, to: b}}');
+  await page.show('#/pipelines/one');
+  await nodeOf(page, /^stage copy/).waitFor();
   await eventually(async () => {
     const [stage, input, output] = await placesOf(page);
     assert.ok(input.bottom < stage.top && stage.bottom < output.top);

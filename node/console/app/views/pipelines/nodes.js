@@ -106,7 +106,7 @@ export function PartNode({ part, box, pipeline, isSelected, link, onFiles }) {
             <text class="node-figure ${tone ? `tone-${tone}` : ''}" x=${PADDING + at * column} y="91">${value}</text>`,
       )}
       ${flag && html`<${Tag} class="flag" x=${width / 2} y=${-2} text=${flag.replace(/^./, (first) => first.toUpperCase())} />`}
-      ${eventTime && html`<${Tag} class="clock" x=${width / 2} y=${height + 2} text="Event time ${eventTime}" />`}
+      ${eventTime && html`<${Tag} class="clock" x=${width / 2} y=${height + 4} text="Event time ${eventTime}" />`}
     </g>
   </a>`;
 }
