@@ -42,34 +42,6 @@ function forward(node, path, keepHost, request, response) {
   const headers = { ...request.headers, ...(!keepHost && { host }) };
   const options = { hostname, port, path, method: request.method, headers, ca: node.ca };
   const upstream = (protocol === 'https:' ? https : http).request(options, (answer) => {
-    if (
-      path === '/v1/session' &&
-      [401, 404].includes(answer.statusCode) &&
-      !answer.headers['x-content-type-options'] &&
-      answer.statusCode === 404
-    ) {
-      // TEMPORARY
-      answer.resume();
-      const may = {
-        describe_cluster: true,
-        alter_cluster: true,
-        describe_pipelines: true,
-        alter_pipelines: true,
-        create_topics: true,
-      };
-      const user = node.secure && request.headers.authorization ? 'admin' : null;
-      return response.end(
-        JSON.stringify({
-          login: node.secure ? 'password' : 'none',
-          user,
-          acls_enforced: node.secure,
-          worker: false,
-          node_id: 1,
-          version: '0.3.0',
-          may,
-        }),
-      );
-    }
     response.writeHead(answer.statusCode, answer.headers).flushHeaders();
     answer.on('error', () => response.destroy()).pipe(response);
   });
