@@ -8,6 +8,7 @@ process.chdir(import.meta.dirname);
 const VENDOR = 'app/vendor';
 
 const { outputFiles, metafile } = await build({
+  absWorkingDir: import.meta.dirname,
   entryPoints: ['libraries/*.js'],
   outdir: VENDOR,
   bundle: true,

@@ -20,7 +20,8 @@ test('the graph of the demo, with the records of a stage', async (t) => {
   await page.mouse.move(0, 0);
   await page.waitForFunction(() => {
     const fates = [...document.querySelectorAll('.flow-fate')].map((fate) => fate.textContent);
-    const isReady = document.querySelectorAll('.rate.flowing').length === 9 && fates.slice(1, 3).includes('dead letter');
+    const isReady =
+      document.querySelectorAll('.rate.flowing').length === 9 && fates.slice(1, 3).includes('dead letter');
     // Without its timers, the page stays as it is.
     if (isReady) for (let id = setTimeout(() => {}); id > 0; id--) clearTimeout(id);
     return isReady;
