@@ -172,6 +172,24 @@ stages: {parse: {from: raw, plugin: builtin:jq, config: {program: .}, to: clean}
   await screenshots(page, 'pipelines');
 });
 
+test('a slow stage shows its whole lag, and the reason', async (t) => {
+  await apply(`pipeline: slow
+topics: {work: {partitions: 1}, done: }
+plugins: {busy: {file: builtin:jq, config: {program: '[range(3000)] as $all | .'}, limits: {cpu_percent_max: 1}}}
+sources: {load: {plugin: builtin:generate, config: {rate: 1000}, to: work}}
+stages: {think: {from: work, plugin: busy, to: done}}`);
+  const page = await openConsole(t, node, '#/pipelines/slow');
+  const notice = page.locator('.notice', { hasText: 'It waits because of a CPU limit' });
+  await eventually(async () => {
+    const shown = Number((await notice.innerText()).match(/([\d,]+) records wait/)[1].replaceAll(',', ''));
+    const { lag } = await node.api('GET', '/v1/group?name=slow.think');
+    assert.ok(shown > lag / 2 && shown <= lag, `${shown} of ${lag}`);
+  });
+  await nodeOf(page, /^stage think, (is .* behind|has stalled)/).waitFor();
+  await screenshots(page, 'graph-slow');
+  await node.api('POST', '/v1/pipelines/slow/pause');
+});
+
 test('a graph of 100 stages is usable by keyboard, and runs downwards on a phone', async (t) => {
   const stages = Array.from({ length: 100 }, (_, at) => `  s${at}: {from: t${at >> 1}, to: t${at + 1}}`);
   const topics = Array.from({ length: 101 }, (_, at) => `  t${at}: {partitions: 1}`);

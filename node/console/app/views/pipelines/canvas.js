@@ -70,7 +70,7 @@ function Drawing({ graph, parts, selected, onFiles, layout, width }) {
   });
   const [current, setCurrent] = useState(first);
   const scale = Math.min((width - 2 * MARGIN) / layout.width, 1);
-  const wanted = layout.height * (scale < READABLE ? 0.85 : scale) + 2 * MARGIN + 48;
+  const wanted = layout.height * (scale < READABLE ? 0.85 : scale) + 2 * MARGIN + 64;
   const height = Math.round(
     Math.max(Math.min(wanted, isVertical ? innerHeight - 180 : innerHeight * 0.62), HEIGHT_MIN),
   );

@@ -27,8 +27,9 @@ export function Edges({ graph, parts, layout }) {
     siblings.push(at);
     const ofRecords = isInput ? inputRate : outputRate;
     const value = kind === 'records' ? ofRecords : kind === 'table' ? null : rejectedRate;
-    // A topic that gets nothing shows that the stage writes to its other outputs.
-    const isIdle = () => siblings.length > 1 && !isInput && parts[to].records_per_s === 0;
+    // If a topic gets nothing, the shared rate is that of the other edges.
+    const topic = parts[isInput ? from : to];
+    const isIdle = () => siblings.length > 1 && topic.records_per_s === 0 && !(isInput && parts[to].lag > 0);
     return { ...layout.routes[at], kind, isInput, siblings, value, isIdle };
   });
   const mayMove = edges.filter((edge) => edge.value).length <= MOVING_MAX;
