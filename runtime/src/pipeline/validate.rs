@@ -373,6 +373,12 @@ fn check_configs(
                             Capabilities::for_trial(plugin.grants.clone(), environment.clone());
                         let config = plugin.instance_config(stage, clock, capabilities);
                         let instance = Instance::start(&plugin.plugin, config).await?;
+                        let is_keeper =
+                            |other: &StagePlugin| other.name != plugin.name && other.plugin.has_state();
+                        // The stage's state belongs to another plugin of its chain.
+                        if !plugin.plugin.has_state() && stage.plugins.iter().any(is_keeper) {
+                            return Ok(());
+                        }
                         instance.check_formats(&formats(&stage.pipeline, &stage.name))
                     }
                 }
