@@ -1,6 +1,15 @@
 // Hot deploy and versions, on a node that requires signatures.
 import assert from 'node:assert/strict';
-import { copyFileSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  copyFileSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, before, test } from 'node:test';
@@ -28,6 +37,7 @@ before(async () => {
   writeFileSync(pathOf('pseudonyms'), 'a key with more than sixteen bytes');
   const config = { 'plugin.signature.policy': 'required', 'plugin.signature.keys': pathOf('trusted') };
   node = await startNode({ config: { ...config, 'plugin.secrets.dir': dir } });
+  chmodSync(pathOf('pseudonyms'), 0o644);
   await node.cli(['plugin', 'keygen', pathOf('key')]);
   copyFileSync(pathOf('key.pub'), pathOf('trusted'));
   for (const name of ['filter.wasm', 'mask.wasm', 'pseudonymize.wasm']) {
@@ -146,7 +156,9 @@ test('a component that asks for a secret is chosen by keyboard, rejected, and th
   await dialog.getByLabel('Secrets').fill('pseudonyms');
   await screenshots(page, 'deploy-approve');
   await button(dialog, 'Approve and run').click();
-  await dialog.waitFor({ state: 'detached' });
+  // The node warns that other users can read the secret's file.
+  await dialog.getByText(/^Plugin "privacy": .*secret/).waitFor();
+  await button(page.getByRole('dialog', { name: /^Approved version/ }), 'Done').click();
   assert.deepEqual((await versions()).granted, { secrets: ['pseudonyms'] });
   await node.kcat(['-P', '-t', 'orders', '-p', '0'], '{"card":"last"}\n');
   await eventually(async () => assert.match(await node.kcat(['-C', '-eq', '-t', 'clean']), /"card":"[0-9a-f]{32}"/));

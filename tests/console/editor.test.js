@@ -21,14 +21,15 @@ async function write(page, text) {
   await page.keyboard.insertText(text);
 }
 
-/** Types the start of a word, and accepts the option that begins with `option`. */
+/** Types the start of a word, and accepts an option. */
 async function complete(page, start, option) {
   await page.keyboard.type(start);
-  await page
-    .getByRole('option')
-    .filter({ hasText: new RegExp(`^${option}`) })
-    .first()
-    .click();
+  // The list takes no clicks while it is being updated.
+  await eventually(async () => {
+    const found = page.getByRole('option').filter({ has: page.getByText(option, { exact: true }) });
+    await found.click({ timeout: 1000 }).catch(() => {});
+    assert.match(await editorOf(page).innerText(), new RegExp(`${option}:?\\s*$`));
+  });
 }
 
 const outputsOf = (page) => page.getByRole('table', { name: 'Results' }).locator('td + td pre').allInnerTexts();
@@ -59,7 +60,7 @@ test('a stage is completed, corrected and tried, and then writes what the trial 
   await complete(page, 'fr', 'from');
   await complete(page, 'paym', 'payments');
   await page.keyboard.insertText('\n    ');
-  await complete(page, 'plu', 'plugin$');
+  await complete(page, 'plu', 'plugin');
   await page.getByRole('option').filter({ hasText: 'builtin:mask' }).waitFor();
   await screenshots(page, 'editor-completion');
   await complete(page, 'builtin:j', 'builtin:jq');

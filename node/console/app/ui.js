@@ -2,7 +2,7 @@
 export { Badge, Card, Facts, Meter, Notice, Prose, Stat, Stats } from './ui/card.js';
 export { Button, CopyButton, Segmented } from './ui/button.js';
 export { Sparkline, TimeChart } from './ui/chart.js';
-export { Confirm, Dialog } from './ui/dialog.js';
+export { Confirm, Dialog, showDialog } from './ui/dialog.js';
 export { Checkbox, Field, Input, SearchBox, Select, TextArea } from './ui/form.js';
 export { Icon } from './ui/icon.js';
 export { Page, PipelinePage, Tabs, TopicPage } from './ui/page.js';

@@ -1,5 +1,6 @@
 // Modal dialogs. A dialog is open as long as it is rendered.
 import { useAction } from '../lib/load.js';
+import { Store, useStore } from '../lib/store.js';
 import { html, useId, useLayoutEffect, useRef, useState } from '../vendor/preact.js';
 import { Button } from './button.js';
 import { Input } from './form.js';
@@ -76,3 +77,16 @@ export function Confirm({ title, action, typed, onConfirm, onClose, children }) 
     ${typed !== undefined && html`<${Input} label="Type ${typed} to confirm" mono value=${text} onChange=${setText} />`}
   <//>`;
 }
+
+const detached = new Store(/** @type {Children} */ (null));
+
+/**
+ * Shows a dialog that outlives its view, such as the outcome of a deletion.
+ * @param {(close: () => void) => Children} dialog
+ */
+export function showDialog(dialog) {
+  // The dialog that has asked for the change closes first, and returns the focus.
+  setTimeout(() => detached.set(dialog(() => detached.set(null))));
+}
+
+export const DetachedDialog = () => useStore(detached);

@@ -7,6 +7,7 @@ import { loadSession, session, sessionError } from '../lib/session.js';
 import { useStore } from '../lib/store.js';
 import { html, useEffect, useErrorBoundary, useLayoutEffect, useState } from '../vendor/preact.js';
 import { Button } from './button.js';
+import { DetachedDialog } from './dialog.js';
 import { Login } from './login.js';
 import { Navigation, sectionsOf } from './navigation.js';
 import { Page } from './page.js';
@@ -51,7 +52,7 @@ export function Frame() {
         ${!isRedirected && html`<${View} key=${key} ...${{ route, loaded, params, query }} />`}
       </main>
     </div>
-    ${isExpired && html`<${Login} session=${current} />`}<${Toasts} />`;
+    ${isExpired && html`<${Login} session=${current} />`}<${DetachedDialog} /><${Toasts} />`;
 }
 
 /** @param {{error: Error}} props */

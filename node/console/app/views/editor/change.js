@@ -1,21 +1,7 @@
 // Runs a change of a pipeline, and reports its outcome: in a toast, or in a dialog if it has warnings.
-import { toast } from '../../ui.js';
-import { html, render } from '../../vendor/preact.js';
+import { showDialog, toast } from '../../ui.js';
+import { html } from '../../vendor/preact.js';
 import { Outcome, withProblems } from './problems.js';
-
-/**
- * The dialog has a root of its own, because the change often removes the component that has asked for it.
- * @param {(close: () => void) => Children} dialog
- */
-export function showDialog(dialog) {
-  const root = document.body.appendChild(document.createElement('div'));
-  const close = () => {
-    render(null, root);
-    root.remove();
-  };
-  // The dialog that has asked for the change closes first, and returns the focus.
-  setTimeout(() => render(dialog(close), root));
-}
 
 /** @param {string} title @param {Api<'FileProblem'>[]} warnings */
 export function report(title, warnings = []) {

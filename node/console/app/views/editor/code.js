@@ -63,7 +63,13 @@ function extensions(latest) {
     [cm.lintGutter(), cm.lineNumbers(), cm.highlightActiveLine(), cm.highlightActiveLineGutter()],
     [cm.yaml(), cm.syntaxHighlighting(COLOURS), cm.bracketMatching(), cm.closeBrackets(), cm.indentOnInput()],
     [cm.history(), cm.EditorView.lineWrapping],
-    cm.autocompletion({ override: [source], icons: false, activateOnCompletion: ({ apply }) => apply !== undefined }),
+    cm.autocompletion({
+      override: [source],
+      // The list then does not scroll. The arrow keys turn its pages.
+      maxRenderedOptions: 16,
+      icons: false,
+      activateOnCompletion: ({ apply }) => apply !== undefined,
+    }),
     cm.keymap.of([...keys, ...cm.closeBracketsKeymap, ...cm.defaultKeymap, ...cm.historyKeymap]),
     cm.EditorView.domEventHandlers({ beforeinput: replaceSelection }),
     cm.EditorView.contentAttributes.of({ 'aria-label': 'Pipeline file', tabindex: '0' }),

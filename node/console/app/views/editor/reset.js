@@ -1,8 +1,8 @@
 // The dialog that moves the offsets of a pipeline or a stage, and the one that shows where they are afterwards.
 import { NONE, number } from '../../lib/format.js';
-import { Button, Dialog, Input, Notice, Select, Table, toast } from '../../ui.js';
+import { Button, Dialog, Input, Notice, Select, showDialog, Table, toast } from '../../ui.js';
 import { html, useState } from '../../vendor/preact.js';
-import { change, showDialog } from './change.js';
+import { change } from './change.js';
 import { Outcome } from './problems.js';
 import { hasState, isPaused, nameOf, send } from './target.js';
 
@@ -51,14 +51,14 @@ export function ResetDialog({ target, onClose }) {
     <${Select} label="Continue from" value=${kind} options=${options} onChange=${choose} />
     ${kind === 'time' && html`<${Input} label="Time" hint="In your time zone" type="datetime-local" step="1" value=${value} onChange=${setValue} />`}
     ${kind === 'offset' && html`<${Input} label="Offset" inputmode="numeric" mono value=${value} onChange=${setValue} />`}
-    <${Losses} ...${{ stages, kind, isSource }} />
+    <${Losses} ...${{ stages, kind }} />
     ${!stages.every(isPaused) && html`<p class="muted">This pauses ${name} first. It stays paused until you resume it.</p>`}
     <${Input} label="Type ${name} to confirm" mono value=${typed} onChange=${setTyped} />
   <//>`;
 }
 
-/** @param {{stages: Api<'Stage'>[], kind: string, isSource: boolean}} props */
-function Losses({ stages, kind, isSource }) {
+/** @param {{stages: Api<'Stage'>[], kind: string}} props */
+function Losses({ stages, kind }) {
   if (kind === 'end') {
     const lag = stages.reduce((sum, stage) => sum + stage.lag, 0);
     return html`<${Notice} tone="warning" title="Waiting records are never processed">
@@ -67,12 +67,14 @@ function Losses({ stages, kind, isSource }) {
   }
   const outputs = [...new Set(stages.flatMap((stage) => stage.to))].filter((topic) => !topic.startsWith('__'));
   const sinks = stages.filter((stage) => stage.runner === 'sink').map(({ stage }) => stage);
+  // A stage that does not run reports no state.
+  const mayHaveState = stages.some((stage) => stage.state !== 'running' && !stage.runner && !hasState(stage));
   const withState = stages.filter(hasState).map(({ stage }) => stage);
   return html`<${Notice} tone="warning" title="Records are processed again">
     ${outputs.length > 0 && html`<p>They are written a second time to <b>${outputs.join(', ')}</b>.</p>`}
     ${sinks.length > 0 && html`<p>They are delivered a second time by <b>${sinks.join(', ')}</b>.</p>`}
     ${withState.length > 0 && html`<p>Going back deletes the state of <b>${withState.join(', ')}</b>.</p>`}
-    ${withState.length === 0 && !isSource && html`<p>A stage with state loses it when it goes back.</p>`}
+    ${mayHaveState && html`<p>A stage with state loses it when it goes back.</p>`}
     ${kind !== 'beginning' && html`<p>Going forward skips the records in between.</p>`}
   <//>`;
 }

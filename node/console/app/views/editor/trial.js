@@ -64,7 +64,7 @@ function StageTrial({ place, checked, isCurrent, isRefused, typed, setTyped }) {
     if (!file && isRefused)
       return html`<${Empty} icon="lock" title="The node has not checked the text">A stage is tried after that.<//>`;
     if (!file && isStale)
-      return html`<${Empty} icon="warning" title="The text has errors">Correct them to try ${place.stage}.<//>`;
+      return html`<${Empty} icon="warning" title="The text has errors">Correct them to see the results of this stage.<//>`;
     if (records.length > 0 && tried.data) return html`<${Results} tried=${tried.data} isTyped=${isTyped} />`;
     if (records.length > 0 || (!isTyped && !newest.data)) return html`<${Loading} />`;
     const own = html`<${Button} small onClick=${() => choose({ source: 'typed' })}>Type your own<//>`;
