@@ -54,7 +54,7 @@ async function consume(topic) {
 
 const rows = (page) => page.locator('button.records-row');
 const cells = (page, column) => rows(page).locator(`.records-${column}`).allTextContents();
-const click = (scope, name) => scope.getByRole('button', { name, exact: true }).click();
+const click = (scope, name) => scope.getByRole('button', { name, exact: true }).first().click();
 const shows = (page, records) =>
   eventually(async () =>
     assert.deepEqual(
@@ -82,7 +82,7 @@ test('records are paged, searched and exported', async (t) => {
 
   await page.getByLabel('Begin with').selectOption('time');
   await page.getByLabel('Time', { exact: true }).fill('2026-01-01T12:01:40');
-  await click(page, 'Search');
+  await click(page, 'Go');
   await shows(page, all.slice(100));
   await page.getByLabel('Begin with').selectOption('offset');
   await page.getByLabel('Offset').fill('20');

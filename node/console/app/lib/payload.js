@@ -51,7 +51,7 @@ export function hexDump(bytes, width) {
   for (let at = 0; at < bytes.length; at += width) {
     const row = bytes.subarray(at, at + width);
     const ascii = String.fromCharCode(...row.map((byte) => (byte >= 32 && byte < 127 ? byte : 0xb7)));
-    lines.push(`${at.toString(16).padStart(6, '0')}  ${hexOf(row).padEnd(3 * width)} ${ascii}`);
+    lines.push(`${at.toString(16).padStart(4, '0')}  ${hexOf(row).padEnd(3 * width)} ${ascii}`);
   }
   return lines.join('\n');
 }

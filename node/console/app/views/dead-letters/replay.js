@@ -29,6 +29,7 @@ export function ReplayDialog({ name, task, onClose, onChanged }) {
   const [done, setDone] = useState(0);
   const [abort] = useState(() => new AbortController());
   useEffect(() => () => abort.abort(), []);
+  const { signal } = abort;
 
   async function run() {
     const request = {
@@ -44,7 +45,7 @@ export function ReplayDialog({ name, task, onClose, onChanged }) {
     let cursor;
     try {
       do {
-        const outcome = await post('/v1/dead-letters/{name}/replay', { name }, { ...request, cursor }, abort);
+        const outcome = await post('/v1/dead-letters/{name}/replay', { name }, { ...request, cursor }, { signal });
         letters += Object.values(outcome.to).reduce((sum, written) => sum + written, outcome.dismissed);
         unreplayable += outcome.unreplayable;
         setDone(letters);

@@ -2,7 +2,7 @@
 import { ago, count, number, sentence } from '../../lib/format.js';
 import { useGet } from '../../lib/load.js';
 import { href, setQuery } from '../../lib/router.js';
-import { Async, Badge, Button, Card, Checkbox, Empty, Notice, Page, Table } from '../../ui.js';
+import { Async, Badge, Button, Card, Checkbox, Empty, Notice, Page, Prose, Table } from '../../ui.js';
 import { RecordView } from '../../ui/record.js';
 import { html, useState } from '../../vendor/preact.js';
 import { CopyLink, factsOf, recordHref, RecordList, Whole } from '../records/list.js';
@@ -66,7 +66,7 @@ function Causes({ topic, chosen, begin }) {
       label: 'Reason',
       cell: ({ id, reason }) =>
         html`<button type="button" class="letter-reason" aria-pressed=${id === chosen} onClick=${() => setQuery({ cause: id !== chosen && id, cursor: null })}>
-          ${reason || 'No reason'}
+          <${Prose} text=${reason || 'No reason'} />
         </button>`,
     },
     { label: 'Stage', cell: (cause) => cause.stage },
@@ -111,7 +111,7 @@ function Letters({ page: { letters, older }, isFirst, begin }) {
     (older || !isFirst) &&
     html`<div class="pager">
       <${Button} small icon="left" disabled=${isFirst} onClick=${() => setQuery({ cursor: null })}>Newest<//>
-      <${Button} small icon="right" disabled=${!older} onClick=${() => setQuery({ cursor: older })}>Older<//>
+      <${Button} small class="records-next" icon="right" disabled=${!older} onClick=${() => setQuery({ cursor: older })}>Older<//>
     </div>`
   }`;
 }
@@ -127,7 +127,7 @@ function Detail({ letter, begin }) {
       html`<a href=${recordHref({ ...record, ...error })}>${error.topic} ${error.partition}/${error.offset}</a>`,
     ],
   ];
-  return html`${error && html`<${Notice} tone="danger">${error.reason}<//>`}
+  return html`${error && html`<${Notice} tone="danger"><${Prose} text=${error.reason} /><//>`}
     ${incomplete && html`<${Notice} tone="warning">This letter can't be replayed as it is: ${incomplete}.<//>`}
     <${RecordView} record=${record} facts=${[factsOf(record)[0], ...(origin ?? [])]} />
     <div class="row">

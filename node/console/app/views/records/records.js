@@ -29,6 +29,8 @@ import { selectionOf, Toolbar } from './toolbar.js';
 /** @typedef {{selection: ApiParameters, onResend?: (record: TopicRecord) => void}} Listing */
 
 const TOPIC_POLL_MS = 10_000;
+/** A longer list has its buttons for other pages at the bottom, too. */
+const ROWS_IN_SIGHT = 15;
 
 /** @param {ViewProps} props */
 export default function Records({ params: { topic: name }, query }) {
@@ -88,6 +90,7 @@ function Pages({ selection, onResend, cursor, isLive }) {
   function show(changes) {
     onOpen('');
     setQuery(changes);
+    scrollTo(0, 0);
   }
   function toggleLive() {
     if (!isLive) page.refresh();
@@ -99,10 +102,11 @@ function Pages({ selection, onResend, cursor, isLive }) {
     const toNewer = { text: 'Newer', cursor: isNewest ? null : newer };
     const [back, next] = isNewestFirst ? [toNewer, toOlder] : [toOlder, toNewer];
     return html`<${Button} small icon="left" disabled=${!back.cursor} onClick=${() => show({ cursor: back.cursor })}>${back.text}<//>
-      <${Button} small icon="right" disabled=${!next.cursor} onClick=${() => show({ cursor: next.cursor })}>${next.text}<//>`;
+      <${Button} small class="records-next" icon="right" disabled=${!next.cursor} onClick=${() => show({ cursor: next.cursor })}>${next.text}<//>`;
   }
   const isPaused = isLive && rows.some((row) => 'record' in row && idOf(row.record) === open);
-  const hasFollowed = live.cursor !== page.data?.newer;
+  // The cursors of a page no longer fit when records were added to it.
+  const hasPages = !isLive && live.cursor === page.data?.newer;
   const empty =
     selection.from || cursor
       ? html`<${Empty} icon="topic" title="No records here">There is no record from this place on.<//>`
@@ -118,10 +122,11 @@ function Pages({ selection, onResend, cursor, isLive }) {
           <span class="grow muted small" role="status">
             ${isLive && html`<${Badge} tone=${isPaused ? 'neutral' : 'ok'} dot>${isPaused ? 'Paused while a record is open' : 'Live'}<//>`}
           </span>
-          ${!isLive && !hasFollowed && pager(data)}
+          ${hasPages && html`<div class="row">${pager(data)}</div>`}
         </div>
         ${isLive && live.problem && html`<${Notice} tone="warning" title="No new records are shown">${sentence(live.problem)}<//>`}
-        ${rows.length > 0 ? html`<${Rows} ...${{ rows, open, onOpen, onResend }} />` : empty}`}
+        ${rows.length > 0 ? html`<${Rows} ...${{ rows, open, onOpen, onResend }} />` : empty}
+        ${hasPages && rows.length > ROWS_IN_SIGHT && html`<div class="pager">${pager(data)}</div>`}`}
   <//>`;
 }
 

@@ -85,8 +85,8 @@ export function Toolbar({ query, partitions, onRepeat }) {
           ...${form.start === 'time' ? { type: 'datetime-local', step: 1 } : { inputmode: 'numeric', pattern: '\\d+', placeholder: 'Offset', size: 10 }}
           value=${form.at}
           onChange=${(/** @type {string} */ at) => setForm({ ...form, at })}
-          onBlur=${(/** @type {{currentTarget: HTMLInputElement}} */ event) => event.currentTarget.validity.valid && apply({})}
-        />`
+        />
+        <${Button} type="submit">Go<//>`
       }
       ${
         partitions > PARTITIONS_LISTED
