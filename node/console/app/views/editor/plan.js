@@ -69,7 +69,7 @@ function Step({ action, kind, name, notes = [], changes }) {
 /** @param {{plan: Api<'PipelinePlan'>}} props */
 export function Plan({ plan }) {
   const isSame = (/** @type {Api<'PartPlan'>} */ { action, changes }) =>
-    action === 'unchanged' || (action === 'paused' && changes.length === 0);
+    changes.length === 0 && (action === 'unchanged' || action === 'paused');
   const steps = [
     ...plan.topics.map((topic) => ({ ...topic, kind: 'topic' })),
     ...plan.plugins.map((plugin) => ({ ...plugin, kind: 'plugin' })),

@@ -93,7 +93,7 @@ function StageTrial({ place, checked, isCurrent, isRefused, typed, setTyped }) {
           !isTyped &&
           newest.data &&
           newest.data.leftOut > 0 &&
-          html`<${Notice}>Left out: ${count(newest.data.leftOut, 'record')} that are too large for a trial, or whose headers have binary names.<//>`
+          html`<${Notice}>This leaves out ${count(newest.data.leftOut, 'record')}. A trial takes 1.5 MiB in all, and no header with a binary name.<//>`
         }
       </div>
       ${results()}
