@@ -329,6 +329,20 @@ impl Runtime {
         }
     }
 
+    /// Tells a running stage or sink the present ends of its partitions, for its lag.
+    pub fn set_input_ends(
+        &self,
+        pipeline: &str,
+        stage: &str,
+        ends: BTreeMap<millstream_port::TopicPartition, i64>,
+    ) {
+        if let Some(running) = self.lock().get(&key(pipeline, stage))
+            && !running.is_over()
+        {
+            running.shared.metrics.set_later_ends(ends);
+        }
+    }
+
     fn share(&self, spec: StageSpec) -> Arc<StageShared> {
         let (clock, events, logs) = (Arc::clone(&self.clock), self.events.clone(), Arc::clone(&self.logs));
         let environment = self.environment.clone();

@@ -276,6 +276,11 @@ impl InputQueue {
         })
     }
 
+    /// Returns the end of a partition at its last fetch.
+    pub(super) fn end_of(&self, partition: &TopicPartition) -> i64 {
+        self.partitions.get(partition).map_or(0, |reader| reader.last_stable_offset)
+    }
+
     /// Returns the next offset of each partition that was read, by `TOPIC-PARTITION`.
     pub(super) fn positions(&self) -> impl Iterator<Item = (String, i64)> {
         let named = |of: &TopicPartition| format!("{}-{}", of.topic, of.partition);

@@ -277,7 +277,8 @@ impl Session {
             let read = std::mem::take(&mut self.counts);
             counts = UnitCounts { records_out: counts.records_out, bytes_out: counts.bytes_out, ..read };
             for (partition, lag) in self.input.lags() {
-                self.shared.metrics.set_lag(partition, lag);
+                let end = self.input.end_of(&partition);
+                self.shared.metrics.set_lag(partition, lag, end);
             }
         }
         self.shared.count_commit(&counts);

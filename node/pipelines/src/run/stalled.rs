@@ -1,5 +1,5 @@
 //! Measures the lag of stages and sinks that have failed or are paused. They have no consumer that reports a lag, but
-//! alerts depend on it.
+//! alerts depend on it. Those that are behind get the present ends of their partitions, because they fetch rarely.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,16 +42,26 @@ impl StalledLag {
     pub(crate) async fn watch(self: Arc<Self>, stop: CancellationToken) {
         let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), CLIENT_ID, PRINCIPAL));
         while stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_some() {
-            for status in self.runtime.status().iter().filter(|status| is_stalled(status)) {
-                match self.lag_of(&cluster, status).await {
-                    Ok(lag) => self.runtime.set_stalled_lag(&status.pipeline, &status.stage, lag),
-                    Err(error) => {
-                        let StageStatus { pipeline, stage, .. } = status;
-                        tracing::debug!(pipeline, stage, %error, "the lag can't be read now");
-                    }
+            for status in self.runtime.status().iter().filter(|status| !status.group.is_empty()) {
+                if let Err(error) = self.update(&cluster, status).await {
+                    let StageStatus { pipeline, stage, .. } = status;
+                    tracing::debug!(pipeline, stage, %error, "the lag can't be read now");
                 }
             }
         }
+    }
+
+    async fn update(&self, cluster: &Arc<Cluster>, status: &StageStatus) -> Result<(), ClientError> {
+        let StageStatus { pipeline, stage, .. } = status;
+        if matches!(status.state, StageState::Failed(_) | StageState::Paused) {
+            self.runtime.set_stalled_lag(pipeline, stage, self.lag_of(cluster, status).await?);
+        } else if status.lag > 0 {
+            let partitions =
+                partitions_of(&self.documents.snapshot(), status.from.iter().map(String::as_str));
+            let ends = offsets_at(cluster, &partitions, TIMESTAMP_LATEST).await?;
+            self.runtime.set_input_ends(pipeline, stage, ends.into_iter().collect());
+        }
+        Ok(())
     }
 
     /// Returns the lag of a stage in the partitions that this broker leads. All brokers report a lag, and the status
@@ -77,8 +87,4 @@ impl StalledLag {
         let position = |of: &TopicPartition| committed.get(of).copied().unwrap_or_default();
         Ok(partitions.iter().map(|of| consumer_lag(position(of), starts[of], ends[of])).sum())
     }
-}
-
-fn is_stalled(status: &StageStatus) -> bool {
-    !status.group.is_empty() && matches!(status.state, StageState::Failed(_) | StageState::Paused)
 }

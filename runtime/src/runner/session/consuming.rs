@@ -90,7 +90,8 @@ impl Session {
                 self.counts.bytes_in += bytes;
                 // A sink that is slow or stuck may not commit for a long time.
                 for (partition, lag) in self.input.uncommitted_lags() {
-                    self.shared.metrics.set_lag(partition, lag);
+                    let end = self.input.end_of(&partition);
+                    self.shared.metrics.set_lag(partition, lag, end);
                 }
                 return Ok(batches);
             }

@@ -12,6 +12,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
+use super::lags::Lags;
 use crate::plugin::{Labels, PluginMetricFamilies, PluginUsage, UsageFamilies};
 use crate::stage::spec::StageSpec;
 use crate::stage::worker::unit::UnitCounts;
@@ -193,7 +194,7 @@ pub(crate) struct StageMetrics {
     /// Errors of all kinds since the stage started.
     errors_total: AtomicU64,
     lag: Gauge,
-    lags: Mutex<BTreeMap<TopicPartition, i64>>,
+    lags: Mutex<Lags>,
     swaps: Histogram,
     pub(in crate::stage) rollbacks: Counter,
 }
@@ -263,26 +264,29 @@ impl StageMetrics {
         self.errors_total.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(crate) fn set_lag(&self, partition: TopicPartition, lag: i64) {
-        self.change_lags(|lags| {
-            lags.insert(partition, lag.max(0));
-        });
+    /// Sets the lag in a partition, up to `end`.
+    pub(crate) fn set_lag(&self, partition: TopicPartition, lag: i64, end: i64) {
+        self.change_lags(|lags| lags.report(partition, lag, end));
+    }
+
+    pub(crate) fn set_later_ends(&self, ends: BTreeMap<TopicPartition, i64>) {
+        self.change_lags(|lags| lags.set_later_ends(ends));
     }
 
     /// Sets the total lag of a stage that does not read its partitions.
     pub(crate) fn set_stalled_lag(&self, lag: i64) {
-        self.change_lags(BTreeMap::clear);
+        self.change_lags(|lags| *lags = Lags::default());
         self.lag.set(lag);
     }
 
     /// Forgets the lag of revoked partitions, which their new owners report.
     pub(crate) fn forget_lags(&self, partitions: &[TopicPartition]) {
-        self.change_lags(|lags| lags.retain(|partition, _| !partitions.contains(partition)));
+        self.change_lags(|lags| lags.forget(partitions));
     }
 
-    fn change_lags(&self, change: impl FnOnce(&mut BTreeMap<TopicPartition, i64>)) {
+    fn change_lags(&self, change: impl FnOnce(&mut Lags)) {
         let mut lags = self.lags.lock().expect("no code panics while it holds this lock");
         change(&mut lags);
-        self.lag.set(lags.values().sum());
+        self.lag.set(lags.total());
     }
 }

@@ -239,7 +239,7 @@ impl BatchProcessor {
     fn report_lag(&self, fetched: &FetchedPartition, position: i64) {
         let partition = TopicPartition { topic: Arc::clone(&fetched.topic), partition: fetched.partition };
         let lag = consumer_lag(position, fetched.log_start_offset, fetched.last_stable_offset);
-        self.shared.metrics.set_lag(partition, lag);
+        self.shared.metrics.set_lag(partition, lag, fetched.last_stable_offset);
     }
 
     pub(super) fn move_to(&mut self, partition: &TopicPartition, position: i64) {

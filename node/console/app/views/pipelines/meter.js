@@ -3,7 +3,6 @@
 import { get } from '../../lib/api.js';
 import { useLoad } from '../../lib/load.js';
 import { useState } from '../../vendor/preact.js';
-import { Backlogs } from './backlog.js';
 
 /** Rates are averages over this time. */
 const WINDOW_MS = 10_500;
@@ -88,12 +87,7 @@ export class Meter {
 /** Polls the status, and adds the rates. @param {number} every in milliseconds */
 export function useLiveStatus(every) {
   const [meter] = useState(() => new Meter());
-  const [backlogs] = useState(() => new Backlogs());
-  /** @param {AbortSignal} signal */
-  async function load(signal) {
-    const status = meter.measure(await get('/v1/status', {}, { signal }), performance.now());
-    await backlogs.correct(status.stages, signal);
-    return status;
-  }
+  const load = async (/** @type {AbortSignal} */ signal) =>
+    meter.measure(await get('/v1/status', {}, { signal }), performance.now());
   return useLoad(load, [], { every });
 }

@@ -25,8 +25,7 @@ const COLUMNS = [
 
 /** @param {{stage: import('./meter.js').LiveStage}} props */
 export function Usage({ stage }) {
-  // The group's lag also has the records that arrived after the stage's last fetch.
-  const selection = { group: stage.group };
+  const selection = { pipeline: stage.pipeline, stage: stage.stage, partial: true };
   const history = usePoll(stage.group ? '/v1/history' : null, selection, { every: HISTORY_MS }).data;
   const total = (/** @type {keyof Api<'Usage'>} */ name) => sum(stage.plugins.map(({ usage }) => usage[name]));
   const facts = [
