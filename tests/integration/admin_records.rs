@@ -207,6 +207,7 @@ fn no_dead_letter_is_replayed_twice() {
     let letters = http.get("/v1/dead-letters/shop.dead/letters")["letters"].clone();
     let place = |n: usize| json!({"partition": 0, "offset": letters[7 - n]["record"]["offset"]});
     let request = "POST /v1/dead-letters/shop.dead/replay";
+    http.refuses(request, &json!({"cursor": "newer.0-5"}), 400, "cursor");
     http.call(request, &json!({"letter": place(2)}));
     http.refuses(request, &json!({"letter": place(2)}), 409, "already");
     http.call(request, &json!({"letter": place(3), "record": {"value": "corrected"}}));

@@ -128,7 +128,11 @@ impl Replay {
             None => {
                 let parameters =
                     ReadParameters { cursor: request.cursor.clone(), ..ReadParameters::default() };
-                lanes(&reader.topic, &parameters).await?.1
+                // Any other cursor would skip letters, which would then count as done.
+                let (Direction::Older, selected) = lanes(&reader.topic, &parameters).await? else {
+                    return Err(invalid("the cursor is invalid: take it from the answer of a replay"));
+                };
+                selected
             }
         };
         let group = ReplayGroup::new(&node, &caller, name);
