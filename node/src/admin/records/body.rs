@@ -8,6 +8,7 @@ use axum::http::StatusCode;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use millstream_api::records::{NewRecord, SendFormat, SendParameters};
+use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
 use super::send::RecordBytes;
@@ -27,17 +28,20 @@ pub(super) fn parse(body: &[u8], parameters: &SendParameters) -> Result<Vec<Reco
     let mut documents = Vec::new();
     for document in serde_json::Deserializer::from_str(&text).into_iter::<&RawValue>() {
         let document = document.map_err(|error| invalid(format!("the body is not JSON: {error}")))?;
-        match document.get().starts_with('[')
-            && (parameters.split || parameters.format == SendFormat::Records)
-        {
-            true => {
-                documents.extend(serde_json::from_str::<Vec<&RawValue>>(document.get()).unwrap_or_default())
-            }
-            false => documents.push(document),
-        }
-        if documents.len() > records_max {
+        let json = document.get();
+        let is_list = json.starts_with('[') && (parameters.split || parameters.format == SendFormat::Records);
+        // Elements are counted before they are kept. `IgnoredAny` has no size, so this takes no memory.
+        let count = match is_list {
+            true => serde_json::from_str::<Vec<IgnoredAny>>(json).map_or(0, |elements| elements.len()),
+            false => 1,
+        };
+        if documents.len() + count > records_max {
             let why = format!("the body has more than {records_max} records: send them in several requests");
             return Err(refused(StatusCode::PAYLOAD_TOO_LARGE, why));
+        }
+        match is_list {
+            true => documents.extend(serde_json::from_str::<Vec<&RawValue>>(json).unwrap_or_default()),
+            false => documents.push(document),
         }
     }
     if documents.is_empty() {
@@ -182,6 +186,8 @@ mod tests {
         check(b" \n", "no record");
         check(b"\xff\xfe1\x00\x00", "UTF-16");
         check("1 ".repeat(RECORDS_MAX + 1).as_bytes(), "more than 100000 records");
+        let list = format!("[{}1]", "1,".repeat(RECORDS_MAX));
+        assert!(values(list.as_bytes(), true).unwrap_err().contains("more than 100000 records"));
     }
 
     #[test]
