@@ -1,5 +1,5 @@
 //! The audit log: a line for each request of a client that changes the cluster. A line names resources and settings,
-//! and no values, which may have secrets. The admin listener writes lines of its own.
+//! and no values, which may have secrets. The admin listener adds lines for its HTTP requests.
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Display};
@@ -122,7 +122,10 @@ pub(super) struct AuditedChange {
 impl AuditedChange {
     /// Returns `None` if the request needs no line. A pipeline's changes belong to the request that applied it.
     pub(super) fn begin(context: &RequestContext, request: &impl Change) -> Option<Self> {
-        context.peer.listener.as_ref()?;
+        // Only the clients of pipelines have no quotas.
+        if !context.peer.has_quotas {
+            return None;
+        }
         let names = request.names();
         (names.count > 0).then(|| Self {
             api: context.api,
