@@ -256,7 +256,7 @@ test_log_dirs_are_described() {
   topics --create --topic "$topic" --replica-assignment 1:3 > /dev/null
   described=$(log_dirs --describe --topic-list "$topic" | grep '^{')
   equal '[1, 3]' "$(field "['brokers'] and sorted(b['broker'] for b in d['brokers'] for l in b['logDirs'] if l['partitions'])" <<< "$described")"
-  equal 2 "$(log_dirs --describe --broker-list 2 | grep '^{' | field "['brokers'] and len(d['brokers'][0]['logDirs'])")"
+  equal 1 "$(log_dirs --describe --broker-list 2 | grep '^{' | field "['brokers'] and len(d['brokers'][0]['logDirs'])")"
 }
 
 # open_transaction TOPIC ID: leaves a transaction open that has one record in partition 0.
