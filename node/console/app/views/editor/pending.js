@@ -1,5 +1,5 @@
 // The versions of a plugin that wait for a decision: a canary beside the active version, and one that needs approval.
-import { post } from '../../lib/api.js';
+import { get, post } from '../../lib/api.js';
 import { duration, NONE, number, percent } from '../../lib/format.js';
 import { useSession } from '../../lib/session.js';
 import { Button, Confirm, Dialog, Notice } from '../../ui.js';
@@ -60,18 +60,21 @@ export function Pending({ listed, stages, ...named }) {
 function Canary({ pipeline, plugin, canary, active, stages, onChanged }) {
   const [open, setOpen] = useState('');
   const [names, onClose] = [{ pipeline, plugin }, () => setOpen('')];
-  const promote = () =>
-    change(
-      `Promoted version ${canary.version} of ${plugin}`,
-      post('/v1/pipelines/{pipeline}/plugins/{plugin}/promote', names),
-      onChanged,
-    );
-  const rollBack = () =>
-    change(
-      `Rolled ${plugin} back to version ${active}`,
-      post('/v1/pipelines/{pipeline}/plugins/{plugin}/rollback', names, {}),
-      onChanged,
-    );
+  /**
+   * These routes name no version. Without a trial, a rollback would replace the active one.
+   * @param {'promote' | 'rollback'} verb
+   */
+  async function decide(verb) {
+    const now = (await get('/v1/versions'))[pipeline]?.[plugin];
+    if (now?.canary?.version !== canary.version) {
+      throw new Error(`nothing was changed, because the trial of version ${canary.version} has ended`);
+    }
+    return verb === 'promote'
+      ? post('/v1/pipelines/{pipeline}/plugins/{plugin}/promote', names)
+      : post('/v1/pipelines/{pipeline}/plugins/{plugin}/rollback', names, {});
+  }
+  const promote = () => change(`Promoted version ${canary.version} of ${plugin}`, decide('promote'), onChanged);
+  const rollBack = () => change(`Rolled ${plugin} back to version ${active}`, decide('rollback'), onChanged);
   const partitions = `${canary.partitions.length > 1 ? 'partitions' : 'partition'} ${canary.partitions.join(', ')}`;
   return html`<section class="canary stack tight" aria-label="Canary of ${plugin}">
     <div class="row">
