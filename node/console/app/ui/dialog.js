@@ -5,6 +5,7 @@ import { html, useId, useLayoutEffect, useRef, useState } from '../vendor/preact
 import { Button } from './button.js';
 import { Input } from './form.js';
 import { ErrorNotice } from './states.js';
+import { toast } from './toast.js';
 
 /** Returns the reference for a <dialog>, which is modal until its component is removed. */
 export function useModal() {
@@ -28,7 +29,14 @@ export function Dialog({ title, onClose, onSubmit, action = 'Save', danger, disa
   const element = useModal();
   const id = useId();
   const { run, busy, error } = useAction(async () => {
-    if (onSubmit && !disabled && (await onSubmit()) !== false) onClose();
+    if (!onSubmit || disabled) return;
+    // The user may close the dialog, and open another one, while the request runs.
+    try {
+      if ((await onSubmit()) !== false && element.current) onClose();
+    } catch (error) {
+      if (!element.current && error instanceof Error && error.name !== 'AbortError') toast(error);
+      throw error;
+    }
   });
   useLayoutEffect(() => {
     const find = (/** @type {string} */ selector) => element.current?.querySelector(selector);

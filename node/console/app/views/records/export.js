@@ -18,6 +18,7 @@ export function ExportDialog({ name, selection, onClose }) {
   async function save() {
     const response = await request('GET', '/v1/topics/{name}/export', { ...selection, from, limit }, abort);
     const blob = await response.blob().catch(() => {
+      abort.signal.throwIfAborted();
       throw new Error('the export has broken off: try again, perhaps with fewer records');
     });
     if (blob.size === 0) throw new Error('there is no record to export');
