@@ -29,7 +29,6 @@ export function ReplayDialog({ name, task, onClose, onChanged }) {
   const [done, setDone] = useState(0);
   const [abort] = useState(() => new AbortController());
   useEffect(() => () => abort.abort(), []);
-  const { signal } = abort;
 
   async function run() {
     const request = {
@@ -45,12 +44,13 @@ export function ReplayDialog({ name, task, onClose, onChanged }) {
     let cursor;
     try {
       do {
-        const outcome = await post('/v1/dead-letters/{name}/replay', { name }, { ...request, cursor }, { signal });
+        const outcome = await post('/v1/dead-letters/{name}/replay', { name }, { ...request, cursor });
         letters += Object.values(outcome.to).reduce((sum, written) => sum + written, outcome.dismissed);
         unreplayable += outcome.unreplayable;
         setDone(letters);
         cursor = outcome.cursor;
-      } while (cursor);
+        // Cancel stops between two requests, so that the count below is exact.
+      } while (cursor && !abort.signal.aborted);
     } finally {
       onChanged();
     }
