@@ -37,7 +37,7 @@ export default function Overview() {
     const hasPipelines = status.pipelines.length > 0;
     const welcome = !hasPipelines && !worker && html`<${Welcome} kafka=${status.kafka} />`;
     const isEmpty = status.topics === 0 || topics.data?.total === 0;
-    return html`<${Problems} problems=${problemsOf(status, cluster.data)} summary=${summary.filter(Boolean).join(' · ')} />
+    return html`<${Problems} problems=${problemsOf(status, cluster)} summary=${summary.filter(Boolean).join(' · ')} />
       ${isEmpty && welcome}
       <${Async} of=${history}>${(/** @type {Api<'History'>} */ history) => html`<${Charts} history=${history} />`}<//>
       ${!isEmpty && welcome}

@@ -10,14 +10,21 @@ import { holdupsOf, kindOf } from '../pipelines/health.js';
 const SHOWN = 5;
 const TONES = ['danger', 'warning', 'accent'];
 
-/** @param {import('../pipelines/meter.js').LiveStatus} status @param {Api<'ClusterHealth'> | undefined} cluster */
-export function problemsOf(status, cluster) {
+/**
+ * @param {import('../pipelines/meter.js').LiveStatus} status
+ * @param {import('../../lib/load.js').Loaded<Api<'ClusterHealth'>>} health
+ */
+export function problemsOf(status, { data: cluster, error }) {
   /** @type {Problem[]} */
   const all = [];
   /** @type {Problem['link']} */
   const toCluster = cluster !== undefined && ['Cluster', href('cluster')];
   for (const { what, remedy } of [...(cluster?.problems ?? []), ...status.problems]) {
     if (!all.some((known) => known.what === what)) all.push({ tone: 'danger', what, remedy, link: toCluster });
+  }
+  // The frame reports a node that does not answer, and an expired login.
+  if (error && error.status >= 500) {
+    all.push({ tone: 'danger', what: 'The health of the cluster is not known', remedy: error.message });
   }
   for (const broker of status.silent_brokers) {
     // The cluster reports a broker that it has fenced.
