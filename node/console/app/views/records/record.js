@@ -12,13 +12,14 @@ export default function Record({ params: { topic: name, partition, offset } }) {
   const loaded = useGet('/v1/topics/{name}/records/{partition}/{offset}', { name, partition, offset });
   const record = loaded.data;
   const topic = useGet('/v1/topics/{name}', { name }).data;
-  const [isSending, setSending] = useState(false);
+  // The address may move to another record while the dialog is open.
+  const [resent, resend] = useState(/** @type {Api<'TopicRecord'> | null} */ (null));
   const crumbs = [
     ['Topics', href('topics')],
     [name, href('topics', name)],
   ];
   const actions = html`<${Button} icon="topic" href=${withQuery(href('topics', name), { partition, from: offset })}>Browse from here<//>
-    ${record && maySend(topic) && html`<${Button} kind="primary" icon="edit" onClick=${() => setSending(true)}>Edit and resend<//>`}`;
+    ${record && maySend(topic) && html`<${Button} kind="primary" icon="edit" onClick=${() => resend(record)}>Edit and resend<//>`}`;
   return html`<${Page} title="Partition ${partition}, offset ${offset}" crumbs=${crumbs} actions=${actions}>
     <${Card}>
       <${Async} of=${loaded}>
@@ -29,6 +30,6 @@ export default function Record({ params: { topic: name, partition, offset } }) {
           </div>`}
       <//>
     <//>
-    ${isSending && html`<${SendDialog} partitions=${topic?.partitions.length} onClose=${() => setSending(false)} ...${{ name, record }} />`}
+    ${resent && html`<${SendDialog} partitions=${topic?.partitions.length} onClose=${() => resend(null)} name=${name} record=${resent} />`}
   <//>`;
 }
