@@ -1,5 +1,6 @@
 // The dialog that moves the offsets of a pipeline or a stage, and the one that shows where they are afterwards.
 import { NONE, number } from '../../lib/format.js';
+import { positionOf } from '../../lib/position.js';
 import { Button, Dialog, Input, Notice, Select, showDialog, Table, toast } from '../../ui.js';
 import { html, useState } from '../../vendor/preact.js';
 import { change } from './change.js';
@@ -7,13 +8,6 @@ import { Outcome } from './problems.js';
 import { hasState, isPaused, nameOf, send } from './target.js';
 
 /** @typedef {import('./target.js').Target} Target */
-
-/** Returns the position as the node reads it; nothing if the form is incomplete. @param {string} kind @param {string} value */
-function positionOf(kind, value) {
-  if (kind === 'offset') return /^\d+$/.test(value.trim()) ? value.trim() : undefined;
-  if (kind !== 'time') return kind;
-  return Number.isNaN(Date.parse(value)) ? undefined : `@${new Date(value).toISOString()}`;
-}
 
 /** @param {{target: Target, onClose: () => void}} props */
 export function ResetDialog({ target, onClose }) {

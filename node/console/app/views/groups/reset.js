@@ -2,6 +2,7 @@
 import { post } from '../../lib/api.js';
 import { NONE, count, number } from '../../lib/format.js';
 import { useLoad } from '../../lib/load.js';
+import { positionOf } from '../../lib/position.js';
 import { Dialog, ErrorNotice, Input, Loading, Select, Table, toast } from '../../ui.js';
 import { html, useState } from '../../vendor/preact.js';
 import { exactly } from './exact.js';
@@ -17,14 +18,6 @@ const POSITIONS = [
 ];
 const BLANK = { position: 'beginning', time: '', offset: '', topic: '', partition: '' };
 
-/** Returns the position as the node takes it; null while it is incomplete. @param {typeof BLANK} form */
-function positionOf({ position, time, offset }) {
-  if (position === 'offset') return /^\d+$/.test(offset.trim()) ? offset.trim() : null;
-  if (position !== 'time') return position;
-  const ms = new Date(time).getTime();
-  return ms >= 0 ? `@${new Date(ms).toISOString()}` : null;
-}
-
 /** @param {{group: Api<'Group'>, onChanged: () => void, onClose: () => void}} props */
 export function ResetGroup({ group: { name, partitions }, onChanged, onClose }) {
   const [form, setForm] = useState(BLANK);
@@ -35,7 +28,7 @@ export function ResetGroup({ group: { name, partitions }, onChanged, onClose }) 
   const topics = [...new Set(partitions.map((of) => of.topic))];
   const topic = topics.length === 1 ? topics[0] : form.topic;
   const numbers = partitions.filter((of) => of.topic === topic).map((of) => String(of.partition));
-  const to = positionOf(form);
+  const to = positionOf(form.position, form.position === 'time' ? form.time : form.offset);
   const body = {
     to: to ?? '',
     topics: topic ? [topic] : topics,
