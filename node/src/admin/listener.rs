@@ -62,9 +62,9 @@ impl AdminListener {
             broker.watch_certificate(&self.security);
         }
         let gate = Gate::new(node.clone(), Arc::clone(&self.security), Arc::clone(&self.guard.audit));
-        let mut routes = router(node, gate, self.guard.clone());
+        let mut routes = router(node.clone(), gate, self.guard.clone());
         if let Some(owner) = &self.owner {
-            routes = owner.protect(routes);
+            routes = owner.protect(routes, node);
         }
         self.router.send_modify(|current| *current = routes);
     }
