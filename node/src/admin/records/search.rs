@@ -68,6 +68,16 @@ pub(super) async fn export(
         let mut lines = Vec::new();
         while lines.is_empty() {
             if scan.is_complete() || scan.matches_left == 0 {
+                let failed = scan.progress.failed;
+                if let Some(first) = scan.progress.first_failure.take() {
+                    let why =
+                        format!("the export lacks {failed} records on which jq has failed, first at {first}");
+                    push_line(&mut lines, &RecordLine::Error(why));
+                    break;
+                }
+                if failed > 0 {
+                    return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, "jq has failed"));
+                }
                 return Ok(None);
             }
             scan.step().await?.iter().for_each(|record| push_line(&mut lines, record));
