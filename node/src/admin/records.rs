@@ -34,6 +34,7 @@ use millstream_client::TopicClient;
 use millstream_record::Compression;
 use serde::Serialize;
 use tokio::sync::Semaphore;
+use tokio_util::task::TaskTracker;
 
 pub(super) use self::body::record_bytes;
 use self::lane::{Lane, lanes};
@@ -56,6 +57,7 @@ const FOLLOWS_MAX: usize = 16;
 /// The permits that all requests for records share.
 pub(super) struct RecordPermits {
     scans: Arc<Semaphore>,
+    scan_tasks: TaskTracker,
     follows: Arc<Semaphore>,
     /// All searches and exports together decode on one thread at a time.
     scan_threads: Arc<Semaphore>,
@@ -68,6 +70,7 @@ impl Default for RecordPermits {
         let permits = |count| Arc::new(Semaphore::new(count));
         Self {
             scans: permits(SCANS_MAX),
+            scan_tasks: TaskTracker::new(),
             follows: permits(FOLLOWS_MAX),
             scan_threads: permits(1),
             page_threads: permits(2),

@@ -1,5 +1,10 @@
 //! Searches and exports. Both read a topic only while their client takes the lines, and end when it leaves.
+//!
+//! | task | owner | ends when |
+//! | --- | --- | --- |
+//! | one for each scan, because nothing polls a response whose client does not read | `RecordPermits` | the scan ends, or its client has left or takes nothing |
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,13 +13,14 @@ use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use futures_util::stream;
+use futures_util::{Stream, StreamExt as _, stream};
 use millstream_api::position::Position;
 use millstream_api::records::{
     Direction, ReadParameters, RecordLine, SearchEnd, SearchProgress, TopicRecord,
 };
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::Instant;
+use tokio_util::task::TaskTracker;
 
 use super::conditions::Conditions;
 use super::lane::{Lane, cursor_of, lanes};
@@ -34,6 +40,9 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 const STEP_BYTES: usize = 8 << 20;
 /// How long a quota may pause a search or an export.
 const QUOTA_WAIT_MAX: Duration = Duration::from_secs(60);
+/// A scan ends if its client takes no piece of the response for this time.
+const STALL_TIME_MAX: Duration = Duration::from_secs(30);
+const PIECE_BYTES: usize = 64 << 10;
 
 pub(super) async fn search(
     State(node): Node,
@@ -45,11 +54,15 @@ pub(super) async fn search(
     let limit = page_limit(parameters.limit)?;
     let scan = Scan::open(node, caller, &name, &parameters, Shown::cut(&name), limit).await?;
     let until = Instant::now() + SEARCH_TIME_MAX;
-    Ok(streamed(stream::unfold(Some(scan), move |scan| async move {
-        let mut scan = scan?;
-        let (lines, goes_on) = scan.search_lines(until).await;
-        Some((Ok(lines), goes_on.then_some(scan)))
-    })))
+    let tasks = scan.node.records.scan_tasks.clone();
+    Ok(streamed_by_task(
+        &tasks,
+        stream::unfold(Some(scan), move |scan| async move {
+            let mut scan = scan?;
+            let (lines, goes_on) = scan.search_lines(until).await;
+            Some((Ok(lines), goes_on.then_some(scan)))
+        }),
+    ))
 }
 
 pub(super) async fn export(
@@ -64,26 +77,68 @@ pub(super) async fn export(
     }
     let limit = parameters.limit.unwrap_or(usize::MAX);
     let scan = Scan::open(node, caller, &name, &parameters, Shown::whole(&name), limit).await?;
-    Ok(streamed(stream::try_unfold(scan, |mut scan| async move {
-        let mut lines = Vec::new();
-        while lines.is_empty() {
-            if scan.is_complete() || scan.matches_left == 0 {
-                let failed = scan.progress.failed;
-                if let Some(first) = scan.progress.first_failure.take() {
-                    let why =
-                        format!("the export lacks {failed} records on which jq has failed, first at {first}");
-                    push_line(&mut lines, &RecordLine::Error(why));
-                    break;
+    let tasks = scan.node.records.scan_tasks.clone();
+    Ok(streamed_by_task(
+        &tasks,
+        stream::try_unfold(scan, |mut scan| async move {
+            let mut lines = Vec::new();
+            while lines.is_empty() {
+                if scan.is_complete() || scan.matches_left == 0 {
+                    let failed = scan.progress.failed;
+                    if let Some(first) = scan.progress.first_failure.take() {
+                        let why = format!(
+                            "the export lacks {failed} records on which jq has failed, first at {first}"
+                        );
+                        push_line(&mut lines, &RecordLine::Error(why));
+                        break;
+                    }
+                    if failed > 0 {
+                        return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, "jq has failed"));
+                    }
+                    return Ok(None);
                 }
-                if failed > 0 {
-                    return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, "jq has failed"));
-                }
-                return Ok(None);
+                scan.step().await?.iter().for_each(|record| push_line(&mut lines, record));
             }
-            scan.step().await?.iter().for_each(|record| push_line(&mut lines, record));
+            Ok::<_, Refused>(Some((lines, scan)))
+        }),
+    ))
+}
+
+/// Like `streamed`, but drops the chunks, and with them the scan's permit, if the client stops reading.
+fn streamed_by_task(
+    tasks: &TaskTracker,
+    chunks: impl Stream<Item = Result<Vec<u8>, Refused>> + Send + 'static,
+) -> Response {
+    let (sender, receiver) = mpsc::channel::<Option<Vec<u8>>>(1);
+    tasks.spawn(async move {
+        tokio::select! {
+            () = sender.closed() => {}
+            _ = forward(chunks, &sender) => {}
         }
-        Ok::<_, Refused>(Some((lines, scan)))
-    })))
+    });
+    streamed(stream::try_unfold(receiver, |mut receiver| async move {
+        let Some(piece) = receiver.recv().await else {
+            // This lets the server send the last lines before it breaks off.
+            tokio::task::yield_now().await;
+            return Err(refused(StatusCode::GONE, "the scan has failed, or its client has stopped reading"));
+        };
+        Ok::<_, Refused>(piece.map(|piece| (piece, receiver)))
+    }))
+}
+
+/// Sends the chunks in pieces, and then None for their end. Returns None if it did not get that far.
+async fn forward(
+    chunks: impl Stream<Item = Result<Vec<u8>, Refused>>,
+    sender: &mpsc::Sender<Option<Vec<u8>>>,
+) -> Option<()> {
+    let mut chunks = pin!(chunks);
+    while let Some(chunk) = chunks.next().await {
+        let chunk = chunk.ok()?;
+        for piece in chunk.chunks(PIECE_BYTES) {
+            sender.send_timeout(Some(piece.to_vec()), STALL_TIME_MAX).await.ok()?;
+        }
+    }
+    sender.send_timeout(None, STALL_TIME_MAX).await.ok()
 }
 
 struct Scan {
@@ -201,5 +256,19 @@ impl Scan {
             push_line(&mut lines, &RecordLine::Error(why));
         }
         (lines, goes_on)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_scan_ends_and_breaks_off_if_its_client_takes_nothing() {
+        let tasks = TaskTracker::new();
+        let response = streamed_by_task(&tasks, stream::repeat_with(|| Ok(vec![b'x'])));
+        tasks.close();
+        tasks.wait().await;
+        assert!(axum::body::to_bytes(response.into_body(), usize::MAX).await.is_err());
     }
 }
