@@ -22,7 +22,7 @@ use millstream_runtime::pipeline::OnErrorSpec;
 
 use self::letters::{Listed, ReplayGroup, Wanted};
 use self::replay::Replays;
-use self::summary::summary;
+use self::summary::{Summaries, summary};
 use super::gate::Caller;
 use super::page::Page;
 use super::parts::AdminParts;
@@ -42,12 +42,14 @@ pub(super) fn routes() -> Routes {
         .with(&Arc::new(Replays::default()))
         .serve(route::LETTER_TOPICS, list_topics)
         .serve(route::LETTER_TOPIC, describe_topic)
+        .with(&Arc::new(Summaries::default()))
         .serve(route::LETTERS, list_letters)
 }
 
 async fn list_topics(
     State(node): Node,
     Extension(caller): Extension<Caller>,
+    Extension(summaries): Extension<Arc<Summaries>>,
     parameters: Result<Query<LetterTopicsParameters>, QueryRejection>,
 ) -> Result<Json<LetterTopics>, Refused> {
     let Query(LetterTopicsParameters { search, offset }) = parameters?;
@@ -60,9 +62,9 @@ async fn list_topics(
     });
     let (total, mut counts) = (all.len(), Vec::new());
     for (topic, stages) in wanted.of(all.into_iter().collect::<Vec<_>>()) {
-        let (node, caller) = (&node, &caller);
+        let (node, caller, summaries) = (&node, &caller, &summaries);
         counts.push(async move {
-            let counted = summary(node, caller, &topic).await;
+            let counted = summary(node, caller, summaries, &topic).await;
             let counted =
                 counted.unwrap_or_else(|why| LetterTopic { problem: Some(why.1), ..Default::default() });
             LetterTopic { topic, stages, ..counted }
@@ -74,10 +76,11 @@ async fn list_topics(
 async fn describe_topic(
     State(node): Node,
     Extension(caller): Extension<Caller>,
+    Extension(summaries): Extension<Arc<Summaries>>,
     name: Result<Path<String>, PathRejection>,
 ) -> Result<Json<LetterTopic>, Refused> {
     let Path(name) = name?;
-    let counted = summary(&node, &caller, &name).await?;
+    let counted = summary(&node, &caller, &summaries, &name).await?;
     let stages = letter_topics(&node, &caller).remove(&name).unwrap_or_default();
     Ok(Json(LetterTopic { topic: name, stages, ..counted }))
 }

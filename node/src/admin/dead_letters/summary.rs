@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use millstream_api::dead_letters::{LetterCause, LetterTopic};
@@ -11,7 +11,7 @@ use millstream_api::records::Direction;
 use millstream_pipelines::dead_letters::Letter;
 use tokio::time::Instant;
 
-use super::letters::{ReplayGroup, Wanted};
+use super::letters::{ReplayGroup, ReplayedByPartition, Wanted};
 use crate::admin::Refused;
 use crate::admin::gate::Caller;
 use crate::admin::parts::AdminParts;
@@ -25,19 +25,80 @@ const COUNT_TIME_MAX: Duration = Duration::from_secs(3);
 /// The limit for causes that are told apart. Letters of further ones count only as waiting.
 const CAUSES_MAX: usize = 200;
 const STEP: Room = Room { records: 5000, bytes: 4 << 20 };
+/// The limits for counts that are kept. They expire, because compaction changes no offset.
+const KEPT_MAX: usize = 100;
+const KEPT_TIME_MAX: Duration = Duration::from_secs(5 * 60);
+/// A count of at least this many records is not repeated for a millisecond per record, even if new letters come.
+const COSTLY_RECORDS: u64 = 1000;
 
-/// Returns the counts of a topic, without its name and its stages.
-pub(super) async fn summary(node: &AdminParts, caller: &Caller, name: &str) -> Result<LetterTopic, Refused> {
+/// The last counts, by topic and by whether their caller was refused the replays. A caller gets one only if it may read
+/// the topic, and has itself read the offsets and the replays that the count is based on.
+#[derive(Default)]
+pub(super) struct Summaries(Mutex<BTreeMap<(String, bool), Kept>>);
+
+struct Kept {
+    lanes: Vec<Lane>,
+    replayed: ReplayedByPartition,
+    counted: LetterTopic,
+    /// The end of its use if no letter has come, and if some have.
+    until: Instant,
+    grown_until: Instant,
+}
+
+impl Summaries {
+    /// Returns a count that still holds. Offsets that have come since then are uncounted.
+    fn get(
+        &self,
+        key: &(String, bool),
+        lanes: &[Lane],
+        replayed: &ReplayedByPartition,
+    ) -> Option<LetterTopic> {
+        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept =
+            all.get(key).filter(|kept| kept.replayed == *replayed && kept.lanes.len() == lanes.len())?;
+        let mut grown = 0;
+        for (old, new) in kept.lanes.iter().zip(lanes) {
+            if old.held.start != new.held.start || old.held.end > new.held.end {
+                return None;
+            }
+            grown += new.held.end.abs_diff(old.held.end);
+        }
+        let until = if grown == 0 { kept.until } else { kept.grown_until };
+        let uncounted = kept.counted.uncounted + grown;
+        (Instant::now() < until).then(|| LetterTopic { uncounted, ..kept.counted.clone() })
+    }
+
+    fn keep(&self, key: (String, bool), kept: Kept) {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Instant::now();
+        all.retain(|_, old| now < old.until);
+        if all.len() < KEPT_MAX || all.contains_key(&key) {
+            all.insert(key, kept);
+        }
+    }
+}
+
+/// Returns the counts of a topic that the caller may read, without its name and its stages.
+pub(super) async fn summary(
+    node: &AdminParts,
+    caller: &Caller,
+    summaries: &Summaries,
+    name: &str,
+) -> Result<LetterTopic, Refused> {
     let reader = reader(node, open(node, caller, name).await?);
     let mut lanes = whole_lanes(&reader.topic, None).await?;
     if lanes.iter().all(|lane| lane.unread.is_empty()) {
         return Ok(LetterTopic::default());
     }
     let (replayed, problem) = ReplayGroup::new(node, caller, name).read_if_allowed(&reader.topic).await?;
+    let key = (name.to_owned(), problem.is_some());
+    if let Some(counted) = summaries.get(&key, &lanes, &replayed) {
+        return Ok(LetterTopic { problem, ..counted });
+    }
     for lane in &mut lanes {
         lane.skip_to(Direction::Newer, replayed.get(&lane.partition).map_or(0, |of| of.offset()));
     }
-    let wanted = Arc::new(Wanted { replayed, cause: None, includes_done: false });
+    let wanted = Arc::new(Wanted { replayed: replayed.clone(), cause: None, includes_done: false });
     let (mut causes, mut waiting, mut records) = (BTreeMap::new(), 0, 0);
     let until = Instant::now() + COUNT_TIME_MAX;
     // The partitions take turns.
@@ -58,7 +119,13 @@ pub(super) async fn summary(node: &AdminParts, caller: &Caller, name: &str) -> R
     let mut causes: Vec<LetterCause> = causes.into_values().collect();
     causes.sort_by_key(|cause| Reverse(cause.letters));
     let uncounted = lanes.iter().map(Lane::offsets_left).sum();
-    Ok(LetterTopic { waiting, uncounted, causes, problem, ..LetterTopic::default() })
+    let counted = LetterTopic { waiting, uncounted, causes, ..LetterTopic::default() };
+    let now = Instant::now();
+    let grown_until = now + Duration::from_millis(if records < COSTLY_RECORDS { 0 } else { records });
+    // A count that has run out of time may get further the next time.
+    let until = if uncounted > 0 && records < COUNTED_MAX { grown_until } else { now + KEPT_TIME_MAX };
+    summaries.keep(key, Kept { lanes, replayed, counted: counted.clone(), until, grown_until });
+    Ok(LetterTopic { problem, ..counted })
 }
 
 fn count(causes: &mut BTreeMap<String, LetterCause>, letter: &Letter) {
