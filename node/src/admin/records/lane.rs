@@ -141,10 +141,24 @@ pub(in crate::admin) async fn whole_lanes(
         Some(partition) => vec![existing(topic, partition)?],
         None => (0..topic.partitions()).collect(),
     };
-    let starts = topic.offsets(&partitions, TIMESTAMP_EARLIEST).await?;
-    let ends = topic.offsets(&partitions, TIMESTAMP_LATEST).await?;
+    let explain =
+        |error: ClientError| name_leaderless(error.into(), &partitions, topic.partitions_with_leaders());
+    let starts = topic.offsets(&partitions, TIMESTAMP_EARLIEST).await.map_err(explain)?;
+    let ends = topic.offsets(&partitions, TIMESTAMP_LATEST).await.map_err(explain)?;
     let lane = |(partition, start): (i32, i64)| Lane::new(partition, start..ends[&partition].max(start));
     Ok(starts.into_iter().map(lane).collect())
+}
+
+/// Adds the partitions without a leader to the reason why a topic is unavailable.
+fn name_leaderless(Refused(status, why): Refused, partitions: &[i32], with_leaders: &[i32]) -> Refused {
+    let leaderless: Vec<String> =
+        partitions.iter().filter(|of| !with_leaders.contains(of)).map(ToString::to_string).collect();
+    if status != StatusCode::SERVICE_UNAVAILABLE || leaderless.is_empty() {
+        return Refused(status, why);
+    }
+    let remedy =
+        if with_leaders.is_empty() { "" } else { ". The others can be read one by one: choose a partition" };
+    Refused(status, format!("partitions without a leader: {} ({why}){remedy}", leaderless.join(", ")))
 }
 
 pub(super) fn existing(topic: &TopicClient, partition: i32) -> Result<i32, Refused> {
@@ -217,6 +231,12 @@ fn parse_cursor(cursor: &str) -> Option<(Direction, BTreeMap<i32, i64>)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_refusal_names_the_partitions_without_a_leader() {
+        let why = name_leaderless(refused(StatusCode::SERVICE_UNAVAILABLE, "x"), &[0, 1, 2], &[1]).1;
+        assert!(why.contains("without a leader: 0, 2 (x)") && why.contains("one by one"), "{why}");
+    }
 
     #[test]
     fn a_cursor_has_a_direction_and_positions() {
