@@ -10,6 +10,7 @@ use millstream_api::dead_letters::{LetterCause, LetterTopic};
 use millstream_api::records::Direction;
 use millstream_pipelines::dead_letters::Letter;
 use tokio::time::Instant;
+use uuid::Uuid;
 
 use super::letters::{ReplayGroup, ReplayedByPartition, Wanted};
 use crate::admin::Refused;
@@ -31,10 +32,13 @@ const KEPT_TIME_MAX: Duration = Duration::from_secs(5 * 60);
 /// A count of at least this many records is not repeated for a millisecond per record, even if new letters come.
 const COSTLY_RECORDS: u64 = 1000;
 
-/// The last counts, by topic and by whether their caller was refused the replays. A caller gets one only if it may read
-/// the topic, and has itself read the offsets and the replays that the count is based on.
+/// The last counts. A caller gets one only if it may read the topic, and has itself read the offsets and the replays
+/// that the count is based on.
 #[derive(Default)]
-pub(super) struct Summaries(Mutex<BTreeMap<(String, bool), Kept>>);
+pub(super) struct Summaries(Mutex<BTreeMap<Key, Kept>>);
+
+/// A topic's name and id, and true if the caller may not see its replays.
+type Key = (String, Option<Uuid>, bool);
 
 struct Kept {
     lanes: Vec<Lane>,
@@ -47,12 +51,7 @@ struct Kept {
 
 impl Summaries {
     /// Returns a count that still holds. Offsets that have come since then are uncounted.
-    fn get(
-        &self,
-        key: &(String, bool),
-        lanes: &[Lane],
-        replayed: &ReplayedByPartition,
-    ) -> Option<LetterTopic> {
+    fn get(&self, key: &Key, lanes: &[Lane], replayed: &ReplayedByPartition) -> Option<LetterTopic> {
         let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let kept =
             all.get(key).filter(|kept| kept.replayed == *replayed && kept.lanes.len() == lanes.len())?;
@@ -68,7 +67,7 @@ impl Summaries {
         (Instant::now() < until).then(|| LetterTopic { uncounted, ..kept.counted.clone() })
     }
 
-    fn keep(&self, key: (String, bool), kept: Kept) {
+    fn keep(&self, key: Key, kept: Kept) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
         all.retain(|_, old| now < old.until);
@@ -91,7 +90,8 @@ pub(super) async fn summary(
         return Ok(LetterTopic::default());
     }
     let (replayed, problem) = ReplayGroup::new(node, caller, name).read_if_allowed(&reader.topic).await?;
-    let key = (name.to_owned(), problem.is_some());
+    let id = node.broker.snapshot().topic(name).map(|topic| topic.id);
+    let key = (name.to_owned(), id, problem.is_some());
     if let Some(counted) = summaries.get(&key, &lanes, &replayed) {
         return Ok(LetterTopic { problem, ..counted });
     }
