@@ -266,7 +266,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_scan_ends_and_breaks_off_if_its_client_takes_nothing() {
         let tasks = TaskTracker::new();
-        let response = streamed_by_task(&tasks, stream::repeat_with(|| Ok(vec![b'x'])));
+        let response = streamed_by_task(&tasks, stream::repeat_with(|| Ok(vec![0])));
         tasks.close();
         tasks.wait().await;
         assert!(axum::body::to_bytes(response.into_body(), usize::MAX).await.is_err());
