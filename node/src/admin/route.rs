@@ -368,14 +368,12 @@ mod tests {
         let expected = [
             "/v1/cluster/invitations",
             "/v1/cluster/moves/plan",
-            "/v1/dead-letters/{name}/replay",
             "/v1/demo/{pipeline}",
             "/v1/login",
             "/v1/login",
             "/v1/pipelines/{pipeline}",
             "/v1/tokens/{id}",
             "/v1/topics",
-            "/v1/topics/{name}/records",
         ];
         assert_eq!(others, expected);
     }

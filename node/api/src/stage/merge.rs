@@ -265,6 +265,7 @@ mod tests {
         assert_eq!([&usage["calls"], &usage["call_us_p99"], &usage["cpu_us"]], [7, 10, 10]);
         let first = json!({
             "broker": 1, "state": "running", "versions": [7], "records_in": 3, "records_out": 0, "bytes_in": 0,
+            "records_rejected": 0,
             "plugins": [{"name": "a", "records_in": 0, "records_out": 0, "cpu_us": 5, "throttled_us": 0}],
         });
         assert_eq!(stage["brokers"][0], first);
