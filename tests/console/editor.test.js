@@ -35,7 +35,7 @@ async function complete(page, start, option) {
 const outputsOf = (page) => page.getByRole('table', { name: 'Results' }).locator('td + td pre').allInnerTexts();
 
 test('the template is tried, planned and applied as it is', async (t) => {
-  const page = await openConsole(t, node, '#/pipelines/new');
+  const page = await openConsole(t, node, '#/pipelines/+');
   await eventually(async () => assert.deepEqual(await outputsOf(page), ['{"id":1,"shop":"north","amount":142.5}']));
   await screenshots(page, 'editor-new');
   await editorOf(page).press('Tab');
@@ -54,7 +54,7 @@ test('a stage is completed, corrected and tried, and then writes what the trial 
   await node.cli(['topic', 'create', 'payments']);
   const records = ['{"id":9007199254740993,"n":2}', '{"id":"<img src=x onerror=alert(1)>","n":3}', '{"n":0}', 'text'];
   await node.kcat(['-P', '-t', 'payments', '-p', '0'], records.join('\n'));
-  const page = await openConsole(t, node, '#/pipelines/new');
+  const page = await openConsole(t, node, '#/pipelines/+');
   await page.getByText('No problems').waitFor();
   await write(page, 'pipeline: pay\ntopics: {paid: }\nstages:\n  twice:\n    to: paid\n    on_error: skip\n    ');
   await complete(page, 'fr', 'from');
@@ -112,11 +112,18 @@ test('a removal is confirmed, and no change of somebody else is replaced unseen'
   await page.waitForURL(/pipelines\/two$/);
   assert.equal(await appliedText('two'), copying('two'));
 
-  await page.show('#/pipelines/new');
+  await page.show('#/pipelines/+');
   await write(page, `${copying('two')}# mine\n`);
   await button(page, 'Review and apply').click();
   await page.getByText('A pipeline two exists already').waitFor();
   assert.ok(await button(page.getByRole('dialog'), 'Apply').isDisabled());
+});
+
+test('a pipeline may be named new', async (t) => {
+  await apply(copying('new'));
+  const page = await openConsole(t, node, '#/pipelines');
+  await page.getByRole('link', { name: 'new', exact: true }).click();
+  await page.getByRole('link', { name: /^stage copy/ }).waitFor();
 });
 
 test('a pipeline is paused, reset, resumed and deleted', async (t) => {

@@ -15,7 +15,8 @@ export const ROUTES = [
   { path: 'pipelines/:pipeline', view: 'pipelines/graph.js', styles: ['pipelines', 'editor', 'records'] },
   { path: 'pipelines/:pipeline/stages/:stage', view: 'pipelines/graph.js', styles: ['pipelines', 'editor', 'records'] },
 
-  { path: 'pipelines/new', view: 'editor/edit.js', styles: ['editor', 'records'] },
+  // No pipeline's name has a `+`.
+  { path: 'pipelines/+', view: 'editor/edit.js', styles: ['editor', 'records'] },
   { path: 'pipelines/:pipeline/edit', view: 'editor/edit.js', styles: ['editor', 'records'] },
   { path: 'pipelines/:pipeline/versions', view: 'editor/versions.js', styles: ['editor'] },
 

@@ -1,5 +1,4 @@
 // The first steps on a node without pipelines.
-import { href } from '../../lib/router.js';
 import { useSession } from '../../lib/session.js';
 import { Button, CopyButton } from '../../ui.js';
 import { html } from '../../vendor/preact.js';
@@ -44,7 +43,7 @@ export function Welcome({ kafka }) {
       ${
         may.alter_pipelines
           ? html`<div class="row">
-            <${StartDemo} kind="primary" /><${Button} href=${href('pipelines', 'new')}>Write a pipeline<//>
+            <${StartDemo} kind="primary" /><${Button} href="#/pipelines/+">Write a pipeline<//>
           </div>`
           : html`<p class="muted">To start it, you need the permission to alter pipelines.</p>`
       }

@@ -1,5 +1,5 @@
 // The list of pipelines.
-import { href, setQuery } from '../../lib/router.js';
+import { setQuery } from '../../lib/router.js';
 import { useSession } from '../../lib/session.js';
 import { Async, Button, Card, Empty, Page, SearchBox } from '../../ui.js';
 import { html } from '../../vendor/preact.js';
@@ -15,7 +15,7 @@ export default function Pipelines({ query: { search = '' } }) {
   const { worker, may } = useSession();
   const mayApply = !worker && may.alter_pipelines;
   const create =
-    mayApply && html`<${Button} kind="primary" icon="plus" href=${href('pipelines', 'new')}>New pipeline<//>`;
+    mayApply && html`<${Button} kind="primary" icon="plus" href="#/pipelines/+">New pipeline<//>`;
   const none = html`<${Empty} icon="pipeline" title="No pipelines yet" actions=${mayApply && html`<${StartDemo} />`}>
     A pipeline reads topics, passes their records through plugins, and writes the results to other topics.
   <//>`;
