@@ -1,6 +1,7 @@
 // The lines that the plugins of a stage have logged.
 import { time } from '../../lib/format.js';
 import { usePoll } from '../../lib/load.js';
+import { visible } from '../../lib/payload.js';
 import { Async, Empty, Notice } from '../../ui.js';
 import { html } from '../../vendor/preact.js';
 
@@ -12,14 +13,14 @@ const CLASSES = { error: 'text-danger', warn: 'text-warning' };
 /** @param {{stage: Api<'Stage'>}} props */
 export function Logs({ stage }) {
   const logs = usePoll('/v1/logs', { pipeline: stage.pipeline, stage: stage.stage, newest: LINES });
-  const trace = stage.backtrace?.length && html`<pre class="code-block">${stage.backtrace.join('\n')}</pre>`;
+  const trace = stage.backtrace?.length && html`<pre class="code-block">${visible(stage.backtrace.join('\n'))}</pre>`;
   /** @param {Api<'LogLine'>} line */
   const row = (line) =>
     html`<li key="${line.broker}/${line.seq}">
       <time class="muted">${time(line.time_ms)}</time>
       <span class=${CLASSES[line.level] ?? 'muted'}>${line.level}</span>
       <span class="muted">${line.plugin}${line.broker != null && `@${line.broker}`}</span>
-      <span class="log-text">${line.text}</span>
+      <span class="log-text">${visible(line.text)}</span>
     </li>`;
   return html`${trace || null}<${Async} of=${logs}>
       ${(/** @type {Api<'Logs'>} */ { lines, unheard }) =>
