@@ -105,10 +105,8 @@ test('a removal is confirmed, and no change of somebody else is replaced unseen'
   await page.getByText('+ # second').waitFor();
   assert.equal(await appliedText('two'), `${text}# second\n`);
   await button(page, 'Plan to replace theirs').click();
-  await eventually(async () => {
-    await plan.getByLabel('I have read this').check();
-    await button(plan, 'Apply').click({ timeout: 1000 });
-  });
+  await plan.getByLabel('I have read this').check();
+  await button(plan, 'Apply').click();
   await page.waitForURL(/pipelines\/two$/);
   assert.equal(await appliedText('two'), copying('two'));
 

@@ -105,7 +105,7 @@ export function ReviewDialog(props) {
         hasLosses &&
         html`<${Notice} tone="warning" title="Check this before you apply">
         <ul class="plan-losses">${losses.map((loss) => html`<li><${Prose} text=${loss} /></li>`)}</ul>
-        <${Checkbox} label="I have read this, and want to apply" checked=${confirmed === data} onChange=${(/** @type {boolean} */ value) => setConfirmed(value && data)} />
+        <${Checkbox} label="I have read this, and want to apply" checked=${confirmed === data} disabled=${loaded.loading} onChange=${(/** @type {boolean} */ value) => setConfirmed(value && data)} />
       <//>`
       }`;
   }
