@@ -5,6 +5,10 @@ import { Store } from './store.js';
 
 /** After this time without an answer, a probe finds out whether the request is slow or the node hangs. */
 const PATIENCE_MS = 4000;
+/** A POST to these routes can be repeated without harm. */
+const REPEATABLE = ['/v1/login', '/v1/pipelines/validate', '/v1/plans', '/v1/plugins', '/v1/trials'];
+const NO_ANSWER = 'the node does not answer';
+const NO_OUTCOME = `${NO_ANSWER}, but the request may have taken effect: check that before you repeat it`;
 
 export const token = new Store(stored('token'));
 /** False from a request that the node did not answer, until one that it did. */
@@ -52,6 +56,7 @@ export async function request(method, path, parameters, { body, headers, signal 
   const sentToken = token.value;
   const isRaw = body instanceof Blob || body instanceof ArrayBuffer || ArrayBuffer.isView(body);
   const isJson = body !== undefined && !isRaw;
+  const silence = silenceOf(method, path, parameters);
   const watchdog = setTimeout(probe, PATIENCE_MS);
   const response = await fetch(urlOf(path, parameters), {
     method,
@@ -67,14 +72,14 @@ export async function request(method, path, parameters, { body, headers, signal 
     },
   })
     .finally(() => clearTimeout(watchdog))
-    .catch((error) => lost(error, signal));
+    .catch((error) => lost(error, signal, silence));
   if (response.ok) {
     reachable.set(true);
     return response;
   }
   const refusal = await response.json().catch(() => null);
   // A proxy answers in this way for a node that is down.
-  if (!refusal?.error && response.status >= 502) lost(null);
+  if (!refusal?.error && response.status >= 502) lost(null, undefined, silence);
   reachable.set(true);
   if (response.status === 401 && !headers?.authorization && sentToken === token.value) loginExpired.set(true);
   const message = refusal?.error ?? `the answer is ${response.status} ${response.statusText}`;
@@ -88,17 +93,21 @@ export async function probe() {
   reachable.set(response !== null && response.status < 500);
 }
 
+/** Returns the message for a lost answer. @param {string} method @param {string} path @param {ApiParameters} [parameters] */
+const silenceOf = (method, path, parameters) =>
+  method === 'GET' || REPEATABLE.includes(path) || parameters?.dry_run ? NO_ANSWER : NO_OUTCOME;
+
 /** @param {unknown} error @param {AbortSignal} [signal] @returns {never} */
-function lost(error, signal) {
+function lost(error, signal, message = NO_ANSWER) {
   if (signal?.aborted) throw error;
   reachable.set(false);
-  throw new ApiError(0, 'the node does not answer');
+  throw new ApiError(0, message);
 }
 
 /** @param {string} method @param {string} path @param {ApiParameters} [parameters] @param {Options} [options] */
 async function json(method, path, parameters, options) {
   const response = await request(method, path, parameters, options);
-  const text = await response.text().catch((error) => lost(error, options?.signal));
+  const text = await response.text().catch((error) => lost(error, options?.signal, silenceOf(method, path, parameters)));
   return text === '' ? null : JSON.parse(text);
 }
 
