@@ -11,6 +11,7 @@ import {
   number,
   percent,
   sentence,
+  time,
 } from '../../node/console/app/lib/format.js';
 
 test('numbers keep their meaning at the edges', () => {
@@ -22,7 +23,7 @@ test('numbers keep their meaning at the edges', () => {
 });
 
 test('a time that no calendar has is shown as its number', () => {
-  assert.equal(dateTime(9e18), '9000000000000000000');
+  assert.deepEqual([dateTime(9e18), time(9e18)], ['9000000000000000000', '9000000000000000000']);
   assert.deepEqual([ago(0, 60_000), ago(60_000, 0), ago(0, 500)], ['1 min ago', 'in 1 min', 'just now']);
 });
 

@@ -253,3 +253,10 @@ test('dead letters are grouped, corrected and replayed once', async (t) => {
   const read = (await node.kcat(['-C', '-t', 'invoices', '-e'])).match(/.+/g);
   assert.deepEqual(read, [...bad, '{"id": 3, "total": 20}', ...bad.toSpliced(3, 1)]);
 });
+
+test('a timestamp beyond 2^53 keeps its digits', async (t) => {
+  await node.api('POST', '/v1/topics', { name: 'far', settings: { 'message.timestamp.after.max.ms': '9223372036854775807' } });
+  await node.api('POST', '/v1/topics/far/records?format=records', Buffer.from('{"value":"x","timestamp":9007199254740993}'));
+  const page = await openConsole(t, node, '#/topics/far');
+  await page.getByText('9007199254740993').waitFor();
+});

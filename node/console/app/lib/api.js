@@ -1,5 +1,6 @@
 // The client of the node's HTTP API. Paths are spelled as in the OpenAPI document, so that tsc knows the answers:
 // `get('/v1/topics/{name}', { name })`. Parameters that the path does not name go into the query.
+import { parseExact } from './exact.js';
 import { stored } from './storage.js';
 import { Store } from './store.js';
 
@@ -108,7 +109,7 @@ function lost(error, signal, message = NO_ANSWER) {
 async function json(method, path, parameters, options) {
   const response = await request(method, path, parameters, options);
   const text = await response.text().catch((error) => lost(error, options?.signal, silenceOf(method, path, parameters)));
-  return text === '' ? null : JSON.parse(text);
+  return text === '' ? null : parseExact(text);
 }
 
 /** @type {<P extends ApiPath<'get'>>(path: P, parameters?: ApiParameters, options?: Options) => Promise<ApiAnswer<'get', P>>} */
@@ -148,7 +149,7 @@ export async function* readLines(response, signal) {
       const parts = value.split('\n');
       parts[0] = rest + parts[0];
       rest = parts.pop() ?? '';
-      const parsed = parts.filter((line) => line.trim() !== '').map((line) => JSON.parse(line));
+      const parsed = parts.filter((line) => line.trim() !== '').map(parseExact);
       if (parsed.length > 0) yield parsed;
       ended = done;
     }

@@ -8,9 +8,9 @@ const WHOLE = new Intl.NumberFormat('en-US', { maximumFractionDigits: 0 });
 const SHORT = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 3 });
 const COMPACT = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 3, notation: 'compact' });
 
-/** All digits: `1,234,567`. A string of digits keeps them beyond 2^53. @param {Maybe | string | bigint} value */
+/** All digits: `1,234,567`. A string, or a long integer of the API, keeps them beyond 2^53. @param {Maybe | string | bigint} value */
 export function number(value) {
-  return value == null ? NONE : WHOLE.format(typeof value === 'string' ? BigInt(value) : value);
+  return value == null ? NONE : WHOLE.format(typeof value === 'number' ? value : BigInt(String(value)));
 }
 
 /** Three digits: `1.23M`. @param {Maybe} value */
@@ -73,7 +73,8 @@ export function dateTime(ms, { millis = false } = {}) {
 
 /** Local time of day: `14:05:09`. @param {Maybe} ms since 1970 */
 export function time(ms, { seconds = true } = {}) {
-  return ms == null ? NONE : dateTime(ms).slice(-8, seconds ? undefined : -3);
+  const whole = dateTime(ms);
+  return whole.includes(':') ? whole.slice(-8, seconds ? undefined : -3) : whole;
 }
 
 /** Begins a message of the node with a capital letter. @param {string} text */

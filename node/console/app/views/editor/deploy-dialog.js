@@ -1,12 +1,12 @@
 // The dialog that uploads a component, shows what it asks for, and deploys it on all or on some partitions.
 import { get, post } from '../../lib/api.js';
+import { parseExact } from '../../lib/exact.js';
 import { bytes, sentence } from '../../lib/format.js';
 import { useGet, useLoad } from '../../lib/load.js';
 import { href, navigate } from '../../lib/router.js';
 import { Dialog, Facts, Input, Notice, Prose, Segmented, Select, TextArea, toast } from '../../ui.js';
 import { html, useState } from '../../vendor/preact.js';
 import { report } from './change.js';
-import { parseExact } from './exact.js';
 import { Needs } from './grants.js';
 import { withProblems } from './problems.js';
 import { FileButton, isSignature, upload } from './upload.js';

@@ -6,7 +6,6 @@ import { Async, Button, Checkbox, Dialog, Notice, Prose } from '../../ui.js';
 import { html, useState } from '../../vendor/preact.js';
 import { report } from './change.js';
 import { downloadText, pluginsOf, withNewlines } from './draft.js';
-import { requestExact } from './exact.js';
 import { lossesOf, Plan } from './plan.js';
 import { isError, Problems, withProblems } from './problems.js';
 
@@ -35,8 +34,7 @@ async function review({ pipeline, file, draft: { text, uploads } }, { updateTopi
     text,
     plugins: pluginsOf(text, applied?.plugins, keepDeployed ? applied?.deployed : {}, uploads),
   };
-  /** @type {Api<'PipelinePlan'>} */
-  const plan = await requestExact('POST', '/v1/plans', { update_topics: updateTopics }, { body, signal });
+  const plan = await post('/v1/plans', { update_topics: updateTopics }, body, { signal });
   const replaced = plan.pipeline === pipeline ? applied : undefined;
   const losses = lossesOf(plan);
   if (plan.pipeline === pipeline && !applied)

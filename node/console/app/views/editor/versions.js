@@ -1,13 +1,12 @@
 // The view of a pipeline's plugins, each with the history of its versions.
 import { post } from '../../lib/api.js';
 import { ago, dateTime } from '../../lib/format.js';
-import { useLoad, usePoll } from '../../lib/load.js';
+import { usePoll } from '../../lib/load.js';
 import { useSession } from '../../lib/session.js';
 import { Async, Badge, Button, Card, Dialog, Empty, Facts, PipelinePage, Table } from '../../ui.js';
 import { html, useState } from '../../vendor/preact.js';
 import { change } from './change.js';
 import { DeployDialog } from './deploy-dialog.js';
-import { requestExact } from './exact.js';
 import { grantTexts } from './grants.js';
 import { Pending } from './pending.js';
 import { FileButton, useWasmDrop } from './upload.js';
@@ -17,7 +16,7 @@ import { FileButton, useWasmDrop } from './upload.js';
 /** @param {ViewProps} props */
 export default function Versions({ params: { pipeline } }) {
   /** @type {import('../../lib/load.js').Loaded<ApiAnswer<'get', '/v1/versions'>>} */
-  const versions = useLoad((signal) => requestExact('GET', '/v1/versions', {}, { signal }), [], { every: 5000 });
+  const versions = usePoll('/v1/versions', {}, { every: 5000 });
   const status = usePoll('/v1/status');
   const stages = status.data?.stages.filter((stage) => stage.pipeline === pipeline) ?? [];
   const onChanged = () => [versions, status].forEach(({ refresh }) => refresh());

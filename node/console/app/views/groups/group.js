@@ -1,7 +1,7 @@
 // A consumer group: its lag, its partitions and its members.
 import { del } from '../../lib/api.js';
 import { count, number } from '../../lib/format.js';
-import { useLoad, usePoll } from '../../lib/load.js';
+import { usePoll } from '../../lib/load.js';
 import { href, navigate } from '../../lib/router.js';
 import { useSession } from '../../lib/session.js';
 import { Async, Button, Card, Confirm, Dialog, Notice, Page, Stat, Stats, toast } from '../../ui.js';
@@ -9,7 +9,6 @@ import { HISTORY_MS, HistoryChart } from '../../ui/history-chart.js';
 import { html, useState } from '../../vendor/preact.js';
 import { SilentBrokers } from '../topics/lists.js';
 import { Members, Offsets } from './details.js';
-import { exactly } from './exact.js';
 import { ResetGroup } from './reset.js';
 import { GroupState, NO_NAME } from './table.js';
 
@@ -19,8 +18,7 @@ const POLL_MS = 3000;
 export default function GroupView({ params: { group: name } }) {
   const { worker } = useSession();
   const [dialog, setDialog] = useState('');
-  /** @type {import('../../lib/load.js').Loaded<Api<'Group'>>} */
-  const group = useLoad((signal) => exactly('GET', '/v1/group', { name }, { signal }), [name], { every: POLL_MS });
+  const group = usePoll('/v1/group', { name }, { every: POLL_MS });
   const may = (/** @type {string} */ operation) =>
     !worker && !group.data?.stage && group.data?.allowed.includes(operation);
   const actions = html`

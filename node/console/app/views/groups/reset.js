@@ -5,7 +5,6 @@ import { useLoad } from '../../lib/load.js';
 import { positionOf } from '../../lib/position.js';
 import { Dialog, ErrorNotice, Input, Loading, Select, Table, toast } from '../../ui.js';
 import { html, useState } from '../../vendor/preact.js';
-import { exactly } from './exact.js';
 
 const PAGE_SIZE = 8;
 /** The preview waits until the user stops typing. */
@@ -37,7 +36,7 @@ export function ResetGroup({ group: { name, partitions }, onChanged, onClose }) 
   /** @param {AbortSignal} signal @returns {Promise<Api<'GroupReset'>>} */
   async function plan(signal) {
     if (to !== form.position) await new Promise((waited) => setTimeout(waited, TYPING_MS));
-    return exactly('POST', '/v1/group/reset', { name, dry_run: true }, { body, signal });
+    return post('/v1/group/reset', { name, dry_run: true }, body, { signal });
   }
   const preview = useLoad(to === null ? null : plan, [name, body]);
   async function reset() {
@@ -65,7 +64,7 @@ export function ResetGroup({ group: { name, partitions }, onChanged, onClose }) 
 /** @param {Api<'ResetOffset'>} move */
 function changeOf({ from, to }) {
   if (from == null) return html`<span class="muted">First offset</span>`;
-  const steps = BigInt(to) - BigInt(from);
+  const steps = BigInt(String(to)) - BigInt(String(from));
   if (steps === 0n) return html`<span class="muted">${NONE}</span>`;
   return steps > 0n ? html`<span class="text-warning">Skips ${number(steps)}</span>` : `Back by ${number(-steps)}`;
 }
