@@ -159,7 +159,7 @@ test('a pipeline is paused, reset, resumed and deleted', async (t) => {
   assert.equal(await state(), undefined);
 });
 
-test('unsaved text outlasts navigation, a reload and an expired login', async (t) => {
+test('unsaved text outlasts navigation, a reload and an expired login, but not a logout', async (t) => {
   const secured = await startNode({ secure: true });
   const page = await openConsole(t, secured, '#/topics', { allowErrors: /status of 40[13]/ });
   t.after(() => page.close());
@@ -187,4 +187,15 @@ test('unsaved text outlasts navigation, a reload and an expired login', async (t
   await button(page.getByRole('dialog', { name: 'Plan for safe' }), 'Apply').click();
   await page.waitForURL(/pipelines\/safe$/);
   assert.equal(await appliedText('safe', secured), text);
+
+  await page.show('#/pipelines/safe/edit');
+  await write(page, `${text} again`);
+  const other = await page.context().newPage();
+  await other.goto(page.url());
+  await editorOf(other).getByText('# unsaved again').waitFor();
+  await button(page, 'Log out').click();
+  await button(page, 'Discard and log out').click();
+  await editorOf(other).waitFor({ state: 'detached' });
+  for (const tab of [other, page]) await button(tab, 'Log in').waitFor();
+  assert.deepEqual(await page.evaluate(() => Object.keys(localStorage)), []);
 });

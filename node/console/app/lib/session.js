@@ -1,6 +1,6 @@
 // The user of this tab: the login, the logout, and what the user may see.
 import { ApiError, del, get, loginExpired, post, token } from './api.js';
-import { storageKey, store } from './storage.js';
+import { storageKey, store, storedNames } from './storage.js';
 import { Store, useStore } from './store.js';
 
 const LOGIN_LIFETIME_MS = 12 * 60 * 60 * 1000;
@@ -9,6 +9,8 @@ const LOGIN_LIFETIME_MS = 12 * 60 * 60 * 1000;
 export const session = new Store(/** @type {Api<'Session'> | null} */ (null));
 /** The reason why there is no session yet. */
 export const sessionError = new Store(/** @type {Error | null} */ (null));
+
+const logouts = new BroadcastChannel(storageKey('logout'));
 
 /** Returns the session. Views are shown only after it has loaded. */
 export const useSession = () => /** @type {Api<'Session'>} */ (useStore(session));
@@ -37,12 +39,26 @@ export async function logIn(user, password) {
   await loadSession();
 }
 
-/** Revokes the token, and loads the page again, so that nothing of the user's data stays in it. */
+/** The name under which the user's unsaved text of a pipeline is stored. It is empty for a new pipeline. */
+export const draftName = (pipeline = '') => `draft:${JSON.stringify(session.value?.user ?? null)}:${pipeline}`;
+
+/** Returns the pipelines of which the user has unsaved text. */
+export const draftedPipelines = () => storedNames(draftName()).map((name) => name.slice(draftName().length));
+
+/** Revokes the token, and removes the user's data from the browser's storage and from all tabs. */
 export async function logOut() {
   // If the node can't revoke the token, this browser still forgets it.
   await del('/v1/login').catch(() => {});
+  draftedPipelines().forEach((pipeline) => store(draftName(pipeline), null));
   setToken(null);
-  location.reload();
+  logouts.postMessage(null);
+  forget();
+}
+
+/** The views go first, because their warning about unsaved text could stop the reload. */
+function forget() {
+  session.set(null);
+  setTimeout(() => location.reload());
 }
 
 /** @param {string | null} text */
@@ -52,6 +68,7 @@ function setToken(text) {
 }
 
 // A login or a logout in another tab applies to this one, too.
+logouts.addEventListener('message', forget);
 addEventListener('storage', (event) => {
   if (event.key !== storageKey('token')) return;
   token.set(event.newValue);

@@ -22,3 +22,13 @@ export function store(name, value) {
     // The browser's storage is full or switched off. The console works without it.
   }
 }
+
+/** Returns the names of the stored values that begin with `start`. @param {string} start */
+export function storedNames(start) {
+  try {
+    const keys = Object.keys(localStorage).filter((key) => key.startsWith(storageKey(start)));
+    return keys.map((key) => key.slice(storageKey('').length));
+  } catch {
+    return [];
+  }
+}

@@ -1,10 +1,11 @@
 // The navigation: a column at the side, and on a phone a bar at the top and one at the bottom.
 import { href } from '../lib/router.js';
-import { logOut } from '../lib/session.js';
+import { draftedPipelines, logOut } from '../lib/session.js';
 import { useStore } from '../lib/store.js';
 import { switchTheme, theme } from '../lib/theme.js';
 import { html } from '../vendor/preact.js';
 import { Button } from './button.js';
+import { Confirm, showDialog } from './dialog.js';
 import { Icon } from './icon.js';
 
 /** Returns the sections that the user may see. @param {Api<'Session'>} session */
@@ -17,6 +18,16 @@ export function sectionsOf({ may, worker }) {
     { id: 'groups', label: 'Groups', icon: 'group', shown: true },
     { id: 'cluster', label: 'Cluster', icon: 'cluster', shown: may.describe_cluster && !worker },
   ].filter((section) => section.shown);
+}
+
+function askToLogOut() {
+  const names = draftedPipelines().map((name) => name || 'a new pipeline');
+  if (names.length === 0) return logOut();
+  return showDialog(
+    (close) => html`<${Confirm} title="Log out and discard your changes?" action="Discard and log out" onConfirm=${logOut} onClose=${close}>
+      <p>You have not applied your text of <b>${names.join(', ')}</b>. Logging out removes it from this browser.</p>
+    <//>`,
+  );
 }
 
 /** @param {{session: Api<'Session'>, section: string}} props */
@@ -43,7 +54,7 @@ export function Navigation({ session, section }) {
         label=${isDark ? 'Switch to light' : 'Switch to dark'}
         onClick=${switchTheme}
       />
-      ${session.login === 'password' && html`<${Button} kind="ghost" small icon="log-out" label="Log out" onClick=${logOut} />`}
+      ${session.login === 'password' && html`<${Button} kind="ghost" small icon="log-out" label="Log out" onClick=${askToLogOut} />`}
     </div>
   </header>`;
 }

@@ -1,7 +1,8 @@
-// The unsaved text of a pipeline. The browser keeps it for each user, until it is applied or discarded.
+// The unsaved text of a pipeline. The browser keeps it for each user, until it is applied or discarded, or the
+// user logs out.
 import { download } from '../../lib/payload.js';
 import { useLeaveWarning } from '../../lib/router.js';
-import { useSession } from '../../lib/session.js';
+import { draftName } from '../../lib/session.js';
 import { store, stored } from '../../lib/storage.js';
 import { useState } from '../../vendor/preact.js';
 
@@ -27,7 +28,7 @@ function read(key) {
  * @returns {[Draft | null, (draft: Draft | null) => void]}
  */
 export function useDraft(pipeline) {
-  const key = `draft:${JSON.stringify([useSession().user, pipeline])}`;
+  const key = draftName(pipeline);
   const [{ draft, isKept }, setState] = useState(() => ({ draft: read(key), isKept: true }));
   useLeaveWarning(isKept ? null : "The browser can't keep your unsaved text. Leave and lose it?");
   /** @param {Draft | null} next */
