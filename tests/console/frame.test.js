@@ -130,16 +130,15 @@ test('the keyboard reaches the content, and the choice of dark stays', async (t)
   assert.notEqual(await background(), light);
 });
 
-test('the page preloads exactly the modules that its script imports', () => {
+test('the page preloads exactly the modules of the frame and the overview', () => {
   const app = new URL('../../node/console/app/', import.meta.url);
-  const modules = new Set(['main.js', 'ui.js']);
+  const modules = new Set(['main.js', 'views/overview/overview.js']);
   for (const module of modules) {
     const url = new URL(module, app);
     for (const [, path] of readFileSync(url, 'utf8').matchAll(/ from '(\..*)';/g)) {
       modules.add(new URL(path, url).href.slice(app.href.length));
     }
   }
-  modules.delete('main.js');
-  const links = readFileSync(new URL('index.html', app), 'utf8').matchAll(/rel="modulepreload" href="(.*?)"/g);
+  const links = readFileSync(new URL('index.html', app), 'utf8').matchAll(/(?:href|src)="(.*?\.js)"/g);
   assert.deepEqual([...links].map(([, path]) => path).sort(), [...modules].sort());
 });

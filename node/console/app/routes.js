@@ -9,7 +9,8 @@
 
 /** @type {Route[]} A path without parameters outranks one with them. */
 export const ROUTES = [
-  { path: '', view: 'overview/overview.js', styles: ['overview'] },
+  // index.html has the styles of the overview.
+  { path: '', view: 'overview/overview.js', styles: [] },
 
   { path: 'pipelines', view: 'pipelines/list.js', styles: ['pipelines'] },
   { path: 'pipelines/:pipeline', view: 'pipelines/graph.js', styles: ['pipelines', 'editor', 'records'] },

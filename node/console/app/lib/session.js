@@ -74,3 +74,5 @@ addEventListener('storage', (event) => {
   token.set(event.newValue);
   loadSession();
 });
+
+loadSession();
