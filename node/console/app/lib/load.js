@@ -1,6 +1,6 @@
 // Hooks that load data for a view. They ask for nothing while the tab is hidden or the login has expired, and they
 // recover by themselves when the node answers again.
-import { useCallback, useEffect, useRef, useState } from '../vendor/preact.js';
+import { useCallback, useLayoutEffect, useRef, useState } from '../vendor/preact.js';
 import { ApiError, get, loginExpired, reachable } from './api.js';
 import { Store, useStore } from './store.js';
 
@@ -50,7 +50,8 @@ export function useLoad(load, dependencies, { every = 0, keep = false } = {}) {
   latest.current = load;
   const isActive = useActive();
 
-  useEffect(() => {
+  // An ordinary effect would wait until the browser has drawn the empty view.
+  useLayoutEffect(() => {
     if (!isActive || !latest.current || (!every && finished.current === round + key)) return;
     finished.current = '';
     const abort = new AbortController();
