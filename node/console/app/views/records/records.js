@@ -17,7 +17,7 @@ import {
   TopicPage,
 } from '../../ui.js';
 import { RecordView } from '../../ui/record.js';
-import { html, useState } from '../../vendor/preact.js';
+import { html, useEffect, useState } from '../../vendor/preact.js';
 import { TopicBadges } from '../topics/badges.js';
 import { ExportDialog } from './export.js';
 import { CopyLink, factsOf, idOf, RecordList, Whole } from './list.js';
@@ -29,6 +29,7 @@ import { selectionOf, Toolbar } from './toolbar.js';
 /** @typedef {{selection: ApiParameters, onResend?: (record: TopicRecord) => void}} Listing */
 
 const TOPIC_POLL_MS = 10_000;
+const EMPTY_POLL_MS = 3000;
 /** A longer list has its buttons for other pages at the bottom, too. */
 const ROWS_IN_SIGHT = 15;
 
@@ -83,6 +84,12 @@ function Pages({ selection, onResend, cursor, isLive }) {
   const [open, onOpen] = useState('');
   const live = useLive(selection, page.data, !isLive || open !== '');
   const isNewestFirst = !selection.from;
+  // An empty topic tells people how to send records, so it shows the first ones by itself.
+  const isWaiting = !isLive && isNewestFirst && !cursor && page.data?.records.length === 0 && !page.data.older;
+  useEffect(() => {
+    const timer = isWaiting ? setTimeout(page.refresh, EMPTY_POLL_MS) : undefined;
+    return () => clearTimeout(timer);
+  }, [isWaiting, page.data]);
   // A page comes in the direction of its cursor.
   const isReversed = cursor !== undefined && cursor.startsWith('older') !== isNewestFirst;
   const rows = isReversed ? live.rows.toReversed() : live.rows;
