@@ -2,6 +2,7 @@
 import { ago, count, number, sentence } from '../../lib/format.js';
 import { useGet } from '../../lib/load.js';
 import { href, setQuery } from '../../lib/router.js';
+import { useSession } from '../../lib/session.js';
 import { Async, Badge, Button, Card, Checkbox, Empty, Notice, Page, Prose, Table } from '../../ui.js';
 import { RecordView } from '../../ui/record.js';
 import { html, useState } from '../../vendor/preact.js';
@@ -20,6 +21,7 @@ export default function DeadLetters({ params: { topic: name }, query: { cause, d
   const page = useGet('/v1/dead-letters/{name}/letters', { name, cause, cursor, done: Boolean(done) });
   const [task, begin] = useState(/** @type {Task | null} */ (null));
   const topic = summary.data;
+  const { worker } = useSession();
   function refresh() {
     summary.refresh();
     page.refresh();
@@ -28,6 +30,7 @@ export default function DeadLetters({ params: { topic: name }, query: { cause, d
   const actions = html`<${Button} icon="refresh" label="Refresh" onClick=${refresh} />
     ${
       hasLetters &&
+      !worker &&
       html`<${Button} onClick=${() => begin({ dismiss: true })}>Dismiss all<//>
         <${Button} kind="primary" icon="undo" onClick=${() => begin({})}>Replay all<//>`
     }`;
@@ -60,7 +63,8 @@ export default function DeadLetters({ params: { topic: name }, query: { cause, d
 
 /** @param {{topic: Api<'LetterTopic'>, chosen?: string, begin: (task: Task) => void}} props */
 function Causes({ topic, chosen, begin }) {
-  /** @type {import('../../ui/table.js').Column<Api<'LetterCause'>>[]} */
+  const { worker } = useSession();
+  /** @type {(import('../../ui/table.js').Column<Api<'LetterCause'>> | false)[]} */
   const columns = [
     {
       label: 'Reason',
@@ -72,7 +76,7 @@ function Causes({ topic, chosen, begin }) {
     { label: 'Stage', cell: (cause) => cause.stage },
     { label: 'Letters', numeric: true, cell: (cause) => number(cause.letters) },
     { label: 'Newest', class: 'nowrap', cell: (cause) => ago(cause.newest_ms) },
-    {
+    !worker && {
       label: 'Actions',
       actions: true,
       cell: (cause) =>
@@ -119,6 +123,7 @@ function Letters({ page: { letters, older }, isFirst, begin }) {
 /** @param {{letter: Letter, begin: (task: Task) => void}} props */
 function Detail({ letter, begin }) {
   const { record, error, incomplete, is_done: isDone } = letter;
+  const { worker } = useSession();
   const origin = error && [
     ['Stage', error.stage],
     ...(error.plugin ? [['Plugin', [error.plugin, error.version].filter(Boolean).join(' ')]] : []),
@@ -131,9 +136,9 @@ function Detail({ letter, begin }) {
     ${incomplete && html`<${Notice} tone="warning">This letter can't be replayed as it is: ${incomplete}.<//>`}
     <${RecordView} record=${record} facts=${[factsOf(record)[0], ...(origin ?? [])]} />
     <div class="row">
-      ${!incomplete && html`<${Button} small icon="undo" onClick=${() => begin({ letter })}>${isDone ? 'Replay again' : 'Replay'}<//>`}
-      ${error && html`<${Button} small icon="edit" onClick=${() => begin({ letter, corrects: true })}>Correct and replay<//>`}
-      ${!isDone && html`<${Button} small icon="check" onClick=${() => begin({ letter, dismiss: true })}>Dismiss<//>`}
+      ${!worker && !incomplete && html`<${Button} small icon="undo" onClick=${() => begin({ letter })}>${isDone ? 'Replay again' : 'Replay'}<//>`}
+      ${!worker && error && html`<${Button} small icon="edit" onClick=${() => begin({ letter, corrects: true })}>Correct and replay<//>`}
+      ${!worker && !isDone && html`<${Button} small icon="check" onClick=${() => begin({ letter, dismiss: true })}>Dismiss<//>`}
       <${CopyLink} record=${record} />
     </div>`;
 }

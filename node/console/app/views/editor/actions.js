@@ -18,9 +18,10 @@ const isStream = (stage) => stage.position === 'stream';
 /** @param {{pipeline: string, stages: Api<'Stage'>[], onChanged?: () => void}} props */
 export function PipelineActions({ pipeline, stages, onChanged }) {
   const [isDeleting, setDeleting] = useState(false);
-  if (!useSession().may.alter_pipelines) return null;
+  const { may, worker } = useSession();
+  if (!may.alter_pipelines) return null;
   return html`<${Actions} target=${{ pipeline, stages: stages.filter(isStream), onChanged }} />
-    <${Button} icon="trash" label="Delete the pipeline" onClick=${() => setDeleting(true)} />
+    ${!worker && html`<${Button} icon="trash" label="Delete the pipeline" onClick=${() => setDeleting(true)} />`}
     ${isDeleting && html`<${DeleteDialog} ...${{ pipeline, stages }} onClose=${() => setDeleting(false)} />`}`;
 }
 

@@ -26,7 +26,16 @@ const CHECK_DELAY_MS = 300;
 export default function EditorView({ params: { pipeline } }) {
   const [draft, setDraft] = useDraft(pipeline);
   const loaded = useGet(pipeline === undefined ? null : '/v1/pipelines/{pipeline}/file', { pipeline });
-  if (!useSession().may.alter_pipelines) return html`<${ReadOnly} ...${{ pipeline, loaded }} />`;
+  const { may, login } = useSession();
+  // Without logins, only a node of `millstream run` refuses the file.
+  if (login === 'none' && loaded.error?.status === 403) {
+    return html`<${PipelinePage} name=${pipeline} tab="edit">
+      <${Empty} icon="code" title="Edit this pipeline in its file">
+        <code>millstream run</code> has started it. Change the file, and run the command again.
+      <//>
+    <//>`;
+  }
+  if (!may.alter_pipelines) return html`<${ReadOnly} ...${{ pipeline, loaded }} />`;
   // The unsaved text of a deleted pipeline is still shown.
   if (pipeline === undefined || loaded.data || (draft && loaded.error?.status === 404)) {
     return html`<${Editor} applied=${loaded.data} reload=${loaded.refresh} ...${{ pipeline, draft, setDraft }} />`;

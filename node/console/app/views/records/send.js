@@ -1,6 +1,7 @@
 // Sends a new record, a changed copy of one, or the records of a file.
 import { post } from '../../lib/api.js';
 import { count } from '../../lib/format.js';
+import { session } from '../../lib/session.js';
 import { Checkbox, Dialog, Field, Segmented, Select, toast } from '../../ui.js';
 import { html, useState } from '../../vendor/preact.js';
 import { DraftForm, draftOf, recordOf } from './draft.js';
@@ -11,7 +12,7 @@ const SOURCES = [
 ];
 
 /** @param {Api<'Topic'> | undefined} topic */
-export const maySend = (topic) => topic?.kind === 'topic' && topic.allowed.includes('WRITE');
+export const maySend = (topic) => !session.value?.worker && topic?.kind === 'topic' && topic.allowed.includes('WRITE');
 
 /**
  * @param {{name: string, partitions: number, record?: Api<'TopicRecord'>, onClose: () => void, onSent?: () => void}} props
