@@ -18,6 +18,8 @@ import { FileButton, upload } from './upload.js';
 
 /** The name of the file of a pipeline that was made here. */
 const OWN_FILE = 'console';
+/** The demo's file exists only in the node. */
+const DEMO_FILE = 'millstream-demo.yaml';
 const CHECK_DELAY_MS = 300;
 
 /** @typedef {import('./draft.js').Draft} Draft */
@@ -160,7 +162,7 @@ function Origin({ applied, isOutdated }) {
   return html`${applied.warnings.map((text) => html`<${Notice} tone="warning"><${Prose} text=${sentence(text)} /><//>`)}
   ${isOutdated && html`<${Notice} tone="warning">Somebody has applied another text since you began. You see their changes before you apply yours.<//>`}
   ${
-    applied.file !== OWN_FILE &&
+    ![OWN_FILE, DEMO_FILE].includes(applied.file) &&
     html`<p class="muted small editor-origin">
     Applied from <code>${applied.file}</code>, with its variables filled in. Change that file, too: when a command or a watched directory applies it again, it replaces this text.
   </p>`
