@@ -82,7 +82,7 @@ function Causes({ topic, chosen, begin }) {
       cell: (cause) =>
         html`<div class="row letter-actions">
           ${cause.stage && html`<${Button} small onClick=${() => begin({ cause })}>Replay<//>`}
-          <${Button} small kind="ghost" icon="check" label="Dismiss" onClick=${() => begin({ cause, dismiss: true })} />
+          <${Button} small kind="ghost" onClick=${() => begin({ cause, dismiss: true })}>Dismiss<//>
         </div>`,
     },
   ];
