@@ -153,7 +153,7 @@ function Matches({ selection, onResend }) {
   const empty = isRunning
     ? html`<${Loading} />`
     : html`<${Empty} title=${isComplete ? 'No record matches' : 'No match so far'}>
-        ${isComplete ? 'Upper and lower case must match, too.' : `Up to ${number(progress?.offsets_left)} records are left to search.`}
+        ${isComplete ? !selection.jq && 'Upper and lower case must match, too.' : `Up to ${number(progress?.offsets_left)} records are left to search.`}
       <//>`;
   return html`<div class="row records-status">
       ${
