@@ -255,9 +255,16 @@ test('dead letters are grouped, corrected and replayed once', async (t) => {
 });
 
 test('an empty topic shows its first record, whose timestamp beyond 2^53 keeps its digits', async (t) => {
-  await node.api('POST', '/v1/topics', { name: 'far', settings: { 'message.timestamp.after.max.ms': '9223372036854775807' } });
+  await node.api('POST', '/v1/topics', {
+    name: 'far',
+    settings: { 'message.timestamp.after.max.ms': '9223372036854775807' },
+  });
   const page = await openConsole(t, node, '#/topics/far');
   await page.getByText('No records yet').waitFor();
-  await node.api('POST', '/v1/topics/far/records?format=records', Buffer.from('{"value":"x","timestamp":9007199254740993}'));
+  await node.api(
+    'POST',
+    '/v1/topics/far/records?format=records',
+    Buffer.from('{"value":"x","timestamp":9007199254740993}'),
+  );
   await page.getByText('9007199254740993').waitFor();
 });

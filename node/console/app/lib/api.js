@@ -108,7 +108,9 @@ function lost(error, signal, message = NO_ANSWER) {
 /** @param {string} method @param {string} path @param {ApiParameters} [parameters] @param {Options} [options] */
 async function json(method, path, parameters, options) {
   const response = await request(method, path, parameters, options);
-  const text = await response.text().catch((error) => lost(error, options?.signal, silenceOf(method, path, parameters)));
+  const text = await response
+    .text()
+    .catch((error) => lost(error, options?.signal, silenceOf(method, path, parameters)));
   return text === '' ? null : parseExact(text);
 }
 

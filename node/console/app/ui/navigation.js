@@ -24,7 +24,9 @@ function askToLogOut() {
   const names = draftedPipelines().map((name) => name || 'a new pipeline');
   if (names.length === 0) return logOut();
   return showDialog(
-    (close) => html`<${Confirm} title="Log out and discard your changes?" action="Discard and log out" onConfirm=${logOut} onClose=${close}>
+    (
+      close,
+    ) => html`<${Confirm} title="Log out and discard your changes?" action="Discard and log out" onConfirm=${logOut} onClose=${close}>
       <p>You have not applied your text of <b>${names.join(', ')}</b>. Logging out removes it from this browser.</p>
     <//>`,
   );

@@ -14,8 +14,7 @@ export default function Pipelines({ query: { search = '' } }) {
   const status = useLiveStatus(STATUS_MS);
   const { worker, may } = useSession();
   const mayApply = !worker && may.alter_pipelines;
-  const create =
-    mayApply && html`<${Button} kind="primary" icon="plus" href="#/pipelines/+">New pipeline<//>`;
+  const create = mayApply && html`<${Button} kind="primary" icon="plus" href="#/pipelines/+">New pipeline<//>`;
   const none = html`<${Empty} icon="pipeline" title="No pipelines yet" actions=${mayApply && html`<${StartDemo} />`}>
     A pipeline reads topics, passes their records through plugins, and writes the results to other topics.
   <//>`;
