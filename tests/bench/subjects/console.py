@@ -16,7 +16,7 @@ from frame.process import call, running
 TOPICS = 10_000
 TOPICS_OF_REQUEST = 500
 STAGES = 100
-MEASURED_SECONDS = 20
+MEASURED_SECONDS = 10
 PIPELINE = "chain"
 MS = "ms to the view"
 KB = "KB"

@@ -89,8 +89,8 @@ BENCHMARK = Benchmark(
     "Hostile plugins",
     f"""
 {len(CASES)} stages have plugins that loop, recurse, take memory, flood their host, sleep and trap. Each gets such a
-record every 0.1 s, while a client sends and reads {RATE:,} records of 1 KB a second. The plugins take all cores but one,
-so the comparison is a process that computes without a pause. With
+record every 0.1 s, while a client sends and reads {RATE:,} records of 1 KB a second. The plugins take all cores
+but one, so the comparison is a process that computes without a pause. With
 `kernel.sched_autogroup_enabled=1`, Linux can leave its own threads, and with them the disk, without a core for hundreds
 of milliseconds. That setting has no effect where each service has a control group. This benchmark builds its plugin
 with `cargo`. **Check:** calls of the plugins fail, and the client gets all of its records.
