@@ -15,19 +15,20 @@ const TABLE: &[(&str, &str, &str)] = &[
     (
         ".",
         "node node/pipelines node/api broker broker/client broker/auth broker/log broker/base broker/wire \
-         runtime plugins/builtin sdk/templates sdk/csv sdk/record sdk/units",
+         runtime plugins/builtin sdk/templates sdk/csv sdk/formats sdk/record sdk/units",
         "axum clap openraft openssl rdkafka redb tokio wasmtime",
     ),
     // The only crate that composes broker, runtime and pipelines.
     (
         "node",
-        "node/pipelines node/api node/console broker broker/client broker/wire runtime sdk/record sdk/units",
+        "node/pipelines node/api node/console broker broker/registry broker/client broker/wire runtime \
+         sdk/formats sdk/record sdk/units",
         "axum clap openraft openssl redb tokio wasmtime",
     ),
     // Pipelines reach their cluster through traits and the client, never through the broker.
     (
         "node/pipelines",
-        "node/api broker/client broker/base runtime plugins/builtin sdk/record",
+        "node/api broker/client broker/base runtime plugins/builtin sdk/formats sdk/record",
         "openssl redb tokio wasmtime",
     ),
     ("node/api", "", ""),
@@ -37,6 +38,7 @@ const TABLE: &[(&str, &str, &str)] = &[
         "broker/auth broker/log broker/base broker/wire sdk/record sdk/units",
         "clap openraft openssl redb tokio",
     ),
+    ("broker/registry", "broker/client runtime/port sdk/formats sdk/record", "openssl tokio"),
     ("broker/client", "broker/auth broker/wire runtime/port sdk/record", "openssl tokio"),
     ("broker/auth", "broker/base", "openssl tokio"),
     ("broker/log", "broker/base sdk/record", "redb tokio"),
@@ -53,11 +55,13 @@ const TABLE: &[(&str, &str, &str)] = &[
     // Guests, and the code that they share with the host.
     (
         "plugins/*",
-        "plugins/http-endpoint plugins/line-records plugins/record-gate plugins/record-identity sdk/rust sdk/csv",
+        "plugins/http-endpoint plugins/line-records plugins/record-gate plugins/record-identity \
+         plugins/postgres-client sdk/rust sdk/csv sdk/formats",
         "",
     ),
     ("plugins/record-gate", "plugins/record-identity sdk/rust", ""),
     ("plugins/record-identity", "sdk/rust", ""),
+    ("plugins/postgres-client", "sdk/rust", ""),
     ("plugins/http-endpoint", "sdk/rust", ""),
     ("plugins/line-records", "sdk/rust sdk/csv", ""),
     ("tests/guests/*", "sdk/rust", ""),
@@ -65,6 +69,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("sdk/conformance/calls", "", ""),
     ("sdk/rust", "sdk/rust/macros sdk/record sdk/units", ""),
     ("sdk/rust/macros", "", ""),
+    ("sdk/formats", "", ""),
     ("sdk/csv", "", ""),
     ("sdk/record", "", ""),
     ("sdk/units", "", ""),

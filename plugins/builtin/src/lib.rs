@@ -36,7 +36,7 @@ fn with_prefix<S: Serializer>(name: &str, serializer: S) -> Result<S::Ok, S::Err
 }
 
 /// All built-in plugins, sorted by name. This is a static, because each use of a constant may copy the components.
-pub static BUILTINS: [Builtin; 21] = [
+pub static BUILTINS: [Builtin; 28] = [
     Builtin {
         name: "access-log-errors",
         role: "transform",
@@ -66,11 +66,25 @@ pub static BUILTINS: [Builtin; 21] = [
         sha256: env!("SHA256_CSV_LINES"),
     },
     Builtin {
+        name: "decode",
+        role: "transform",
+        description: "converts Avro, Protobuf and JSON Schema records to JSON",
+        component: include_bytes!(env!("GUEST_DECODE")),
+        sha256: env!("SHA256_DECODE"),
+    },
+    Builtin {
         name: "dedupe",
         role: "transform",
         description: "drops records whose key or fields were seen a short time before",
         component: include_bytes!(env!("GUEST_DEDUPE")),
         sha256: env!("SHA256_DEDUPE"),
+    },
+    Builtin {
+        name: "encode",
+        role: "transform",
+        description: "converts JSON records to Avro, Protobuf or JSON Schema records",
+        component: include_bytes!(env!("GUEST_ENCODE")),
+        sha256: env!("SHA256_ENCODE"),
     },
     Builtin {
         name: "enrich",
@@ -143,11 +157,32 @@ pub static BUILTINS: [Builtin; 21] = [
         sha256: env!("SHA256_MASK"),
     },
     Builtin {
+        name: "mqtt",
+        role: "source or sink",
+        description: "subscribes and publishes to an MQTT broker",
+        component: include_bytes!(env!("GUEST_MQTT")),
+        sha256: env!("SHA256_MQTT"),
+    },
+    Builtin {
         name: "parse",
         role: "transform",
         description: "parses logfmt, syslog, and lines that match a regular expression into JSON",
         component: include_bytes!(env!("GUEST_PARSE")),
         sha256: env!("SHA256_PARSE"),
+    },
+    Builtin {
+        name: "postgres",
+        role: "sink",
+        description: "inserts, upserts and deletes rows in PostgreSQL, each record exactly once",
+        component: include_bytes!(env!("GUEST_POSTGRES")),
+        sha256: env!("SHA256_POSTGRES"),
+    },
+    Builtin {
+        name: "postgres-changes",
+        role: "source",
+        description: "produces the rows of PostgreSQL tables, and then each change",
+        component: include_bytes!(env!("GUEST_POSTGRES_CHANGES")),
+        sha256: env!("SHA256_POSTGRES_CHANGES"),
     },
     Builtin {
         name: "pseudonymize",
@@ -164,6 +199,13 @@ pub static BUILTINS: [Builtin; 21] = [
         sha256: env!("SHA256_REKEY"),
     },
     Builtin {
+        name: "s3",
+        role: "sink",
+        description: "writes records to an S3 bucket, as JSON lines or Parquet, each record exactly once",
+        component: include_bytes!(env!("GUEST_S3")),
+        sha256: env!("SHA256_S3"),
+    },
+    Builtin {
         name: "sample",
         role: "transform",
         description: "keeps a share of the records, or of their keys or fields",
@@ -176,6 +218,13 @@ pub static BUILTINS: [Builtin; 21] = [
         description: "lets at most so many records pass in a time, overall or for each key or fields",
         component: include_bytes!(env!("GUEST_THROTTLE")),
         sha256: env!("SHA256_THROTTLE"),
+    },
+    Builtin {
+        name: "validate",
+        role: "transform",
+        description: "refuses records that don't match the schema of their topic",
+        component: include_bytes!(env!("GUEST_VALIDATE")),
+        sha256: env!("SHA256_VALIDATE"),
     },
     Builtin {
         name: "webhook",

@@ -1,0 +1,1 @@
+//! Converts Avro, Protobuf and JSON Schema records to JSON.

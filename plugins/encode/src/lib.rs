@@ -1,0 +1,1 @@
+//! Converts JSON records to Avro, Protobuf or JSON Schema records.

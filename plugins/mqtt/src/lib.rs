@@ -1,0 +1,1 @@
+//! Subscribes and publishes to an MQTT broker.

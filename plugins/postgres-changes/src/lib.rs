@@ -1,0 +1,1 @@
+//! Produces the rows and changes of PostgreSQL tables.

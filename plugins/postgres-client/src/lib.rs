@@ -1,0 +1,1 @@
+//! The connection to PostgreSQL that its source and its sink share.

@@ -1,0 +1,1 @@
+//! Inserts, upserts and deletes rows in PostgreSQL.

@@ -1,0 +1,1 @@
+//! Writes records to an S3 bucket, as JSON lines or Parquet.

@@ -1,0 +1,1 @@
+//! Refuses records that do not match the schema of their topic.

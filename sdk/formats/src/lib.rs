@@ -1,0 +1,1 @@
+//! Avro, Protobuf and JSON Schema: schemas, their compatibility, and records as JSON.
