@@ -5,6 +5,7 @@ mod bindings;
 pub(crate) mod directories;
 mod http;
 pub mod run;
+pub(crate) mod schemas;
 pub mod state;
 mod typed;
 

@@ -7,7 +7,7 @@ use millstream_record::RecordIter;
 use crate::output::{Output, Packed, Sink, TypedOutput};
 use crate::record::{Batch, Message};
 use crate::state::{InstanceState, Records};
-use crate::{Error, Record, Result, Transform};
+use crate::{Error, Record, Result, Transform, registry};
 
 /// A transform without its type.
 pub(crate) trait Instance {
@@ -59,7 +59,7 @@ impl<T: Transform> Instance for Held<T> {
     fn batch(&mut self, batch: &Batch, records: Vec<u8>) -> Result<(Vec<u8>, Vec<Rejected>)> {
         let records = Rc::new(records);
         self.state.begin_call(|| Records::Packed(Rc::clone(&records)));
-        let done = self.packed(batch, &records);
+        let done = registry::in_batch(|| self.packed(batch, &records));
         self.state.end_call(done)
     }
 
@@ -70,7 +70,7 @@ impl<T: Transform> Instance for Held<T> {
     ) -> Result<(Vec<TypedOutput>, Vec<Rejected>)> {
         let messages = Rc::new(messages);
         self.state.begin_call(|| Records::Typed(Rc::clone(&messages)));
-        let done = self.typed(batch, &messages);
+        let done = registry::in_batch(|| self.typed(batch, &messages));
         self.state.end_call(done)
     }
 }

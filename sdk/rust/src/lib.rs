@@ -23,6 +23,7 @@
 //! - With configuration, take it as `config: &Config`, or write `#[transform] impl Transform for …`: see [`Transform`].
 //! - [`log`], [`metrics`] and, if it is granted, [`secret`] call the host.
 //! - Plugins that produce or consume by themselves are functions with `#[source]` or `#[sink]`: see [`run`].
+//! - [`registry`] reads Avro, Protobuf and JSON schemas from the cluster's schema registry.
 //! - [`schema`] derives a JSON Schema of the configuration, for editors.
 //! - [`units`] reads times like `30s` and sizes like `50MiB` from the configuration.
 //! - [`testing`] runs a transform with plain `cargo test`, without WebAssembly.
@@ -40,6 +41,7 @@ extern crate self as millstream_sdk;
 pub mod log;
 pub mod metrics;
 pub mod prelude;
+pub mod registry;
 pub mod run;
 pub mod schema;
 pub mod state;

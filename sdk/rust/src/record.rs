@@ -1,10 +1,12 @@
 //! An input record, read in place.
 
+use std::cell::OnceCell;
 use std::iter::FusedIterator;
 
 pub use millstream_record::Header;
 use serde::Deserialize;
 
+use crate::registry::Destinations;
 use crate::state::{Clock, Timer};
 use crate::{JsonObject, Result};
 
@@ -30,12 +32,14 @@ pub(crate) struct Batch {
     pub(crate) base_offset: i64,
     pub(crate) base_timestamp: i64,
     pub(crate) append_time: Option<i64>,
+    /// Set when the transform first asks for an output topic.
+    pub(crate) destinations: OnceCell<Destinations>,
 }
 
 /// An input record, borrowed from its batch.
 #[derive(Clone, Debug)]
 pub struct Record<'a> {
-    batch: &'a Batch,
+    pub(crate) batch: &'a Batch,
     pub(crate) index: u32,
     offset: i64,
     timestamp: i64,

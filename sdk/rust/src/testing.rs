@@ -24,6 +24,7 @@ pub use input::Input;
 pub use outcome::{Emitted, Outcome, Rejection};
 pub use runs::{RunDone, RunTest};
 
+pub use crate::registry::memory::Registry;
 pub use crate::run::memory::Files;
 
 use std::cell::RefCell;
@@ -148,6 +149,17 @@ impl<T: Transform> Harness<T> {
     pub fn topic(&mut self, topic: &str) -> &mut Self {
         topic.clone_into(&mut self.topic);
         self
+    }
+
+    /// Sets the stage's [output topic](crate::registry::output_topic). The first one is `output`.
+    pub fn output_topic(&mut self, topic: &str) -> &mut Self {
+        self.host.output_topic = Some(topic.to_owned());
+        self
+    }
+
+    /// Returns the schema registry that the transform reads, to add schemas to it.
+    pub fn registry(&mut self) -> &mut Registry {
+        &mut self.host.registry
     }
 
     /// Continues with another partition of the topic. The first one is 0. Each has its own state and timers.

@@ -26,6 +26,7 @@ impl<T: Transform> Guest for BatchGuest<T> {
             base_offset: info.base_offset,
             base_timestamp: info.base_timestamp,
             append_time: info.append_time,
+            ..Batch::default()
         };
         match with_instance(|instance| instance.batch(&batch, records)) {
             Ok((outputs, rejected)) => {

@@ -10,6 +10,8 @@ pub mod directory_user;
 #[rustfmt::skip]
 pub mod runner;
 #[rustfmt::skip]
+pub mod schema_user;
+#[rustfmt::skip]
 pub mod state;
 #[rustfmt::skip]
 pub mod transformer;

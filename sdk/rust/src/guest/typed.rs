@@ -28,6 +28,7 @@ impl<T: Transform> wit::Guest for TypedGuest<T> {
             base_offset: info.base_offset,
             base_timestamp: info.base_timestamp,
             append_time: info.append_time,
+            ..Batch::default()
         };
         let messages: Vec<_> = messages.into_iter().map(Message::from).collect();
         match with_instance(|instance| instance.messages(&batch, messages)) {

@@ -17,6 +17,7 @@ use super::directory::DirectoryResult;
 use super::http::{Request, Response};
 use super::{Message, Outgoing, Partition, SeekTo};
 use crate::expected::{FOUND, MISSING};
+use crate::registry::memory::Registry;
 use crate::{Error, Result};
 
 thread_local! {
@@ -59,6 +60,8 @@ pub(crate) struct Host {
     pub(crate) histograms: BTreeMap<String, Vec<f64>>,
     pub(crate) state: state::Partitions,
     pub(crate) server: Option<Server>,
+    pub(crate) registry: Registry,
+    pub(crate) output_topic: Option<String>,
     /// The number of waits after which the plugin is stopped.
     pub(crate) sleeps_left: u32,
     pub(crate) waits: Vec<Duration>,
@@ -81,7 +84,7 @@ pub(crate) fn with<T>(host: Host, work: impl FnOnce() -> T) -> (T, Host) {
     (done, HOST.take())
 }
 
-fn host<T>(call: impl FnOnce(&mut Host) -> Result<T>) -> Result<T> {
+pub(crate) fn host<T>(call: impl FnOnce(&mut Host) -> Result<T>) -> Result<T> {
     HOST.with_borrow_mut(call)
 }
 

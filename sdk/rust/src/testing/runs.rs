@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::registry::memory::Registry;
 use crate::run::directory::DirectoryResult;
 use crate::run::http::{Request, Response};
 use crate::run::memory::{self, Files, Host};
@@ -141,6 +142,13 @@ impl RunTest {
     #[must_use]
     pub fn http(mut self, server: impl FnMut(&Request) -> Result<Response> + 'static) -> Self {
         self.0.server = Some(Box::new(server));
+        self
+    }
+
+    /// Sets the schema registry that the plugin reads.
+    #[must_use]
+    pub fn registry(mut self, registry: Registry) -> Self {
+        self.0.registry = registry;
         self
     }
 
