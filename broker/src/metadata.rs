@@ -69,7 +69,7 @@ pub use image::{
     BrokerEpoch, BrokerImage, Document, MemberImage, MetadataImage, PartitionImage, Reassignment, Replicas,
     TopicImage, is_internal_topic,
 };
-pub use internal_topics::ManagedTopics;
+pub use internal_topics::{ManagedTopics, SCHEMAS_TOPIC};
 pub use level::{ClusterLevel, LEVEL_MAX};
 pub use moves::{Load, MoveGoal, MovePlan, PlanError, PlannedMove, plan_moves};
 pub use placement::{PlacementError, place, replication_factor};

@@ -39,7 +39,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
-pub use self::append::{AppendError, Appended};
+pub use self::append::{AppendError, Appended, CONDITIONAL_EPOCH};
 pub(crate) use self::append::{Inadmissible, Sent};
 use self::fetch_waiters::FetchWaiters;
 pub use self::fetch_waiters::{FetchWait, FetchWaiter};

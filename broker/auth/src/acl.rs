@@ -86,13 +86,14 @@ protocol_enum! {
         Secret = 65 "SECRET",
         File = 66 "FILE",
         Host = 67 "HOST",
+        Subject = 68 "SUBJECT",
     }
 }
 
 impl ResourceType {
     /// Returns false for the types that only the admin listener knows. Kafka's clients fail on entries of such a type.
     pub fn is_in_kafka(self) -> bool {
-        !matches!(self, Self::Pipeline | Self::Secret | Self::File | Self::Host)
+        !matches!(self, Self::Pipeline | Self::Secret | Self::File | Self::Host | Self::Subject)
     }
 }
 
@@ -170,6 +171,9 @@ impl Operation {
             ResourceType::DelegationToken => &[Self::Describe],
             ResourceType::User => &[Self::CreateTokens, Self::DescribeTokens],
             ResourceType::Pipeline => &[Self::Read, Self::Delete, Self::Alter, Self::Describe],
+            ResourceType::Subject => {
+                &[Self::Read, Self::Write, Self::Delete, Self::Describe, Self::AlterConfigs]
+            }
             ResourceType::File => &[Self::Read, Self::Write],
             ResourceType::Secret | ResourceType::Host => &[Self::Read],
         }
@@ -323,7 +327,7 @@ mod tests {
         assert_eq!(
             error,
             "\"table\" is not a known resource type; valid are TOPIC, GROUP, CLUSTER, TRANSACTIONAL_ID, \
-             DELEGATION_TOKEN, USER, PIPELINE, SECRET, FILE, HOST"
+             DELEGATION_TOKEN, USER, PIPELINE, SECRET, FILE, HOST, SUBJECT"
         );
         assert_eq!(Operation::from_code(12), Some(Operation::IdempotentWrite));
         assert_eq!(

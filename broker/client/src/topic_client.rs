@@ -79,6 +79,11 @@ impl TopicClient {
         &self.name
     }
 
+    /// Returns the id, which tells this topic from an earlier one with the same name.
+    pub fn id(&self) -> Uuid {
+        self.id
+    }
+
     /// Returns the number of partitions, which is at least 1.
     pub fn partitions(&self) -> i32 {
         self.partitions

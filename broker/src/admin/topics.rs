@@ -12,8 +12,8 @@ use crate::config::{ConfigError, TopicConfigs, topic_config, validate_topic_conf
 use crate::group::OFFSETS_TOPIC;
 use crate::ids::{BrokerId, TopicId, TopicName, TopicNameError};
 use crate::metadata::{
-    Command, ConfigResource, MetadataImage, PlacementError, ProposeError, Rejection, TopicImage,
-    replication_factor,
+    Command, ConfigResource, MetadataImage, PlacementError, ProposeError, Rejection, SCHEMAS_TOPIC,
+    TopicImage, replication_factor,
 };
 use crate::transaction::TRANSACTIONS_TOPIC;
 
@@ -191,6 +191,7 @@ impl Broker {
         let new = |name: &TopicName| match name.as_str() {
             OFFSETS_TOPIC => self.coordinated_topic(self.config.offsets_topic_num_partitions),
             TRANSACTIONS_TOPIC => self.coordinated_topic(self.config.transaction_state_log_num_partitions),
+            SCHEMAS_TOPIC => self.coordinated_topic(1),
             _ => NewTopic::default(),
         };
         let wanted = names.iter().map(|name| (name.as_str().to_owned(), new(name))).collect();

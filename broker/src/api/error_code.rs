@@ -42,6 +42,7 @@ pub(super) fn of_append(error: &AppendError) -> ErrorCode {
         // Clients retry after this code, and then the coordinator is asked again.
         AppendError::Unverified => ErrorCode::NOT_ENOUGH_REPLICAS,
         AppendError::OpenTransaction => ErrorCode::INVALID_TXN_STATE,
+        AppendError::OtherEnd => ErrorCode::OFFSET_OUT_OF_RANGE,
     }
 }
 

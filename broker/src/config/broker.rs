@@ -46,6 +46,8 @@ config_table! {
         "Address of the HTTP listener for pipelines, plugins, health and metrics.";
     admin_allowed_hosts: Option<Vec<String>>, "admin.allowed.hosts" = null, Valid::Any, Served, [],
         "Host names under which browsers may use admin.listener, such as that of a proxy; *.example.org stands for a whole domain. The names of the machine, of its listeners and in its certificate are always allowed.";
+    registry_listener: Option<HostPort>, "registry.listener" = null, Valid::Any, Served, [],
+        "Address of an HTTP listener that serves only the schema registry, at its root; Confluent's port is 8081. It has the TLS and the logins of admin.listener, which always serves the registry at /registry.";
     config_providers: String, "config.providers" = "", Valid::Any, Served, [],
         "Names of providers, separated by commas, whose variables are replaced in all values. config.providers.NAME.class is Kafka's FileConfigProvider, DirectoryConfigProvider or EnvVarConfigProvider.";
     insecure_listeners: bool, "insecure.listeners" = "false", Valid::Any, Served, [],

@@ -103,7 +103,8 @@ impl LocalLog {
                 AppendError::Invalid(_)
                 | AppendError::Producer(_)
                 | AppendError::Unverified
-                | AppendError::OpenTransaction,
+                | AppendError::OpenTransaction
+                | AppendError::OtherEnd,
             ) => unreachable!("the batch was built here, without a producer"),
         }
     }

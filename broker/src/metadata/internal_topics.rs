@@ -7,6 +7,9 @@ use super::image::{MetadataImage, TopicImage};
 use super::placement::{DEFAULT_REPLICATION_FACTOR, place};
 use crate::ids::TopicIdPartition;
 
+/// The topic of the schema registry. Clients may write it, so that it can be copied from another cluster.
+pub const SCHEMAS_TOPIC: &str = "_schemas";
+
 /// The topics to which the controller adds replicas by itself: the internal ones, and those in which the node stores
 /// its state. The function returns true for the names of the latter.
 #[derive(Debug, Clone, Copy)]
@@ -20,7 +23,7 @@ impl Default for ManagedTopics {
 
 impl ManagedTopics {
     pub fn contains(self, topic: &TopicImage) -> bool {
-        topic.is_internal() || (self.0)(topic.name.as_str())
+        topic.is_internal() || topic.name.as_str() == SCHEMAS_TOPIC || (self.0)(topic.name.as_str())
     }
 }
 

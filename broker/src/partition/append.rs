@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use millstream_record::RecordBatch;
 
 use super::leader::{Acks, Leader, ProduceDone};
 use super::validate::{InvalidBatch, Origin, ValidBatch, validate, validate_sent};
@@ -12,6 +13,10 @@ use crate::ids::Offset;
 use crate::log::batch::{BatchMeta, ProducerBatch};
 use crate::log::error::StorageError;
 use crate::log::producer_states::{ProducerCheck, ProducerCheckError};
+
+/// A batch with this leader epoch is appended only at its own base offset. So a writer that has read the whole log
+/// knows that no other record came in between. Kafka's clients send -1 or a real epoch, and leaders overwrite both.
+pub const CONDITIONAL_EPOCH: i32 = -27;
 
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
@@ -31,6 +36,8 @@ pub enum AppendError {
     /// The producer has an open transaction, and this batch is not part of it.
     #[error("the producer has an open transaction, and the batch is not part of it")]
     OpenTransaction,
+    #[error("the log does not end at the base offset of the conditional batch")]
+    OtherEnd,
 }
 
 /// Why a client must retry its batch, here or at another broker.
@@ -115,11 +122,19 @@ impl Partition {
     pub fn append(&self, bytes: Bytes, origin: Origin, acks: Acks) -> Result<Appended, AppendError> {
         let now_ms = self.clock.wall_ms();
         let config = self.config();
+        let condition = RecordBatch::split_first(&bytes).ok().and_then(|(batch, _)| {
+            (batch.partition_leader_epoch() == CONDITIONAL_EPOCH).then(|| Offset(batch.base_offset()))
+        });
         let batch = validate(bytes, &config, origin, now_ms)?;
         let mut state = self.state();
         let leader_epoch = state.leader_for(batch.meta.producer.as_ref(), now_ms)?.epoch();
         if matches!(origin, Origin::Coordinator(epoch) if epoch != leader_epoch) {
             return Err(AppendError::NotLeader);
+        }
+        if let Some(end) = condition
+            && state.leader()?.next_offset() != end
+        {
+            return Err(AppendError::OtherEnd);
         }
         if let (Some(producer), Origin::Client | Origin::Ingest) = (&batch.meta.producer, origin) {
             let checked = state.producers.check(producer, batch.meta.last_offset.0 as i32)?;

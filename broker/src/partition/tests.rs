@@ -28,6 +28,22 @@ pub(super) fn follow(partition: &Partition, offset: i64) -> Arc<ReadySlots> {
 }
 
 #[test]
+fn a_conditional_batch_is_appended_only_at_its_base_offset() {
+    let node = Node::start(1);
+    node.learn(&Cluster::new(&[&[1]], &[]));
+    let append_at = |offset| {
+        let builder = millstream_record::BatchBuilder::new(10_000).base_offset(offset);
+        let batch = node.batch_of(builder.partition_leader_epoch(CONDITIONAL_EPOCH), 2);
+        match node.partition(0).append(batch, Origin::Client, Acks::All) {
+            Ok(appended) => Some(appended.base_offset.0),
+            Err(AppendError::OtherEnd) => None,
+            Err(error) => panic!("{error}"),
+        }
+    };
+    assert_eq!([1, 0, 0, 3, 2].map(append_at), [None, Some(0), None, None, Some(2)]);
+}
+
+#[test]
 fn a_batch_that_too_few_replicas_had_waits_as_a_duplicate_when_it_is_retried() {
     let mut cluster = Cluster::new(&[&[1, 2]], &[("min.insync.replicas", "2")]);
     let mut node = Node::start(1);

@@ -9,7 +9,7 @@ use super::RunningBroker;
 use crate::admin::{DEFAULT, NewTopic, TopicError, stored_topic};
 use crate::config::{TopicConfigs, describe_topic};
 use crate::group::GroupId;
-use crate::metadata::{Rejection, ViewImage};
+use crate::metadata::{MetadataImage, Rejection, SCHEMAS_TOPIC, Unconfirmed, ViewImage};
 
 impl RunningBroker {
     /// Creates the topic unless it exists. Returns true if it did. `None` partitions stand for the number in the
@@ -32,6 +32,22 @@ impl RunningBroker {
                 // Another request was faster.
                 Err(TopicError::Exists(_)) => Ok(false),
                 Err(error) => Err(error),
+            }
+        })
+    }
+
+    /// Creates the topic of the schema registry like an internal topic, unless it exists.
+    pub fn ensure_schemas_topic(&self) -> BoxFuture<'_, Result<(), TopicError>> {
+        Box::pin(self.broker.create_coordinated_topic(SCHEMAS_TOPIC))
+    }
+
+    /// Returns an image with every topic that was created before this call. None if no controller confirms it.
+    pub fn current_image(&self) -> BoxFuture<'_, Option<Arc<MetadataImage>>> {
+        Box::pin(async move {
+            match self.broker.metadata.current_image().await {
+                Ok(image) => Some(image),
+                Err(Unconfirmed::OlderController) => Some(self.broker.metadata.image()),
+                Err(Unconfirmed::NoAnswer) => None,
             }
         })
     }

@@ -10,7 +10,10 @@ use super::acl::{AclRule, CLUSTER_NAME, Operation, ResourcePattern, ResourceType
 use super::authorizer::{AclIndex, Decision, Subject};
 use super::per_image::PerImage;
 use crate::config::BrokerConfig;
-use crate::metadata::MetadataImage;
+use crate::metadata::{MetadataImage, SCHEMAS_TOPIC};
+
+/// The principal of the node's schema registry. No access control entry keeps it from its topic.
+pub const REGISTRY_PRINCIPAL: &str = "Registry:schemas";
 
 /// The kind of document that holds the rules of a resource pattern. Its name is the pattern's hash.
 pub(crate) const ACL: &str = "acl";
@@ -48,6 +51,8 @@ pub enum Resource<'a> {
     File(&'a str),
     /// A scheme, a host and perhaps a port, as a plugin is granted them.
     Host(&'a str),
+    /// A subject of the schema registry.
+    Subject(&'a str),
 }
 
 impl<'a> Resource<'a> {
@@ -61,12 +66,13 @@ impl<'a> Resource<'a> {
             Self::Secret(_) => ResourceType::Secret,
             Self::File(_) => ResourceType::File,
             Self::Host(_) => ResourceType::Host,
+            Self::Subject(_) => ResourceType::Subject,
         }
     }
 
     fn name(self) -> &'a str {
         match self {
-            Self::Topic(name) | Self::Group(name) | Self::TransactionalId(name) => name,
+            Self::Topic(name) | Self::Group(name) | Self::TransactionalId(name) | Self::Subject(name) => name,
             Self::Pipeline(name) | Self::Secret(name) | Self::File(name) | Self::Host(name) => name,
             Self::Cluster => CLUSTER_NAME,
         }
@@ -109,9 +115,24 @@ impl Access {
         if !self.is_enabled || self.super_users.contains(subject.principal.as_str()) {
             return true;
         }
-        let decision =
-            self.index(image).decide(subject, operation, resource.resource_type(), resource.name());
+        let index = self.index(image);
+        let decision = match resource {
+            Resource::Subject(name) => decide_on_subject(&index, subject, operation, name),
+            _ => index.decide(subject, operation, resource.resource_type(), resource.name()),
+        };
+        let is_schemas = resource == Resource::Topic(SCHEMAS_TOPIC);
         let is_allowed = match decision {
+            _ if is_schemas && subject.is_internal && subject.principal.as_str() == REGISTRY_PRINCIPAL => {
+                true
+            }
+            // A client that changes this topic gets around the entries of all subjects. No wildcard allows that.
+            Decision::Allowed | Decision::NoEntry
+                if is_schemas && is_change(operation) && !subject.is_internal =>
+            {
+                let is_given = decision == Decision::Allowed || self.allows_without_entry;
+                index.names_topic(subject, operation, SCHEMAS_TOPIC)
+                    || (is_given && self.allows(image, subject, Operation::Alter, Resource::Cluster))
+            }
             Decision::Allowed => true,
             // The pipeline's file grants this, and the user who applied the file had the permission.
             Decision::NotAllowed | Decision::NoEntry if subject.is_internal => true,
@@ -146,7 +167,7 @@ impl Access {
     /// Returns true if everyone may use a resource of this type that no entry names. This never holds for pipelines and
     /// their grants: an operator who has closed the cluster with an entry does not expect that everyone can run code.
     fn is_free(&self, resource_type: ResourceType) -> bool {
-        self.allows_without_entry && resource_type.is_in_kafka()
+        self.allows_without_entry && (resource_type.is_in_kafka() || resource_type == ResourceType::Subject)
     }
 
     fn index(&self, image: &Arc<MetadataImage>) -> Arc<AclIndex> {
@@ -154,6 +175,31 @@ impl Access {
             let documents: Vec<_> = AclDocument::all(image).collect();
             AclIndex::new(documents.iter().map(|document| (&document.pattern, &document.rules[..])))
         })
+    }
+}
+
+fn is_change(operation: Operation) -> bool {
+    !matches!(operation, Operation::Read | Operation::Describe | Operation::DescribeConfigs)
+}
+
+/// Decides by the entries of a subject of the schema registry. `TOPIC-key` and `TOPIC-value` also have the entries
+/// that allow something on their topic. A client that may write may also read: serializers look their schema up.
+fn decide_on_subject(index: &AclIndex, client: Subject<'_>, operation: Operation, name: &str) -> Decision {
+    let own = index.decide(client, operation, ResourceType::Subject, name);
+    if matches!(own, Decision::Allowed | Decision::Denied) {
+        return own;
+    }
+    let decide = |resource_type, name| match index.decide(client, operation, resource_type, name) {
+        Decision::NotAllowed if operation == Operation::Read => {
+            index.decide(client, Operation::Write, resource_type, name)
+        }
+        decision => decision,
+    };
+    let topic = name.strip_suffix("-value").or_else(|| name.strip_suffix("-key"));
+    match (decide(ResourceType::Subject, name), topic.map(|topic| decide(ResourceType::Topic, topic))) {
+        (Decision::Allowed, _) | (_, Some(Decision::Allowed)) => Decision::Allowed,
+        (Decision::NoEntry, None | Some(Decision::NoEntry)) => Decision::NoEntry,
+        _ => Decision::NotAllowed,
     }
 }
 
@@ -180,6 +226,51 @@ mod tests {
             expected_version: None,
         };
         Arc::new(MetadataImage::default().after(&put).unwrap().0)
+    }
+
+    /// Checks alice's permission. Each entry is `PERMISSION OPERATION TYPE NAME`, and is for her.
+    #[track_caller]
+    fn check(entries: &[&str], operation: Operation, resource: Resource<'_>, expected: bool) {
+        let mut image = MetadataImage::default();
+        for entry in entries {
+            let words: Vec<&str> = entry.split(' ').collect();
+            let (resource_type, name) = (words[2].parse().unwrap(), words[3].to_owned());
+            let pattern = ResourcePattern { resource_type, pattern_type: PatternType::Literal, name };
+            let (permission, operation) = (words[0].parse().unwrap(), words[1].parse().unwrap());
+            let (principal, host) = ("User:alice".to_owned(), WILDCARD.to_owned());
+            let rules = vec![AclRule { principal, host, operation, permission }];
+            let bytes = serde_json::to_vec(&AclDocument { pattern, rules }).unwrap();
+            let (kind, name) = (ACL.to_owned(), (*entry).to_owned());
+            image =
+                image.after(&Command::PutDocument { kind, name, bytes, expected_version: None }).unwrap().0;
+        }
+        let config = BrokerConfig::from_flags(&[("authorizer.class.name", "StandardAuthorizer")]).unwrap();
+        let (principal, host) = (Principal::user("alice"), std::net::IpAddr::from([10, 0, 0, 7]));
+        let subject = Subject { principal: &principal, host, is_internal: false };
+        assert_eq!(Access::new(&config).allows(&Arc::new(image), subject, operation, resource), expected);
+    }
+
+    #[test]
+    fn a_subject_has_the_permissions_of_its_topic_unless_an_entry_denies_them() {
+        let value = Resource::Subject("orders-value");
+        check(&[], Operation::Read, value, false);
+        check(&["allow read topic orders"], Operation::Read, value, true);
+        check(&["allow read topic orders"], Operation::Write, value, false);
+        check(&["allow write topic orders"], Operation::Read, Resource::Subject("orders-key"), true);
+        check(&["allow all topic *"], Operation::Read, Resource::Subject("orders"), false);
+        check(&["allow write subject orders"], Operation::Read, Resource::Subject("orders"), true);
+        check(&["allow write topic orders", "deny write subject *"], Operation::Write, value, false);
+        check(&["allow write topic orders", "deny write subject *"], Operation::Read, value, true);
+    }
+
+    #[test]
+    fn no_wildcard_allows_changes_of_the_schemas_topic() {
+        let topic = Resource::Topic(SCHEMAS_TOPIC);
+        check(&["allow all topic *"], Operation::Read, topic, true);
+        check(&["allow all topic *"], Operation::Write, topic, false);
+        check(&["allow all topic *"], Operation::Delete, topic, false);
+        check(&["allow write topic _schemas"], Operation::Write, topic, true);
+        check(&["allow all topic *", "allow alter cluster kafka-cluster"], Operation::Write, topic, true);
     }
 
     /// Regression: with `allow.everyone.if.no.acl.found`, `allows_any` was true even if an entry is for all topics.

@@ -93,6 +93,12 @@ impl AclIndex {
         decision(entries.matching(name), subject, operation)
     }
 
+    /// Returns true if an entry with exactly the name of the topic allows the client to do this.
+    pub(super) fn names_topic(&self, subject: Subject<'_>, operation: Operation, topic: &str) -> bool {
+        let entries = self.types.get(&ResourceType::Topic).and_then(|entries| entries.literal.get(topic));
+        decision(entries.into_iter().flatten(), subject, operation) == Decision::Allowed
+    }
+
     /// Returns true if an entry allows the client to do this on at least one resource of this type. The resource need
     /// not exist.
     pub(super) fn allows_any(

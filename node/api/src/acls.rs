@@ -39,7 +39,7 @@ macro_rules! named {
 named! {
     ResourceType: Topic, Group, Cluster, TransactionalId,
         DelegationToken, User, Pipeline, Secret,
-        File, Host
+        File, Host, Subject
 }
 
 named! {

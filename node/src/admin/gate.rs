@@ -106,9 +106,14 @@ impl Caller {
                 | (Operation::Delete, Resource::Topic(_))
                 | (Operation::Describe, Resource::Pipeline(_)) => allows(operation, Resource::Cluster),
                 (Operation::Read, Resource::Pipeline(_)) => self.may(broker, Operation::Alter, resource),
-                (_, Resource::Pipeline(_) | Resource::Secret(_) | Resource::File(_) | Resource::Host(_)) => {
-                    self.is_administrator(broker)
-                }
+                (
+                    _,
+                    Resource::Pipeline(_)
+                    | Resource::Secret(_)
+                    | Resource::File(_)
+                    | Resource::Host(_)
+                    | Resource::Subject(_),
+                ) => self.is_administrator(broker),
                 _ => false,
             }
     }
@@ -189,6 +194,7 @@ fn resource_text(resource: Resource<'_>, is_named: bool) -> String {
         Resource::Secret(name) => ("secret", name),
         Resource::File(name) => ("file", name),
         Resource::Host(name) => ("host", name),
+        Resource::Subject(name) => ("subject", name),
     };
     if is_named { format!("{kind} {name}") } else { format!("a {kind} that it may not describe") }
 }

@@ -52,6 +52,10 @@ pub(super) struct ResourceArgs {
     #[arg(long, value_name = "URL")]
     host: Vec<String>,
 
+    /// A subject of the schema registry, or * for all; may be repeated
+    #[arg(long, value_name = "SUBJECT")]
+    subject: Vec<String>,
+
     /// `literal`: a name stands for itself. `prefixed`: it stands for all names that begin with it. Lists and removals
     /// also take `any` (both types) and `match` (all entries that apply to the name) [default: literal; any for lists]
     #[arg(long, value_name = "TYPE")]
@@ -117,6 +121,7 @@ impl ResourceArgs {
             (ResourceType::Secret, &self.secret),
             (ResourceType::File, &self.file),
             (ResourceType::Host, &self.host),
+            (ResourceType::Subject, &self.subject),
         ];
         let named = |(resource_type, names): (ResourceType, &Vec<String>)| {
             names.iter().map(|name| (resource_type, name.clone())).collect::<Vec<_>>()
@@ -195,7 +200,7 @@ pub(super) fn added(resources: &ResourceArgs, entries: &EntryArgs) -> Result<Vec
     let operations = entries.operations(resources.resources());
     if operations.is_empty() {
         return Err(usage(
-            "name at least one resource: --topic, --group, --cluster, --transactional-id, --pipeline, --secret, --file or --host",
+            "name at least one resource: --topic, --group, --cluster, --transactional-id, --subject, --pipeline, --secret, --file or --host",
         ));
     }
     let mut added = Vec::new();

@@ -11,6 +11,7 @@ import { html, useState } from '../../vendor/preact.js';
 const OPERATIONS = {
   TOPIC: ['READ', 'WRITE', 'DESCRIBE', 'CREATE', 'DELETE', 'ALTER', 'DESCRIBE_CONFIGS', 'ALTER_CONFIGS', 'ALL'],
   GROUP: ['READ', 'DESCRIBE', 'DELETE', 'DESCRIBE_CONFIGS', 'ALTER_CONFIGS', 'ALL'],
+  SUBJECT: ['READ', 'WRITE', 'DESCRIBE', 'DELETE', 'ALTER_CONFIGS', 'ALL'],
   PIPELINE: ['DESCRIBE', 'READ', 'ALTER', 'DELETE', 'ALL'],
   CLUSTER: [
     'DESCRIBE',
