@@ -1,0 +1,210 @@
+//! A parsed schema of any format, and the conversion of its records.
+
+use crate::error::{SchemaError, ValueError};
+use crate::format::Format;
+use crate::limits::{INCOMPATIBILITIES_MAX, SCHEMA_BYTES_MAX, SCHEMAS_BYTES_MAX};
+use crate::{avro, json, json_schema, protobuf};
+
+/// A valid schema, prepared to convert and to check records. Parse it once, and keep it by its id.
+///
+/// `message` is the path of a Protobuf message in its file, as [`Frame::split`](crate::Frame::split) and
+/// [`message_path`](Self::message_path) return it. An empty path is the first message. Other formats ignore it.
+///
+/// A conversion appends to `out`. After an error, `out` is as it was before.
+pub struct Schema(Parsed);
+
+enum Parsed {
+    Avro(avro::Schema),
+    Protobuf(protobuf::Schema),
+    Json(json_schema::Schema),
+}
+
+impl Schema {
+    /// Parses a schema. `references` has the name and the text of each schema that it refers to, also through
+    /// others, in any order. The text of Protobuf is a `.proto` file, or a `FileDescriptorProto` in base64.
+    pub fn parse(format: Format, text: &str, references: &[(String, String)]) -> Result<Self, SchemaError> {
+        let text = checked(text, references)?;
+        Ok(Self(match format {
+            Format::Avro => Parsed::Avro(avro::Schema::parse(text, references)?),
+            Format::Protobuf => Parsed::Protobuf(protobuf::Schema::parse(text, references)?),
+            Format::Json => Parsed::Json(json_schema::Schema::parse(text, references)?),
+        }))
+    }
+
+    #[must_use]
+    pub fn format(&self) -> Format {
+        match &self.0 {
+            Parsed::Avro(_) => Format::Avro,
+            Parsed::Protobuf(_) => Format::Protobuf,
+            Parsed::Json(_) => Format::Json,
+        }
+    }
+
+    /// Returns the text that a registry stores and shows: JSON without blanks, or a `.proto` file. It keeps all
+    /// attributes in their order, and leaves out the referenced schemas.
+    #[must_use]
+    pub fn text(&self) -> String {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.text(),
+            Parsed::Protobuf(schema) => schema.text(),
+            Parsed::Json(schema) => schema.text(),
+        }
+    }
+
+    /// Returns a text that is equal for all spellings of one schema. It is a schema itself, and keeps defaults and
+    /// other attributes.
+    #[must_use]
+    pub fn normal_form(&self) -> String {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.normal_form(),
+            Parsed::Protobuf(schema) => schema.normal_form(),
+            Parsed::Json(schema) => schema.normal_form(),
+        }
+    }
+
+    /// Returns a Protobuf schema as a `FileDescriptorProto` in base64, for `format=serialized`.
+    #[must_use]
+    pub fn serialized(&self) -> Option<String> {
+        match &self.0 {
+            Parsed::Protobuf(schema) => Some(schema.serialized()),
+            Parsed::Avro(_) | Parsed::Json(_) => None,
+        }
+    }
+
+    /// Returns the reasons why a reader with this schema can't read all records that were written with `writer`.
+    /// They call the two schemas "the reader" and "the writer". The list is empty if it can.
+    ///
+    /// BACKWARD is `new.incompatibilities(&old)`, and FORWARD is `old.incompatibilities(&new)`.
+    #[must_use]
+    pub fn incompatibilities(&self, writer: &Self) -> Vec<String> {
+        let mut reasons = match (&self.0, &writer.0) {
+            (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.incompatibilities(writer),
+            (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => reader.incompatibilities(writer),
+            (Parsed::Json(reader), Parsed::Json(writer)) => reader.incompatibilities(writer),
+            _ => vec![format!("the reader is {}, but the writer is {}", self.format(), writer.format())],
+        };
+        reasons.truncate(INCOMPATIBILITIES_MAX);
+        reasons
+    }
+
+    /// Returns the path of the Protobuf message with this name, or of the first message without a name.
+    pub fn message_path(&self, name: Option<&str>) -> Result<Vec<u32>, SchemaError> {
+        match (&self.0, name) {
+            (Parsed::Protobuf(schema), name) => schema.message_path(name),
+            (_, None) => Ok(Vec::new()),
+            (_, Some(name)) => Err(SchemaError::new(format!(
+                "the schema is {}, so it has no message {name}: only Protobuf has messages",
+                self.format()
+            ))),
+        }
+    }
+
+    /// Returns the full name of the Protobuf message at a path.
+    #[must_use]
+    pub fn message_name(&self, message: &[u32]) -> Option<String> {
+        match &self.0 {
+            Parsed::Protobuf(schema) => schema.message_name(message),
+            Parsed::Avro(_) | Parsed::Json(_) => None,
+        }
+    }
+
+    /// Converts a payload to JSON. A payload of JSON Schema only has to be JSON.
+    pub fn decode(&self, message: &[u32], payload: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
+        all_or_nothing(out, |out| match &self.0 {
+            Parsed::Avro(schema) => schema.decode(payload, out),
+            Parsed::Protobuf(schema) => schema.decode(message, payload, out),
+            Parsed::Json(_) => copy_json(payload, out),
+        })
+    }
+
+    /// Converts JSON to a payload, without its prefix. It refuses a value that it would have to round or to drop.
+    pub fn encode(&self, message: &[u32], json: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
+        let json = json::without_bom(json);
+        all_or_nothing(out, |out| match &self.0 {
+            Parsed::Avro(schema) => schema.encode(json, out),
+            Parsed::Protobuf(schema) => schema.encode(message, json, out),
+            Parsed::Json(schema) => schema.validate(json).map(|()| out.extend_from_slice(json)),
+        })
+    }
+
+    /// Checks that a payload matches the schema.
+    pub fn validate(&self, message: &[u32], payload: &[u8]) -> Result<(), ValueError> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.validate(payload),
+            Parsed::Protobuf(schema) => schema.validate(message, payload),
+            Parsed::Json(schema) => schema.validate(json::without_bom(payload)),
+        }
+    }
+}
+
+/// A schema that only decodes. A plugin that uses it in place of [`Schema`] has no validator of JSON Schema.
+pub struct Decoder(Decoding);
+
+enum Decoding {
+    Avro(avro::Schema),
+    Protobuf(protobuf::Schema),
+    Json,
+}
+
+impl Decoder {
+    /// Takes the same arguments as [`Schema::parse`].
+    pub fn parse(format: Format, text: &str, references: &[(String, String)]) -> Result<Self, SchemaError> {
+        let text = checked(text, references)?;
+        Ok(Self(match format {
+            Format::Avro => Decoding::Avro(avro::Schema::parse(text, references)?),
+            Format::Protobuf => Decoding::Protobuf(protobuf::Schema::parse(text, references)?),
+            Format::Json => Decoding::Json,
+        }))
+    }
+
+    #[must_use]
+    pub fn format(&self) -> Format {
+        match &self.0 {
+            Decoding::Avro(_) => Format::Avro,
+            Decoding::Protobuf(_) => Format::Protobuf,
+            Decoding::Json => Format::Json,
+        }
+    }
+
+    /// Does the same as [`Schema::decode`].
+    pub fn decode(&self, message: &[u32], payload: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
+        all_or_nothing(out, |out| match &self.0 {
+            Decoding::Avro(schema) => schema.decode(payload, out),
+            Decoding::Protobuf(schema) => schema.decode(message, payload, out),
+            Decoding::Json => copy_json(payload, out),
+        })
+    }
+}
+
+/// Checks the sizes, and returns the text without a byte order mark.
+fn checked<'t>(text: &'t str, references: &[(String, String)]) -> Result<&'t str, SchemaError> {
+    if text.len() > SCHEMA_BYTES_MAX {
+        return Err(SchemaError::new(format!(
+            "the schema has {} bytes, and the limit is {SCHEMA_BYTES_MAX}: move some types to referenced schemas",
+            text.len()
+        )));
+    }
+    let bytes = text.len() + references.iter().map(|(_, text)| text.len()).sum::<usize>();
+    if bytes > SCHEMAS_BYTES_MAX {
+        return Err(SchemaError::new(format!(
+            "the schema and its references have {bytes} bytes, and the limit is {SCHEMAS_BYTES_MAX}: \
+             refer to fewer schemas"
+        )));
+    }
+    Ok(text.strip_prefix('\u{feff}').unwrap_or(text))
+}
+
+fn copy_json(payload: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
+    let payload = json::without_bom(payload);
+    json::Document::read(payload)?;
+    out.extend_from_slice(payload);
+    Ok(())
+}
+
+fn all_or_nothing(
+    out: &mut Vec<u8>,
+    write: impl FnOnce(&mut Vec<u8>) -> Result<(), ValueError>,
+) -> Result<(), ValueError> {
+    let start = out.len();
+    write(out).inspect_err(|_| out.truncate(start))
+}
