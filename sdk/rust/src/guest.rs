@@ -2,11 +2,13 @@
 
 mod batch;
 mod bindings;
+pub mod connector;
 pub(crate) mod directories;
 mod http;
 pub mod run;
 pub(crate) mod schemas;
 pub mod state;
+pub(crate) mod tcp;
 mod typed;
 
 pub use batch::{BatchGuest, export_batch};

@@ -104,8 +104,12 @@ macro_rules! __export_typed {
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __export_run {
-    ($config:ty, $run:expr) => {
+    ($config:ty, $run:expr $(, $check:expr, $stop_warning:expr)?) => {
         const _: fn(&$config) -> $crate::Result<()> = $run;
+        $(
+            const _: fn(&$config) -> Option<$crate::run::connector::Check> = $check;
+            const _: fn(&$config) -> Option<String> = $stop_warning;
+        )?
     };
 }
 

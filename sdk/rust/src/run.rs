@@ -23,12 +23,14 @@
 //! polled and not committed are delivered again. After an [`Error::Retry`](crate::Error::Retry), the host runs the
 //! plugin again later, in a new instance. After any other error, the plugin stays stopped until the cause is fixed.
 
+pub mod connector;
 pub mod directory;
 mod file;
 pub mod http;
 mod outgoing;
 mod sink;
 mod source;
+pub mod tcp;
 
 #[cfg(not(target_family = "wasm"))]
 pub(crate) mod memory;

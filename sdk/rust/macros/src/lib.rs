@@ -1,5 +1,6 @@
 //! The macros of `millstream-sdk`.
 
+mod run;
 mod schema;
 
 use proc_macro::TokenStream;
@@ -8,6 +9,8 @@ use quote::{format_ident, quote};
 use syn::ext::IdentExt;
 use syn::spanned::Spanned;
 use syn::{Error, FnArg, Ident, Item, ItemFn, ItemImpl, Pat, Type};
+
+use run::{config_type, expand_run};
 
 /// Exports a function or an `impl Transform` as the crate's plugin.
 ///
@@ -25,6 +28,8 @@ pub fn transform(arguments: TokenStream, item: TokenStream) -> TokenStream {
 
 /// Exports a function that consumes records as the crate's plugin: `#[sink] fn name(sink: &mut Sink) -> Result<()>`. A
 /// second parameter, `config: &Config`, is the pipeline's configuration.
+///
+/// The arguments `check = FUNCTION` and `stop_warning = FUNCTION` are described in `millstream_sdk::run::connector`.
 #[proc_macro_attribute]
 pub fn sink(arguments: TokenStream, item: TokenStream) -> TokenStream {
     expand_run("Sink", &arguments.into(), item.into()).unwrap_or_else(Error::into_compile_error).into()
@@ -32,6 +37,9 @@ pub fn sink(arguments: TokenStream, item: TokenStream) -> TokenStream {
 
 /// Exports a function that produces records as the crate's plugin: `#[source] fn name(source: &mut Source) ->
 /// Result<()>`. A second parameter, `config: &Config`, is the pipeline's configuration.
+///
+/// The arguments `check = FUNCTION` and `stop_warning = FUNCTION` are described in `millstream_sdk::run::connector`. With
+/// `sink = FUNCTION`, the plugin may also be used under `sinks:`, where that function runs with the same `Config`.
 #[proc_macro_attribute]
 pub fn source(arguments: TokenStream, item: TokenStream) -> TokenStream {
     expand_run("Source", &arguments.into(), item.into()).unwrap_or_else(Error::into_compile_error).into()
@@ -41,45 +49,6 @@ pub fn source(arguments: TokenStream, item: TokenStream) -> TokenStream {
 #[proc_macro_derive(ConfigSchema, attributes(schema, serde))]
 pub fn config_schema(item: TokenStream) -> TokenStream {
     syn::parse(item).and_then(|input| schema::expand(&input)).unwrap_or_else(Error::into_compile_error).into()
-}
-
-/// `handle` is the type that the function gets from the host.
-fn expand_run(handle: &str, arguments: &Tokens, item: Tokens) -> Result<Tokens, Error> {
-    let (attribute, handle) = (handle.to_lowercase(), Ident::new(handle, Span::call_site()));
-    if !arguments.is_empty() {
-        return Err(Error::new(arguments.span(), format!("#[{attribute}] takes no arguments")));
-    }
-    let whole = item.span();
-    let Item::Fn(function) = syn::parse2(item)? else {
-        return Err(Error::new(whole, format!("#[{attribute}] goes on a function")));
-    };
-    let signature = &function.sig;
-    if let Some(asyncness) = signature.asyncness {
-        return Err(Error::new(
-            asyncness.span(),
-            format!("a {attribute} is not async: its calls wait by themselves"),
-        ));
-    }
-    let name = &signature.ident;
-    let inputs: Vec<_> = signature.inputs.iter().collect();
-    let (config, argument) = match inputs[..] {
-        [_] => (quote!(::millstream_sdk::NoConfig), None),
-        [_, config] => (config_type(config)?, Some(quote!(, config))),
-        _ => {
-            let expected =
-                format!("expected `({attribute}: &mut {handle})`, with `config: &Config` if it has any");
-            return Err(Error::new(signature.inputs.span(), expected));
-        }
-    };
-    let unused = if argument.is_some() { quote!(config) } else { quote!(_) };
-    Ok(quote! {
-        #function
-
-        ::millstream_sdk::__publish_schema!(#config);
-        ::millstream_sdk::__export_run!(#config, |#unused: &#config| {
-            #name(&mut ::millstream_sdk::#handle::__new() #argument)
-        });
-    })
 }
 
 fn expand(arguments: &Tokens, item: Tokens) -> Result<Tokens, Error> {
@@ -217,19 +186,6 @@ fn opened_parameter(parameter: &FnArg) -> Result<Option<(String, Type)>, Error> 
     match typed.pat.as_ref() {
         Pat::Ident(name) => Ok(Some((name.ident.unraw().to_string(), (*reference.elem).clone()))),
         other => Err(Error::new(other.span(), "this needs a name, which is the name of the store")),
-    }
-}
-
-fn config_type(argument: &FnArg) -> Result<Tokens, Error> {
-    match argument {
-        FnArg::Typed(argument) => match argument.ty.as_ref() {
-            Type::Reference(reference) if reference.mutability.is_none() => {
-                let config = &reference.elem;
-                Ok(quote!(#config))
-            }
-            other => Err(Error::new(other.span(), "the configuration is taken as `&Config`")),
-        },
-        FnArg::Receiver(receiver) => Err(Error::new(receiver.span(), "a transform function has no `self`")),
     }
 }
 

@@ -6,6 +6,8 @@
 #[rustfmt::skip]
 pub mod batch_transformer;
 #[rustfmt::skip]
+pub mod connector;
+#[rustfmt::skip]
 pub mod directory_user;
 #[rustfmt::skip]
 pub mod runner;
@@ -13,5 +15,7 @@ pub mod runner;
 pub mod schema_user;
 #[rustfmt::skip]
 pub mod state;
+#[rustfmt::skip]
+pub mod tcp_user;
 #[rustfmt::skip]
 pub mod transformer;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 pub use super::bindings::runner as bindings;
-pub(crate) use super::directories;
 pub(crate) use super::http::http;
+pub(crate) use super::{connector, directories, tcp};
 pub use bindings::export_run_world;
 pub use bindings::exports::millstream::plugin::run::{Guest, RunError};
 pub(crate) use bindings::millstream::plugin::files::File;
@@ -17,7 +17,7 @@ use crate::{Error, Result};
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __export_run {
-    ($config:ty, $run:expr) => {
+    ($config:ty, $run:expr $(, $check:expr, $stop_warning:expr)?) => {
         const _: () = {
             struct Plugin;
 
@@ -40,6 +40,23 @@ macro_rules! __export_run {
             }
 
     $crate::guest::run::export_run_world!(Plugin with_types_in $crate::guest::run::bindings);
+
+            $(
+                impl $crate::guest::connector::Guest for Plugin {
+                    fn check() -> Option<Vec<$crate::guest::connector::Finding>> {
+                        let found = CONFIG.with_borrow(|config| config.as_ref().and_then($check));
+                        found.map($crate::guest::connector::findings)
+                    }
+
+                    fn stop_warning() -> Option<String> {
+                        CONFIG.with_borrow(|config| config.as_ref().and_then($stop_warning))
+                    }
+                }
+
+                $crate::guest::connector::export_connector_world!(
+                    Plugin with_types_in $crate::guest::connector::bindings
+                );
+            )?
         };
     };
 }

@@ -1,9 +1,11 @@
 //! The host of tests, with topics in memory, for each thread. Polls return the messages that the test has added. After
 //! them, the plugin is stopped.
 
+pub(crate) mod connector;
 pub(crate) mod directories;
 mod files;
 pub(crate) mod state;
+pub(crate) mod tcp;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -13,6 +15,7 @@ use std::time::Duration;
 pub(crate) use files::File;
 pub use files::Files;
 
+use super::connector::Figure;
 use super::directory::DirectoryResult;
 use super::http::{Request, Response};
 use super::{Message, Outgoing, Partition, SeekTo};
@@ -65,6 +68,12 @@ pub(crate) struct Host {
     /// The number of waits after which the plugin is stopped.
     pub(crate) sleeps_left: u32,
     pub(crate) waits: Vec<Duration>,
+    /// The number of TCP reads without data after which the plugin is stopped; none if there is no limit.
+    pub(crate) idle_reads_left: Option<u32>,
+    pub(crate) is_sink: bool,
+    /// The number of times that the sink's offsets were reset, from which its progress keys are made.
+    pub(crate) resets: u16,
+    pub(crate) status: Option<(String, Vec<Figure>)>,
 }
 
 /// Notes a report of an [`Expected`](crate::Expected). Returns false if the line is an ordinary log line.

@@ -112,6 +112,16 @@ impl Sink {
         host::committed(partition)
     }
 
+    /// Returns the key under which to store a partition's offset in another system, for a sink that skips the records
+    /// below that offset. Call it after each poll, for the partitions of its records. Returns `None` if another member
+    /// owns the partition by now.
+    ///
+    /// The key has 16 hexadecimal digits. It is the same for all members and after a crash. It changes when the group's
+    /// offset is reset, and when the group or the topic is deleted: then nothing is stored under it, and nothing is skipped.
+    pub fn progress_key(&mut self, partition: &Partition) -> Result<Option<String>> {
+        host::connector::progress_key(partition)
+    }
+
     /// Rejects a record that was polled and is not committed. The pipeline's `on_error` decides whether it goes to the
     /// dead letter topic, is skipped, or stops the sink. In the first two cases, continue with the next record, and
     /// commit.

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::registry::memory::Registry;
+use crate::run::connector::{Check, Figure};
 use crate::run::directory::DirectoryResult;
 use crate::run::http::{Request, Response};
 use crate::run::memory::{self, Files, Host};
@@ -52,6 +53,8 @@ pub struct RunDone {
     pub histograms: BTreeMap<String, Vec<f64>>,
     /// The times for which the plugin has asked to sleep, in their order.
     pub waits: Vec<Duration>,
+    /// The text and the figures of the last status that the plugin has set.
+    pub status: Option<(String, Vec<Figure>)>,
     committed: BTreeMap<Partition, i64>,
     rejected: BTreeMap<(Partition, i64), String>,
 }
@@ -152,8 +155,28 @@ impl RunTest {
         self
     }
 
+    /// Stops the plugin after this many TCP reads have found no data.
+    #[must_use]
+    pub fn idle_reads(mut self, count: u32) -> Self {
+        self.0.idle_reads_left = Some(count);
+        self
+    }
+
+    /// Gives the sink other [progress keys](Sink::progress_key), as a reset of its offsets does.
+    #[must_use]
+    pub fn reset(mut self) -> Self {
+        self.0.resets += 1;
+        self
+    }
+
+    /// Runs a plugin's check of its connection.
+    pub fn check(self, check: impl FnOnce(&mut Check) -> Result<()>) -> Check {
+        memory::with(self.0, || Check::run(check)).0
+    }
+
     /// Runs a consumer plugin.
-    pub fn sink(self, run: impl FnOnce(&mut Sink) -> Result<()>) -> RunDone {
+    pub fn sink(mut self, run: impl FnOnce(&mut Sink) -> Result<()>) -> RunDone {
+        self.0.is_sink = true;
         self.done(|| run(&mut Sink(())), false)
     }
 
@@ -174,13 +197,25 @@ impl RunTest {
             gauges,
             histograms,
             waits,
+            status,
             ..
         } = host;
         if writes_rest {
             written.append(&mut sent);
         }
         let result = if result == Err(Error::Stopping) { Ok(()) } else { result };
-        RunDone { result, written, position, counters, gauges, histograms, waits, committed, rejected }
+        RunDone {
+            result,
+            written,
+            position,
+            counters,
+            gauges,
+            histograms,
+            waits,
+            status,
+            committed,
+            rejected,
+        }
     }
 }
 
