@@ -1,0 +1,100 @@
+"""A node of $MILLSTREAM for tests, on free loopback ports and in a temporary directory."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+from typing import Any
+
+from checks import eventually
+from servers import free_port
+
+
+class Node:
+    """Use it with `with`. `settings` are keys of the node's configuration, like `plugin.http.ca.file`."""
+
+    def __init__(self, settings: dict[str, str] | None = None) -> None:
+        self.program = os.environ["MILLSTREAM"]
+        self.directory = Path(tempfile.mkdtemp(prefix="node-"))
+        (self.directory / "secrets").mkdir(mode=0o700)
+        self.settings = {"plugin.secrets.dir": str(self.directory / "secrets")} | (settings or {})
+        self.bootstrap = f"127.0.0.1:{free_port()}"
+        self.admin = f"127.0.0.1:{free_port()}"
+        self.process: subprocess.Popen[bytes] | None = None
+
+    def __enter__(self) -> "Node":
+        try:
+            self.start()
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.kill()
+        shutil.rmtree(self.directory)
+
+    def start(self) -> None:
+        """Starts the node, on the same ports each time, and waits until it is ready."""
+        listeners = ["--listen", self.bootstrap, "--admin", self.admin, "--inter-broker", "127.0.0.1:0"]
+        command = [self.program, "up", "--data-dir", str(self.directory / "data"), *listeners]
+        names = {f"MILLSTREAM_CONFIG_{key.upper().replace('.', '_')}": value for key, value in self.settings.items()}
+        output = self.directory / "output"
+        with output.open("wb") as out, (self.directory / "log").open("ab") as log:
+            process = self.process = subprocess.Popen(command, stdout=out, stderr=log, env=os.environ | names)
+
+        def is_ready() -> bool:
+            assert process.poll() is None, f"the node has ended:\n{self.log()[-3000:]}"
+            return bool(re.search("^ready", output.read_text(), re.MULTILINE))
+
+        eventually(is_ready, "the node starts")
+
+    def stop(self) -> None:
+        assert self.process
+        self.process.terminate()
+        assert self.process.wait(120) == 0
+
+    def kill(self) -> None:
+        if self.process:
+            self.process.kill()
+            self.process.wait()
+
+    def log(self) -> str:
+        return (self.directory / "log").read_text(errors="replace")
+
+    def secret(self, name: str, value: str) -> None:
+        path = self.directory / "secrets" / name
+        path.touch(mode=0o600)
+        path.write_text(value)
+
+    def attempt(self, *arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
+        """Runs a command of `millstream` against this node. It may fail."""
+        environment = os.environ | {"MILLSTREAM_ADMIN": self.admin, "MILLSTREAM_BOOTSTRAP": self.bootstrap}
+        command = [self.program, *arguments]
+        return subprocess.run(command, input=stdin, capture_output=True, text=True, env=environment, timeout=600)
+
+    def run(self, *arguments: str, stdin: str = "") -> str:
+        """Runs a command that must succeed, and returns its output."""
+        done = self.attempt(*arguments, stdin=stdin)
+        assert done.returncode == 0, f"millstream {' '.join(arguments)}:\n{done.stdout}{done.stderr}"
+        return done.stdout
+
+    def write(self, pipeline: dict[str, Any]) -> str:
+        """Writes a pipeline file, and returns its path. JSON is YAML."""
+        path = self.directory / f"{pipeline['pipeline']}.yaml"
+        path.write_text(json.dumps(pipeline, ensure_ascii=False, indent=1))
+        return str(path)
+
+    def apply(self, pipeline: dict[str, Any]) -> None:
+        self.run("apply", "--update-topics", self.write(pipeline))
+
+    def status(self) -> dict[str, Any]:
+        return dict(json.loads(self.run("status", "--json")))
+
+    def records(self, topic: str) -> list[tuple[str, str]]:
+        """Returns the committed keys and values of a topic of JSON, in order within each partition. Null is empty."""
+        lines = self.run("consume", "-t", topic, "--from", "beginning", "--until-end", "-f", r"%k\t%v\n")
+        return [(key, value) for key, _, value in (line.partition("\t") for line in lines.split("\n")[:-1])]

@@ -1,0 +1,137 @@
+"""Installs and starts the servers of tests, each on a free loopback port and in a temporary directory."""
+
+import contextlib
+import json
+import os
+import pwd
+import shutil
+import signal
+import socket
+import subprocess
+import tempfile
+from decimal import Decimal
+from pathlib import Path
+from typing import Any
+
+from checks import eventually
+
+
+def free_port() -> int:
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        return int(probe.getsockname()[1])
+
+
+def apt_install(*packages: str) -> None:
+    sudo = [] if os.getuid() == 0 else ["sudo"]
+    subprocess.run([*sudo, "apt-get", "update", "-qq"], check=True)
+    install = ["env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "-y", "-qq", "--no-install-recommends"]
+    subprocess.run([*sudo, *install, *packages], check=True, stdout=subprocess.DEVNULL)
+
+
+def postgres_programs() -> Path:
+    """Returns $POSTGRES_BIN, or the directory of Debian's newest PostgreSQL."""
+    if named := os.environ.get("POSTGRES_BIN"):
+        return Path(named)
+    root = Path("/usr/lib/postgresql")
+    if not any(root.glob("*/bin/initdb")):
+        apt_install("postgresql")
+    return max(root.glob("*/bin/initdb"), key=lambda path: float(path.parts[-3])).parent
+
+
+class Postgres:
+    """A server with wal_level=logical. Over TCP, the superuser `postgres` needs PASSWORD. Use it with `with`."""
+
+    PASSWORD = "the 'password' of tests"
+
+    def __init__(self, **settings: str) -> None:
+        self.programs = postgres_programs()
+        self.port = free_port()
+        self.settings = {"wal_level": "logical", "max_replication_slots": "40", "max_wal_senders": "40"} | settings
+        self.directory = Path(tempfile.mkdtemp(prefix="postgres-"))
+        self.data = self.directory / "data"
+        self.process: subprocess.Popen[bytes] | None = None
+        # PostgreSQL refuses to run as root.
+        self.owner: dict[str, Any] = {"cwd": self.directory}
+        if os.getuid() == 0:
+            nobody = pwd.getpwnam("nobody")
+            os.chown(self.directory, nobody.pw_uid, nobody.pw_gid)
+            self.owner |= {"user": nobody.pw_uid, "group": nobody.pw_gid, "extra_groups": []}
+
+    def __enter__(self) -> "Postgres":
+        options = ["-U", "postgres", "-E", "UTF8", "--locale=C", "--auth-local=trust", "--auth-host=scram-sha-256"]
+        try:
+            initdb = [self.programs / "initdb", "--no-sync", "-D", self.data, *options]
+            subprocess.run(initdb, check=True, stdout=subprocess.DEVNULL, **self.owner)
+            self.start()
+            self.sql(f"ALTER USER postgres PASSWORD $${self.PASSWORD}$$")
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.kill()
+        shutil.rmtree(self.directory)
+
+    def start(self) -> None:
+        """Starts the server, on the same port each time, and waits until it takes queries."""
+        place = {"listen_addresses": "127.0.0.1", "port": self.port, "unix_socket_directories": self.directory}
+        options = [f"--{name}={value}" for name, value in (place | self.settings).items()]
+
+        def is_ready() -> bool:
+            # A start fails while processes of a killed server are still ending.
+            if self.process is None or self.process.poll() is not None:
+                with (self.directory / "log").open("ab") as log:
+                    command = [self.programs / "postgres", "-D", self.data, *options]
+                    self.process = subprocess.Popen(command, stdout=log, stderr=log, **self.owner)
+            return subprocess.run([*self.client("pg_isready"), "-q"]).returncode == 0
+
+        eventually(is_ready, "PostgreSQL starts")
+
+    def stop(self) -> None:
+        """Shuts the server down, as `pg_ctl stop` does."""
+        assert self.process
+        self.process.send_signal(signal.SIGINT)
+        self.process.wait(120)
+
+    def signal_all(self, number: int) -> None:
+        """Sends a signal to the server and to each of its processes. SIGSTOP makes it hang, until SIGCONT."""
+        if self.process is None or self.process.poll() is not None:
+            return
+        # The server starts no further process meanwhile.
+        self.process.send_signal(signal.SIGSTOP)
+        children = subprocess.run(["pgrep", "-P", str(self.process.pid)], capture_output=True).stdout.split()
+        for pid in [*map(int, children), self.process.pid]:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, number)
+
+    def kill(self) -> None:
+        self.signal_all(signal.SIGKILL)
+        if self.process:
+            self.process.wait()
+
+    def client(self, program: str) -> list[str]:
+        """Returns the start of a command for psql, pgbench or the like."""
+        return [str(self.programs / program), "-h", str(self.directory), "-p", str(self.port), "-U", "postgres"]
+
+    def sql(self, statements: str, database: str = "postgres") -> str:
+        """Runs statements, each in its own transaction. Returns a line for each row, with `|` between values."""
+        command = [*self.client("psql"), "-XqAt", "-v", "ON_ERROR_STOP=1", "-d", database]
+        environment = os.environ | {"PGCLIENTENCODING": "UTF8"}
+        done = subprocess.run(command, input=statements.encode(), capture_output=True, env=environment)
+        assert done.returncode == 0, done.stderr.decode()
+        return done.stdout.decode().removesuffix("\n")
+
+    def rows(self, query: str, database: str = "postgres") -> list[dict[str, Any]]:
+        """Returns the rows of a query as `to_jsonb` writes them. Fractions are Decimal."""
+        lines = self.sql(f"SELECT to_jsonb(found) FROM ({query}) found", database)
+        return [json.loads(line, parse_float=Decimal) for line in lines.split("\n") if line]
+
+    def connection(self, database: str = "postgres") -> dict[str, Any]:
+        """Returns a plugin's `connection`. The node needs the secret `postgres` with PASSWORD."""
+        address = {"host": "127.0.0.1", "port": self.port}
+        return address | {"database": database, "user": "postgres", "password": {"secret": "postgres"}}
+
+    def grants(self) -> dict[str, Any]:
+        return {"tcp": [f"127.0.0.1:{self.port}"], "secrets": ["postgres"]}
