@@ -1,1 +1,31 @@
 //! The connection to PostgreSQL that its source and its sink share.
+//!
+//! All values travel as text. Each session has the same settings, so the text of a value does not depend on the
+//! settings of the server, the database or the user.
+
+mod connection;
+mod failure;
+mod form;
+mod login;
+mod row;
+mod settings;
+mod wire;
+
+pub use connection::{Connection, Data};
+pub use failure::{Failure, Kind, Result};
+pub use form::{Form, Types};
+pub use postgres_protocol::escape::escape_identifier as identifier;
+pub use row::{Reader, Row};
+pub use settings::Settings;
+
+/// Stands for a large value that an UPDATE has not changed, and that PostgreSQL therefore does not send. The text is
+/// the same as Debezium's.
+pub const UNAVAILABLE: &str = "__debezium_unavailable_value";
+
+/// The header that names the table, as `SCHEMA.TABLE`, in records whose value does not.
+pub const TABLE_HEADER: &str = "postgres.table";
+
+/// Quotes a text as a constant of SQL. A statement with a zero byte is refused when it is sent.
+pub fn literal(text: &str) -> String {
+    postgres_protocol::escape::escape_literal(text)
+}
