@@ -38,7 +38,7 @@ const TABLE: &[(&str, &str, &str)] = &[
         "broker/auth broker/log broker/base broker/wire sdk/record sdk/units",
         "clap openraft openssl redb tokio",
     ),
-    ("broker/registry", "broker/client runtime/port sdk/formats sdk/record", "openssl tokio"),
+    ("broker/registry", "broker/client broker/wire runtime/port sdk/formats sdk/record", "openssl tokio"),
     ("broker/client", "broker/auth broker/wire runtime/port sdk/record", "openssl tokio"),
     ("broker/auth", "broker/base", "openssl tokio"),
     ("broker/log", "broker/base sdk/record", "redb tokio"),

@@ -1,0 +1,82 @@
+//! Decodes the path and the query of a request.
+
+use crate::error::RegistryError;
+
+/// The prefix of a subject in the default context, which is the only one.
+const DEFAULT_CONTEXT: &str = ":.:";
+
+pub(super) struct Query(Vec<(String, String)>);
+
+impl Query {
+    pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.0.iter().filter(move |(of, _)| of == name).map(|(_, value)| value.as_str())
+    }
+
+    pub(super) fn get<'a>(&'a self, name: &'a str) -> Option<&'a str> {
+        self.all(name).next().filter(|value| !value.is_empty())
+    }
+
+    /// Python writes `True`. A name without a value counts as false, as in Confluent's registry.
+    pub(super) fn flag(&self, name: &str) -> bool {
+        self.get(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+
+    /// Returns the beginning of the subjects that a list selects. `:*:` stands for all contexts.
+    pub(super) fn subject_prefix(&self) -> &str {
+        let prefix = self.get("subjectPrefix").unwrap_or_default();
+        prefix.strip_prefix(":*:").or_else(|| prefix.strip_prefix(DEFAULT_CONTEXT)).unwrap_or(prefix)
+    }
+
+    /// Returns the items that `offset` and `limit` select. A negative limit stands for none.
+    pub(super) fn page<T>(&self, items: impl IntoIterator<Item = T>) -> Result<Vec<T>, RegistryError> {
+        let number = |name: &str| match self.get(name).map(str::parse::<i64>).transpose() {
+            Ok(number) => Ok(number.and_then(|number| usize::try_from(number).ok())),
+            Err(_) => Err(RegistryError::BadRequest(format!("{name} must be a whole number"))),
+        };
+        let (offset, limit) = (number("offset")?.unwrap_or(0), number("limit")?.unwrap_or(usize::MAX));
+        Ok(items.into_iter().skip(offset).take(limit).collect())
+    }
+}
+
+/// Returns the segments of the path, and the query.
+pub(super) fn parse(target: &str) -> Result<(Vec<String>, Query), RegistryError> {
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    let mut segments = Vec::new();
+    for segment in path.trim_matches('/').split_terminator('/') {
+        let segment = decoded(segment)?;
+        segments.push(segment.strip_prefix(DEFAULT_CONTEXT).map_or_else(|| segment.clone(), str::to_owned));
+    }
+    if segments.len() > 2 && segments[..2] == ["contexts", "."] {
+        segments.drain(..2);
+    }
+    // `/config/:.:` is the configuration of the default context.
+    segments.pop_if(|last| last.is_empty());
+    let mut pairs = Vec::new();
+    for pair in query.replace('+', " ").split_terminator('&') {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        pairs.push((decoded(name)?, decoded(value)?));
+    }
+    Ok((segments, Query(pairs)))
+}
+
+/// Returns None for the latest version.
+pub(super) fn version_number(text: &str) -> Result<Option<i32>, RegistryError> {
+    match text.trim().parse() {
+        Ok(-1) => Ok(None),
+        Ok(number @ 1..) => Ok(Some(number)),
+        _ if text.eq_ignore_ascii_case("latest") => Ok(None),
+        _ => Err(RegistryError::InvalidVersion(text.to_owned())),
+    }
+}
+
+fn decoded(text: &str) -> Result<String, RegistryError> {
+    let invalid = || RegistryError::BadRequest("the URL has an invalid percent escape".to_owned());
+    let mut parts = text.split('%');
+    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
+    for part in parts {
+        let (hex, rest) = part.split_at_checked(2).filter(|_| !part.starts_with('+')).ok_or_else(invalid)?;
+        bytes.push(u8::from_str_radix(hex, 16).map_err(|_| invalid())?);
+        bytes.extend(rest.as_bytes());
+    }
+    String::from_utf8(bytes).map_err(|_| invalid())
+}
