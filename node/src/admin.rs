@@ -37,6 +37,7 @@ mod pipeline_access;
 mod pipeline_file;
 mod plan;
 mod records;
+mod registry;
 mod route;
 mod server;
 mod session;
@@ -136,7 +137,7 @@ fn pipeline_routes() -> Routes {
         .merge(limits::routes())
 }
 
-fn router(node: AdminParts, gate: Gate, guard: Guard) -> Router {
+fn router(node: AdminParts, gate: Arc<Gate>, guard: Guard) -> Router {
     let routes = match node.broker {
         Host::Broker(_) => routes(),
         Host::Worker { .. } => pipeline_routes().merge(broker_routes().refused(
@@ -144,8 +145,11 @@ fn router(node: AdminParts, gate: Gate, guard: Guard) -> Router {
              `millstream status`",
         )),
     };
+    let mut routes = routes.behind(&gate);
+    if node.broker.own().is_some() {
+        routes = routes.nest_service(registry::ROOT, registry::router(node.clone(), gate));
+    }
     routes
-        .behind(&Arc::new(gate))
         .fallback(|| async { failed(StatusCode::NOT_FOUND, "there is no such path") })
         .method_not_allowed_fallback(|| async {
             failed(StatusCode::METHOD_NOT_ALLOWED, "this path does not take this method")

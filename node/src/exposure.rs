@@ -29,6 +29,7 @@ pub(super) fn check(
     clients: &[TcpListener],
     brokers: &TcpListener,
     admin: SocketAddr,
+    registry: Option<SocketAddr>,
 ) -> Result<(), OpenListener> {
     if config.insecure_listeners {
         return Ok(());
@@ -37,7 +38,8 @@ pub(super) fn check(
         bound.local_addr().map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |address| address.ip())
     };
     let clients: Vec<IpAddr> = clients.iter().map(ip).collect();
-    let mut open = find(config, &clients, ip(brokers), admin.ip()).into_iter();
+    let mut open =
+        find(config, &clients, ip(brokers), admin.ip()).into_iter().chain(open_registry(config, registry));
     if is_member_dir(&config.data_dir) && !config.data_dir.join(SECURITY_DIR).exists() {
         for OpenListener { setting, .. } in open {
             tracing::warn!(
@@ -72,6 +74,18 @@ fn find(config: &BrokerConfig, clients: &[IpAddr], brokers: IpAddr, admin: IpAdd
         open.push(OpenListener { setting: format!("admin.listener={address}"), flag: "--admin", address });
     }
     open
+}
+
+/// The registry's own listener has the protocol of the admin listener.
+fn open_registry(config: &BrokerConfig, bound: Option<SocketAddr>) -> Option<OpenListener> {
+    let address = config.registry_listener.as_ref()?.to_string();
+    let is_open =
+        !bound?.ip().to_canonical().is_loopback() && config.admin_protocol() == SecurityProtocol::Plaintext;
+    is_open.then(|| OpenListener {
+        setting: format!("registry.listener={address}"),
+        flag: "--registry",
+        address,
+    })
 }
 
 /// Warns if a listener has a host name for others, but listens on loopback only.
@@ -125,6 +139,16 @@ mod tests {
         check(&listeners, &["10.0.0.1"; 3], "127.0.0.1", &["listeners=SSL://a:3"]);
         let certificates = [listeners[0], ("ssl.client.auth", "required")];
         check(&certificates, &["10.0.0.1"; 3], "127.0.0.1", &[]);
+    }
+
+    #[test]
+    fn the_listener_of_the_registry_needs_the_security_of_the_admin_listener() {
+        let is_open = |map, bound: &str| {
+            let settings = [("registry.listener", "b:2"), ("listener.security.protocol.map", map)];
+            open_registry(&BrokerConfig::from_flags(&settings).unwrap(), bound.parse().ok()).is_some()
+        };
+        assert!(is_open("A:SSL", "10.0.0.1:2"));
+        assert!(!is_open("A:SSL", "127.0.0.1:2") && !is_open("ADMIN:SASL_SSL", "10.0.0.1:2"));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use futures_util::future::BoxFuture;
 use millstream_broker::hooks::{BatchHooks, IngestBinding, PeerRequests, TopicRules, UrlFetcher, View};
-use millstream_broker::metadata::{ManagedTopics, MetadataImage, TopicImage, ViewImage};
+use millstream_broker::metadata::{ManagedTopics, MetadataImage, SCHEMAS_TOPIC, TopicImage, ViewImage};
 use millstream_pipelines::{
     Bindings, BrokerQuery, ClusterQueries, Plugins, is_node_topic, use_of_topic, written_topics,
 };
@@ -48,9 +48,10 @@ impl TopicRules for NodeHooks {
         written_topics(&snapshot_of(Arc::new(image.clone())))
     }
 
-    /// A stage that reads its changelog up to an old end continues with old state.
+    /// A stage that reads its changelog up to an old end continues with old state, and the schema registry would
+    /// miss an acknowledged change.
     fn needs_current_end(&self, topic: &str) -> bool {
-        topic.starts_with(CHANGELOG_PREFIX)
+        topic.starts_with(CHANGELOG_PREFIX) || topic == SCHEMAS_TOPIC
     }
 }
 

@@ -23,6 +23,7 @@ mod inline_hooks;
 mod metrics;
 mod open_files;
 mod ports;
+mod registry;
 mod sampler;
 #[cfg(test)]
 mod tests;
@@ -160,7 +161,7 @@ impl Node {
         let (mut registry, process) = (metrics::registry(), ProcessMetrics::new());
         let mut admin = serve_admin(&config, &mut registry, starting.clone(), &tasks).await?;
         admin.owner = owner;
-        exposure::check(&config, &clients, &brokers, admin.address)?;
+        exposure::check(&config, &clients, &brokers, admin.address, admin.registry_address())?;
         let clock = millstream_runtime::clock::SystemClock::shared();
         let node_config = NodeConfig::new(&config).with_file(file);
         let signatures = signature_policy(&node_config);
@@ -178,7 +179,7 @@ impl Node {
         let broker =
             RunningBroker::start(config, time, Hooks::of(hooks.clone()), &mut registry, listeners, &starting);
         let broker = Arc::new(broker.await?);
-        let backend = Arc::new(BrokerBackend(Arc::clone(&broker)));
+        let (backend, schemas) = (Arc::new(BrokerBackend(Arc::clone(&broker))), registry::open(&broker));
         let environment = environment.with_link_check(file_links::check(&broker));
         let connector = Arc::new(NodeConnector::new(Arc::clone(&broker), node_id, tasks.clone()));
         let (stop, stop_reading) = (CancellationToken::new(), CancellationToken::new());
@@ -210,7 +211,7 @@ impl Node {
             tasks,
             stop,
         };
-        let parts = Parts::start(broker, &dependencies, metrics, &hooks, &admin, watch_dir);
+        let parts = Parts::start(broker, &dependencies, metrics, schemas, &hooks, &admin, watch_dir);
         let Dependencies { runtime, tasks, stop, .. } = dependencies;
         Ok(Self { parts, runtime, admin, tasks, stop, stop_reading })
     }
@@ -223,6 +224,11 @@ impl Node {
     /// Returns the address of the admin listener.
     pub fn admin_address(&self) -> SocketAddr {
         self.admin.address
+    }
+
+    /// Returns the address of `registry.listener`, if it is set.
+    pub fn registry_address(&self) -> Option<SocketAddr> {
+        self.admin.registry_address()
     }
 
     /// Returns the URL of the admin listener.
@@ -248,6 +254,7 @@ impl Parts {
         broker: Arc<RunningBroker>,
         dependencies: &Dependencies,
         metrics: Arc<NodeMetrics>,
+        schemas: Arc<millstream_registry::Registry>,
         hooks: &NodeHooks,
         admin: &AdminListener,
         watch_dir: Option<PathBuf>,
@@ -255,7 +262,7 @@ impl Parts {
         let services = Services::new(dependencies);
         hooks.queries.set(Arc::downgrade(&services.queries)).expect("it is set here");
         services.remove_unused();
-        let served = AdminParts::new(Host::Broker(Arc::clone(&broker)), &services, metrics);
+        let served = AdminParts::new(Host::Broker(Arc::clone(&broker)), &services, metrics, schemas);
         admin.serve_node(served.clone());
         services.spawn_tasks(dependencies, watch_dir);
         sampler::spawn(Some(Arc::clone(&broker)), &services.queries, dependencies);
@@ -282,10 +289,14 @@ async fn serve_admin(
 ) -> Result<AdminListener, NodeError> {
     let address = config.admin_listener.to_string();
     let listener = bind(&address, "--admin").await?;
+    let of_registry = match &config.registry_listener {
+        Some(address) => Some(bind(&address.to_string(), "--registry").await?),
+        None => None,
+    };
     let security = AdminSecurity::open(config, SystemClock::shared()).map_err(StartError::from)?;
     let certified = certificate_names(&config.of_listener(BrokerConfig::ADMIN_LISTENER));
     let names = OwnNames::new(config, certified);
-    let served = AdminListener::serve(listener, security, names, registry, starting, tasks);
+    let served = AdminListener::serve(listener, of_registry, security, names, registry, starting, tasks);
     served.map_err(|source| NodeError::Bind { address, flag: "--admin", source })
 }
 

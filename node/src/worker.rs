@@ -196,8 +196,9 @@ fn serve(
     backend.answer_with(&services.queries);
     services.remove_unused();
     let connector = Arc::clone(&dependencies.connector);
+    let schemas = crate::registry::open_to_read(Arc::clone(&connector));
     let host = Host::Worker { backend: Arc::clone(backend), bootstrap, connector };
-    admin.serve_node(AdminParts::new(host, &services, metrics));
+    admin.serve_node(AdminParts::new(host, &services, metrics, schemas));
     services.spawn_tasks(dependencies, None);
     crate::sampler::spawn(None, &services.queries, dependencies);
     if let Some(owner) = admin.owner.clone() {

@@ -48,6 +48,10 @@ pub(crate) struct UpArgs {
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) admin: Option<String>,
 
+    /// Also serve the schema registry on an address of its own, like 127.0.0.1:8081. It is always at /registry of --admin
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) registry: Option<String>,
+
     /// Address for other brokers [default: the host of --listen, and its port + 100]
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) inter_broker: Option<String>,
@@ -97,6 +101,9 @@ struct ReadyDocument<'a> {
     ready: bool,
     kafka: String,
     admin: String,
+    /// The address of `registry.listener`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    registry: Option<String>,
     console: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     security: Option<LoginDocument<'a>>,
@@ -174,12 +181,16 @@ async fn report(
             ready: true,
             kafka: kafka.to_string(),
             admin: node.admin_address().to_string(),
+            registry: node.registry_address().map(|address| address.to_string()),
             console,
             security: login.as_ref().map(FirstLogin::document),
         })?;
     } else {
         output.line(format_args!("ready: Kafka clients on {kafka}, admin on {}", node.admin_url()))?;
         output.line(format_args!("console: {console}"))?;
+        if let Some(address) = node.registry_address() {
+            output.line(format_args!("schema registry: {scheme}://{address}"))?;
+        }
         login.as_ref().map_or(Ok(()), |login| login.show(output))?;
     }
     output.flush()?;

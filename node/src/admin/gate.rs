@@ -313,6 +313,19 @@ impl Gate {
     }
 }
 
+/// Passes a request on if its client is logged in. The handler checks the permissions, and writes the audit log.
+pub(super) async fn log_in_only(State(gate): State<Arc<Gate>>, mut request: Request, next: Next) -> Response {
+    let peer = request.extensions().get::<Peer>().cloned().expect("the server adds it to each request");
+    let authorization = request.headers_mut().remove(header::AUTHORIZATION);
+    match gate.log_in(Needs::Login, &peer, authorization).await {
+        Ok(login) => {
+            request.extensions_mut().insert(Caller { login, address: peer.address });
+            next.run(request).await
+        }
+        Err(error) => gate.refuse(&peer, &request, &error),
+    }
+}
+
 /// Passes a request on if its client may send it.
 pub(super) async fn check(
     State((gate, route)): State<(Arc<Gate>, Route)>,

@@ -23,7 +23,7 @@ use super::gate::Gate;
 use super::guard::{Guard, refuse_foreign_pages};
 use super::parts::AdminParts;
 use super::server::{self, Serving};
-use super::{OwnNames, Owner, console, failed, is_alive, router};
+use super::{OwnNames, Owner, console, failed, is_alive, registry, router};
 
 /// Stops when it is dropped. Open requests have a moment to end.
 pub(crate) struct AdminListener {
@@ -33,12 +33,15 @@ pub(crate) struct AdminListener {
     /// Set if `millstream run` has started the node.
     pub(crate) owner: Option<Owner>,
     router: watch::Sender<Router>,
+    /// The address and the router of `registry.listener`, which has the same security.
+    registry: Option<(SocketAddr, watch::Sender<Router>)>,
     _stop: DropGuard,
 }
 
 impl AdminListener {
     pub(crate) fn serve(
         listener: TcpListener,
+        of_registry: Option<TcpListener>,
         security: AdminSecurity,
         names: OwnNames,
         registry: &mut Registry,
@@ -49,11 +52,19 @@ impl AdminListener {
         let (security, audit) = (Arc::new(security), Arc::new(Audit::new(registry)));
         let guard = Guard { listener: address.ip(), names: Arc::new(names), audit: Arc::clone(&audit) };
         let starting = (security.protocol() == SecurityProtocol::Plaintext).then_some(starting);
-        let (router, current) = watch::channel(while_starting(starting, guard.clone()));
-        let stop = CancellationToken::new();
+        let not_yet = while_starting(starting, guard.clone());
+        let (router, current) = watch::channel(not_yet.clone());
+        let (stop, mut registry) = (CancellationToken::new(), None);
+        if let Some(listener) = of_registry {
+            let not_yet = not_yet.layer(middleware::map_response(registry::with_error_code));
+            let (router, current) = watch::channel(not_yet);
+            registry = Some((listener.local_addr()?, router));
+            let serving = Serving::new(current, Arc::clone(&security), Arc::clone(&audit), stop.clone());
+            tasks.spawn(server::serve(listener, serving));
+        }
         let serving = Serving::new(current, Arc::clone(&security), audit, stop.clone());
         tasks.spawn(server::serve(listener, serving));
-        Ok(Self { address, security, guard, owner: None, router, _stop: stop.drop_guard() })
+        Ok(Self { address, security, guard, owner: None, router, registry, _stop: stop.drop_guard() })
     }
 
     /// Serves all routes once the node has started.
@@ -61,12 +72,24 @@ impl AdminListener {
         if let Some(broker) = node.broker.own() {
             broker.watch_certificate(&self.security);
         }
-        let gate = Gate::new(node.clone(), Arc::clone(&self.security), Arc::clone(&self.guard.audit));
+        let gate =
+            Arc::new(Gate::new(node.clone(), Arc::clone(&self.security), Arc::clone(&self.guard.audit)));
+        if let Some((address, router)) = &self.registry {
+            let guard = Guard { listener: address.ip(), ..self.guard.clone() };
+            let routes = registry::router(node.clone(), Arc::clone(&gate))
+                .layer(middleware::from_fn_with_state(guard, refuse_foreign_pages))
+                .layer(middleware::map_response(registry::with_error_code));
+            router.send_modify(|current| *current = routes);
+        }
         let mut routes = router(node.clone(), gate, self.guard.clone());
         if let Some(owner) = &self.owner {
             routes = owner.protect(routes, node);
         }
         self.router.send_modify(|current| *current = routes);
+    }
+
+    pub(crate) fn registry_address(&self) -> Option<SocketAddr> {
+        self.registry.as_ref().map(|(address, _)| *address)
     }
 
     /// Returns the URL of the listener.

@@ -13,6 +13,7 @@ impl OwnNames {
     pub(crate) fn new(config: &BrokerConfig, more: Vec<String>) -> Self {
         let listeners = config.listeners.iter().chain(config.advertised()).map(|listener| &listener.address);
         let addresses = listeners.chain([&config.admin_listener]).chain(&config.inter_broker_listener);
+        let addresses = addresses.chain(&config.registry_listener);
         let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
         let allowed = config.admin_allowed_hosts.iter().flatten().cloned();
         let hosts =

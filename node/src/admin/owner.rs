@@ -59,6 +59,7 @@ impl Owner {
             | ["v1", "topics", _]
             | ["v1", "topics", _, "records" | "settings" | "partitions"]
             | ["v1", "group", "reset"]
+            | ["registry", ..]
             | ["v1", "dead-letters", _, "replay"] => has_broker,
             ["v1", "pipelines", _, "pause" | "resume" | "flush" | "reset"]
             | ["v1", "pipelines", _, "stages", _, "pause" | "resume" | "flush" | "reset"] => true,

@@ -9,6 +9,7 @@ use millstream_pipelines::backend::{Documents as _, Peers as _, Snapshot};
 use millstream_pipelines::{
     ClusterQueries, Deployments, KafkaBackend, Limits, Pipelines, Sandbox, Services, Uploads,
 };
+use millstream_registry::Registry;
 
 use super::records::RecordPermits;
 use crate::broker_backend::snapshot_of;
@@ -74,10 +75,16 @@ pub struct AdminParts {
     pub(super) sandbox: Arc<Sandbox>,
     pub(super) records: Arc<RecordPermits>,
     pub(crate) metrics: Arc<NodeMetrics>,
+    pub registry: Arc<Registry>,
 }
 
 impl AdminParts {
-    pub(crate) fn new(broker: Host, services: &Services, metrics: Arc<NodeMetrics>) -> Self {
+    pub(crate) fn new(
+        broker: Host,
+        services: &Services,
+        metrics: Arc<NodeMetrics>,
+        registry: Arc<Registry>,
+    ) -> Self {
         let Services { uploads, pipelines, deployments, queries, limits, sandbox } = services.clone();
         Self {
             broker,
@@ -89,6 +96,7 @@ impl AdminParts {
             sandbox,
             records: Arc::default(),
             metrics,
+            registry,
         }
     }
 

@@ -109,7 +109,7 @@ pub(super) fn unknown_topic(name: &str) -> Refused {
 fn kind_of(snapshot: &Snapshot, name: &str) -> TopicKind {
     if is_node_topic(name) {
         TopicKind::State
-    } else if name.starts_with(INTERNAL_PREFIX) {
+    } else if name.starts_with(INTERNAL_PREFIX) || name == millstream_registry::TOPIC {
         TopicKind::Internal
     } else if snapshot.topic(name).is_none() && snapshot.partition_count(name).is_some() {
         TopicKind::View

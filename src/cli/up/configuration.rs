@@ -100,6 +100,9 @@ fn flags(args: &UpArgs) -> Vec<(&'static str, String)> {
     if let Some(listen) = &args.listen {
         flags.push(("listeners", listen.clone()));
     }
+    if let Some(registry) = &args.registry {
+        flags.push(("registry.listener", registry.clone()));
+    }
     if let Some(admin) = &args.admin {
         flags.push(("admin.listener", admin.clone()));
     }

@@ -54,6 +54,7 @@ struct Broker {
     data_dir: PathBuf,
     kafka: Listener,
     admin: HostPort,
+    registry: Option<HostPort>,
     inter_broker: HostPort,
     /// The address that the broker advertises to clients, if it is configured.
     advertised: Option<Listener>,
@@ -78,6 +79,7 @@ impl Broker {
             data_dir: broker_dir(&config.data_dir, id),
             kafka: listener(&config.listeners[0])?,
             admin: above(&config.admin_listener)?,
+            registry: config.registry_listener.as_ref().map(above).transpose()?,
             inter_broker: above(&config.inter_broker())?,
             advertised: match &config.advertised_listeners {
                 Some(advertised) if advertised[0].address.port != 0 => Some(listener(&advertised[0])?),
@@ -104,6 +106,9 @@ impl Broker {
         };
         command.arg("--listen").arg(listen).arg("--admin").arg(self.admin.to_string());
         command.arg("--inter-broker").arg(self.inter_broker.to_string());
+        if let Some(address) = &self.registry {
+            command.arg("--registry").arg(address.to_string());
+        }
         if let Some(member) = join {
             command.arg("--join").arg(member.to_string());
         }
@@ -144,7 +149,9 @@ async fn check_ports(brokers: &[Broker]) -> Result<(), Failure> {
             (&broker.admin, "--admin"),
             (&broker.inter_broker, "--inter-broker"),
         ];
-        for (address, flag) in addresses {
+        for (address, flag) in
+            addresses.into_iter().chain(broker.registry.iter().map(|of| (of, "--registry")))
+        {
             let failed = |error: NodeError| Failure::Node(format!("broker {}: {}", broker.id, chain(&error)));
             bound.push(millstream_node::bind(&address.to_string(), flag).await.map_err(failed)?);
         }
@@ -316,7 +323,12 @@ impl LocalCluster<'_> {
         };
         if output.json() {
             let security = login.as_ref().map(FirstLogin::document);
-            output.document(&ReadyDocument { ready: true, kafka, admin, console, security })?;
+
+            let registry = self.brokers[0]
+                .registry
+                .is_some()
+                .then(|| join(&|of| of.registry.iter().map(ToString::to_string).collect()));
+            output.document(&ReadyDocument { ready: true, kafka, admin, registry, console, security })?;
         } else {
             output.line(format_args!("ready: {brokers}, Kafka clients on {kafka}, admin on {admin}"))?;
             output.line(format_args!("console: {console}"))?;
@@ -349,6 +361,7 @@ mod tests {
             data_dir: None,
             listen: None,
             admin: None,
+            registry: None,
             inter_broker: None,
             node_id: None,
             brokers: Some(3),

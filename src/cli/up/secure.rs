@@ -366,6 +366,7 @@ fn names(config: &BrokerConfig) -> Vec<String> {
         .iter()
         .flat_map(|listener| [&listener.address, config.advertised_address(listener)])
         .chain([&config.admin_listener])
+        .chain(&config.registry_listener)
         .map(|address| address.host.clone());
     let of_machine = ["localhost", "127.0.0.1", "::1"].map(str::to_owned).into_iter().chain(machine_name());
     let is_any = |host: &str| host.is_empty() || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified());
