@@ -1,1 +1,54 @@
-//! Produces the rows and changes of PostgreSQL tables.
+//! Produces the rows of PostgreSQL tables, and then each change, from a replication slot with `pgoutput`.
+//!
+//! **Invariant:** at each saved position, the records so far add up to the content of the tables at one place in the WAL,
+//! restricted to the rows that the snapshot has reached. The snapshot reads a table in the order of its key. To continue
+//! it, or to read a table that was added later, the source:
+//!
+//! 1. opens a transaction that sees the database at a new place in the WAL, through a temporary slot;
+//! 2. produces the changes up to that place, but only those of rows that it has reached;
+//! 3. reads the other rows in that transaction.
+//!
+//! So each row appears once, and each later change of it once. The slot is never confirmed beyond the saved position.
+//! If it is beyond it, somebody else has moved it, and the source stops.
+
+mod capture;
+mod changes;
+mod check;
+mod config;
+mod json;
+mod layout;
+mod lookup;
+mod outbox;
+mod pgoutput;
+mod position;
+mod publication;
+mod replication;
+mod slot;
+mod snapshot;
+mod stream;
+mod table;
+
+use millstream_sdk::prelude::*;
+
+use capture::Capture;
+use check::check;
+use config::Config;
+
+#[source(check = check, stop_warning = stop_warning)]
+fn postgres_changes(source: &mut Source, config: &Config) -> Result<()> {
+    let mut capture = Capture::start(source, config)?;
+    snapshot::read(&mut capture)?;
+    stream::follow(&mut capture, None)
+}
+
+fn stop_warning(config: &Config) -> Option<String> {
+    let (slot, address) = (config.slot(), config.connection.address());
+    let publication = match config.publication {
+        Some(_) => String::new(),
+        None => format!(" DROP PUBLICATION \"{slot}\";"),
+    };
+    Some(format!(
+        "while the source does not run, PostgreSQL at {address} keeps all WAL for its replication slot, which can fill \
+         the disk. If the source will not run again: SELECT pg_drop_replication_slot('{slot}');{publication}"
+    ))
+}

@@ -1,0 +1,222 @@
+//! The state of a run: its start from the saved position, and the checks that nothing was changed behind its back.
+
+use std::collections::BTreeSet;
+
+use millstream_sdk::prelude::*;
+use millstream_sdk::run::connector::{self, Figure};
+use postgres_client::{Connection, Failure, Types};
+
+use crate::config::Config;
+use crate::outbox::Outbox;
+use crate::position::{Lsn, Position, Progress, READ_AGAIN, RESET, Read};
+use crate::publication::Publication;
+use crate::replication::Replication;
+use crate::slot::{Slot, server_problems};
+use crate::table::Table;
+
+pub(crate) struct Capture<'a> {
+    pub(crate) config: &'a Config,
+    /// An ordinary connection, for the catalog.
+    pub(crate) sql: Connection,
+    pub(crate) types: Types,
+    /// In the order of the configuration.
+    pub(crate) tables: Vec<Table>,
+    pub(crate) publication: Publication,
+    pub(crate) outbox: Outbox<'a>,
+    /// The partitions at the last check, each with its table and its file.
+    partitions: BTreeSet<(String, String, String)>,
+}
+
+impl<'a> Capture<'a> {
+    /// Connects, sets up publication and slot, and saves a position with the tables of the configuration.
+    pub(crate) fn start(source: &'a mut Source, config: &'a Config) -> Result<Self> {
+        let saved = source.load_position()?.map(|bytes| Position::parse(&bytes)).transpose()?;
+        let mut sql = Connection::open(&config.connection)?;
+        sql.execute(
+            "SELECT set_config(name, '0', false) FROM pg_settings WHERE name = 'idle_session_timeout'",
+        )?;
+        sql.limit_messages(config.max_row_bytes.max(64 << 10));
+        let problems = server_problems(&mut sql)?;
+        if !problems.is_empty() {
+            return Err(Error::stop(problems.join("; ")));
+        }
+        let mut replication = Replication::open(config)?;
+        if let Some(position) = &saved {
+            check_database(&replication, position, config)?;
+            Slot::of(&mut sql, position)?;
+        }
+        let tables = describe_tables(&mut sql, config)?;
+        let publication = Publication::of(config);
+        let position = match saved {
+            Some(position) => position,
+            None => first_position(&mut sql, &mut replication, config, &publication, &tables)?,
+        };
+        let outbox = Outbox::new(source, position);
+        let (types, partitions) = Default::default();
+        let mut capture = Self { config, sql, types, tables, publication, outbox, partitions };
+        capture.adopt_tables()?;
+        Ok(capture)
+    }
+
+    /// Opens a further connection to the position's database.
+    pub(crate) fn replication(&self) -> Result<Replication> {
+        let replication = Replication::open(self.config)?;
+        check_database(&replication, &self.outbox.position, self.config)?;
+        Ok(replication)
+    }
+
+    /// Shows the slot's lag in the status. Returns an error if the slot no longer has all changes.
+    pub(crate) fn report(&mut self, text: &str, more: Option<Figure>) -> Result<()> {
+        let slot = Slot::of(&mut self.sql, &self.outbox.position)?;
+        let figures = [Figure::bytes("slot lag", slot.lag_bytes), Figure::bytes("WAL kept", slot.kept_bytes)];
+        connector::set_status(text, &more.into_iter().chain(figures).collect::<Vec<_>>());
+        metrics::gauge("slot_lag_bytes", slot.lag_bytes as f64)?;
+        metrics::gauge("wal_kept_bytes", slot.kept_bytes as f64)
+    }
+
+    /// Returns an error if the changes of a table are no longer published, or have not been for a while.
+    pub(crate) fn check_tables(&mut self) -> Result<()> {
+        self.entries()?;
+        let mut partitions = BTreeSet::new();
+        for table in self.tables.iter().filter(|table| table.is_partitioned) {
+            table.check_identity(&mut self.sql)?;
+            let condition = table.with_partitions();
+            let sql = format!(
+                "SELECT c.relname, c.relfilenode FROM pg_class c WHERE {condition} AND c.relkind = 'r'"
+            );
+            let rows = self.sql.query(&sql)?;
+            partitions.extend(
+                rows.iter().map(|row| (table.label(), row.text(0).to_owned(), row.text(1).to_owned())),
+            );
+        }
+        for (table, partition, _) in self.partitions.difference(&partitions) {
+            log::warn(format!(
+                "table {table}: the partition {partition} was dropped, detached, truncated or rewritten. PostgreSQL sends \
+                 no changes for that, so rows that were removed with only this partition stay in the topic"
+            ));
+        }
+        self.partitions = partitions;
+        Ok(())
+    }
+
+    /// Returns the tables' entries in the publication. Those of tables in the position must be unchanged.
+    fn entries(&mut self) -> Result<Vec<Option<u32>>> {
+        if !self.publication.exists(&mut self.sql)? {
+            let name = &self.publication.name;
+            return Err(Error::stop(format!(
+                "the publication {name} was dropped. Changes may be missing. {RESET}"
+            )));
+        }
+        let entries = self.publication.entries(&mut self.sql, &self.tables)?;
+        for (table, entry) in self.tables.iter().zip(&entries) {
+            if self.outbox.position.tables.get(&table.oid).is_some_and(|known| Some(known.entry) != *entry) {
+                let reason = "it was dropped, or has left the publication. Changes may be missing";
+                return Err(table.refused(&format!("{reason}. {READ_AGAIN}")));
+            }
+        }
+        Ok(entries)
+    }
+
+    /// Brings publication and position in line with the configuration.
+    fn adopt_tables(&mut self) -> Result<()> {
+        let known = &mut self.outbox.position.tables;
+        let is_gone = |oid: &u32| !self.tables.iter().any(|table| table.oid == *oid);
+        for oid in known.keys().copied().filter(is_gone).collect::<Vec<_>>() {
+            let name = &known[&oid].name;
+            if self.config.tables.iter().any(|table| table.name == *name) {
+                return Err(Error::stop(format!(
+                    "table {name}: another table has taken its name. {READ_AGAIN}"
+                )));
+            }
+            self.publication.remove(&mut self.sql, oid)?;
+            known.remove(&oid);
+        }
+        let entries = self.entries()?;
+        for (table, _) in self.tables.iter().zip(entries).filter(|(_, entry)| entry.is_none()) {
+            self.publication.add(&mut self.sql, table)?;
+        }
+        let entries = self.entries()?;
+        for ((table, wanted), entry) in self.tables.iter().zip(&self.config.tables).zip(entries) {
+            let entry = entry.ok_or_else(|| self.publication.lacks(table))?;
+            let new = Progress { name: String::new(), entry, read: Read::Nothing };
+            let progress = self.outbox.position.tables.entry(table.oid).or_insert(new);
+            progress.name.clone_from(&wanted.name);
+            if !self.config.snapshot {
+                progress.read = Read::All;
+            }
+        }
+        self.outbox.save()
+    }
+}
+
+fn describe_tables(sql: &mut Connection, config: &Config) -> Result<Vec<Table>> {
+    let mut tables: Vec<Table> = Vec::new();
+    for wanted in &config.tables {
+        let table = Table::describe(sql, config, wanted)?;
+        if tables.iter().any(|other| other.oid == table.oid) {
+            return Err(table.refused("`tables` names it twice"));
+        }
+        tables.push(table);
+    }
+    Ok(tables)
+}
+
+fn check_database(replication: &Replication, position: &Position, config: &Config) -> Result<()> {
+    let address = config.connection.address();
+    let problem = if replication.database != position.database {
+        format!("the database at {address} is another one than that of the saved position")
+    } else if replication.wal_end < position.lsn {
+        format!(
+            "the WAL at {address} ends before the saved position: the database was restored from a backup"
+        )
+    } else if config.slot() != position.slot {
+        format!("the saved position belongs to the replication slot {}: set that as `slot`", position.slot)
+    } else {
+        return Ok(());
+    };
+    Err(Error::stop(format!("{problem}. {RESET}")))
+}
+
+/// Creates the publication and then the slot, which can't decode WAL from before its publication. A slot that exists is
+/// from before a reset, from a run that was killed before its first position, or the user's.
+fn first_position(
+    sql: &mut Connection,
+    replication: &mut Replication,
+    config: &Config,
+    publication: &Publication,
+    tables: &[Table],
+) -> Result<Position> {
+    let name = config.slot();
+    let mut slot = Slot::find(sql, &name)?;
+    if let Some(Slot { user: Some(process), .. }) = &slot {
+        return Err(Error::retry(format!(
+            "process {process} of PostgreSQL uses the replication slot {name}"
+        )));
+    }
+    if slot.take_if(|slot| slot.is_lost).is_some() {
+        replication.run(sql, "drop the invalidated slot", &format!("DROP_REPLICATION_SLOT \"{name}\""))?;
+    }
+    if !publication.exists(sql)? {
+        if slot.is_some() && !config.snapshot {
+            return Err(Error::stop(format!(
+                "the replication slot {name} exists without its publication: name that as `publication`, or drop the slot"
+            )));
+        }
+        publication.create(sql)?;
+    }
+    // A table that can't be published must leave no slot behind, which would keep WAL.
+    for (table, entry) in tables.iter().zip(publication.entries(sql, tables)?) {
+        if entry.is_none() {
+            publication.add(sql, table)?;
+        }
+    }
+    let lsn = match slot.and_then(|slot| slot.confirmed) {
+        Some(confirmed) => confirmed,
+        None => {
+            let command = format!("CREATE_REPLICATION_SLOT \"{name}\" LOGICAL pgoutput NOEXPORT_SNAPSHOT");
+            let created = replication.run(sql, "create the replication slot", &command)?;
+            Lsn::parse(created.first().ok_or_else(Failure::malformed)?.text(1))?
+        }
+    };
+    Ok(Position { database: replication.database.clone(), slot: name, lsn, ..Position::default() })
+}

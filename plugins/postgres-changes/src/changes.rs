@@ -1,0 +1,247 @@
+//! Turns the changes of transactions into records, and leaves out those that the position has passed.
+
+use std::collections::BTreeMap;
+
+use millstream_sdk::prelude::*;
+use postgres_client::Failure;
+
+use crate::capture::Capture;
+use crate::config::{Format, OnTruncate};
+use crate::layout::{Change, Layout, Origin};
+use crate::lookup;
+use crate::outbox::{Measured, Outbox};
+use crate::pgoutput::{Old, Relation, Value};
+use crate::position::{Lsn, READ_AGAIN, RESET, Read};
+use crate::table::{Attribute, Table};
+
+#[derive(Default)]
+pub(crate) struct Changes {
+    /// By the table's OID, with its place in the configuration.
+    layouts: BTreeMap<u32, (usize, Layout)>,
+    transaction: Transaction,
+}
+
+#[derive(Default)]
+struct Transaction {
+    origin: Origin,
+    id: u32,
+    /// True once queries are known to see it.
+    is_visible: bool,
+    /// The number of records of the current change so far.
+    records: u32,
+}
+
+impl Changes {
+    pub(crate) fn begin(
+        &mut self,
+        outbox: &mut Outbox<'_>,
+        id: u32,
+        commit: Lsn,
+        time_ms: i64,
+    ) -> Result<()> {
+        let position = &mut outbox.position;
+        let is_inside = position.changes > 0 || position.records > 0;
+        if commit < position.lsn || (is_inside && commit > position.lsn) {
+            let lsn = position.lsn;
+            return Err(Error::stop(format!(
+                "the server continues at {commit}, and the source at {lsn}. {RESET}"
+            )));
+        }
+        position.advance(commit);
+        (self.transaction.id, self.transaction.is_visible) = (id, false);
+        self.transaction.origin.begin(Some(id), commit, time_ms);
+        Ok(())
+    }
+
+    /// Takes the columns that the following changes of a table have.
+    pub(crate) fn describe(&mut self, capture: &mut Capture<'_>, relation: Relation) -> Result<()> {
+        let Capture { config, sql, types, tables, .. } = capture;
+        let Some(at) = tables.iter().position(|table| table.oid == relation.oid) else { return Ok(()) };
+        let Relation { oid, is_full, mut columns } = relation;
+        let has = |name: &String| columns.iter().any(|column| column.name == *name);
+        if !tables[at].exclude.iter().all(has) || !tables[at].key.iter().all(|column| has(&column.name)) {
+            // This fails if an excluded column was renamed, whose values would otherwise be produced.
+            tables[at] = Table::describe(sql, config, &config.tables[at])?;
+        }
+        if is_full {
+            mark_key(&tables[at], &mut columns)?;
+        }
+        self.layouts.insert(oid, (at, Layout::new(sql, types, config, &tables[at], columns)?));
+        Ok(())
+    }
+
+    /// Counts a change. Unless the position has passed it, `produce` sends its records.
+    pub(crate) fn count(
+        &mut self,
+        capture: &mut Capture<'_>,
+        now_ms: i64,
+        produce: impl FnOnce(&mut Self, &mut Capture<'_>) -> Result<()>,
+    ) -> Result<()> {
+        let Transaction { origin, records, .. } = &mut self.transaction;
+        (origin.index, origin.now_ms, *records) = (origin.index + 1, now_ms, 0);
+        let index = origin.index;
+        if index <= capture.outbox.position.changes {
+            return Ok(());
+        }
+        if let Err(error) = produce(self, capture) {
+            // The records before a change that stops the source are valid.
+            if matches!(error, Error::Stop(_)) && capture.outbox.has_records() {
+                capture.outbox.save()?;
+            }
+            return Err(error);
+        }
+        (capture.outbox.position.changes, capture.outbox.position.records) = (index, 0);
+        Ok(())
+    }
+
+    /// Produces an INSERT, an UPDATE or a DELETE.
+    pub(crate) fn row<'a>(
+        &mut self,
+        capture: &mut Capture<'_>,
+        oid: u32,
+        is_insert: bool,
+        old: Option<Old<'a>>,
+        mut new: Option<Vec<Value<'a>>>,
+    ) -> Result<()> {
+        let Some((at, layout)) = self.layouts.get(&oid) else { return Ok(()) };
+        let before = old.as_ref().map(|old| (&old.values[..], old.is_whole));
+        before.map(|(row, _)| row).into_iter().chain(new.as_deref()).try_for_each(|row| layout.check(row))?;
+        if let (Some(old), Some(new)) = (&old, &mut new) {
+            for (old, new) in old.values.iter().zip(new) {
+                if let (Value::Text(_), Value::Unchanged) = (old, &new) {
+                    *new = *old;
+                }
+            }
+        }
+        let is_reached = |capture: &mut Capture<'_>, row: &[Value<'_>]| {
+            lookup::is_reached(&mut capture.sql, capture.outbox.position.read(oid), layout, row)
+        };
+        let is_plain = capture.config.format == Format::Rows;
+        if is_plain && layout.key.is_empty() && !is_insert && *capture.outbox.position.read(oid) == Read::All
+        {
+            let reason = "plain rows can't show an UPDATE or a DELETE of a table without a key: use `format: debezium`";
+            return Err(capture.tables[*at].refused(reason));
+        }
+        let removed = before.filter(|(old, _)| new.as_ref().is_none_or(|new| !layout.has_same_key(old, new)));
+        if let Some((row, _)) = removed
+            && is_reached(capture, row)?
+        {
+            let transaction = &mut self.transaction;
+            if !is_plain {
+                transaction.produce(&mut capture.outbox, layout, Change { op: b'd', before, after: None })?;
+            }
+            if !layout.key.is_empty() {
+                let sent = transaction.send(&mut capture.outbox, layout.tombstone(row));
+                sent.map_err(|error| layout.refusal(error, Some(row)))?;
+            }
+        }
+        match new {
+            Some(new) if is_reached(capture, &new)? => {
+                let change = if is_insert || removed.is_some() {
+                    Change { op: b'c', before: None, after: Some(&new) }
+                } else {
+                    Change { op: b'u', before: before.filter(|(_, is_whole)| *is_whole), after: Some(&new) }
+                };
+                self.transaction.complete(capture, *at, layout, change)
+            }
+            None if old.is_none() => Err(Failure::malformed().into()),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn truncate(&mut self, capture: &mut Capture<'_>, tables: &[u32]) -> Result<()> {
+        for oid in tables {
+            let is_begun = *capture.outbox.position.read(*oid) != Read::Nothing;
+            let Some((at, layout)) = self.layouts.get(oid).filter(|_| is_begun) else { continue };
+            match capture.config.on_truncate() {
+                OnTruncate::Record => {
+                    self.transaction.produce(
+                        &mut capture.outbox,
+                        layout,
+                        Change { op: b't', ..Change::default() },
+                    )?;
+                }
+                OnTruncate::Skip => {
+                    log::warn(format!(
+                        "table {} was truncated, and its rows stay in the topic",
+                        layout.label
+                    ));
+                    metrics::counter("truncates_skipped", 1)?;
+                }
+                OnTruncate::Stop => {
+                    let reason =
+                        "it was truncated. To go on and leave its rows in the topic, set `on_truncate: skip`";
+                    return Err(capture.tables[*at].refused(reason));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Transaction {
+    /// Produces a new row. Its unchanged values are read if the configuration says so, or if its key is new: no consumer
+    /// has them under that key.
+    fn complete(
+        &mut self,
+        capture: &mut Capture<'_>,
+        table: usize,
+        layout: &Layout,
+        change: Change<'_>,
+    ) -> Result<()> {
+        let row = change.after.unwrap_or_default();
+        let must_read =
+            (change.op == b'c' || capture.config.reads_unchanged_values()) && !layout.key.is_empty();
+        if !must_read || !row.contains(&Value::Unchanged) {
+            return self.produce(&mut capture.outbox, layout, change);
+        }
+        let places: Vec<_> =
+            layout.fields.iter().map(|field| field.at).filter(|at| row[*at] == Value::Unchanged).collect();
+        if !self.is_visible {
+            lookup::await_commit(&mut capture.sql, self.id)?;
+            self.is_visible = true;
+        }
+        let current = lookup::current_values(&mut capture.sql, &capture.tables[table], layout, row, &places)?;
+        let mut row = row.to_vec();
+        for (at, value) in places.iter().zip(current.iter().flat_map(|current| &current.0)) {
+            row[*at] = value.as_ref().map_or(Value::Null, |text| Value::Text(text.as_bytes()));
+        }
+        self.produce(&mut capture.outbox, layout, Change { after: Some(&row), ..change })
+    }
+
+    fn produce(&mut self, outbox: &mut Outbox<'_>, layout: &Layout, change: Change<'_>) -> Result<()> {
+        let sent = self.send(outbox, layout.record(change, &self.origin));
+        sent.map_err(|error| layout.refusal(error, change.after.or(change.before.map(|(row, _)| row))))
+    }
+
+    fn send(&mut self, outbox: &mut Outbox<'_>, record: Measured) -> Result<()> {
+        self.records += 1;
+        if self.records <= outbox.position.records {
+            return Ok(());
+        }
+        if outbox.is_full() {
+            outbox.save()?;
+        }
+        outbox.send(record)?;
+        outbox.position.records = self.records;
+        Ok(())
+    }
+}
+
+/// Marks the columns of the catalog's key. A column that was renamed since the change is found by its place.
+fn mark_key(table: &Table, columns: &mut [Attribute]) -> Result<()> {
+    columns.iter_mut().for_each(|column| column.is_key = false);
+    for (place, wanted) in table.columns.iter().enumerate().filter(|(_, column)| column.is_key) {
+        let is_renamed = |column: &Attribute| {
+            column.type_oid == wanted.type_oid && !table.columns.iter().any(|known| known.name == column.name)
+        };
+        let by_name = columns.iter().position(|column| column.name == wanted.name);
+        let Some(at) = by_name.or(columns.get(place).is_some_and(is_renamed).then_some(place)) else {
+            return Err(
+                table.refused(&format!("a change lacks the key's column {:?}. {READ_AGAIN}", wanted.name))
+            );
+        };
+        columns[at].is_key = true;
+    }
+    Ok(())
+}

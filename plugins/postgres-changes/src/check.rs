@@ -1,0 +1,135 @@
+//! The findings of `millstream validate --connect`. Nothing here changes the database.
+
+use millstream_sdk::run::connector::Check;
+use millstream_sdk::{Error, Result};
+use postgres_client::{Connection, Failure, identifier};
+
+use crate::config::{Config, Format};
+use crate::publication::Publication;
+use crate::replication::Replication;
+use crate::slot::{Slot, server_problems};
+use crate::table::Table;
+
+pub(crate) fn check(check: &mut Check, config: &Config) -> Result<()> {
+    let mut sql = Connection::open(&config.connection)?;
+    check.ok(format!(
+        "connected to the database {} at {}",
+        config.connection.database,
+        config.connection.address()
+    ));
+    let problems = server_problems(&mut sql)?;
+    problems.iter().for_each(|problem| check.error(problem));
+    match Replication::open(config) {
+        Ok(_) => {}
+        Err(Error::Stop(reason)) if reason.contains("42501") => {
+            check.error(format!(
+                "{reason}. Run: ALTER ROLE {} REPLICATION",
+                identifier(&config.connection.user)
+            ));
+        }
+        Err(error) => check.error(error.reason()),
+    }
+    let publication = Publication::of(config);
+    let exists = publication.exists(&mut sql)?;
+    if !exists && !publication.is_ours {
+        check.error(publication.missing().reason());
+    }
+    for wanted in &config.tables {
+        let table = Table::describe(&mut sql, config, wanted);
+        let published = exists.then_some(&publication);
+        match table.and_then(|table| check_table(check, &mut sql, config, published, &table)) {
+            Err(Error::Stop(reason)) => check.error(reason),
+            other => other?,
+        }
+    }
+    if problems.is_empty() {
+        check_resources(check, &mut sql, config, !exists && publication.is_ours)
+    } else {
+        Ok(())
+    }
+}
+
+fn check_table(
+    check: &mut Check,
+    sql: &mut Connection,
+    config: &Config,
+    publication: Option<&Publication>,
+    table: &Table,
+) -> Result<()> {
+    let label = table.label();
+    let is_published = match publication {
+        Some(publication) => match publication.entries(sql, std::slice::from_ref(table))?[..] {
+            [None] if !publication.is_ours => return Err(publication.lacks(table)),
+            [entry] => entry.is_some(),
+            _ => false,
+        },
+        None => false,
+    };
+    if !is_published && !table.is_owned && config.publication.is_none() {
+        check.error(format!(
+            "table {label}: only its owner can publish it. Let the owner create a `publication`"
+        ));
+    }
+    if !table.is_readable {
+        let user = identifier(&config.connection.user);
+        let reason = format!(
+            "table {label}: the user can't read all of it. Grant SELECT to {user}, and BYPASSRLS if it has row security"
+        );
+        if config.snapshot { check.error(reason) } else { check.warning(reason) }
+    }
+    if !table.generated.is_empty() {
+        let columns = table.generated.join(", ");
+        check.warning(format!(
+            "table {label}: PostgreSQL sends no generated columns, so records lack {columns}"
+        ));
+    }
+    let key: Vec<_> = table.key.iter().map(|column| column.name.as_str()).collect();
+    if key.is_empty() {
+        let rows =
+            if config.format == Format::Rows { ", and an UPDATE or a DELETE stops the source" } else { "" };
+        check.warning(format!(
+            "table {label} has no key: its records have none, an interrupted snapshot can't continue{rows}"
+        ));
+    } else {
+        check.ok(format!("table {label} has the key ({})", key.join(", ")));
+    }
+    Ok(())
+}
+
+fn check_resources(
+    check: &mut Check,
+    sql: &mut Connection,
+    config: &Config,
+    must_publish: bool,
+) -> Result<()> {
+    let name = config.slot();
+    let slot = Slot::find(sql, &name)?;
+    match &slot {
+        Some(slot) if slot.is_lost => {
+            check.error(format!("the replication slot {name} was invalidated: reset the source"))
+        }
+        Some(slot) => check.ok(format!("the replication slot {name} keeps {} bytes of WAL", slot.kept_bytes)),
+        None => {}
+    }
+    let rows = sql.query(
+        "SELECT current_setting('max_replication_slots')::int - (SELECT count(*) FROM pg_replication_slots), \
+           has_database_privilege(current_database(), 'CREATE'), current_setting('max_slot_wal_keep_size') = '-1'",
+    )?;
+    let row = rows.first().ok_or_else(Failure::malformed)?;
+    let (free, needed) = (row.number::<i64>(0)?, i64::from(slot.is_none()) + i64::from(config.snapshot));
+    if free < needed {
+        check.error(format!(
+            "{free} replication slots are free, and the source needs {needed}: raise max_replication_slots"
+        ));
+    }
+    if must_publish && !row.flag(1) {
+        let (database, user) = (identifier(&config.connection.database), identifier(&config.connection.user));
+        check.error(format!(
+            "the user can't create a publication. Run: GRANT CREATE ON DATABASE {database} TO {user}"
+        ));
+    }
+    if row.flag(2) {
+        check.warning("max_slot_wal_keep_size is not set: while the source does not run, WAL can fill the server's disk");
+    }
+    Ok(())
+}

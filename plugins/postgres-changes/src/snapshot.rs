@@ -1,0 +1,168 @@
+//! Produces the rows that the position has not reached, as they are at one place in the WAL.
+
+use std::time::Duration;
+
+use millstream_sdk::prelude::*;
+use millstream_sdk::run::connector::Figure;
+use postgres_client::{Data, Failure, identifier};
+
+use crate::capture::Capture;
+use crate::layout::{Change, Layout, Origin};
+use crate::pgoutput::{self, Value};
+use crate::position::{Bound, Lsn, READ_AGAIN, Read};
+use crate::replication::{Replication, TICK, explain};
+use crate::table::{Attribute, Table};
+use crate::{lookup, stream};
+
+/// The largest key that a position holds. After a larger one, an interrupted snapshot can't continue.
+const BOUND_BYTES_MAX: usize = 8 << 10;
+
+/// A transaction that sees exactly the transactions that were committed before a place in the WAL.
+struct Snapshot {
+    replication: Replication,
+    origin: Origin,
+}
+
+pub(crate) fn read(capture: &mut Capture<'_>) -> Result<()> {
+    let position = &capture.outbox.position;
+    let is_unread = |at: &usize| *position.read(capture.tables[*at].oid) != Read::All;
+    let unread: Vec<_> = (0..capture.tables.len()).filter(is_unread).collect();
+    if unread.is_empty() {
+        return Ok(());
+    }
+    for table in unread.iter().map(|at| &capture.tables[*at]) {
+        check_progress(table, position.read(table.oid))?;
+        capture.sql.execute(&lookup::find_operators(table))?;
+    }
+    let (mut snapshot, lsn) = Snapshot::begin(capture)?;
+    let tables = unread.iter().map(|at| snapshot.lock(capture, *at)).collect::<Result<Vec<_>>>()?;
+    if capture.outbox.position.tables.values().all(|progress| progress.read == Read::Nothing) {
+        capture.outbox.position.advance(lsn);
+    } else {
+        stream::follow(capture, Some(lsn))?;
+    }
+    tables.iter().try_for_each(|table| snapshot.read(capture, table))
+}
+
+/// Returns an error if the rows that were read can't be told from the others.
+fn check_progress(table: &Table, read: &Read) -> Result<()> {
+    let key = table.key.iter().map(|column| (&column.name, &column.cast));
+    let reason = match read {
+        Read::Part => "its snapshot was interrupted, and can't continue without a key of less than 8 KiB",
+        Read::UpTo(bounds) if !key.eq(bounds.iter().map(|bound| (&bound.column, &bound.cast))) => {
+            "its key has changed during its snapshot"
+        }
+        _ => return Ok(()),
+    };
+    Err(table.refused(&format!("{reason}. {READ_AGAIN}")))
+}
+
+impl Snapshot {
+    fn begin(capture: &mut Capture<'_>) -> Result<(Self, Lsn)> {
+        let mut replication = capture.replication()?;
+        let slot = format!("millstream_snapshot_{}", replication.process);
+        let mut run = |command: &str| replication.run(&mut capture.sql, "begin a snapshot", command);
+        run("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")?;
+        let created =
+            run(&format!("CREATE_REPLICATION_SLOT {slot} TEMPORARY LOGICAL pgoutput USE_SNAPSHOT"))?;
+        run(&format!("DROP_REPLICATION_SLOT {slot}"))?;
+        let time = run("SELECT (extract(epoch FROM clock_timestamp()) * 1000)::bigint")?;
+        let ([created], [time]) = (&created[..], &time[..]) else { return Err(Failure::malformed().into()) };
+        let (lsn, mut origin) = (Lsn::parse(created.text(1))?, Origin::default());
+        origin.now_ms = time.number(0)?;
+        origin.begin(None, lsn, origin.now_ms);
+        Ok((Self { replication, origin }, lsn))
+    }
+
+    /// Keeps a table from being altered, and describes it as the snapshot sees it. A table that was rewritten between the
+    /// snapshot and the lock would look empty, so the snapshot then begins again.
+    fn lock(&mut self, capture: &mut Capture<'_>, at: usize) -> Result<Table> {
+        let known = &capture.tables[at];
+        let (step, oid) = (format!("read the table {}", known.label()), known.oid);
+        let files = format!(
+            "SELECT FROM {} LIMIT 0; WITH RECURSIVE tree (oid) AS (SELECT {oid}::oid UNION SELECT inhrelid \
+               FROM pg_inherits, tree WHERE inhparent = tree.oid AND {}) \
+             SELECT 1 FROM tree JOIN pg_class c USING (oid) \
+             WHERE c.relkind = 'r' AND c.relfilenode IS DISTINCT FROM pg_relation_filenode(c.oid)",
+            known.in_sql(),
+            known.is_partitioned
+        );
+        let rewritten = self.replication.run(&mut capture.sql, &step, &files)?;
+        let wanted = &capture.config.tables[at];
+        let table = Table::describe(&mut self.replication.connection, capture.config, wanted)?;
+        let current = Table::describe(&mut capture.sql, capture.config, wanted)?;
+        if !rewritten.is_empty() || table.oid != oid || table.columns != current.columns {
+            return Err(Error::retry(format!(
+                "the table {} was altered while its snapshot began",
+                table.label()
+            )));
+        }
+        check_progress(&table, capture.outbox.position.read(oid))?;
+        Ok(table)
+    }
+
+    fn read(&mut self, capture: &mut Capture<'_>, table: &Table) -> Result<()> {
+        let columns: Vec<_> =
+            table.columns.iter().filter(|column| !table.exclude.contains(&column.name)).cloned().collect();
+        let replication = &mut self.replication;
+        replication.connection.execute(&lookup::find_operators(table))?;
+        replication.connection.send(&query(table, &columns, capture.outbox.position.read(table.oid)))?;
+        let layout = Layout::new(&mut capture.sql, &mut capture.types, capture.config, table, columns)?;
+        let (status, step) =
+            (format!("snapshot of {}", layout.label), format!("can't read the table {}", layout.label));
+        let mut rows = 0;
+        capture.report(&status, None)?;
+        loop {
+            let row = match replication.connection.read(TICK).map_err(|failure| explain(failure, &step))? {
+                Data::Bytes(bytes) => pgoutput::row(bytes)?,
+                Data::Pending => {
+                    replication.note_silence(&mut capture.sql)?;
+                    continue;
+                }
+                Data::Started | Data::End => return save(capture, table, Read::All),
+            };
+            replication.silence = Duration::ZERO;
+            layout.check(&row)?;
+            let record = layout.record(Change { op: b'r', before: None, after: Some(&row) }, &self.origin);
+            capture.outbox.send(record).map_err(|error| layout.refusal(error, Some(&row)))?;
+            rows += 1;
+            if capture.outbox.is_full() {
+                save(capture, table, progress(table, &layout, &row))?;
+                capture.report(&status, Some(Figure::count("rows", rows)))?;
+            }
+        }
+    }
+}
+
+fn query(table: &Table, columns: &[Attribute], read: &Read) -> String {
+    let columns: Vec<_> = columns.iter().map(|column| identifier(&column.name)).collect();
+    let key = table.key.iter().map(|column| identifier(&column.name)).collect::<Vec<_>>().join(", ");
+    let mut query = format!("SELECT {} FROM {}", columns.join(", "), table.in_sql());
+    if let Read::UpTo(bounds) = read {
+        query += &format!(" WHERE ({key}) > {}", lookup::last_key(bounds));
+    }
+    if !key.is_empty() {
+        query += &format!(" ORDER BY {key}");
+    }
+    query
+}
+
+/// Returns the progress after a row.
+fn progress(table: &Table, layout: &Layout, row: &[Value<'_>]) -> Read {
+    let mut bounds = Vec::new();
+    for column in &table.key {
+        let at = layout.columns.iter().position(|known| known.name == column.name);
+        let Some(Value::Text(text)) = at.map(|at| row[at]) else { return Read::Part };
+        let value = String::from_utf8_lossy(text).into_owned();
+        bounds.push(Bound { column: column.name.clone(), cast: column.cast.clone(), value });
+    }
+    let bytes: usize = bounds.iter().map(|bound| bound.value.len()).sum();
+    if bounds.is_empty() || bytes > BOUND_BYTES_MAX { Read::Part } else { Read::UpTo(bounds) }
+}
+
+fn save(capture: &mut Capture<'_>, table: &Table, read: Read) -> Result<()> {
+    if let Some(progress) = capture.outbox.position.tables.get_mut(&table.oid) {
+        progress.read = read;
+    }
+    capture.outbox.save()
+}

@@ -1,0 +1,183 @@
+//! A table as the catalog describes it, and the conditions under which it can be captured.
+
+use millstream_sdk::{Error, Result};
+use postgres_client::{Connection, Row, identifier, literal};
+
+use crate::config::{Config, TableConfig};
+
+/// The condition for the index `i` by which PostgreSQL identifies the rows of the table `c`.
+const IDENTITY_INDEX: &str = "i.indrelid = c.oid AND i.indisvalid AND i.indimmediate \
+    AND CASE c.relreplident WHEN 'i' THEN i.indisreplident ELSE i.indisprimary END";
+
+#[derive(Clone, Default)]
+pub(crate) struct Table {
+    pub(crate) oid: u32,
+    pub(crate) schema: String,
+    pub(crate) name: String,
+    pub(crate) topic: Option<String>,
+    pub(crate) exclude: Vec<String>,
+    pub(crate) is_partitioned: bool,
+    /// True if the user may add the table to a publication.
+    pub(crate) is_owned: bool,
+    /// True if the user may read all rows and all columns that are not excluded.
+    pub(crate) is_readable: bool,
+    /// The columns that `pgoutput` sends, in its order.
+    pub(crate) columns: Vec<Attribute>,
+    /// The columns that it does not send.
+    pub(crate) generated: Vec<String>,
+    /// The key, in the order of its index.
+    pub(crate) key: Vec<KeyColumn>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Attribute {
+    pub(crate) name: String,
+    pub(crate) type_oid: u32,
+    pub(crate) is_key: bool,
+}
+
+#[derive(Clone)]
+pub(crate) struct KeyColumn {
+    pub(crate) name: String,
+    /// The type and the collation, in SQL.
+    pub(crate) cast: String,
+    /// The schema of the operators that order the column, in SQL.
+    pub(crate) operators: String,
+}
+
+impl Table {
+    /// Describes a table. Returns an error if it can't be captured, or if that would break the user's statements.
+    pub(crate) fn describe(sql: &mut Connection, config: &Config, wanted: &TableConfig) -> Result<Self> {
+        let refused = |reason: &str| Error::stop(format!("table {}: {reason}", wanted.name));
+        let found = sql.query(&format!(
+            "SELECT c.oid, n.nspname, c.relname, c.relkind, c.relpersistence, pg_has_role(c.relowner, 'USAGE'), \
+             row_security_active(c.oid) FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
+             WHERE c.oid = to_regclass({})",
+            literal(&wanted.name)
+        ));
+        let found = found.map_err(|failure| failure.during(&format!("table {}", wanted.name)))?;
+        let row = found.first().ok_or_else(|| {
+            refused("it does not exist. Write its name as in SQL, with double quotes around capital letters")
+        })?;
+        if !matches!(row.text(3), "r" | "p") || row.text(4) != "p" {
+            return Err(refused(
+                "only ordinary and partitioned tables have changes in the WAL; views and unlogged tables don't",
+            ));
+        }
+        let (schema, name) = (row.text(1), row.text(2));
+        let topic = wanted.topic.as_ref().or(config.topic.as_ref());
+        let mut table = Self {
+            oid: row.number(0)?,
+            schema: schema.to_owned(),
+            name: name.to_owned(),
+            topic: topic.map(|topic| {
+                topic.replace("{schema}", &in_topic(schema)).replace("{table}", &in_topic(name))
+            }),
+            exclude: wanted.exclude.clone(),
+            is_partitioned: row.text(3) == "p",
+            is_owned: row.flag(5),
+            is_readable: !row.flag(6),
+            ..Self::default()
+        };
+        table.read_columns(sql)?;
+        table.check_identity(sql)?;
+        Ok(table)
+    }
+
+    /// Returns `SCHEMA.TABLE`.
+    pub(crate) fn label(&self) -> String {
+        format!("{}.{}", self.schema, self.name)
+    }
+
+    /// Returns the table for FROM and for a publication. Tables that inherit from it are not included.
+    pub(crate) fn in_sql(&self) -> String {
+        let only = if self.is_partitioned { "" } else { "ONLY " };
+        format!("{only}{}.{}", identifier(&self.schema), identifier(&self.name))
+    }
+
+    /// Returns the condition for the table and its partitions as `c` of `pg_class`.
+    pub(crate) fn with_partitions(&self) -> String {
+        format!("c.oid IN (SELECT {0}::oid UNION SELECT relid FROM pg_partition_tree({0}))", self.oid)
+    }
+
+    pub(crate) fn refused(&self, reason: &str) -> Error {
+        Error::stop(format!("table {}: {reason}", self.label()))
+    }
+
+    /// Returns an error unless each partition identifies its rows as the table does. PostgreSQL refuses UPDATE and DELETE
+    /// on a published table that can't identify them.
+    pub(crate) fn check_identity(&self, sql: &mut Connection) -> Result<()> {
+        if self.is_partitioned && self.key.is_empty() {
+            return Err(self.refused("it is partitioned and has no key, so UPDATEs of new partitions would fail. Add a primary key"));
+        }
+        let rows = sql.query(&format!(
+            "SELECT c.oid::regclass, c.relreplident, (SELECT array_agg(a.attname ORDER BY a.attname) \
+               FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = ANY (i.indkey) \
+               WHERE {IDENTITY_INDEX}) \
+             FROM pg_class c WHERE {} AND (c.oid = {oid} OR c.relkind <> 'p') ORDER BY c.oid <> {oid}",
+            self.with_partitions(),
+            oid = self.oid,
+        ))?;
+        let Some(root) = rows.first() else { return Err(self.refused("it was dropped")) };
+        let fits = |row: &&Row| match (root.text(1), row.text(1)) {
+            (_, "f") => true,
+            ("f", _) | (_, "n") => false,
+            _ => row.get(2).is_some() && row.get(2) == root.get(2),
+        };
+        let Some(misfit) = rows.iter().find(|row| !fits(row)) else { return Ok(()) };
+        let remedy = format!("ALTER TABLE {} REPLICA IDENTITY FULL", misfit.text(0));
+        Err(self.refused(&if misfit == root {
+            format!(
+                "it has no primary key that identifies its rows, so publishing it would make your UPDATEs and DELETEs \
+                 fail. Add a primary key that is not deferrable, or run: {remedy}"
+            )
+        } else {
+            format!("a partition has another replica identity than the table. Run: {remedy}")
+        }))
+    }
+
+    fn read_columns(&mut self, sql: &mut Connection) -> Result<()> {
+        let rows = sql.query(&format!(
+            "SELECT a.attname, a.atttypid, a.attgenerated <> '', has_column_privilege(a.attrelid, a.attnum, 'SELECT'), \
+               k.place, format_type(a.atttypid, a.atttypmod) \
+                 || coalesce(' COLLATE ' || nullif(a.attcollation, 0)::regcollation, ''), k.operators \
+             FROM pg_attribute a LEFT JOIN ( \
+               SELECT k.attnum, k.place, o.opcnamespace::regnamespace AS operators FROM pg_class c, pg_index i, \
+                 unnest(i.indkey::int2[], i.indclass::oid[]) WITH ORDINALITY k (attnum, class, place), pg_opclass o \
+               WHERE c.oid = {oid} AND {IDENTITY_INDEX} AND o.oid = k.class) k USING (attnum) \
+             WHERE a.attrelid = {oid} AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum",
+            oid = self.oid
+        ))?;
+        if let Some(unknown) = self.exclude.iter().find(|name| !rows.iter().any(|row| row.text(0) == *name)) {
+            return Err(self.refused(&format!("it has no column {unknown:?}: correct `exclude`")));
+        }
+        let mut key = Vec::new();
+        for row in &rows {
+            let (name, is_key) = (row.text(0).to_owned(), row.get(4).is_some());
+            let is_excluded = self.exclude.contains(&name);
+            if is_key && (is_excluded || row.flag(2)) {
+                return Err(
+                    self.refused(&format!("the column {name:?} of its key can't be excluded or generated"))
+                );
+            }
+            if is_key {
+                let (cast, operators) = (row.text(5).to_owned(), row.text(6).to_owned());
+                key.push((row.number::<u32>(4)?, KeyColumn { name: name.clone(), cast, operators }));
+            }
+            if row.flag(2) {
+                self.generated.push(name);
+            } else {
+                self.is_readable &= is_excluded || row.flag(3);
+                self.columns.push(Attribute { name, type_oid: row.number(1)?, is_key });
+            }
+        }
+        key.sort_by_key(|(place, _)| *place);
+        self.key = key.into_iter().map(|(_, column)| column).collect();
+        Ok(())
+    }
+}
+
+/// Replaces the characters that the name of a topic can't have.
+fn in_topic(name: &str) -> String {
+    name.replace(|letter: char| !letter.is_ascii_alphanumeric() && !matches!(letter, '.' | '-'), "_")
+}
