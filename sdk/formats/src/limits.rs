@@ -9,6 +9,9 @@ pub(crate) const SCHEMAS_BYTES_MAX: usize = 8 * SCHEMA_BYTES_MAX;
 /// The deepest nesting of objects and arrays, in a record and in the text of a schema.
 pub const LEVELS_MAX: usize = 128;
 
+/// The most digits of a decimal. The time to convert one grows with the square of its length.
+pub(crate) const DECIMAL_DIGITS_MAX: u64 = 20_000;
+
 /// The most differences that a check of compatibility reports.
 pub(crate) const INCOMPATIBILITIES_MAX: usize = 100;
 
@@ -16,5 +19,6 @@ pub(crate) const INCOMPATIBILITIES_MAX: usize = 100;
 ///
 /// Names of fields, defaults and items of no bytes let a small record stand for a large one.
 pub(crate) fn output_bytes_max(input_bytes: usize) -> usize {
-    input_bytes.saturating_mul(256).saturating_add(2 << 20).min(256 << 20)
+    let grown = |factor: usize, bytes: usize| input_bytes.saturating_mul(factor).saturating_add(bytes);
+    grown(256, 2 << 20).min(grown(8, 16 << 20))
 }

@@ -1,0 +1,205 @@
+//! Decimals of any size, between a JSON number and an unscaled integer in big-endian two's complement.
+
+use crate::error::ValueError;
+use crate::json::{self, Json, Number};
+use crate::limits::DECIMAL_DIGITS_MAX;
+
+/// The most zeros between the point and the first digit. A smaller number gets an exponent.
+const ZEROS_MAX: usize = 100;
+
+/// Long numbers are converted nine digits at a time.
+const GROUP: u64 = 1_000_000_000;
+const GROUP_DIGITS: usize = 9;
+
+/// A number of JSON, with all its digits.
+pub(crate) struct Decimal<'a>(Number<'a>);
+
+impl<'a> Decimal<'a> {
+    /// Reads a number, also from a string.
+    pub(crate) fn read(json: Json<'a>) -> Result<Self, ValueError> {
+        let number = match json {
+            Json::Number(text) | Json::String(text) => Number::parse(text),
+            _ => None,
+        };
+        number.map(Self).ok_or_else(|| json::expected("a decimal number", json))
+    }
+
+    /// Returns the scale as it is written: 2 for `1.50`, and -3 for `1e3`. Beyond its range, `unscaled` fails.
+    pub(crate) fn scale(&self) -> i32 {
+        (-self.0.exponent).clamp(i32::MIN.into(), i32::MAX.into()) as i32
+    }
+
+    /// Returns the shortest bytes of the number times ten to the power of `scale`.
+    pub(crate) fn unscaled(&self, scale: i32, precision: Option<u32>) -> Result<Vec<u8>, ValueError> {
+        let number = self.0.significant();
+        if number.is_zero() {
+            return Ok(vec![0]);
+        }
+        let zeros = u64::try_from(number.exponent + i64::from(scale)).map_err(|_| {
+            ValueError::new(format!("the number has more digits after the point than the scale of {scale}"))
+        })?;
+        check_digits(number.digit_count() as u64 + zeros, scale, precision)?;
+        // The least significant limb is first.
+        let mut limbs: Vec<u32> = Vec::new();
+        let mut digits = number.digits().chain(std::iter::repeat_n(0, zeros as usize)).peekable();
+        while digits.peek().is_some() {
+            let add = |(sum, factor): (u64, u64), digit: u8| (sum * 10 + u64::from(digit), factor * 10);
+            let (mut carry, factor) = digits.by_ref().take(GROUP_DIGITS).fold((0, 1), add);
+            for limb in &mut limbs {
+                carry += u64::from(*limb) * factor;
+                *limb = carry as u32;
+                carry >>= 32;
+            }
+            limbs.extend((carry > 0).then_some(carry as u32));
+        }
+        let mut bytes = vec![0];
+        bytes.extend(limbs.iter().rev().flat_map(|limb| limb.to_be_bytes()));
+        if number.is_negative {
+            negate(&mut bytes);
+        }
+        bytes.drain(..bytes.len() - shortest(&bytes).len());
+        Ok(bytes)
+    }
+}
+
+/// Writes a number from which [`Decimal`] reads the same unscaled integer and the same scale.
+pub(crate) fn write(unscaled: &[u8], scale: i32, out: &mut Vec<u8>) -> Result<(), ValueError> {
+    write_within(unscaled, scale, None, out)
+}
+
+/// Does the same as [`write`], but refuses more digits than `precision`.
+pub(crate) fn write_within(
+    unscaled: &[u8],
+    scale: i32,
+    precision: Option<u32>,
+    out: &mut Vec<u8>,
+) -> Result<(), ValueError> {
+    let unscaled = shortest(unscaled);
+    let is_negative = unscaled.first().is_some_and(|&byte| byte >= 0x80);
+    out.extend(is_negative.then_some(b'-'));
+    let (mut buffer, long);
+    let digits = if unscaled.len() <= 8 {
+        let number = unscaled.iter().fold(-i64::from(is_negative), |sum, &byte| (sum << 8) | i64::from(byte));
+        buffer = itoa::Buffer::new();
+        buffer.format(number.unsigned_abs()).as_bytes()
+    } else {
+        // Each byte is more than two digits.
+        check_digits(2 * unscaled.len() as u64, scale, None)?;
+        long = long_digits(unscaled, is_negative);
+        &long[long.iter().take_while(|&&digit| digit == b'0').count()..]
+    };
+    check_digits(digits.len() as u64, scale, precision)?;
+    match usize::try_from(scale) {
+        Ok(0) => out.extend_from_slice(digits),
+        Ok(scale) if scale <= digits.len() + ZEROS_MAX => {
+            let (whole, fraction) = digits.split_at(digits.len().saturating_sub(scale));
+            out.extend_from_slice(if whole.is_empty() { b"0" } else { whole });
+            out.push(b'.');
+            out.resize(out.len() + scale - fraction.len(), b'0');
+            out.extend_from_slice(fraction);
+        }
+        _ => {
+            out.extend_from_slice(digits);
+            out.push(b'e');
+            json::write_integer(-i64::from(scale), out);
+        }
+    }
+    Ok(())
+}
+
+fn check_digits(digits: u64, scale: i32, precision: Option<u32>) -> Result<(), ValueError> {
+    match precision {
+        Some(precision) if digits > precision.into() => Err(ValueError::new(format!(
+            "the number is too large for a decimal with precision {precision} and scale {scale}"
+        ))),
+        _ if digits > DECIMAL_DIGITS_MAX => Err(ValueError::new(format!(
+            "the decimal has more than {DECIMAL_DIGITS_MAX} digits: use a string for such numbers"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the digits of the magnitude, with zeros in front.
+fn long_digits(unscaled: &[u8], is_negative: bool) -> Vec<u8> {
+    let mut magnitude = unscaled.to_vec();
+    if is_negative {
+        negate(&mut magnitude);
+    }
+    let limb = |bytes: &[u8]| bytes.iter().fold(0, |limb, &byte| (limb << 8) | u32::from(byte));
+    // The least significant limb and the last digit are first.
+    let mut limbs: Vec<u32> = magnitude.rchunks(4).map(limb).collect();
+    let mut digits = Vec::with_capacity(3 * unscaled.len() + GROUP_DIGITS);
+    while !limbs.is_empty() {
+        let mut rest = 0;
+        for limb in limbs.iter_mut().rev() {
+            rest = (rest << 32) | u64::from(*limb);
+            *limb = (rest / GROUP) as u32;
+            rest %= GROUP;
+        }
+        for _ in 0..GROUP_DIGITS {
+            digits.push(b'0' + (rest % 10) as u8);
+            rest /= 10;
+        }
+        limbs.pop_if(|limb| *limb == 0);
+    }
+    digits.reverse();
+    digits
+}
+
+fn negate(bytes: &mut [u8]) {
+    let mut carry = true;
+    for byte in bytes.iter_mut().rev() {
+        (*byte, carry) = (!*byte).overflowing_add(carry.into());
+    }
+}
+
+/// Leaves out the bytes in front that only repeat the sign.
+fn shortest(mut bytes: &[u8]) -> &[u8] {
+    while let [0, 0..0x80, ..] | [0xff, 0x80..=0xff, ..] = bytes {
+        bytes = &bytes[1..];
+    }
+    bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn written(unscaled: &[u8], scale: i32) -> String {
+        let mut out = Vec::new();
+        write(unscaled, scale, &mut out).unwrap();
+        String::from_utf8(out).unwrap()
+    }
+
+    fn unscaled(text: &str, scale: i32, precision: Option<u32>) -> Result<Vec<u8>, ValueError> {
+        Decimal::read(Json::Number(text))?.unscaled(scale, precision)
+    }
+
+    #[test]
+    fn integers_around_each_power_of_two_agree_with_i128() {
+        for number in (0..127).flat_map(|bits| [-1, 0, 1].map(|step| (1_i128 << bits) + step)) {
+            for number in [number, -number] {
+                assert_eq!(written(&number.to_be_bytes(), 0), number.to_string());
+                assert_eq!(unscaled(&number.to_string(), 0, None).unwrap(), shortest(&number.to_be_bytes()));
+            }
+        }
+    }
+
+    #[test]
+    fn the_scale_survives() {
+        let long = format!("-{}.5", "1234567890".repeat(300));
+        for text in ["1.50", "-0.05", "0.000", "12e3", "0e2", "7e-2000000000", &long] {
+            let scale = Decimal::read(Json::Number(text)).unwrap().scale();
+            assert_eq!(written(&unscaled(text, scale, None).unwrap(), scale), text);
+        }
+    }
+
+    #[test]
+    fn digits_are_never_dropped() {
+        assert_eq!(unscaled("1.500", 2, Some(3)).unwrap(), [0, 150]);
+        assert!(unscaled("1.505", 2, None).unwrap_err().reason().contains("scale of 2"));
+        assert!(unscaled("10", 2, Some(3)).unwrap_err().reason().contains("precision 3"));
+        assert!(unscaled("1e999999999", 0, None).unwrap_err().reason().contains("20000 digits"));
+        assert!(write(&vec![1; 1 << 20], 0, &mut Vec::new()).is_err());
+    }
+}
