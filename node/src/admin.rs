@@ -62,6 +62,7 @@ use axum::extract::{DefaultBodyLimit, Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json, Router, middleware};
+use millstream_api::connections::ConnectionChecks;
 use millstream_api::error::{ErrorBody, FileProblem};
 use millstream_api::pipelines::{ApplyOutcome, ApplyRequest, Growth, RemoveOutcome};
 use millstream_api::plan::ApplyParameters;
@@ -119,6 +120,7 @@ fn pipeline_routes() -> Routes {
         .serve(route::PIPELINES, pipelines)
         .serve(route::APPLY, apply)
         .serve(route::VALIDATE, validate)
+        .serve(route::CHECK_CONNECTIONS, check_connections)
         .serve(route::REMOVE, remove)
         .merge(topics::routes())
         .merge(groups::routes())
@@ -241,6 +243,19 @@ async fn validate(
     let problems = node.pipelines.validate(request).await;
     let problems = problems.map_err(|error| refused(check_failed(&error), error))?;
     Ok(HiddenNames::hide_in_answer(hidden, Json(to_api::problems(problems))).await)
+}
+
+async fn check_connections(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+    request: Result<Json<ApplyRequest>, JsonRejection>,
+) -> Result<Encoded<ConnectionChecks>, Refused> {
+    let request = read(request)?;
+    permit_check(&node, &caller, &request)?;
+    let hidden = HiddenNames::of(&node, &caller, &request.text);
+    let checks = node.pipelines.check_connections(request).await;
+    let checks = checks.map_err(|error| refused(check_failed(&error), error))?;
+    Ok(HiddenNames::hide_in_answer(hidden, Json(checks)).await)
 }
 
 async fn apply(

@@ -180,7 +180,7 @@ impl Node {
             RunningBroker::start(config, time, Hooks::of(hooks.clone()), &mut registry, listeners, &starting);
         let broker = Arc::new(broker.await?);
         let (backend, schemas) = (Arc::new(BrokerBackend(Arc::clone(&broker))), registry::open(&broker));
-        let environment = environment.with_link_check(file_links::check(&broker));
+        let environment = of_broker(environment, &broker);
         let connector = Arc::new(NodeConnector::new(Arc::clone(&broker), node_id, tasks.clone()));
         let (stop, stop_reading) = (CancellationToken::new(), CancellationToken::new());
         let state = state_backend(&connector, Arc::clone(&state_stores), stop_reading.clone());
@@ -363,6 +363,12 @@ fn environment(config: &NodeConfig) -> Result<Environment, NodeError> {
     Ok(environment
         .with_write_dirs(config.plugin_write_dirs.clone())
         .with_private_paths(config.private_paths.clone()))
+}
+
+/// Adds what plugins need to know of the broker.
+fn of_broker(environment: Environment, broker: &Arc<RunningBroker>) -> Environment {
+    let cluster_id = broker.image().cluster_id().to_string();
+    environment.with_link_check(file_links::check(broker)).with_cluster_id(&cluster_id)
 }
 
 fn bind_remedy(error: &io::Error, flag: &str) -> String {

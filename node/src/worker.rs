@@ -114,6 +114,7 @@ impl Worker {
             Joining { connector, file, replaces, home, plugins: joining_plugins, clock: joining_clock };
         let connector: Arc<dyn Connector> = Arc::new(joining.connector.clone());
         let (backend, has_to_apply) = KafkaBackend::join(joining).await?;
+        let environment = environment.with_cluster_id(&backend.cluster_id());
         let (stop, stop_reading) = (CancellationToken::new(), CancellationToken::new());
         let state = StateBackend {
             changelogs: Arc::new(ClusterChangelogs::new(

@@ -26,6 +26,8 @@ pub struct Environment {
     pub(crate) files: FileDirs,
     pub(crate) directories: Directories,
     pub(crate) http: HttpClient,
+    /// Empty if the plugins run without a cluster.
+    pub(crate) cluster_id: Arc<str>,
 }
 
 /// A problem with a granted resource.
@@ -43,7 +45,13 @@ impl Environment {
     pub fn new(secrets: Option<PathBuf>, files: Vec<PathBuf>) -> Self {
         let http = HttpClient::default();
         let directories = Directories { to_read: files.clone().into(), ..Directories::default() };
-        Self { secrets: SecretsDir::new(secrets), files: FileDirs::new(files), directories, http }
+        Self {
+            secrets: SecretsDir::new(secrets),
+            files: FileDirs::new(files),
+            directories,
+            http,
+            cluster_id: "".into(),
+        }
     }
 
     /// Sets the directories below which plugins may be granted to write. By default, there are none.
@@ -58,6 +66,12 @@ impl Environment {
     pub fn with_private_paths(mut self, paths: impl IntoIterator<Item = PathBuf>) -> Self {
         self.directories.private.extend(paths);
         self
+    }
+
+    /// Sets the id of the cluster, from which plugins make names.
+    #[must_use]
+    pub fn with_cluster_id(self, id: &str) -> Self {
+        Self { cluster_id: id.into(), ..self }
     }
 
     /// Replaces the HTTP client.

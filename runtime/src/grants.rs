@@ -2,12 +2,14 @@
 //! access. A pipeline defines them. A source or sink is also granted the topics that it names.
 
 mod http;
+mod tcp;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 pub use self::http::{HostGrant, HostGrantError};
+pub use self::tcp::TcpGrant;
 
 pub(crate) use self::http::{Origin, OriginHost, Scheme};
 
@@ -34,6 +36,9 @@ pub struct Grants {
     /// Hosts to which the plugin may send requests.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub http: BTreeSet<HostGrant>,
+    /// Hosts and ports to which the plugin may connect.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub tcp: BTreeSet<TcpGrant>,
 }
 
 /// The access that a plugin has to a granted directory. Writing includes reading.
@@ -67,13 +72,14 @@ pub enum GrantsError {
 impl Grants {
     /// Returns the kind and the text of each grant.
     fn each(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let Self { secrets, files, http, read: _, write: _ } = self;
+        let Self { secrets, files, http, tcp, read: _, write: _ } = self;
         let secrets = secrets.iter().map(|name| ("secret", name.clone()));
         let files = files.iter().map(|(name, path)| ("file", format!("{name}={path}")));
         let http = http.iter().map(|host| ("host", host.to_string()));
+        let tcp = tcp.iter().map(|host| ("host", host.to_string()));
         let directories =
             self.directories().map(|(access, name, path)| (access.verb(), format!("{name}={path}")));
-        secrets.chain(files).chain(directories).chain(http)
+        secrets.chain(files).chain(directories).chain(http).chain(tcp)
     }
 
     /// Returns the access, the name and the path of each granted directory.
@@ -97,7 +103,7 @@ impl Grants {
 
     /// Adds the grants of `other`. If both have a file or directory of the same name, that of `other` is used.
     pub fn add(&mut self, other: Self) {
-        let Self { secrets, files, read, write, http } = other;
+        let Self { secrets, files, read, write, http, tcp } = other;
         self.secrets.extend(secrets);
         self.files.extend(files);
         self.read.retain(|name, _| !write.contains_key(name));
@@ -105,6 +111,7 @@ impl Grants {
         self.read.extend(read);
         self.write.extend(write);
         self.http.extend(http);
+        self.tcp.extend(tcp);
     }
 
     /// Checks the limits of grants from a request before they are stored. The named resources are checked together
@@ -157,12 +164,13 @@ pub enum Capability {
     Files,
     Http,
     Directories,
+    Tcp,
 }
 
 impl Capability {
     /// Returns the capability that an import requires, or `None` if the import needs no grant or cannot be granted.
     pub(crate) fn of_import(import: &str) -> Option<Self> {
-        const NAMES: [(&str, Capability); 9] = [
+        const NAMES: &[(&str, Capability)] = &[
             ("millstream:plugin/consumer@", Capability::Consumer),
             ("millstream:plugin/producer@", Capability::Producer),
             ("millstream:plugin/positions@", Capability::Positions),
@@ -170,10 +178,11 @@ impl Capability {
             ("millstream:plugin/files@", Capability::Files),
             ("millstream:plugin/http@", Capability::Http),
             ("millstream:directories/", Capability::Directories),
+            ("millstream:tcp/", Capability::Tcp),
             ("wasi:http/types@", Capability::Http),
             ("wasi:http/outgoing-handler@", Capability::Http),
         ];
-        NAMES.into_iter().find(|(name, _)| import.starts_with(name)).map(|(_, capability)| capability)
+        NAMES.iter().find(|(name, _)| import.starts_with(name)).map(|(_, capability)| *capability)
     }
 
     /// Returns the name of the interface that requires this capability.
@@ -185,6 +194,7 @@ impl Capability {
             Self::Secrets => "secrets",
             Self::Files => "files",
             Self::Http => "http",
+            Self::Tcp => "tcp",
             Self::Directories => "directories",
         }
     }
@@ -197,6 +207,7 @@ impl Capability {
             Self::Secrets => Some("--secret NAME"),
             Self::Files => Some("--file NAME=PATH"),
             Self::Http => Some("--http https://HOST"),
+            Self::Tcp => Some("--tcp HOST:PORT"),
             Self::Directories => Some("--read NAME=PATH or --write NAME=PATH"),
         }
     }
@@ -212,6 +223,7 @@ impl Capability {
             Self::Secrets => "to allow it, add \"grants: {secrets: [NAME]}\" to the plugin",
             Self::Files => "to allow it, add \"grants: {files: {NAME: PATH}}\" to the plugin",
             Self::Http => "to allow it, add \"grants: {http: [\"https://HOST\"]}\" to the plugin",
+            Self::Tcp => "to allow it, add \"grants: {tcp: [\"HOST:PORT\"]}\" to the plugin",
             Self::Directories => {
                 "to allow it, add \"grants: {read: {NAME: PATH}}\" or \"grants: {write: {NAME: PATH}}\" to the plugin"
             }
@@ -224,11 +236,12 @@ impl Capability {
             Self::Consumer => kind == Some(RunnerKind::Sink),
             Self::Producer => kind.is_some() && writes,
             Self::Positions => kind == Some(RunnerKind::Source),
-            // A plugin that may send requests may need secrets for authentication. Each secret must still be granted
+            // A plugin that may reach other hosts may need secrets for authentication. Each secret must still be granted
             // by name.
-            Self::Secrets => !grants.secrets.is_empty() || !grants.http.is_empty(),
+            Self::Secrets => !grants.secrets.is_empty() || !grants.http.is_empty() || !grants.tcp.is_empty(),
             Self::Files => !grants.files.is_empty(),
             Self::Http => !grants.http.is_empty(),
+            Self::Tcp => !grants.tcp.is_empty(),
             Self::Directories => grants.directories().next().is_some(),
         }
     }

@@ -10,13 +10,17 @@
 //!
 //! Redirects are returned like any other response. To follow one, a plugin sends another request, which needs a
 //! grant.
+//!
+//! The TCP connections of plugins (`tcp`) share the steps from resolving to TLS.
 
 mod address;
 mod body;
+mod channel_binding;
 mod connect;
 mod early_response;
 mod exchange;
 mod share;
+mod tcp;
 mod tls;
 
 use std::net::{IpAddr, ToSocketAddrs as _};
@@ -35,6 +39,7 @@ use share::Shares;
 
 pub(crate) use exchange::{Call, Exchanged, STOPPING};
 pub(crate) use share::Share;
+pub(crate) use tcp::{TcpConnection, TcpError};
 
 /// Maximum number of concurrent requests of all plugins of a node. Further requests wait, no longer than the connect
 /// timeout.
@@ -42,6 +47,8 @@ const REQUESTS_MAX: usize = HTTP_REQUESTS_CEILING as usize;
 /// Maximum number of concurrent requests of one instance. Further requests are refused, because the instance itself
 /// can finish the others.
 pub(crate) const INSTANCE_REQUESTS_MAX: usize = 8;
+/// Maximum number of TCP connections of all plugins of a node. Further ones are refused.
+const CONNECTIONS_MAX: usize = 256;
 /// Maximum number of concurrent DNS lookups. The operating system determines how long a lookup takes.
 const LOOKUPS_MAX: usize = 16;
 /// Maximum number of a host's addresses that are tried.
@@ -115,6 +122,7 @@ pub struct HttpClient {
     private_networks: bool,
     limits: HttpLimits,
     request_slots: Arc<Semaphore>,
+    connections: Arc<Semaphore>,
     lookups: Arc<Semaphore>,
     shares: Shares,
     resolver: Arc<dyn Resolve>,
@@ -138,6 +146,7 @@ impl HttpClient {
             private_networks,
             limits: HttpLimits::default(),
             request_slots: Arc::new(Semaphore::new(REQUESTS_MAX)),
+            connections: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
             lookups: Arc::new(Semaphore::new(LOOKUPS_MAX)),
             shares: Shares::default(),
             resolver: Arc::new(SystemResolver),

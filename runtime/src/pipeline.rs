@@ -7,6 +7,7 @@
 //! ```
 
 mod config_place;
+mod diagnostics;
 mod enrich;
 mod fields;
 mod flow;
@@ -27,6 +28,7 @@ mod topics;
 mod validate;
 mod yaml;
 
+pub use diagnostics::{check_connections, stop_warnings};
 pub use enrich::unknown_tables;
 pub use flow::flow_to;
 pub use granted_paths::replace_granted_paths;

@@ -105,10 +105,11 @@ impl Plugin {
         let has_timers = component_type.imports(&engine.engine).any(|(name, _)| name.starts_with(&timers));
         let pre = match (export.contract, export.interface) {
             (Contract::V0_1, interface) => ComponentPre::V0_1(v0_1::TransformPre::new(pre, interface)?),
-            (Contract::V0_2 | Contract::V0_3 | Contract::V0_4, Interface::TransformBatch) => {
-                ComponentPre::TransformBatch(bindings::BatchTransformerPre::new(pre)?)
-            }
-            (Contract::V0_2 | Contract::V0_3 | Contract::V0_4, Interface::Transform) => {
+            (
+                Contract::V0_2 | Contract::V0_3 | Contract::V0_4 | Contract::V0_5,
+                Interface::TransformBatch,
+            ) => ComponentPre::TransformBatch(bindings::BatchTransformerPre::new(pre)?),
+            (Contract::V0_2 | Contract::V0_3 | Contract::V0_4 | Contract::V0_5, Interface::Transform) => {
                 ComponentPre::Transform(bindings::TransformerPre::new(pre)?)
             }
         };
@@ -151,6 +152,11 @@ impl Plugin {
     /// Returns the version of the contract that the plugin was built against, or `None` for a Redpanda module.
     pub fn contract(&self) -> Option<Contract> {
         match &self.pre {
+            Pre::Runner(_)
+                if self.runner_imports(|name| name.ends_with("@0.5.0")) || self.has_diagnostics() =>
+            {
+                Some(Contract::V0_5)
+            }
             Pre::Component(ComponentPre::TransformBatch(_) | ComponentPre::Transform(_))
                 if self.has_state =>
             {
@@ -171,6 +177,28 @@ impl Plugin {
             Pre::Runner(pre) => Some(pre),
             Pre::Component(_) | Pre::Redpanda(_) => None,
         }
+    }
+
+    /// True if the plugin is a sink that stores its offsets in another system, under progress keys.
+    pub(crate) fn has_progress_keys(&self) -> bool {
+        self.runner_imports(|name| name.starts_with("millstream:connector/progress@"))
+    }
+
+    /// True if the plugin is a source or sink that may have a check of its connection, and a warning.
+    pub(crate) fn has_diagnostics(&self) -> bool {
+        self.runner().is_some_and(|pre| {
+            pre.instance_pre()
+                .component()
+                .get_export_index(None, "millstream:connector/diagnostics@0.5.0")
+                .is_some()
+        })
+    }
+
+    fn runner_imports(&self, is_wanted: impl Fn(&str) -> bool) -> bool {
+        self.runner().is_some_and(|pre| {
+            let component_type = pre.instance_pre().component().component_type();
+            component_type.imports(&self.engine.engine).any(|(name, _)| is_wanted(name))
+        })
     }
 
     pub(crate) fn engine(&self) -> &Arc<EngineState> {

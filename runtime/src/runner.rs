@@ -16,6 +16,7 @@
 //! | the thread | the port task | it is told to stop, its plugin's work is done, or it fails |
 
 mod check;
+mod finding;
 mod input_queue;
 mod instance;
 mod outgoing;
@@ -24,11 +25,13 @@ mod poison;
 mod port_task;
 mod positions;
 mod session;
+mod shutdown;
 mod thread;
 
+pub use finding::{Finding, FindingLevel};
 pub use positions::{POSITIONS_TOPIC, position_tombstone};
 
-pub(crate) use check::check;
+pub(crate) use check::{check, check_connection, stop_warning};
 pub(crate) use instance::link_runner;
 pub(crate) use output_queue::OutputQueue;
 pub(crate) use port_task::run_runner;

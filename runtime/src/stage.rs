@@ -44,6 +44,7 @@ pub use millstream_port::{
 };
 pub use observe::consumer_lag::consumer_lag;
 pub use observe::metrics::RuntimeMetrics;
+pub use observe::reports::{Figure, FigureUnit, Report, Retry};
 pub use observe::tap::{Tap, TapError, TapFate, TapFilter, TapNews, TapRecord, TapSide};
 pub use output::repartition::{KEY_HEADER, REPARTITION_PREFIX, SOURCE_HEADER, repartition_topic};
 pub use spec::{

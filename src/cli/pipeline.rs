@@ -1,6 +1,7 @@
 //! `millstream apply`, `plan`, `validate`, `status` and `pipeline`: manage pipelines through a node's admin interface.
 
 mod components;
+mod connect;
 mod flush;
 mod graph;
 mod new;
@@ -37,6 +38,10 @@ pub(crate) struct ValidateArgs {
 
     #[command(flatten)]
     pub(crate) variables: VariableArgs,
+
+    /// Also let each source and sink try its connection from the node, and print what it finds
+    #[arg(long)]
+    pub(crate) connect: bool,
 
     /// A pipeline file
     pub(crate) file: PathBuf,
@@ -134,6 +139,9 @@ pub(super) fn print_changes(done: &[(&Vec<String>, &str)], output: &mut Output) 
 pub(super) fn validate(args: &ValidateArgs, output: &mut Output) -> Result<(), Failure> {
     let client = AdminClient::new(&args.connection);
     let file = PipelineFile::load(&args.file, &args.variables)?;
+    if args.connect {
+        return connect::run(&client, &file, output);
+    }
     let Upload { request, refused } = upload(&client, &file)?;
     let problems = all_problems(&file, client.send(&route::Validate::request(), &request)?, refused);
     if output.json() {

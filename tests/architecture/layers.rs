@@ -79,7 +79,10 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
     // Plugins in the path of produce and fetch. Their dead letters are written in the same way as a runner's records.
     ("inline", "batch limits plugin runner stage"),
     // A source or a sink is a stage whose plugin runs by itself and calls the host, also for HTTP requests.
-    ("runner", "batch clock engine environment grants http limits outputs partitioner plugin stage"),
+    (
+        "runner",
+        "batch clock engine environment grants http limits outputs partitioner plugin printable stage",
+    ),
     // Passes batches from a port through plugins to a port.
     ("stage", "batch clock engine environment grants limits outputs partitioner plugin state time"),
     // Runs on the engine, with its limits and grants. Its outputs are checked.

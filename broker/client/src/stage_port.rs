@@ -412,6 +412,20 @@ impl RunnerPort for ClientPort {
         self.committed_with_retries(partitions).await
     }
 
+    async fn last_commits(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Result<Vec<Option<CommittedOffset>>, PortError> {
+        let found = retry(RETRY_TIMEOUT, || self.group.last_committed(partitions)).await;
+        let found = found.map_err(|error| error.to_port_error())?;
+        let commit = |of: &TopicPartition| {
+            let (next_offset, metadata) = found.get(of)?;
+            let (topic, metadata) = (Arc::clone(&of.topic), metadata.as_str().into());
+            Some(CommittedOffset { topic, partition: of.partition, next_offset: *next_offset, metadata })
+        };
+        Ok(partitions.iter().map(commit).collect())
+    }
+
     async fn last_value(&self, partition: &TopicPartition, key: &[u8]) -> Result<Option<Bytes>, PortError> {
         self.last_value_with_retries(partition, key).await
     }

@@ -7,6 +7,7 @@
 pub mod acls;
 pub mod base64_bytes;
 pub mod cluster;
+pub mod connections;
 pub mod dead_letters;
 pub mod demo;
 pub mod error;

@@ -226,4 +226,7 @@ pub struct Grants {
     /// Hosts to which the plugin may send requests, such as `https://api.example.com`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub http: Vec<String>,
+    /// Hosts and ports to which the plugin may connect, such as `tcp://db:5432`, or `tls://db:5432` to demand TLS.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tcp: Vec<String>,
 }

@@ -10,6 +10,7 @@ use crate::cluster::{
     ChooseRequest, ClusterHealth, Controllers, ElectRequest, Goal, Invitation, Outcomes, Plan,
     RemoveBrokerParameters, StartRequest,
 };
+use crate::connections::ConnectionChecks;
 use crate::dead_letters::{
     LetterPage, LetterTopic, LetterTopics, LetterTopicsParameters, LettersParameters, ReplayOutcome,
     ReplayRequest,
@@ -297,6 +298,10 @@ routes! {
     "Returns the problems of a pipeline's file"
     Validate(): Post "/v1/pipelines/validate",
         Empty, ApplyRequest => Vec<FileProblem>, [200];
+
+    "Lets the sources and sinks of a pipeline's file try their connections"
+    CheckConnections(): Post "/v1/connection-checks",
+        Empty, ApplyRequest => ConnectionChecks, [200];
 
     "Passes records through a stage of a pipeline's file, and stores nothing"
     TryStage(): Post "/v1/trials",

@@ -1,6 +1,7 @@
 //! The status of a stage. Each broker reports its own part, and `merge.rs` makes one stage of the parts.
 
 mod merge;
+mod report;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,6 +13,7 @@ use crate::is_zero;
 use crate::state::PartitionState;
 
 pub use self::merge::merge;
+pub use self::report::{PluginFigure, PluginReport, PluginRetry};
 
 /// A stage, source, sink, ingest or view.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -69,6 +71,12 @@ pub struct Stage {
     /// For an ingest or a view, the reason why the last failed batch was not mapped. For a paused source or sink, the
     /// reason why it has not stopped cleanly.
     pub last_failure: Option<String>,
+    /// The status that the instances of a source or sink have set. Equal ones are listed once.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reports: Vec<PluginReport>,
+    /// The reason why a source or sink was last started again. It stays when the plugin works again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_retry: Option<PluginRetry>,
     /// Signs that the results may not be the intended ones, each with its remedy.
     pub warnings: Vec<String>,
     /// Warnings that the records of one broker have refuted. Only brokers send them to each other.

@@ -197,10 +197,11 @@ impl Applier {
 
     /// Stops and deletes a pipeline. Its topics and offsets stay.
     pub(crate) async fn remove(self: &Arc<Self>, name: String) -> Result<RemoveOutcome, PipelineError> {
-        let warnings = match find_spec(&self.documents.snapshot(), &name) {
+        let mut warnings = match find_spec(&self.documents.snapshot(), &name) {
             Some(spec) => self.checker.losses.check(&spec, None).await,
             None => Vec::new(),
         };
+        warnings.extend(self.checker.diagnostics.stop_warnings(&name, |_, _| true).await);
         let applying = self.applying.lock().await;
         let state = Arc::clone(self);
         run_to_completion(&self.tasks, async move {

@@ -2,11 +2,12 @@
 //! that the change would have on state and outputs.
 
 pub(crate) mod aggregates;
-mod directories;
+pub(crate) mod diagnostics;
 pub(crate) mod duplicates;
 mod known_topics;
 pub(crate) mod level;
 pub(crate) mod losses;
+mod new_grants;
 pub(crate) mod new_topics;
 pub(crate) mod topic_updates;
 
@@ -28,6 +29,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::backend::{Documents, Peers, Topics};
 use crate::check::aggregates::check_changed_aggregates;
+use crate::check::diagnostics::Diagnostics;
 use crate::check::duplicates::check_duplicates;
 use crate::check::known_topics::{KnownTopics, MissingTopics};
 use crate::check::level::{BelowLevel2, check_level_3};
@@ -57,6 +59,7 @@ pub(crate) struct Checker {
     uploads: Arc<Uploads>,
     stage_topics: Arc<StageTopics>,
     pub(crate) losses: Losses,
+    pub(crate) diagnostics: Arc<Diagnostics>,
     pub(crate) checks: Checks,
 }
 
@@ -78,6 +81,7 @@ impl Checker {
             uploads: Arc::clone(uploads),
             stage_topics: Arc::clone(stage_topics),
             losses: Losses::new(dependencies),
+            diagnostics: Diagnostics::new(dependencies, uploads),
             checks: Checks::new(dependencies.stop.clone()),
         }
     }
@@ -138,6 +142,7 @@ impl Checker {
             problems.extend(check_duplicates(&self.documents.snapshot(), &self.connector, &spec).await);
             if let Some(before) = find_spec(&self.documents.snapshot(), &spec.name) {
                 problems.extend(self.losses.check(&before, Some((&spec, pipeline))).await);
+                problems.extend(self.diagnostics.removal_warnings(&spec).await);
             }
             let snapshot = self.documents.snapshot();
             for update in checked.topics.updates() {
@@ -194,7 +199,7 @@ impl Checker {
             Ok(checked) => checked,
             Err(problem) => return Checked::refused(vec![problem]),
         };
-        directories::check_level(&*self.peers, &spec, &document, &mut validated);
+        new_grants::check_level(&*self.peers, &spec, &document, &mut validated);
         // A pipeline that was applied before had its changelogs then.
         if let (Some(pipeline), MissingTopics::Refused) = (&validated.pipeline, missing) {
             let problems = self.stage_topics.check(&spec, pipeline);

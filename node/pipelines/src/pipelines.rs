@@ -17,6 +17,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use millstream_api::connections::ConnectionChecks;
 use millstream_api::pipelines::{
     AppliedFile, ApplyOutcome, ApplyRequest, FlushOutcome, PauseOutcome, RemoveOutcome, ResetOutcome,
     ResetRequest,
@@ -27,7 +28,7 @@ use millstream_api::trial::{TrialOutcome, TrialRequest};
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::environment::Environment;
 use millstream_runtime::grants::{Access, Grants};
-use millstream_runtime::pipeline::{PipelineSpec, Problem};
+use millstream_runtime::pipeline::{PipelineSpec, Problem, StageDefinition};
 
 use crate::apply::Applier;
 use crate::attempts::{ChangeLock, Permit};
@@ -52,6 +53,7 @@ use crate::stored::document::PIPELINE;
 use crate::stored::lineage::Lineage;
 use crate::stored::renames::spec_of_file;
 use crate::stored::{find_spec, grants_of, read_document};
+use crate::to_api;
 use crate::trial::try_stage;
 use crate::uploads::Uploads;
 
@@ -120,6 +122,21 @@ impl Pipelines {
         })
     }
 
+    /// Does the same, and then lets the file's sources and sinks try their connections.
+    pub fn check_connections(
+        &self,
+        request: ApplyRequest,
+    ) -> BoxFuture<'_, Result<ConnectionChecks, CheckError>> {
+        Box::pin(async move {
+            let validated = self.checker.checked_file(request, FileOptions::default()).await?.validated;
+            let connections = match validated.pipeline {
+                Some(pipeline) => self.checker.diagnostics.connect(pipeline).await?,
+                None => Vec::new(),
+            };
+            Ok(ConnectionChecks { problems: to_api::problems(validated.problems), connections })
+        })
+    }
+
     /// Returns the changes that applying a file would make. Changes and stores nothing.
     pub fn plan(
         &self,
@@ -185,7 +202,16 @@ impl Pipelines {
         stage: Option<&'a str>,
         is_paused: bool,
     ) -> BoxFuture<'a, Result<PauseOutcome, PipelineError>> {
-        Box::pin(self.pauser.pause(pipeline, stage, is_paused))
+        Box::pin(async move {
+            let mut outcome = self.pauser.pause(pipeline, stage, is_paused).await?;
+            if is_paused {
+                let is_named =
+                    |_: &PipelineSpec, of: &StageDefinition| stage.is_none_or(|name| of.name == name);
+                let warnings = self.checker.diagnostics.stop_warnings(pipeline, is_named).await;
+                outcome.warnings.extend(to_api::problems(warnings));
+            }
+            Ok(outcome)
+        })
     }
 
     /// Does the same, also for a pipeline or a stage that does not exist yet. It then begins paused, if it is applied

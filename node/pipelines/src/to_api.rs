@@ -10,7 +10,9 @@ use millstream_runtime::grants::Grants;
 use millstream_runtime::pipeline::{Place, Problem, Severity};
 use millstream_runtime::plugin::{LineOrigin, LogLine, UsageStatus, VersionUsageStatus};
 use millstream_runtime::runtime::{Applied, Runtime};
-use millstream_runtime::stage::{CanaryStatus, PluginStatus, StageFailure, StageState, StageStatus};
+use millstream_runtime::stage::{
+    CanaryStatus, Figure, PluginStatus, Report, Retry, StageFailure, StageState, StageStatus,
+};
 use millstream_runtime::state::{StatePartition, TableCopy};
 use serde::Serialize;
 use serde_json::Value;
@@ -39,8 +41,10 @@ pub(crate) fn stage_changes(applied: Applied) -> StageChanges {
     StageChanges { started, restarted, swapped, unchanged, paused, removed }
 }
 
-pub fn grants(Grants { secrets, files, read, write, http }: Grants) -> plugins::Grants {
-    plugins::Grants { secrets, files, read, write, http: http.iter().map(ToString::to_string).collect() }
+pub fn grants(Grants { secrets, files, read, write, http, tcp }: Grants) -> plugins::Grants {
+    let http = http.iter().map(ToString::to_string).collect();
+    let tcp = tcp.iter().map(ToString::to_string).collect();
+    plugins::Grants { secrets, files, read, write, http, tcp }
 }
 
 pub(crate) fn log_line(LogLine { seq, time_ms, level, origin, text }: LogLine) -> logs::LogLine {
@@ -73,7 +77,7 @@ pub fn state_partitions(runtime: &Runtime, pipeline: &str, stage: &str) -> Vec<P
 /// Returns this node's part of a stage, with the partitions of its state and its tables. Blocks on the disk.
 pub fn stage(runtime: &Runtime, status: StageStatus) -> Stage {
     let (state, reason, failure) = stage_state(status.state);
-    Stage {
+    let mut stage = Stage {
         state_partitions: state_partitions(runtime, &status.pipeline, &status.stage),
         tables: runtime.table_copies(&status.pipeline, &status.stage).into_iter().map(table_copy).collect(),
         brokers: Vec::new(),
@@ -110,7 +114,17 @@ pub fn stage(runtime: &Runtime, status: StageStatus) -> Stage {
         last_failure: status.last_failure,
         warnings: status.warnings,
         refuted_warnings: status.refuted_warnings,
-    }
+        reports: Vec::new(),
+        last_retry: None,
+    };
+    let retry = status.last_retry.map(|Retry { reason, at_ms }| stage::PluginRetry { reason, at_ms });
+    stage.add_reports(status.reports.into_iter().map(report).collect(), retry);
+    stage
+}
+
+fn report(Report { text, figures }: Report) -> stage::PluginReport {
+    let figure = |Figure { name, value, unit }| stage::PluginFigure { name, value, unit: name_of(unit) };
+    stage::PluginReport { text, figures: figures.into_iter().map(figure).collect() }
 }
 
 /// Returns the state, its reason, and the failure.

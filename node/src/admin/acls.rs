@@ -12,7 +12,7 @@ use millstream_api::acls::{
     SelectedPatterns,
 };
 use millstream_broker::security::acl::{self, Acl, AclFilter, PatternFilter, WILDCARD};
-use millstream_runtime::grants::HostGrant;
+use millstream_runtime::grants::{HostGrant, TcpGrant};
 
 use super::route::{self, Routes};
 use super::{Node, Refused, read, refused};
@@ -64,7 +64,11 @@ fn check_name(pattern: &ResourcePattern) -> Result<(), String> {
             "write the file's path below its directory of plugin.files.dirs, like shop/prices.csv"
         }
         ResourceType::Host if is_literal => {
-            let usual = name.parse::<HostGrant>().map_err(|error| error.to_string())?.to_string();
+            let usual = match name.starts_with("tcp://") || name.starts_with("tls://") {
+                true => name.parse::<TcpGrant>().map(String::from),
+                false => name.parse::<HostGrant>().map(String::from),
+            };
+            let usual = usual.map_err(|error| error.to_string())?;
             return if usual == name { Ok(()) } else { Err(format!("write the host as {usual}")) };
         }
         ResourceType::Host if !is_host_prefix(name) => {
@@ -76,7 +80,8 @@ fn check_name(pattern: &ResourcePattern) -> Result<(), String> {
 }
 
 fn is_host_prefix(name: &str) -> bool {
-    let host = name.strip_prefix("https://").or_else(|| name.strip_prefix("http://"));
+    let host =
+        ["https://", "http://", "tls://", "tcp://"].into_iter().find_map(|scheme| name.strip_prefix(scheme));
     host.is_some_and(|host| !host.contains(|letter: char| letter == '/' || letter.is_ascii_uppercase()))
 }
 

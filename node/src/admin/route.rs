@@ -89,6 +89,7 @@ pub(super) const PIPELINES: Guarded<api::ListPipelines> = needs(WATCH);
 /// The handler also requires the permissions for everything that the pipeline in the body uses.
 pub(super) const APPLY: Guarded<api::Apply> = needs(AUTHOR);
 pub(super) const VALIDATE: Guarded<api::Validate> = needs(AUTHOR);
+pub(super) const CHECK_CONNECTIONS: Guarded<api::CheckConnections> = needs(AUTHOR);
 pub(super) const TRY_STAGE: Guarded<api::TryStage> = needs(AUTHOR);
 pub(super) const PLAN: Guarded<api::PlanPipeline> =
     Guarded { body: Some(Body::WithComponents), ..needs(AUTHOR) };

@@ -10,7 +10,7 @@ use millstream_api::plugins::{
     RollbackRequest,
 };
 use millstream_pipelines::{Version, Versions, WaitingVersion, to_api};
-use millstream_runtime::grants::{Grants, HostGrant};
+use millstream_runtime::grants::{Grants, HostGrant, TcpGrant};
 use millstream_runtime::stage::plugin_principal;
 
 use super::gate::Caller;
@@ -174,11 +174,14 @@ fn listed_version(version: Version) -> plugins::Version {
 }
 
 fn parse_grants(grants: plugins::Grants) -> Result<Grants, Refused> {
-    let plugins::Grants { secrets, files, read, write, http } = grants;
+    let plugins::Grants { secrets, files, read, write, http, tcp } = grants;
     let http = http.iter().map(|host| host.parse::<HostGrant>()).collect::<Result<_, _>>();
     let http =
         http.map_err(|error| refused(StatusCode::UNPROCESSABLE_ENTITY, format!("grants.http: {error}")))?;
-    Ok(Grants { secrets, files, read, write, http })
+    let tcp = tcp.iter().map(|host| host.parse::<TcpGrant>()).collect::<Result<_, _>>();
+    let tcp =
+        tcp.map_err(|error| refused(StatusCode::UNPROCESSABLE_ENTITY, format!("grants.tcp: {error}")))?;
+    Ok(Grants { secrets, files, read, write, http, tcp })
 }
 
 fn names(named: Named) -> Result<(String, String), Refused> {

@@ -109,6 +109,8 @@ impl<'a> Viewer<'a> {
             of_plugins.for_each(|warning| NEEDS_PIPELINE.clone_into(warning));
         }
         // These texts may quote a record.
+        stage.reports.clear();
+        stage.last_retry.iter_mut().for_each(|retry| NEEDS_INPUTS.clone_into(&mut retry.reason));
         let Stage { reason, last_rejection, last_rollback, last_failure, .. } = stage;
         for text in [reason, last_rejection, last_rollback, last_failure].into_iter().flatten() {
             NEEDS_INPUTS.clone_into(text);

@@ -9,8 +9,8 @@ use millstream_client::{ClientPort, Connector, Eviction, PortConfig};
 use millstream_pipelines::backend::{Documents as _, Peers as _};
 use millstream_pipelines::{KafkaBackend, client_id_of, grows_with_input};
 use millstream_runtime::stage::{
-    Commit, Delivery, Polled, PortError, PortFactory, PortRequest, REPARTITION_PREFIX, RunnerPort, SeekTo,
-    StagePort, TopicInfo, TopicPartition,
+    Commit, CommittedOffset, Delivery, Polled, PortError, PortFactory, PortRequest, REPARTITION_PREFIX,
+    RunnerPort, SeekTo, StagePort, TopicInfo, TopicPartition,
 };
 use millstream_runtime::state::{Changelog, Placement};
 use tokio_util::task::TaskTracker;
@@ -114,6 +114,13 @@ impl RunnerPort for KafkaPort {
 
     async fn committed(&self, partitions: &[TopicPartition]) -> Result<Vec<Option<i64>>, PortError> {
         self.port.committed(partitions).await
+    }
+
+    async fn last_commits(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Result<Vec<Option<CommittedOffset>>, PortError> {
+        self.port.last_commits(partitions).await
     }
 
     async fn last_value(&self, partition: &TopicPartition, key: &[u8]) -> Result<Option<Bytes>, PortError> {

@@ -136,6 +136,12 @@ pub trait RunnerPort: StagePort {
         partitions: &[TopicPartition],
     ) -> impl Future<Output = Result<Vec<Option<i64>>, PortError>> + Send;
 
+    /// Does the same, with the metadata of the offsets. It does not wait for open transactions.
+    fn last_commits(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> impl Future<Output = Result<Vec<Option<CommittedOffset>>, PortError>> + Send;
+
     /// Returns the value of the partition's last record with this key.
     fn last_value(
         &self,

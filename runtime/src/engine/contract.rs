@@ -51,6 +51,9 @@ pub enum Contract {
     /// Has the exports of version 0.2, and directories.
     #[serde(rename = "0.4")]
     V0_4,
+    /// Has the exports of version 0.2, and schemas, TCP or the functions for connectors.
+    #[serde(rename = "0.5")]
+    V0_5,
 }
 
 /// The exported interface that the host calls.
@@ -94,7 +97,7 @@ const GRANTED: [&str; 12] = [
 const STATE: &str = "millstream:state/";
 
 /// Additional imports of producer and consumer plugins. Some of them must be granted.
-const GRANTED_TO_RUN: [&str; 9] = [
+const GRANTED_TO_RUN: [&str; 11] = [
     "millstream:plugin/timers@",
     "millstream:plugin/producer@",
     "millstream:plugin/consumer@",
@@ -102,10 +105,15 @@ const GRANTED_TO_RUN: [&str; 9] = [
     "millstream:plugin/files@",
     "millstream:plugin/http@",
     "millstream:directories/",
+    "millstream:tcp/",
+    "millstream:connector/",
     // Only the interfaces for outgoing requests, not those for a server.
     "wasi:http/types@0.2.",
     "wasi:http/outgoing-handler@0.2.",
 ];
+
+/// The import with which a component says that it can be a source as well as a sink.
+const ROLE: &str = "millstream:connector/role@";
 
 const RUN: &str = "millstream:plugin/run@0.2.0";
 
@@ -176,8 +184,14 @@ pub(super) fn is_runner(component: &Component) -> bool {
 /// Returns the imports that must be granted.
 pub(super) fn needs(component: &Component) -> BTreeSet<Capability> {
     let component_type = component.component_type();
-    let imports = component_type.imports(component.engine());
-    imports.filter_map(|(name, _)| Capability::of_import(name)).collect()
+    let imports = || component_type.imports(component.engine()).map(|(name, _)| name);
+    let mut needs: BTreeSet<_> = imports().filter_map(Capability::of_import).collect();
+    if imports().any(|name| name.starts_with(ROLE)) {
+        needs.retain(|need| {
+            !matches!(need, Capability::Consumer | Capability::Producer | Capability::Positions)
+        });
+    }
+    needs
 }
 
 /// Returns the exported interface that the host calls.

@@ -13,18 +13,23 @@ const LABEL_BYTES_MAX: usize = 63;
 /// Minimum number of labels after `*.`. A shorter suffix would be a public registry's domain.
 const WILDCARD_LABELS_MIN: usize = 2;
 
-/// The protocol of a request.
+/// The protocol of a request or a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Scheme {
     Http,
     Https,
+    Tcp,
+    /// TCP on which the plugin must start TLS.
+    Tls,
 }
 
 impl Scheme {
+    /// Returns 0 if there is no default.
     pub(crate) fn default_port(self) -> u16 {
         match self {
             Self::Http => 80,
             Self::Https => 443,
+            Self::Tcp | Self::Tls => 0,
         }
     }
 
@@ -32,6 +37,8 @@ impl Scheme {
         match self {
             Self::Http => "http",
             Self::Https => "https",
+            Self::Tcp => "tcp",
+            Self::Tls => "tls",
         }
     }
 }
@@ -73,6 +80,10 @@ pub(crate) struct Origin {
 pub enum HostGrantError {
     #[error("{0:?} does not begin with \"http://\" or \"https://\"")]
     Scheme(String),
+    #[error("{0:?} begins with another scheme than \"tcp://\" or \"tls://\"")]
+    TcpScheme(String),
+    #[error("{0:?} names no port")]
+    NoPort(String),
     #[error("{0:?} names no host")]
     NoHost(String),
     #[error(
@@ -107,12 +118,19 @@ impl FromStr for HostGrant {
     type Err = HostGrantError;
 
     fn from_str(text: &str) -> Result<Self, HostGrantError> {
-        let owned = || text.to_owned();
         let (scheme, rest) = match (text.strip_prefix("http://"), text.strip_prefix("https://")) {
             (Some(rest), _) => (Scheme::Http, rest),
             (_, Some(rest)) => (Scheme::Https, rest),
-            (None, None) => return Err(HostGrantError::Scheme(owned())),
+            (None, None) => return Err(HostGrantError::Scheme(text.to_owned())),
         };
+        Self::parse(scheme, rest, text)
+    }
+}
+
+impl HostGrant {
+    /// Parses `rest`, which is the part of `text` behind the scheme.
+    pub(super) fn parse(scheme: Scheme, rest: &str, text: &str) -> Result<Self, HostGrantError> {
+        let owned = || text.to_owned();
         if rest.contains(['/', '?', '#']) {
             return Err(HostGrantError::Path(owned()));
         }
@@ -133,7 +151,10 @@ impl FromStr for HostGrant {
             None if host.contains('*') => return Err(HostGrantError::Wildcard(owned())),
             None => GrantedHost::One(OriginHost::parse(host).ok_or_else(|| HostGrantError::Host(owned()))?),
         };
-        Ok(Self { scheme, host, port: port.unwrap_or(scheme.default_port()) })
+        match port.unwrap_or(scheme.default_port()) {
+            0 => Err(HostGrantError::NoPort(owned())),
+            port => Ok(Self { scheme, host, port }),
+        }
     }
 }
 
@@ -146,7 +167,7 @@ impl Origin {
 }
 
 impl OriginHost {
-    fn parse(host: &str) -> Option<Self> {
+    pub(super) fn parse(host: &str) -> Option<Self> {
         if let Some(inner) = host.strip_prefix('[') {
             let address: Ipv6Addr = inner.strip_suffix(']')?.parse().ok()?;
             return Some(Self::Address(address.into()));

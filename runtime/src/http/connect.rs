@@ -48,8 +48,8 @@ impl HttpClient {
         let _ = tcp.set_nodelay(true);
         let tcp = KeepsResponse(tcp);
         match origin.scheme {
-            Scheme::Http => Ok(Box::new(tcp)),
-            Scheme::Https => self.encrypt(origin, tcp).await,
+            Scheme::Http | Scheme::Tcp => Ok(Box::new(tcp)),
+            Scheme::Https | Scheme::Tls => self.encrypt(origin, tcp).await,
         }
     }
 
@@ -58,11 +58,7 @@ impl HttpClient {
         origin: &Origin,
         tcp: KeepsResponse<TcpStream>,
     ) -> Result<Box<dyn Stream>, Failure> {
-        let name = match &origin.host {
-            OriginHost::Name(name) => ServerName::try_from(name.clone()),
-            OriginHost::Address(address) => Ok(ServerName::from(*address)),
-        };
-        let name = name.map_err(|_| Error::HttpRequestUriInvalid)?;
+        let name = server_name(origin).ok_or(Error::HttpRequestUriInvalid)?;
         match self.tls.connect(name, tcp).await {
             Ok(stream) => Ok(Box::new(stream)),
             Err(error) => {
@@ -73,7 +69,11 @@ impl HttpClient {
     }
 
     /// Returns the addresses of a host to which the plugin may connect.
-    async fn addresses(&self, origin: &Origin, requester: Requester) -> Result<Vec<SocketAddr>, Failure> {
+    pub(super) async fn addresses(
+        &self,
+        origin: &Origin,
+        requester: Requester,
+    ) -> Result<Vec<SocketAddr>, Failure> {
         let name = match &origin.host {
             // An address is allowed only if a grant contains exactly this address.
             OriginHost::Address(address) => return Ok(vec![SocketAddr::new(*address, origin.port)]),
@@ -99,8 +99,12 @@ impl HttpClient {
         let allowed = found.iter().filter(|address| self.may_be(name, **address)).take(ADDRESSES_MAX);
         let allowed: Vec<_> = allowed.map(|address| SocketAddr::new(*address, origin.port)).collect();
         if allowed.is_empty() {
+            let what = match origin.scheme {
+                Scheme::Http | Scheme::Https => "HTTP request",
+                Scheme::Tcp | Scheme::Tls => "connection",
+            };
             let line = format!(
-                "HTTP request to {origin} denied: the name stands for {first}, which is not a public address (grant the \
+                "{what} to {origin} denied: the name stands for {first}, which is not a public address (grant the \
                  address itself, or set plugin.http.private.networks)"
             );
             return Err(Failure { error: Error::DestinationIpProhibited, line: Some(line) });
@@ -118,7 +122,15 @@ impl HttpClient {
     }
 }
 
-async fn dial(addresses: &[SocketAddr]) -> Result<TcpStream, Error> {
+/// Returns the name that the server's certificate must have.
+pub(super) fn server_name(origin: &Origin) -> Option<ServerName<'static>> {
+    match &origin.host {
+        OriginHost::Name(name) => ServerName::try_from(name.clone()).ok(),
+        OriginHost::Address(address) => Some(ServerName::from(*address)),
+    }
+}
+
+pub(super) async fn dial(addresses: &[SocketAddr]) -> Result<TcpStream, Error> {
     let mut failed = Error::DestinationUnavailable;
     for (at, address) in addresses.iter().enumerate() {
         let connecting = TcpStream::connect(address);

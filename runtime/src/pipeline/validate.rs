@@ -46,7 +46,7 @@ pub struct Validated {
 
 /// Capabilities that are not granted, and the number of errors reported for them.
 #[derive(Default)]
-struct Needs {
+pub(super) struct Needs {
     by_plugin: BTreeMap<String, BTreeSet<Capability>>,
     errors: usize,
 }
@@ -148,7 +148,7 @@ fn check_grants(
     }
 }
 
-fn resolve(
+pub(super) fn resolve(
     spec: &PipelineSpec,
     stage: &StageDefinition,
     loaded: &BTreeMap<&str, Loaded>,

@@ -1,4 +1,5 @@
-//! Checks a producer or consumer plugin's configuration: starts the plugin as a pipeline would, but does not run it.
+//! Starts a producer or consumer plugin as a pipeline would, but does not run it: to check its configuration, or to ask
+//! for its diagnostics.
 
 use std::sync::Arc;
 
@@ -6,6 +7,7 @@ use prometheus_client::registry::Registry;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use super::finding::Finding;
 use super::instance::RunnerInstance;
 use super::session::Session;
 use crate::clock::SharedClock;
@@ -20,6 +22,38 @@ pub(crate) async fn check(
     environment: &Environment,
     clock: &SharedClock,
 ) -> Result<(), StartError> {
+    start(spec, plugin, environment, clock).await.map(drop)
+}
+
+/// Lets the plugin of a source or sink try its connection. Returns `None` if it has no check.
+pub(crate) async fn check_connection(
+    spec: &StageSpec,
+    environment: &Environment,
+    clock: &SharedClock,
+) -> Option<Vec<Finding>> {
+    let plugin = spec.plugins.first().filter(|plugin| plugin.plugin.has_diagnostics())?;
+    match start(spec, plugin, environment, clock).await {
+        Ok(mut instance) => instance.check_connection().await,
+        Err(error) => Some(vec![Finding::error(error.to_string())]),
+    }
+}
+
+/// Returns the warning of a source or sink for people who pause or remove it.
+pub(crate) async fn stop_warning(
+    spec: &StageSpec,
+    environment: &Environment,
+    clock: &SharedClock,
+) -> Option<String> {
+    let plugin = spec.plugins.first().filter(|plugin| plugin.plugin.has_diagnostics())?;
+    start(spec, plugin, environment, clock).await.ok()?.stop_warning().await
+}
+
+async fn start(
+    spec: &StageSpec,
+    plugin: &StagePlugin,
+    environment: &Environment,
+    clock: &SharedClock,
+) -> Result<RunnerInstance, StartError> {
     // These metrics are not exported.
     let metrics = RuntimeMetrics::register(&mut Registry::default());
     let shared = StageShared::new(
@@ -35,5 +69,5 @@ pub(crate) async fn check(
     let capabilities = Capabilities::for_trial(plugin.grants.clone(), environment.clone());
     let config = plugin.instance_config(spec, clock, capabilities);
     let started = RunnerInstance::start(&plugin.plugin, config, session);
-    started.await.map(|_| ()).map_err(|(_, error)| error)
+    started.await.map_err(|(_, error)| error)
 }

@@ -36,6 +36,16 @@ struct AssignedPartition {
     sought: Option<SeekTo>,
     log_start_offset: i64,
     last_stable_offset: i64,
+    /// None until it is known, and if the plugin has no progress keys.
+    progress: Option<ProgressKey>,
+}
+
+/// The name under which a sink stores the offset of a partition in another system.
+#[derive(Clone)]
+pub(super) struct ProgressKey {
+    pub(super) key: String,
+    /// True if the group's committed offset is known to have the key.
+    pub(super) is_stored: bool,
 }
 
 /// A fetched record batch. It is decompressed only when the plugin polls it, because the records may take a thousand
@@ -285,6 +295,21 @@ impl InputQueue {
     pub(super) fn positions(&self) -> impl Iterator<Item = (String, i64)> {
         let named = |of: &TopicPartition| format!("{}-{}", of.topic, of.partition);
         self.partitions.iter().filter_map(move |(partition, reader)| Some((named(partition), reader.next?)))
+    }
+
+    /// Returns the last committed offset of a partition, or else the start of its first fetch.
+    pub(super) fn last_committed(&self, partition: &TopicPartition) -> Option<i64> {
+        self.partitions.get(partition)?.committed
+    }
+
+    pub(super) fn progress(&self, partition: &TopicPartition) -> Option<&ProgressKey> {
+        self.partitions.get(partition)?.progress.as_ref()
+    }
+
+    pub(super) fn set_progress(&mut self, partition: &TopicPartition, progress: ProgressKey) {
+        if let Some(reader) = self.partitions.get_mut(partition) {
+            reader.progress = Some(progress);
+        }
     }
 
     pub(super) fn owns(&self, partition: &TopicPartition) -> bool {

@@ -1,12 +1,14 @@
 //! A live instance of a producer or consumer plugin: one Store, whose `run` continues until the plugin returns or is
 //! terminated.
 
+mod connector;
 mod directories;
 mod http;
 mod http_calls;
 mod imports;
 mod references;
 mod resources;
+mod tcp;
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -16,7 +18,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use wasmtime::component::{HasSelf, Linker};
+use tokio::sync::Semaphore;
+use wasmtime::component::{HasSelf, Instance, Linker};
 use wasmtime::{Result, Store};
 
 use self::http::Http;
@@ -46,12 +49,15 @@ struct RunnerState {
     is_running: bool,
     turn: Turn,
     http: Http,
+    /// A permit for each TCP connection that the instance may open.
+    connections: Arc<Semaphore>,
 }
 
 /// A live instance.
 pub(crate) struct RunnerInstance {
     store: Store<StoreData>,
     place: Place,
+    instance: Instance,
     exports: Runner,
     limits: PluginLimits,
     /// Keeps the engine's epoch thread alive, on which all time limits depend.
@@ -85,6 +91,7 @@ impl RunnerInstance {
             http: Http::new(&session, &host, limits.http_requests_max),
             host,
             session,
+            connections: Arc::new(Semaphore::new(tcp::CONNECTIONS_MAX)),
             files_open: 0,
             directories: BTreeMap::new(),
             is_running: false,
@@ -98,15 +105,15 @@ impl RunnerInstance {
         store.set_epoch_deadline(1);
         let budget = limits.init_timeout();
         let error = match timed(budget, &mut place, instantiate(&mut store, pre)).await {
-            Call::Returned((exports, Ok(()))) => {
+            Call::Returned((instance, exports, Ok(()))) => {
                 let host = store.data_mut().host_mut();
                 host.limiter.started();
                 host.ticks.set_budget(limits.call_timeout());
                 host.begin_time();
                 let engine = Arc::clone(plugin.engine());
-                return Ok(Self { store, place, exports, limits, _engine: engine });
+                return Ok(Self { store, place, instance, exports, limits, _engine: engine });
             }
-            Call::Returned((_, Err(reason))) => {
+            Call::Returned((_, _, Err(reason))) => {
                 StartError::ConfigRefused { reason: cut(&store.data().host().mask(&reason)) }
             }
             Call::Failed(error) if StartError::is_no_room(&error) => StartError::no_room(&error),
@@ -154,11 +161,12 @@ impl RunnerInstance {
 async fn instantiate(
     store: &mut Store<StoreData>,
     pre: &RunnerPre<StoreData>,
-) -> Result<(Runner, std::result::Result<(), String>)> {
-    let exports = pre.instantiate_async(&mut *store).await?;
+) -> Result<(Instance, Runner, std::result::Result<(), String>)> {
+    let instance = pre.instance_pre().instantiate_async(&mut *store).await?;
+    let exports = Runner::new(&mut *store, &instance)?;
     let config = Arc::clone(&store.data().host().config);
     let answer = exports.millstream_plugin_run().call_init(&mut *store, &config).await?;
-    Ok((exports, answer))
+    Ok((instance, exports, answer))
 }
 
 fn failed(error: &wasmtime::Error, store: &mut Store<StoreData>, budget: Duration) -> PluginError {
@@ -268,6 +276,8 @@ pub(crate) fn link_runner(linker: &mut Linker<StoreData>) -> Result<()> {
 
     wasmtime_wasi_http::p2::add_only_http_to_linker_async(linker)?;
     resources::link(linker)?;
+    connector::link(linker)?;
+    tcp::add_to_linker::<_, HasSelf<RunnerState>>(linker, state_mut)?;
     bindings::log::add_to_linker::<_, HasSelf<HostState>>(linker, StoreData::host_mut)?;
     imports::config::add_to_linker::<_, HasSelf<RunnerState>>(linker, state_mut)?;
     imports::timers::add_to_linker::<_, HasSelf<RunnerState>>(linker, state_mut)?;

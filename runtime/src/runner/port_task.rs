@@ -10,8 +10,8 @@ use tokio_util::sync::CancellationToken;
 use super::session::Session;
 use super::thread;
 use crate::stage::{
-    AnyFactory, AnyPort, Commit, FetchedPartition, Polled, PortError, PortRequest, SeekTo, StageFailure,
-    StageShared, StageState, TopicInfo, TopicPartition,
+    AnyFactory, AnyPort, Commit, CommittedOffset, FetchedPartition, Polled, PortError, PortRequest, SeekTo,
+    StageFailure, StageShared, StageState, TopicInfo, TopicPartition,
 };
 
 /// The longest wait for a port to close.
@@ -40,6 +40,10 @@ pub(super) enum Request {
     Committed {
         partitions: Vec<TopicPartition>,
         reply: Reply<Vec<Option<i64>>>,
+    },
+    LastCommits {
+        partitions: Vec<TopicPartition>,
+        reply: Reply<Vec<Option<CommittedOffset>>>,
     },
     Commit {
         commit: Commit,
@@ -133,11 +137,10 @@ impl PortTask {
                 let _ = reply.send(self.port().await.map(|port| port.seek(&partition, to)));
             }
             Request::Committed { partitions, reply } => {
-                let found = match self.port().await {
-                    Ok(port) => port.committed(&partitions).await,
-                    Err(error) => Err(error),
-                };
-                let _ = reply.send(found);
+                let _ = reply.send(async { self.port().await?.committed(&partitions).await }.await);
+            }
+            Request::LastCommits { partitions, reply } => {
+                let _ = reply.send(async { self.port().await?.last_commits(&partitions).await }.await);
             }
             Request::Commit { commit, mut reply } => {
                 let stop = self.stop.clone();

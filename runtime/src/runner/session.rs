@@ -3,6 +3,7 @@
 
 mod consuming;
 mod producing;
+mod progress;
 mod rejecting;
 
 use std::collections::BTreeMap;
@@ -16,11 +17,12 @@ use super::input_queue::InputQueue;
 use super::output_queue::OutputQueue;
 use super::poison::PoisonSearch;
 use super::port_task::Request;
+use super::shutdown::Shutdown;
 use crate::batch::InputBatch;
 use crate::grants::RunnerKind;
 use crate::stage::{
-    Commit, CommittedOffset, OutputBatch, PortError, RunnerSpec, SeekTo, StageFailure, StagePlugin,
-    StageShared, TopicPartition, UnitCounts,
+    Commit, OutputBatch, PortError, Report, RunnerSpec, SeekTo, StageFailure, StagePlugin, StageShared,
+    TopicPartition, UnitCounts,
 };
 
 /// The longest single wait for records. A poll with a longer timeout repeats it.
@@ -71,6 +73,7 @@ pub(crate) struct Session {
     has_progressed: bool,
     /// Cancelled to stop the instance.
     stop: CancellationToken,
+    shutdown: Shutdown,
     /// The plugin that runs; none before the first instance.
     plugin: Option<StagePlugin>,
     /// Its name and version, for the metadata of commits.
@@ -82,6 +85,10 @@ pub(crate) struct Session {
     /// True if a source has loaded or saved a position. Then the next instance begins there, and sends again what this
     /// one has sent after it.
     keeps_positions: bool,
+    /// The key of the source's position, and its partition; none until the instance has used it.
+    position_place: Option<(Arc<str>, TopicPartition)>,
+    /// True if the plugin may ask for progress keys. Then each commit repeats them.
+    has_progress_keys: bool,
 }
 
 impl Session {
@@ -103,11 +110,14 @@ impl Session {
             has_begun: false,
             has_progressed: false,
             stop: CancellationToken::new(),
+            shutdown: Shutdown::default(),
             plugin: None,
             label: "".into(),
             fatal: None,
             restart: None,
             keeps_positions: false,
+            position_place: None,
+            has_progress_keys: false,
         }
     }
 
@@ -116,6 +126,8 @@ impl Session {
         (self.stop, self.label) = (stop, plugin.label().into());
         (self.has_begun, self.has_progressed) = (false, false);
         (self.plugin, self.stopped_at) = (Some(plugin.clone()), BTreeMap::new());
+        (self.shutdown, self.position_place) = (Shutdown::default(), None);
+        self.has_progress_keys = plugin.plugin.has_progress_keys();
         // A crash in `init` must not be blamed on records that the instance before has polled.
         self.poison.forget_all();
     }
@@ -204,6 +216,27 @@ impl Session {
         &self.stop
     }
 
+    pub(crate) fn shutdown(&self) -> &Shutdown {
+        &self.shutdown
+    }
+
+    pub(crate) fn kind(&self) -> RunnerKind {
+        self.spec().kind
+    }
+
+    /// Shows the plugin's own status. `None` removes it.
+    pub(crate) fn set_report(&self, report: Option<Report>) {
+        self.shared.reports.set(self.task, report);
+    }
+
+    /// Checks that a call fits the plugin's place. A plugin that can be a source and a sink imports the calls of both.
+    fn check_kind(&self, kind: RunnerKind) -> Result<()> {
+        match self.kind() == kind {
+            true => Ok(()),
+            false => Err(SessionError::NotGranted(format!("this call is for a {}", kind.name()))),
+        }
+    }
+
     /// Checks that the plugin may start more work: it runs, and is not told to stop.
     fn check_running(&self) -> Result<()> {
         if !self.has_begun {
@@ -251,15 +284,13 @@ impl Session {
         offsets: Vec<(TopicPartition, i64)>,
     ) -> Result<()> {
         let offsets = self.limited_to_stop(offsets);
+        if self.has_progress_keys {
+            let partitions: Vec<&TopicPartition> = offsets.iter().map(|(partition, _)| partition).collect();
+            self.find_progress_keys(partitions).await?;
+        }
         let (outputs, records) = self.output.batches();
         let bytes: usize = outputs.iter().map(|batch| batch.bytes.len()).sum();
-        let committed =
-            offsets.iter().map(|(TopicPartition { topic, partition }, next_offset)| CommittedOffset {
-                topic: Arc::clone(topic),
-                partition: *partition,
-                next_offset: *next_offset,
-                metadata: Arc::clone(&self.label),
-            });
+        let committed = offsets.iter().map(|(partition, next)| self.offset_to_commit(partition, *next));
         let commit = Commit { outputs, position, offsets: committed.collect() };
         let nothing = commit.outputs.is_empty() && commit.position.is_none() && commit.offsets.is_empty();
         if nothing {

@@ -10,14 +10,13 @@ use tokio_util::sync::CancellationToken;
 use super::instance::{RunEnd, RunnerInstance};
 use super::poison::{self, Suspicion};
 use super::session::Session;
+use super::shutdown::Shutdown;
 use crate::plugin::{PluginError, StartError};
 use crate::stage::{
-    AfterCrash, Crash, CrashLines, Deployment, OnError, StageFailure, StageShared, StageSpec, StageState,
-    TopicPartition,
+    AfterCrash, Crash, CrashLines, Deployment, OnError, Retry, StageFailure, StageShared, StageSpec,
+    StageState, TopicPartition,
 };
 
-/// Time for a plugin to return from `run` after it is told to stop, including the time to write its last messages.
-const DRAIN_TIME: Duration = Duration::from_secs(5);
 /// The wait between two instances. It doubles each time, and is reset when an instance makes progress.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
@@ -92,6 +91,7 @@ impl Runner {
             }
             let started = self.shared.clock().monotonic();
             let next = self.run_once(&deployment).await;
+            self.session.iter().for_each(|session| session.set_report(None));
             if self.shared.clock().monotonic().saturating_sub(started) > WORKED_TIME {
                 self.forget_crashes();
             }
@@ -108,6 +108,10 @@ impl Runner {
             match next {
                 Next::Now => {}
                 Next::Later { reason } => {
+                    // The next instance may wait for a server for a long time, so the reason must outlast this state.
+                    self.shared
+                        .reports
+                        .retried(Retry { reason: reason.clone(), at_ms: self.shared.clock().wall_ms() });
                     self.shared.set_state(StageState::Waiting { reason });
                     tokio::select! {
                         biased;
@@ -148,8 +152,9 @@ impl Runner {
         // It may take a while until the committed offsets are known. A stop does not wait for that.
         let begun = self.stop.run_until_cancelled(instance.session().begin()).await;
         // One time limit covers both the plugin's return after a stop and the write of its last messages.
-        let mut overdue =
-            std::pin::pin!(overdue(Arc::clone(&self.shared), deployment.generation, token.clone()));
+        let shutdown = instance.session().shutdown().clone();
+        let overdue = overdue(Arc::clone(&self.shared), deployment.generation, token.clone(), &shutdown);
+        let mut overdue = std::pin::pin!(overdue);
         let ended = match begun {
             None | Some(Err(_)) => None,
             Some(Ok(())) => {
@@ -173,17 +178,12 @@ impl Runner {
             _ => false,
         };
         self.session = Some(session);
-        ended.iter().for_each(|ended| self.note_unclean_stop(ended.as_ref(), is_unwritten));
+        ended.iter().for_each(|ended| self.note_unclean_stop(ended.as_ref(), is_unwritten, &shutdown));
         let unavailable = |what: &str| Next::Later { reason: format!("{what} can't be reached") };
         match ended {
             None => unavailable("the topics"),
             Some(None) => {
-                let StageSpec { pipeline, name: stage, .. } = &self.shared.spec;
-                tracing::warn!(
-                    pipeline,
-                    stage,
-                    "the plugin did not stop in time: its instance was terminated"
-                );
+                self.log_termination();
                 Next::Now
             }
             Some(Some(RunEnd::Crashed(error))) => self.crashed(deployment, &error),
@@ -202,11 +202,16 @@ impl Runner {
         }
     }
 
+    fn log_termination(&self) {
+        let StageSpec { pipeline, name: stage, .. } = &self.shared.spec;
+        tracing::warn!(pipeline, stage, "the plugin did not stop in time: its instance was terminated");
+    }
+
     /// Notes why a plugin that was stopped has not ended cleanly. `ended` is none if it was terminated.
-    fn note_unclean_stop(&self, ended: Option<&RunEnd>, is_unwritten: bool) {
+    fn note_unclean_stop(&self, ended: Option<&RunEnd>, is_unwritten: bool, shutdown: &Shutdown) {
         let reason = match ended {
             _ if !self.stop.is_cancelled() => return,
-            None => format!("the plugin did not stop within {DRAIN_TIME:?}"),
+            None => format!("the plugin did not stop within {:?}", shutdown.time_max()),
             Some(RunEnd::Retry(reason) | RunEnd::Stop(reason)) => reason.clone(),
             Some(RunEnd::Crashed(error)) => error.to_string(),
             Some(RunEnd::Done) if is_unwritten => "its last records were not written".to_owned(),
@@ -295,11 +300,11 @@ fn first_suspect(suspicion: &Suspicion) -> Option<(TopicPartition, i64)> {
 }
 
 /// Tells the plugin to stop when another version is deployed. The runner and the session tell it by the same token.
-/// Returns when `DRAIN_TIME` has passed after that.
-async fn overdue(shared: Arc<StageShared>, generation: u64, token: CancellationToken) {
+/// Returns when its time to stop has passed after that.
+async fn overdue(shared: Arc<StageShared>, generation: u64, token: CancellationToken, shutdown: &Shutdown) {
     tokio::select! {
         () = token.cancelled() => {}
         () = shared.deployments.replaced(generation) => token.cancel(),
     }
-    tokio::time::sleep(DRAIN_TIME).await;
+    shutdown.elapse().await;
 }

@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 use super::deployment::track_record::PROVEN_RECORDS_MIN;
 use super::deployment::{AfterCrash, Crash, Deployments, RolledBack};
 use super::observe::metrics::{RuntimeMetrics, StageMetrics};
+use super::observe::reports::{Report, Reports, Retry};
 use super::observe::tap::Taps;
 use super::observe::warnings::Warnings;
 use super::spec::{StagePlugin, StageSpec, plugin_principal};
@@ -194,6 +195,9 @@ pub struct StageStatus {
     /// For an ingest or a view, the reason why the last failed batch was not mapped. For a paused source or sink, the
     /// reason why it has not stopped cleanly.
     pub last_failure: Option<String>,
+    /// The status that each instance of a source or sink has set.
+    pub reports: Vec<Report>,
+    pub last_retry: Option<Retry>,
     /// Signs that the results may not be the intended ones, each with its remedy.
     pub warnings: Vec<String>,
     /// Warnings that the records of this node have refuted. They don't hold, even if another node has them.
@@ -228,6 +232,7 @@ pub(crate) struct StageShared {
     pub(crate) key_check: Option<Arc<KeyCheck>>,
     status: Mutex<MutableStatus>,
     warnings: Warnings,
+    pub(crate) reports: Reports,
 }
 
 /// The variable part of the status. Its lock also makes changes of several counters atomic, see `count_commit`.
@@ -287,6 +292,7 @@ impl StageShared {
             key_check: None,
             status: Mutex::new(status),
             warnings: Warnings::default(),
+            reports: Reports::default(),
         }
     }
 
@@ -547,6 +553,8 @@ impl StageShared {
             last_rejection: status.last_rejection.clone(),
             last_rollback: status.last_rollback.clone(),
             last_failure: status.last_failure.clone(),
+            reports: self.reports.list(),
+            last_retry: self.reports.last_retry(),
             warnings,
             refuted_warnings,
         }

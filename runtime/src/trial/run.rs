@@ -22,9 +22,9 @@ use crate::plugin::{ANSWER_LINES_MAX, LineFilter, Plugin, PluginLogs};
 use crate::runner::{POSITIONS_TOPIC, position_key, run_runner};
 use crate::stage::memory::{MemoryCluster, MemoryPort};
 use crate::stage::{
-    AnyFactory, Commit, Delivery, KeyUse, OnError, Polled, PortError, PortFactory, PortRequest, RetryPolicy,
-    RunnerPort, RunnerSpec, RuntimeMetrics, SeekTo, StagePlugin, StagePort, StageShared, StageSpec,
-    StageState, TopicInfo, TopicPartition,
+    AnyFactory, Commit, CommittedOffset, Delivery, KeyUse, OnError, Polled, PortError, PortFactory,
+    PortRequest, RetryPolicy, RunnerPort, RunnerSpec, RuntimeMetrics, SeekTo, StagePlugin, StagePort,
+    StageShared, StageSpec, StageState, TopicInfo, TopicPartition,
 };
 
 /// The name of the pipeline, the stage and the plugin.
@@ -353,6 +353,13 @@ impl RunnerPort for ObservedPort {
 
     async fn committed(&self, partitions: &[TopicPartition]) -> Result<Vec<Option<i64>>, PortError> {
         self.port.committed(partitions).await
+    }
+
+    async fn last_commits(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Result<Vec<Option<CommittedOffset>>, PortError> {
+        self.port.last_commits(partitions).await
     }
 
     async fn last_value(&self, partition: &TopicPartition, key: &[u8]) -> Result<Option<Bytes>, PortError> {

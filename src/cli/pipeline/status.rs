@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use millstream_api::plugins::Waiting;
 use millstream_api::route;
-use millstream_api::stage::{Stage, StageFailure, StageState, TableCopy};
+use millstream_api::stage::{PluginFigure, PluginReport, Stage, StageFailure, StageState, TableCopy};
 use millstream_api::status::{NotDeployed, NotRunning, Status};
 
 use crate::admin::client::{AdminClient, NodeAddressArgs};
@@ -118,7 +118,18 @@ fn table_copy(copy: &TableCopy, names_broker: bool) -> String {
     format!("table {} (topic {}){place}: {state}", copy.name, copy.topic)
 }
 
-/// Prints why a stage does not run, its warnings, its canaries and rollbacks, the sizes of its state and tables, and the
+/// Describes the status that a plugin has set, like `streaming, slot lag 1.5 MiB`.
+fn plugin_report(PluginReport { text, figures }: &PluginReport) -> String {
+    let figure = |PluginFigure { name, value, unit }: &PluginFigure| match unit.as_str() {
+        "bytes" => format!("{name} {}", output::human_bytes(*value as u64)),
+        "seconds" => format!("{name} {value:.1} s"),
+        _ => format!("{name} {value}"),
+    };
+    let text = Some(text.clone()).filter(|text| !text.is_empty());
+    text.into_iter().chain(figures.iter().map(figure)).collect::<Vec<_>>().join(", ")
+}
+
+/// Prints why a stage does not run, its own status, its warnings, its canaries and rollbacks, the sizes of its state and tables, and the
 /// last record that it rejected.
 fn stage_remarks(stage: &Stage, output: &mut Output) -> Result<(), Failure> {
     let name = format!("{}/{}", stage.pipeline, stage.stage);
@@ -131,6 +142,15 @@ fn stage_remarks(stage: &Stage, output: &mut Output) -> Result<(), Failure> {
             None => String::new(),
         };
         output.line(format_args!("{name}: {}{plugin}{batch}: {reason}", stage.state))?;
+    }
+    for report in &stage.reports {
+        output.line(format_args!("{name}: {}", plugin_report(report)))?;
+    }
+    if let Some(retry) =
+        stage.last_retry.as_ref().filter(|retry| stage.reason.as_ref() != Some(&retry.reason))
+    {
+        let time = millstream_api::timestamp::format(retry.at_ms);
+        output.line(format_args!("{name}: last started again at {time}: {}", retry.reason))?;
     }
     for warning in &stage.warnings {
         output.line(format_args!("{name}: warning: {warning}"))?;

@@ -3,7 +3,7 @@
 use clap::Args;
 use millstream_api::plugins::{ApproveRequest, Grants, RejectRequest};
 use millstream_api::route;
-use millstream_runtime::grants::HostGrant;
+use millstream_runtime::grants::{HostGrant, TcpGrant};
 
 use super::versions::{PluginName, report};
 use crate::admin::client::{AdminClient, AdminConnection};
@@ -51,6 +51,10 @@ pub(crate) struct PluginApproveArgs {
     /// Grant HTTP requests to a host, such as `https://api.example.com` or `https://*.example.org`; may be repeated
     #[arg(long, value_name = "ORIGIN")]
     http: Vec<HostGrant>,
+
+    /// Grant TCP connections to a host and port. `tls://HOST:PORT` demands TLS; may be repeated
+    #[arg(long, value_name = "HOST:PORT")]
+    tcp: Vec<TcpGrant>,
 }
 
 fn file(text: &str) -> Result<(String, String), &'static str> {
@@ -67,6 +71,7 @@ pub(super) fn approve(args: &PluginApproveArgs, output: &mut Output) -> Result<(
         read: args.read.iter().cloned().collect(),
         write: args.write.iter().cloned().collect(),
         http: args.http.iter().map(ToString::to_string).collect(),
+        tcp: args.tcp.iter().map(ToString::to_string).collect(),
     };
     let PluginRejectArgs { connection, name, version } = &args.waiting;
     let request = ApproveRequest { version: *version, grants };

@@ -270,12 +270,12 @@ pub(super) fn report(
 }
 
 /// Returns the grants as texts, such as "secret token".
-fn grant_texts(Grants { secrets, files, read, write, http }: &Grants) -> Vec<String> {
+fn grant_texts(Grants { secrets, files, read, write, http, tcp }: &Grants) -> Vec<String> {
     let secrets = secrets.iter().map(|name| format!("secret {name}"));
     let files = files.iter().map(|(name, path)| format!("file {name}={path}"));
     let read = read.iter().map(|(name, path)| format!("read {name}={path}"));
     let write = write.iter().map(|(name, path)| format!("write {name}={path}"));
-    let http = http.iter().map(|host| format!("host {host}"));
+    let http = http.iter().chain(tcp).map(|host| format!("host {host}"));
     secrets.chain(files).chain(read).chain(write).chain(http).collect()
 }
 

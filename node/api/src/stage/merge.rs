@@ -2,7 +2,10 @@
 //!
 //! The patterns in the `add` functions have no `..`, so a new field does not compile until it has a rule.
 
-use super::{BrokerPart, Plugin, PluginPart, Stage, StageFailure, StageState, Usage, VersionUsage};
+use super::{
+    BrokerPart, Plugin, PluginPart, PluginReport, PluginRetry, Stage, StageFailure, StageState, Usage,
+    VersionUsage,
+};
 
 /// Merges the stages of several brokers, which come with their ids.
 pub fn merge(reports: Vec<(i32, Vec<Stage>)>) -> Vec<Stage> {
@@ -101,6 +104,8 @@ impl Stage {
             last_rejection,
             last_rollback,
             last_failure,
+            reports,
+            last_retry,
             warnings,
             refuted_warnings,
             brokers,
@@ -128,12 +133,26 @@ impl Stage {
         fill(&mut self.last_rejection, last_rejection);
         fill(&mut self.last_rollback, last_rollback);
         fill(&mut self.last_failure, last_failure);
+        self.add_reports(reports, last_retry);
         self.warnings.extend(warnings);
         self.refuted_warnings.extend(refuted_warnings);
         self.brokers.extend(brokers);
         self.state_partitions.extend(state_partitions);
         self.tables.extend(tables);
+        self.add_details(failure, plugins);
+    }
 
+    /// Adds the reports that this part lacks, and keeps the later retry.
+    pub fn add_reports(&mut self, reports: Vec<PluginReport>, retry: Option<PluginRetry>) {
+        for report in reports {
+            if !self.reports.contains(&report) {
+                self.reports.push(report);
+            }
+        }
+        self.last_retry = self.last_retry.take().into_iter().chain(retry).max_by_key(|retry| retry.at_ms);
+    }
+
+    fn add_details(&mut self, failure: Option<StageFailure>, plugins: Vec<Plugin>) {
         if let (Some(known), Some(failure)) = (&mut self.failure, failure) {
             known.add(failure);
         }

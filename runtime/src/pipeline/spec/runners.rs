@@ -1,6 +1,7 @@
 //! Sources and sinks: parts of a pipeline with plugins that produce or consume records on their own.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::str::FromStr;
 
 use super::super::fields::{Fields, string, strings};
 use super::super::node::Node;
@@ -10,12 +11,27 @@ use super::{
     on_error as on_error_of, plugin_uses, topics_of,
 };
 use crate::batch::Position;
-use crate::grants::{Grants, HostGrant, HostGrantError, RunnerKind};
+use crate::grants::{Grants, HostGrantError, RunnerKind};
 use crate::limits::PARALLELISM_MAX;
 use crate::stage::{Delivery, RetryPolicy};
 
 /// Maximum number of hosts that are granted to one plugin.
 const HOSTS_MAX: usize = 64;
+
+/// The remedies for grants of hosts.
+struct HostRemedies {
+    too_many: &'static str,
+    malformed: &'static str,
+}
+
+const HTTP: HostRemedies = HostRemedies {
+    too_many: "grant the domain: \"https://*.DOMAIN\"",
+    malformed: "write \"https://HOST\" or \"https://HOST:PORT\"",
+};
+const TCP: HostRemedies = HostRemedies {
+    too_many: "grant the domain: \"*.DOMAIN:PORT\"",
+    malformed: "write \"HOST:PORT\", or \"tls://HOST:PORT\" to demand TLS",
+};
 
 pub(super) fn runner(
     kind: RunnerKind,
@@ -107,29 +123,34 @@ pub(super) fn grants(node: &Node, what: &str, problems: &mut Problems) -> Grants
     let files = paths("files", "file");
     let read = paths("read", "directory");
     let write = paths("write", "directory");
-    let http = fields.take("http").map(|node| hosts(node, what, problems)).unwrap_or_default();
+    let http = fields.take("http").map(|node| hosts(node, what, &HTTP, problems)).unwrap_or_default();
+    let tcp = fields.take("tcp").map(|node| hosts(node, what, &TCP, problems)).unwrap_or_default();
     fields.finish(problems);
-    let grants = Grants { secrets, files, read, write, http };
+    let grants = Grants { secrets, files, read, write, http, tcp };
     if let Err(error) = grants.validate() {
         problems.error(node.place, format!("the grants of {what}: {error}"), None);
     }
     grants
 }
 
-fn hosts(node: &Node, what: &str, problems: &mut Problems) -> BTreeSet<HostGrant> {
+fn hosts<Grant: Ord + FromStr<Err = HostGrantError>>(
+    node: &Node,
+    what: &str,
+    remedies: &HostRemedies,
+    problems: &mut Problems,
+) -> BTreeSet<Grant> {
     let texts = strings(node, &format!("a host of {what}"), problems);
     if texts.len() > HOSTS_MAX {
         let message = format!("{what} is granted {} hosts: {HOSTS_MAX} at most", texts.len());
-        problems.error(node.place, message, Some("grant the domain: \"https://*.DOMAIN\"".to_owned()));
+        problems.error(node.place, message, Some(remedies.too_many.to_owned()));
         return BTreeSet::new();
     }
     let mut hosts = BTreeSet::new();
     for (text, place) in texts {
-        match text.parse() {
+        match text.parse::<Grant>() {
             Ok(host) => _ = hosts.insert(host),
             Err(error) => {
-                let error: HostGrantError = error;
-                let remedy = "write \"https://HOST\" or \"https://HOST:PORT\"".to_owned();
+                let remedy = remedies.malformed.to_owned();
                 problems.error(place, format!("the grants of {what}: {error}"), Some(remedy));
             }
         }

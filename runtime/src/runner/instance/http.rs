@@ -33,13 +33,14 @@ pub(super) struct Requests {
     environment: Environment,
     granted: BTreeSet<HostGrant>,
     pub(super) references: References,
-    share: Arc<Share>,
+    pub(super) share: Arc<Share>,
     places: Arc<Semaphore>,
     log: Arc<Mutex<GuardedLog>>,
     metrics: Arc<PluginMetrics>,
-    stop: CancellationToken,
+    /// Cancelled when no more requests may begin.
+    pub(super) stop: CancellationToken,
     /// False during `init`, which may send no requests.
-    has_begun: bool,
+    pub(super) has_begun: bool,
 }
 
 impl Http {

@@ -48,11 +48,13 @@ impl http::Host for RunnerState {
         let _ = self.session.flush().await;
         let half = self.host.limiter.memory_bytes_max() / 2;
         let bytes_max = usize::try_from(half).unwrap_or(usize::MAX).min(RESPONSE_BYTES_MAX);
-        let answered = self.exchange(request, bytes_max, time_max).await;
+        let cut_off = self.session.shutdown().cut_off.clone();
+        let answered = cut_off.run_until_cancelled(self.exchange(request, bytes_max, time_max)).await;
         self.turn.begin(0);
         match answered {
-            Err(_) if self.session.stop().is_cancelled() => Err(http::Error::Stopping),
-            answered => answered,
+            None => Err(http::Error::Stopping),
+            Some(Err(_)) if self.http.requests.stop.is_cancelled() => Err(http::Error::Stopping),
+            Some(answered) => answered,
         }
     }
 }

@@ -268,7 +268,7 @@ impl consumer::Host for RunnerState {
     }
 }
 
-fn partition(topic: &str, partition: u32) -> Result<TopicPartition, SessionError> {
+pub(super) fn partition(topic: &str, partition: u32) -> Result<TopicPartition, SessionError> {
     let number = i32::try_from(partition);
     let number = number.map_err(|_| SessionError::Invalid(format!("there is no partition {partition}")))?;
     Ok(TopicPartition { topic: topic.into(), partition: number })

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::{POLL_WAIT_MAX, Result, SeekPlace, Session, SessionError};
 use crate::batch::InputBatch;
+use crate::grants::RunnerKind;
 use crate::runner::input_queue::{Resumed, Taken, Unreadable};
 use crate::runner::port_task::Request;
 use crate::stage::{FetchedPartition, Polled, SeekTo, StageFailure, TopicPartition};
@@ -55,6 +56,7 @@ impl Session {
         typed_bytes_max: Option<usize>,
     ) -> Result<Vec<InputBatch>> {
         self.check_running()?;
+        self.check_kind(RunnerKind::Sink)?;
         if records_max == 0 {
             return Err(SessionError::Invalid("a poll for 0 records".to_owned()));
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use millstream_record::{BatchBuilder, Header};
 
 use super::{Result, Session, SessionError};
+use crate::grants::RunnerKind;
 use crate::partitioner::partition_of_key;
 use crate::runner::outgoing::{Outgoing, check_count};
 use crate::runner::output_queue::NotQueued;
@@ -81,7 +82,11 @@ impl Session {
 
     /// Returns the key of this source's position, and the partition that stores it.
     async fn position_place(&mut self) -> Result<(Arc<str>, TopicPartition)> {
+        self.check_kind(RunnerKind::Source)?;
         self.keeps_positions = true;
+        if let Some(known) = &self.position_place {
+            return Ok(known.clone());
+        }
         let topic: Arc<str> = POSITIONS_TOPIC.into();
         let topics = vec![Arc::clone(&topic)];
         let infos = self.ask(|reply| Request::Describe { topics, reply }).await?;
@@ -94,6 +99,6 @@ impl Session {
         let stored = spec.stored_name();
         let key: Arc<str> = position_key(&stored.pipeline, &stored.stage, self.task).into();
         let partition = partition_of_key(key.as_bytes(), info.partitions);
-        Ok((key, TopicPartition { topic, partition }))
+        Ok(self.position_place.insert((key, TopicPartition { topic, partition })).clone())
     }
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use millstream_port::{
-    Commit, Polled, PortError, PortFactory, PortRequest, RunnerPort, SeekTo, StagePort, TopicInfo,
-    TopicPartition,
+    Commit, CommittedOffset, Polled, PortError, PortFactory, PortRequest, RunnerPort, SeekTo, StagePort,
+    TopicInfo, TopicPartition,
 };
 
 /// A factory of any kind.
@@ -59,6 +59,13 @@ impl AnyPort {
         self.0.committed(partitions).await
     }
 
+    pub(crate) async fn last_commits(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Result<Vec<Option<CommittedOffset>>, PortError> {
+        self.0.last_commits(partitions).await
+    }
+
     pub(crate) async fn last_value(
         &self,
         partition: &TopicPartition,
@@ -94,6 +101,11 @@ trait Port: Send + Sync {
 
     fn seek(&self, partition: &TopicPartition, to: SeekTo);
 
+    fn last_commits<'a>(
+        &'a self,
+        partitions: &'a [TopicPartition],
+    ) -> BoxFuture<'a, Result<Vec<Option<CommittedOffset>>, PortError>>;
+
     fn committed<'a>(
         &'a self,
         partitions: &'a [TopicPartition],
@@ -128,6 +140,13 @@ impl<P: RunnerPort> Port for P {
 
     fn seek(&self, partition: &TopicPartition, to: SeekTo) {
         RunnerPort::seek(self, partition, to);
+    }
+
+    fn last_commits<'a>(
+        &'a self,
+        partitions: &'a [TopicPartition],
+    ) -> BoxFuture<'a, Result<Vec<Option<CommittedOffset>>, PortError>> {
+        Box::pin(RunnerPort::last_commits(self, partitions))
     }
 
     fn committed<'a>(

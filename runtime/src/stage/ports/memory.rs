@@ -445,6 +445,13 @@ impl RunnerPort for MemoryPort {
         Ok(partitions.iter().map(of).collect())
     }
 
+    async fn last_commits(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Result<Vec<Option<CommittedOffset>>, PortError> {
+        Ok(partitions.iter().map(|of| self.cluster.committed(&self.group, &of.topic, of.partition)).collect())
+    }
+
     async fn last_value(&self, partition: &TopicPartition, key: &[u8]) -> Result<Option<Bytes>, PortError> {
         let mut last = None;
         for batch in self.cluster.read(&partition.topic, partition.partition) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use millstream_runtime::batch::Position;
 use millstream_runtime::clock::SystemClock;
-use millstream_runtime::grants::{Access, Grants, HostGrant, RunnerKind};
+use millstream_runtime::grants::{Access, Grants, HostGrant, RunnerKind, TcpGrant};
 use millstream_runtime::limits::PluginLimits;
 use millstream_runtime::plugin::Plugin;
 use millstream_runtime::trial::{RunTrial, RunTrialEnd, RunTrialOutcome, TrialBatch};
@@ -54,6 +54,9 @@ pub(super) struct RunCase {
     /// Hosts that the plugin may send HTTP requests to. The requests are really sent.
     #[serde(default)]
     http: BTreeSet<HostGrant>,
+    /// Hosts and ports that it may connect to. The connections are real, too.
+    #[serde(default)]
+    tcp: BTreeSet<TcpGrant>,
     #[serde(default)]
     files: BTreeMap<String, String>,
     /// Directories that the plugin may read, by name, with their files.
@@ -134,6 +137,7 @@ async fn outcome(plugin: &Arc<Plugin>, case: &RunCase) -> Result<(RunTrialOutcom
             read,
             write,
             http: case.http.clone(),
+            tcp: case.tcp.clone(),
         },
         environment: dir.environment(),
         to: case.to.clone(),

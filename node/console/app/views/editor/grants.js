@@ -10,6 +10,7 @@ const NEEDS = {
   files: 'Reads files',
   directories: 'Uses directories',
   http: 'Sends HTTP requests',
+  tcp: 'Opens TCP connections',
   consumer: 'Reads topics by itself',
   producer: 'Writes topics by itself',
   positions: 'Stores its position',
@@ -23,6 +24,7 @@ const KINDS = [
   { key: 'read', need: 'directories', label: 'Directories to read', example: 'NAME=PATH' },
   { key: 'write', need: 'directories', label: 'Directories to write', example: 'NAME=PATH' },
   { key: 'http', need: 'http', label: 'Hosts', example: 'https://HOST' },
+  { key: 'tcp', need: 'tcp', label: 'Ports', example: 'HOST:PORT' },
 ];
 
 /** Returns the grants that serve a need, or all. @param {Api<'Grants'>} grants @param {string} [need] */
@@ -47,7 +49,8 @@ export function Needs({ needs, grants }) {
     const granted = grantTexts(grants, need);
     if (granted.length > 0) return html`<${Badge} tone="ok">Granted<//> ${granted.join(', ')}`;
     // Requests may need secrets to log in, but each secret must still be granted by its name.
-    if (need === 'secrets' && grants.http?.length) return html`<span class="muted">None is granted</span>`;
+    if (need === 'secrets' && (grants.http?.length || grants.tcp?.length))
+      return html`<span class="muted">None is granted</span>`;
     return html`<${Badge} tone="warning">Needs approval<//>`;
   }
   return html`<${Facts} items=${needs.map((need) => [NEEDS[need] ?? need, state(need)])} />`;
@@ -76,9 +79,8 @@ export function ApproveDialog({ pipeline, plugin, waiting: newest, onClose, onCh
   // If a newer version arrives meanwhile, the node refuses the approval of this one.
   const [waiting] = useState(newest);
   const [texts, setTexts] = useState(/** @type {Record<string, string>} */ ({}));
-  const kinds = KINDS.filter(
-    ({ need }) => waiting.needs.includes(need) || (need === 'secrets' && waiting.needs.includes('http')),
-  );
+  const logsIn = waiting.needs.includes('http') || waiting.needs.includes('tcp');
+  const kinds = KINDS.filter(({ need }) => waiting.needs.includes(need) || (need === 'secrets' && logsIn));
   async function approve() {
     const grants = Object.fromEntries(kinds.map((kind) => [kind.key, parse(kind, texts[kind.key] ?? '')]));
     const body = { version: waiting.number, grants };

@@ -1,5 +1,5 @@
 // The panel of a stage, with a tab for each of its records, its log, its state, its usage and its plugin.
-import { sentence } from '../../lib/format.js';
+import { ago, bytes, duration, number, sentence } from '../../lib/format.js';
 import { href, navigate, setQuery, withQuery } from '../../lib/router.js';
 import { Button, Empty, Icon, Notice, Prose, Segmented, Tabs } from '../../ui.js';
 import { html, useEffect, useRef } from '../../vendor/preact.js';
@@ -14,6 +14,18 @@ import { Usage } from './usage.js';
 
 const VIEWS = { records: Flow, log: Logs, state: State, usage: Usage, deploy: StageDeploy };
 const LABELS = { records: 'Records', log: 'Log', state: 'State', usage: 'CPU and memory', deploy: 'Deploy' };
+
+/** Describes the status that a plugin has set. @param {Api<'PluginReport'>} report */
+function reportText({ text, figures }) {
+  /** @param {Api<'PluginFigure'>} figure */
+  const shown = ({ value, unit }) =>
+    unit === 'bytes' ? bytes(value) : unit === 'seconds' ? duration(value * 1000) : number(value);
+  return [text, ...figures.map((figure) => `${figure.name} ${shown(figure)}`)].filter(Boolean).join(', ');
+}
+
+/** Returns the reason of the last restart, unless the stage still waits for that reason. @param {Api<'Stage'>} stage */
+const retryText = ({ last_retry: retry, reason }) =>
+  retry && retry.reason !== reason ? `last started again ${ago(retry.at_ms)}: ${retry.reason}` : [];
 
 /** @param {{pipeline: string, name: string, part: import('./parts.js').Part, tab?: string, onChanged: () => void}} props */
 export function StagePanel({ pipeline, name, part, tab, onChanged }) {
@@ -32,6 +44,7 @@ export function StagePanel({ pipeline, name, part, tab, onChanged }) {
       onChange=${(/** @type {string} */ step) => navigate(withQuery(href('pipelines', pipeline, 'stages', step), { tab }))}
     />`;
   const notes = stage && [...stage.warnings, stage.last_rollback, stage.last_failure].flatMap((note) => note ?? []);
+  const reports = stage && [(stage.reports ?? []).map(reportText), retryText(stage)].flat();
   return html`<section class="card panel kind-${part.kind}" aria-label=${sentence(`${part.kind} ${name}`)}>
     <header class="card-header" ref=${heading}>
       <div class="row">
@@ -44,6 +57,7 @@ export function StagePanel({ pipeline, name, part, tab, onChanged }) {
         <${Button} small kind="ghost" icon="close" label="Close the stage" href=${href('pipelines', pipeline)} />
       </div>
     </header>
+    ${reports?.map((report) => html`<${Notice} tone="neutral">${sentence(report)}<//>`)}
     ${notes?.map((note) => html`<${Notice} tone="warning"><${Prose} text=${sentence(note)} /><//>`)}
     ${
       stage

@@ -1,0 +1,133 @@
+//! Asks sources and sinks to try their connections, and for their warnings when they are paused or removed.
+//!
+//! Each of the two has a queue of its own: a server that hangs must not delay the checks of pipelines, and a pause must
+//! wait for neither.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use millstream_api::connections::{ConnectionCheck, ConnectionFinding};
+use millstream_runtime::clock::SharedClock;
+use millstream_runtime::environment::Environment;
+use millstream_runtime::loader::PluginEngine;
+use millstream_runtime::pipeline::{
+    Pipeline, PipelineSpec, Problem, Severity, StageDefinition, check_connections, stop_warnings,
+};
+use millstream_runtime::runner::Finding;
+use millstream_runtime::stage::StageSpec;
+use tokio_util::sync::CancellationToken;
+
+use crate::backend::Documents;
+use crate::check_queue::{CheckError, Checks};
+use crate::dependencies::Dependencies;
+use crate::stored::document::{PipelineDocument, problem_of};
+use crate::to_api::name_of;
+use crate::uploads::{Uploaded, Uploads};
+
+/// The longest wait for warnings. A plugin that has not run on this node must be compiled first.
+const WARNING_TIME_MAX: Duration = Duration::from_secs(30);
+
+pub(crate) struct Diagnostics {
+    documents: Arc<dyn Documents>,
+    engine: Arc<PluginEngine>,
+    clock: SharedClock,
+    environment: Environment,
+    uploads: Arc<Uploads>,
+    connections: Checks,
+    warnings: Checks,
+}
+
+impl Diagnostics {
+    pub(crate) fn new(dependencies: &Dependencies, uploads: &Arc<Uploads>) -> Arc<Self> {
+        Arc::new(Self {
+            documents: Arc::clone(&dependencies.documents),
+            engine: Arc::clone(&dependencies.engine),
+            clock: Arc::clone(&dependencies.clock),
+            environment: dependencies.environment.clone(),
+            uploads: Arc::clone(uploads),
+            connections: Checks::new(dependencies.stop.clone()),
+            warnings: Checks::new(dependencies.stop.clone()),
+        })
+    }
+
+    /// Lets each source and sink of a checked pipeline try its connection from this node.
+    pub(crate) async fn connect(
+        self: &Arc<Self>,
+        pipeline: Pipeline,
+    ) -> Result<Vec<ConnectionCheck>, CheckError> {
+        let (state, mut runners) = (Arc::clone(self), pipeline.stages);
+        runners.retain(|stage| stage.runner.is_some());
+        let check = move |stop: &CancellationToken| -> std::io::Result<Vec<ConnectionCheck>> {
+            let found = check_connections(&runners, &state.environment, &state.clock, stop)?;
+            Ok(runners.into_iter().zip(found).map(connection_check).collect())
+        };
+        self.connections.run(check).await?.map_err(CheckError::Thread)
+    }
+
+    /// Returns the warnings of the sources and sinks of an applied pipeline that `is_stopped` selects. They need not run.
+    pub(crate) async fn stop_warnings(
+        self: &Arc<Self>,
+        pipeline: &str,
+        is_stopped: impl Fn(&PipelineSpec, &StageDefinition) -> bool,
+    ) -> Vec<Problem> {
+        let document = PipelineDocument::find(&self.documents.snapshot(), pipeline).0.ok().flatten();
+        let Some((document, Ok(whole))) = document.map(|document| (document.clone(), document.spec())) else {
+            return Vec::new();
+        };
+        // Only a plugin that reaches another system can leave something behind there.
+        let connects = |stage: &StageDefinition| {
+            let mut grants = stage.plugins.iter().map(|used| document.grants(&used.name));
+            grants.any(|grants| !grants.tcp.is_empty() || !grants.http.is_empty())
+        };
+        let mut spec = whole.clone();
+        spec.stages.retain(|stage| stage.runner.is_some() && is_stopped(&whole, stage) && connects(stage));
+        if spec.stages.is_empty() {
+            return Vec::new();
+        }
+        let used: Vec<_> =
+            spec.stages.iter().flat_map(|stage| &stage.plugins).map(|used| used.name.clone()).collect();
+        spec.plugins.retain(|plugin| used.contains(&plugin.name));
+        let state = Arc::clone(self);
+        let asked = self.warnings.run(move |stop| {
+            let plugins = Uploaded { uploads: &state.uploads, document: &document, lent: None };
+            stop_warnings(&spec, &state.engine, &plugins, &state.environment, &state.clock, stop)
+        });
+        let warning = |message| problem_of(pipeline, Severity::Warning, message, None);
+        match tokio::time::timeout(WARNING_TIME_MAX, asked).await {
+            Ok(Ok(Ok(found))) => {
+                found.into_iter().map(|(name, text)| warning(format!("{name}: {text}"))).collect()
+            }
+            _ => vec![warning(
+                "can't ask its sources and sinks what they leave behind in other systems".to_owned(),
+            )],
+        }
+    }
+
+    /// Returns the warnings of the sources and sinks that `after` no longer has, or runs with another plugin.
+    pub(crate) async fn removal_warnings(self: &Arc<Self>, after: &PipelineSpec) -> Vec<Problem> {
+        let is_removed = |before: &PipelineSpec, old: &StageDefinition| {
+            !after.stages.iter().any(|new| {
+                new.stored_name(&after.name) == old.stored_name(&before.name)
+                    && builtin_of(after, new) == builtin_of(before, old)
+            })
+        };
+        self.stop_warnings(&after.name, is_removed).await
+    }
+}
+
+/// Returns the built-in plugin of a source or sink. The file of any other plugin may be renamed and stay the same.
+fn builtin_of<'a>(spec: &'a PipelineSpec, stage: &StageDefinition) -> Option<&'a str> {
+    let used = stage.plugins.first()?;
+    let plugin = spec.plugins.iter().find(|plugin| plugin.name == used.name)?;
+    plugin.file.strip_prefix(millstream_runtime::pipeline::BUILTIN)
+}
+
+fn connection_check((stage, findings): (StageSpec, Option<Vec<Finding>>)) -> ConnectionCheck {
+    let converted = |Finding { level, text }| ConnectionFinding { level: name_of(level), text };
+    ConnectionCheck {
+        stage: stage.name,
+        runner: stage.runner.map(|runner| name_of(runner.kind)).unwrap_or_default(),
+        is_checked: findings.is_some(),
+        findings: findings.into_iter().flatten().map(converted).collect(),
+    }
+}

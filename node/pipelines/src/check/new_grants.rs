@@ -1,0 +1,45 @@
+//! Refuses directories and TCP while the cluster has brokers that can't read their grants.
+
+use millstream_runtime::grants::{Capability, Grants};
+use millstream_runtime::pipeline::{PipelineSpec, PluginSpec, Problem, Severity, Validated};
+
+use crate::backend::{ClusterLevel, Peers};
+use crate::stored::document::PipelineDocument;
+
+const LEVEL: i32 = 3;
+
+/// Refuses the pipeline if a plugin is granted a directory or a TCP port, or would wait for one, unless the level allows that.
+pub(super) fn check_level(
+    peers: &dyn Peers,
+    spec: &PipelineSpec,
+    document: &PipelineDocument,
+    validated: &mut Validated,
+) {
+    let ClusterLevel { current, remedy } = peers.cluster_level();
+    let granted = |grants: &Grants| {
+        let directories = grants.directories().next().map(|_| Capability::Directories);
+        directories.or(grants.tcp.first().map(|_| Capability::Tcp))
+    };
+    let used = |plugin: &PluginSpec| {
+        let mut needs = validated.needs.get(&plugin.name).into_iter().flatten().copied();
+        let needed = needs.find(|need| matches!(need, Capability::Directories | Capability::Tcp));
+        granted(&plugin.grants).or_else(|| granted(&document.grants(&plugin.name))).or(needed)
+    };
+    let mut plugins = spec.plugins.iter().filter(|_| current < LEVEL);
+    let Some((plugin, used)) = plugins.find_map(|plugin| Some((plugin, used(plugin)?))) else {
+        return;
+    };
+    let what = if used == Capability::Tcp { "TCP connections" } else { "directories" };
+    validated.pipeline = None;
+    validated.needs.clear();
+    validated.problems.push(Problem {
+        severity: Severity::Error,
+        file: spec.file.clone(),
+        place: plugin.place,
+        message: format!(
+            "the {what} of plugin {:?} need cluster level {LEVEL}, and the cluster has level {current}",
+            plugin.name
+        ),
+        remedy: Some(remedy),
+    });
+}

@@ -1,0 +1,63 @@
+//! Asks the plugins of sources and sinks for their diagnostics: a check of their connections, and their warnings for people
+//! who stop them. These functions run plugins, so call them on a thread that may block, outside of any tokio runtime.
+
+use std::io;
+
+use futures_util::future::join_all;
+use tokio_util::sync::CancellationToken;
+
+use super::load::{Loader, PluginSource, load_plugins};
+use super::problem::Problems;
+use super::spec::PipelineSpec;
+use super::validate::{Needs, resolve};
+use crate::clock::SharedClock;
+use crate::environment::Environment;
+use crate::loader::PluginEngine;
+use crate::runner::{self, Finding};
+use crate::stage::StageSpec;
+
+/// Lets these sources and sinks try their connections, all at the same time. Returns the findings of each, or `None` for
+/// one without a check.
+pub fn check_connections(
+    runners: &[StageSpec],
+    environment: &Environment,
+    clock: &SharedClock,
+    stop: &CancellationToken,
+) -> io::Result<Vec<Option<Vec<Finding>>>> {
+    block_on(join_all(runners.iter().map(|stage| runner::check_connection(stage, environment, clock))), stop)
+}
+
+/// Returns the names and the warnings of the sources and sinks of `spec` that have one. A plugin that does not start has
+/// none.
+pub fn stop_warnings(
+    spec: &PipelineSpec,
+    engine: &PluginEngine,
+    plugins: &dyn PluginSource,
+    environment: &Environment,
+    clock: &SharedClock,
+    stop: &CancellationToken,
+) -> io::Result<Vec<(String, String)>> {
+    let mut ignored = Problems::new(&spec.file);
+    let loaded = load_plugins(spec, &Loader { engine, source: plugins, stop }, &mut ignored);
+    let runners = spec.stages.iter().filter(|stage| stage.runner.is_some());
+    let runners: Vec<StageSpec> = runners
+        .filter_map(|stage| resolve(spec, stage, &loaded, &mut Needs::default(), &mut ignored))
+        .collect();
+    let asked = async {
+        let mut warnings = Vec::new();
+        for stage in &runners {
+            let warning = runner::stop_warning(stage, environment, clock).await;
+            warnings.extend(warning.map(|warning| (stage.name.clone(), warning)));
+        }
+        warnings
+    };
+    block_on(asked, stop)
+}
+
+fn block_on<T>(work: impl Future<Output = T>, stop: &CancellationToken) -> io::Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let done = runtime.block_on(stop.run_until_cancelled(work));
+    // A DNS look-up that hangs must not delay the answer.
+    runtime.shutdown_background();
+    done.ok_or_else(|| io::Error::other("the node is stopping"))
+}

@@ -1,0 +1,165 @@
+//! The interfaces of `sdk/wit/0.5/connector`: identity, progress keys, status, and the plugin's diagnostics.
+
+use std::time::Duration;
+
+use wasmtime::Result;
+use wasmtime::component::{HasSelf, Linker};
+
+use super::imports::partition;
+use super::{RunnerInstance, RunnerState, failed, state_mut};
+use crate::grants::RunnerKind;
+use crate::outputs::cut;
+use crate::plugin::{Call, StoreData, timed};
+use crate::printable::printable;
+use crate::runner::finding::{Finding, FindingLevel};
+use crate::runner::session::SessionError;
+use crate::stage::{Figure, FigureUnit, Report};
+
+mod bindings {
+    wasmtime::component::bindgen!({
+        path: "../sdk/wit/0.5/connector",
+        world: "connector",
+        imports: { default: async },
+        exports: { default: async },
+    });
+}
+
+use bindings::Connector;
+use bindings::exports::millstream::connector::diagnostics;
+use bindings::millstream::connector::{identity, progress, role, shutdown, status};
+
+/// Limits of a status.
+const TEXT_BYTES_MAX: usize = 200;
+const NAME_BYTES_MAX: usize = 40;
+const FIGURES_MAX: usize = 8;
+/// The findings of a check that are kept. Errors come first, if there are more.
+const FINDINGS_MAX: usize = 100;
+/// Time after which a check is told to stop, and time after which it is terminated.
+const CHECK_TIME_MAX: Duration = Duration::from_secs(15);
+const CHECK_END: Duration = Duration::from_secs(20);
+
+pub(super) fn link(linker: &mut Linker<StoreData>) -> Result<()> {
+    Connector::add_to_linker::<_, HasSelf<RunnerState>>(linker, state_mut)
+}
+
+impl identity::Host for RunnerState {
+    async fn get(&mut self) -> identity::Names {
+        self.begin_short_call().await;
+        let spec = &self.session.shared().spec;
+        let stored = spec.stored_name();
+        identity::Names {
+            cluster: self.host.capabilities.environment.cluster_id.to_string(),
+            pipeline: stored.pipeline,
+            name: stored.stage,
+            group: (self.session.kind() == RunnerKind::Sink).then(|| spec.group.clone()),
+        }
+    }
+}
+
+impl role::Host for RunnerState {
+    async fn is_sink(&mut self) -> bool {
+        self.begin_short_call().await;
+        self.session.kind() == RunnerKind::Sink
+    }
+}
+
+impl progress::Host for RunnerState {
+    async fn key(&mut self, topic: String, number: u32) -> std::result::Result<String, progress::Error> {
+        self.begin_call().await;
+        let key = match partition(&topic, number) {
+            Ok(partition) => self.session.progress_key(partition).await,
+            Err(error) => Err(error),
+        };
+        key.map_err(|error| match error {
+            SessionError::Stopping => progress::Error::Stopping,
+            SessionError::NotOwned(text) => progress::Error::NotOwned(text),
+            SessionError::Invalid(text) | SessionError::NotGranted(text) => progress::Error::Invalid(text),
+            SessionError::Unavailable(text) => progress::Error::Unavailable(text),
+        })
+    }
+}
+
+impl status::Host for RunnerState {
+    async fn set(&mut self, text: String, figures: Vec<status::Figure>) {
+        self.begin_short_call().await;
+        let shown = |text: &str, bytes_max| printable(&cut(&self.host.mask(text)), bytes_max);
+        let converted = |status::Figure { name, value, unit }| Figure {
+            name: shown(&name, NAME_BYTES_MAX),
+            value,
+            unit: match unit {
+                status::Unit::Count => FigureUnit::Count,
+                status::Unit::Bytes => FigureUnit::Bytes,
+                status::Unit::Seconds => FigureUnit::Seconds,
+            },
+        };
+        let finite = figures.into_iter().filter(|figure| figure.value.is_finite());
+        let figures = finite.take(FIGURES_MAX).map(converted).collect();
+        self.session.set_report(Some(Report { text: shown(&text, TEXT_BYTES_MAX), figures }));
+    }
+}
+
+impl shutdown::Host for RunnerState {
+    async fn finish_on_stop(&mut self, milliseconds: u32) {
+        self.begin_short_call().await;
+        let shutdown = self.session.shutdown();
+        shutdown.extend(Duration::from_millis(milliseconds.into()));
+        self.http.requests.stop = shutdown.cut_off.clone();
+    }
+}
+
+impl RunnerInstance {
+    /// Lets the plugin try its connection. Returns `None` if it has no check.
+    pub(crate) async fn check_connection(&mut self) -> Option<Vec<Finding>> {
+        let state = state_mut(self.store.data_mut());
+        state.http.begin();
+        let (stop, cut_off) = (state.session.stop().clone(), state.session.shutdown().cut_off.clone());
+        let exports = match Connector::new(&mut self.store, &self.instance) {
+            Ok(exports) => exports,
+            Err(error) => return Some(vec![Finding::error(format!("the check can't be called: {error}"))]),
+        };
+        let checked = {
+            let call = exports.millstream_connector_diagnostics().call_check(&mut self.store);
+            let told_to_stop = async {
+                tokio::time::sleep(CHECK_TIME_MAX).await;
+                stop.cancel();
+                cut_off.cancel();
+                std::future::pending().await
+            };
+            tokio::select! {
+                checked = timed(CHECK_END, &mut self.place, call) => checked,
+                never = told_to_stop => never,
+            }
+        };
+        let reason = match checked {
+            Call::Returned(findings) => return findings.map(|findings| self.shown(findings)),
+            Call::Failed(error) => failed(&error, &mut self.store, self.limits.call_timeout()).to_string(),
+            Call::TimedOut => format!("it did not end within {CHECK_TIME_MAX:?}"),
+        };
+        Some(vec![Finding::error(format!("the check failed: {reason}"))])
+    }
+
+    fn shown(&self, mut findings: Vec<diagnostics::Finding>) -> Vec<Finding> {
+        if findings.len() > FINDINGS_MAX {
+            findings.sort_by_key(|finding| finding.level != diagnostics::Level::Error);
+        }
+        let converted = |diagnostics::Finding { level, text }| Finding {
+            level: match level {
+                diagnostics::Level::Ok => FindingLevel::Ok,
+                diagnostics::Level::Warning => FindingLevel::Warning,
+                diagnostics::Level::Error => FindingLevel::Error,
+            },
+            text: cut(&self.store.data().host().mask(&text)),
+        };
+        findings.into_iter().take(FINDINGS_MAX).map(converted).collect()
+    }
+
+    /// Returns the plugin's warning for people who pause or remove it.
+    pub(crate) async fn stop_warning(&mut self) -> Option<String> {
+        let exports = Connector::new(&mut self.store, &self.instance).ok()?;
+        let call = exports.millstream_connector_diagnostics().call_stop_warning(&mut self.store);
+        let Call::Returned(warning) = timed(self.limits.call_timeout(), &mut self.place, call).await else {
+            return None;
+        };
+        Some(cut(&self.store.data().host().mask(&warning?)))
+    }
+}
