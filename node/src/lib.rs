@@ -12,6 +12,7 @@
 
 mod admin;
 mod broker_backend;
+pub mod codecs;
 pub mod compile_plugin;
 mod config;
 mod exposure;

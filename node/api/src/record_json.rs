@@ -22,6 +22,13 @@ impl RecordKey {
     pub fn new(bytes: Option<&[u8]>) -> Self {
         text(bytes).map_or_else(Self::Base64, |text| Self::Text(text.map(str::to_owned)))
     }
+
+    pub fn bytes(&self) -> Option<Vec<u8>> {
+        match self {
+            Self::Text(text) => text.clone().map(String::into_bytes),
+            Self::Base64(base64) => BASE64_STANDARD.decode(base64).ok(),
+        }
+    }
 }
 
 impl fmt::Display for RecordKey {
@@ -47,6 +54,13 @@ impl RecordValue {
     pub fn new(bytes: Option<&[u8]>) -> Self {
         text(bytes).map_or_else(Self::Base64, |text| Self::Text(text.map(str::to_owned)))
     }
+
+    pub fn bytes(&self) -> Option<Vec<u8>> {
+        match self {
+            Self::Text(text) => text.clone().map(String::into_bytes),
+            Self::Base64(base64) => BASE64_STANDARD.decode(base64).ok(),
+        }
+    }
 }
 
 impl fmt::Display for RecordValue {
@@ -56,6 +70,21 @@ impl fmt::Display for RecordValue {
             Self::Base64(base64) => write!(f, "base64 {base64}"),
         }
     }
+}
+
+/// A key or a value that names a schema of the registry.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Decoded {
+    pub schema_id: u32,
+    /// The full name of the Protobuf message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
+    /// The content as the text of JSON, so that its numbers keep their digits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub json: Option<String>,
+    /// The reason why there is no JSON: the bytes don't match the schema.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
 }
 
 /// A header that borrows its bytes, as [`key`] and [`value`] do, for commands that print many records.

@@ -6,7 +6,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::position::Position;
-use crate::record_json::{RecordKey, RecordValue};
+use crate::record_json::{Decoded, RecordKey, RecordValue};
 
 /// A committed record. Bytes that are not UTF-8 are in `key_base64` or `value_base64`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -20,6 +20,10 @@ pub struct TopicRecord {
     pub key: RecordKey,
     #[serde(flatten)]
     pub value: RecordValue,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_decoded: Option<Decoded>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value_decoded: Option<Decoded>,
     pub headers: Vec<TopicRecordHeader>,
     /// Present if a list shows only the beginning of a large record. It has the record's whole size.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -145,12 +149,14 @@ pub struct SendParameters {
     pub partition: Option<i32>,
     /// Makes a record of each element of an array. With the format `records`, arrays are always split.
     pub split: bool,
+    /// Sends JSON as it is, even if the topic has a schema.
+    pub raw: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum SendFormat {
-    /// Each JSON document is the value of a record, byte for byte.
+    /// Each JSON document is the value of a record: byte for byte, unless the topic has a schema.
     #[default]
     Values,
     /// Each JSON document describes a record, as an export does.
@@ -177,12 +183,24 @@ pub struct NewRecord {
     pub key: Option<Box<RawValue>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_base64: Option<String>,
+    /// Encodes the JSON of `key` with this schema.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_schema_id: Option<u32>,
+    /// The Protobuf message of that schema. The default is its first one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_message: Option<String>,
     /// A string stands for its text, null for a tombstone, and any other JSON for its bytes.
     #[serde(deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Value>")]
     pub value: Option<Box<RawValue>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value_base64: Option<String>,
+    /// Encodes the JSON of `value` with this schema.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub value_schema_id: Option<u32>,
+    /// The Protobuf message of that schema. The default is its first one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub value_message: Option<String>,
     /// A list of objects with a key and a value as above, or an object like `{"trace": "7f"}`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Value>")]
@@ -194,6 +212,12 @@ pub struct NewRecord {
     pub topic: Option<String>,
     /// Ignored, too.
     pub offset: Option<i64>,
+    /// Ignored, so that a record of a page can be sent as it is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_decoded: Option<Decoded>,
+    /// Ignored, too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub value_decoded: Option<Decoded>,
 }
 
 /// Tells a field that is null from one that is absent.

@@ -93,7 +93,7 @@ impl<'de, T: DeserializeOwned> Deserialize<'de> for WithJson<T> {
 }
 
 /// Encodes a name as a segment of a URL's path.
-pub(crate) fn path_segment(name: &str) -> String {
+pub fn path_segment(name: &str) -> String {
     let mut segment = String::new();
     for byte in name.bytes() {
         if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {

@@ -15,6 +15,7 @@ pub struct Session {
     /// True for a worker, which has no broker of its own.
     pub worker: bool,
     pub node_id: i32,
+    pub cluster_id: String,
     pub version: String,
     /// True if the broker has an authorizer.
     pub acls_enforced: bool,

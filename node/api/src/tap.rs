@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::record_json::{RecordKey, RecordValue};
+use crate::record_json::{Decoded, RecordKey, RecordValue};
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -89,6 +89,10 @@ pub struct TapRecord {
     pub key: RecordKey,
     #[serde(flatten)]
     pub value: RecordValue,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_decoded: Option<Decoded>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value_decoded: Option<Decoded>,
     pub headers: Vec<TapHeader>,
     /// True if the key, the value or the headers were cut because they are too long.
     pub cut: bool,

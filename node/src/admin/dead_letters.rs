@@ -28,6 +28,7 @@ use super::page::Page;
 use super::parts::AdminParts;
 use super::records::lane::lanes;
 use super::records::page::page;
+use super::records::schemas::RecordSchemas;
 use super::records::shown::Shown;
 use super::records::{open, page_limit, reader};
 use super::route::{self, Routes};
@@ -101,7 +102,8 @@ async fn list_letters(
         lane.skip_to(Direction::Newer, replayed.get(&lane.partition).map_or(0, |of| of.offset()));
         lane.held.start = lane.unread.start;
     }
-    let listed = Listed { wanted: Wanted { replayed, cause, includes_done: done }, shown: Shown::cut(&name) };
+    let shown = Shown::cut(&name).decoded_with(RecordSchemas::new(&node, &caller));
+    let listed = Listed { wanted: Wanted { replayed, cause, includes_done: done }, shown };
     let page = page(&reader, lanes, direction, Arc::new(listed), limit).await?;
     Ok(Json(LetterPage { older: page.older(), letters: page.items }))
 }

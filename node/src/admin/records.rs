@@ -12,6 +12,7 @@ mod conditions;
 mod follow;
 pub(super) mod lane;
 pub(super) mod page;
+pub(super) mod schemas;
 mod search;
 pub(super) mod select;
 pub(super) mod send;
@@ -39,6 +40,7 @@ use tokio_util::task::TaskTracker;
 pub(super) use self::body::record_bytes;
 use self::lane::{Lane, lanes};
 use self::page::page;
+use self::schemas::RecordSchemas;
 use self::select::Reader;
 use self::shown::Shown;
 use super::gate::Caller;
@@ -110,7 +112,8 @@ async fn read_page(
     let limit = page_limit(parameters.limit)?;
     let reader = reader(&node, open(&node, &caller, &name).await?);
     let (direction, lanes) = lanes(&reader.topic, &parameters).await?;
-    let page = page(&reader, lanes, direction, Arc::new(Shown::cut(&name)), limit).await?;
+    let shown = Shown::cut(&name).decoded_with(RecordSchemas::new(&node, &caller));
+    let page = page(&reader, lanes, direction, Arc::new(shown), limit).await?;
     let (older, newer, is_newest) = (page.older(), page.newer(), page.is_newest());
     Ok(Json(RecordPage { records: page.items, older, newer, is_newest }))
 }
@@ -123,7 +126,8 @@ async fn read_one(
     let Path((name, partition, offset)) = place?;
     let reader = reader(&node, open(&node, &caller, &name).await?);
     let lane = Lane::of_record(&reader.topic, partition, offset).await?;
-    let mut page = page(&reader, vec![lane], Direction::Newer, Arc::new(Shown::whole(&name)), 1).await?;
+    let shown = Shown::whole(&name).decoded_with(RecordSchemas::new(&node, &caller));
+    let mut page = page(&reader, vec![lane], Direction::Newer, Arc::new(shown), 1).await?;
     page.items.pop().map(Json).ok_or_else(|| no_record(partition, offset))
 }
 
@@ -136,8 +140,12 @@ async fn send_records(
 ) -> Result<(StatusCode, Json<SendOutcome>), Refused> {
     let (Path(name), Query(parameters)) = (name?, parameters?);
     let topic = open(&node, &caller, &name).await?;
-    let parsed = tokio::task::spawn_blocking(move || body::parse(&bytes, &parameters)).await;
-    let records = parsed.map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))??;
+    let schemas = RecordSchemas::new(&node, &caller);
+    let parsed = tokio::task::spawn_blocking(move || {
+        let mut records = body::parse(&bytes, &parameters)?;
+        schemas.encode(Some(&name), &mut records).map(|()| records)
+    });
+    let records = parsed.await.map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))??;
     let sent = send::send(&topic, &records, Compression::None).await?;
     let (status, outcome) = sent.into_outcome();
     Ok((status, Json(outcome)))

@@ -26,9 +26,11 @@ pub(super) async fn session(State(node): Node, Extension(caller): Extension<Call
         alter_pipelines: caller.may_on_any(host, Operation::Alter, ResourceType::Pipeline),
         create_topics: caller.may_on_any(host, Operation::Create, ResourceType::Topic),
     };
-    let node_id = match host {
-        Host::Broker(broker) => broker.metadata().node_id().0,
-        Host::Worker { backend, .. } => backend.own_id().0,
+    let (node_id, cluster_id) = match host {
+        Host::Broker(broker) => {
+            (broker.metadata().node_id().0, broker.metadata().image().cluster_id().to_string())
+        }
+        Host::Worker { backend, .. } => (backend.own_id().0, backend.cluster_id()),
     };
     Json(Session {
         login,
@@ -36,6 +38,7 @@ pub(super) async fn session(State(node): Node, Extension(caller): Extension<Call
         may,
         worker: host.own().is_none(),
         node_id,
+        cluster_id,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         acls_enforced: host.own().is_some_and(|broker| broker.has_authorizer()),
     })

@@ -20,11 +20,15 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::gate::{Caller, Login};
 use super::parts::AdminParts;
 use super::pipeline_access::shown_by;
+use super::records::schemas::RecordSchemas;
 use super::route::{self, Routes};
 use super::{Node, Refused, failed, refused};
 
 /// The limit for open taps. Each tap occupies one of the requests that the listener answers at a time.
 const TAPS_MAX: usize = 16;
+/// The limits for the decoded JSON of a key or a value, and of an update. Further records are only shown as bytes.
+const JSON_BYTES_MAX: usize = 64 << 10;
+const UPDATE_BYTES_MAX: usize = 16 << 20;
 
 pub(super) fn routes() -> Routes {
     let permits = Arc::new(Semaphore::new(TAPS_MAX));
@@ -38,6 +42,7 @@ async fn tap(
     parameters: Result<Query<TapParameters>, QueryRejection>,
 ) -> Result<Response, Response> {
     let Query(parameters) = parameters.map_err(|error| failed(error.status(), error.body_text()))?;
+    let schemas = RecordSchemas::new(&node, &caller);
     let reader = Reader::new(node.clone(), caller, &parameters)?;
     let TapParameters { pipeline, stage, side, partition, key, value_contains, fate } = parameters;
     let Ok(permit) = permits.try_acquire_owned() else {
@@ -51,7 +56,7 @@ async fn tap(
         TapError::NoStage { .. } => failed(StatusCode::NOT_FOUND, error),
         TapError::TooMany => failed(StatusCode::SERVICE_UNAVAILABLE, error),
     })?;
-    let open = OpenTap { reader, queries: node.queries, tap, _permit: permit };
+    let open = OpenTap { reader, queries: node.queries, tap, schemas, _permit: permit };
     let lines = stream::unfold(Some(open), |open| async { Some(open?.next().await) });
     let body = Body::from_stream(lines);
     Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], body).into_response())
@@ -145,6 +150,7 @@ struct OpenTap {
     reader: Reader,
     queries: Arc<ClusterQueries>,
     tap: ClusterTap,
+    schemas: RecordSchemas,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -164,8 +170,38 @@ impl OpenTap {
             return (Ok(text(vec![over(why)]).into()), None);
         }
         let is_over = update.over;
-        (Ok(text(lines(update)).into()), (!is_over).then_some(self))
+        let mut lines = lines(update);
+        if lines.iter().any(|line| may_name_schema(line)) {
+            let schemas = self.schemas.clone();
+            let decoding = tokio::task::spawn_blocking(move || decoded(lines, &schemas));
+            lines = decoding.await.unwrap_or_else(|_| vec![over("the node stops")]);
+        }
+        (Ok(text(lines).into()), (!is_over).then_some(self))
     }
+}
+
+/// Returns false for the lines of most records that are text.
+fn may_name_schema(line: &str) -> bool {
+    ["\"\\u000", "_base64\""].into_iter().any(|sign| line.contains(sign))
+}
+
+/// Adds the JSON of keys and values that have a schema.
+fn decoded(mut lines: Vec<String>, schemas: &RecordSchemas) -> Vec<String> {
+    let mut bytes = 0;
+    for line in lines.iter_mut().filter(|line| may_name_schema(line)) {
+        let Ok(TapLine::Record(mut record)) = serde_json::from_str(line) else { continue };
+        if bytes > UPDATE_BYTES_MAX || schemas.codecs().decode_tapped(&mut record).is_err() {
+            continue;
+        }
+        let fields = [&mut record.key_decoded, &mut record.value_decoded];
+        for text in fields.into_iter().filter_map(|decoded| decoded.as_mut()?.json.as_mut()) {
+            bytes += text.len();
+            record.cut |= text.len() > JSON_BYTES_MAX;
+            text.truncate(text.floor_char_boundary(JSON_BYTES_MAX));
+        }
+        *line = json(&TapLine::Record(record));
+    }
+    lines
 }
 
 fn lines(update: TapUpdate) -> Vec<String> {

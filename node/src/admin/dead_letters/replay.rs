@@ -28,6 +28,7 @@ use super::letters::{ReplayGroup, ReplayedByPartition, Wanted};
 use crate::admin::gate::Caller;
 use crate::admin::parts::AdminParts;
 use crate::admin::records::lane::{Lane, cursor_of, lanes};
+use crate::admin::records::schemas::RecordSchemas;
 use crate::admin::records::select::{Reader, Room};
 use crate::admin::records::send::{RecordBytes, send};
 use crate::admin::records::{no_record, open, reader, record_bytes};
@@ -84,6 +85,20 @@ pub(super) async fn replay(
     })
 }
 
+/// Returns the corrected record of a request, encoded if it names a schema.
+async fn correction_of(
+    request: &ReplayRequest,
+    schemas: RecordSchemas,
+) -> Result<Option<RecordBytes>, Refused> {
+    let Some(record) = &request.record else { return Ok(None) };
+    let invalid = |why| refused(StatusCode::BAD_REQUEST, format!("the record is invalid: {why}"));
+    let mut record = record_bytes(record).map_err(invalid)?;
+    let encoded = tokio::task::spawn_blocking(move || {
+        schemas.encode(None, std::slice::from_mut(&mut record)).map(|()| Some(record))
+    });
+    encoded.await.map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))?
+}
+
 struct Replay {
     node: AdminParts,
     caller: Caller,
@@ -118,9 +133,8 @@ impl Replay {
             }
             _ => Ok(()),
         }?;
-        let correction = request.record.as_ref().map(record_bytes).transpose();
-        let correction = correction.map_err(|why| invalid(&format!("the record is invalid: {why}")))?;
         let reader = reader(&node, open(&node, &caller, name).await?);
+        let correction = correction_of(&request, RecordSchemas::new(&node, &caller)).await?;
         let lanes = match request.letter {
             Some(LetterPlace { partition, offset }) => {
                 vec![Lane::of_record(&reader.topic, partition, offset).await?]

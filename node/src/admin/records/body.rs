@@ -11,7 +11,7 @@ use millstream_api::records::{NewRecord, SendFormat, SendParameters};
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
-use super::send::RecordBytes;
+use super::send::{Encoding, RecordBytes};
 use crate::admin::{Refused, refused};
 
 /// The limit for the records of one request.
@@ -73,17 +73,26 @@ fn text(body: &[u8]) -> Result<Cow<'_, str>, String> {
 }
 
 fn record(document: &RawValue, parameters: &SendParameters) -> Result<RecordBytes, String> {
-    let (mut record, has_key) = match parameters.format {
-        SendFormat::Values => {
-            (RecordBytes { value: Some(document.get().into()), ..RecordBytes::default() }, false)
-        }
-        SendFormat::Records => {
-            let described = object(document.get())?;
-            (record_bytes(&described)?, described.key.is_some() || described.key_base64.is_some())
-        }
+    let described = (parameters.format == SendFormat::Records).then(|| object(document.get())).transpose()?;
+    let mut record = match &described {
+        Some(described) => record_bytes(described)?,
+        None => RecordBytes { value: Some(document.get().into()), ..RecordBytes::default() },
     };
-    if !has_key {
+    if described.as_ref().is_none_or(|of| of.key.is_none() && of.key_base64.is_none()) {
         record.key = parameters.key.clone().map(String::into_bytes);
+    }
+    // Strings and base64 stand for bytes, so an export is sent as it was stored.
+    let is_json =
+        |of: &Option<Box<RawValue>>| of.as_ref().is_some_and(|of| !of.get().starts_with(['"', 'n']));
+    let value_is_json = described.as_ref().is_none_or(|of| is_json(&of.value));
+    let key_is_json =
+        described.as_ref().is_none_or(|of| is_json(&of.key) || (value_is_json && of.key_base64.is_none()));
+    for (encoding, is_json) in
+        [(&mut record.key_encoding, key_is_json), (&mut record.value_encoding, value_is_json)]
+    {
+        if is_json && !parameters.raw && *encoding == Encoding::Raw {
+            *encoding = Encoding::OfTopic;
+        }
     }
     record.partition = parameters.partition.or(record.partition);
     Ok(record)
@@ -105,7 +114,18 @@ pub(in crate::admin) fn record_bytes(record: &NewRecord) -> Result<RecordBytes, 
     }
     let (key, value) = key_and_value(record)?;
     let headers = record.headers.as_deref().map_or_else(|| Ok(Vec::new()), |of| headers(of.get()))?;
-    Ok(RecordBytes { partition: record.partition, timestamp: record.timestamp, key, value, headers })
+    let encoding = |id: Option<u32>, message: &Option<String>| {
+        id.map_or(Encoding::Raw, |id| Encoding::Schema { id, message: message.clone() })
+    };
+    Ok(RecordBytes {
+        partition: record.partition,
+        timestamp: record.timestamp,
+        key,
+        value,
+        headers,
+        key_encoding: encoding(record.key_schema_id, &record.key_message),
+        value_encoding: encoding(record.value_schema_id, &record.value_message),
+    })
 }
 
 type Field = Option<Vec<u8>>;
@@ -157,7 +177,8 @@ mod tests {
     }
 
     fn described(body: &str) -> Result<Vec<RecordBytes>, String> {
-        let parameters = SendParameters { format: SendFormat::Records, ..SendParameters::default() };
+        let parameters =
+            SendParameters { format: SendFormat::Records, raw: true, ..SendParameters::default() };
         parse(body.as_bytes(), &parameters).map_err(|error| error.1)
     }
 

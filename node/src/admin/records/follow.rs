@@ -16,6 +16,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::lane::{Lane, cursor_of, lanes};
 use super::page::page;
+use super::schemas::RecordSchemas;
 use super::select::Reader;
 use super::shown::Shown;
 use super::{FOLLOWS_MAX, next_step, open, push_line, reader, refuse_conditions, streamed};
@@ -50,7 +51,8 @@ pub(super) async fn follow(
     let (Direction::Newer, lanes) = lanes(&reader.topic, &parameters).await? else {
         return Err(refused(StatusCode::BAD_REQUEST, "only newer records can be followed"));
     };
-    let rounds = Rounds { reader, lanes, shown: Arc::new(Shown::cut(&name)), pause: Duration::ZERO, turn: 0 };
+    let shown = Arc::new(Shown::cut(&name).decoded_with(RecordSchemas::new(&node, &caller)));
+    let rounds = Rounds { reader, lanes, shown, pause: Duration::ZERO, turn: 0 };
     let follower = Follower { node, caller, rounds, partitions, _permit: permit };
     Ok(streamed(stream::unfold(Some(follower), |follower| async move {
         let mut follower = follower?;

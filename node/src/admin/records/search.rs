@@ -24,6 +24,7 @@ use tokio_util::task::TaskTracker;
 
 use super::conditions::Conditions;
 use super::lane::{Lane, cursor_of, lanes};
+use super::schemas::RecordSchemas;
 use super::select::{Reader, Room};
 use super::shown::Shown;
 use super::{SCANS_MAX, next_step, open, page_limit, push_line, streamed};
@@ -52,7 +53,8 @@ pub(super) async fn search(
 ) -> Result<Response, Refused> {
     let (Path(name), Query(parameters)) = (name?, parameters?);
     let limit = page_limit(parameters.limit)?;
-    let scan = Scan::open(node, caller, &name, &parameters, Shown::cut(&name), limit).await?;
+    let shown = Shown::cut(&name).decoded_with(RecordSchemas::new(&node, &caller));
+    let scan = Scan::open(node, caller, &name, &parameters, shown, limit).await?;
     let until = Instant::now() + SEARCH_TIME_MAX;
     let tasks = scan.node.records.scan_tasks.clone();
     Ok(streamed_by_task(
@@ -169,7 +171,8 @@ impl Scan {
             return Err(refused(StatusCode::SERVICE_UNAVAILABLE, why));
         };
         let topic = open(&node, &caller, name).await?.with_quota_wait(QUOTA_WAIT_MAX);
-        let conditions = Arc::new(Conditions::new(&node.sandbox, name, parameters, shown).await?);
+        let schemas = RecordSchemas::new(&node, &caller);
+        let conditions = Arc::new(Conditions::new(&node.sandbox, name, parameters, shown, schemas).await?);
         let (direction, lanes) = lanes(&topic, parameters).await?;
         let reader = Reader::for_scans(topic, Arc::clone(&node.records.scan_threads));
         let (times, progress) = (vec![None; lanes.len()], SearchProgress::default());

@@ -29,6 +29,21 @@ pub(in crate::admin) struct RecordBytes {
     pub(in crate::admin) key: Option<Vec<u8>>,
     pub(in crate::admin) value: Option<Vec<u8>>,
     pub(in crate::admin) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    pub(in crate::admin) key_encoding: Encoding,
+    pub(in crate::admin) value_encoding: Encoding,
+}
+
+/// The schema with which a key or a value is encoded before it is written.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub(in crate::admin) enum Encoding {
+    #[default]
+    Raw,
+    /// The latest one of the topic, if it has one.
+    OfTopic,
+    Schema {
+        id: u32,
+        message: Option<String>,
+    },
 }
 
 pub(in crate::admin) struct Sent {

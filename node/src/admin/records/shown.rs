@@ -1,10 +1,12 @@
 //! Converts selected records to JSON. In a list, large records are cut.
 
-use millstream_api::record_json::{RecordKey, RecordValue};
+use millstream_api::record_json::{Decoded, RecordKey, RecordValue};
 use millstream_api::records::{RecordSize, TopicRecord, TopicRecordHeader};
 use millstream_record::Header;
 
+use super::schemas::RecordSchemas;
 use super::select::{Found, Selector};
+use crate::codecs::Part;
 
 /// A list shows a record whole if it has at most this many bytes.
 const WHOLE_BYTES_MAX: usize = 8 << 10;
@@ -19,21 +21,30 @@ const ITEM_BYTES: usize = 256;
 pub(in crate::admin) struct Shown {
     topic: String,
     cuts: bool,
+    schemas: Option<RecordSchemas>,
 }
 
 impl Shown {
     pub(in crate::admin) fn cut(topic: &str) -> Self {
-        Self { topic: topic.to_owned(), cuts: true }
+        Self { topic: topic.to_owned(), cuts: true, schemas: None }
     }
 
     pub(in crate::admin) fn whole(topic: &str) -> Self {
-        Self { topic: topic.to_owned(), cuts: false }
+        Self { topic: topic.to_owned(), cuts: false, schemas: None }
+    }
+
+    /// Adds the JSON of keys and values that have a schema.
+    pub(in crate::admin) fn decoded_with(self, schemas: RecordSchemas) -> Self {
+        Self { schemas: Some(schemas), ..self }
     }
 
     /// Returns a record with only its first `headers` headers, and about how many bytes it has.
     pub(in crate::admin) fn record(&self, found: &Found<'_>, headers: usize) -> (TopicRecord, usize) {
         let Found { partition, offset, timestamp, ref record } = *found;
-        let bytes = record.body.as_bytes().len();
+        let decoded = |part| self.schemas.as_ref()?.decode(record, part).ok()?;
+        let [key_decoded, value_decoded] = [Part::Key, Part::Value].map(decoded);
+        let jsons = [&key_decoded, &value_decoded].into_iter().filter_map(|of| of.as_ref()?.json.as_ref());
+        let bytes = record.body.as_bytes().len() + jsons.map(String::len).sum::<usize>();
         let is_cut = self.cuts && bytes > WHOLE_BYTES_MAX;
         let [value_max, field_max, headers_max] =
             if is_cut { [CUT_VALUE_BYTES, CUT_FIELD_BYTES, CUT_HEADERS] } else { [usize::MAX; 3] };
@@ -48,6 +59,8 @@ impl Shown {
             timestamp: (timestamp >= 0).then_some(timestamp),
             key: RecordKey::new(beginning(record.key, field_max)),
             value: RecordValue::new(beginning(record.value, value_max)),
+            key_decoded: key_decoded.map(|decoded| cut_json(decoded, field_max)),
+            value_decoded: value_decoded.map(|decoded| cut_json(decoded, value_max)),
             headers: record.headers.clone().take(headers.min(headers_max)).map(header).collect(),
             cut: is_cut.then(|| RecordSize {
                 key_bytes: record.key.map_or(0, <[u8]>::len),
@@ -66,6 +79,11 @@ impl Selector for Shown {
     fn item(&self, found: &Found<'_>) -> (TopicRecord, usize) {
         self.record(found, usize::MAX)
     }
+}
+
+fn cut_json(decoded: Decoded, bytes_max: usize) -> Decoded {
+    let json = decoded.json.map(|json| json[..json.floor_char_boundary(bytes_max)].to_owned());
+    Decoded { json, ..decoded }
 }
 
 /// Returns at most `bytes_max` bytes. Text is not cut within a character, or it would be shown as binary.

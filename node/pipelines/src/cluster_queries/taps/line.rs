@@ -26,6 +26,8 @@ pub(super) fn line(record: &TapRecord, broker: Option<BrokerId>) -> String {
         timestamp: record.timestamp,
         key: RecordKey::new(record.key.as_deref()),
         value: RecordValue::new(record.value.as_deref()),
+        key_decoded: None,
+        value_decoded: None,
         headers: headers
             .map(|(key, value)| TapHeader { key: key.clone(), value: RecordValue::new(value.as_deref()) })
             .collect(),

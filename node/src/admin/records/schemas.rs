@@ -1,0 +1,148 @@
+//! Decodes and encodes records with the schemas that the caller may read. These calls block.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use millstream_api::record_json::Decoded;
+use millstream_broker::security::Resource;
+use millstream_broker::security::acl::Operation;
+use millstream_formats::SchemaId;
+use millstream_record::Record;
+use millstream_registry::{Registry, State};
+use tokio::runtime::Handle;
+
+use super::send::{Encoding, RecordBytes};
+use crate::admin::gate::Caller;
+use crate::admin::parts::{AdminParts, Host};
+use crate::admin::{Refused, refused};
+use crate::codecs::{Codecs, Encoder, EncoderError, Part, SchemaLookup, SchemaTexts};
+
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
+/// The limit for the bytes of a request's records after they are encoded. Defaults can make them much larger.
+const ENCODED_BYTES_MAX: usize = 64 << 20;
+
+/// The schemas of one request. Clones share them.
+#[derive(Clone)]
+pub(in crate::admin) struct RecordSchemas(Arc<Mutex<Codecs>>);
+
+impl RecordSchemas {
+    pub(in crate::admin) fn new(node: &AdminParts, caller: &Caller) -> Self {
+        let lookup = CallerLookup {
+            registry: Arc::clone(&node.registry),
+            host: node.broker.clone(),
+            caller: caller.clone(),
+            runtime: Handle::current(),
+        };
+        Self(Arc::new(Mutex::new(Codecs::new(Box::new(lookup)))))
+    }
+
+    pub(in crate::admin) fn codecs(&self) -> MutexGuard<'_, Codecs> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The error is the reason why the registry gives no answer.
+    pub(super) fn decode(&self, record: &Record<'_>, part: Part) -> Result<Option<Decoded>, String> {
+        let header = record.headers.clone().filter(|header| header.key == part.header().as_bytes()).last();
+        let bytes = if part == Part::Key { record.key } else { record.value };
+        self.codecs().decode(part, header.and_then(|header| header.value), bytes)
+    }
+
+    /// Encodes the keys and values that ask for it. Without a topic, only those that name their schema.
+    pub(in crate::admin) fn encode(
+        &self,
+        topic: Option<&str>,
+        records: &mut [RecordBytes],
+    ) -> Result<(), Refused> {
+        let mut total_bytes = 0;
+        for part in [Part::Key, Part::Value] {
+            let mut encoders = HashMap::new();
+            for (at, record) in records.iter_mut().enumerate() {
+                let (encoding, field) = match part {
+                    Part::Key => (&record.key_encoding, &mut record.key),
+                    Part::Value => (&record.value_encoding, &mut record.value),
+                };
+                let Some(bytes) = field.as_mut().filter(|_| *encoding != Encoding::Raw) else { continue };
+                let encoder = match encoders.entry(encoding.clone()) {
+                    Entry::Occupied(known) => known.into_mut(),
+                    Entry::Vacant(new) => new.insert(self.encoder(topic, part, encoding)?),
+                };
+                let Some(encoder) = encoder else { continue };
+                *bytes = encoder.encode(part, bytes).map_err(|why| {
+                    refused(
+                        StatusCode::UNPROCESSABLE_ENTITY,
+                        format!("record {}: {why}; nothing was written", at + 1),
+                    )
+                })?;
+                total_bytes += bytes.len();
+                if total_bytes > ENCODED_BYTES_MAX {
+                    let why = "the encoded records have more than 64 MiB: send them in several requests";
+                    return Err(refused(StatusCode::PAYLOAD_TOO_LARGE, why));
+                }
+                // Readers would take this header for the schema, and the new prefix for data.
+                record.headers.retain(|(name, _)| name != part.header().as_bytes());
+            }
+        }
+        Ok(())
+    }
+
+    fn encoder(
+        &self,
+        topic: Option<&str>,
+        part: Part,
+        encoding: &Encoding,
+    ) -> Result<Option<Encoder>, Refused> {
+        let mut codecs = self.codecs();
+        let encoder = match (encoding, topic) {
+            (Encoding::Schema { id, message }, _) => codecs.encoder(*id, message.as_deref()).map(Some),
+            (Encoding::OfTopic, Some(topic)) => {
+                let latest = codecs.latest(topic, part).map_err(EncoderError::Unavailable);
+                latest.and_then(|id| id.map(|id| codecs.encoder(id, None)).transpose())
+            }
+            _ => Ok(None),
+        };
+        encoder.map_err(|error| match error {
+            EncoderError::Unusable(why) => refused(StatusCode::UNPROCESSABLE_ENTITY, why),
+            EncoderError::Unavailable(why) => refused(
+                StatusCode::SERVICE_UNAVAILABLE,
+                format!(
+                    "can't read the topic's schemas: {why}; nothing was written: try again, or add raw=true"
+                ),
+            ),
+        })
+    }
+}
+
+struct CallerLookup {
+    registry: Arc<Registry>,
+    host: Host,
+    caller: Caller,
+    runtime: Handle,
+}
+
+impl CallerLookup {
+    fn current(&self) -> Result<Arc<State>, String> {
+        match self
+            .runtime
+            .block_on(async { tokio::time::timeout(ANSWER_TIME_MAX, self.registry.current()).await })
+        {
+            Ok(state) => state.map_err(|why| why.to_string()),
+            Err(_) => Err("the topic _schemas can't be read in time".to_owned()),
+        }
+    }
+}
+
+impl SchemaLookup for CallerLookup {
+    fn schema(&mut self, id: SchemaId, fetches: bool) -> Result<Option<SchemaTexts>, String> {
+        let state = if fetches { self.current()? } else { self.registry.state() };
+        let may_read =
+            |subject: &String| self.caller.may(&self.host, Operation::Read, Resource::Subject(subject));
+        Ok(SchemaTexts::find(&state, id)?.filter(|texts| texts.subjects.iter().any(may_read)))
+    }
+
+    fn latest(&mut self, subject: &str) -> Result<Option<u32>, String> {
+        Ok(self.current()?.latest(subject).map(|version| version.stored.id.cast_unsigned()))
+    }
+}
