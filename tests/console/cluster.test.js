@@ -22,7 +22,15 @@ const tokensOf = async (name) => (await node.api('GET', '/v1/tokens')).filter(({
 test('an administrator adds a user, who sees only what the entries allow', async (t) => {
   const page = await openConsole(t, node, '#/cluster/users', admin);
   const dialog = page.getByRole('dialog');
-  assert.deepEqual(await sections(page), ['Overview', 'Pipelines', 'Topics', 'Dead letters', 'Groups', 'Cluster']);
+  assert.deepEqual(await sections(page), [
+    'Overview',
+    'Pipelines',
+    'Topics',
+    'Schemas',
+    'Dead letters',
+    'Groups',
+    'Cluster',
+  ]);
   await button(page, 'Add user').click();
   await dialog.getByLabel('Name').fill(ALICE.user);
   await dialog.getByLabel('Password').fill(ALICE.password);
@@ -59,7 +67,7 @@ test('an administrator adds a user, who sees only what the entries allow', async
   await screenshots(hers, 'login');
   await logIn(hers, ALICE.user, ALICE.password);
   await hers.getByRole('link', { name: 'shop.orders' }).waitFor();
-  assert.deepEqual(await sections(hers), ['Topics', 'Groups']);
+  assert.deepEqual(await sections(hers), ['Topics', 'Schemas', 'Groups']);
   assert.equal(await hers.getByText('payments').count(), 0);
   await hers.show('#/cluster/users');
   await hers.getByText('User:alice needs DESCRIBE on the cluster').waitFor();

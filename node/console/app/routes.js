@@ -32,6 +32,10 @@ export const ROUTES = [
   { path: 'dead-letters', view: 'dead-letters/list.js', styles: ['records'] },
   { path: 'dead-letters/:topic', view: 'dead-letters/topic.js', styles: ['records'] },
 
+  { path: 'schemas', view: 'schemas/list.js', styles: ['schemas'] },
+  { path: 'schemas/:subject', view: 'schemas/subject.js', styles: ['schemas'] },
+  { path: 'schemas/ids/:id', view: 'schemas/schema.js', styles: ['schemas'] },
+
   { path: 'cluster', view: 'cluster/brokers.js', styles: ['cluster'] },
   { path: 'cluster/users', view: 'cluster/users.js', styles: ['cluster'] },
   { path: 'cluster/acls', view: 'cluster/acls.js', styles: ['cluster'] },

@@ -79,11 +79,13 @@ export async function request(method, path, parameters, { body, headers, signal 
     return response;
   }
   const refusal = await response.json().catch(() => null);
+  // The schema registry has Confluent's form of errors.
+  const reason = refusal?.error_code ? refusal.message : refusal?.error;
   // A proxy answers in this way for a node that is down.
-  if (!refusal?.error && response.status >= 502) lost(null, undefined, silence);
+  if (!reason && response.status >= 502) lost(null, undefined, silence);
   reachable.set(true);
   if (response.status === 401 && !headers?.authorization && sentToken === token.value) loginExpired.set(true);
-  const message = refusal?.error ?? `the answer is ${response.status} ${response.statusText}`;
+  const message = reason ?? `the answer is ${response.status} ${response.statusText}`;
   throw new ApiError(response.status, message, refusal?.problems);
 }
 

@@ -1,7 +1,10 @@
 // The bytes of keys, values and headers. The API sends them as text, or in base64 if they are not UTF-8.
 
 /** @typedef {string | Uint8Array<ArrayBuffer> | null} Payload text, other bytes, or null */
-/** @typedef {{key?: string | null, key_base64?: string, value?: string | null, value_base64?: string}} KeyAndValue */
+/**
+ * @typedef {{key?: string | null, key_base64?: string, key_decoded?: Api<'Decoded'> | null,
+ *   value?: string | null, value_base64?: string, value_decoded?: Api<'Decoded'> | null}} KeyAndValue
+ */
 
 const HEX = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, '0'));
 
@@ -14,6 +17,9 @@ export function payloadOf(fields, name) {
   for (let at = 0; at < binary.length; at++) bytes[at] = binary.charCodeAt(at);
   return bytes;
 }
+
+/** Returns the JSON of bytes that have a schema, and else the bytes. @param {KeyAndValue} fields @param {'key' | 'value'} name */
+export const readableOf = (fields, name) => fields[`${name}_decoded`]?.json ?? payloadOf(fields, name);
 
 /** The reverse of `payloadOf`. @param {'key' | 'value'} name @param {Payload} payload @returns {KeyAndValue} */
 export function fieldOf(name, payload) {

@@ -1,6 +1,8 @@
 // Shows a record: JSON as a tree, text as it is, and other bytes in hex. Its styles are in views/records/records.css.
 import { bytes as formatBytes, count } from '../lib/format.js';
 import { bytesOf, download, hexDump, hexOf, payloadOf, visible } from '../lib/payload.js';
+import { href } from '../lib/router.js';
+import { session } from '../lib/session.js';
 import { html, useMemo, useState } from '../vendor/preact.js';
 import { Button, CopyButton, Segmented } from './button.js';
 import { highlighted, isJson, JsonTree } from './json-tree.js';
@@ -43,14 +45,28 @@ function Plain({ payload, isHex }) {
     }`;
 }
 
-/** A whole payload, in the form that the user chooses. @param {{label: string, payload: Payload}} props */
-export function PayloadView({ label, payload }) {
+/** @param {{decoded: Api<'Decoded'>}} props */
+function SchemaLink({ decoded: { schema_id: id, message, error } }) {
+  const name = `Schema ${id}`;
+  return html`<p class="small muted">
+    ${session.value?.worker ? name : html`<a href=${href('schemas', 'ids', id)}>${name}</a>`}${message && `, message ${message}`}
+    ${error && html`<span class="text-warning">: ${error}</span>`}
+  </p>`;
+}
+
+/**
+ * A whole payload, in the form that the user chooses. With `decoded`, its first form is the decoded JSON.
+ * @param {{label: string, payload: Payload, decoded?: Api<'Decoded'> | null}} props
+ */
+export function PayloadView({ label, payload, decoded }) {
+  const json = decoded?.json;
   const [chosen, choose] = useState('');
-  const { forms, size } = useMemo(() => {
+  const { forms, size, isWhole } = useMemo(() => {
     const isText = typeof payload === 'string';
-    const forms = [...(isText && isJson(payload) ? ['JSON'] : []), ...(isText ? ['Text'] : []), 'Hex'];
-    return { forms, size: payload === null ? 0 : bytesOf(payload).length };
-  }, [payload]);
+    const forms = [...(json || (isText && isJson(payload)) ? ['JSON'] : []), ...(isText ? ['Text'] : []), 'Hex'];
+    // A list has only the beginning of large JSON.
+    return { forms, isWhole: !json || isJson(json), size: payload === null ? 0 : bytesOf(payload).length };
+  }, [payload, json]);
   if (payload === null || size === 0) {
     const note = payload === null ? 'null (a tombstone)' : 'empty (0 bytes)';
     return html`<div class="payload" role="group" aria-label=${label}>
@@ -60,7 +76,9 @@ export function PayloadView({ label, payload }) {
   }
   const form = forms.includes(chosen) ? chosen : forms[0];
   const name = label.toLowerCase();
-  const save = () => download(`${name}.${{ JSON: 'json', Text: 'txt' }[forms[0]] ?? 'bin'}`, new Blob([payload]));
+  const content = json && form === 'JSON' ? json : payload;
+  const extension = decoded && content === payload ? 'bin' : ({ JSON: 'json', Text: 'txt' }[forms[0]] ?? 'bin');
+  const save = () => download(`${name}.${extension}`, new Blob([content]));
   return html`<div class="payload" role="group" aria-label=${label}>
     <div class="row payload-header">
       <b>${label}</b><span class="muted small grow">${formatBytes(size)}${forms.length === 1 && ', not UTF-8'}</span>
@@ -68,20 +86,22 @@ export function PayloadView({ label, payload }) {
         forms.length > 1 &&
         html`<${Segmented} label="Form of the ${name}" value=${form} options=${forms.map((of) => [of, of])} onChange=${choose} />`
       }
-      <${CopyButton} label="Copy the ${name}" text=${() => (typeof payload === 'string' ? payload : hexOf(payload))} />
+      <${CopyButton} label="Copy the ${name}" text=${() => (typeof content === 'string' ? content : hexOf(content))} />
       <${Button} kind="ghost" small icon="download" label="Download the ${name}" onClick=${save} />
     </div>
-    ${form === 'JSON' ? html`<${JsonTree} text=${payload} />` : html`<${Plain} key=${form} payload=${payload} isHex=${form === 'Hex'} />`}
+    ${form === 'JSON' && isWhole ? html`<${JsonTree} text=${content} />` : html`<${Plain} key=${form} payload=${content} isHex=${form === 'Hex'} />`}
+    ${decoded && html`<${SchemaLink} decoded=${decoded} />`}
   </div>`;
 }
 
-/** A key or a header: in a line if it is short. @param {{label: string, payload: Payload}} props */
-function Short({ label, payload }) {
+/** A key or a header: in a line if it is short. @param {Parameters<typeof PayloadView>[0]} props */
+function Short({ label, payload, decoded }) {
   const isLong = payload !== null && (payload.length > 80 || (typeof payload === 'string' && payload.includes('\n')));
   const [isOpen, setOpen] = useState(false);
-  if (isOpen) return html`<${PayloadView} label=${label} payload=${payload} />`;
-  return html`<span class="mono"><${Preview} payload=${payload} /></span>
-    ${isLong && html`<button type="button" class="json-more" onClick=${() => setOpen(true)}>Show all</button>`}`;
+  if (isOpen) return html`<${PayloadView} label=${label} payload=${payload} decoded=${decoded} />`;
+  return html`<span class="mono"><${Preview} payload=${decoded?.json ?? payload} /></span>
+    ${(isLong || decoded) && html`<button type="button" class="json-more" onClick=${() => setOpen(true)}>Show all</button>`}
+    ${decoded && html`<${SchemaLink} decoded=${decoded} />`}`;
 }
 
 /** @param {{record: AnyRecord, facts?: [string, Children][]}} props `facts` are shown before the key */
@@ -91,12 +111,12 @@ export function RecordView({ record, facts = [] }) {
   const { headers = [] } = record;
   return html`<div class="record">
     <div class="record-parts">
-      <${PayloadView} label="Value" payload=${value} />
+      <${PayloadView} label="Value" payload=${value} decoded=${record.value_decoded} />
       <div class="stack tight record-facts">
         <dl class="facts">
           ${facts.map(([name, fact]) => html`<dt>${name}</dt><dd>${fact}</dd>`)}
           <dt>Key</dt>
-          <dd><${Short} label="Key" payload=${payloadOf(record, 'key')} /></dd>
+          <dd><${Short} label="Key" payload=${payloadOf(record, 'key')} decoded=${record.key_decoded} /></dd>
           <dt>Headers</dt>
           <dd>${headers.length || html`<span class="muted">none</span>`}</dd>
         </dl>

@@ -1,9 +1,11 @@
 // Asks before dead letters are replayed or dismissed, and lets the user correct one.
 import { post } from '../../lib/api.js';
 import { count } from '../../lib/format.js';
+import { useLoad } from '../../lib/load.js';
 import { Checkbox, Dialog, Notice, toast } from '../../ui.js';
 import { html, useEffect, useState } from '../../vendor/preact.js';
-import { DraftForm, draftOf, recordOf } from '../records/draft.js';
+import { DraftForm, draftOf, needsSchemas, recordOf } from '../records/draft.js';
+import { schemasOf } from '../schemas/registry.js';
 
 /**
  * Selects one letter, those of a cause, or all.
@@ -25,16 +27,19 @@ function titleOf(name, { letter, cause, dismiss, corrects }) {
 export function ReplayDialog({ name, task, onClose, onChanged }) {
   const { letter, cause, dismiss = false, corrects } = task;
   const [draft, setDraft] = useState(() => corrects && draftOf(letter?.record));
+  const topic = corrects && letter?.error?.topic;
+  const schemas = useLoad(topic ? (signal) => schemasOf(topic, signal) : null, [topic]).data;
   const [newTimes, setNewTimes] = useState(false);
   const [done, setDone] = useState(0);
   const [abort] = useState(() => new AbortController());
   useEffect(() => () => abort.abort(), []);
 
   async function run() {
+    const known = schemas ?? (topic && draft && needsSchemas(draft) ? await schemasOf(topic) : undefined);
     const request = {
       letter: letter && { partition: letter.record.partition, offset: letter.record.offset },
       cause: cause?.id,
-      record: draft ? recordOf(draft) : undefined,
+      record: draft ? recordOf(draft, known) : undefined,
       again: Boolean(letter?.is_done),
       dismiss,
       new_timestamps: newTimes,
@@ -77,7 +82,7 @@ export function ReplayDialog({ name, task, onClose, onChanged }) {
     ${letter?.is_done && html`<${Notice} tone="warning">This letter was replayed or dismissed before.<//>`}
     ${letter?.incomplete && !dismiss && html`<${Notice} tone="warning">This is not the whole record: ${letter.incomplete}.<//>`}
     <p class="dialog-text">${effect}</p>
-    ${draft && html`<${DraftForm} draft=${draft} onChange=${setDraft} />`}
+    ${draft && html`<${DraftForm} draft=${draft} schemas=${schemas} onChange=${setDraft} />`}
     ${!dismiss && html`<${Checkbox} label="Use the present time in place of the original one" checked=${newTimes} onChange=${setNewTimes} />`}
   <//>`;
 }

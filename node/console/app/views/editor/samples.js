@@ -26,10 +26,11 @@ export async function newestRecords(name, signal) {
     const whole = cut
       ? await get('/v1/topics/{name}/records/{partition}/{offset}', { name, partition, offset }, { signal })
       : listed;
-    const size = new Blob([JSON.stringify(whole)]).size;
+    const sample = { ...whole, key_decoded: undefined, value_decoded: undefined };
+    const size = new Blob([JSON.stringify(sample)]).size;
     if (size > room || whole.cut || whole.headers.some((header) => 'key_base64' in header)) continue;
     room -= size;
-    records.push(/** @type {Sample} */ (whole));
+    records.push(/** @type {Sample} */ (sample));
   }
   return { records, leftOut: page.records.length - records.length };
 }

@@ -1,7 +1,7 @@
 // The records that go into a stage and come out of it, side by side.
 import { count, dateTime, sentence, time } from '../../lib/format.js';
 import { usePoll } from '../../lib/load.js';
-import { payloadOf } from '../../lib/payload.js';
+import { readableOf } from '../../lib/payload.js';
 import { href } from '../../lib/router.js';
 import { Badge, Button, Dialog, ErrorNotice, Loading, Notice, Prose, Segmented } from '../../ui.js';
 import { Preview, RecordView } from '../../ui/record.js';
@@ -138,10 +138,10 @@ function Brief({ record, open }) {
   const offset = 'side' in record && record.side === 'out' ? '' : `, offset ${record.offset}`;
   return html`<button type="button" class="flow-record" onClick=${() => open(record)}>
     <span class="flow-place muted">
-      <span class="truncate mono"><${Preview} payload=${payloadOf(record, 'key')} /></span>
+      <span class="truncate mono"><${Preview} payload=${readableOf(record, 'key')} /></span>
       <span class="numeric" title=${record.topic}>partition ${record.partition}${offset} · ${time(record.timestamp)}</span>
     </span>
-    <span class="flow-value mono"><${Preview} payload=${payloadOf(record, 'value')} /></span>
+    <span class="flow-value mono"><${Preview} payload=${readableOf(record, 'value')} /></span>
   </button>`;
 }
 

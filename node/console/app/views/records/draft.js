@@ -1,11 +1,20 @@
 // The form in which a record is written or changed. Bytes that the user does not touch stay as they are.
 import { bytes } from '../../lib/format.js';
 import { bytesOf, fieldOf, hexOf, parseHex, payloadOf, textOf } from '../../lib/payload.js';
-import { Button, Input, Select, TextArea, toast } from '../../ui.js';
+import { Button, Checkbox, Input, Select, TextArea, toast } from '../../ui.js';
 import { isJson } from '../../ui/json-tree.js';
 import { html, useState } from '../../vendor/preact.js';
+import { indented } from '../schemas/lines.js';
 
-/** @typedef {{form: string, text: string, hasCrlf?: boolean}} Field its form is Text, Hex or Null */
+/**
+ * @typedef {object} Field
+ * @property {string} form Text, Hex or Null
+ * @property {string} text
+ * @property {boolean} [hasCrlf]
+ * @property {boolean} [encodes] true if the text is JSON that the node encodes, provided that there is a schema
+ * @property {{id: number, message?: string | null, text: string, raw: Field}} [original] the decoded field of a record
+ */
+/** @typedef {import('../schemas/registry.js').TopicSchemas} TopicSchemas */
 /** @typedef {{key: Field, value: Field}} Pair */
 /** @typedef {Pair & {headers: Pair[]}} Draft */
 
@@ -35,31 +44,53 @@ function payloadFor({ form, text, hasCrlf }) {
   return form === 'Hex' ? parseHex(text) : hasCrlf ? text.replaceAll('\n', '\r\n') : text;
 }
 
-/** @param {import('../../ui/record.js').AnyRecord} record @returns {Draft} */
-export function draftOf(record = { value: '' }) {
-  const pair = (/** @type {typeof record} */ of, isArea = false) => ({
-    key: fieldFor(payloadOf(of, 'key'), false),
-    value: fieldFor(payloadOf(of, 'value'), isArea),
+/** @param {import('../../ui/record.js').AnyRecord} [record] @returns {Draft} */
+export function draftOf(record) {
+  /** @param {NonNullable<typeof record>} of @param {'key' | 'value'} name @returns {Field} */
+  function field(of, name, isArea = false) {
+    const raw = fieldFor(payloadOf(of, name), isArea);
+    const decoded = of[`${name}_decoded`];
+    if (!decoded?.json) return { ...raw, encodes: !record || raw.form === 'Null' };
+    const text = isArea ? indented(decoded.json) : decoded.json.replace(/[\r\n]/g, ' ');
+    return {
+      form: 'Text',
+      text,
+      encodes: true,
+      original: { id: decoded.schema_id, message: decoded.message, text, raw },
+    };
+  }
+  const pair = (/** @type {NonNullable<typeof record>} */ of, isArea = false) => ({
+    key: field(of, 'key'),
+    value: field(of, 'value', isArea),
   });
-  return { ...pair(record, true), headers: record.headers?.map((header) => pair(header)) ?? [] };
+  return { ...pair(record ?? { value: '' }, true), headers: record?.headers?.map((header) => pair(header)) ?? [] };
 }
 
-/** Returns the record for the API, or throws an error. @param {Draft} draft */
-export function recordOf(draft) {
-  /** @param {Pair} pair */
-  function fields(pair) {
-    const [key, value] = [payloadFor(pair.key), payloadFor(pair.value)];
-    if (key === undefined || value === undefined) throw new Error('a field in hex needs two digits for each byte');
-    return { ...fieldOf('key', key), ...fieldOf('value', value) };
+/** Returns true if the draft can't be sent without knowing the topic's schemas. @param {Draft} draft */
+export const needsSchemas = ({ key, value }) =>
+  [key, value].some((field) => field.encodes && field.form === 'Text' && !field.original);
+
+/** Returns the record for the API, or throws an error. @param {Draft} draft @param {TopicSchemas} [schemas] */
+export function recordOf(draft, schemas) {
+  /** @param {'key' | 'value'} name @param {Field} field @param {{id: number}} [latest] @returns {object} */
+  function part(name, field, latest) {
+    const { original, text } = field;
+    const schema = field.encodes && field.form === 'Text' && (original ?? latest);
+    if (schema && text === original?.text) return part(name, original.raw);
+    if (schema) return { [name]: text, [`${name}_schema_id`]: schema.id, [`${name}_message`]: original?.message };
+    const payload = payloadFor(field);
+    if (payload === undefined) throw new Error('a field in hex needs two digits for each byte');
+    return fieldOf(name, payload);
   }
-  return { ...fields(draft), headers: draft.headers.map(fields) };
+  const headers = draft.headers.map(({ key, value }) => ({ ...part('key', key), ...part('value', value) }));
+  return { ...part('key', draft.key, schemas?.key), ...part('value', draft.value, schemas?.value), headers };
 }
 
 /**
  * @param {{label: string, field: Field, onChange: (field: Field) => void, isArea?: boolean, hideLabel?: boolean,
- *   mayBeNull?: boolean}} props
+ *   mayBeNull?: boolean, isEncoded?: boolean}} props
  */
-function FieldInput({ label, field, onChange, isArea = false, hideLabel, mayBeNull = true }) {
+function FieldInput({ label, field, onChange, isArea = false, hideLabel, mayBeNull = true, isEncoded }) {
   const [isHidden, setHidden] = useState(field.text.length > SHOWN_CHARACTERS);
   /** @param {string} form */
   function convert(form) {
@@ -77,7 +108,8 @@ function FieldInput({ label, field, onChange, isArea = false, hideLabel, mayBeNu
       <${Button} small icon="edit" onClick=${() => setHidden(false)}>Edit anyway<//>
     </div>`;
   }
-  const isBrokenJson = isArea && field.form === 'Text' && /^\s*[[{]/.test(field.text) && !isJson(field.text);
+  const isBrokenJson =
+    isArea && !isEncoded && field.form === 'Text' && /^\s*[[{]/.test(field.text) && !isJson(field.text);
   return html`<div class="draft-field ${isArea ? 'area' : ''}">
     <${isArea ? TextArea : Input}
       mono
@@ -94,8 +126,32 @@ function FieldInput({ label, field, onChange, isArea = false, hideLabel, mayBeNu
   </div>`;
 }
 
-/** @param {{draft: Draft, onChange: (draft: Draft) => void}} props */
-export function DraftForm({ draft, onChange }) {
+/**
+ * A key or a value, which may have a schema: that of the original record, or the latest one of the topic.
+ * @param {{label: string, field: Field, latest?: {id: number}, onChange: (field: Field) => void, isArea?: boolean}} props
+ */
+function PartInput({ label, field, latest, onChange, isArea }) {
+  const { original } = field;
+  const schema = original ?? latest;
+  const isEncoded = Boolean(schema && field.encodes && field.form !== 'Hex');
+  const isUntouched = original && [original.text, original.raw.text].includes(field.text);
+  /** @param {boolean} encodes */
+  function toggle(encodes) {
+    const other = !isUntouched ? field : encodes ? { form: 'Text', text: original.text } : original.raw;
+    onChange({ ...other, form: encodes && other.form === 'Hex' ? 'Text' : other.form, original, encodes });
+  }
+  /** @param {Field} to */
+  function change(to) {
+    const showsBytes = to.form === 'Hex' && isEncoded && isUntouched;
+    const bytes = showsBytes && { form: 'Hex', text: hexOf(bytesOf(payloadFor(original.raw) ?? '')) };
+    onChange({ ...(bytes || to), original, encodes: field.encodes && to.form !== 'Hex' });
+  }
+  return html`<${FieldInput} ...${{ label, field, isArea, isEncoded }} onChange=${change} />
+    ${schema && html`<${Checkbox} label="Encode the ${label.toLowerCase()} from JSON, with schema ${schema.id}" checked=${isEncoded} onChange=${toggle} />`}`;
+}
+
+/** @param {{draft: Draft, schemas?: TopicSchemas, onChange: (draft: Draft) => void}} props */
+export function DraftForm({ draft, schemas, onChange }) {
   const { headers } = draft;
   const [shown, setShown] = useState(SHOWN_HEADERS);
   const set = (/** @type {keyof Draft} */ name) => (/** @type {unknown} */ to) => onChange({ ...draft, [name]: to });
@@ -110,8 +166,8 @@ export function DraftForm({ draft, onChange }) {
     </div>`;
   };
   const empty = { form: 'Text', text: '' };
-  return html`<${FieldInput} label="Key" field=${draft.key} onChange=${set('key')} />
-    <${FieldInput} label="Value" isArea field=${draft.value} onChange=${set('value')} />
+  return html`<${PartInput} label="Key" latest=${schemas?.key} field=${draft.key} onChange=${set('key')} />
+    <${PartInput} label="Value" latest=${schemas?.value} isArea field=${draft.value} onChange=${set('value')} />
     <div class="stack tight" role="group" aria-label="Headers">
       ${headers.length > 0 && html`<span class="draft-label">Headers</span>`} ${headers.slice(0, shown).map(headerRow)}
       <div class="row">

@@ -2,7 +2,7 @@
 import { get } from '../../lib/api.js';
 import { bytes, dateTime } from '../../lib/format.js';
 import { useLoad } from '../../lib/load.js';
-import { bytesOf, payloadOf } from '../../lib/payload.js';
+import { bytesOf, payloadOf, readableOf } from '../../lib/payload.js';
 import { href } from '../../lib/router.js';
 import { Async, CopyButton, Icon } from '../../ui.js';
 import { Preview } from '../../ui/record.js';
@@ -53,8 +53,8 @@ function cellsOf(record) {
   return {
     place: html`<span class="records-time">${dateTime(record.timestamp, { millis: true })}</span>
       <span class="records-partition">${record.partition}</span><span class="records-offset">${record.offset}</span>`,
-    key: html`<${Preview} payload=${payloadOf(record, 'key')} length=${80} />`,
-    value: html`<span class="records-value mono"><${Preview} payload=${value} /></span>
+    key: html`<${Preview} payload=${readableOf(record, 'key')} length=${80} />`,
+    value: html`<span class="records-value mono"><${Preview} payload=${readableOf(record, 'value')} /></span>
       <span class="records-size">${bytes(size)}</span>`,
   };
 }

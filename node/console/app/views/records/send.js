@@ -1,10 +1,12 @@
 // Sends a new record, a changed copy of one, or the records of a file.
 import { post } from '../../lib/api.js';
 import { count } from '../../lib/format.js';
+import { useLoad } from '../../lib/load.js';
 import { session } from '../../lib/session.js';
 import { Checkbox, Dialog, Field, Segmented, Select, toast } from '../../ui.js';
 import { html, useState } from '../../vendor/preact.js';
-import { DraftForm, draftOf, recordOf } from './draft.js';
+import { schemasOf } from '../schemas/registry.js';
+import { DraftForm, draftOf, needsSchemas, recordOf } from './draft.js';
 
 const SOURCES = [
   ['record', 'One record'],
@@ -23,14 +25,18 @@ export function SendDialog({ name, partitions, record, onClose, onSent }) {
   const [source, setSource] = useState('record');
   const [file, setFile] = useState(/** @type {File | undefined} */ (undefined));
   const [isExport, setExport] = useState(false);
+  const [encodesFile, setEncodesFile] = useState(true);
+  const schemas = useLoad((signal) => schemasOf(name, signal), [name]).data;
   const [chosen, choose] = useState(/** @type {string | null} */ (null));
   // A copy goes to the partition of its original, unless it has another key.
   const partition = chosen ?? (record && draft.key === original.key ? String(record.partition) : '');
 
   async function send() {
     const format = source === 'record' || isExport ? 'records' : 'values';
-    const body = source === 'record' ? new Blob([JSON.stringify(recordOf(draft))]) : file;
-    const { records } = await post('/v1/topics/{name}/records', { name, format, partition: partition || null }, body);
+    const known = schemas ?? (source === 'record' && needsSchemas(draft) ? await schemasOf(name) : undefined);
+    const body = source === 'record' ? new Blob([JSON.stringify(recordOf(draft, known))]) : file;
+    const parameters = { name, format, partition: partition || null, raw: (source === 'file' && !encodesFile) || null };
+    const { records } = await post('/v1/topics/{name}/records', parameters, body);
     const [first] = records;
     toast(
       records.length === 1
@@ -58,11 +64,12 @@ export function SendDialog({ name, partitions, record, onClose, onSent }) {
     }
     ${
       source === 'record'
-        ? html`<${DraftForm} draft=${draft} onChange=${setDraft} />`
+        ? html`<${DraftForm} draft=${draft} schemas=${schemas} onChange=${setDraft} />`
         : html`<${Field} label="JSON or JSON lines" hint="Each document becomes the value of a record. At most 8 MiB.">
               ${(/** @type {object} */ attributes) => html`<input type="file" onChange=${pick} ...${attributes} />`}
             <//>
-            <${Checkbox} label="The file is an export, with keys, headers, times and partitions" checked=${isExport} onChange=${setExport} />`
+            <${Checkbox} label="The file is an export, with keys, headers, times and partitions" checked=${isExport} onChange=${setExport} />
+            ${schemas?.value && !isExport && html`<${Checkbox} label="Encode the values with schema ${schemas.value.id}" checked=${encodesFile} onChange=${setEncodesFile} />`}`
     }
     ${
       partitions > 1 &&
