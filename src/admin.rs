@@ -4,3 +4,4 @@ pub(crate) mod client;
 pub(crate) mod console;
 pub(crate) mod credentials;
 pub(crate) mod following;
+pub(crate) mod registry;

@@ -17,7 +17,9 @@ mod login;
 mod pipeline;
 mod plugin;
 mod produce;
+mod record_schemas;
 mod run;
+mod schema;
 mod state;
 mod storage;
 mod tap;
@@ -73,6 +75,9 @@ enum Command {
     Produce(produce::ProduceArgs),
     /// Print the records of topics
     Consume(consume::ConsumeArgs),
+    /// List, get, register, check, delete and import the schemas of the schema registry
+    #[command(subcommand)]
+    Schema(schema::SchemaCommand),
     /// List, describe, delete and reset consumer groups
     #[command(subcommand)]
     Group(group::GroupCommand),
@@ -142,6 +147,7 @@ impl Command {
             | Self::Topic(_)
             | Self::Produce(_)
             | Self::Consume(_)
+            | Self::Schema(_)
             | Self::Group(_)
             | Self::Txn(_)
             | Self::Bench(_)
@@ -198,6 +204,7 @@ fn dispatch(command: Command, output: &mut Output) -> Result<(), Failure> {
         Command::Topic(command) => topic::run(command, output),
         Command::Produce(args) => produce::run(&args, output),
         Command::Consume(args) => consume::run(&args, output),
+        Command::Schema(command) => schema::run(command, output),
         Command::Group(command) => group::run(command, output),
         Command::Txn(command) => txn::run(command, output),
         Command::Bench(command) => bench::run(command, output),

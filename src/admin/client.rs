@@ -220,6 +220,10 @@ impl AdminClient {
         }
     }
 
+    pub(super) fn agent(&self) -> &ureq::Agent {
+        &self.agent
+    }
+
     /// Returns the address that requests go to.
     pub(crate) fn address(&self) -> &str {
         &self.addresses[self.current.get()]
@@ -228,7 +232,7 @@ impl AdminClient {
     /// Returns the URL of `path` on the first broker that is ready, beginning with the one that was used last. If none
     /// is ready, it takes the first one that can be reached, which then answers why. The broker is chosen before the
     /// request is sent: a request that has failed may have arrived, and must not be sent twice.
-    fn url(&self, path: &str) -> Result<String, Failure> {
+    pub(super) fn url(&self, path: &str) -> Result<String, Failure> {
         if let Some(why) = &self.broken {
             return Err(Failure::Usage(why.clone()));
         }
@@ -283,7 +287,7 @@ impl AdminClient {
         }
     }
 
-    fn unreachable(&self, error: &ureq::Error) -> Failure {
+    pub(super) fn unreachable(&self, error: &ureq::Error) -> Failure {
         let of_tls = match error {
             ureq::Error::Rustls(error) => Some(error.to_string()),
             ureq::Error::Tls(error) => Some((*error).to_owned()),

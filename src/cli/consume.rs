@@ -11,6 +11,7 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
 use self::format::{Format, NotAFormat};
 use self::source::{Source, check_stall};
+use super::record_schemas::KafkaSchemaOptions;
 use crate::input::units;
 use crate::kafka::connection::Connection;
 use crate::terminal::clock::Stopwatch;
@@ -62,6 +63,9 @@ pub(crate) struct ConsumeArgs {
     /// %v value, %h headers, \n and \t
     #[arg(long, short, default_value = "value", value_parser = format)]
     format: Format,
+
+    #[command(flatten)]
+    schemas: KafkaSchemaOptions,
 }
 
 fn format(text: &str) -> Result<Format, NotAFormat> {
@@ -107,6 +111,7 @@ fn print_records(
     output: &mut Output,
 ) -> Result<u64, Failure> {
     let mut printed = 0;
+    let mut decoder = args.schemas.decoder(&args.connection)?;
     let mut quiet = Stopwatch::start();
     let mut stored = Stopwatch::start();
     while !interrupt.requested() && args.max.is_none_or(|max| printed < max) && !source.at_end() {
@@ -124,7 +129,7 @@ fn print_records(
         };
         match next {
             Some(Ok(message)) => {
-                format.write(&message, output)?;
+                format.write(&message, &mut decoder, output)?;
                 source.store_offset(&message)?;
                 let (partition, offset) = (message.partition(), message.offset());
                 drop(message);

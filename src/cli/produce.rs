@@ -4,6 +4,7 @@
 //! file is read at the speed of the disk. The main thread sends the lines, and stops in an orderly way if it is
 //! interrupted.
 
+mod encoding;
 mod full_disk;
 mod records;
 mod summary;
@@ -18,9 +19,11 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext, PurgeConfig};
 
+use self::encoding::Encoding;
 use self::full_disk::Stall;
 pub(super) use self::records::records_of_file;
 use self::summary::{Deliveries, Summary};
+use super::record_schemas::KafkaSchemaOptions;
 use crate::input::lines::{Line, LineSource, has_csv_extension};
 use crate::input::units::name_and_value;
 use crate::kafka::connection::Connection;
@@ -76,6 +79,13 @@ pub(crate) struct ProduceArgs {
 
     #[command(flatten)]
     delivery: Delivery,
+
+    #[command(flatten)]
+    schemas: KafkaSchemaOptions,
+
+    /// If the topic has a Protobuf schema: the message that the values are [default: its first one]
+    #[arg(long, value_name = "NAME", conflicts_with = "raw")]
+    message: Option<String>,
 }
 
 /// Settings for the delivery of records.
@@ -140,6 +150,9 @@ pub(crate) fn run(args: &ProduceArgs, output: &mut Output) -> Result<(), Failure
     let deliveries = Arc::new(Deliveries::default());
     let producer = connect(args, Arc::clone(&deliveries))?;
     check_partition(args)?;
+    let codecs = args.schemas.codecs(&args.connection)?;
+    let encoding =
+        Encoding::of_topic(codecs, &args.topic, args.key_separator.is_some(), args.message.as_deref())?;
 
     let watch = Stopwatch::start();
     let mut sending = Sending {
@@ -148,6 +161,8 @@ pub(crate) fn run(args: &ProduceArgs, output: &mut Output) -> Result<(), Failure
         deliveries: &deliveries,
         headers: headers(args),
         interrupt: &interrupt,
+        encoding,
+        lines: 0,
         sent: 0,
         stall: Stall::new(),
         full_disk: None,
@@ -269,6 +284,8 @@ struct Sending<'a> {
     deliveries: &'a Deliveries,
     headers: Option<OwnedHeaders>,
     interrupt: &'a Interrupt,
+    encoding: Encoding,
+    lines: usize,
     sent: u64,
     stall: Stall,
     /// The message about a disk that refuses the records.
@@ -311,11 +328,18 @@ impl Sending<'_> {
     }
 
     fn send(&mut self, line: &Line<'_>) -> Result<(), Failure> {
-        let number = usize::try_from(self.sent + 1).unwrap_or(usize::MAX);
+        self.lines += 1;
+        let number = self.lines;
+        let encoded = self.encoding.encode(line).map_err(|why| {
+            Failure::Incomplete(format!(
+                "line {number}: {why}; no more lines were sent: --raw sends lines as they are"
+            ))
+        })?;
+        let Some((key, value)) = encoded else { return Ok(()) };
         let mut record = BaseRecord::<[u8], [u8], usize>::with_opaque_to(&self.args.topic, number);
         record.partition = self.args.partition;
-        record.key = line.key;
-        record.payload = Some(line.value);
+        record.key = key.as_deref();
+        record.payload = value.as_deref();
         record.headers.clone_from(&self.headers);
         let title = line.is_title.then_some((millstream_csv::TITLE, &b""[..]));
         for (key, value) in

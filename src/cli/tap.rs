@@ -4,13 +4,16 @@ use std::io::{BufRead as _, BufReader};
 use std::str::FromStr;
 
 use clap::{Args, ValueEnum};
+use millstream_api::record_json::{Decoded, RecordKey, RecordValue};
 use millstream_api::request::{Empty, Lines, Request, WithJson};
 use millstream_api::route;
 use millstream_api::tap::{TapFate, TapLine, TapParameters, TapRecord, TapSide};
+use millstream_node::codecs::Codecs;
 use millstream_runtime::printable::printable;
 use serde::Deserialize as _;
 use serde::de::value::{Error as NameError, StrDeserializer};
 
+use super::record_schemas::{RecordJson, SchemaFields, SchemaOptions};
 use crate::admin::client::{AdminClient, AdminConnection};
 use crate::admin::following::{SilentBrokers, retry_until_answered};
 use crate::terminal::failure::Failure;
@@ -41,6 +44,9 @@ pub(crate) struct TapArgs {
     /// passed, dropped, skipped, dead_lettered or refused; may be repeated
     #[arg(long = "filter", short, value_name = "WHAT=VALUE")]
     filters: Vec<TapCondition>,
+
+    #[command(flatten)]
+    schemas: SchemaOptions,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
@@ -106,6 +112,7 @@ pub(crate) fn run(args: &TapArgs, output: &mut Output) -> Result<(), Failure> {
     let request = request(args)?;
     let interrupt = Interrupt::watch().map_err(Failure::Signals)?;
     let client = AdminClient::new(&args.connection);
+    let mut codecs = args.schemas.named()?;
     let mut shown = 0;
     if args.max == Some(0) {
         return Ok(());
@@ -139,9 +146,13 @@ pub(crate) fn run(args: &TapArgs, output: &mut Output) -> Result<(), Failure> {
                     continue;
                 }
             };
-            match output.json() {
-                true => output.document(&message)?,
-                false => output.line(text(record))?,
+            match (decoded(record, args.schemas.raw, codecs.as_mut())?, output.json()) {
+                (Some((record, json)), true) => {
+                    output.document(&DecodedRecord { record, schemas: json.schema_fields() })?;
+                }
+                (Some((record, _)), false) => output.line(text(&record))?,
+                (None, true) => output.document(&message)?,
+                (None, false) => output.line(text(record))?,
             }
             output.flush()?;
             shown += 1;
@@ -157,6 +168,39 @@ pub(crate) fn run(args: &TapArgs, output: &mut Output) -> Result<(), Failure> {
         let Some(next) = retry_until_answered(|| client.stream(&request), &interrupt)? else { return Ok(()) };
         stream = next;
     }
+}
+
+/// A record in the form of `millstream consume --format json`.
+#[derive(serde::Serialize)]
+struct DecodedRecord<'a> {
+    #[serde(flatten)]
+    record: TapRecord,
+    #[serde(flatten)]
+    schemas: SchemaFields<'a>,
+}
+
+/// Returns the record with JSON in place of the bytes that have a schema; none if it needs no change. The node has
+/// decoded it, unless the user has named another registry.
+fn decoded(
+    record: &TapRecord,
+    is_raw: bool,
+    codecs: Option<&mut Codecs>,
+) -> Result<Option<(TapRecord, RecordJson)>, Failure> {
+    if codecs.is_none() && record.key_decoded.is_none() && record.value_decoded.is_none() {
+        return Ok(None);
+    }
+    let mut record = record.clone();
+    codecs.map(|codecs| codecs.decode_tapped(&mut record)).transpose().map_err(Failure::Incomplete)?;
+    let is_shown = |decoded: &Decoded| !is_raw && decoded.json.is_some();
+    let key = record.key_decoded.take().filter(is_shown);
+    let value = record.value_decoded.take().filter(is_shown);
+    if let Some(key) = &key {
+        record.key = RecordKey::Text(key.json.clone());
+    }
+    if let Some(value) = &value {
+        record.value = RecordValue::Text(value.json.clone());
+    }
+    Ok(Some((record, RecordJson { key, value })))
 }
 
 fn request(args: &TapArgs) -> Result<Request<Empty, Empty, Lines<TapLine>>, Failure> {

@@ -45,6 +45,10 @@ pub(crate) enum Failure {
     #[error("{address} refused: {reason}")]
     Admin { address: String, reason: String },
 
+    /// A schema registry refuses a request, with one of Confluent's error codes.
+    #[error("{address} refused: {reason}")]
+    Registry { address: String, code: u32, reason: String },
+
     /// The node refuses the request for the moment. A retry may succeed.
     #[error("{address} refused: {reason}")]
     Busy { address: String, reason: String },
@@ -113,6 +117,7 @@ impl Failure {
             | Self::Output(_)
             | Self::Node(_)
             | Self::Admin { .. }
+            | Self::Registry { .. }
             | Self::Busy { .. }
             | Self::Plugin { .. }
             | Self::Problems(_)

@@ -15,7 +15,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     (
         ".",
         "node node/pipelines node/api broker broker/client broker/auth broker/log broker/base broker/wire \
-         runtime plugins/builtin sdk/templates sdk/csv sdk/formats sdk/record sdk/units",
+         broker/registry runtime plugins/builtin sdk/templates sdk/csv sdk/formats sdk/record sdk/units",
         "axum clap openraft openssl rdkafka redb tokio wasmtime",
     ),
     // The only crate that composes broker, runtime and pipelines.

@@ -26,6 +26,7 @@ mod startup;
 // The admin listener.
 mod admin_records;
 mod admin_topics;
+mod schema_commands;
 
 // The Kafka listener.
 mod hooks;

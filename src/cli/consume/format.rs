@@ -7,6 +7,7 @@ use rdkafka::message::{BorrowedMessage, Message};
 use serde::Serialize;
 use thiserror::Error;
 
+use crate::cli::record_schemas::{Decoder, SchemaFields, readable};
 use crate::input::escapes::escaped;
 use crate::kafka::headers;
 use crate::terminal::failure::Failure;
@@ -113,6 +114,8 @@ struct Record<'a> {
     key: Option<&'a [u8]>,
     #[serde(flatten, serialize_with = "value")]
     value: Option<&'a [u8]>,
+    #[serde(flatten)]
+    schemas: SchemaFields<'a>,
     headers: Vec<RecordHeader<'a>>,
     /// Number of headers whose names are not UTF-8. They are not in `headers`.
     #[serde(skip_serializing_if = "is_zero")]
@@ -124,43 +127,56 @@ fn is_zero(number: &usize) -> bool {
 }
 
 impl Format {
-    pub(super) fn write(&self, message: &BorrowedMessage<'_>, output: &mut Output) -> Result<(), Failure> {
+    pub(super) fn write(
+        &self,
+        message: &BorrowedMessage<'_>,
+        decoder: &mut Decoder,
+        output: &mut Output,
+    ) -> Result<(), Failure> {
+        let (headers, unreadable_headers) = headers(message);
+        let has = |part| matches!(self, Self::Template(parts) if parts.contains(&part));
+        let key = message.key().filter(|_| matches!(self, Self::Json) || has(Part::Key));
+        let value = message.payload().filter(|_| !matches!(self, Self::Template(_)) || has(Part::Value));
+        let json = decoder.decode(key, value, headers.iter().map(|header| (header.key, header.value)))?;
+        let value = readable(json.value.as_ref(), value);
+        let record = || Record {
+            topic: message.topic(),
+            partition: message.partition(),
+            offset: message.offset(),
+            timestamp: message.timestamp().to_millis(),
+            key: readable(json.key.as_ref(), key),
+            value,
+            schemas: json.schema_fields(),
+            headers,
+            unreadable_headers,
+        };
         match self {
             Self::Value => {
-                output.bytes(message.payload().unwrap_or_default())?;
+                output.bytes(value.unwrap_or_default())?;
                 output.bytes(b"\n")
             }
-            Self::Json => {
-                let (headers, unreadable_headers) = headers(message);
-                output.document(&Record {
-                    topic: message.topic(),
-                    partition: message.partition(),
-                    offset: message.offset(),
-                    timestamp: message.timestamp().to_millis(),
-                    key: message.key(),
-                    value: message.payload(),
-                    headers,
-                    unreadable_headers,
-                })
+            Self::Json => output.document(&record()),
+            Self::Template(parts) => {
+                let record = record();
+                parts.iter().try_for_each(|part| part.write(&record, output))
             }
-            Self::Template(parts) => parts.iter().try_for_each(|part| part.write(message, output)),
         }
     }
 }
 
 impl Part {
-    fn write(&self, message: &BorrowedMessage<'_>, output: &mut Output) -> Result<(), Failure> {
+    fn write(&self, record: &Record<'_>, output: &mut Output) -> Result<(), Failure> {
         let number = |number: i64, output: &mut Output| output.bytes(number.to_string().as_bytes());
         match self {
             Self::Text(text) => output.bytes(text.as_bytes()),
-            Self::Topic => output.bytes(message.topic().as_bytes()),
-            Self::Partition => number(message.partition().into(), output),
-            Self::Offset => number(message.offset(), output),
-            Self::Timestamp => number(message.timestamp().to_millis().unwrap_or(-1), output),
-            Self::Key => output.bytes(message.key().unwrap_or_default()),
-            Self::Value => output.bytes(message.payload().unwrap_or_default()),
+            Self::Topic => output.bytes(record.topic.as_bytes()),
+            Self::Partition => number(record.partition.into(), output),
+            Self::Offset => number(record.offset, output),
+            Self::Timestamp => number(record.timestamp.unwrap_or(-1), output),
+            Self::Key => output.bytes(record.key.unwrap_or_default()),
+            Self::Value => output.bytes(record.value.unwrap_or_default()),
             Self::Headers => {
-                for (index, header) in headers(message).0.iter().enumerate() {
+                for (index, header) in record.headers.iter().enumerate() {
                     output.bytes(if index == 0 { b"" } else { b"," })?;
                     output.bytes(header.key.as_bytes())?;
                     output.bytes(b"=")?;
@@ -219,6 +235,7 @@ mod tests {
             timestamp: Some(3),
             key: Some(b"\xff\x00"),
             value: Some("ä".as_bytes()),
+            schemas: Default::default(),
             headers: vec![RecordHeader { key: "h", value: None }],
             unreadable_headers: 0,
         };

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use clap::Args;
-use millstream_api::record_json::{self, RecordHeader, key, value};
+use millstream_api::record_json::{self, Decoded, RecordHeader, key, value};
 use millstream_runtime::printable::printable;
 use serde::Serialize;
 
 use super::reader::{self, Next};
+use crate::cli::record_schemas::{Decoder, KafkaSchemaOptions, RecordJson, SchemaFields, readable};
 use crate::kafka::connection::Connection;
 use crate::kafka::queries::Cluster;
 use crate::terminal::failure::Failure;
@@ -46,6 +47,9 @@ pub(crate) struct ShowArgs {
     /// [default: the newest letters]
     #[arg(long, value_name = "POSITION")]
     from: Option<Position>,
+
+    #[command(flatten)]
+    schemas: KafkaSchemaOptions,
 }
 
 /// A letter as JSON. Bytes that are not UTF-8 go into the `_base64` twin of their field.
@@ -61,6 +65,8 @@ struct Shown<'a> {
     key: Option<&'a [u8]>,
     #[serde(flatten, serialize_with = "value")]
     value: Option<&'a [u8]>,
+    #[serde(flatten)]
+    schemas: SchemaFields<'a>,
     headers: Vec<RecordHeader<'a>>,
     /// Number of further headers, whose names are not UTF-8.
     unreadable_headers: usize,
@@ -85,14 +91,15 @@ pub(super) fn run(args: &ShowArgs, output: &mut Output) -> Result<(), Failure> {
     let interrupt = Interrupt::watch().map_err(Failure::Signals)?;
     let cluster = Cluster::connect(&args.connection)?;
     let held = reader::offset_ranges(&cluster, &args.topic, args.partition)?;
+    let mut decoder = args.schemas.decoder(&args.connection)?;
     if let (Some(partition), Some(offset)) = (args.partition, args.offset) {
-        return one(args, &held, partition, offset, &interrupt, output);
+        return show(&args.topic, &one(args, &held, partition, offset, &interrupt)?, &mut decoder, output);
     }
     if let Some(position) = args.from {
         let ranges = reader::ranges_from(&cluster, &args.topic, held, position)?;
         let mut left = args.max;
         reader::read(&args.connection, &args.topic, &ranges, &interrupt, |letter| {
-            show(&args.topic, &letter, output)?;
+            show(&args.topic, &letter, &mut decoder, output)?;
             left -= 1;
             Ok(if left == 0 { Next::End } else { Next::Letter })
         })?;
@@ -102,7 +109,7 @@ pub(super) fn run(args: &ShowArgs, output: &mut Output) -> Result<(), Failure> {
     if newest.is_empty() && !output.json() {
         return output.line(format_args!("{} holds no letters", args.topic));
     }
-    newest.iter().try_for_each(|letter| show(&args.topic, letter, output))
+    newest.iter().try_for_each(|letter| show(&args.topic, letter, &mut decoder, output))
 }
 
 /// Returns the newest letters, the oldest of them first.
@@ -142,8 +149,7 @@ fn one(
     partition: i32,
     offset: i64,
     interrupt: &Interrupt,
-    output: &mut Output,
-) -> Result<(), Failure> {
+) -> Result<Letter, Failure> {
     let mut found = None;
     if held.get(&partition).is_some_and(|range| range.contains(&offset)) {
         let ranges = BTreeMap::from([(partition, offset..offset + 1)]);
@@ -153,7 +159,7 @@ fn one(
         })?;
     }
     match found {
-        Some(letter) => show(&args.topic, &letter, output),
+        Some(letter) => Ok(letter),
         None => {
             let action = format!("read {}", args.topic);
             let reason = format!("there is no letter at partition {partition} offset {offset}");
@@ -162,14 +168,18 @@ fn one(
     }
 }
 
-fn show(topic: &str, letter: &Letter, output: &mut Output) -> Result<(), Failure> {
+fn show(topic: &str, letter: &Letter, decoder: &mut Decoder, output: &mut Output) -> Result<(), Failure> {
+    let headers = letter.headers.iter().map(|(name, value)| (name.as_str(), value.as_deref()));
+    // The beginning of a Protobuf message is a valid message with fewer fields.
+    let value = letter.value.as_deref().filter(|_| letter.incomplete().is_none() || letter.error.is_none());
+    let json = decoder.decode(letter.key.as_deref(), value, headers)?;
     if output.json() {
-        return output.document(&shown(topic, letter));
+        return output.document(&shown(topic, letter, &json));
     }
-    lines(topic, letter).iter().try_for_each(|line| output.line(line))
+    lines(topic, letter, &json).iter().try_for_each(|line| output.line(line))
 }
 
-fn shown<'a>(topic: &'a str, letter: &'a Letter) -> Shown<'a> {
+fn shown<'a>(topic: &'a str, letter: &'a Letter, json: &'a RecordJson) -> Shown<'a> {
     let error = letter.error.as_ref().map(|error| ShownError {
         reason: &error.reason,
         stage: &error.stage,
@@ -190,15 +200,16 @@ fn shown<'a>(topic: &'a str, letter: &'a Letter) -> Shown<'a> {
         offset: letter.offset,
         timestamp: letter.timestamp,
         error,
-        key: letter.key.as_deref(),
-        value: letter.value.as_deref(),
+        key: readable(json.key.as_ref(), letter.key.as_deref()),
+        value: readable(json.value.as_ref(), letter.value.as_deref()),
+        schemas: json.schema_fields(),
         headers: letter.headers.iter().map(header).collect(),
         unreadable_headers: letter.unreadable,
     }
 }
 
 /// Formats a letter as text, with an empty line at the end.
-fn lines(topic: &str, letter: &Letter) -> Vec<String> {
+fn lines(topic: &str, letter: &Letter, json: &RecordJson) -> Vec<String> {
     let time =
         |ms: Option<i64>| ms.filter(|ms| *ms >= 0).map_or_else(|| "no time".to_owned(), timestamp::format);
     let mut lines = vec![format!("{topic} {}, {}", letter.place(), time(letter.timestamp))];
@@ -231,8 +242,14 @@ fn lines(topic: &str, letter: &Letter) -> Vec<String> {
         }
     }
     let bytes = |bytes: &Option<Vec<u8>>| bytes.as_deref().map_or_else(|| "null".to_owned(), text);
-    add("key", bytes(&letter.key));
-    add("value", bytes(&letter.value));
+    for (name, decoded, raw) in [("key", &json.key, &letter.key), ("value", &json.value, &letter.value)] {
+        match decoded {
+            Some(Decoded { schema_id, json: Some(json), .. }) => {
+                add(name, format!("{}  (schema {schema_id})", text(json.as_bytes())));
+            }
+            _ => add(name, bytes(raw)),
+        }
+    }
     for (name, value) in &letter.headers {
         add("header", format!("{}={}", text(name.as_bytes()), bytes(value)));
     }
@@ -280,8 +297,8 @@ mod tests {
             "  headers   2 more can't be read: their names are not UTF-8",
             "",
         ];
-        assert_eq!(lines("dead", &letter), expected);
-        let json = serde_json::to_value(shown("dead", &letter)).unwrap();
+        assert_eq!(lines("dead", &letter, &RecordJson::default()), expected);
+        let json = serde_json::to_value(shown("dead", &letter, &RecordJson::default())).unwrap();
         assert_eq!((&json["key_base64"], &json["error"]["offset"]), (&"/wA=".into(), &42.into()), "{json}");
     }
 
@@ -289,7 +306,7 @@ mod tests {
     fn control_characters_in_headers_are_not_printed() {
         use millstream_pipelines::dead_letters::examples::letters_with_control_characters;
         for letter in letters_with_control_characters() {
-            let shown = lines("dead", &letter).join("\n");
+            let shown = lines("dead", &letter, &RecordJson::default()).join("\n");
             assert!(!shown.contains(['\x1b', '\x07', '\r', '\u{202e}']), "{shown:?}");
         }
     }

@@ -1,0 +1,314 @@
+//! The client of a schema registry with Confluent's HTTP API: that of a node, or any other one.
+
+use std::env;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use millstream_api::request::path_segment;
+use millstream_auth::{ExpectedName, Trust, certificates};
+use millstream_node::https;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use ureq::http::header::{AUTHORIZATION, CONTENT_TYPE};
+use ureq::http::{HeaderValue, Method, Request, Response, Uri};
+use zeroize::Zeroizing;
+
+use crate::admin::client::AdminClient;
+use crate::admin::credentials::{StoredCredentials, authority_of_environment};
+use crate::terminal::failure::Failure;
+
+/// The variable with the login for `--registry`.
+pub(crate) const REGISTRY_LOGIN: &str = "MILLSTREAM_REGISTRY_LOGIN";
+pub(crate) const AVRO: &str = "AVRO";
+
+const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+const ANSWER_BYTES_MAX: u64 = 64 << 20;
+
+/// A schema, as the registry takes and returns it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Definition {
+    #[serde(rename = "schemaType", default = "avro")]
+    pub(crate) format: String,
+    pub(crate) schema: String,
+    #[serde(default, deserialize_with = "null_as_empty")]
+    pub(crate) references: Vec<Reference>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) metadata: Option<Value>,
+    /// Confluent's data rules, which serializers run.
+    #[serde(rename = "ruleSet", skip_serializing_if = "Option::is_none")]
+    pub(crate) rules: Option<Value>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Reference {
+    pub(crate) name: String,
+    pub(crate) subject: String,
+    pub(crate) version: i32,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Version {
+    pub(crate) subject: String,
+    pub(crate) version: i32,
+    pub(crate) id: u32,
+    #[serde(flatten)]
+    pub(crate) definition: Definition,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) guid: Option<String>,
+}
+
+fn avro() -> String {
+    AVRO.to_owned()
+}
+
+fn null_as_empty<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<Reference>, D::Error> {
+    Option::deserialize(deserializer).map(Option::unwrap_or_default)
+}
+
+/// Confluent's error, or that of the admin listener.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Refusal {
+    error_code: u32,
+    message: String,
+    error: String,
+}
+
+enum Server {
+    Node(AdminClient),
+    /// The URL has no login in it, so messages may show it.
+    Other {
+        agent: ureq::Agent,
+        url: String,
+        login: Option<HeaderValue>,
+        variable: &'static str,
+    },
+}
+
+pub(crate) struct RegistryClient(Server);
+
+/// Returns the path of a subject below a route, such as `/config`.
+pub(crate) fn path_of(route: &str, subject: &str) -> String {
+    format!("{route}/{}", path_segment(subject))
+}
+
+impl RegistryClient {
+    pub(crate) fn of_node(client: AdminClient) -> Self {
+        Self(Server::Node(client))
+    }
+
+    /// Creates the client of the registry at a URL. It logs in with the first of: `login`, the login in the URL, that in
+    /// the environment `variable`, and that of `millstream login` for this address. It never sends `MILLSTREAM_TOKEN`.
+    pub(crate) fn at(
+        url: &str,
+        login: Option<Zeroizing<String>>,
+        variable: &'static str,
+        timeout: Duration,
+    ) -> Result<Self, Failure> {
+        let (origin, path, login_in_url) = split_url(url).map_err(|why| Failure::Usage(why.to_owned()))?;
+        let stored = StoredCredentials::read()?.0.remove(&origin);
+        let login = login
+            .or(login_in_url)
+            .or_else(|| env::var(variable).ok().filter(|login| !login.is_empty()).map(Zeroizing::new))
+            .or_else(|| stored.as_ref().map(|stored| Zeroizing::new(stored.token.clone())));
+        let login = login.map(|login| authorization(&login)).transpose()?;
+        let mut authorities = Vec::new();
+        if origin.starts_with("https:") {
+            authorities.extend(https::system_authorities_file().and_then(|path| std::fs::read(path).ok()));
+            authorities.extend(authority_of_environment()?.map(String::into_bytes));
+            authorities.extend(stored.and_then(|stored| stored.authority.clone()).map(String::into_bytes));
+        }
+        let authorities = authorities.iter().flat_map(|text| certificates(text, "")).flatten().collect();
+        let trust =
+            Trust::new(authorities, "").unwrap_or_default().and_public(webpki_roots::TLS_SERVER_ROOTS);
+        let config = ureq::Agent::config_builder()
+            .timeout_global(Some(timeout))
+            .proxy(None)
+            // A redirect must not take the login to another host.
+            .max_redirects(0)
+            .http_status_as_error(false)
+            .build();
+        let agent = https::agent(config, https::tls_config(trust, ExpectedName::Host, None));
+        Ok(Self(Server::Other { agent, url: origin + &path, login, variable }))
+    }
+
+    pub(crate) fn address(&self) -> &str {
+        match &self.0 {
+            Server::Node(client) => client.address(),
+            Server::Other { url, .. } => url,
+        }
+    }
+
+    pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
+        self.send(Method::GET, path, &())
+    }
+
+    /// Like `get`, but returns none for a subject, a version, a schema or a setting that does not exist.
+    pub(crate) fn find<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Failure> {
+        found(self.get(path))
+    }
+
+    /// Returns the numbers of a subject's versions; none if there is no such subject.
+    pub(crate) fn versions(&self, subject: &str, deleted: bool) -> Result<Vec<i32>, Failure> {
+        let path = format!("{}/versions?deleted={deleted}", path_of("/subjects", subject));
+        Ok(self.find(&path)?.unwrap_or_default())
+    }
+
+    /// Returns a version by its number, even if it is soft-deleted, or the latest one.
+    pub(crate) fn version(&self, subject: &str, number: Option<i32>) -> Result<Version, Failure> {
+        let version = number.map_or_else(|| "latest".to_owned(), |number| format!("{number}?deleted=true"));
+        self.get(&format!("{}/versions/{version}", path_of("/subjects", subject)))
+    }
+
+    /// Returns the version of a subject that has this schema.
+    pub(crate) fn look_up(
+        &self,
+        subject: &str,
+        definition: &Definition,
+        query: &str,
+    ) -> Result<Option<Version>, Failure> {
+        found(self.send(Method::POST, &format!("{}?{query}", path_of("/subjects", subject)), definition))
+    }
+
+    /// Sends a request. Only POST and PUT send the body.
+    pub(crate) fn send<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<T, Failure> {
+        let has_body = method == Method::POST || method == Method::PUT;
+        let body = has_body.then(|| serde_json::to_vec(body).expect("requests are texts, numbers and lists"));
+        let mut response = self.exchange(method, path, body)?;
+        let status = response.status();
+        let bytes = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec();
+        let bytes = bytes.map_err(|error| self.unusable(error))?;
+        if status.is_success() {
+            // serde's message could quote a page that shows the request.
+            return serde_json::from_slice(&bytes).map_err(|_| self.unusable(NOT_A_REGISTRY));
+        }
+        let Refusal { error_code, message, error } = serde_json::from_slice(&bytes).unwrap_or_default();
+        let address = self.address().to_owned();
+        Err(match (&self.0, status.as_u16()) {
+            (Server::Other { variable, .. }, 401) => self.unusable(format_args!(
+                "it needs a valid login: set {variable} to USER:PASSWORD, or to a token"
+            )),
+            (_, 300..=399) => self.unusable("it answers with a redirect: name the URL that it leads to"),
+            (_, 404) if error_code < 40400 => self.unusable(NOT_A_REGISTRY),
+            _ if error_code > 0 => Failure::Registry { address, code: error_code, reason: message },
+            _ if error.is_empty() => self.unusable(format_args!("it answers {status}")),
+            _ => Failure::Admin { address, reason: error },
+        })
+    }
+
+    fn exchange(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<Vec<u8>>,
+    ) -> Result<Response<ureq::Body>, Failure> {
+        let mut request = Request::builder().method(method).header("accept", MEDIA_TYPE);
+        let (agent, url) = match &self.0 {
+            Server::Node(client) => (client.agent(), client.url(&format!("/registry{path}"))?),
+            Server::Other { agent, url, login, .. } => {
+                if let Some(login) = login {
+                    request = request.header(AUTHORIZATION, login.clone());
+                }
+                (agent, format!("{url}{path}"))
+            }
+        };
+        let sent = match body {
+            Some(body) => {
+                request.uri(url).header(CONTENT_TYPE, MEDIA_TYPE).body(body).map(|of| agent.run(of))
+            }
+            None => request.uri(url).body(()).map(|of| agent.run(of)),
+        };
+        sent.map_err(|error| self.unusable(error))?.map_err(|error| match &self.0 {
+            Server::Node(client) => client.unreachable(&error),
+            Server::Other { .. } => self.unusable(error),
+        })
+    }
+
+    fn unusable(&self, reason: impl ToString) -> Failure {
+        let action = format!("use the schema registry at {}", self.address());
+        Failure::Client { action, reason: reason.to_string() }
+    }
+}
+
+const NOT_A_REGISTRY: &str =
+    "it does not answer like a schema registry: that of a Millstream node is at http://ADMIN/registry";
+
+/// Turns the registry's "not found" into none.
+pub(crate) fn found<T>(answer: Result<T, Failure>) -> Result<Option<T>, Failure> {
+    match answer {
+        Err(Failure::Registry { code: 40400..=40499, .. }) => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+/// Returns the origin of a URL, its path, and the login in it. No error quotes the URL.
+fn split_url(url: &str) -> Result<(String, String, Option<Zeroizing<String>>), &'static str> {
+    let (scheme, rest) = url.trim().split_once("://").unwrap_or(("http", url.trim()));
+    // Secrets of Confluent Cloud have slashes, which people don't escape.
+    let (login, rest) = rest.rsplit_once('@').map_or((None, rest), |(login, rest)| (Some(login), rest));
+    let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    let origin = format!("{}://{host}", scheme.to_ascii_lowercase());
+    let uri = format!("{origin}{path}").parse::<Uri>().ok();
+    let is_valid = uri.is_some_and(|uri| {
+        let has_valid_port = uri.port_u16().is_some() || uri.host() == Some(host);
+        matches!(uri.scheme_str(), Some("http" | "https")) && has_valid_port && uri.query().is_none()
+    });
+    if !is_valid {
+        return Err(
+            "the URL of the schema registry is not valid: write it like https://registry.example:8081",
+        );
+    }
+    Ok((origin, path.trim_end_matches('/').to_owned(), login.map(percent_decoded)))
+}
+
+fn percent_decoded(text: &str) -> Zeroizing<String> {
+    let mut bytes = Zeroizing::new(Vec::with_capacity(text.len()));
+    let mut at = 0;
+    while let Some(&byte) = text.as_bytes().get(at) {
+        let digits = text.get(at + 1..at + 3).filter(|digits| byte == b'%' && !digits.starts_with('+'));
+        let escaped = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
+        bytes.push(escaped.unwrap_or(byte));
+        at += if escaped.is_some() { 3 } else { 1 };
+    }
+    Zeroizing::new(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// Returns the header for `USER:PASSWORD`, or for a token, which has no colon.
+fn authorization(login: &str) -> Result<HeaderValue, Failure> {
+    let login = login.trim_end_matches(['\r', '\n']);
+    let text = Zeroizing::new(match login.contains(':') {
+        true => format!("Basic {}", *Zeroizing::new(BASE64_STANDARD.encode(login))),
+        false => format!("Bearer {login}"),
+    });
+    let invalid = |_| Failure::Usage("the registry's login is neither USER:PASSWORD nor a token".to_owned());
+    let mut header = HeaderValue::from_str(&text).map_err(invalid)?;
+    header.set_sensitive(true);
+    Ok(header)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_login_is_taken_out_of_a_url() {
+        let check = |url: &str, expected: &str, login: Option<&str>| {
+            let (origin, path, found) = split_url(url).unwrap();
+            assert_eq!((origin + &path).as_str(), expected);
+            assert_eq!(found.as_ref().map(|login| login.as_str()), login);
+        };
+        check("host:8081/", "http://host:8081", None);
+        check("http://[::1]:1/registry", "http://[::1]:1/registry", None);
+        check("HTTPS://key:a/b+c@d%40%+1@host/api/", "https://host/api", Some("key:a/b+c@d@%+1"));
+        for invalid in ["", "ftp://host", "http://user:secret", "http://host/?token=secret", "http://a b"] {
+            assert!(split_url(invalid).is_err(), "{invalid}");
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! Encodes lines of JSON with the latest schemas of their topic.
+
+use std::borrow::Cow;
+
+use millstream_node::codecs::{Codecs, Encoder, Part};
+
+use crate::cli::record_schemas::FORBIDDEN;
+use crate::input::lines::Line;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::remark;
+
+#[derive(Default)]
+pub(super) struct Encoding {
+    key: Option<Encoder>,
+    value: Option<Encoder>,
+    /// True until the user was told that the topic's schemas are not known.
+    is_in_doubt: bool,
+}
+
+/// A key and a value.
+type Fields<'a> = (Option<Cow<'a, [u8]>>, Option<Cow<'a, [u8]>>);
+
+impl Encoding {
+    /// Fails if the registry does not answer: plain JSON would break the readers of a topic that has a schema.
+    pub(super) fn of_topic(
+        codecs: Option<Codecs>,
+        topic: &str,
+        has_keys: bool,
+        message: Option<&str>,
+    ) -> Result<Self, Failure> {
+        let Some(mut codecs) = codecs else { return Ok(Self::default()) };
+        let mut encoder = |part, message| -> Result<_, String> {
+            let id = codecs.latest(topic, part)?;
+            id.map(|id| codecs.encoder(id, message).map_err(|error| error.to_string())).transpose()
+        };
+        let encoders = encoder(Part::Value, message)
+            .and_then(|value| Ok((if has_keys { encoder(Part::Key, None)? } else { None }, value)));
+        match encoders {
+            Ok((_, None)) if message.is_some() => Err(Failure::Usage(format!(
+                "--message needs a schema, but there is no subject {topic}-value"
+            ))),
+            Ok((key, value)) => Ok(Self { key, value, is_in_doubt: false }),
+            Err(why) if why == FORBIDDEN && message.is_none() => {
+                Ok(Self { is_in_doubt: true, ..Self::default() })
+            }
+            Err(why) => Err(Failure::Client {
+                action: format!("get the schema of {topic}"),
+                reason: format!("{why}; nothing was sent: --raw sends the lines as they are"),
+            }),
+        }
+    }
+
+    /// Returns none for a blank line among those that are encoded. A key with an empty value is a tombstone then.
+    pub(super) fn encode<'a>(&mut self, line: &Line<'a>) -> Result<Option<Fields<'a>>, String> {
+        if self.is_in_doubt && line.value.starts_with(b"{") {
+            self.is_in_doubt = false;
+            remark(format_args!(
+                "sending plain JSON, as --raw does, even if the topic has a schema: {FORBIDDEN}"
+            ));
+        }
+        let key = match (&self.key, line.key) {
+            (Some(encoder), Some(key)) => Some(encoder.encode(Part::Key, key)?.into()),
+            (_, key) => key.map(Cow::Borrowed),
+        };
+        let value = match &self.value {
+            None => Some(line.value.into()),
+            Some(_) if line.value.trim_ascii().is_empty() => None,
+            Some(encoder) => Some(encoder.encode(Part::Value, line.value)?.into()),
+        };
+        Ok((key.is_some() || value.is_some()).then_some((key, value)))
+    }
+}

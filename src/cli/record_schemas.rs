@@ -1,0 +1,245 @@
+//! Finds the schema registry of a Kafka cluster, for the commands that print or send records.
+//!
+//! | the schemas come from | if |
+//! | --- | --- |
+//! | the registry at a URL | `--registry` names it |
+//! | the cluster's topic `_schemas` | the user may read it |
+//! | a node's admin listener | `--admin` or a stored login names it, and it has the cluster's id |
+//!
+//! No default address is ever tried: another cluster's registry has other schemas under the same ids.
+
+mod http;
+mod topic;
+
+use std::time::Duration;
+
+use clap::Args;
+use millstream_api::record_json::Decoded;
+use millstream_api::route;
+use millstream_formats::SchemaId;
+use millstream_node::codecs::{Codecs, Part, SchemaLookup, SchemaTexts};
+
+use self::http::HttpLookup;
+use self::topic::{TopicLookup, Unreadable};
+use crate::admin::client::{AdminClient, AdminConnection};
+use crate::admin::credentials::StoredCredentials;
+use crate::admin::registry::{REGISTRY_LOGIN, RegistryClient};
+use crate::kafka::connection::Connection;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::remark;
+
+const ADMIN: &str = "MILLSTREAM_ADMIN";
+/// How long a registry may take to answer.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a node may take to name its cluster.
+const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The reason why a user gets no schemas. The cluster may have none.
+pub(super) const FORBIDDEN: &str = "this user may not read the topic _schemas: run `millstream login` and name that \
+                                    node with --admin, or name a registry with --registry";
+
+#[derive(Debug, Args)]
+pub(super) struct SchemaOptions {
+    /// Leave keys and values as they are, even if they have a schema
+    #[arg(long)]
+    pub(super) raw: bool,
+
+    /// Get schemas from the registry at this URL. Its login is USER:PASSWORD or a token in MILLSTREAM_REGISTRY_LOGIN
+    /// [default: the cluster's own registry]
+    #[arg(long, value_name = "URL")]
+    pub(super) registry: Option<String>,
+}
+
+/// The same for a command that is a Kafka client.
+#[derive(Debug, Args)]
+pub(super) struct KafkaSchemaOptions {
+    #[command(flatten)]
+    options: SchemaOptions,
+
+    /// Get schemas from this admin listener of the cluster, if the user may not read the topic _schemas
+    #[arg(long, value_name = "HOST:PORT", env = ADMIN)]
+    admin: Option<String>,
+}
+
+impl SchemaOptions {
+    /// Returns the schemas of `--registry`.
+    pub(super) fn named(&self) -> Result<Option<Codecs>, Failure> {
+        let Some(url) = self.registry.as_ref().filter(|_| !self.raw) else { return Ok(None) };
+        let client = RegistryClient::at(url, None, REGISTRY_LOGIN, TIMEOUT)?;
+        Ok(Some(Codecs::new(Box::new(HttpLookup(client)))))
+    }
+}
+
+impl KafkaSchemaOptions {
+    /// Returns none for `--raw`. Nothing is connected before the first schema is needed.
+    pub(super) fn codecs(&self, connection: &Connection) -> Result<Option<Codecs>, Failure> {
+        if self.options.raw || self.options.registry.is_some() {
+            return self.options.named();
+        }
+        let lookup = ClusterLookup {
+            topic: TopicLookup::new(connection.clone()),
+            admin: self.admin.clone().filter(|admin| !admin.is_empty()),
+            bootstrap: connection.bootstrap().to_owned(),
+            node: None,
+        };
+        Ok(Some(Codecs::new(Box::new(lookup))))
+    }
+
+    pub(super) fn decoder(&self, connection: &Connection) -> Result<Decoder, Failure> {
+        Ok(Decoder {
+            codecs: self.codecs(connection)?,
+            is_named: self.options.registry.is_some(),
+            has_remarked: false,
+        })
+    }
+}
+
+/// The JSON of a key and of a value, if they were decoded.
+#[derive(Default)]
+pub(super) struct RecordJson {
+    pub(super) key: Option<Decoded>,
+    pub(super) value: Option<Decoded>,
+}
+
+/// Returns the decoded JSON if there is any, and else the bytes.
+pub(super) fn readable<'a>(decoded: Option<&'a Decoded>, bytes: Option<&'a [u8]>) -> Option<&'a [u8]> {
+    decoded.and_then(|decoded| decoded.json.as_deref()).map(str::as_bytes).or(bytes)
+}
+
+/// The fields that name the schemas in JSON output. `POST /v1/topics/NAME/records` encodes by them.
+#[derive(Default, serde::Serialize)]
+pub(super) struct SchemaFields<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_schema_id: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_message: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_schema_id: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_message: Option<&'a str>,
+}
+
+impl RecordJson {
+    pub(super) fn schema_fields(&self) -> SchemaFields<'_> {
+        SchemaFields {
+            key_schema_id: self.key.as_ref().map(|key| key.schema_id),
+            key_message: self.key.as_ref().and_then(|key| key.message.as_deref()),
+            value_schema_id: self.value.as_ref().map(|value| value.schema_id),
+            value_message: self.value.as_ref().and_then(|value| value.message.as_deref()),
+        }
+    }
+}
+
+pub(super) struct Decoder {
+    codecs: Option<Codecs>,
+    /// True if the user has named the registry. Then the command fails if it does not answer.
+    is_named: bool,
+    has_remarked: bool,
+}
+
+impl Decoder {
+    /// Decodes a key and a value. Those that can't be decoded stay bytes, and the first reason is printed to stderr.
+    pub(super) fn decode<'a>(
+        &mut self,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        headers: impl DoubleEndedIterator<Item = (&'a str, Option<&'a [u8]>)> + Clone,
+    ) -> Result<RecordJson, Failure> {
+        let header =
+            |part: Part| headers.clone().rfind(|(name, _)| *name == part.header()).and_then(|(_, of)| of);
+        let key = self.decode_part(Part::Key, header(Part::Key), key)?;
+        Ok(RecordJson { key, value: self.decode_part(Part::Value, header(Part::Value), value)? })
+    }
+
+    fn decode_part(
+        &mut self,
+        part: Part,
+        header: Option<&[u8]>,
+        bytes: Option<&[u8]>,
+    ) -> Result<Option<Decoded>, Failure> {
+        let Some(codecs) = &mut self.codecs else { return Ok(None) };
+        let why = match codecs.decode(part, header, bytes) {
+            Ok(Some(Decoded { schema_id, error: Some(error), .. })) => {
+                format!("a {} does not match its schema {schema_id}: {error}", part.name())
+            }
+            Ok(decoded) => return Ok(decoded),
+            Err(why) if self.is_named => return Err(Failure::Incomplete(why)),
+            Err(why) => why,
+        };
+        if !std::mem::replace(&mut self.has_remarked, true) {
+            remark(format_args!("some records are printed as bytes: {why}"));
+        }
+        Ok(None)
+    }
+}
+
+/// The cluster's own registry.
+struct ClusterLookup {
+    topic: TopicLookup,
+    admin: Option<String>,
+    bootstrap: String,
+    /// Set once the topic has turned out to be forbidden.
+    node: Option<HttpLookup>,
+}
+
+impl ClusterLookup {
+    /// Returns a node's registry, or else brings the topic's state up to date.
+    fn fetch(&mut self) -> Result<Option<&mut HttpLookup>, String> {
+        if self.node.is_none() {
+            match self.topic.catch_up() {
+                Ok(()) => {}
+                Err(Unreadable::Failed(why)) => return Err(format!("can't read the topic _schemas: {why}")),
+                Err(Unreadable::Forbidden) => self.node = Some(self.find_node()?),
+            }
+        }
+        Ok(self.node.as_mut())
+    }
+
+    /// Returns the registry of a node that belongs to the cluster.
+    fn find_node(&self) -> Result<HttpLookup, String> {
+        let cluster_id = self.topic.cluster_id();
+        let is_on_a_broker =
+            |url: &String| self.bootstrap.split(',').any(|broker| host_of(broker) == host_of(url));
+        let logins = StoredCredentials::read().unwrap_or_default().0.into_keys().filter(is_on_a_broker);
+        let mut failure = FORBIDDEN.to_owned();
+        for admin in self.admin.iter().cloned().chain(logins) {
+            // Other commands need the variable, so only the flag makes a node that is down an error.
+            let is_named =
+                self.admin.as_ref() == Some(&admin) && std::env::var(ADMIN).ok().as_ref() != Some(&admin);
+            let connection = AdminConnection { admin };
+            match AdminClient::with_timeout(&connection, IDENTIFY_TIMEOUT).call(&route::GetSession::request())
+            {
+                Ok(session) if Some(&session.cluster_id) == cluster_id.as_ref() && !session.worker => {
+                    return Ok(HttpLookup(RegistryClient::of_node(AdminClient::with_timeout(
+                        &connection,
+                        TIMEOUT,
+                    ))));
+                }
+                Err(why) if is_named => failure = why.to_string(),
+                _ => {}
+            }
+        }
+        Err(failure)
+    }
+}
+
+fn host_of(address: &str) -> &str {
+    let address = address.trim().rsplit("://").next().unwrap_or_default();
+    address.rsplit_once(':').map_or(address, |(host, _)| host)
+}
+
+impl SchemaLookup for ClusterLookup {
+    fn schema(&mut self, id: SchemaId, fetches: bool) -> Result<Option<SchemaTexts>, String> {
+        if fetches && let Some(node) = self.fetch()? {
+            return node.schema(id, true);
+        }
+        SchemaTexts::find(&self.topic.state, id)
+    }
+
+    fn latest(&mut self, subject: &str) -> Result<Option<u32>, String> {
+        if let Some(node) = self.fetch()? {
+            return node.latest(subject);
+        }
+        Ok(self.topic.state.latest(subject).map(|version| version.stored.id.cast_unsigned()))
+    }
+}
