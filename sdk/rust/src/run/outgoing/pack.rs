@@ -13,6 +13,9 @@ impl Outgoing {
     /// Appends the message in the encoding of `producer.send-packed`.
     pub(crate) fn pack(&self, packed: &mut Vec<u8>) {
         let Self { topic, partition, timestamp, key, value, headers } = self;
+        // Growing both buffers step by step would take longer than the rest. Headers are rare.
+        let bytes = [key, value].map(|bytes| bytes.as_ref().map_or(0, Vec::len)).iter().sum::<usize>() + 64;
+        packed.reserve(bytes + topic.as_ref().map_or(0, String::len));
         let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
         let flags = BODY
             | flag(topic.is_some(), TOPIC)
@@ -29,7 +32,7 @@ impl Outgoing {
         if let Some(timestamp) = timestamp {
             put_varlong(packed, *timestamp);
         }
-        let mut body = Vec::new();
+        let mut body = Vec::with_capacity(bytes);
         put_bytes(&mut body, key.as_deref());
         put_bytes(&mut body, value.as_deref());
         put_varint(&mut body, length(headers.len()));
