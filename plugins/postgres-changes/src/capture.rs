@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::connector::{self, Figure};
-use postgres_client::{Connection, Failure, Types};
+use postgres_client::{Connection, Failure, Types, literal};
 
 use crate::config::Config;
 use crate::outbox::Outbox;
@@ -77,6 +77,14 @@ impl<'a> Capture<'a> {
     /// Returns an error if the changes of a table are no longer published, or have not been for a while.
     pub(crate) fn check_tables(&mut self) -> Result<()> {
         self.entries()?;
+        let names: Vec<_> = self.config.tables.iter().map(|table| literal(&table.name)).collect();
+        let named =
+            self.sql.query(&format!("SELECT to_regclass(unnest(ARRAY[{}]))::oid", names.join(", ")))?;
+        for ((table, wanted), named) in self.tables.iter().zip(&self.config.tables).zip(named) {
+            if named.get(0).is_some_and(|oid| oid != table.oid.to_string()) {
+                return Err(replaced(&wanted.name));
+            }
+        }
         let mut partitions = BTreeSet::new();
         for table in self.tables.iter().filter(|table| table.is_partitioned) {
             table.check_identity(&mut self.sql)?;
@@ -124,9 +132,7 @@ impl<'a> Capture<'a> {
         for oid in known.keys().copied().filter(is_gone).collect::<Vec<_>>() {
             let name = &known[&oid].name;
             if self.config.tables.iter().any(|table| table.name == *name) {
-                return Err(Error::stop(format!(
-                    "table {name}: another table has taken its name. {READ_AGAIN}"
-                )));
+                return Err(replaced(name));
             }
             self.publication.remove(&mut self.sql, oid)?;
             known.remove(&oid);
@@ -147,6 +153,10 @@ impl<'a> Capture<'a> {
         }
         self.outbox.save()
     }
+}
+
+pub(crate) fn replaced(name: &str) -> Error {
+    Error::stop(format!("table {name}: another table has taken its name. {READ_AGAIN}"))
 }
 
 fn describe_tables(sql: &mut Connection, config: &Config) -> Result<Vec<Table>> {

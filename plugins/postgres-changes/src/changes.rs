@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use millstream_sdk::prelude::*;
 use postgres_client::Failure;
 
-use crate::capture::Capture;
+use crate::capture::{Capture, replaced};
 use crate::config::{Format, OnTruncate};
 use crate::layout::{Change, Layout, Origin};
 use crate::lookup;
@@ -61,10 +61,21 @@ impl Changes {
         let has = |name: &String| columns.iter().any(|column| column.name == *name);
         if !tables[at].exclude.iter().all(has) || !tables[at].key.iter().all(|column| has(&column.name)) {
             // This fails if an excluded column was renamed, whose values would otherwise be produced.
-            tables[at] = Table::describe(sql, config, &config.tables[at])?;
+            let table = Table::describe(sql, config, &config.tables[at])?;
+            if table.oid != oid {
+                return Err(replaced(&config.tables[at].name));
+            }
+            tables[at] = table;
         }
         if is_full {
             mark_key(&tables[at], &mut columns)?;
+        }
+        let known = self.layouts.get(&oid).map_or(&tables[at].columns, |(_, layout)| &layout.columns);
+        if *known != columns {
+            let label = tables[at].label();
+            log::warn(format!(
+                "table {label} was altered: its rows appear with the new columns when they next change"
+            ));
         }
         self.layouts.insert(oid, (at, Layout::new(sql, types, config, &tables[at], columns)?));
         Ok(())

@@ -34,6 +34,12 @@ pub(crate) fn check(check: &mut Check, config: &Config) -> Result<()> {
     if !exists && !publication.is_ours {
         check.error(publication.missing().reason());
     }
+    let shares_topic = !config.topic.as_ref().is_some_and(|topic| topic.contains("{table}"));
+    if shares_topic && config.tables.iter().filter(|table| table.topic.is_none()).count() > 1 {
+        check.warning(
+            "several tables share a topic, where their keys may be equal: don't compact it, or set `topic`",
+        );
+    }
     for wanted in &config.tables {
         let table = Table::describe(&mut sql, config, wanted);
         let published = exists.then_some(&publication);

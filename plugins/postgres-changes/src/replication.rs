@@ -94,7 +94,7 @@ pub(crate) fn explain(failure: Failure, step: &str) -> Failure {
     let mut failure = failure.during(step);
     if failure.code == Connection::TOO_LARGE {
         failure.message +=
-            ". Raise `max_row_bytes`, the plugin's `limits.memory`, and the topic's max.message.bytes";
+            ". Raise `max_row_bytes`, the plugin's `memory_bytes_max`, and the topic's max.message.bytes";
     }
     failure
 }
