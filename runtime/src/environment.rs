@@ -1,4 +1,4 @@
-//! The node's resources that plugins can use: secrets, files, directories, and HTTP access to other hosts. The node's
+//! The node's resources that plugins can use: secrets, files, directories, schemas, and HTTP access to other hosts. The node's
 //! configuration defines them, and pipelines grant parts of them by name.
 
 mod beneath;
@@ -18,6 +18,7 @@ pub(crate) use directory::{Directory, DirectoryError};
 use self::directories::Directories;
 use crate::grants::{Access, Grants};
 use crate::http::HttpClient;
+use crate::schemas::{SchemaSource, Schemas};
 
 /// See the module's documentation. Clones share their content.
 #[derive(Debug, Clone)]
@@ -28,6 +29,7 @@ pub struct Environment {
     pub(crate) http: HttpClient,
     /// Empty if the plugins run without a cluster.
     pub(crate) cluster_id: Arc<str>,
+    pub(crate) schemas: Schemas,
 }
 
 /// A problem with a granted resource.
@@ -51,6 +53,7 @@ impl Environment {
             directories,
             http,
             cluster_id: "".into(),
+            schemas: Schemas::default(),
         }
     }
 
@@ -78,6 +81,12 @@ impl Environment {
     #[must_use]
     pub fn with_http(self, http: HttpClient) -> Self {
         Self { http, ..self }
+    }
+
+    /// Sets the schema registry that plugins read. By default, it is empty.
+    #[must_use]
+    pub fn with_schemas(self, source: Arc<dyn SchemaSource>) -> Self {
+        Self { schemas: Schemas::new(source), ..self }
     }
 
     /// Sets the check for a granted file that is reached through symbolic links. Each time the file is opened,

@@ -39,6 +39,9 @@ pub struct Grants {
     /// Hosts and ports to which the plugin may connect.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub tcp: BTreeSet<TcpGrant>,
+    /// Subjects that the plugin may read if the registry has access control. `*` at the end stands for any text.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub subjects: BTreeSet<String>,
 }
 
 /// The access that a plugin has to a granted directory. Writing includes reading.
@@ -72,14 +75,15 @@ pub enum GrantsError {
 impl Grants {
     /// Returns the kind and the text of each grant.
     fn each(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let Self { secrets, files, http, tcp, read: _, write: _ } = self;
+        let Self { secrets, files, http, tcp, subjects, read: _, write: _ } = self;
         let secrets = secrets.iter().map(|name| ("secret", name.clone()));
         let files = files.iter().map(|(name, path)| ("file", format!("{name}={path}")));
         let http = http.iter().map(|host| ("host", host.to_string()));
         let tcp = tcp.iter().map(|host| ("host", host.to_string()));
+        let subjects = subjects.iter().map(|name| ("subject", name.clone()));
         let directories =
             self.directories().map(|(access, name, path)| (access.verb(), format!("{name}={path}")));
-        secrets.chain(files).chain(directories).chain(http).chain(tcp)
+        secrets.chain(files).chain(directories).chain(http).chain(tcp).chain(subjects)
     }
 
     /// Returns the access, the name and the path of each granted directory.
@@ -88,6 +92,12 @@ impl Grants {
         both.flat_map(|(access, paths)| {
             paths.iter().map(move |(name, path)| (access, name.as_str(), path.as_str()))
         })
+    }
+
+    /// True if the subject is granted.
+    pub(crate) fn has_subject(&self, subject: &str) -> bool {
+        let mut prefixes = self.subjects.iter().filter_map(|granted| granted.strip_suffix('*'));
+        self.subjects.contains(subject) || prefixes.any(|prefix| subject.starts_with(prefix))
     }
 
     /// Returns the grants as texts for people, such as "secret token".
@@ -103,7 +113,7 @@ impl Grants {
 
     /// Adds the grants of `other`. If both have a file or directory of the same name, that of `other` is used.
     pub fn add(&mut self, other: Self) {
-        let Self { secrets, files, read, write, http, tcp } = other;
+        let Self { secrets, files, read, write, http, tcp, subjects } = other;
         self.secrets.extend(secrets);
         self.files.extend(files);
         self.read.retain(|name, _| !write.contains_key(name));
@@ -112,6 +122,7 @@ impl Grants {
         self.write.extend(write);
         self.http.extend(http);
         self.tcp.extend(tcp);
+        self.subjects.extend(subjects);
     }
 
     /// Checks the limits of grants from a request before they are stored. The named resources are checked together

@@ -12,6 +12,7 @@
 //! outputs    decodes and checks the outputs of a plugin
 //! grants     resources that a plugin may use      environment   their location on this node
 //! http       requests of plugins to granted hosts
+//! schemas    the schema registry, as plugins read it
 //! batch      a record batch, opened for a plugin
 //! engine     WebAssembly bytes -> checked, compiled code
 //! ```
@@ -33,6 +34,7 @@ pub mod plugin;
 pub mod printable;
 pub mod runner;
 pub mod runtime;
+pub mod schemas;
 pub mod stage;
 pub mod state;
 pub mod time;

@@ -23,6 +23,7 @@ mod patterns;
 mod problem;
 mod relations;
 mod schema;
+mod schema_files;
 mod spec;
 mod topics;
 mod validate;
@@ -38,9 +39,11 @@ pub use node::file_values;
 pub use passwords::{PASSWORD_REMEDY, refuse_passwords};
 pub use problem::{Place, Problem, Severity, did_you_mean};
 pub use schema::json_schema;
+pub use schema_files::{SchemaFile, schema_files};
 pub use spec::{
-    BUILTIN, InlineOptions, OnErrorSpec, PipelineSpec, PluginSpec, PluginUse, Repartition, StageDefinition,
-    StdioConfig, StdioPart, TopicSpec, parse, parse_level_1, parse_yaml_1_1, unknown_builtin,
+    BUILTIN, InlineOptions, OnErrorSpec, PipelineSpec, PluginSpec, PluginUse, ReferenceSpec, Repartition,
+    SchemaSpec, StageDefinition, StdioConfig, StdioPart, TopicSpec, parse, parse_level_1, parse_yaml_1_1,
+    unknown_builtin,
 };
 pub use topics::TopicCatalogue;
 pub use validate::{Validated, World, validate};

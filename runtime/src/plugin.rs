@@ -22,6 +22,7 @@ mod log_buffer;
 mod metrics;
 mod prefixes;
 mod redpanda;
+mod schemas;
 mod state;
 mod stdio;
 mod store;
@@ -58,6 +59,7 @@ pub(crate) use log::GuardedLog;
 pub(crate) use metrics::{Labels, PluginMetricFamilies, PluginMetrics};
 pub(crate) use prefixes::{PipelinePrefixes, Prefixes};
 pub(crate) use redpanda::{RedpandaLinker, RedpandaPre};
+pub(crate) use schemas::{INTERFACES as SCHEMA_INTERFACES, add_to_linker as link_schemas};
 pub(crate) use state::INTERFACES as STATE_INTERFACES;
 pub(crate) use store::{RunnerData, StoreData};
 pub(crate) use ticks::Ticks;
@@ -75,6 +77,7 @@ pub struct Plugin {
     needs: BTreeSet<Capability>,
     has_state: bool,
     has_timers: bool,
+    reads_schemas: bool,
     pre: Pre,
 }
 
@@ -103,6 +106,7 @@ impl Plugin {
             component_type.imports(&engine.engine).any(|(name, _)| name.starts_with(STATE_INTERFACES));
         let timers = format!("{STATE_INTERFACES}timers@");
         let has_timers = component_type.imports(&engine.engine).any(|(name, _)| name.starts_with(&timers));
+        let reads_schemas = imports_schemas(&engine, &pre);
         let pre = match (export.contract, export.interface) {
             (Contract::V0_1, interface) => ComponentPre::V0_1(v0_1::TransformPre::new(pre, interface)?),
             (
@@ -113,7 +117,7 @@ impl Plugin {
                 ComponentPre::Transform(bindings::TransformerPre::new(pre)?)
             }
         };
-        Ok(Self { engine, sha256, needs, has_state, has_timers, pre: Pre::Component(pre) })
+        Ok(Self { engine, sha256, needs, has_state, has_timers, reads_schemas, pre: Pre::Component(pre) })
     }
 
     /// Creates a producer or consumer plugin.
@@ -123,8 +127,9 @@ impl Plugin {
         needs: BTreeSet<Capability>,
         pre: InstancePre<StoreData>,
     ) -> wasmtime::Result<Self> {
+        let reads_schemas = imports_schemas(&engine, &pre);
         let pre = Pre::Runner(bindings::RunnerPre::new(pre)?);
-        Ok(Self { engine, sha256, needs, has_state: false, has_timers: false, pre })
+        Ok(Self { engine, sha256, needs, has_state: false, has_timers: false, reads_schemas, pre })
     }
 
     pub(crate) fn redpanda(engine: Arc<EngineState>, sha256: [u8; 32], pre: RedpandaPre) -> Self {
@@ -134,6 +139,7 @@ impl Plugin {
             needs: BTreeSet::new(),
             has_state: false,
             has_timers: false,
+            reads_schemas: false,
             pre: Pre::Redpanda(pre),
         }
     }
@@ -157,6 +163,7 @@ impl Plugin {
             {
                 Some(Contract::V0_5)
             }
+            Pre::Component(_) | Pre::Runner(_) if self.reads_schemas => Some(Contract::V0_5),
             Pre::Component(ComponentPre::TransformBatch(_) | ComponentPre::Transform(_))
                 if self.has_state =>
             {
@@ -215,6 +222,11 @@ impl Plugin {
         self.has_state
     }
 
+    /// True if the plugin imports the schema registry.
+    pub fn reads_schemas(&self) -> bool {
+        self.reads_schemas
+    }
+
     pub(crate) fn has_timers(&self) -> bool {
         self.has_timers
     }
@@ -228,6 +240,13 @@ impl Plugin {
     pub fn version(&self) -> String {
         hex::encode(&self.sha256[..6])
     }
+}
+
+fn imports_schemas(engine: &EngineState, pre: &InstancePre<StoreData>) -> bool {
+    pre.component()
+        .component_type()
+        .imports(&engine.engine)
+        .any(|(name, _)| name.starts_with(SCHEMA_INTERFACES))
 }
 
 impl std::fmt::Debug for Plugin {

@@ -78,12 +78,13 @@ const TRANSFORMS: [(&str, Contract, Interface); 4] = [
 
 /// Imports of any plugin: Millstream's own interfaces, secrets if they are granted, and the parts of WASI that the
 /// standard libraries of languages need to start. The filesystem has no directories, and no sockets can be created.
-const GRANTED: [&str; 12] = [
+const GRANTED: [&str; 13] = [
     "millstream:plugin/types@",
     "millstream:plugin/log@",
     "millstream:plugin/config@",
     "millstream:plugin/metrics@",
     "millstream:plugin/secrets@",
+    "millstream:schemas/",
     STATE,
     "wasi:cli/",
     "wasi:clocks/",

@@ -93,6 +93,8 @@ pub(crate) struct HeldTime {
     cpu_nanos: AtomicU64,
     /// Time in which the host has read state for the present call, in nanoseconds.
     state_nanos: AtomicU64,
+    /// Time in which the present call has waited for the schema registry, or may still wait, in nanoseconds.
+    excused_nanos: AtomicU64,
 }
 
 /// How long an instance has held a core, and the CPU time that it took meanwhile.
@@ -152,6 +154,7 @@ impl Cores {
             cpu_began: AtomicU64::new(0),
             cpu_nanos: AtomicU64::new(0),
             state_nanos: AtomicU64::new(0),
+            excused_nanos: AtomicU64::new(0),
         };
         Place {
             cores: Arc::clone(self),
@@ -215,6 +218,7 @@ impl Place {
     pub(crate) fn computing(&mut self) -> Computing<'_> {
         (self.waited, self.call_time) = (Duration::ZERO, Duration::ZERO);
         self.held.state_nanos.store(0, Ordering::Relaxed);
+        self.held.excused_nanos.store(0, Ordering::Relaxed);
         Computing(self)
     }
 
@@ -329,6 +333,20 @@ impl HeldTime {
     pub(crate) fn state_time(&self, budget: Duration) -> Duration {
         let time = Duration::from_nanos(self.state_nanos.load(Ordering::Relaxed));
         time.min(budget.saturating_mul(STATE_TIME_FACTOR)).min(STATE_TIME_MAX)
+    }
+
+    /// Waits for `work`, and extends the present call by that time. While it lasts, `time_max` counts.
+    pub(crate) async fn excuse<T>(&self, time_max: Duration, work: impl Future<Output = T>) -> T {
+        let began = self.clock.monotonic();
+        let before = self.excused_nanos.fetch_add(nanoseconds(time_max), Ordering::Relaxed);
+        let done = work.await;
+        let time = self.clock.monotonic().saturating_sub(began);
+        self.excused_nanos.store(before.saturating_add(nanoseconds(time)), Ordering::Relaxed);
+        done
+    }
+
+    pub(crate) fn excused_time(&self) -> Duration {
+        Duration::from_nanos(self.excused_nanos.load(Ordering::Relaxed))
     }
 
     pub(crate) fn slice_min(&self) -> Duration {

@@ -280,7 +280,9 @@ impl Worker {
     pub(super) fn not_mapped(&mut self, plugin: String, error: PluginError) -> InlineError {
         match error {
             // Neither the plugin nor the batch is to blame.
-            PluginError::NodeMemory { .. } => self.without_instances(error.to_string()),
+            PluginError::NodeMemory { .. } | PluginError::Registry { .. } => {
+                self.without_instances(error.to_string())
+            }
             error => InlineError::Plugin { plugin, error },
         }
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
 use super::problem::Problems;
-use super::spec::{BUILTIN, PipelineSpec, PluginSpec, unknown_builtin};
+use super::spec::{BUILTIN, PipelineSpec, PluginSpec, PluginUse, unknown_builtin};
 use crate::engine::{CompileError, ContractError, LoadError};
 use crate::grants::Grants;
 use crate::limits::{COMPONENT_BYTES_MAX, PluginLimits};
@@ -116,15 +116,18 @@ impl LoadedVersion {
         Self { plugin, number, config, limits, grants }
     }
 
-    /// Returns the plugin as a part of a stage's chain. The stage's `config` replaces that of the version.
-    pub(super) fn for_stage(&self, name: &str, config: Option<&serde_json::Value>) -> StagePlugin {
+    /// Returns the plugin as a part of a stage's chain. The stage's `config` replaces that of the version. It may
+    /// read `subjects` beside those of its grants.
+    pub(super) fn for_stage(&self, used: &PluginUse, subjects: BTreeSet<String>) -> StagePlugin {
+        let mut grants = self.grants.clone();
+        grants.subjects.extend(subjects);
         StagePlugin {
-            name: name.to_owned(),
+            name: used.name.clone(),
             plugin: Arc::clone(&self.plugin),
             version: self.number,
-            config: config.unwrap_or(&self.config).to_string(),
+            config: used.config.as_ref().unwrap_or(&self.config).to_string(),
             limits: self.limits.clone(),
-            grants: self.grants.clone(),
+            grants,
             previous: None,
         }
     }

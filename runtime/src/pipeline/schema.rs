@@ -3,10 +3,11 @@
 use serde_json::{Value, json};
 
 use super::spec::{
-    BUDGET_MS_MAX, GROUP_BYTES_MAX, INGEST_BUDGET_MS, RETRIES_MAX, RETRY_BACKOFF_MS_MAX, STANDBY_MAX,
-    VIEW_BUDGET_MS,
+    BUDGET_MS_MAX, COMPATIBILITY_LEVELS, GROUP_BYTES_MAX, INGEST_BUDGET_MS, RETRIES_MAX,
+    RETRY_BACKOFF_MS_MAX, STANDBY_MAX, VIEW_BUDGET_MS,
 };
 use crate::limits::{HTTP_REQUESTS_CEILING, PARALLELISM_MAX, PluginLimits};
+use crate::schemas::SchemaFormat;
 use crate::stage::{Delivery, PLUGINS_MAX, RetryPolicy, TOPICS_MAX};
 use crate::time::IDLE;
 
@@ -49,6 +50,7 @@ pub fn json_schema() -> Value {
                 { "type": "array", "items": { "$ref": "#/$defs/topicName" }, "minItems": 1, "maxItems": TOPICS_MAX },
             ] },
             "topic": topic(),
+            "recordSchema": record_schema(),
             "plugin": plugin(),
             "limits": limits(),
             "grants": grants(),
@@ -76,6 +78,8 @@ fn topic() -> Value {
         "additionalProperties": false,
         "properties": {
             "partitions": { "type": "integer", "minimum": 1, "description": "Number of partitions; default: the broker's num.partitions" },
+            "schema": { "$ref": "#/$defs/recordSchema", "description": "Schema of the values, which is registered as TOPIC-value" },
+            "key_schema": { "$ref": "#/$defs/recordSchema", "description": "Schema of the keys, which is registered as TOPIC-key" },
             "config": {
                 "description": "Kafka's topic configuration, such as retention.ms",
                 "type": ["object", "null"],
@@ -83,6 +87,28 @@ fn topic() -> Value {
             },
         },
     })
+}
+
+fn record_schema() -> Value {
+    let file = "Path of a file that ends with .avsc, .proto or .json, relative to this file";
+    let references = json!({
+        "description": "Schemas that it refers to, by the names that it uses for them",
+        "type": ["object", "null"],
+        "additionalProperties": { "$ref": "#/$defs/recordSchema" },
+    });
+    let properties = json!({
+        "file": { "type": ["string", "object"], "description": file },
+        "text": { "description": "The schema itself. An Avro or JSON schema may be written as YAML" },
+        "format": { "enum": SchemaFormat::ALL.map(SchemaFormat::name), "description": "Default: by the file's name" },
+        "compatibility": { "enum": COMPATIBILITY_LEVELS, "description": "Level of the subject; default: it stays as it is" },
+        "references": references,
+        "subject": { "type": "string", "description": "Only for a reference: its subject; default: its name" },
+        "version": { "type": "integer", "minimum": 1, "description": "Only for a reference without file and text; default: the latest" },
+    });
+    json!({ "oneOf": [
+        { "type": "string", "description": file },
+        { "type": "object", "additionalProperties": false, "properties": properties },
+    ] })
 }
 
 fn plugin() -> Value {
@@ -109,6 +135,8 @@ fn grants() -> Value {
         "additionalProperties": false,
         "properties": {
             "secrets": { "description": "Names of secrets, which are files in the node's plugin.secrets.dir",
+                "oneOf": [{ "type": "string" }, { "type": "array", "items": { "type": "string" } }] },
+            "subjects": { "description": "Subjects that the plugin may read if the registry has access control: NAME or PREFIX*",
                 "oneOf": [{ "type": "string" }, { "type": "array", "items": { "type": "string" } }] },
             "files": { "description": "Paths of files below the node's plugin.files.dirs, by the names that the plugin uses for them",
                 "type": ["object", "null"], "additionalProperties": { "type": "string" } },

@@ -7,8 +7,10 @@ mod names;
 mod renames;
 mod repartition;
 mod runners;
+mod schemas;
 mod stdio;
 mod time;
+mod topics;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,8 +26,10 @@ use self::names::{check_group, check_name, check_topic_name};
 pub use self::repartition::Repartition;
 use self::repartition::Splitter;
 pub(super) use self::repartition::{GATES, changes_keys};
+pub(super) use self::schemas::{COMPATIBILITY_LEVELS, SCHEMA_KEYS};
+pub use self::schemas::{ReferenceSpec, SchemaSpec};
 pub use self::stdio::{StdioConfig, StdioPart};
-use super::fields::{Fields, string, strings, with_suffix};
+use super::fields::{Fields, string, strings};
 use super::invisible;
 use super::node::{self, Node, Value};
 use super::problem::{Place, Problem, Problems};
@@ -41,7 +45,6 @@ use crate::time::StageTime;
 pub(super) const RETRIES_MAX: i64 = 1_000_000;
 pub(super) const RETRY_BACKOFF_MS_MAX: i64 = 600_000;
 pub(super) const STANDBY_MAX: i64 = 8;
-const PARTITIONS_MAX: i64 = 100_000;
 const NAME_BYTES_MAX: usize = 100;
 const TOPIC_NAME_BYTES_MAX: usize = 249;
 pub(super) const GROUP_BYTES_MAX: usize = 249;
@@ -57,6 +60,8 @@ pub struct PipelineSpec {
     /// `builtin:rekey` leaves a record with an unchanged key in its partition.
     pub level: u8,
     pub topics: Vec<TopicSpec>,
+    /// The schemas of the topics. Each comes after those that it refers to.
+    pub schemas: Vec<SchemaSpec>,
     pub plugins: Vec<PluginSpec>,
     /// All parts of the pipeline: stages, sources, sinks, ingests and views.
     pub stages: Vec<StageDefinition>,
@@ -204,7 +209,10 @@ fn pipeline(file: &str, root: &Node, level: u8, problems: &mut Problems) -> Opti
         let remedy = "apply the file with `millstream apply`, or replace them yourself".to_owned();
         problems.error(node.place, "a node does not replace variables", Some(remedy));
     }
-    let topics = entries(fields.take("topics"), "topics", problems, topic);
+    let mut schemas = Vec::new();
+    let topics = entries(fields.take("topics"), "topics", problems, |name, place, node, problems| {
+        topics::topic(name, place, node, &mut schemas, problems)
+    });
     let mut plugins = entries(fields.take("plugins"), "plugins", problems, plugin);
     let pipeline = name.unwrap_or_default();
     let parts =
@@ -239,6 +247,7 @@ fn pipeline(file: &str, root: &Node, level: u8, problems: &mut Problems) -> Opti
         name: pipeline,
         level,
         topics,
+        schemas,
         plugins,
         stages,
         stdio,
@@ -278,36 +287,6 @@ fn entries<T>(
             );
             Vec::new()
         }
-    }
-}
-
-fn topic(name: &str, place: Place, node: &Node, problems: &mut Problems) -> Option<TopicSpec> {
-    check_topic_name(name, place, problems);
-    let mut fields = Fields::of(node, &format!("topic {name:?}"), problems)?;
-    let partitions = fields.number("partitions", 1, PARTITIONS_MAX, problems);
-    let mut config = BTreeMap::new();
-    let what = format!("the configuration of topic {name:?}");
-    for (key, value) in entries(fields.take("config"), "config", problems, |key, _, node, problems| {
-        match with_suffix(key, node, &what, problems).ok()? {
-            Some(number) => Some((key.to_owned(), number.to_string())),
-            None => Some((key.to_owned(), scalar(node, &what, problems)?)),
-        }
-    }) {
-        config.insert(key, value);
-    }
-    fields.finish(problems);
-    let partitions = partitions.and_then(|partitions| i32::try_from(partitions).ok());
-    Some(TopicSpec { name: name.to_owned(), place, partitions, config })
-}
-
-fn scalar(node: &Node, what: &str, problems: &mut Problems) -> Option<String> {
-    match &node.value {
-        Value::Bool(value) => Some(value.to_string()),
-        Value::Float(value) => Some(value.to_string()),
-        _ => match node.whole_number() {
-            Some(value) => Some(value.to_string()),
-            None => string(node, what, problems),
-        },
     }
 }
 

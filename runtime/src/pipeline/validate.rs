@@ -173,7 +173,7 @@ pub(super) fn resolve(
         for version in loaded.versions() {
             check_role(stage, version, declared, used, needs, problems);
         }
-        let link = |version: &LoadedVersion| version.for_stage(&used.name, used.config.as_ref());
+        let link = |version: &LoadedVersion| version.for_stage(used, spec.subjects_of(stage, used));
         let previous = loaded.previous.as_ref();
         let previous = previous.map(|(version, until_ms)| Previous::new(link(version), *until_ms));
         plugins.push(StagePlugin { previous: previous.map(Box::new), ..link(&loaded.active) });

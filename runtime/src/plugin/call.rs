@@ -40,7 +40,7 @@ impl<T> Call<T> {
     }
 }
 
-/// Runs `call` with a time limit. Waits for a core and reads of state do not count.
+/// Runs `call` with a time limit. Waits for a core or a schema, and reads of state, do not count.
 pub(crate) async fn timed<T>(
     budget: Duration,
     place: &mut Place,
@@ -53,7 +53,7 @@ pub(crate) async fn timed<T>(
     }
 }
 
-/// Returns `None` if `work` takes longer than `time`. Waits for a core and reads of state do not count.
+/// Returns `None` if `work` takes longer than `time`. Waits for a core or a schema, and reads of state, do not count.
 pub(super) async fn within<T>(time: Duration, place: &mut Place, work: impl Future<Output = T>) -> Option<T> {
     let mut work = pin!(work);
     let held = place.held();
@@ -65,7 +65,7 @@ pub(super) async fn within<T>(time: Duration, place: &mut Place, work: impl Futu
         if let Ok(done) = timeout_at(deadline, step).await {
             return Some(done);
         }
-        deadline = end + computing.waited() + held.state_time(time);
+        deadline = end + computing.waited() + held.state_time(time) + held.excused_time();
         if deadline <= Instant::now() {
             return None;
         }

@@ -22,13 +22,16 @@ pub struct Capabilities {
     pub(crate) metrics: Arc<PluginMetrics>,
     pub(crate) expected: Arc<Expected>,
     pub(crate) prefixes: PipelinePrefixes,
+    /// The name of the view that the instance belongs to.
+    pub(crate) view: Option<Arc<str>>,
 }
 
 impl Capabilities {
     /// Creates capabilities whose metrics are not exported, for the trial of a plugin.
     pub fn for_trial(grants: Grants, environment: Environment) -> Self {
         let metrics = Arc::new(PluginMetrics::unexported());
-        Self { grants, environment, metrics, expected: Arc::default(), prefixes: PipelinePrefixes::default() }
+        let (expected, prefixes) = Default::default();
+        Self { grants, environment, metrics, expected, prefixes, view: None }
     }
 }
 

@@ -30,6 +30,9 @@ pub enum PluginError {
     /// The plugin is not to blame: its state can't be read now.
     #[error("the plugin's state can't be read: {reason}")]
     State { reason: String },
+    /// The plugin is not to blame: the schema registry does not answer now.
+    #[error("{reason}")]
+    Registry { reason: String },
     #[error("the plugin returned invalid output: {0}")]
     InvalidOutput(#[from] OutputError),
     #[error("the plugin asked to retry the batch: {0}")]
@@ -59,7 +62,8 @@ impl PluginError {
 
     /// True if the instance is gone and the plugin or a record is to blame.
     pub(crate) fn is_plugin_crash(&self) -> bool {
-        self.is_crash() && !matches!(self, Self::NodeMemory { .. } | Self::State { .. })
+        self.is_crash()
+            && !matches!(self, Self::NodeMemory { .. } | Self::State { .. } | Self::Registry { .. })
     }
 
     /// Returns the short name under which errors of this kind are counted.
@@ -70,6 +74,7 @@ impl PluginError {
             Self::MemoryLimit { .. } => "memory_limit",
             Self::NodeMemory { .. } => "node_memory",
             Self::State { .. } => "state",
+            Self::Registry { .. } => "registry",
             Self::InvalidOutput(_) => "invalid_output",
             Self::Retry(_) => "retry",
             Self::Stop(_) => "stop",

@@ -12,6 +12,7 @@ use super::error::SharedMemory;
 use super::instance::InstanceConfig;
 use super::log::{GuardedLog, LogLevel};
 use super::prefixes::PipelinePrefixes;
+use super::schemas::{self, InstanceSchemas};
 use super::state::{self, InstanceState};
 use super::stdio::PluginStdio;
 use super::store::StoreData;
@@ -38,11 +39,14 @@ pub(crate) struct HostState {
     pub(crate) limiter: Limiter,
     pub(crate) ticks: Ticks,
     pub(super) state: InstanceState,
+    pub(crate) schemas: InstanceSchemas,
 }
 
 impl HostState {
     pub(crate) fn new(memory: &Arc<MemoryBudget>, config: InstanceConfig, ticks: Ticks) -> Self {
-        let InstanceConfig { config, limits, log, clock, names: _, capabilities } = config;
+        let InstanceConfig { config, limits, log, clock, names, capabilities } = config;
+        let outputs = capabilities.view.clone().map_or(names.to, |view| vec![view]);
+        let schemas = InstanceSchemas::new(&clock, outputs);
         let limiter = Limiter::new(&limits, memory, capabilities.prefixes.clone());
         let wall_clock = WallClock(Arc::clone(&clock));
         let log = GuardedLog::new(log, clock, limits.log_lines_per_second_max);
@@ -55,7 +59,7 @@ impl HostState {
         let mut table = ResourceTable::new();
         table.set_max_capacity(RESOURCES_MAX);
         let state = InstanceState::default();
-        Self { wasi, table, config: config.into(), capabilities, log, stderr, limiter, ticks, state }
+        Self { wasi, table, config: config.into(), capabilities, log, stderr, limiter, ticks, state, schemas }
     }
 
     pub(super) fn log_line(&self, level: LogLevel, message: &str) {
@@ -126,6 +130,7 @@ pub(crate) fn link_transform(linker: &mut Linker<StoreData>) -> Result<()> {
     bindings::imports::metrics::add_to_linker::<_, HasSelf<HostState>>(linker, StoreData::host_mut)?;
     bindings::imports::secrets::add_to_linker::<_, HasSelf<HostState>>(linker, StoreData::host_mut)?;
     state::add_to_linker(linker)?;
+    schemas::add_to_linker(linker)?;
     v0_1::add_to_linker(linker)
 }
 

@@ -207,7 +207,9 @@ async fn call_component(
     }
     let budget = limits.call_timeout();
     store.data_mut().host_mut().begin_time();
+    store.data_mut().host_mut().schemas.begin_batch(input);
     let returned = timed(budget, place, exports.call(store, input)).await;
+    store.data_mut().host_mut().schemas.end_batch()?;
     let mut answer = returned_answer(returned, store, budget)?;
     let taken = match &mut answer {
         Answer::Packed(output) => {

@@ -54,6 +54,11 @@ impl Ticks {
         self.held.read_state(read)
     }
 
+    /// Waits for `work`, which takes `time_max` at most. The time does not count as the guest's.
+    pub(super) async fn excuse<T>(&self, time_max: Duration, work: impl Future<Output = T>) -> T {
+        self.held.excuse(time_max, work).await
+    }
+
     fn computed(&self) -> Duration {
         self.held.total_cpu().saturating_sub(self.cpu_since)
     }

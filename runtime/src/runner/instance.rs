@@ -31,7 +31,7 @@ use crate::outputs::cut;
 use crate::plugin::bindings::{self, RunError, Runner, RunnerPre};
 use crate::plugin::{
     Call, HOSTCALL_BYTES_BASE, HostState, InstanceConfig, InstanceUsage, Plugin, PluginError, RunnerData,
-    StartError, StoreData, Ticks, Turn, crash, timed,
+    StartError, StoreData, Ticks, Turn, crash, link_schemas, timed,
 };
 
 /// A turn is the work between two waits. A plugin that never waits has a turn counted at this age, so that metrics show
@@ -278,6 +278,7 @@ pub(crate) fn link_runner(linker: &mut Linker<StoreData>) -> Result<()> {
     resources::link(linker)?;
     connector::link(linker)?;
     tcp::add_to_linker::<_, HasSelf<RunnerState>>(linker, state_mut)?;
+    link_schemas(linker)?;
     bindings::log::add_to_linker::<_, HasSelf<HostState>>(linker, StoreData::host_mut)?;
     imports::config::add_to_linker::<_, HasSelf<RunnerState>>(linker, state_mut)?;
     imports::timers::add_to_linker::<_, HasSelf<RunnerState>>(linker, state_mut)?;

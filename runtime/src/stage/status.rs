@@ -444,6 +444,7 @@ impl StageShared {
             metrics: Arc::clone(&self.plugin_metrics[index]),
             expected: self.warnings.expected_by(index, plugin),
             prefixes: self.prefixes.clone(),
+            view: (self.spec.position == Position::View).then(|| self.spec.name.as_str().into()),
         };
         let mut config = plugin.instance_config(&self.spec, &self.clock, capabilities);
         config.log = self.keep_lines(plugin, config.log);

@@ -125,8 +125,11 @@ pub(super) fn grants(node: &Node, what: &str, problems: &mut Problems) -> Grants
     let write = paths("write", "directory");
     let http = fields.take("http").map(|node| hosts(node, what, &HTTP, problems)).unwrap_or_default();
     let tcp = fields.take("tcp").map(|node| hosts(node, what, &TCP, problems)).unwrap_or_default();
+    let subjects =
+        fields.take("subjects").map(|node| strings(node, &format!("a subject of {what}"), problems));
+    let subjects = subjects.into_iter().flatten().map(|(name, _)| name).collect();
     fields.finish(problems);
-    let grants = Grants { secrets, files, read, write, http, tcp };
+    let grants = Grants { secrets, files, read, write, http, tcp, subjects };
     if let Err(error) = grants.validate() {
         problems.error(node.place, format!("the grants of {what}: {error}"), None);
     }

@@ -154,6 +154,7 @@ impl RunnerState {
         self.pay_cpu_debt().await;
         let timeout = Duration::from_millis(timeout_ms.into());
         let polled = self.session.poll(max_records, timeout, typed_bytes_max).await;
+        self.host.schemas.polled();
         self.turn.begin(polled.iter().flatten().map(InputBatch::len).sum());
         polled
     }

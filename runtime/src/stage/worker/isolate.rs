@@ -43,9 +43,13 @@ impl BatchProcessor {
             if let PluginError::State { reason } = error {
                 return Err(Halt::NoRoom(reason));
             }
-            if matches!(error, PluginError::NodeMemory { .. }) {
-                memory_waits += 1;
-                self.wait_for_memory(input.partition, plugin, &error, memory_waits).await?;
+            if matches!(error, PluginError::NodeMemory { .. } | PluginError::Registry { .. }) {
+                if matches!(error, PluginError::Registry { .. }) {
+                    self.wait_for_registry(input.partition, plugin, &error).await?;
+                } else {
+                    memory_waits += 1;
+                    self.wait_for_memory(input.partition, plugin, &error, memory_waits).await?;
+                }
                 self.shared.set_state(StageState::Running);
                 halving.again(range);
                 continue;

@@ -28,6 +28,8 @@ use crate::state::TimerClock;
 /// and starts again.
 const MEMORY_WAITS_MAX: u32 = 30;
 const MEMORY_WAIT: Duration = Duration::from_secs(1);
+/// The wait before the schema registry is asked again.
+const REGISTRY_WAIT: Duration = Duration::from_secs(1);
 /// The wait before a batch that crashed a plugin is tried again.
 const CRASH_BACKOFF: Duration = Duration::from_millis(100);
 
@@ -311,7 +313,7 @@ impl BatchProcessor {
 
     /// Maps one batch. Repeats this if the plugin asks for it, and after a crash that another attempt may avoid.
     pub(super) async fn transform(&mut self, input: &InputBatch) -> Result<(), Unmapped> {
-        let (mut retries, mut crashes, mut memory_waits) = (0, 0, 0);
+        let (mut retries, mut crashes, mut memory_waits, mut has_waited) = (0, 0, 0, false);
         loop {
             self.pay(input.partition).await.map_err(Unmapped::Halt)?;
             let chain = self.chains.of_mut(input.partition);
@@ -330,6 +332,10 @@ impl BatchProcessor {
                 PluginError::Retry(_) => return Err(Unmapped::Bad(plugin, error)),
                 // The next session opens the state again.
                 PluginError::State { reason } => Err(Halt::NoRoom(reason.clone())),
+                PluginError::Registry { .. } => {
+                    has_waited = true;
+                    self.wait_for_registry(input.partition, plugin, &error).await
+                }
                 PluginError::NodeMemory { .. } => {
                     memory_waits += 1;
                     self.wait_for_memory(input.partition, plugin, &error, memory_waits).await
@@ -348,7 +354,7 @@ impl BatchProcessor {
             };
             waited.map_err(Unmapped::Halt)?;
         }
-        if retries + crashes + memory_waits > 0 {
+        if has_waited || retries + crashes + memory_waits > 0 {
             self.shared.set_state(StageState::Running);
         }
         self.wait_for_state_room(input.partition).await.map_err(Unmapped::Halt)
@@ -392,7 +398,24 @@ impl BatchProcessor {
         }
         // Restarted before the wait, because other plugins may need the memory of this instance.
         self.restart_crashed(partition, index, error).await?;
-        self.wait(reason, MEMORY_WAIT).await?;
+        self.wait_and_follow(reason, MEMORY_WAIT).await
+    }
+
+    /// Waits because the schema registry does not answer. There is no limit: no record is to blame.
+    pub(super) async fn wait_for_registry(
+        &mut self,
+        partition: i32,
+        index: usize,
+        error: &PluginError,
+    ) -> Result<(), Halt> {
+        let reason = format!("plugin {}: {error}", self.chains.of(partition).plugin_name(index));
+        self.restart_crashed(partition, index, error).await?;
+        self.wait_and_follow(reason, REGISTRY_WAIT).await
+    }
+
+    /// Waits before another attempt, which uses the versions that were deployed meanwhile.
+    async fn wait_and_follow(&mut self, reason: String, time: Duration) -> Result<(), Halt> {
+        self.wait(reason, time).await?;
         if !self.shared.deployments.is_current(self.chains.generation()) {
             self.switch_deployment().await?;
         }

@@ -1,0 +1,158 @@
+//! The schemas that plugins read. The runtime knows no registry: the node passes a [`SchemaSource`].
+//!
+//! ```text
+//! plugin ──> plugin::schemas ──> Schemas ───────────> SchemaSource
+//!            grants, the misses   the node's cache     the node's registry, another one, or a test's
+//!            of one call
+//! ```
+
+mod cache;
+mod memory;
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+
+pub use self::memory::MemorySchemas;
+
+pub(crate) use self::cache::{Answer, Cache, Moment, Question};
+
+/// The longest wait for an answer of the registry.
+pub(crate) const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// The language of a schema.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum SchemaFormat {
+    #[default]
+    Avro,
+    Protobuf,
+    Json,
+}
+
+/// A registered schema.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Schema {
+    pub id: u32,
+    pub format: SchemaFormat,
+    pub text: String,
+    /// The names and texts of all schemas that it needs, also indirectly. Each comes after those that it refers to.
+    pub references: Vec<(String, String)>,
+}
+
+/// The way in which a record names its schema.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum SchemaKey {
+    Id(u32),
+    Guid([u8; 16]),
+}
+
+/// A version of a subject.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SubjectVersion {
+    pub number: u32,
+    pub id: u32,
+}
+
+/// The reason why a registry gives no answer. The same question may get one later.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Unavailable(pub String);
+
+/// An answer of a registry. Plugins wait for it on threads that have timers, but no sockets.
+pub type Asked<'a, T> = BoxFuture<'a, Result<T, Unavailable>>;
+
+/// A schema registry, as plugins read it.
+pub trait SchemaSource: Send + Sync {
+    /// Waits until the other functions know all that was registered before this call.
+    fn catch_up(&self) -> Asked<'_, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Returns a schema, also if its versions are soft-deleted.
+    fn schema(&self, key: SchemaKey) -> Asked<'_, Option<Schema>>;
+
+    /// Returns the version with this number, or the latest one. Deleted versions are left out.
+    fn version<'a>(&'a self, subject: &'a str, number: Option<u32>) -> Asked<'a, Option<SubjectVersion>>;
+
+    /// Returns the subjects that have a version with this id.
+    fn subjects(&self, id: u32, with_deleted: bool) -> Asked<'_, Vec<String>>;
+
+    /// Returns a number that changes with the registry's content. A source that can't tell returns a constant.
+    fn revision(&self) -> u64 {
+        0
+    }
+
+    /// True if the registry has access control, so that plugins may read only the subjects that they are granted.
+    fn is_restricted(&self) -> bool {
+        false
+    }
+}
+
+/// A source with its cache. Clones share both.
+#[derive(Clone)]
+pub(crate) struct Schemas {
+    pub(crate) source: Arc<dyn SchemaSource>,
+    pub(crate) cache: Arc<Cache>,
+}
+
+impl SchemaFormat {
+    pub const ALL: [Self; 3] = [Self::Avro, Self::Protobuf, Self::Json];
+
+    /// Returns its name in a pipeline's file.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Avro => "avro",
+            Self::Protobuf => "protobuf",
+            Self::Json => "json",
+        }
+    }
+}
+
+impl fmt::Display for SchemaKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Id(id) => write!(f, "id {id}"),
+            Self::Guid(guid) => {
+                let parts = [0..4, 4..6, 6..8, 8..10, 10..16].map(|part| hex::encode(&guid[part]));
+                write!(f, "GUID {}", parts.join("-"))
+            }
+        }
+    }
+}
+
+impl Schemas {
+    pub(crate) fn new(source: Arc<dyn SchemaSource>) -> Self {
+        Self { source, cache: Arc::default() }
+    }
+
+    /// Passes a question to the source.
+    pub(crate) async fn ask(&self, question: &Question) -> Result<Answer, Unavailable> {
+        Ok(match question {
+            Question::Schema(key) => {
+                self.source.schema(*key).await?.map_or(Answer::Nothing, |found| Answer::Schema(found.into()))
+            }
+            Question::Version(subject, number) => {
+                self.source.version(subject, *number).await?.map_or(Answer::Nothing, Answer::Version)
+            }
+            Question::Subjects { id, with_deleted } => {
+                Answer::Subjects(self.source.subjects(*id, *with_deleted).await?.into())
+            }
+        })
+    }
+}
+
+impl Default for Schemas {
+    /// Returns an empty registry.
+    fn default() -> Self {
+        Self::new(Arc::new(MemorySchemas::default()))
+    }
+}
+
+impl fmt::Debug for Schemas {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Schemas")
+    }
+}
