@@ -5,6 +5,7 @@ pub(crate) mod lines;
 pub(crate) mod password;
 pub(crate) mod pipeline_file;
 pub(crate) mod pipeline_files;
+pub(crate) mod schema_files;
 pub(crate) mod text;
 pub(crate) mod units;
 pub(crate) mod variables;

@@ -26,6 +26,7 @@ mod open_files;
 mod ports;
 mod registry;
 mod sampler;
+mod schema_sources;
 #[cfg(test)]
 mod tests;
 mod worker;
@@ -67,10 +68,12 @@ use self::config::NodeConfig;
 use self::hooks::NodeHooks;
 use self::metrics::{NodeMetrics, ProcessMetrics};
 use self::ports::{LocalPorts, NodeConnector, state_backend};
+use self::schema_sources::{Place, TopicSchemas};
 use crate::admin::{AdminListener, Host, OwnNames};
 
 pub use self::admin::{AdminParts, Owner};
 pub use self::exposure::{OpenListener, SECURITY_DIR};
+pub use self::schema_sources::RegistryAddress;
 pub use self::worker::{Worker, WorkerError, WorkerRequest};
 
 /// How long the answer to a change waits for the other brokers, which compile the plugins. Clients wait for this time
@@ -181,9 +184,12 @@ impl Node {
             RunningBroker::start(config, time, Hooks::of(hooks.clone()), &mut registry, listeners, &starting);
         let broker = Arc::new(broker.await?);
         let (backend, schemas) = (Arc::new(BrokerBackend(Arc::clone(&broker))), registry::open(&broker));
-        let environment = of_broker(environment, &broker);
         let connector = Arc::new(NodeConnector::new(Arc::clone(&broker), node_id, tasks.clone()));
         let (stop, stop_reading) = (CancellationToken::new(), CancellationToken::new());
+        let place = Place::Broker { has_authorizer: broker.has_authorizer() };
+        let subjects = Arc::new(TopicSchemas::new(&schemas, place, &tasks, &stop_reading));
+        let environment =
+            of_broker(environment, &broker).with_schemas(subjects.clone());
         let state = state_backend(&connector, Arc::clone(&state_stores), stop_reading.clone());
         // Its connections to other brokers last as long as the runtime, so a stop must not wait for their tasks.
         let untracked = Arc::new(NodeConnector::new(Arc::clone(&broker), node_id, TaskTracker::new()));
@@ -198,6 +204,7 @@ impl Node {
             documents: backend.clone(),
             topics: backend.clone(),
             peers: backend,
+            subjects,
             connector,
             runtime,
             flows,

@@ -18,7 +18,7 @@ use millstream_api::pipelines::ApplyRequest;
 use millstream_broker::config::{BrokerConfig, SecurityProtocol};
 use millstream_broker::run::Starting;
 use millstream_client::{ClusterChangelogs, Connector, SocketConnector};
-use millstream_pipelines::backend::Watch;
+use millstream_pipelines::backend::{Subjects, Watch};
 use millstream_pipelines::{
     Bindings, Dependencies, JoinError, Joining, KafkaBackend, NodeFlows, Pipelines, Plugins, Services,
 };
@@ -36,6 +36,7 @@ use self::ports::{AnyWorker, KafkaPorts};
 use crate::admin::{AdminListener, AdminParts, Host, Owner};
 use crate::config::NodeConfig;
 use crate::metrics::{self, NodeMetrics, ProcessMetrics};
+use crate::schema_sources::{HttpSchemas, Place, RegistryAddress, TopicSchemas};
 use crate::{NodeError, PEER_WAIT_MAX, open_files};
 
 /// The file in the data directory that has its id, and that a running worker locks.
@@ -59,6 +60,8 @@ pub enum WorkerError {
 /// The cluster that a worker joins, and the pipeline that it runs there.
 pub struct WorkerRequest {
     pub connector: SocketConnector,
+    /// None if the cluster's topic `_schemas` is to be read.
+    pub registry: Option<RegistryAddress>,
     pub file: ApplyRequest,
     /// True if the file may replace the one that other workers run.
     pub replaces: bool,
@@ -89,7 +92,7 @@ impl Worker {
     }
 
     async fn open(config: BrokerConfig, request: WorkerRequest) -> Result<Self, WorkerError> {
-        let WorkerRequest { connector, file, replaces, owner } = request;
+        let WorkerRequest { connector, registry: address, file, replaces, owner } = request;
         let (home_file, home) = lock_home(&config.data_dir)?;
         let (tasks, mut registry) = (TaskTracker::new(), metrics::registry());
         let mut admin = crate::serve_admin(&config, &mut registry, Starting::default(), &tasks).await?;
@@ -116,6 +119,12 @@ impl Worker {
         let (backend, has_to_apply) = KafkaBackend::join(joining).await?;
         let environment = environment.with_cluster_id(&backend.cluster_id());
         let (stop, stop_reading) = (CancellationToken::new(), CancellationToken::new());
+        let schemas = crate::registry::open_to_read(Arc::clone(&connector));
+        let subjects: Arc<dyn Subjects> = match address {
+            Some(address) => Arc::new(HttpSchemas::new(address)),
+            None => Arc::new(TopicSchemas::new(&schemas, Place::Worker, &tasks, &stop_reading)),
+        };
+        let environment = environment.with_schemas(Arc::clone(&subjects) as _);
         let state = StateBackend {
             changelogs: Arc::new(ClusterChangelogs::new(
                 Arc::clone(&connector),
@@ -141,6 +150,7 @@ impl Worker {
             documents: backend.clone(),
             topics: backend.clone(),
             peers: backend.clone(),
+            subjects,
             connector,
             runtime,
             flows,
@@ -155,7 +165,7 @@ impl Worker {
             tasks,
             stop,
         };
-        serve(&dependencies, &backend, bootstrap, metrics, &admin);
+        serve(&dependencies, &backend, bootstrap, metrics, schemas, &admin);
         let Dependencies { runtime, tasks, stop, .. } = dependencies;
         Ok(Self { has_to_apply, backend, runtime, admin, tasks, stop, stop_reading, _home: home_file })
     }
@@ -191,13 +201,13 @@ fn serve(
     backend: &Arc<KafkaBackend>,
     bootstrap: String,
     metrics: Arc<NodeMetrics>,
+    schemas: Arc<millstream_registry::Registry>,
     admin: &AdminListener,
 ) {
     let services = Services::new(dependencies);
     backend.answer_with(&services.queries);
     services.remove_unused();
     let connector = Arc::clone(&dependencies.connector);
-    let schemas = crate::registry::open_to_read(Arc::clone(&connector));
     let host = Host::Worker { backend: Arc::clone(backend), bootstrap, connector };
     admin.serve_node(AdminParts::new(host, &services, metrics, schemas));
     services.spawn_tasks(dependencies, None);

@@ -38,7 +38,7 @@ pub struct Schema {
     pub id: u32,
     pub format: SchemaFormat,
     pub text: String,
-    /// The names and texts of all schemas that it needs, also indirectly. Each comes after those that it refers to.
+    /// The names and texts of all schemas that it needs, also indirectly.
     pub references: Vec<(String, String)>,
 }
 

@@ -4,3 +4,4 @@
 - {function: secrets.get, error: unavailable, why: a granted secret has to be there when the pipeline is applied}
 - {function: directories.append, error: full, why: a case can't fill the disk}
 - {function: directories.append, error: unavailable, why: only a failing disk makes it}
+- {function: schemas.contains, error: not-granted, why: only a registry with access control refuses a subject}

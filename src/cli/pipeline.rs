@@ -119,6 +119,7 @@ fn apply_file(
     let done = [
         (&outcome.created_topics, "created topics"),
         (&outcome.updated_topics, "updated topics"),
+        (&outcome.registered_schemas, "registered schemas"),
         (&stages.started, "started"),
         (&stages.restarted, "restarted"),
         (&stages.swapped, "swapped"),

@@ -13,6 +13,7 @@ mod outline;
 mod play;
 mod prepare;
 mod records;
+mod schemas;
 mod update;
 mod yaml;
 

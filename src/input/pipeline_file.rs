@@ -7,6 +7,7 @@ use millstream_api::error::{FileProblem, Severity};
 use millstream_pipelines::to_api;
 use millstream_runtime::pipeline::{PipelineSpec, Place, Problem, parse, refuse_passwords};
 
+use crate::input::schema_files::with_schema_files;
 use crate::input::text::read_text;
 use crate::input::variables::{Expanded, Rewritten, VariableArgs, expand};
 use crate::terminal::failure::Failure;
@@ -15,7 +16,7 @@ use crate::terminal::failure::Failure;
 pub(crate) struct PipelineFile {
     /// The path, as messages show it.
     pub(crate) name: String,
-    /// The text with the values of its variables. A node gets this.
+    /// The text with the values of its variables, and the content of its schema files. A node gets this.
     pub(crate) text: String,
     pub(crate) spec: PipelineSpec,
     /// The directory to which the paths of plugins are relative.
@@ -23,7 +24,8 @@ pub(crate) struct PipelineFile {
     pub(crate) warnings: Vec<FileProblem>,
     /// The variables that the file declares or uses.
     pub(crate) variables: BTreeSet<String>,
-    rewritten: Rewritten,
+    /// The steps from the file to `text`: variables, then schema files.
+    rewritten: [Rewritten; 2],
 }
 
 impl PipelineFile {
@@ -46,26 +48,27 @@ impl PipelineFile {
             |problems: Vec<Problem>| Failure::Problems(problems.iter().map(ToString::to_string).collect());
         let Expanded { rewritten, names, warnings } =
             expand(&name, text, variables, |lines| is_refused(text, &dir, lines)).map_err(failure)?;
-        let text = rewritten.text.clone();
-        let spec =
-            refuse_passwords(&name, &text).and_then(|()| parse(&name, &text)).map_err(|mut problems| {
-                problems
-                    .iter_mut()
-                    .for_each(|problem| problem.place = rewritten.original_place(problem.place));
-                failure(problems)
-            })?;
+        let located = |steps: &[Rewritten], mut problems: Vec<Problem>| {
+            problems.iter_mut().for_each(|problem| problem.place = place_before(steps, problem.place));
+            failure(problems)
+        };
+        let whole = with_schema_files(&name, &rewritten.text, &dir)
+            .map_err(|problems| located(std::slice::from_ref(&rewritten), problems))?;
+        let (text, rewritten) = (whole.text.clone(), [rewritten, whole]);
+        let spec = refuse_passwords(&name, &text).and_then(|()| parse(&name, &text));
+        let spec = spec.map_err(|problems| located(&rewritten, problems))?;
         Ok(Self { name, text, spec, dir, warnings: to_api::problems(warnings), variables: names, rewritten })
     }
 
     /// Returns the place in the file that a place in `text` comes from.
     pub(crate) fn original_place(&self, place: Place) -> Place {
-        self.rewritten.original_place(place)
+        place_before(&self.rewritten, place)
     }
 
     /// Gives problems that were found in `text` their line and column in the file.
     pub(crate) fn locate(&self, problems: &mut [FileProblem]) {
         for problem in problems.iter_mut().filter(|problem| problem.file == self.name) {
-            let place = self.rewritten.original_place(Place { line: problem.line, column: problem.column });
+            let place = self.original_place(Place { line: problem.line, column: problem.column });
             (problem.line, problem.column) = (place.line, place.column);
         }
     }
@@ -76,11 +79,16 @@ impl PipelineFile {
         let moved = |problem: &str| {
             let mut parts = problem.strip_prefix(&self.name)?.strip_prefix(':')?.splitn(3, ':');
             let place = Place { line: parts.next()?.parse().ok()?, column: parts.next()?.parse().ok()? };
-            let Place { line, column } = self.rewritten.original_place(place);
+            let Place { line, column } = self.original_place(place);
             Some(format!("{}:{line}:{column}:{}", self.name, parts.next()?))
         };
         Failure::Problems(problems.into_iter().map(|problem| moved(&problem).unwrap_or(problem)).collect())
     }
+}
+
+/// Returns the place that a place in the result of these steps has had before them.
+fn place_before(steps: &[Rewritten], place: Place) -> Place {
+    steps.iter().rfold(place, |place, step| step.original_place(place))
 }
 
 /// Adds a warning to the first file for each value of `--set` that no file uses. Its name may be misspelt.

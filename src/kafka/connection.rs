@@ -5,12 +5,13 @@
 //!
 //! Some requests do not go through librdkafka, because its binding for Rust lacks them. `requests` sends them with
 //! Millstream's own client and the same settings, for which `tls` reads the certificates.
-//! `worker` connects the stages of `millstream run` in the same way, and `oauth` gets their tokens.
+//! `worker` connects the stages of `millstream run` in the same way, `oauth` gets their tokens, and `registry` finds their schemas.
 
 mod file;
 mod first_contact;
 mod java;
 mod oauth;
+mod registry;
 mod requests;
 mod settings;
 mod tls;

@@ -62,6 +62,9 @@ pub struct ApplyOutcome {
     /// The existing topics that `update_topics` has changed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub updated_topics: Vec<String>,
+    /// The subjects that have got a new version or another compatibility level.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub registered_schemas: Vec<String>,
     /// The version of the stored pipeline. It stays the same if the same file is applied again.
     pub pipeline_version: u64,
     #[serde(flatten)]

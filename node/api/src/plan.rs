@@ -61,6 +61,8 @@ pub struct PipelinePlan {
     pub stores_file: bool,
     /// The topics that are created or changed.
     pub topics: Vec<NamedPlan>,
+    /// The subjects that get a new `version`, or another `compatibility`.
+    pub schemas: Vec<NamedPlan>,
     /// The plugins that are added, get another version, or are removed.
     pub plugins: Vec<NamedPlan>,
     pub parts: Vec<PartPlan>,
@@ -88,7 +90,7 @@ pub enum PlanAction {
     Change,
 }
 
-/// The change of a topic or of a plugin.
+/// The change of a topic, a subject or a plugin.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct NamedPlan {

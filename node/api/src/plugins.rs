@@ -229,4 +229,7 @@ pub struct Grants {
     /// Hosts and ports to which the plugin may connect, such as `tcp://db:5432`, or `tls://db:5432` to demand TLS.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tcp: Vec<String>,
+    /// Subjects of the schema registry that the plugin may read: `NAME` or `PREFIX*`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub subjects: BTreeSet<String>,
 }

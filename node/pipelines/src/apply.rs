@@ -132,14 +132,8 @@ impl Applier {
         applying: OwnedMutexGuard<()>,
         checked: Checked,
     ) -> Result<ApplyOutcome, PipelineError> {
-        let Checked {
-            validated: Validated { problems, pipeline, .. },
-            document,
-            basis,
-            uploaded,
-            topics,
-            is_stored,
-        } = checked;
+        let Checked { validated, document, basis, uploaded, topics, schemas, is_stored } = checked;
+        let Validated { problems, pipeline, .. } = validated;
         let (Some(pipeline), Some(document)) = (pipeline, document) else {
             return Err(PipelineError::Problems(problems));
         };
@@ -150,6 +144,8 @@ impl Applier {
                 state.stage_topics.key_moves.keep_keys_with_state(&spec).await?;
             }
             state.stage_topics.repartition.check_removed_by(&pipeline).await?;
+            let registered = schemas.register(&*state.checker.subjects).await;
+            let registered_schemas = registered.map_err(|problem| PipelineError::Problems(vec![problem]))?;
             let (snapshot, mut updated_topics) = (state.documents.snapshot(), Vec::new());
             for topic in topics.updates() {
                 topic.update(&snapshot, &*state.topics).await?;
@@ -184,6 +180,7 @@ impl Applier {
                 pipeline,
                 created_topics,
                 updated_topics,
+                registered_schemas,
                 pipeline_version: version,
                 stages,
                 elsewhere,

@@ -9,6 +9,7 @@ pub(crate) mod level;
 pub(crate) mod losses;
 mod new_grants;
 pub(crate) mod new_topics;
+mod schemas;
 pub(crate) mod topic_updates;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +28,7 @@ use millstream_runtime::pipeline::{
 use millstream_runtime::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
-use crate::backend::{Documents, Peers, Topics};
+use crate::backend::{Documents, Peers, Subjects, Topics};
 use crate::check::aggregates::check_changed_aggregates;
 use crate::check::diagnostics::Diagnostics;
 use crate::check::duplicates::check_duplicates;
@@ -37,6 +38,7 @@ use crate::check::losses::Losses;
 use crate::check::new_topics::end_other_versions;
 use crate::check::topic_updates::{TopicDifference, differences};
 use crate::check_queue::{CheckError, Checks};
+use crate::declared_schemas::DeclaredSchemas;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
 use crate::stage_topics::StageTopics;
@@ -51,6 +53,7 @@ pub(crate) struct Checker {
     documents: Arc<dyn Documents>,
     topics: Arc<dyn Topics>,
     peers: Arc<dyn Peers>,
+    pub(crate) subjects: Arc<dyn Subjects>,
     connector: Arc<dyn Connector>,
     runtime: Arc<Runtime>,
     engine: Arc<PluginEngine>,
@@ -73,6 +76,7 @@ impl Checker {
             documents: Arc::clone(&dependencies.documents),
             topics: Arc::clone(&dependencies.topics),
             peers: Arc::clone(&dependencies.peers),
+            subjects: Arc::clone(&dependencies.subjects),
             connector: Arc::clone(&dependencies.connector),
             runtime: Arc::clone(&dependencies.runtime),
             engine: Arc::clone(&dependencies.engine),
@@ -93,6 +97,7 @@ impl Checker {
         options: FileOptions,
     ) -> Result<Checked, CheckError> {
         let (updated, file) = (self.topics.update_for(&request).await, request.file.clone());
+        let preview = options.preview.clone();
         let mut checked = self.checked(Wanted::File(request), options).await?;
         let problems = match (updated, checked.document.as_ref().map(PipelineDocument::spec)) {
             (Err(error), _) => {
@@ -101,7 +106,11 @@ impl Checker {
                 vec![Problem { severity: Severity::Error, file, place: Place::default(), message, remedy }]
             }
             (Ok(()), Some(Ok(spec))) => {
-                self.topics.check_pipeline(&spec, checked.validated.pipeline.as_ref()).await
+                let earlier = preview.as_ref().map_or(&[][..], |preview| &preview.earlier);
+                let (schemas, mut problems) = DeclaredSchemas::check(&*self.subjects, &spec, earlier).await;
+                checked.schemas = schemas;
+                problems.extend(self.topics.check_pipeline(&spec, checked.validated.pipeline.as_ref()).await);
+                problems
             }
             (Ok(()), _) => Vec::new(),
         };
@@ -208,13 +217,15 @@ impl Checker {
         if matches!(missing, MissingTopics::Refused) {
             add_problems(&mut validated, millstream_runtime::pipeline::unknown_tables(&spec));
         }
+        kept.extend(schemas::check_level(&*self.peers, &spec, &document, validated.pipeline.as_ref()));
         add_problems(&mut validated, [check_level_3(&*self.peers, &spec), kept].concat());
         if validated.pipeline.is_some() {
             let problems =
                 check_changed_aggregates(&self.documents.snapshot(), &self.runtime, &spec, &document);
             add_problems(&mut validated, problems);
         }
-        Checked { validated, document: Some(document), basis, uploaded, topics, is_stored }
+        let schemas = DeclaredSchemas::default();
+        Checked { validated, document: Some(document), basis, uploaded, topics, schemas, is_stored }
     }
 
     /// Checks the parts of a pipeline against its topics, its plugins and the other pipelines.
@@ -350,6 +361,8 @@ pub(crate) struct Checked {
     /// copies without a signature.
     pub(crate) uploaded: BTreeSet<String>,
     pub(crate) topics: TopicFindings,
+    /// Empty for a pipeline that was applied before.
+    pub(crate) schemas: DeclaredSchemas,
     /// True if the document that is replaced has the same text and the same plugins.
     pub(crate) is_stored: bool,
 }
@@ -374,6 +387,7 @@ impl Checked {
             basis: Basis { replaces: 0, newest: None },
             uploaded: BTreeSet::new(),
             topics: TopicFindings::default(),
+            schemas: DeclaredSchemas::default(),
             is_stored: false,
         }
     }

@@ -12,7 +12,7 @@ use millstream_runtime::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::backend::{Documents, Peers, Topics};
+use crate::backend::{Documents, Peers, Subjects, Topics};
 use crate::bindings::Bindings;
 use crate::flows::NodeFlows;
 use crate::plugins::Plugins;
@@ -23,6 +23,8 @@ pub struct Dependencies {
     pub documents: Arc<dyn Documents>,
     pub topics: Arc<dyn Topics>,
     pub peers: Arc<dyn Peers>,
+    /// The schema registry. The plugins of `environment` read the same one.
+    pub subjects: Arc<dyn Subjects>,
     /// Connects Kafka clients to the brokers.
     pub connector: Arc<dyn Connector>,
     pub runtime: Arc<Runtime>,

@@ -1,6 +1,6 @@
 //! The life of pipelines: they are checked, stored, run, paused, reset and deployed here.
 //!
-//! This crate does not depend on the broker. It reaches its cluster through the three traits of [`backend`], and
+//! This crate does not depend on the broker. It reaches its cluster through the traits of [`backend`], and
 //! through a Kafka client. A pipeline is a document in the cluster, and its plugins are files named by their hash. The
 //! documents decide what runs, also after a restart.
 //!
@@ -9,6 +9,7 @@
 //! deployments       versions of plugins: deploy, canary, roll back, approve
 //! pipelines         the front for apply, pauses, reset and flush
 //!   check           checks a file and compiles its plugins
+//!   declared_schemas  compares the schemas of a file with the registry, and registers them
 //!   plan            says what applying a checked file would change
 //!   trial           passes given records through a stage of a checked file
 //!   stage_topics    changelogs, repartition topics and views
@@ -36,6 +37,7 @@ mod client_ids;
 mod cluster_queries;
 pub mod config_schema;
 pub mod dead_letters;
+mod declared_schemas;
 mod dependencies;
 mod deployments;
 mod error;
@@ -82,6 +84,7 @@ pub use self::cluster_queries::{
     BrokerQuery, ClusterQueries, ClusterTap, LogsQuery, StateEntries, StateScan, StoreId, StoredEntry,
     TapUpdate,
 };
+pub use self::declared_schemas::{DeclaredSchemas, parsed_format};
 pub use self::dependencies::Dependencies;
 pub use self::deployments::Deployments;
 pub use self::deployments::deploy::Deployment;

@@ -129,6 +129,7 @@ impl Planner {
             action: PlanAction::Change,
             changes: values::of_topic(topic),
         }));
+        plan.schemas = checked.schemas.plan();
         plan.plugins = comparison.plugins();
         plan.parts = comparison.parts(&self.runtime, &self.queries.stages_everywhere().await);
         plan.drift = comparison.drift(topics, plan);
@@ -137,8 +138,10 @@ impl Planner {
                 format!("the plan lacks offsets, because they can't be read: {}", error.to_port_error());
             problems.push(problem_of(name, Severity::Warning, message, Some("try again".to_owned())));
         }
-        let is_unchanged =
-            plan.topics.is_empty() && plan.plugins.is_empty() && !plan.parts.iter().any(is_change);
+        let is_unchanged = plan.topics.is_empty()
+            && plan.schemas.is_empty()
+            && plan.plugins.is_empty()
+            && !plan.parts.iter().any(is_change);
         plan.action = match comparison.before {
             None => PlanAction::Create,
             Some(_) if is_unchanged => PlanAction::Unchanged,

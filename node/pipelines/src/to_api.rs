@@ -41,10 +41,10 @@ pub(crate) fn stage_changes(applied: Applied) -> StageChanges {
     StageChanges { started, restarted, swapped, unchanged, paused, removed }
 }
 
-pub fn grants(Grants { secrets, files, read, write, http, tcp }: Grants) -> plugins::Grants {
+pub fn grants(Grants { secrets, files, read, write, http, tcp, subjects }: Grants) -> plugins::Grants {
     let http = http.iter().map(ToString::to_string).collect();
     let tcp = tcp.iter().map(ToString::to_string).collect();
-    plugins::Grants { secrets, files, read, write, http, tcp }
+    plugins::Grants { secrets, files, read, write, http, tcp, subjects }
 }
 
 pub(crate) fn log_line(LogLine { seq, time_ms, level, origin, text }: LogLine) -> logs::LogLine {

@@ -11,7 +11,7 @@ use millstream_api::pipelines::ApplyRequest;
 use millstream_api::trial::{TrialOutcome, TrialRequest, TrialResult};
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::environment::Environment;
-use millstream_runtime::pipeline::Pipeline;
+use millstream_runtime::pipeline::{Pipeline, Validated};
 use millstream_runtime::stage::{REPARTITION_PREFIX, StageSpec};
 use millstream_runtime::trial::{NotPassed, StageTrial, TrialBatch, TrialOutput};
 use tokio::time::{Instant, timeout_at};
@@ -48,15 +48,17 @@ pub(crate) async fn try_stage(
     }
     let preview = Some(Arc::new(Preview { components: BTreeMap::new(), earlier: Vec::new() }));
     let options = FileOptions { update_topics: false, preview };
-    let checked = checker.checked_file(ApplyRequest { file, text, plugins }, options).await?.validated;
-    let Some(pipeline) = checked.pipeline else { return Err(PipelineError::Problems(checked.problems)) };
+    let checked = checker.checked_file(ApplyRequest { file, text, plugins }, options).await?;
+    let Validated { pipeline, problems, .. } = checked.validated;
+    let Some(pipeline) = pipeline else { return Err(PipelineError::Problems(problems)) };
     let passage = Passage::of(pipeline, &stage, skip_plugins).map_err(PipelineError::Trial)?;
     let batch = |(at, record)| {
         let batch = records::batch_of(record, &passage.stages[0], clock.wall_ms());
         batch.map_err(|why| PipelineError::Trial(format!("record {at}: {why}")))
     };
     let batches = (1_usize..).zip(records).map(batch).collect::<Result<Vec<_>, _>>()?;
-    let (environment, clock) = (environment.clone(), Arc::clone(clock));
+    let schemas = checked.schemas.over(Arc::clone(&checker.subjects) as _);
+    let (environment, clock) = (environment.clone().with_schemas(schemas), Arc::clone(clock));
     let run = move |stop: &CancellationToken| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
         let trial = stop.run_until_cancelled(passage.run(batches, &environment, &clock));

@@ -49,6 +49,25 @@ pub(super) fn used_by(spec: &PipelineSpec, exists: impl Fn(&str) -> bool) -> Vec
     needed
 }
 
+/// Returns the permissions for the schemas that a file declares.
+pub(super) fn subjects_declared_by(spec: &PipelineSpec) -> Vec<(Operation, Resource<'_>)> {
+    let mut needed = Vec::new();
+    for schema in &spec.schemas {
+        let subject = Resource::Subject(&schema.subject);
+        needed.extend([(Operation::Read, subject), (Operation::Write, subject)]);
+        needed.extend(schema.compatibility.as_ref().map(|_| (Operation::AlterConfigs, subject)));
+        needed.extend(schema.references.iter().map(|to| (Operation::Read, Resource::Subject(&to.subject))));
+    }
+    needed
+}
+
+/// Returns the subjects that the built-in plugins of a pipeline read without a grant.
+pub(super) fn subjects_read_by(spec: &PipelineSpec) -> impl Iterator<Item = String> {
+    spec.stages
+        .iter()
+        .flat_map(move |part| part.plugins.iter().flat_map(move |used| spec.subjects_of(part, used)))
+}
+
 /// Returns the topics that a part of a pipeline writes to.
 fn written(stage: &StageDefinition) -> impl Iterator<Item = &str> {
     // The definition of a view names its source on both sides, but a view writes nothing.

@@ -1,4 +1,4 @@
-//! Checks whether a client may give a pipeline what it uses: topics and groups, secrets, files and hosts, and the state
+//! Checks whether a client may give a pipeline what it uses: topics and groups, subjects, secrets, files and hosts, and the state
 //! of earlier stages. A client with ALTER on the cluster needs only the permissions on topics and groups.
 
 use millstream_api::pipelines::ApplyRequest;
@@ -11,7 +11,7 @@ use millstream_runtime::pipeline::PipelineSpec;
 use super::Refused;
 use super::gate::Caller;
 use super::parts::AdminParts;
-use super::pipeline_access::used_by;
+use super::pipeline_access::{subjects_declared_by, subjects_read_by, used_by};
 
 /// Returns the refusal if the client may not have a file checked. The check starts the plugins with their grants, and
 /// its problems tell about topics.
@@ -48,6 +48,8 @@ pub(super) fn permit_file(node: &AdminParts, caller: &Caller, spec: &PipelineSpe
         needed.extend(inlines_of(spec));
     }
     caller.require_named(broker, &needed)?;
+    caller.require_named(broker, &subjects_declared_by(spec))?;
+    permit_subjects(node, caller, subjects_read_by(spec))?;
     let mut grants = spec.plugins.iter().map(|plugin| &plugin.grants);
     grants.try_for_each(|grants| permit_grants(node, caller, grants))?;
 
@@ -72,6 +74,9 @@ pub(super) fn permit_topics(node: &AdminParts, caller: &Caller, pipeline: &str) 
         needed.extend(inlines_of(spec));
         needed.extend(former.iter().map(|topic| (Operation::Read, Resource::Topic(topic))));
     }
+    caller.require(broker, &needed)?;
+    let subjects: Vec<String> = subjects_read_by(spec).collect();
+    let needed: Vec<_> = subjects.iter().map(|name| (Operation::Read, Resource::Subject(name))).collect();
     caller.require(broker, &needed)
 }
 
@@ -95,6 +100,27 @@ pub(super) fn permit_grants(node: &AdminParts, caller: &Caller, grants: &Grants)
             needed.push((Operation::Write, Resource::File(name)));
         }
     }
+    caller.require_named(&node.broker, &needed)?;
+    permit_subjects(node, caller, grants.subjects.iter().cloned())
+}
+
+/// Returns the refusal if the client may not read these subjects. A name that ends with `*` also needs each subject with
+/// that beginning that an entry names.
+fn permit_subjects(
+    node: &AdminParts,
+    caller: &Caller,
+    granted: impl Iterator<Item = String>,
+) -> Result<(), Refused> {
+    let filter = AclFilter { resource_type: Some(ResourceType::Subject), ..AclFilter::EVERYTHING };
+    let mut names = Vec::new();
+    for name in granted {
+        if let Some((prefix, broker)) = name.strip_suffix('*').zip(node.broker.own()) {
+            let named = broker.acls(&filter).into_iter().map(|acl| acl.pattern.name);
+            names.extend(named.filter(|named| named.starts_with(prefix)));
+        }
+        names.push(name);
+    }
+    let needed: Vec<_> = names.iter().map(|name| (Operation::Read, Resource::Subject(name))).collect();
     caller.require_named(&node.broker, &needed)
 }
 

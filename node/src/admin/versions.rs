@@ -174,14 +174,14 @@ fn listed_version(version: Version) -> plugins::Version {
 }
 
 fn parse_grants(grants: plugins::Grants) -> Result<Grants, Refused> {
-    let plugins::Grants { secrets, files, read, write, http, tcp } = grants;
+    let plugins::Grants { secrets, files, read, write, http, tcp, subjects } = grants;
     let http = http.iter().map(|host| host.parse::<HostGrant>()).collect::<Result<_, _>>();
     let http =
         http.map_err(|error| refused(StatusCode::UNPROCESSABLE_ENTITY, format!("grants.http: {error}")))?;
     let tcp = tcp.iter().map(|host| host.parse::<TcpGrant>()).collect::<Result<_, _>>();
     let tcp =
         tcp.map_err(|error| refused(StatusCode::UNPROCESSABLE_ENTITY, format!("grants.tcp: {error}")))?;
-    Ok(Grants { secrets, files, read, write, http, tcp })
+    Ok(Grants { secrets, files, read, write, http, tcp, subjects })
 }
 
 fn names(named: Named) -> Result<(String, String), Refused> {

@@ -13,18 +13,12 @@ pub struct MemorySchemas {
     /// The versions of each subject, oldest first.
     subjects: BTreeMap<String, Vec<SubjectVersion>>,
     below: Option<Arc<dyn SchemaSource>>,
-    is_restricted: bool,
 }
 
 impl MemorySchemas {
     /// Returns a registry that has all that `below` has.
     pub fn over(below: Arc<dyn SchemaSource>) -> Self {
-        Self { is_restricted: below.is_restricted(), below: Some(below), ..Self::default() }
-    }
-
-    /// Lets plugins read only the subjects that they are granted.
-    pub fn restrict(&mut self) {
-        self.is_restricted = true;
+        Self { below: Some(below), ..Self::default() }
     }
 
     /// Makes a schema the latest version of a subject.
@@ -32,6 +26,11 @@ impl MemorySchemas {
         self.subjects.entry(subject.to_owned()).or_default().push(SubjectVersion { number, id: schema.id });
         self.guids.extend(guid.map(|guid| (guid, schema.id)));
         self.schemas.insert(schema.id, schema);
+    }
+
+    /// Returns the schemas that were added.
+    pub fn all(&self) -> impl Iterator<Item = &Schema> {
+        self.schemas.values()
     }
 
     /// Returns a schema that was added.
@@ -84,6 +83,6 @@ impl SchemaSource for MemorySchemas {
     }
 
     fn is_restricted(&self) -> bool {
-        self.is_restricted
+        self.below.as_ref().is_some_and(|below| below.is_restricted())
     }
 }

@@ -59,7 +59,7 @@ pub struct Schema {
     pub format: Format,
     /// The schema itself.
     pub text: String,
-    /// The names and texts of all schemas that it needs, also indirectly. Each comes after those that it refers to.
+    /// The names and texts of all schemas that it needs, also indirectly.
     pub references: Vec<(String, String)>,
 }
 

@@ -55,6 +55,10 @@ pub(crate) struct PluginApproveArgs {
     /// Grant TCP connections to a host and port. `tls://HOST:PORT` demands TLS; may be repeated
     #[arg(long, value_name = "HOST:PORT")]
     tcp: Vec<TcpGrant>,
+
+    /// Grant to read a subject of the schema registry, or all that begin with PREFIX*; may be repeated
+    #[arg(long = "subject", value_name = "NAME")]
+    subjects: Vec<String>,
 }
 
 fn file(text: &str) -> Result<(String, String), &'static str> {
@@ -66,6 +70,7 @@ fn file(text: &str) -> Result<(String, String), &'static str> {
 
 pub(super) fn approve(args: &PluginApproveArgs, output: &mut Output) -> Result<(), Failure> {
     let grants = Grants {
+        subjects: args.subjects.iter().cloned().collect(),
         secrets: args.secrets.iter().cloned().collect(),
         files: args.files.iter().cloned().collect(),
         read: args.read.iter().cloned().collect(),

@@ -7,6 +7,7 @@ mod checks;
 pub(in crate::cli) mod grants;
 pub(in crate::cli) mod records;
 mod runs;
+pub(in crate::cli) mod schemas;
 pub(in crate::cli) mod state;
 mod transforms;
 

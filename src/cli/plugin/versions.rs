@@ -270,13 +270,14 @@ pub(super) fn report(
 }
 
 /// Returns the grants as texts, such as "secret token".
-fn grant_texts(Grants { secrets, files, read, write, http, tcp }: &Grants) -> Vec<String> {
+fn grant_texts(Grants { secrets, files, read, write, http, tcp, subjects }: &Grants) -> Vec<String> {
     let secrets = secrets.iter().map(|name| format!("secret {name}"));
     let files = files.iter().map(|(name, path)| format!("file {name}={path}"));
     let read = read.iter().map(|(name, path)| format!("read {name}={path}"));
     let write = write.iter().map(|(name, path)| format!("write {name}={path}"));
+    let subjects = subjects.iter().map(|name| format!("subject {name}"));
     let http = http.iter().chain(tcp).map(|host| format!("host {host}"));
-    secrets.chain(files).chain(read).chain(write).chain(http).collect()
+    secrets.chain(files).chain(read).chain(write).chain(http).chain(subjects).collect()
 }
 
 fn short(sha256: &str) -> String {

@@ -33,6 +33,10 @@ pub(super) struct WorkerArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "listen")]
     client_config: Option<PathBuf>,
 
+    /// The schema registry of that cluster [default: schema.registry.url of --client-config, or else the topic _schemas]
+    #[arg(long, value_name = "URL")]
+    registry: Option<String>,
+
     /// If the workers of this pipeline run another file, make all of them run this one
     #[arg(long)]
     replace: bool,
@@ -49,6 +53,9 @@ impl WorkerArgs {
             (true, file, None) => return Ok(file),
             (true, ..) => "a worker runs one pipeline: start `millstream run --bootstrap` for each file",
             (false, ..) if self.replace => "--replace concerns the workers on a cluster: add --bootstrap",
+            (false, ..) if self.registry.is_some() => {
+                "--registry names the registry of a cluster: add --bootstrap"
+            }
             (false, ..) => return Ok(None),
         };
         Err(Failure::Usage(why.to_owned()))
@@ -67,12 +74,21 @@ pub(super) fn start(
     flags.extend(settings.keys.iter().map(|(key, value)| (*key, value.as_str())));
     let config = BrokerConfig::from_flags(&flags).map_err(|error| Failure::Usage(chain(&error)))?;
     let request = request_of(file)?;
-    let connected =
-        connect_worker(args.bootstrap.as_deref(), args.client_config.as_deref(), TaskTracker::new());
-    let connector = runtime.block_on(connected)?;
+    let connected = connect_worker(
+        args.bootstrap.as_deref(),
+        args.client_config.as_deref(),
+        args.registry.as_deref(),
+        TaskTracker::new(),
+    );
+    let (connector, registry) = runtime.block_on(connected)?;
     let owner = settings.owner.clone();
-    let request =
-        WorkerRequest { connector: connector.clone(), file: request, replaces: args.replace, owner };
+    let request = WorkerRequest {
+        connector: connector.clone(),
+        registry,
+        file: request,
+        replaces: args.replace,
+        owner,
+    };
     let worker = runtime.block_on(Worker::start(config, request)).map_err(|error| match error {
         WorkerError::Join(JoinError::Problems(problems)) => file.located(Failure::Problems(problems)),
         WorkerError::AdminLogin => Failure::Usage(error.to_string()),

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::records::{Record, Time};
 use crate::cli::plugin::test::parse_cases;
+use crate::cli::plugin::test::schemas::CaseSchema;
 use crate::cli::plugin::test::state::Stores;
 
 /// The wall clock at the beginning of a case: 2035-01-01T00:00:00Z. It is fixed, so that outputs are the same each day, and
@@ -27,6 +28,8 @@ pub(super) struct Step {
     pub(super) set: BTreeMap<String, String>,
     pub(super) secrets: BTreeMap<String, String>,
     pub(super) partitions: BTreeMap<String, i32>,
+    /// Versions that the registry has before the pipeline is applied.
+    pub(super) schemas: Vec<CaseSchema>,
     now: Option<Time>,
     after: Option<Wait>,
     after_ms: Option<Wait>,
@@ -120,10 +123,11 @@ impl Step {
         if self.now_ms() < 0 {
             return Err("`now` is before 1970".to_owned());
         }
-        for Self { set, secrets, partitions, now, then, .. } in &self.then {
-            if set.len() + secrets.len() + partitions.len() + then.len() > 0 || now.is_some() {
+        for Self { set, secrets, partitions, schemas, now, then, .. } in &self.then {
+            if set.len() + secrets.len() + partitions.len() + schemas.len() + then.len() > 0 || now.is_some()
+            {
                 return Err(
-                    "`set`, `secrets`, `partitions`, `now` and `then` belong to the case, not to a step"
+                    "`set`, `secrets`, `partitions`, `schemas`, `now` and `then` belong to the case, not to a step"
                         .to_owned(),
                 );
             }

@@ -13,6 +13,7 @@ use super::compare::{describe, pair};
 use super::files::CaseFile;
 use super::prepare::{Prepared, Preparer, check_name};
 use super::records::{Binary, Record, Time};
+use super::schemas::CaseSchemas;
 use super::yaml;
 use crate::cli::plugin::test::records::bytes;
 use crate::cli::plugin::test::state::compare_stores;
@@ -127,6 +128,7 @@ struct Player<'a> {
     file: &'a CaseFile,
     case: &'a Case,
     prepared: &'a Prepared,
+    schemas: CaseSchemas,
     lockstep: Lockstep,
     /// The offsets up to which each topic was compared.
     compared: BTreeMap<&'a str, Vec<i64>>,
@@ -138,10 +140,12 @@ struct Player<'a> {
 impl<'a> Player<'a> {
     async fn play(file: &'a CaseFile, case: &'a Case, prepared: &'a Prepared) -> Result<Outcome, String> {
         let Prepared { spec, pipeline, grants, .. } = prepared;
-        let started = Lockstep::start(spec, pipeline, grants.environment(), case.now_ms()).await;
+        let schemas = CaseSchemas::new(case, &prepared.file).await?;
+        let environment = grants.environment().with_schemas(schemas.source());
+        let started = Lockstep::start(spec, pipeline, environment, case.now_ms()).await;
         let lockstep = started.map_err(|error| format!("can't start the pipeline: {error}"))?;
         let (compared, stopped, outcome) = Default::default();
-        let mut player = Self { file, case, prepared, lockstep, compared, stopped, outcome };
+        let mut player = Self { file, case, prepared, schemas, lockstep, compared, stopped, outcome };
         for (at, step) in case.steps().enumerate() {
             let before = player.outcome.problems.len();
             let played = player.step(at, step).await;
@@ -235,16 +239,17 @@ impl<'a> Player<'a> {
             let mut records = Vec::new();
             for record in written {
                 let common = record.to_input(timestamp);
+                let mut add = |mut input: TrialRecord| {
+                    let encoded = self.schemas.encode(&self.prepared.spec, topic, record, &mut input);
+                    encoded.map(|()| records.push((record.partition, input)))
+                };
                 let Some(file) = &record.file else {
-                    records.push((record.partition, common));
+                    add(common)?;
                     continue;
                 };
                 for line in records_of_file(&self.file.named(file)).map_err(|failure| failure.to_string())? {
                     let headers = [common.headers.clone(), line.headers].concat();
-                    records.push((
-                        record.partition,
-                        TrialRecord { value: line.value, headers, ..common.clone() },
-                    ));
+                    add(TrialRecord { value: line.value, headers, ..common.clone() })?;
                 }
             }
             writes.push((topic, records));
@@ -309,7 +314,10 @@ impl<'a> Player<'a> {
         topic: &'a str,
         written: Option<&[Record]>,
     ) -> Result<(), String> {
-        let actual = self.lockstep.read(topic, self.compared.entry(topic).or_default());
+        let mut actual = self.lockstep.read(topic, self.compared.entry(topic).or_default());
+        actual
+            .iter_mut()
+            .for_each(|stored| self.schemas.decode(written.unwrap_or_default(), &mut stored.record));
         let (mut expected, mut problem) = (Vec::new(), None);
         for record in written.unwrap_or_default() {
             match record.file.as_ref().map(|file| self.file.named(file)) {

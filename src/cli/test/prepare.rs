@@ -39,6 +39,7 @@ pub(super) struct Preparer {
 
 /// A pipeline that can run.
 pub(super) struct Prepared {
+    pub(super) file: PipelineFile,
     /// Has only the parts that run, but all topics: also those that only sources and sinks use.
     pub(super) spec: PipelineSpec,
     pub(super) pipeline: Pipeline,
@@ -101,7 +102,7 @@ impl Preparer {
         }
         let grants = GrantsDir::new(&case.secrets, &BTreeMap::new())?;
         let pipeline = self.validate(&file, &spec, &grants)?;
-        Ok(Prepared { spec, pipeline, sunk, grants })
+        Ok(Prepared { file, spec, pipeline, sunk, grants })
     }
 
     fn warn(&mut self, file: &PipelineFile) {

@@ -5,7 +5,7 @@ use std::ops::Range;
 use millstream_runtime::pipeline::Place;
 
 /// A range of the original, and the text that replaces it.
-pub(super) type Edit = (Range<usize>, String);
+pub(crate) type Edit = (Range<usize>, String);
 
 #[derive(Debug, Clone)]
 pub(crate) struct Rewritten {
@@ -17,7 +17,7 @@ pub(crate) struct Rewritten {
 
 impl Rewritten {
     /// The edits must not overlap.
-    pub(super) fn new(original: &str, mut edits: Vec<Edit>) -> Self {
+    pub(crate) fn new(original: &str, mut edits: Vec<Edit>) -> Self {
         edits.sort_by_key(|(range, _)| range.start);
         let (mut text, mut ranges, mut copied) = (String::new(), Vec::new(), 0);
         for (old, new) in edits {

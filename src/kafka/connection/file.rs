@@ -26,9 +26,9 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 const READABLE_BY_ALL: u32 = 0o004;
 
 /// Ends of the names of settings that are secrets.
-const SECRETS: [&str; 4] = ["password", "passphrase", "secret", "key.pem"];
+const SECRETS: [&str; 5] = ["password", "passphrase", "secret", "key.pem", "user.info"];
 
-/// Beginnings of settings that are for other programs. Confluent writes them into the files of clients.
+/// Beginnings of settings about the schema registry, which `registry` reads from the file.
 const OF_OTHERS: [&str; 2] = ["schema.registry.", "basic.auth."];
 
 /// Beginnings of settings about tokens. librdkafka is built without them, and `oauth` reads them from the file.
@@ -60,8 +60,7 @@ pub(super) fn read_with_properties(path: &Path) -> Result<(Vec<Setting>, Vec<Pro
     let settings = parse(&text).map_err(|mistake| wrong(mistake.to_string()))?;
     let properties = properties(&text).map_err(|mistake| wrong(mistake.to_string()))?;
     let names = settings.iter().map(|setting| &setting.name);
-    let mut names =
-        names.chain(properties.iter().map(|property| &property.key).filter(|key| is_of_tokens(key)));
+    let mut names = names.chain(properties.iter().map(|property| &property.key).filter(|key| !is_ours(key)));
     let has_secret = names.any(|name| SECRETS.iter().any(|end| name.ends_with(end)))
         || properties.iter().any(|property| property.value.contains("clientSecret"));
     if has_secret && metadata.is_file() && metadata.mode() & READABLE_BY_ALL != 0 {
@@ -74,7 +73,6 @@ pub(super) fn read_with_properties(path: &Path) -> Result<(Vec<Setting>, Vec<Pro
 fn parse(text: &str) -> Result<Vec<Setting>, Mistake> {
     let properties = properties(text)?;
     let properties = if is_java(text) { java::translate(properties)? } else { properties };
-    let is_ours = |key: &str| !OF_OTHERS.iter().any(|start| key.starts_with(start)) && !is_of_tokens(key);
     properties.into_iter().filter(|property| is_ours(&property.key)).map(checked).collect()
 }
 
@@ -91,8 +89,9 @@ fn is_java(text: &str) -> bool {
     lines(text).any(|(_, line)| java::is_java_only(name_and_rest(line).0))
 }
 
-fn is_of_tokens(name: &str) -> bool {
-    OF_TOKENS.iter().any(|start| name.starts_with(start))
+/// Returns true if librdkafka gets the setting.
+fn is_ours(name: &str) -> bool {
+    !OF_OTHERS.iter().chain(&OF_TOKENS).any(|start| name.starts_with(start))
 }
 
 /// Returns the lines that are neither empty nor comments, with their numbers.

@@ -9,26 +9,29 @@ use millstream_auth::{Property, SecurityProtocol};
 use millstream_client::{
     CallError, Cluster, ContactError, DEFAULT_PORT, Login, OLDEST_KAFKA, Security, SocketConnector, Target,
 };
+use millstream_node::RegistryAddress;
 use tokio_util::task::TaskTracker;
 
 use super::first_contact::Problem;
 use super::settings::{CLIENT_ID, ClientSettings, MECHANISM, OAUTHBEARER};
-use super::{addresses, file, first_reachable, oauth, requests, tls};
+use super::{addresses, file, first_reachable, oauth, registry, requests, tls};
 use crate::terminal::failure::Failure;
 
-/// Returns the connector for `--bootstrap` and `--client-config`, once a broker has accepted its settings. The tasks of
-/// its connections run on `tasks`.
+/// Returns the connector for `--bootstrap` and `--client-config`, once a broker has accepted its settings, and the
+/// schema registry that `--registry` or the file names. The tasks of its connections run on `tasks`.
 pub(crate) async fn connect_worker(
     bootstrap: Option<&str>,
     client_config: Option<&Path>,
+    registry: Option<&str>,
     tasks: TaskTracker,
-) -> Result<SocketConnector, Failure> {
-    let (settings, security) = read_settings(bootstrap, client_config)?;
+) -> Result<(SocketConnector, Option<RegistryAddress>), Failure> {
+    let (settings, security, properties) = read_settings(bootstrap, client_config)?;
+    let registry = registry::address(registry, &properties, &settings).map_err(Failure::Usage)?;
     let bootstrap = addresses(&settings.bootstrap).map(str::to_owned).collect();
     let connector = SocketConnector::new(bootstrap, security, tasks).for_worker();
     let cluster = Cluster::new(Arc::new(connector.clone()), CLIENT_ID, "");
     match cluster.first_contact().await {
-        Ok(()) => Ok(connector),
+        Ok(()) => Ok((connector, registry)),
         Err(error) => Err(explain(error, &settings, &connector).await),
     }
 }
@@ -36,7 +39,7 @@ pub(crate) async fn connect_worker(
 fn read_settings(
     bootstrap: Option<&str>,
     path: Option<&Path>,
-) -> Result<(ClientSettings, Security), Failure> {
+) -> Result<(ClientSettings, Security, Vec<Property>), Failure> {
     let (of_file, properties) = path.map(file::read_with_properties).transpose()?.unwrap_or_default();
     let in_file = |reason: String| match path {
         Some(path) => Failure::Usage(format!("{}: {reason}", path.display())),
@@ -53,7 +56,7 @@ fn read_settings(
     if settings.protocol.has_sasl() {
         security.login = Some(login(&settings, &properties).map_err(in_file)?);
     }
-    Ok((settings, security))
+    Ok((settings, security, properties))
 }
 
 /// Refuses an address that begins with another protocol than the one that is used.

@@ -99,6 +99,9 @@ impl Bench {
             for (topic, partitions) in &case.topics {
                 pipeline["topics"][topic] = json!({"partitions": partitions, "config": {"retention.ms": -1}});
             }
+            for (topic, schema) in &case.schemas {
+                pipeline["topics"][topic]["schema"] = schema.clone();
+            }
             pipeline["plugins"][&case.id] = json!({
                 "file": case.component_file(), "config": case.config, "limits": case.limits,
                 "grants": self.grant(case),

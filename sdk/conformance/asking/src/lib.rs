@@ -5,7 +5,7 @@
 
 use std::cell::RefCell;
 
-use conformance_calls::{answers, host, secrets};
+use conformance_calls::{answers, host, schemas, secrets};
 use serde_json::Value;
 
 use self::bindings::exports::millstream::plugin::transform::{
@@ -16,7 +16,7 @@ mod bindings {
     wit_bindgen::generate!({ path: "../../wit/0.2", world: "transformer" });
 }
 
-const KNOWN: [conformance_calls::Calls; 2] = [host, secrets];
+const KNOWN: [conformance_calls::Calls; 3] = [host, schemas, secrets];
 
 struct Conformance;
 

@@ -8,5 +8,6 @@ conformance_calls::plugin!(
     conformance_calls::timers,
     conformance_calls::producer,
     conformance_calls::files,
+    conformance_calls::schemas,
     conformance_calls::secrets
 );

@@ -17,12 +17,12 @@ pub(super) fn lines(plan: &PipelinePlan) -> Vec<String> {
         _ => "will be changed",
     };
     let mut lines = vec![format!("pipeline {} ({}): {summary}", plan.pipeline, plan.file)];
-    for (kind, all) in [("topic", &plan.topics), ("plugin", &plan.plugins)] {
+    for (kind, all) in [("topic", &plan.topics), ("schema", &plan.schemas), ("plugin", &plan.plugins)] {
         for NamedPlan { name, action, changes } in all {
             // A built-in plugin without settings comes with the parts that name it.
             let is_plain =
                 |change: &ValueChange| change.path == "sha256" || change.new == format!("builtin:{name}");
-            if kind == "topic"
+            if kind != "plugin"
                 || *action != PlanAction::Create
                 || changes.is_empty()
                 || !changes.iter().all(is_plain)

@@ -17,6 +17,7 @@ use super::CaseResult;
 use super::checks::{check_input, check_partitions};
 use super::grants::{Contents, GrantsDir};
 use super::records::{Actual, Expected, Input, bytes, compare_outputs, is_same, present, text};
+use super::schemas::{CaseSchema, registry_of};
 use super::transforms::{input_topic, output_topics};
 
 /// Largest `wait_ms` of a case.
@@ -51,6 +52,9 @@ pub(super) struct RunCase {
     /// The contents of granted secrets, by name.
     #[serde(default)]
     secrets: BTreeMap<String, String>,
+    /// The versions of subjects that the plugin finds in the schema registry.
+    #[serde(default)]
+    schemas: Vec<CaseSchema>,
     /// Hosts that the plugin may send HTTP requests to. The requests are really sent.
     #[serde(default)]
     http: BTreeSet<HostGrant>,
@@ -134,12 +138,13 @@ async fn outcome(plugin: &Arc<Plugin>, case: &RunCase) -> Result<(RunTrialOutcom
         grants: Grants {
             secrets: case.secrets.keys().cloned().collect(),
             files: case.files.keys().map(|name| (name.clone(), name.clone())).collect(),
+            subjects: BTreeSet::new(),
             read,
             write,
             http: case.http.clone(),
             tcp: case.tcp.clone(),
         },
-        environment: dir.environment(),
+        environment: dir.environment().with_schemas(Arc::new(registry_of(&case.schemas)?.0)),
         to: case.to.clone(),
         partitions: case.partitions,
         input: TrialBatch {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use millstream_runtime::batch::Position;
 use millstream_runtime::clock::SystemClock;
+use millstream_runtime::environment::Environment;
 use millstream_runtime::grants::Grants;
 use millstream_runtime::limits::PluginLimits;
 use millstream_runtime::outputs::RejectedRecord;
@@ -19,6 +20,7 @@ use super::CaseResult;
 use super::checks::{check_input, check_time};
 use super::grants::GrantsDir;
 use super::records::{Actual, Expected, Input, compare_outputs};
+use super::schemas::{CaseSchema, registry_of};
 use super::state::{Stores, compare_stores};
 
 /// A test case of a transform.
@@ -46,6 +48,9 @@ pub(super) struct TransformCase {
     /// The contents of granted secrets, by name.
     #[serde(default)]
     secrets: BTreeMap<String, String>,
+    /// The versions of subjects that the plugin finds in the schema registry.
+    #[serde(default)]
+    schemas: Vec<CaseSchema>,
     input: Vec<Input>,
     output: Vec<Expected>,
     #[serde(default)]
@@ -140,7 +145,8 @@ async fn run_steps(
         return Err("`to` names no topic: add one, or leave `to` out".to_owned());
     }
     let dir = GrantsDir::new(&case.secrets, &BTreeMap::new())?;
-    let config = instance_config(case, log, &dir);
+    let config =
+        instance_config(case, log, dir.environment().with_schemas(Arc::new(registry_of(&case.schemas)?.0)));
     let mut trial = Trial::start(plugin, config).await.map_err(|error| error.to_string())?;
     let (mut time, mut memory_bytes, mut offset) = (Duration::ZERO, 0, case.offset);
     let first = case.first();
@@ -159,7 +165,7 @@ async fn run_steps(
     Ok((time, memory_bytes))
 }
 
-fn instance_config(case: &TransformCase, log: Arc<Lines>, dir: &GrantsDir) -> InstanceConfig {
+fn instance_config(case: &TransformCase, log: Arc<Lines>, environment: Environment) -> InstanceConfig {
     let names = StageNames {
         plugin: "plugin".to_owned(),
         from: vec![case.topic.as_str().into()],
@@ -172,7 +178,7 @@ fn instance_config(case: &TransformCase, log: Arc<Lines>, dir: &GrantsDir) -> In
         log,
         clock: SystemClock::shared(),
         names,
-        capabilities: Capabilities::for_trial(grants, dir.environment()),
+        capabilities: Capabilities::for_trial(grants, environment),
     }
 }
 

@@ -30,6 +30,8 @@ pub(super) struct Case {
     pub(super) place: Place,
     pub(super) topics: BTreeMap<String, u32>,
     #[serde(default)]
+    pub(super) schemas: BTreeMap<String, Value>,
+    #[serde(default)]
     pub(super) from: Vec<String>,
     #[serde(default)]
     pub(super) to: Vec<String>,

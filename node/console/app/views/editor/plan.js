@@ -72,6 +72,7 @@ export function Plan({ plan }) {
     changes.length === 0 && (action === 'unchanged' || action === 'paused');
   const steps = [
     ...plan.topics.map((topic) => ({ ...topic, kind: 'topic' })),
+    ...plan.schemas.map((schema) => ({ ...schema, kind: 'schema' })),
     ...plan.plugins.map((plugin) => ({ ...plugin, kind: 'plugin' })),
     ...plan.parts
       .filter((part) => !isSame(part))
