@@ -156,10 +156,7 @@ impl Node {
         config.max_connections = open_files.connections_max;
         let path = config.data_dir.clone();
         create_data_dir(&path)?;
-        let mut clients = Vec::with_capacity(config.listeners.len());
-        for listener in &config.listeners {
-            clients.push(bind(&listener.address.to_string(), "--listen").await?);
-        }
+        let clients = bind_for_clients(&config).await?;
         let brokers = bind(&config.inter_broker().to_string(), "--inter-broker").await?;
         let (tasks, starting) = (TaskTracker::new(), Starting::default());
         let (mut registry, process) = (metrics::registry(), ProcessMetrics::new());
@@ -188,8 +185,7 @@ impl Node {
         let (stop, stop_reading) = (CancellationToken::new(), CancellationToken::new());
         let place = Place::Broker { has_authorizer: broker.has_authorizer() };
         let subjects = Arc::new(TopicSchemas::new(&schemas, place, &tasks, &stop_reading));
-        let environment =
-            of_broker(environment, &broker).with_schemas(subjects.clone());
+        let environment = of_broker(environment, &broker).with_schemas(subjects.clone());
         let state = state_backend(&connector, Arc::clone(&state_stores), stop_reading.clone());
         // Its connections to other brokers last as long as the runtime, so a stop must not wait for their tasks.
         let untracked = Arc::new(NodeConnector::new(Arc::clone(&broker), node_id, TaskTracker::new()));
@@ -286,6 +282,14 @@ fn create_data_dir(path: &Path) -> Result<(), NodeError> {
 
 fn create_watch_dir(path: &Path) -> Result<(), NodeError> {
     std::fs::create_dir_all(path).map_err(|source| NodeError::WatchDir { path: path.to_owned(), source })
+}
+
+async fn bind_for_clients(config: &BrokerConfig) -> Result<Vec<TcpListener>, NodeError> {
+    let mut bound = Vec::with_capacity(config.listeners.len());
+    for listener in &config.listeners {
+        bound.push(bind(&listener.address.to_string(), "--listen").await?);
+    }
+    Ok(bound)
 }
 
 /// Starts the admin listener.

@@ -97,11 +97,7 @@ impl Worker {
         let (tasks, mut registry) = (TaskTracker::new(), metrics::registry());
         let mut admin = crate::serve_admin(&config, &mut registry, Starting::default(), &tasks).await?;
         admin.owner = Some(owner);
-        if config.admin_protocol() != SecurityProtocol::Plaintext
-            || !admin.address.ip().to_canonical().is_loopback()
-        {
-            return Err(WorkerError::AdminLogin);
-        }
+        require_no_login(&config, &admin)?;
         let clock = millstream_runtime::clock::SystemClock::shared();
         let node_config = NodeConfig::new(&config);
         let signatures = crate::signature_policy(&node_config);
@@ -117,20 +113,16 @@ impl Worker {
             Joining { connector, file, replaces, home, plugins: joining_plugins, clock: joining_clock };
         let connector: Arc<dyn Connector> = Arc::new(joining.connector.clone());
         let (backend, has_to_apply) = KafkaBackend::join(joining).await?;
-        let environment = environment.with_cluster_id(&backend.cluster_id());
         let (stop, stop_reading) = (CancellationToken::new(), CancellationToken::new());
         let schemas = crate::registry::open_to_read(Arc::clone(&connector));
         let subjects: Arc<dyn Subjects> = match address {
             Some(address) => Arc::new(HttpSchemas::new(address)),
             None => Arc::new(TopicSchemas::new(&schemas, Place::Worker, &tasks, &stop_reading)),
         };
-        let environment = environment.with_schemas(Arc::clone(&subjects) as _);
+        let environment = environment.with_cluster_id(&backend.cluster_id()).with_schemas(subjects.clone());
+        let changelogs = ClusterChangelogs::new(Arc::clone(&connector), tasks.clone(), stop_reading.clone());
         let state = StateBackend {
-            changelogs: Arc::new(ClusterChangelogs::new(
-                Arc::clone(&connector),
-                tasks.clone(),
-                stop_reading.clone(),
-            )),
+            changelogs: Arc::new(changelogs),
             stores: Arc::clone(&state_stores) as _,
             placement: Arc::new(AnyWorker(Arc::clone(&backend))),
         };
@@ -193,6 +185,13 @@ impl Worker {
             backend.leave().await;
         })
     }
+}
+
+fn require_no_login(config: &BrokerConfig, admin: &AdminListener) -> Result<(), WorkerError> {
+    let is_local = admin.address.ip().to_canonical().is_loopback();
+    (config.admin_protocol() == SecurityProtocol::Plaintext && is_local)
+        .then_some(())
+        .ok_or(WorkerError::AdminLogin)
 }
 
 /// Creates the services of pipelines, connects the other workers and the admin listener to them, and starts the pipeline.

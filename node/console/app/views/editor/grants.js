@@ -25,6 +25,7 @@ const KINDS = [
   { key: 'write', need: 'directories', label: 'Directories to write', example: 'NAME=PATH' },
   { key: 'http', need: 'http', label: 'Hosts', example: 'https://HOST' },
   { key: 'tcp', need: 'tcp', label: 'Ports', example: 'HOST:PORT' },
+  { key: 'subjects', need: 'schemas', label: 'Subjects', example: 'NAME' },
 ];
 
 /** Returns the grants that serve a need, or all. @param {Api<'Grants'>} grants @param {string} [need] */
