@@ -48,6 +48,9 @@ mod number_of_replicas;
 mod pipelines;
 mod power_cut;
 mod racks;
+mod registry;
+#[path = "../support/registry_client.rs"]
+mod registry_client;
 mod replace;
 mod replicas;
 mod switch_over;

@@ -15,6 +15,8 @@ mod committed;
 mod dice;
 #[path = "../support/node.rs"]
 mod node;
+#[path = "../support/registry_client.rs"]
+mod registry_client;
 #[path = "../support/wire_client.rs"]
 mod wire_client;
 
@@ -26,6 +28,7 @@ mod startup;
 // The admin listener.
 mod admin_records;
 mod admin_topics;
+mod registry;
 mod schema_commands;
 
 // The Kafka listener.

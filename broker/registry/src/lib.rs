@@ -25,6 +25,8 @@ mod parsed;
 mod record;
 mod registry;
 mod state;
+#[cfg(test)]
+mod tests;
 
 pub use self::api::rights::Rights;
 pub use self::api::{Answer, CONTENT_TYPE, Request};

@@ -1,0 +1,179 @@
+//! The routes, rules and error codes of the API.
+
+use serde_json::{Value, json};
+
+use super::{Client, list_of, record};
+
+#[tokio::test]
+async fn an_empty_registry_answers_with_confluents_codes() {
+    let script = r#"
+        GET / -> {}
+        GET /subjects/ -> []
+        GET /contexts -> ["."]
+        GET /schemas/types -> ["JSON","PROTOBUF","AVRO"]
+        GET /config -> {"compatibilityLevel":"BACKWARD"}
+        GET /mode -> {"mode":"READWRITE"}
+        GET /config/a -> !40408
+        GET /mode/a -> !40409
+        GET /config/a?defaultToGlobal=True -> {"compatibilityLevel":"BACKWARD"}
+        GET /subjects/a/versions -> !40401
+        GET /subjects/a/versions/latest -> !40401
+        GET /subjects/a/versions/0 -> !42202
+        GET /schemas/ids/1 -> !40403
+        GET /schemas/guids/x -> !40403
+        GET /subjects/%zz/versions -> !400
+        GET /subjects?limit=x -> !400
+        PUT /subjects {} -> !405
+        DELETE /subjects/a -> !40401
+        POST /subjects/a {"schema":"\"int\""} -> !40401
+        POST /subjects/a/versions {"schema":"{"} -> !42201
+        POST /subjects/a/versions {"schema":{"type":"int"}} -> !42201
+        POST /subjects/a/versions {"schema":"\"int\"","schemaType":"XML"} -> !42201
+        POST /subjects/a%00/versions {"schema":"\"int\""} -> !42208
+        POST /subjects/:.other:a/versions {"schema":"\"int\""} -> !42208
+        POST /compatibility/subjects/a/versions/latest {"schema":"\"int\""} -> {"is_compatible":true}
+        POST /compatibility/subjects/a/versions/1 {"schema":"\"int\""} -> !40402
+        PUT /config {"compatibility":"SOME"} -> !42203
+        PUT /mode {"mode":"SOME"} -> !42204
+    "#;
+    let client = Client::new();
+    client.check(script).await;
+    assert_eq!(client.register("a", json!({ "schema": " ".repeat(1 << 20) })).await, Err(42209));
+}
+
+#[tokio::test]
+async fn an_id_stands_for_all_spellings_of_a_schema_in_all_subjects() {
+    let client = Client::new();
+    let nulls =
+        json!({ "schema": "\"string\"", "schemaType": null, "references": null, "id": -1, "more": 1 });
+    assert_eq!(client.register("a%2Fb", json!({ "schema": r#"{ "type": "string" }"# })).await, Ok((1, 1)));
+    assert_eq!(client.register("a%2Fb", nulls.clone()).await, Ok((1, 1)));
+    assert_eq!(client.register("c", nulls).await, Ok((1, 1)));
+    assert_eq!(client.register("d", record(&[])).await, Ok((2, 1)));
+    // The GUID is `printf '"string"' | md5sum`.
+    let script = r#"
+        GET /subjects -> ["a/b","c","d"]
+        GET /subjects?subjectPrefix=:*:&offset=1&limit=1 -> ["c"]
+        GET /schemas/ids/1 -> {"schema":"\"string\"","schemaType":"AVRO","guid":"GUID"}
+        GET /schemas/guids/GUID/ids -> [{"context":".","id":1}]
+        GET /schemas/ids/1/subjects -> ["a/b","c"]
+        GET /schemas/ids/1/versions?limit=1 -> [{"subject":"a/b","version":1}]
+        GET /subjects/:.:c/versions/-1/schema -> "string"
+        GET /subjects/c/versions/2 -> !40402
+        POST /subjects/c {"schema":"\"int\""} -> !40403
+        DELETE /subjects/c -> [1]
+        GET /subjects?deletedOnly=true -> ["c"]
+        GET /subjects/c/versions?deleted=true -> [1]
+        POST /subjects/c {"schema":"\"string\""} -> !40401
+    "#;
+    client.check(&script.replace("GUID", "095d71cf-1255-6b9d-5e33-0ad575b3df5d")).await;
+}
+
+#[tokio::test]
+async fn each_level_accepts_its_changes() {
+    // Each change follows the versions `first` and `a?`.
+    let changes: [&[&str]; 4] = [&["a?", "b?"], &["a?", "b"], &[], &["a"]];
+    for (level, first, expected) in [
+        ("NONE", "a", [true, true, true, true]),
+        ("BACKWARD", "a", [true, false, true, true]),
+        ("FORWARD", "a", [true, true, true, true]),
+        ("FORWARD_TRANSITIVE", "a", [true, true, false, true]),
+        ("FULL", "a", [true, false, true, true]),
+        ("FULL_TRANSITIVE", "a", [true, false, false, true]),
+        ("BACKWARD", "z", [true, false, true, true]),
+        ("BACKWARD_TRANSITIVE", "z", [true, false, true, false]),
+    ] {
+        for (fields, expected) in changes.into_iter().zip(expected) {
+            let client = Client::new();
+            client.register("s", record(&[first])).await.unwrap();
+            client.register("s", record(&["a?"])).await.unwrap();
+            client.send("PUT /config/s", json!({ "compatibility": level })).await.unwrap();
+            let checked = client.send("POST /compatibility/subjects/s/versions?verbose=true", record(fields));
+            let checked = checked.await.unwrap();
+            assert_eq!(checked["is_compatible"], expected, "{level} {fields:?}");
+            assert_eq!(checked["messages"] == json!([]), expected);
+            assert_eq!(client.register("s", record(fields)).await.err(), (!expected).then_some(409));
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_referenced_version_stays_as_long_as_an_id_needs_it() {
+    let client = Client::new();
+    assert_eq!(client.register("list", list_of("r", 1)).await, Err(42201));
+    client.register("r", record(&[])).await.unwrap();
+    assert_eq!(client.register("list", list_of("r", -1)).await, Ok((2, 1)));
+    let found = client.send("GET /schemas/ids/2", Value::Null).await.unwrap();
+    assert_eq!(found["references"], list_of("r", 1)["references"]);
+    let script = "
+        GET /subjects/r/versions/1/referencedby -> [2]
+        DELETE /subjects/r -> !42206
+        DELETE /subjects/r/versions/latest -> !42206
+        DELETE /subjects/list -> [1]
+        DELETE /subjects/r -> [1]
+        DELETE /subjects/r?permanent=true -> !42206
+    ";
+    client.check(script).await;
+    assert_eq!(client.register("other", list_of("r", 1)).await, Err(42201));
+    client
+        .check("DELETE /subjects/list?permanent=true -> [1]\nDELETE /subjects/r?permanent=true -> [1]")
+        .await;
+}
+
+#[tokio::test]
+async fn an_import_keeps_ids_versions_and_texts() {
+    let client = Client::new();
+    let text = r#"{ "type": "int" }"#;
+    let import = |id, version, text| json!({ "id": id, "version": version, "schema": text });
+    client.register("old", record(&[])).await.unwrap();
+    assert_eq!(client.register("s", import(70, 3, text)).await, Err(42205));
+    client.check(r#"PUT /mode {"mode":"IMPORT"} -> !42205"#).await;
+    client.check(r#"PUT /mode/s {"mode":"IMPORT"} -> {"mode":"IMPORT"}"#).await;
+    for _ in 0..2 {
+        assert_eq!(client.register("s", import(70, 3, text)).await, Ok((70, 3)));
+    }
+    assert_eq!(client.register("s", import(60, 1, "\"string\"")).await, Ok((60, 1)));
+    for taken in [import(1, 4, text), import(71, 3, "\"long\""), json!({ "schema": "\"long\"" })] {
+        assert_eq!(client.register("s", taken).await, Err(42205));
+    }
+    client.check(r#"DELETE /mode/s -> {"mode":"IMPORT"}"#).await;
+    assert_eq!(
+        client.send("POST /subjects/s", json!({ "schema": "\"int\"" })).await.unwrap()["schema"],
+        text
+    );
+    assert_eq!(client.register("s", json!({ "schema": "\"long\"" })).await, Ok((71, 4)));
+}
+
+#[tokio::test]
+async fn settings_are_merged_and_read_only_refuses_changes() {
+    let client = Client::new();
+    client.register("s", record(&[])).await.unwrap();
+    let script = r#"
+        PUT /config {"compatibility":"full"} -> {"compatibility":"FULL"}
+        PUT /config/s {"normalize":true,"alias":null} -> {"normalize":true}
+        GET /config/s -> {"compatibilityLevel":"FULL","normalize":true}
+        PUT /config/s {"compatibility":"NONE"} -> {"compatibility":"NONE"}
+        DELETE /config/s -> {"compatibilityLevel":"NONE","normalize":true}
+        DELETE /config/s -> !40401
+        PUT /mode {"mode":"READONLY"} -> {"mode":"READONLY"}
+        GET /mode/s?defaultToGlobal=true -> {"mode":"READONLY"}
+        DELETE /subjects/s -> !42205
+        PUT /config/s {"compatibility":"NONE"} -> !42205
+    "#;
+    client.check(script).await;
+    assert_eq!(client.register("s", record(&[])).await, Ok((1, 1)));
+    assert_eq!(client.register("s", record(&["a?"])).await, Err(42205));
+}
+
+#[tokio::test]
+async fn a_new_version_inherits_metadata_and_rules() {
+    let (client, mut first) = (Client::new(), record(&[]));
+    first["metadata"] = json!({ "properties": { "owner": "shop" } });
+    first["ruleSet"] = json!({ "domainRules": [{ "name": "encrypt" }] });
+    client.register("s", first.clone()).await.unwrap();
+    assert_eq!(client.register("s", record(&[])).await, Ok((1, 1)));
+    assert_eq!(client.register("t", record(&[])).await, Ok((2, 1)));
+    client.register("s", record(&["a?"])).await.unwrap();
+    let found = client.send("GET /subjects/s/metadata?key=owner&value=shop", Value::Null).await.unwrap();
+    assert_eq!((&found["version"], &found["ruleSet"]), (&json!(2), &first["ruleSet"]));
+}
