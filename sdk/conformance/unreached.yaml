@@ -5,3 +5,4 @@
 - {function: directories.append, error: full, why: a case can't fill the disk}
 - {function: directories.append, error: unavailable, why: only a failing disk makes it}
 - {function: schemas.contains, error: not-granted, why: only a registry with access control refuses a subject}
+- {function: progress.key, error: stopping, why: only a failure of the cluster while the key is stored makes it}

@@ -26,6 +26,8 @@ const CONTRACT: &str = "sdk/wit/0.2";
 const STATE: &str = "sdk/wit/0.3";
 /// The package of the contract for sources and sinks with directories.
 const DIRECTORIES: &str = "sdk/wit/0.4";
+/// The packages of the contract for schemas, TCP and connectors, each in a folder.
+const CONNECTIONS: &str = "sdk/wit/0.5";
 
 /// Files of a new project: the path of each in the project, and the file that has its text.
 type Files = Vec<(String, PathBuf)>;
@@ -58,7 +60,14 @@ fn embed(root: &Path, out: &Path) -> Result<(), String> {
     }
     let mut wit = Files::new();
     collect(&root.join(CONTRACT), "wit", &mut wit)?;
+    collect(&root.join(CONNECTIONS).join("schemas"), "wit/deps/schemas", &mut wit)?;
     folders.push(("wit".to_owned(), wit));
+    let mut runners = Files::new();
+    collect(&root.join(DIRECTORIES), "wit/deps/directories", &mut runners)?;
+    for package in ["connector", "tcp"] {
+        collect(&root.join(CONNECTIONS).join(package), &format!("wit/deps/{package}"), &mut runners)?;
+    }
+    folders.push(("runners".to_owned(), runners));
     let mut state = Files::new();
     // The tools of all languages look for other packages there.
     collect(&root.join(STATE), "wit/deps/state", &mut state)?;
@@ -89,6 +98,7 @@ fn sdk(root: &Path, out: &Path) -> Result<Files, String> {
     collect(&root.join(CONTRACT), &format!("{VENDOR}/wit/0.2"), &mut files)?;
     collect(&root.join(STATE), &format!("{VENDOR}/wit/0.3"), &mut files)?;
     collect(&root.join(DIRECTORIES), &format!("{VENDOR}/wit/0.4"), &mut files)?;
+    collect(&root.join(CONNECTIONS), &format!("{VENDOR}/wit/0.5"), &mut files)?;
     let workspace = read_toml(&root.join("Cargo.toml"))?;
     for (home, folder) in CRATES {
         let manifest = manifest(&workspace, &read_toml(&root.join(home).join("Cargo.toml"))?)?;

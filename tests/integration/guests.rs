@@ -44,6 +44,7 @@ fn builtins_are_sorted_by_name_and_match_their_roles() {
         let plugin = engine.load(component).unwrap();
         assert_eq!(plugin.form() == PluginForm::Run, *role != "transform", "{name}");
         let imports = |capability: &str| plugin.needs().iter().any(|need| need.interface() == capability);
+        // The needs of a plugin that can be both leave these out.
         assert_eq!(
             (imports("positions"), imports("consumer")),
             (*role == "source", *role == "sink"),

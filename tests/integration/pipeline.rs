@@ -10,6 +10,7 @@ mod cases;
 mod changes;
 mod commands;
 mod conformance;
+mod connectors;
 mod csv;
 mod demo;
 mod earthquakes;

@@ -4,8 +4,9 @@
 #   MILLSTREAM=/path/to/millstream BOOTSTRAP=127.0.0.1:9092 MILLSTREAM_ADMIN=127.0.0.1:9644 \
 #     tests/languages/run.sh [--gate | LANGUAGE[-ROLE] ...]
 #
-# Languages: rust js python c go; roles: transform count source sink, and in js and python webhook; without arguments, all of
-# them. --gate is the part that .ci/run has time for: one plugin in each language, each role at least once, and a small input.
+# Languages: rust js python c go; roles: transform count source sink, and in js and python webhook, and in python redis;
+# without arguments, all of them.
+# --gate is the part that .ci/run has time for: one plugin in each language, each role at least once, and a small input.
 # Toolchains are installed with their own package managers. The last line is "N passed, N failed"; the exit code is 0 only
 # if nothing failed.
 set -uo pipefail
@@ -25,7 +26,7 @@ if [ "${1:-}" = --gate ]; then
   set -- rust-transform js-sink python-count c-source go-transform
 fi
 wanted=("$@")
-[ ${#wanted[@]} -gt 0 ] || wanted=(rust js js-webhook python python-webhook c go)
+[ ${#wanted[@]} -gt 0 ] || wanted=(rust js js-webhook python python-webhook python-redis c go)
 plugins=()
 for one in "${wanted[@]}"; do
   case $one in
@@ -49,8 +50,9 @@ tools_rust() { rustup --version; }
 tools_js() { npm --version; }
 tools_python() { python3 -c "import venv"; }
 tools_go() { go version; }
-tools_c() {
-  local packages=(clang lld wasi-libc libclang-rt-dev-wasm32) sudo
+tools_c() { install_packages clang lld wasi-libc libclang-rt-dev-wasm32; }
+install_packages() {
+  local packages=("$@") sudo
   sudo=$([ "$(id -u)" = 0 ] || echo sudo)
   dpkg -s "${packages[@]}" > /dev/null 2>&1 && return
   $sudo apt-get update -qq
@@ -166,22 +168,48 @@ does_webhook() {
 
 delivered() { [ "$(wc -l < "$1")" -ge "$(wc -l < "$input")" ] && cmp "$input" "$1"; }
 
+# The example with TCP, and a real Redis.
+does_redis() {
+  local port
+  install_packages redis-server
+  port=$(python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])')
+  sed -i "s/6379/$port/g" pipeline.yaml
+  if "$MILLSTREAM" validate --connect pipeline.yaml > "$work/$name.check"; then return 1; fi
+  grep 'connection refused' "$work/$name.check"
+  redis-server --bind 127.0.0.1 --port "$port" --save '' --dir "$work" > /dev/null &
+  trap 'kill $! 2>/dev/null || true' EXIT
+  eventually redis-cli -p "$port" ping
+  "$MILLSTREAM" validate --connect pipeline.yaml
+  "$MILLSTREAM" apply pipeline.yaml
+  "$MILLSTREAM" produce --topic "$name.in" < "$input"
+  eventually in_redis "$port"
+}
+
+in_redis() {
+  redis-cli -p "$1" --raw lrange events 0 -1 | cmp "$input" - &&
+    [[ $("$MILLSTREAM" status) == *"connected, length $(wc -l < "$input")"* ]]
+}
+
 # From nothing to a live plugin, and what it makes of the input.
 goes_live() {
   local language=${1%-*} role=${1#*-} name=$1-$run_id
   "tools_$language"
   cd "$work"
-  "$MILLSTREAM" plugin new "$name" --lang "$language" --role "${role/webhook/sink}"
+  "$MILLSTREAM" plugin new "$name" --lang "$language" --role "$(sed -E 's/webhook|redis/sink/' <<< "$role")"
   cd "$name"
   if [ "$role" = webhook ]; then
     cp "$here"/webhook/plugin.* .
     cp "$here/webhook/cases.yaml" cases/summary.yaml
     sed -i 's/import producer;/import http;/' wit/plugin.wit
+  elif [ "$role" = redis ]; then
+    cp "$root/examples/redis-sink/plugin.py" .
+    cp "$root/examples/redis-sink/plugin.wit" wit/
+    sed "s/redis-sink/$name/g" "$root/examples/redis-sink/pipeline.yaml" > pipeline.yaml
   fi
   share "$language"
   time "$MILLSTREAM" plugin build
   keep "$language"
-  "$MILLSTREAM" plugin test
+  [ "$role" = redis ] || "$MILLSTREAM" plugin test
   "does_$role"
   "$MILLSTREAM" pipeline delete "$name"
 }

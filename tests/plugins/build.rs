@@ -40,6 +40,7 @@ const PLUGINS: [Plugins; 3] = [
             "conformance-batch",
             "conformance-asking",
             "conformance-calling",
+            "conformance-connecting",
             "conformance-filing",
             "conformance-keeping",
             "conformance-lent",

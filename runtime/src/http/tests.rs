@@ -1,5 +1,7 @@
 //! Tests of the client with faulty servers.
 
+mod tcp;
+
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, mpsc};

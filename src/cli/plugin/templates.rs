@@ -93,7 +93,9 @@ impl Language {
             (Self::Rust, _) => folders.push("sdk".to_owned()),
             (_, Role::Transform) => folders.push("wit".to_owned()),
             (_, Role::Count) => folders.extend(["wit".to_owned(), "state".to_owned(), of("worlds")]),
-            (_, Role::Source | Role::Sink) => folders.extend(["wit".to_owned(), of("worlds")]),
+            (_, Role::Source | Role::Sink) => {
+                folders.extend(["wit".to_owned(), "runners".to_owned(), of("worlds")])
+            }
         }
         folders
     }
@@ -189,6 +191,8 @@ mod tests {
             let has_contract = |file: &str| files.iter().any(|(path, _)| path.ends_with(file));
             assert!(has_contract("/types.wit"), "{what}: the contract");
             assert!(role != Role::Count || has_contract("/stores.wit"), "{what}: the contract for state");
+            let is_runner = matches!(role, Role::Source | Role::Sink);
+            assert!(!is_runner || has_contract("/tcp.wit"), "{what}: the contract for TCP");
             for (path, text) in &files {
                 for left in [PLACEHOLDER, "{notes}", "{language}", "{world}", "{package}"] {
                     assert!(!text.contains(left), "{what}: {path} has {left}");

@@ -9,7 +9,7 @@ use rdkafka::message::{Header, Headers as _, OwnedHeaders};
 use rdkafka::producer::{BaseProducer, ProducerContext};
 
 use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 
 use self::kit::{Case, Place};
 use self::observation::Observation;
@@ -23,6 +23,7 @@ struct Bench {
     node: Node,
     granted: TempDir,
     server: Server,
+    peer: SocketAddr,
 }
 
 /// Answers a request as the kit describes it.
@@ -61,7 +62,7 @@ impl Bench {
             .with("plugin.files.dirs", &dir("files"))
             .with("plugin.write.dirs", &text(&granted.path().join("files")));
         let server = Server::with_requests(|stream, _, seen| answer(stream, seen));
-        Self { node: Node::start_with(settings), granted, server }
+        Self { node: Node::start_with(settings), granted, server, peer: super::connectors::peer() }
     }
 
     /// Writes the secrets and files of the case, and returns its grants for the pipeline's file.
@@ -88,7 +89,7 @@ impl Bench {
         };
         json!({
             "files": files, "read": directories(&case.read), "write": directories(&case.write),
-            "secrets": case.secrets.keys().collect::<Vec<_>>(), "http": case.hosts,
+            "secrets": case.secrets.keys().collect::<Vec<_>>(), "http": case.hosts, "tcp": case.ports,
         })
     }
 
@@ -123,7 +124,8 @@ impl Bench {
             pipeline[section][name] = part;
         }
         // Every JSON text is YAML, too.
-        pipeline_file(&pipeline.to_string().replace("SERVER", &self.server.address.to_string()))
+        let text = pipeline.to_string().replace("SERVER", &self.server.address.to_string());
+        pipeline_file(&text.replace("PEER", &self.peer.to_string()))
     }
 }
 

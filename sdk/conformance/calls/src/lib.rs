@@ -7,6 +7,7 @@
 #![cfg(target_family = "wasm")]
 
 mod arguments;
+mod connector;
 mod consumer;
 mod directories;
 mod files;
@@ -17,6 +18,7 @@ mod producer;
 mod schemas;
 mod secrets;
 mod state;
+mod tcp;
 mod timers;
 mod wasi;
 
@@ -27,6 +29,7 @@ use serde_json::{Value, json};
 use self::bindings::exports::millstream::plugin::run::RunError;
 use self::bindings::millstream::plugin::{log, producer as host_producer, timers as host_timers};
 
+pub use connector::{bindings as connector_bindings, make as connector};
 pub use consumer::make as consumer;
 pub use directories::make as directories;
 pub use files::make as files;
@@ -37,6 +40,7 @@ pub use producer::make as producer;
 pub use schemas::make as schemas;
 pub use secrets::make as secrets;
 pub use state::make as state;
+pub use tcp::make as tcp;
 pub use timers::make as timers;
 
 pub mod bindings {
@@ -51,6 +55,8 @@ pub mod bindings {
 /// Longest wait for the host to stop the plugin.
 const WAIT_MS: u64 = 600_000;
 
+/// A call of the configuration, or its report.
+pub type Call = Value;
 /// The result of a call: a value, or the name and the text of the error.
 pub type Answer = Result<Value, (&'static str, String)>;
 /// Makes a call, if it knows the name.
@@ -89,6 +95,11 @@ pub fn init(config: &str, known: &[Calls]) -> Result<(), String> {
     let answers = answers(&config["init"], known);
     STATE.set(Some((config, answers)));
     Ok(())
+}
+
+/// Returns the configuration, between `init` and `run`.
+pub fn config() -> Value {
+    STATE.with_borrow(|state| state.as_ref().map(|(config, _)| config.clone()).unwrap_or_default())
 }
 
 pub fn run(known: &[Calls]) -> Result<(), RunError> {

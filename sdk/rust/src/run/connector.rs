@@ -105,7 +105,7 @@ impl Figure {
     }
 }
 
-/// Sets the line that `millstream status` and the console show until this instance ends: at most 200 characters, and 8
+/// Sets the line that `millstream status` and the console show until this instance ends: at most 200 bytes, and 8
 /// figures.
 pub fn set_status(text: &str, figures: &[Figure]) {
     host::set_status(text, figures);

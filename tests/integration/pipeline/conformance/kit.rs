@@ -52,6 +52,8 @@ pub(super) struct Case {
     pub(super) secrets: BTreeMap<String, String>,
     #[serde(default)]
     pub(super) hosts: Vec<String>,
+    #[serde(default)]
+    pub(super) ports: Vec<String>,
     pub(super) refused: Option<String>,
     pub(super) state: Option<String>,
     pub(super) kind: Option<String>,
@@ -110,6 +112,7 @@ impl Case {
             "typed" => test_plugins::CONFORMANCE_TYPED,
             "sink" => test_plugins::CONFORMANCE_SINK,
             "source" => test_plugins::CONFORMANCE_SOURCE,
+            "connecting" => test_plugins::CONFORMANCE_CONNECTING,
             "filing" => test_plugins::CONFORMANCE_FILING,
             "lent" => test_plugins::CONFORMANCE_LENT,
             "asking" => test_plugins::CONFORMANCE_ASKING,
