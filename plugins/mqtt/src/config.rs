@@ -1,0 +1,177 @@
+//! The configuration, for both roles.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use millstream_sdk::ConfigSchema;
+use millstream_sdk::run::connector;
+use serde::Deserialize;
+use serde_json::Value;
+
+#[derive(Debug, Deserialize, ConfigSchema)]
+#[serde(deny_unknown_fields, remote = "Self")]
+pub(crate) struct Config {
+    /// The broker's address, and the user.
+    pub(crate) connection: Settings,
+    /// For a source: topic filters, like sensors/+/temperature or sensors/#.
+    #[serde(default)]
+    pub(crate) subscribe: Vec<String>,
+    /// For a source: the id of its lasting session; by default it is made of the cluster's, pipeline's and source's names.
+    #[serde(default)]
+    pub(crate) client_id: Option<String>,
+    /// For a sink: the MQTT topic; {key} stands for the record's key, and {topic} for its Kafka topic.
+    #[serde(default)]
+    pub(crate) publish: Option<String>,
+    /// For a sink: makes the broker keep the last message of each topic.
+    #[serde(default)]
+    pub(crate) retain: bool,
+}
+
+#[derive(Debug, Deserialize, ConfigSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Settings {
+    /// The broker's name or address; host and port must be granted.
+    pub(crate) host: String,
+    /// The broker's port; 8883 with TLS, and 1883 without.
+    #[serde(default)]
+    port: Option<u16>,
+    /// The name of the user.
+    #[serde(default)]
+    pub(crate) user: Option<String>,
+    /// {secret: NAME}: the granted secret with the user's password.
+    // Any value is read: an error of serde would show a password that was written in place of the secret's name.
+    #[serde(default)]
+    #[schema(Option<Secret>)]
+    password: Option<Value>,
+    /// Encrypts the connection and checks the broker's certificate; true by default, except for localhost and port 1883.
+    #[serde(default)]
+    tls: Option<bool>,
+    /// Speaks MQTT 3.1.1 in place of MQTT 5. A broker then can't report that it refuses a message.
+    #[serde(default)]
+    pub(crate) legacy: bool,
+    /// The longest wait for the broker, like 10s; 30000 by default.
+    #[serde(default = "default_timeout_ms", deserialize_with = "millstream_sdk::units::milliseconds")]
+    timeout_ms: u64,
+}
+
+#[derive(Debug, Deserialize, ConfigSchema)]
+#[serde(deny_unknown_fields)]
+struct Secret {
+    /// The name of a granted secret.
+    secret: String,
+}
+
+fn default_timeout_ms() -> u64 {
+    30_000
+}
+
+impl Settings {
+    pub(crate) fn uses_tls(&self) -> bool {
+        let is_local = self.host == "localhost" || self.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        self.tls.unwrap_or(!is_local && self.port != Some(1883))
+    }
+
+    pub(crate) fn port(&self) -> u16 {
+        self.port.unwrap_or(if self.uses_tls() { 8883 } else { 1883 })
+    }
+
+    pub(crate) fn address(&self) -> String {
+        format!("{}:{}", self.host, self.port())
+    }
+
+    pub(crate) fn timeout(&self) -> Duration {
+        Duration::from_millis(self.timeout_ms.max(1))
+    }
+
+    /// Returns the name of the password's secret.
+    pub(crate) fn secret(&self) -> Option<String> {
+        Secret::deserialize(self.password.as_ref()?).ok().map(|password| password.secret)
+    }
+}
+
+impl<'de> Deserialize<'de> for Config {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let config = Self::deserialize(deserializer)?;
+        config.validate().map_err(serde::de::Error::custom)?;
+        Ok(config)
+    }
+}
+
+impl Config {
+    fn validate(&self) -> Result<(), String> {
+        let Self { connection, subscribe, client_id, publish, retain } = self;
+        if connection.password.is_some() && connection.secret().is_none() {
+            return Err(
+                "`password` must be {secret: NAME}: put the password into a secret, and grant it".into()
+            );
+        }
+        if connector::is_sink() {
+            let Some(topic) = publish.as_ref().filter(|_| subscribe.is_empty() && client_id.is_none()) else {
+                return Err(
+                    "a sink needs `publish: TOPIC`, and takes neither `subscribe` nor `client_id`".into()
+                );
+            };
+            check_topic(topic).map_err(|reason| format!("`publish` {reason}"))?;
+        } else if subscribe.is_empty() || publish.is_some() || *retain {
+            return Err(
+                "a source needs `subscribe: [FILTER]`, and takes neither `publish` nor `retain`".into()
+            );
+        }
+        for filter in subscribe {
+            check_filter(filter).map_err(|reason| format!("the filter {filter:?} {reason}"))?;
+        }
+        for text in [client_id, &connection.user].into_iter().flatten() {
+            check_text(text).map_err(|reason| format!("`client_id` or `user` {reason}"))?;
+        }
+        Ok(())
+    }
+}
+
+/// Brokers close the connection on these characters, so one record would stop all others.
+fn check_text(text: &str) -> Result<(), &'static str> {
+    let is_forbidden =
+        |c: char| c.is_control() || matches!(c as u32, 0xfdd0..=0xfdef) || c as u32 & 0xfffe == 0xfffe;
+    match text.len() {
+        0 => Err("is empty"),
+        0x1_0000.. => Err("has more than 65,535 bytes"),
+        _ if text.chars().any(is_forbidden) => Err("has a control character"),
+        _ => Ok(()),
+    }
+}
+
+/// Checks a topic to publish to.
+pub(crate) fn check_topic(topic: &str) -> Result<(), &'static str> {
+    check_text(topic)?;
+    if topic.contains(['+', '#']) {
+        return Err("has a wildcard, + or #");
+    }
+    if topic.matches('/').count() >= 200 { Err("has more than 200 levels") } else { Ok(()) }
+}
+
+fn check_filter(filter: &str) -> Result<(), &'static str> {
+    check_text(filter)?;
+    let levels = if filter == "#" { "" } else { filter.strip_suffix("/#").unwrap_or(filter) };
+    match levels.split('/').all(|level| level == "+" || !level.contains(['+', '#'])) {
+        true => Ok(()),
+        false => Err("is invalid: + must be a whole level, and # the whole last one"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wildcards_are_whole_levels_of_filters_and_never_in_topics() {
+        for filter in ["#", "+", "a/#", "a/+/b", "/", "$share/g/a/#"] {
+            assert_eq!(check_filter(filter), Ok(()), "{filter}");
+        }
+        for filter in ["", "a#", "#/a", "a/#/#", "a+/b", "a\0"] {
+            assert!(check_filter(filter).is_err(), "{filter}");
+        }
+        assert_eq!(check_topic("it's/ü \"x\""), Ok(()));
+        for topic in ["a/+", "#", "a\n", "\u{ffff}"] {
+            assert!(check_topic(topic).is_err(), "{topic}");
+        }
+    }
+}

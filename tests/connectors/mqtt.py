@@ -1,0 +1,129 @@
+"""builtin:mqtt with mosquitto and its own clients."""
+
+import json
+import os
+import shutil
+import socket
+import subprocess
+import tempfile
+from pathlib import Path
+from typing import Any
+
+from checks import equal, eventually, run_tests
+from node import Node
+from servers import apt_install, free_port
+
+PASSWORD = "the 'password' of tests"
+
+
+class Mosquitto:
+    """A broker for the user `ada`, who may use all topics below `open/`. Use it with `with`."""
+
+    def __enter__(self) -> "Mosquitto":
+        os.environ["PATH"] += ":/usr/sbin"
+        if not (shutil.which("mosquitto") and shutil.which("mosquitto_pub")):
+            apt_install("mosquitto", "mosquitto-clients")
+        self.port = free_port()
+        self.directory = Path(tempfile.mkdtemp(prefix="mosquitto-"))
+        subprocess.run(["mosquitto_passwd", "-bc", self.directory / "users", "ada", PASSWORD], check=True)
+        (self.directory / "acl").write_text("user ada\ntopic open/#\n")
+        settings = [f"listener {self.port} 127.0.0.1", "user root", "password_file users", "acl_file acl"]
+        (self.directory / "conf").write_text("\n".join([*settings, "max_queued_messages 0", "log_dest none", ""]))
+        self.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.kill()
+        shutil.rmtree(self.directory)
+
+    def start(self) -> None:
+        self.process = subprocess.Popen(["mosquitto", "-c", "conf"], cwd=self.directory)
+
+        def listens() -> bool:
+            with socket.socket() as probe:
+                return probe.connect_ex(("127.0.0.1", self.port)) == 0
+
+        eventually(listens, "mosquitto starts")
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+    def client(self, program: str, *arguments: str, stdin: str = "") -> list[str]:
+        login = ["-h", "127.0.0.1", "-p", str(self.port), "-u", "ada", "-P", PASSWORD, "-q", "1"]
+        command = [program, *login, *arguments]
+        done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=120, check=True)
+        return done.stdout.splitlines()
+
+    def plugin(self, config: dict[str, Any], secret: str = "mqtt", legacy: bool = False) -> dict[str, Any]:
+        login = {"user": "ada", "password": {"secret": secret}, "legacy": legacy}
+        return {
+            "file": "builtin:mqtt",
+            "config": {"connection": {"host": "127.0.0.1", "port": self.port} | login} | config,
+            "grants": {"tcp": [f"127.0.0.1:{self.port}"], "secrets": [secret]},
+        }
+
+
+def source(name: str, plugin: dict[str, Any]) -> dict[str, Any]:
+    sources = {"in": {"plugin": "mqtt", "to": name}}
+    return {"pipeline": name, "topics": {name: {"partitions": 3}}, "plugins": {"mqtt": plugin}, "sources": sources}
+
+
+def await_status(node: Node, text: str) -> None:
+    eventually(lambda: text in json.dumps(node.status()), f"the status says {text}")
+
+
+def no_message_is_lost_when_the_node_is_killed(node: Node, broker: Mosquitto) -> None:
+    node.apply(source("new", broker.plugin({"subscribe": ["open/in/+"]})))
+    node.apply(source("old", broker.plugin({"subscribe": ["open/in/#"]}, legacy=True)))
+    eventually(lambda: json.dumps(node.status()).count('"subscribed"') == 2, "both subscribe")
+    sent = [(f"open/in/{part}", json.dumps({"n": number})) for part in "ab" for number in range(500)]
+    for topic in ["open/in/a", "open/in/b"]:
+        lines = "".join(f"{value}\n" for key, value in sent if key == topic)
+        broker.client("mosquitto_pub", "-t", topic, "-l", stdin=lines)
+        node.kill()
+    node.start()
+    eventually(lambda: all(set(node.records(name)) == set(sent) for name in ["new", "old"]), "all messages arrive")
+    equal(sent, sorted(dict.fromkeys(node.records("new")), key=lambda record: record[0]))
+
+
+def records_are_published_and_refused_ones_are_dead_letters(node: Node, broker: Mosquitto) -> None:
+    session = ["-c", "-i", "reader", "-t", "open/out/#"]
+    broker.client("mosquitto_sub", *session, "-E")
+    sinks = {"out": {"plugin": "mqtt", "from": "outgoing", "on_error": "dead_letter", "dead_letter": "refused"}}
+    topics = {"outgoing": {"partitions": 3}, "refused": {"partitions": 1}}
+    plugins = {"mqtt": broker.plugin({"publish": "{key}"})}
+    node.apply({"pipeline": "out", "topics": topics, "plugins": plugins, "sinks": sinks})
+    good = [f"open/out/{number % 7} {number}" for number in range(300)]
+    lines = "".join(f"{line}\n" for line in ["open/# 1", *good, "closed 2"])
+    subprocess.run(["kcat", "-P", "-b", node.bootstrap, "-t", "outgoing", "-K", " "], input=lines.encode(), check=True)
+    equal(sorted(good), sorted(broker.client("mosquitto_sub", *session, "-v", "-C", "300")))
+    eventually(lambda: sorted(node.records("refused")) == [("closed", "2"), ("open/#", "1")], "two dead letters")
+
+
+def a_wrong_password_is_named_and_not_shown(node: Node, broker: Mosquitto) -> None:
+    node.secret("wrong", "not the password")
+    file = node.write(source("wrong", broker.plugin({"subscribe": ["open/x"]}, secret="wrong")))
+    done = node.attempt("validate", "--connect", file)
+    said = done.stdout + done.stderr
+    assert done.returncode == 1 and "refuses the connection" in said and "not the password" not in said, said
+
+
+def a_lost_session_shows_in_the_status(node: Node, broker: Mosquitto) -> None:
+    node.apply(source("lost", broker.plugin({"subscribe": ["open/lost"], "client_id": "lost"})))
+    broker.client("mosquitto_pub", "-t", "open/lost", "-r", "-m", "1")
+    eventually(lambda: node.records("lost"), "the retained message arrives")
+    broker.kill()
+    broker.start()
+    await_status(node, "messages may be missing")
+
+
+with Node() as the_node, Mosquitto() as the_broker:
+    the_node.secret("mqtt", PASSWORD)
+    tests = [
+        no_message_is_lost_when_the_node_is_killed,
+        records_are_published_and_refused_ones_are_dead_letters,
+        a_wrong_password_is_named_and_not_shown,
+        a_lost_session_shows_in_the_status,
+    ]
+    run_tests(tests, the_node, the_broker)
