@@ -90,7 +90,7 @@ def no_message_is_lost_when_the_node_is_killed(node: Node, broker: Mosquitto) ->
 def records_are_published_and_refused_ones_are_dead_letters(node: Node, broker: Mosquitto) -> None:
     session = ["-c", "-i", "reader", "-t", "open/out/#"]
     broker.client("mosquitto_sub", *session, "-E")
-    sinks = {"out": {"plugin": "mqtt", "from": "outgoing", "on_error": "dead_letter", "dead_letter": "refused"}}
+    sinks = {"out": {"plugin": "mqtt", "from": "outgoing", "on_error": {"dead_letter": "refused"}}}
     topics = {"outgoing": {"partitions": 3}, "refused": {"partitions": 1}}
     plugins = {"mqtt": broker.plugin({"publish": "{key}"})}
     node.apply({"pipeline": "out", "topics": topics, "plugins": plugins, "sinks": sinks})
