@@ -126,7 +126,7 @@ fn a_progress_key_outlasts_a_pause_but_not_a_reset() {
     let sink = json!({"plugin": "c", "from": "in", "to": "out", "config": {"calls": calls, "last": []}});
     let (_dir, file) = file(peer(), &[], json!({"sinks": {"s": sink}}));
     succeed(&apply(&node, &file));
-    let producer = producer(&node.bootstrap().to_string());
+    let producer = producer(&node.bootstrap());
     ["a", "b"].into_iter().for_each(|value| produce(&producer, "in", value));
     producer.flush(PATIENCE).expect("the node answers");
     // Returns the offset and the key of a run, and pauses the sink.
