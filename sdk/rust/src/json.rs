@@ -63,6 +63,24 @@ enum Change {
     Remove,
 }
 
+/// Returns the name and the JSON of each field of an object, in their order. A name may occur more than once.
+pub fn json_members(text: &str) -> Result<impl ExactSizeIterator<Item = (Cow<'_, str>, &str)>> {
+    Ok(JsonObject::parse(text)?.fields.into_iter().map(|field| (field.name, &text[field.value])))
+}
+
+/// Returns the text of a valid JSON value that is a string, or `None` for any other value. A string with half of a
+/// surrogate pair is an error.
+pub fn json_text(json: &str) -> Result<Option<Cow<'_, str>>> {
+    match json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        None => Ok(None),
+        Some(text) if crate::find_byte(text.as_bytes(), *b"\\").is_none() => Ok(Some(Cow::Borrowed(text))),
+        Some(_) => match serde_json::from_str(json) {
+            Ok(text) => Ok(Some(Cow::Owned(text))),
+            Err(_) => Err("the string has half of a surrogate pair, which is not Unicode".into()),
+        },
+    }
+}
+
 impl<'a> JsonObject<'a> {
     /// Reads an object, which may be nested up to [`JSON_LEVELS_MAX`] levels deep.
     pub fn parse(text: &'a str) -> Result<Self> {

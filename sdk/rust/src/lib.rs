@@ -66,7 +66,9 @@ pub mod guest;
 
 pub use error::{Error, Result};
 pub use expected::Expected;
-pub use json::{Decimal, JSON_LEVELS_MAX, JsonFields, JsonObject, JsonWriter, check_json_nesting};
+pub use json::{
+    Decimal, JSON_LEVELS_MAX, JsonFields, JsonObject, JsonWriter, check_json_nesting, json_members, json_text,
+};
 pub use millstream_sdk_macros::{ConfigSchema, sink, source, transform};
 pub use output::{Output, RecordBuilder};
 pub use payload::Payload;
