@@ -21,6 +21,7 @@ const SHARED_SOURCES: &[&str] = &[
     "plugins/record-gate",
     "plugins/record-identity",
     "plugins/line-records",
+    "plugins/path-template",
     "plugins/postgres-client",
     "sdk/csv",
     "sdk/formats",

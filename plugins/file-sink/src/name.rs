@@ -1,39 +1,17 @@
-//! The names of files: a template, filled with parts of a record that can't change the depth of the path.
+//! The names of files.
 
 use std::fmt::Write as _;
 
-use jiff::Timestamp;
-use jiff::tz::Offset;
-use millstream_sdk::JsonFields;
 use millstream_sdk::prelude::*;
+pub(crate) use path_template::{escaped, hash};
 
-/// A longer value is cut, and gets its hash.
-const VALUE_BYTES_MAX: usize = 100;
-/// File systems allow 255 bytes. The rest is for the partition, the number and the extension.
-const PART_BYTES_MAX: usize = 210;
-const PATH_BYTES_MAX: usize = 900;
-const PATH_PARTS_MAX: usize = 16;
 const EXTENSIONS: [&str; 7] = ["jsonl", "json", "ndjson", "csv", "tsv", "txt", "log"];
-/// The placeholders for a record's time, with their formats.
-const TIMES: [(&str, &str); 6] =
-    [("date", "%Y-%m-%d"), ("year", "%Y"), ("month", "%m"), ("day", "%d"), ("hour", "%H"), ("minute", "%M")];
 
 /// The parsed `name` of the configuration.
 pub(crate) struct Template {
-    pieces: Vec<Piece>,
-    fields: JsonFields,
+    stem: path_template::Template,
     /// The extension at the end of `name`, if it has one.
     pub(crate) extension: Option<&'static str>,
-}
-
-enum Piece {
-    Text(String),
-    Topic,
-    Partition,
-    Key,
-    Header(String),
-    Field(usize),
-    Time(&'static str),
 }
 
 impl Template {
@@ -41,126 +19,17 @@ impl Template {
         let split =
             |extension: &'static str| Some((name.strip_suffix(extension)?.strip_suffix('.')?, extension));
         let found = EXTENSIONS.into_iter().find_map(split);
-        let mut rest = found.map_or(name, |(stem, _)| stem);
-        let mut template = Self {
-            pieces: Vec::new(),
-            fields: JsonFields::default(),
-            extension: found.map(|(_, found)| found),
-        };
-        // The path with a letter for each placeholder.
-        let mut shape = String::new();
-        while let Some((text, after)) = rest.split_once('{') {
-            let (placeholder, after) = after.split_once('}').ok_or("`name` has a { without a }")?;
-            let piece = template.placeholder(placeholder)?;
-            template.pieces.extend([Piece::Text(text.to_owned()), piece]);
-            shape.extend([text, "x"]);
-            rest = after;
-        }
-        template.pieces.push(Piece::Text(rest.to_owned()));
-        shape.push_str(rest);
-        let is_legal =
-            |part: &str| !part.is_empty() && !part.starts_with('.') && !part.contains(char::is_control);
-        if !shape.strip_suffix('/').unwrap_or(&shape).split('/').all(is_legal) || shape.contains('}') {
-            return Err(format!(
-                "`name` is {name:?}: write a path below the directory, like \"{{topic}}/{{date}}\", in which no part \
-                 is empty or begins with a dot"
-            ));
-        }
-        if is_too_long(&shape) || shape.split('/').count() > PATH_PARTS_MAX {
-            return Err(format!(
-                "`name` is too long: use up to {PATH_PARTS_MAX} parts of {PART_BYTES_MAX} bytes"
-            ));
-        }
-        Ok(template)
-    }
-
-    fn placeholder(&mut self, name: &str) -> Result<Piece, String> {
-        if let Some((_, format)) = TIMES.into_iter().find(|(time, _)| *time == name) {
-            return Ok(Piece::Time(format));
-        }
-        match (name, name.split_once('.')) {
-            ("topic", _) => Ok(Piece::Topic),
-            ("partition", _) => Ok(Piece::Partition),
-            ("key", _) => Ok(Piece::Key),
-            (_, Some(("header", header))) => Ok(Piece::Header(header.to_owned())),
-            (_, Some(("value", path))) => self.fields.add(path).map(Piece::Field),
-            _ => Err(format!(
-                "`name` has the unknown placeholder {{{name}}}: for a field, write {{value.{name}}}; the others are \
-                 {{topic}}, {{partition}}, {{key}}, {{header.NAME}}, {{date}}, {{year}}, {{month}}, {{day}}, {{hour}} \
-                 and {{minute}}"
-            )),
-        }
+        let stem = path_template::Template::parse("name", found.map_or(name, |(stem, _)| stem))?;
+        Ok(Self { stem, extension: found.map(|(_, extension)| extension) })
     }
 
     /// Returns the beginning of the path of a record's file, up to the file's number.
     pub(crate) fn fill(&self, message: &Message) -> Result<String> {
-        let fields = self.fields.find(Some(message.value()))?;
-        let mut path = String::new();
-        for piece in &self.pieces {
-            let header = |name: &str| message.headers().filter(|(key, _)| *key == name).last()?.1;
-            match piece {
-                Piece::Text(text) => path.push_str(text),
-                Piece::Topic => path.push_str(&escaped(message.topic.as_bytes())),
-                Piece::Partition => write!(path, "{}", message.partition)?,
-                Piece::Key => path.push_str(&escaped(message.key().unwrap_or_default())),
-                Piece::Header(name) => path.push_str(&escaped(header(name).unwrap_or_default())),
-                Piece::Field(field) => {
-                    let json = fields[*field].unwrap_or_default();
-                    let text = serde_json::from_str::<String>(json);
-                    path.push_str(&escaped(text.as_deref().unwrap_or(json).as_bytes()));
-                }
-                Piece::Time(format) => {
-                    let time = Timestamp::from_millisecond(message.timestamp)
-                        .ok()
-                        .filter(|_| message.timestamp >= 0);
-                    let time =
-                        time.ok_or("the record has no timestamp between the years 1970 and 9999 for `name`")?;
-                    write!(path, "{}", Offset::UTC.to_datetime(time).strftime(format))?;
-                }
-            }
-        }
-        if is_too_long(&path) {
-            return Err(Error::reject(
-                "the name of the record's file is too long: put `/` between the placeholders",
-            ));
-        }
+        let push =
+            |path: &mut String, value: Option<&[u8]>| path.push_str(&escaped(value.unwrap_or_default()));
+        let mut path = self.stem.fill(message, message.timestamp, push)?;
         let dash = if path.ends_with('/') { "" } else { "-" };
         write!(path, "{dash}{}-", message.partition)?;
         Ok(path)
     }
-}
-
-fn is_too_long(path: &str) -> bool {
-    path.len() > PATH_BYTES_MAX || path.split('/').any(|part| part.len() > PART_BYTES_MAX)
-}
-
-/// Returns a value as a part of a file's name. Letters, digits and `_` stay; so do `.` and `-`, except at the beginning.
-/// Other bytes become `%XX`.
-pub(crate) fn escaped(value: &[u8]) -> String {
-    if value.is_empty() {
-        return "null".to_owned();
-    }
-    let mut text = String::new();
-    let percent =
-        |bytes: &[u8], text: &mut String| text.extend(bytes.iter().map(|byte| format!("%{byte:02X}")));
-    for chunk in value[..value.len().min(2 * VALUE_BYTES_MAX)].utf8_chunks() {
-        for c in chunk.valid().chars() {
-            match c.is_alphanumeric() || c == '_' || (matches!(c, '.' | '-') && !text.is_empty()) {
-                true => text.push(c),
-                false => percent(c.encode_utf8(&mut [0; 4]).as_bytes(), &mut text),
-            }
-        }
-        percent(chunk.invalid(), &mut text);
-    }
-    if text.len() > VALUE_BYTES_MAX {
-        text.truncate(text.floor_char_boundary(VALUE_BYTES_MAX - 17));
-        text = format!("{text}~{:016x}", hash(&[value]));
-    }
-    text
-}
-
-/// Returns a hash (FNV-1a) that is the same in all releases.
-pub(crate) fn hash(parts: &[&[u8]]) -> u64 {
-    let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
-    parts.iter().fold(0xcbf2_9ce4_8422_2325, |hash, part| part.iter().fold(hash, step))
 }
