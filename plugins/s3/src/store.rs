@@ -1,0 +1,231 @@
+//! The requests to the bucket. Each is repeated while the store is not available. No error shows a header or the
+//! store's own message, which may quote a key.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::time::Duration;
+
+use http_endpoint::Backoff;
+use jiff::Timestamp;
+use millstream_sdk::prelude::*;
+use millstream_sdk::run::connector;
+use millstream_sdk::run::http::{Request, Response};
+
+use crate::config::{Address, Config, Credential};
+use crate::signature::{self, Signed};
+
+/// The folder below `prefix` for the sink's own objects. Query engines skip folders that begin with `_`.
+pub(crate) const HIDDEN: &str = "_millstream";
+
+/// The largest answer: a claim, or a listing of 1000 claims.
+const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// After the sink is told to stop, a request gets this many further attempts.
+const LAST_ATTEMPTS: u32 = 4;
+const LAST_WAIT: Duration = Duration::from_millis(if cfg!(test) { 0 } else { 500 });
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A bucket. All keys are relative to `prefix`.
+pub(crate) struct Store<'c> {
+    config: &'c Config,
+    address: Address,
+    prefix: String,
+}
+
+/// A request before it is signed.
+#[derive(Clone, Copy, Default)]
+struct Call<'a> {
+    method: &'static str,
+    /// The key of the object. For a listing, the beginning of the keys.
+    key: &'a str,
+    is_listing: bool,
+    body: &'a [u8],
+    content_type: &'static str,
+}
+
+/// The sink, which waits between attempts. A check has none, and makes one attempt.
+pub(crate) type Waiter<'s> = Option<&'s mut Sink>;
+
+impl<'c> Store<'c> {
+    pub(crate) fn new(config: &'c Config) -> Result<Self> {
+        Ok(Self { config, address: config.address().map_err(Error::stop)?, prefix: config.prefix() })
+    }
+
+    /// Fails unless the store allows all requests of the sink, and refuses to overwrite an object.
+    pub(crate) fn probe(&self, mut waiter: Waiter<'_>) -> Result<()> {
+        let key = format!("{HIDDEN}/probe-{:016x}", RandomState::new().hash_one(0));
+        let put =
+            Call { method: "PUT", key: &key, body: b"probe", content_type: "text/plain", is_listing: false };
+        self.repeat(waiter.as_deref_mut(), |timeout| self.send(put, &[412], timeout))?;
+        let again = self.repeat(waiter.as_deref_mut(), |timeout| self.send(put, &[412], timeout));
+        let read = self.get(waiter.as_deref_mut(), &key).and_then(|_| self.list(waiter.as_deref_mut(), &key));
+        let deleted = self.delete(waiter, &key);
+        if again?.is_success() && self.config.conditional_writes {
+            return Err(Error::stop(format!("the store ignores If-None-Match, {WITHOUT_CONDITIONS}")));
+        }
+        read.and(deleted)
+    }
+
+    /// Writes an object unless it exists. Returns false if it does, which may be the work of an attempt whose answer was
+    /// lost. If it `may_exist`, the store is asked first, so that a large body is not sent in vain.
+    pub(crate) fn create(
+        &self,
+        waiter: Waiter<'_>,
+        (key, content_type): (&str, &'static str),
+        body: &[u8],
+        may_exist: bool,
+    ) -> Result<bool> {
+        let mut may_exist = may_exist || !self.config.conditional_writes;
+        self.repeat(waiter, |timeout| {
+            let head = Call { method: "HEAD", key, ..Call::default() };
+            if std::mem::replace(&mut may_exist, true) && self.send(head, &[404], timeout)?.is_success() {
+                return Ok(false);
+            }
+            let put = Call { method: "PUT", key, body, content_type, is_listing: false };
+            Ok(self.send(put, &[412], timeout)?.is_success())
+        })
+    }
+
+    /// Returns an object, or `None` if it does not exist.
+    pub(crate) fn get(&self, waiter: Waiter<'_>, key: &str) -> Result<Option<Vec<u8>>> {
+        let get = Call { method: "GET", key, ..Call::default() };
+        let response = self.repeat(waiter, |timeout| self.send(get, &[404], timeout))?;
+        Ok(response.is_success().then(|| response.body().to_vec()))
+    }
+
+    pub(crate) fn delete(&self, waiter: Waiter<'_>, key: &str) -> Result<()> {
+        let delete = Call { method: "DELETE", key, ..Call::default() };
+        self.repeat(waiter, |timeout| self.send(delete, &[404], timeout)).map(drop)
+    }
+
+    /// Returns the last part of the first 1000 keys that begin with `start`.
+    pub(crate) fn list(&self, waiter: Waiter<'_>, start: &str) -> Result<Vec<String>> {
+        let list = Call { method: "GET", key: start, is_listing: true, ..Call::default() };
+        let response = self.repeat(waiter, |timeout| self.send(list, &[], timeout))?;
+        let xml = String::from_utf8_lossy(response.body());
+        if !xml.contains("<ListBucketResult") {
+            return Err(Error::stop(
+                "the server does not list objects as S3 does: check `endpoint` and `style`",
+            ));
+        }
+        Ok(elements(&xml, "Key").filter_map(|key| key.rsplit('/').next()).map(str::to_owned).collect())
+    }
+
+    /// Calls `attempt` with its time limit until it does not ask for a retry. It never returns [`Error::Stopping`], so a
+    /// stop does not interrupt the writing of a range.
+    fn repeat<T>(&self, waiter: Waiter<'_>, mut attempt: impl FnMut(Duration) -> Result<T>) -> Result<T> {
+        let timeout = Duration::from_millis(self.config.timeout_ms);
+        let Some(sink) = waiter else { return attempt(timeout.min(CHECK_TIMEOUT)) };
+        let (mut backoff, mut last_attempts) = (Backoff::default(), 0);
+        loop {
+            let reason = match attempt(timeout) {
+                Err(Error::Retry(reason)) => reason,
+                Err(Error::Stopping) => "the store does not answer".to_owned(),
+                result => return result,
+            };
+            metrics::counter("retries", 1)?;
+            let wait = backoff.wait(None);
+            let line = format!("{reason}: retrying in {wait:?}");
+            connector::set_status(&line, &[]);
+            log::warn(line);
+            if sink.sleep(wait).is_err() {
+                last_attempts += 1;
+                if last_attempts > LAST_ATTEMPTS {
+                    return Err(Error::retry(format!("{reason}: the records are written at the next start")));
+                }
+                std::thread::sleep(LAST_WAIT);
+            }
+        }
+    }
+
+    /// Sends a request once. A status that is neither one of success nor `expected` is an error.
+    fn send(&self, call: Call<'_>, expected: &[u16], timeout: Duration) -> Result<Response> {
+        let response = self.request(call)?.timeout(timeout).body_bytes_max(ANSWER_BYTES_MAX).send()?;
+        if response.is_success() {
+            return Ok(response);
+        }
+        let xml = String::from_utf8_lossy(response.body());
+        let is_code = |code: &&str| code.len() < 60 && code.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        let code = elements(&xml, "Code").next().filter(is_code).unwrap_or_default();
+        if expected.contains(&response.status()) && code != "NoSuchBucket" {
+            return Ok(response);
+        }
+        Err(self.failure(call, &response, code))
+    }
+
+    fn request(&self, call: Call<'_>) -> Result<Request> {
+        let Address { scheme, host, path } = &self.address;
+        let key = signature::encoded(&format!("{}{}", self.prefix, call.key));
+        let (path, query) = match call.is_listing {
+            true if path.is_empty() => ("/".to_owned(), list_query(&key)),
+            true => (path.clone(), list_query(&key)),
+            false => (format!("{path}/{key}"), String::new()),
+        };
+        let (time, body_sha256) = (signature::time(Timestamp::now()), signature::sha256(call.body));
+        let token = self.config.session_token.as_ref().map(Credential::reveal).transpose()?;
+        let is_put = call.method == "PUT";
+        let headers = [
+            is_put.then_some(("content-type", call.content_type)),
+            Some(("host", host.as_str())),
+            (is_put && self.config.conditional_writes).then_some(("if-none-match", "*")),
+            Some(("x-amz-content-sha256", body_sha256.as_str())),
+            Some(("x-amz-date", time.as_str())),
+            token.as_deref().map(|token| ("x-amz-security-token", token)),
+        ];
+        let headers: Vec<_> = headers.into_iter().flatten().collect();
+        let (method, body_sha256) = (call.method, &*body_sha256);
+        let signed =
+            Signed { method, path: &path, query: &query, headers: &headers, body_sha256, time: &time };
+        let (access_key, secret_key) = (self.config.access_key.reveal()?, self.config.secret_key.reveal()?);
+        let authorization = signed.authorization(&self.config.region, &access_key, &secret_key);
+        let mark = if query.is_empty() { "" } else { "?" };
+        let request = Request::new(method, format!("{scheme}://{host}{path}{mark}{query}"));
+        // The node sets the header Host.
+        let sent = headers.into_iter().filter(|(name, _)| *name != "host");
+        let request = sent.fold(request, |request, (name, value)| request.header(name, value));
+        Ok(request.header("authorization", authorization).body(call.body))
+    }
+
+    fn failure(&self, call: Call<'_>, response: &Response, code: &str) -> Error {
+        let (status, Config { bucket, region, .. }) = (response.status(), self.config);
+        let method = if call.is_listing { "LIST" } else { call.method };
+        let answer = format!("{status} {code}");
+        let said = format!("the store answers {} to {method} in the bucket {bucket}", answer.trim_end());
+        let other_region =
+            response.header("x-amz-bucket-region").filter(|found| found != region && found.len() < 40);
+        let remedy = match (status, code, other_region) {
+            (501, ..) if call.method == "PUT" && self.config.conditional_writes => {
+                format!("it has no If-None-Match, {WITHOUT_CONDITIONS}")
+            }
+            // 409 means that another write to the key is under way. A token may be replaced in a moment.
+            (409, ..) | (_, "RequestTimeout" | "ExpiredToken" | "IncompleteBody", _) => {
+                return Error::retry(said);
+            }
+            _ if response.is_retriable() => return Error::retry(said),
+            (_, "NoSuchBucket", _) => "create the bucket, or check `bucket`".to_owned(),
+            (_, "InvalidAccessKeyId", _) => "check `access_key`".to_owned(),
+            (_, "SignatureDoesNotMatch", _) => "check `secret_key`".to_owned(),
+            (_, "RequestTimeTooSkewed", _) => "set the clock of the node".to_owned(),
+            (300..=400, _, Some(found)) => format!("set `region` to {found}"),
+            (300..400, ..) | (_, "AuthorizationHeaderMalformed", _) => {
+                "check `region` and `endpoint`".to_owned()
+            }
+            (401 | 403, ..) => {
+                "check the keys, and allow them s3:PutObject, s3:GetObject, s3:DeleteObject and s3:ListBucket"
+                    .to_owned()
+            }
+            _ => "check `endpoint`, `style` and the keys".to_owned(),
+        };
+        Error::stop(format!("{said}: {remedy}"))
+    }
+}
+
+const WITHOUT_CONDITIONS: &str = "so a former owner of a partition could cause duplicates: upgrade the store, or accept \
+                                  that with `conditional_writes: false`";
+
+fn list_query(encoded_start: &str) -> String {
+    format!("list-type=2&prefix={}", encoded_start.replace('/', "%2F"))
+}
+
+/// Returns the content of each element with this name, with its entities.
+fn elements<'x>(xml: &'x str, name: &'x str) -> impl Iterator<Item = &'x str> {
+    xml.split('<').filter_map(move |tag| tag.strip_prefix(name)?.strip_prefix('>'))
+}
