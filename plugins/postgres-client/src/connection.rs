@@ -111,6 +111,13 @@ impl Connection {
 
     /// Runs statements of which one is `COPY … FROM STDIN`. Returns the number of rows of the last statement.
     pub fn copy_in(&mut self, sql: &str, data: &[u8]) -> Result<u64> {
+        self.send_copy(sql, data)?;
+        self.rows().map(|_| self.count)
+    }
+
+    /// Does the same as [`Self::copy_in`], but does not wait for the server to store the rows. Unless it fails,
+    /// [`Self::rows`] reads the answer.
+    pub fn send_copy(&mut self, sql: &str, data: &[u8]) -> Result {
         self.send(sql)?;
         loop {
             match self.wire.receive()? {
@@ -125,8 +132,7 @@ impl Connection {
             self.wire.put(b'd', &[piece])?;
         }
         self.wire.put(b'c', &[])?;
-        self.wire.flush()?;
-        self.rows().map(|_| self.count)
+        self.wire.flush()
     }
 
     /// Runs `COPY … TO STDOUT`, and passes each row to `take`. Returns the number of rows.

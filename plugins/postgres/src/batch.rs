@@ -1,0 +1,319 @@
+//! Turns the records of a poll into steps, each of which changes one row. This needs no connection, so it runs while the
+//! server works on the batch before.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::rc::Rc;
+
+use millstream_sdk::prelude::*;
+
+use crate::catalog::Tables;
+use crate::change::{Action, Change, Fields, Key};
+use crate::config::{Config, Format, Mode, OtherFields, Truncate};
+use crate::table::Table;
+use crate::value;
+
+/// In a table with up to this many columns, an insert has NULL for each missing field. So rows with different fields
+/// share a COPY.
+const FILLED_COLUMNS_MAX: usize = 100;
+/// An error shows this much of a name.
+const NAME_CHARS_MAX: usize = 100;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verb {
+    Insert,
+    /// INSERT with ON CONFLICT.
+    Upsert,
+    /// An UPDATE, and an INSERT if there is no such row. The values are followed by the key of the row to update.
+    Merge,
+    /// The same without the INSERT, because a value is missing.
+    Update,
+    Delete,
+    Truncate,
+}
+
+/// The statement of a step, without its values.
+#[derive(Debug)]
+pub(crate) struct Shape {
+    pub(crate) table: Rc<Table>,
+    pub(crate) verb: Verb,
+    /// The indexes of the columns that have values, in the table's order.
+    pub(crate) columns: Vec<usize>,
+}
+
+pub(crate) struct Step {
+    /// The index of its record.
+    pub(crate) record: usize,
+    /// Neighbours with equal shapes share this.
+    pub(crate) shape: Rc<Shape>,
+    /// The place of its values in the batch's lines, with the line break.
+    pub(crate) line: Range<usize>,
+}
+
+#[derive(Default)]
+pub(crate) struct Batch {
+    pub(crate) steps: Vec<Step>,
+    /// The values of each step, as a line of COPY.
+    pub(crate) lines: String,
+    /// The reasons to reject records, by their index.
+    pub(crate) refused: BTreeMap<usize, String>,
+    /// True if a table or a column was not found. The catalog may have it by now.
+    pub(crate) lacks_names: bool,
+    /// The counters of the records that lose something on purpose.
+    pub(crate) counted: Vec<(usize, &'static str)>,
+}
+
+pub(crate) struct Encoder<'a, 'm> {
+    config: &'a Config,
+    tables: &'a Tables,
+    /// The topics that are known to have several partitions.
+    spread_topics: &'a BTreeSet<String>,
+    batch: Batch,
+    /// The state of the record that is encoded: its index, the JSON of each column, and the columns of its step.
+    record: usize,
+    is_captured: bool,
+    values: Vec<Option<&'m str>>,
+    columns: Vec<usize>,
+}
+
+impl Batch {
+    /// Forgets the other records.
+    pub(crate) fn retain(&mut self, is_kept: impl Fn(usize) -> bool) {
+        self.steps.retain(|step| is_kept(step.record));
+        self.refused.retain(|record, _| is_kept(*record));
+        self.counted.retain(|(record, _)| is_kept(*record));
+    }
+}
+
+impl<'a, 'm> Encoder<'a, 'm> {
+    pub(crate) fn new(config: &'a Config, tables: &'a Tables, spread_topics: &'a BTreeSet<String>) -> Self {
+        let (batch, values, columns) = (Batch::default(), Vec::new(), Vec::new());
+        Self { config, tables, spread_topics, batch, record: 0, is_captured: false, values, columns }
+    }
+
+    /// Returns the steps of the records. An error is not the fault of a record.
+    pub(crate) fn encode(mut self, messages: &'m [Message]) -> Result<Batch> {
+        self.batch.steps.reserve(messages.len());
+        self.batch.lines.reserve(messages.iter().map(|message| message.value().len()).sum());
+        for (record, message) in messages.iter().enumerate() {
+            let start = self.batch.lines.len();
+            self.record = record;
+            match self.add(message) {
+                Ok(()) => {}
+                Err(Error::Reject(reason)) => {
+                    self.batch.lines.truncate(start);
+                    self.batch.refused.insert(record, reason);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(self.batch)
+    }
+
+    fn add(&mut self, message: &'m Message) -> Result<()> {
+        let (config, tables) = (self.config, self.tables);
+        let change = Change::read(message, config)?;
+        self.is_captured = change.is_captured;
+        let name = match change.table(message, config.table_name()) {
+            // Debezium's tombstone names no table. It follows a delete, which does.
+            Err(_) if message.is_tombstone() && config.format == Some(Format::Debezium) => return Ok(()),
+            name => name?,
+        };
+        let Some(Some(table)) = tables.get(&*name) else {
+            self.batch.lacks_names = true;
+            return match change.row() {
+                Some(_) => {
+                    Err(Error::reject("the table can't be created from this row: it lacks fields or its key"))
+                }
+                None => Ok(()),
+            };
+        };
+        let is_insert_only = config.mode == Some(Mode::Insert);
+        match &change.action {
+            Action::Plain(row) if !config.upserts_plain_rows() => self.insert(table, row),
+            Action::Create(row) if is_insert_only || table.key.is_empty() => self.insert(table, row),
+            _ if is_insert_only => {
+                Err(Error::reject("the record updates or deletes rows, but `mode` is insert: filter it out"))
+            }
+            Action::Plain(row) | Action::Create(row) => self.upsert(table, &Vec::new(), row),
+            Action::Update { before, after } => self.upsert(table, before, after),
+            Action::Delete(_) if message.is_tombstone() && table.key.is_empty() && config.mode.is_none() => {
+                Err(Error::reject(
+                    "the record is a tombstone, but the table has no primary key by which to delete",
+                ))
+            }
+            Action::Delete(before) => self.delete(table, before, message),
+            Action::Truncate => self.truncate(table, message),
+        }
+    }
+
+    fn insert(&mut self, table: &Rc<Table>, row: &Fields<'m>) -> Result<()> {
+        if let Some(column) = self.match_fields(table, row)? {
+            let name = &table.columns[column].name;
+            return Err(Error::reject(format!(
+                "the field {name:?} is unchanged and has no value: use `mode: upsert`"
+            )));
+        }
+        if table.columns.len() <= FILLED_COLUMNS_MAX && table.takes_copy {
+            let missing = self.values.iter_mut().zip(&table.columns);
+            missing
+                .filter(|(_, column)| !column.has_default)
+                .for_each(|(json, _)| *json = json.or(Some("null")));
+        }
+        let start = self.push_values(table)?;
+        self.push_step(table, Verb::Insert, start);
+        Ok(())
+    }
+
+    fn upsert(&mut self, table: &Rc<Table>, before: &Fields<'m>, row: &Fields<'m>) -> Result<()> {
+        require_key(table)?;
+        let has_unavailable = self.match_fields(table, row)?.is_some();
+        if let Some(place) =
+            table.key.iter().find(|place| self.values[**place].is_none_or(|json| json == "null"))
+        {
+            return Err(Error::reject(format!(
+                "the row has no value for its key {:?}",
+                table.columns[*place].name
+            )));
+        }
+        let key: Vec<&str> = table.key.iter().filter_map(|place| self.values[*place]).collect();
+        let old_key = key_of(table, before).filter(|old| *old != key);
+        let lacks_required =
+            self.values.iter().zip(&table.columns).any(|(json, column)| json.is_none() && column.is_required);
+        let verb = match has_unavailable {
+            true => Verb::Update,
+            // ON CONFLICT checks the new row before it looks for the old one.
+            false if lacks_required || old_key.is_some() || table.is_row_by_row => Verb::Merge,
+            false => Verb::Upsert,
+        };
+        let start = self.push_values(table)?;
+        if verb != Verb::Upsert {
+            self.push_key(table, &old_key.unwrap_or(key))?;
+        }
+        self.push_step(table, verb, start);
+        Ok(())
+    }
+
+    fn delete(&mut self, table: &Rc<Table>, before: &Fields<'m>, message: &Message) -> Result<()> {
+        require_key(table)?;
+        let (start, record_key) = (self.batch.lines.len(), Key::read(message));
+        let key = key_of(table, before).or_else(|| match &record_key {
+            Some(Key::Fields(fields)) => key_of(table, fields),
+            Some(Key::Value(json)) if table.key.len() == 1 => Some(vec![json]),
+            _ => None,
+        });
+        let missing =
+            || format!("the record deletes a row, but its key does not have {}", table.names(&table.key));
+        self.push_key(table, &key.ok_or_else(missing)?)?;
+        self.columns.clone_from(&table.key);
+        self.push_step(table, Verb::Delete, start);
+        Ok(())
+    }
+
+    fn truncate(&mut self, table: &Rc<Table>, message: &Message) -> Result<()> {
+        match self.config.truncate {
+            Some(Truncate::Skip) => self.batch.counted.push((self.record, "truncates_skipped")),
+            None if self.spread_topics.contains(&message.topic) => {
+                return Err(Error::reject(
+                    "the record is a TRUNCATE, which has no order with the rows in other partitions: use a topic with \
+                     one partition, or set `truncate` to apply or skip",
+                ));
+            }
+            Some(Truncate::Apply) | None => {
+                self.columns.clear();
+                self.push_step(table, Verb::Truncate, self.batch.lines.len());
+            }
+        }
+        Ok(())
+    }
+
+    /// Finds the value of each column. Returns a column whose value is unavailable, if there is one.
+    fn match_fields(&mut self, table: &Table, row: &Fields<'m>) -> Result<Option<usize>> {
+        self.values.clear();
+        self.values.resize(table.columns.len(), None);
+        let (mut likely, mut unavailable, mut has_dropped) = (0, None, false);
+        for (name, json) in row {
+            let refused = |reason: &str| {
+                Error::reject(format!(
+                    "the field {:?} {reason}",
+                    name.chars().take(NAME_CHARS_MAX).collect::<String>()
+                ))
+            };
+            let place = table.place(name, likely);
+            self.batch.lacks_names |= place.is_none();
+            match place.filter(|place| !table.columns[*place].is_generated) {
+                Some(place) if self.values[place].is_some() => return Err(refused("occurs twice")),
+                Some(place) if value::is_unavailable(json) => unavailable = Some(place),
+                Some(place) => (self.values[place], likely) = (Some(*json), place + 1),
+                None if self.config.other_fields == OtherFields::Drop => has_dropped = true,
+                None if place.is_some() => {
+                    return Err(refused("has a generated column: set `other_fields: drop`"));
+                }
+                None if self.config.add_columns => {
+                    return Err(refused(
+                        "can't get a column: its name is reserved or too long, or there are too many",
+                    ));
+                }
+                None => {
+                    return Err(refused(
+                        "has no column: add one, or set `add_columns: true` or `other_fields: drop`",
+                    ));
+                }
+            }
+        }
+        if has_dropped {
+            self.batch.counted.push((self.record, "records_with_dropped_fields"));
+        }
+        Ok(unavailable)
+    }
+
+    /// Appends the values of the row, each with a tab. Returns their start.
+    fn push_values(&mut self, table: &Table) -> Result<usize> {
+        let (start, lines) = (self.batch.lines.len(), &mut self.batch.lines);
+        self.columns.clear();
+        for (place, json) in self.values.iter().enumerate() {
+            let Some(json) = *json else { continue };
+            value::push(lines, &table.columns[place], json, self.is_captured)?;
+            lines.push('\t');
+            self.columns.push(place);
+        }
+        Ok(start)
+    }
+
+    fn push_key(&mut self, table: &Table, key: &[&str]) -> Result<()> {
+        for (place, json) in table.key.iter().zip(key) {
+            value::push(&mut self.batch.lines, &table.columns[*place], json, self.is_captured)?;
+            self.batch.lines.push('\t');
+        }
+        Ok(())
+    }
+
+    fn push_step(&mut self, table: &Rc<Table>, verb: Verb, start: usize) {
+        let Batch { lines, steps, .. } = &mut self.batch;
+        if lines.len() > start {
+            lines.pop();
+        }
+        lines.push('\n');
+        let is_same = |shape: &&Rc<Shape>| {
+            shape.verb == verb && Rc::ptr_eq(&shape.table, table) && shape.columns == self.columns
+        };
+        let shape = steps.last().map(|step| &step.shape).filter(is_same).cloned();
+        let shape = shape.unwrap_or_else(|| {
+            Rc::new(Shape { table: Rc::clone(table), verb, columns: self.columns.clone() })
+        });
+        steps.push(Step { record: self.record, shape, line: start..lines.len() });
+    }
+}
+
+fn require_key(table: &Table) -> Result<()> {
+    table.missing_key().map_or(Ok(()), |reason| Err(Error::stop(reason)))
+}
+
+/// Returns the JSON of each column of the key, if the fields have them all.
+fn key_of<'j>(table: &Table, fields: &Fields<'j>) -> Option<Vec<&'j str>> {
+    let value = |place: &usize| {
+        let (_, json) = fields.iter().find(|(name, _)| table.place(name, *place) == Some(*place))?;
+        Some(*json).filter(|json| *json != "null" && !value::is_unavailable(json))
+    };
+    table.key.iter().map(value).collect()
+}

@@ -1,0 +1,187 @@
+//! The pipeline's `config:`.
+
+use std::num::NonZeroU16;
+
+use millstream_sdk::ConfigSchema;
+use millstream_sdk::schema::OneOrMany;
+use postgres_client::{Settings, identifier};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
+
+/// PostgreSQL cuts longer names.
+const NAME_BYTES_MAX: usize = 63;
+
+/// The configuration of `builtin:postgres`.
+#[derive(Deserialize, ConfigSchema)]
+#[serde(deny_unknown_fields, remote = "Self")]
+pub(crate) struct Config {
+    /// The address of the database, and the user.
+    pub(crate) connection: Settings,
+    /// The table, as NAME or SCHEMA.NAME, without quotes. NAME may have {topic}, and {table}: the table that has changed.
+    table: String,
+    /// The schema of the table. With it, `table` may have dots.
+    #[serde(default)]
+    schema: Option<String>,
+    /// The way to write a row. By default, plain rows are inserted unless there is a `key`, and changes are applied.
+    #[serde(default)]
+    pub(crate) mode: Option<Mode>,
+    /// The columns that identify a row. By default, the table's primary key.
+    #[serde(default, deserialize_with = "one_or_many")]
+    #[schema(OneOrMany<String>)]
+    pub(crate) key: Vec<String>,
+    /// The form of the records. By default, each record is looked at.
+    #[serde(default)]
+    pub(crate) format: Option<Format>,
+    /// Creates the table from the first records if it does not exist.
+    #[serde(default)]
+    pub(crate) create_table: bool,
+    /// Adds a column for each new field.
+    #[serde(default)]
+    pub(crate) add_columns: bool,
+    /// The handling of a field that has no column.
+    #[serde(default)]
+    pub(crate) other_fields: OtherFields,
+    /// The handling of a TRUNCATE. By default, it is applied if the topic has one partition, and otherwise rejected.
+    #[serde(default)]
+    pub(crate) truncate: Option<Truncate>,
+    /// The table in which the sink stores its offsets. By default, millstream_offsets in the schema of `table`.
+    #[serde(default)]
+    offsets_table: Option<String>,
+    /// The most records of one transaction; 25000 by default. Lower it if triggers make a transaction slow.
+    #[serde(default = "default_max_records")]
+    pub(crate) max_records: NonZeroU16,
+}
+
+/// The way to write a row.
+#[derive(Clone, Copy, Deserialize, PartialEq, Eq, ConfigSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Mode {
+    /// Rows are only added.
+    Insert,
+    /// A row updates the one with its key, or is added. A tombstone deletes it.
+    Upsert,
+}
+
+/// The form of the records.
+#[derive(Clone, Copy, Deserialize, PartialEq, Eq, ConfigSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Format {
+    /// A JSON object with a field for each column.
+    #[serde(alias = "rows", alias = "json")]
+    Plain,
+    /// A change in Debezium's envelope.
+    #[serde(alias = "envelope")]
+    Debezium,
+}
+
+/// The handling of a field that has no column.
+#[derive(Clone, Copy, Default, Deserialize, PartialEq, Eq, ConfigSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum OtherFields {
+    /// The record goes to the sink's `on_error`.
+    #[default]
+    Reject,
+    /// The field is left out, and counted.
+    Drop,
+}
+
+/// The handling of a TRUNCATE.
+#[derive(Clone, Copy, Deserialize, PartialEq, Eq, ConfigSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Truncate {
+    /// All rows are deleted.
+    Apply,
+    /// The rows stay, and the record is counted.
+    Skip,
+}
+
+impl<'de> Deserialize<'de> for Config {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        // `remote = "Self"` has derived this function.
+        let config = Self::deserialize(deserializer)?;
+        config.check().map_err(D::Error::custom)?;
+        Ok(config)
+    }
+}
+
+impl Config {
+    fn check(&self) -> Result<(), String> {
+        let (schema, name) = self.split_table();
+        let shortest = name.replace("{topic}", "x").replace("{table}", "x");
+        if shortest.contains('{') || schema.is_some_and(|schema| schema.contains('{')) {
+            return Err("`table` may have only {topic} and {table}, and not in its schema".to_owned());
+        }
+        let offsets = self.offsets_table.iter().flat_map(|table| table.splitn(2, '.'));
+        let mut names = offsets.chain(schema).chain([&*shortest]).chain(self.key.iter().map(String::as_str));
+        if let Some(name) = names.find(|name| !is_name(name)) {
+            return Err(format!("{name:?} is not a name in PostgreSQL: use 1 to {NAME_BYTES_MAX} bytes"));
+        }
+        if self.key.iter().enumerate().any(|(at, name)| self.key[..at].contains(name)) {
+            return Err("`key` names a column twice".to_owned());
+        }
+        if self.add_columns && self.other_fields == OtherFields::Drop {
+            return Err(
+                "`add_columns` and `other_fields: drop` exclude each other: keep one of them".to_owned()
+            );
+        }
+        Ok(())
+    }
+
+    fn split_table(&self) -> (Option<&str>, &str) {
+        match (&self.schema, self.table.split_once('.')) {
+            (None, Some((schema, name))) => (Some(schema), name),
+            (schema, _) => (schema.as_deref(), &self.table),
+        }
+    }
+
+    /// Returns the name of the table without its schema. It may have placeholders.
+    pub(crate) fn table_name(&self) -> &str {
+        self.split_table().1
+    }
+
+    /// Returns a table of the configured schema for SQL.
+    pub(crate) fn qualified(&self, name: &str) -> String {
+        qualified(self.split_table().0, name)
+    }
+
+    /// Returns the table of offsets for SQL.
+    pub(crate) fn offsets_table(&self) -> String {
+        match self.offsets_table.as_deref().map(|table| (table, table.split_once('.'))) {
+            Some((_, Some((schema, name)))) => qualified(Some(schema), name),
+            Some((name, None)) => self.qualified(name),
+            None => self.qualified("millstream_offsets"),
+        }
+    }
+
+    /// Returns true if plain rows update those with their key.
+    pub(crate) fn upserts_plain_rows(&self) -> bool {
+        self.mode.map_or(!self.key.is_empty(), |mode| mode == Mode::Upsert)
+    }
+}
+
+/// Returns true if PostgreSQL keeps this name as it is.
+pub(crate) fn is_name(name: &str) -> bool {
+    (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.contains('\0')
+}
+
+fn qualified(schema: Option<&str>, name: &str) -> String {
+    schema.map_or_else(|| identifier(name), |schema| format!("{}.{}", identifier(schema), identifier(name)))
+}
+
+fn default_max_records() -> NonZeroU16 {
+    const { NonZeroU16::new(25_000).expect("it is not zero") }
+}
+
+fn one_or_many<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "`key` must be a column, or a list of columns")]
+    enum Names {
+        One(String),
+        Many(Vec<String>),
+    }
+
+    Ok(match Names::deserialize(deserializer)? {
+        Names::One(name) => vec![name],
+        Names::Many(names) => names,
+    })
+}

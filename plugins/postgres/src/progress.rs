@@ -1,0 +1,111 @@
+//! The table of offsets. It has a row for each partition and progress key, which changes in the same transaction as the
+//! data. The lock on that row lets only one member write a partition at a time.
+//!
+//! The row also lists the records that the last transaction has refused. If the sink dies before the group's offset is
+//! committed, the next one skips the records, and needs the list for their dead letters.
+
+use std::collections::BTreeMap;
+
+use millstream_sdk::run::{Partition, connector};
+use postgres_client::{Connection, Failure, Result, literal};
+
+use crate::catalog::{LOCK, not_a_row};
+
+/// The size of all stored reasons of a transaction. Each is cut to its share.
+const REASONS_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+/// The progress of a partition.
+#[derive(Default)]
+pub(crate) struct Progress {
+    pub(crate) key: String,
+    /// All records before this offset are written or refused.
+    pub(crate) next: i64,
+    /// The reasons for the refused records, by offset.
+    pub(crate) refused: BTreeMap<i64, String>,
+}
+
+pub(crate) struct Offsets {
+    /// The name for SQL.
+    table: String,
+    group: String,
+}
+
+impl Offsets {
+    pub(crate) fn exists(connection: &mut Connection, table: &str) -> Result<bool> {
+        let found =
+            connection.query(&format!("SELECT pg_catalog.to_regclass({}) IS NOT NULL", literal(table)))?;
+        Ok(found.first().is_some_and(|row| row.flag(0)))
+    }
+
+    /// Creates the table unless it exists.
+    pub(crate) fn open(connection: &mut Connection, table: String) -> Result<Self> {
+        if !Self::exists(connection, &table)? {
+            let step =
+                format!("can't create the table of offsets {table}; `offsets_table` can name another one");
+            let create = format!(
+                "{LOCK}; CREATE TABLE IF NOT EXISTS {table} (progress_key text, topic text, partition integer, \
+                 consumer_group text, next_offset bigint NOT NULL, refused text NOT NULL, \
+                 PRIMARY KEY (progress_key, topic, partition))"
+            );
+            connection.execute(&create).map_err(|failure| not_a_row(failure).during(&step))?;
+        }
+        Ok(Self { table, group: connector::identity().group.unwrap_or_default() })
+    }
+
+    /// Runs `before`, and then locks and reads the rows of these partitions.
+    pub(crate) fn lock(
+        &self,
+        connection: &mut Connection,
+        before: &str,
+        all: &mut BTreeMap<Partition, Progress>,
+    ) -> Result {
+        let sql = format!(
+            "{before}; {} next_offset = stored.next_offset RETURNING topic, partition, next_offset, refused",
+            self.upsert(all)
+        );
+        let step = format!("can't lock the offsets in {}", self.table);
+        let rows = connection.query(&sql).map_err(|failure| not_a_row(failure).during(&step))?;
+        for row in rows.iter().filter(|row| row.0.len() == 4) {
+            let partition = Partition { topic: row.text(0).to_owned(), partition: row.number(1)? };
+            let progress = all.get_mut(&partition).ok_or_else(Failure::malformed)?;
+            let refused = row.text(3).lines().filter_map(|line| line.split_once(' '));
+            progress.refused =
+                refused.filter_map(|(offset, reason)| Some((offset.parse().ok()?, reason.into()))).collect();
+            progress.next = row.number(2)?;
+        }
+        Ok(())
+    }
+
+    /// Stores the progress, and commits the transaction.
+    pub(crate) fn commit(&self, connection: &mut Connection, all: &BTreeMap<Partition, Progress>) -> Result {
+        let sql = format!(
+            "{} next_offset = excluded.next_offset, refused = excluded.refused; COMMIT",
+            self.upsert(all)
+        );
+        connection.execute(&sql).map(drop).map_err(|failure| not_a_row(failure).during("can't commit"))
+    }
+
+    /// Returns a statement up to its assignments. Its rows are sorted, so members can't wait for each other.
+    fn upsert(&self, all: &BTreeMap<Partition, Progress>) -> String {
+        let share =
+            REASONS_BYTES_MAX / all.values().map(|progress| progress.refused.len()).sum::<usize>().max(1);
+        let line = |(offset, reason): (&i64, &String)| {
+            format!(
+                "{offset} {}\n",
+                reason[..reason.floor_char_boundary(share)].replace(char::is_control, " ")
+            )
+        };
+        let row = |(Partition { topic, partition }, progress): (&Partition, &Progress)| {
+            let refused: String = progress.refused.iter().map(line).collect();
+            let [key, topic, group, refused] =
+                [&progress.key, topic, &self.group, &refused].map(|text| literal(text));
+            format!("({key}, {topic}, {partition}, {group}, {}, {refused})", progress.next)
+        };
+        format!(
+            "INSERT INTO {} AS stored (progress_key, topic, partition, consumer_group, next_offset, refused) VALUES {} \
+             ON CONFLICT (progress_key, topic, partition) DO UPDATE SET",
+            self.table,
+            all.iter().map(row).collect::<Vec<_>>().join(", ")
+        )
+    }
+}

@@ -1,0 +1,233 @@
+//! Writes a batch and its offsets in one transaction. If the server refuses a statement, the steps are halved until the
+//! bad rows are found.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use millstream_sdk::prelude::*;
+use millstream_sdk::run::Partition;
+use postgres_client::{Connection, Failure, Kind};
+
+use crate::batch::{Batch, Step, Verb};
+use crate::config::Config;
+use crate::progress::{Offsets, Progress};
+use crate::statements::Requests;
+
+/// The server ends a transaction whose member is silent for this long. Its locks would hold up the next owner.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(45);
+/// The list of refused records may be this large.
+const MESSAGE_BYTES_MAX: usize = 12 * 1024 * 1024;
+const MISSING_ROW: &str = "the row to update does not exist, and the record lacks its unchanged large columns: use \
+                           REPLICA IDENTITY FULL for the table from which it comes";
+
+pub(crate) struct Database {
+    pub(crate) connection: Connection,
+    offsets: Offsets,
+    /// The statements that begin a transaction.
+    begin: String,
+}
+
+/// A transaction whose last request may still be under way.
+pub(crate) struct Transaction {
+    messages: Vec<Message>,
+    /// Without the records that an earlier transaction has written.
+    batch: Batch,
+    progress: BTreeMap<Partition, Progress>,
+    /// The records whose rows were missing so far, or the failure that has ended the requests.
+    sent: Result<Sent, Failure>,
+}
+
+#[derive(Default)]
+struct Sent {
+    is_waiting: bool,
+    /// The indexes of the records whose rows are missing for an update.
+    missing: Vec<usize>,
+}
+
+/// The result of a committed transaction.
+#[derive(Default)]
+pub(crate) struct Written {
+    /// The offsets for the group.
+    pub(crate) offsets: Vec<(Partition, i64)>,
+    /// The numbers of the rows that were written and deleted.
+    pub(crate) rows: [u64; 2],
+    /// The error with which a rejected record has stopped the sink. Only the records before it are written.
+    pub(crate) stop: Option<Error>,
+}
+
+impl Database {
+    pub(crate) fn open(config: &Config) -> Result<Self> {
+        let mut connection = Connection::open(&config.connection)?;
+        connection.limit_messages(MESSAGE_BYTES_MAX);
+        // The server then names a lock as the reason, before the sink gives up on it.
+        let lock_ms = (config.connection.timeout().as_millis() * 4 / 5).clamp(1, i32::MAX as u128);
+        connection.execute(&format!("SET lock_timeout = {lock_ms}"))?;
+        // Deferred constraints are checked for each row, or their error would name none. The group's offset is committed
+        // next, so the rows must be on disk.
+        let begin = format!(
+            "BEGIN ISOLATION LEVEL READ COMMITTED; SET CONSTRAINTS ALL IMMEDIATE; \
+             SET LOCAL idle_in_transaction_session_timeout = {}; \
+             SELECT pg_catalog.set_config('synchronous_commit', 'on', true) \
+             WHERE pg_catalog.current_setting('synchronous_commit') = 'off'",
+            IDLE_TIME_MAX.as_millis()
+        );
+        Ok(Self { offsets: Offsets::open(&mut connection, config.offsets_table())?, connection, begin })
+    }
+
+    /// Begins a transaction, and sends the rows that are not written yet. `progress` has the key of each partition.
+    pub(crate) fn begin(
+        &mut self,
+        messages: Vec<Message>,
+        mut batch: Batch,
+        mut progress: BTreeMap<Partition, Progress>,
+    ) -> Result<Transaction> {
+        self.offsets.lock(&mut self.connection, &self.begin, &mut progress)?;
+        self.connection.execute("SAVEPOINT steps")?;
+        let mut is_written = Vec::with_capacity(messages.len());
+        let mut refused_before = Vec::new();
+        for part in messages.chunk_by(is_same_partition) {
+            let Progress { next, refused, .. } = &progress[&partition_of(&part[0])];
+            for message in part {
+                refused_before
+                    .extend(refused.get(&message.offset).map(|reason| (is_written.len(), reason.clone())));
+                is_written.push(message.offset < *next);
+            }
+        }
+        batch.retain(|record| !is_written[record]);
+        batch.refused.extend(refused_before);
+        let sent = self.send(&batch.steps, &batch.lines);
+        Ok(Transaction { messages, batch, progress, sent })
+    }
+
+    /// Waits for the rows, rejects the bad records, and commits the transaction.
+    pub(crate) fn finish(&mut self, sink: &mut Sink, transaction: Transaction) -> Result<Written> {
+        let Transaction { mut messages, mut batch, mut progress, sent } = transaction;
+        let Batch { steps, lines, refused, .. } = &mut batch;
+        self.settle(sent, steps, lines, refused)?;
+        // Only the node knows whether a rejection stops the sink, so it is asked before the commit. It keeps the dead
+        // letters until the group's offset is committed.
+        let rejected = |(record, reason): (&usize, &String)| {
+            Some((*record, sink.reject(&messages[*record], reason).err()?))
+        };
+        if let Some((end, stop)) = batch.refused.iter().find_map(rejected) {
+            self.connection.execute("ROLLBACK")?;
+            if end == 0 {
+                return Ok(Written { stop: Some(stop), ..Written::default() });
+            }
+            messages.truncate(end);
+            batch.retain(|record| record < end);
+            let before = self.begin(messages, batch, progress)?;
+            return Ok(Written { stop: Some(stop), ..self.finish(sink, before)? });
+        }
+        let offsets = advance(&mut progress, &messages, &batch.refused);
+        self.offsets.commit(&mut self.connection, &progress)?;
+        batch.counted.iter().try_for_each(|(_, counter)| metrics::counter(counter, 1))?;
+        let mut rows = [0; 2];
+        for step in batch.steps.iter().filter(|step| !batch.refused.contains_key(&step.record)) {
+            rows[usize::from(matches!(step.shape.verb, Verb::Delete | Verb::Truncate))] += 1;
+        }
+        Ok(Written { offsets, rows, stop: None })
+    }
+
+    /// Sends steps, and does not wait for the last answer. Each request is made while the server works on the one before.
+    fn send(&mut self, steps: &[Step], lines: &str) -> Result<Sent, Failure> {
+        let mut sent = Sent::default();
+        for request in (Requests { steps, lines }) {
+            self.wait(&mut sent)?;
+            match request.copied {
+                Some(data) => self.connection.send_copy(&request.sql, data.as_bytes())?,
+                None => self.connection.send(&request.sql)?,
+            }
+            sent.is_waiting = true;
+        }
+        Ok(sent)
+    }
+
+    fn wait(&mut self, sent: &mut Sent) -> Result<(), Failure> {
+        if std::mem::take(&mut sent.is_waiting) {
+            for row in self.connection.rows()? {
+                sent.missing.push(row.number(0)?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Completes the steps that were sent since the savepoint, except for those that the server refuses.
+    fn settle(
+        &mut self,
+        sent: Result<Sent, Failure>,
+        steps: &[Step],
+        lines: &str,
+        refused: &mut BTreeMap<usize, String>,
+    ) -> Result<()> {
+        let failure = match sent.and_then(|mut sent| self.wait(&mut sent).map(|()| sent.missing)) {
+            Ok(missing) => {
+                let known = missing
+                    .into_iter()
+                    .filter(|record| steps.binary_search_by_key(record, |step| step.record).is_ok());
+                refused.extend(known.map(|record| (record, MISSING_ROW.to_owned())));
+                return Ok(());
+            }
+            Err(failure) if is_caused_by_rows(&failure, steps.len()) => failure,
+            // The next instance reads the table's columns again.
+            Err(failure) if matches!(&*failure.code, "42703" | "42P01") => {
+                return Err(Error::retry(failure.message));
+            }
+            Err(failure) => return Err(failure.into()),
+        };
+        self.connection.execute("ROLLBACK TO steps")?;
+        if let [step] = steps {
+            refused.insert(step.record, format!("PostgreSQL refuses the row: {}", failure.message));
+            return Ok(());
+        }
+        let (first, second) = steps.split_at(steps.len() / 2);
+        for half in [first, second] {
+            let sent = self.send(half, lines);
+            self.settle(sent, half, lines, refused)?;
+            self.connection.execute("RELEASE steps; SAVEPOINT steps")?;
+        }
+        Ok(())
+    }
+}
+
+/// Moves the progress behind the records. Returns the offsets after them.
+fn advance(
+    progress: &mut BTreeMap<Partition, Progress>,
+    messages: &[Message],
+    refused: &BTreeMap<usize, String>,
+) -> Vec<(Partition, i64)> {
+    let mut offsets = BTreeMap::new();
+    for part in messages.chunk_by(is_same_partition) {
+        let (partition, next) = (partition_of(&part[0]), part[part.len() - 1].offset + 1);
+        let progress = progress.get_mut(&partition).expect("each partition is locked");
+        progress.next = progress.next.max(next);
+        if offsets.insert(partition, next).is_none() {
+            // The group has committed the records before this batch, with their dead letters.
+            progress.refused = progress.refused.split_off(&part[0].offset);
+        }
+    }
+    for (record, reason) in refused {
+        let message = &messages[*record];
+        let progress = progress.get_mut(&partition_of(message)).expect("each partition is locked");
+        progress.refused.insert(message.offset, reason.clone());
+    }
+    offsets.into_iter().collect()
+}
+
+fn is_caused_by_rows(failure: &Failure, steps: usize) -> bool {
+    match &*failure.code {
+        // Two keys of a statement are equal for the server, such as 1 and 1.0.
+        "21000" => steps > 1,
+        // Some types, such as tsvector, report a bad value as a syntax error.
+        "42601" => !failure.context.contains("function"),
+        _ => failure.kind == Kind::BadRow,
+    }
+}
+
+pub(crate) fn is_same_partition(one: &Message, other: &Message) -> bool {
+    one.partition == other.partition && one.topic == other.topic
+}
+
+pub(crate) fn partition_of(message: &Message) -> Partition {
+    Partition { topic: message.topic.clone(), partition: message.partition }
+}
