@@ -54,6 +54,12 @@ impl<'a> Frame<'a> {
         Ok(Some(Self { id, rest, bare: Some(bytes) }))
     }
 
+    /// Returns true if a header has the id. Other bytes can look like a prefix, but not like a header.
+    #[must_use]
+    pub fn is_in_header(&self) -> bool {
+        self.bare.is_some()
+    }
+
     /// Returns the path of the Protobuf message, which is empty for other formats, and the payload.
     pub fn split(&self, format: Format) -> Result<(Cow<'static, [u32]>, &'a [u8]), ValueError> {
         let mut rest = self.rest;

@@ -31,6 +31,15 @@ impl Schema {
         }))
     }
 
+    /// Refuses mistakes that [`parse`](Self::parse) lets pass because stored schemas have them, such as an Avro default
+    /// that does not fit its type. Call it for a schema that is new to a registry.
+    pub fn check_new(&self) -> Result<(), SchemaError> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.check_new(),
+            Parsed::Protobuf(_) | Parsed::Json(_) => Ok(()),
+        }
+    }
+
     #[must_use]
     pub fn format(&self) -> Format {
         match &self.0 {
