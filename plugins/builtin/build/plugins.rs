@@ -20,6 +20,7 @@ const SHARED_SOURCES: &[&str] = &[
     "plugins/http-endpoint",
     "plugins/record-gate",
     "plugins/record-identity",
+    "plugins/record-schemas",
     "plugins/line-records",
     "plugins/path-template",
     "plugins/postgres-client",

@@ -1,0 +1,53 @@
+//! The subject under which the schemas of keys or values are registered.
+
+use millstream_sdk::{Error, Position, Record};
+
+use crate::part::Part;
+
+/// The subject that the configuration names, or else `TOPIC-key` or `TOPIC-value`.
+#[derive(Debug)]
+pub struct Subject {
+    part: Part,
+    is_configured: bool,
+    /// The last topic that was asked for, if `name` follows from it.
+    topic: String,
+    name: String,
+}
+
+impl Subject {
+    #[must_use]
+    pub fn new(part: Part, configured: Option<String>) -> Self {
+        Self {
+            part,
+            is_configured: configured.is_some(),
+            topic: String::new(),
+            name: configured.unwrap_or_default(),
+        }
+    }
+
+    /// Returns the subject for the records of a topic.
+    pub fn of(&mut self, topic: &str) -> &str {
+        if !self.is_configured && self.topic != topic {
+            topic.clone_into(&mut self.topic);
+            self.name = format!("{topic}-{}", self.part);
+        }
+        &self.name
+    }
+}
+
+/// Returns the error for a subject without a schema. That is no fault of the record, so a stage stops and a view waits.
+/// On an ingest, only a rejection reaches the producer.
+#[must_use]
+pub fn unregistered(record: &Record<'_>, subject: &str, version: Option<u32>) -> Error {
+    let reason = match version {
+        Some(version) => {
+            format!("subject {subject} has no version {version}: register it, or name another one")
+        }
+        None => format!("subject {subject} has no schema: register one with `millstream schema register`"),
+    };
+    match record.position() {
+        Position::Stream => Error::Stop(reason),
+        Position::View => Error::Retry(reason),
+        Position::Ingest => Error::Reject(reason),
+    }
+}
