@@ -9,8 +9,9 @@ pub(super) const PRIMITIVES: [&str; 8] =
 
 /// Returns the full name for a name that is written in a namespace.
 pub(super) fn qualified(name: &str, namespace: &str) -> String {
+    let namespace = namespace.trim_start_matches('.');
     match namespace.is_empty() || name.contains('.') {
-        true => name.strip_prefix('.').unwrap_or(name).to_owned(),
+        true => name.trim_start_matches('.').to_owned(),
         false => format!("{namespace}.{name}"),
     }
 }
