@@ -251,8 +251,7 @@ impl PipelineSpec {
             ("decode" | "validate", _) => inputs.iter().map(|(topic, _)| topic).collect(),
             _ => return BTreeSet::new(),
         };
-        let has_keys =
-            ["key", "key_subject"].iter().any(|key| config.get(key).is_some_and(|set| *set != false));
+        let has_keys = config.get("key").is_none_or(|set| *set != false);
         let ends = [("subject", "value", true), ("key_subject", "key", has_keys)];
         let subjects =
             ends.into_iter().filter(|(.., is_used)| *is_used).flat_map(|(key, end, _)| {
@@ -320,6 +319,6 @@ mod tests {
         let uses = spec.stages.iter().flat_map(|part| part.plugins.iter().map(move |used| (part, used)));
         let found: Vec<String> =
             uses.map(|(part, used)| Vec::from_iter(spec.subjects_of(part, used)).join(" ")).collect();
-        assert_eq!(found, ["a-value", "", "b-value c-value", "k v-value"]);
+        assert_eq!(found, ["a-key a-value", "", "b-key b-value c-key c-value", "k v-value"]);
     }
 }
