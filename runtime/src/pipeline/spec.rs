@@ -238,6 +238,7 @@ fn pipeline(file: &str, root: &Node, level: u8, problems: &mut Problems) -> Opti
         problems.error(place, "the pipeline has no sources, stages, sinks, ingests or views", Some(remedy));
     }
     builtin::declare(&mut plugins, &mut stages, problems);
+    runners::commit_dead_letters_once(&plugins, &mut stages);
     check_unique(&stages, problems);
     let stdio = stdio::take(&mut plugins, &mut stages, problems);
     fields.finish(problems);

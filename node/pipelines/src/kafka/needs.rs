@@ -123,7 +123,7 @@ impl KafkaBackend {
             if has_state(spec, stage, checked) {
                 rights.topic(exact(&stored.changelog()), &own);
             }
-            if stage.delivery == Delivery::ExactlyOnce && stage.runner != Some(RunnerKind::Sink) {
+            if stage.delivery == Delivery::ExactlyOnce {
                 let prefix = format!("{TRANSACTIONAL_ID_PREFIX}{}/", stored.pipeline);
                 rights.transactional_id(ResourceName::Prefix(prefix));
             }

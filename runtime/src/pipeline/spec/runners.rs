@@ -6,8 +6,9 @@ use std::str::FromStr;
 use super::super::fields::{Fields, string, strings};
 use super::super::node::Node;
 use super::super::problem::{Place, Problems};
+use super::builtin::builtin_of;
 use super::{
-    OnErrorSpec, StageDefinition, check_group, check_name, compression, delivery, entries,
+    OnErrorSpec, PluginSpec, StageDefinition, check_group, check_name, compression, delivery, entries,
     on_error as on_error_of, plugin_uses, topics_of,
 };
 use crate::batch::Position;
@@ -104,6 +105,17 @@ pub(super) fn runner(
         compression,
         delivery,
     })
+}
+
+/// Lets a sink with `builtin:postgres` commit in transactions if it has dead letters. It rejects records just before the
+/// commit that covers them, so a crash then repeats no dead letter.
+pub(super) fn commit_dead_letters_once(plugins: &[PluginSpec], stages: &mut [StageDefinition]) {
+    for sink in stages.iter_mut().filter(|stage| stage.runner == Some(RunnerKind::Sink)) {
+        let is_exact = sink.plugins.iter().any(|used| builtin_of(used, plugins).0 == "postgres");
+        if is_exact && matches!(sink.on_error, OnErrorSpec::DeadLetter { .. }) {
+            sink.delivery = Delivery::ExactlyOnce;
+        }
+    }
 }
 
 /// Reads the resources that a plugin may use in addition to its topics.
