@@ -130,8 +130,14 @@ impl<'a, 'm> Encoder<'a, 'm> {
         };
         let is_insert_only = config.mode == Some(Mode::Insert);
         match &change.action {
-            Action::Plain(row) if !config.upserts_plain_rows() => self.insert(table, row),
-            Action::Create(row) if is_insert_only || table.key.is_empty() => self.insert(table, row),
+            Action::Plain(row) if !config.upserts_plain_rows() && !change.is_captured => {
+                self.insert(table, row)
+            }
+            Action::Plain(row) | Action::Create(row)
+                if is_insert_only || (table.key.is_empty() && config.mode.is_none()) =>
+            {
+                self.insert(table, row)
+            }
             _ if is_insert_only => {
                 Err(Error::reject("the record updates or deletes rows, but `mode` is insert: filter it out"))
             }

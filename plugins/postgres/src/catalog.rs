@@ -6,7 +6,7 @@ use std::rc::Rc;
 use millstream_sdk::prelude::*;
 use postgres_client::{Connection, Failure, Kind, identifier};
 
-use crate::change::{Action, Change, Key};
+use crate::change::{Change, Key};
 use crate::config::{Config, Mode, is_name};
 use crate::table::Table;
 use crate::value;
@@ -115,10 +115,7 @@ impl Wanted {
                 _ => {}
             }
         }
-        let may_update = match change.action {
-            Action::Plain(_) => config.upserts_plain_rows(),
-            _ => config.mode != Some(Mode::Insert),
-        };
+        let may_update = config.upserts_plain_rows() || (change.is_captured && config.mode.is_none());
         if may_update
             && self.key.is_empty()
             && let Some(Key::Fields(key)) = Key::read(message)

@@ -22,7 +22,7 @@ pub(crate) struct Config {
     /// The schema of the table. With it, `table` may have dots.
     #[serde(default)]
     schema: Option<String>,
-    /// The way to write a row. By default, plain rows are inserted unless there is a `key`, and changes are applied.
+    /// The way to write a row. By default, captured changes are applied, and other rows are inserted unless there is a `key`.
     #[serde(default)]
     pub(crate) mode: Option<Mode>,
     /// The columns that identify a row. By default, the table's primary key.
