@@ -1,0 +1,173 @@
+"""builtin:postgres with a real PostgreSQL. The tables are compared with a plain replay of the records."""
+
+import json
+import random
+from decimal import Decimal
+from typing import Any
+
+from captured import UNAVAILABLE, Captured
+from checks import IS_GATE, equal, eventually, run_tests
+from node import Node
+from servers import Postgres
+from sinks import Piped
+
+
+def start(piped: Piped, server: Postgres, **config: Any) -> None:
+    piped.node.apply(piped.pipeline(**{"connection": server.connection(), "table": piped.name} | config))
+
+
+def change(op: str, key: int, after: dict[str, Any] | None = None) -> tuple[Any, Any]:
+    return {"id": key}, {"op": op, "source": {}, "before": {"id": key} if op == "d" else None, "after": after}
+
+
+def test_refused_rows_are_dead_letters_with_the_reason_of_the_database(node: Node, server: Postgres) -> None:
+    odd = "it's \"x\"\t\\N\n\\.\n'); DROP TABLE parents; --"
+    bad = {
+        10: ({"id": 9}, "duplicate key"),
+        50: ({"id": 50, "t'\"": "a\0b"}, "0x00"),
+        51: ({"id": 51, "parent": 2}, "foreign key"),
+        120: ({"id": 1.5}, "invalid input syntax"),
+        150: ({"id": 150, "new": 1}, 'the field "new" has no column'),
+        199: ({"id": 199, "t'\"": "x" * 100}, "too long"),
+    }
+    with Piped(node, "postgres", server.grants()) as piped:
+        server.sql("""CREATE TABLE parents AS SELECT 1 AS id; ALTER TABLE parents ADD PRIMARY KEY (id);
+            CREATE TABLE "a'""b" (id bigint PRIMARY KEY, "t'""\" varchar(60), n int DEFAULT 7,
+                parent int REFERENCES parents DEFERRABLE INITIALLY DEFERRED)""")
+        piped.produce((None, bad[n][0] if n in bad else {"id": n, "t'\"": odd, "parent": 1}) for n in range(200))
+        start(piped, server, table="a'\"b")
+        piped.catch_up()
+        expected = [{"id": n, "t'\"": odd, "n": 7, "parent": 1} for n in range(200) if n not in bad]
+        equal(expected, server.rows('TABLE "a\'""b" ORDER BY id'))
+        for (value, reason), (row, text) in zip(piped.letters(), bad.values(), strict=True):
+            assert json.loads(value) == row and text in reason, reason
+
+
+def test_a_refused_row_stops_the_sink_before_it_until_the_table_takes_it(node: Node, server: Postgres) -> None:
+    with Piped(node, "postgres", server.grants()) as piped:
+        piped.sink["on_error"] = "stop"
+        server.sql(f"CREATE TABLE {piped.name} (id int CONSTRAINT odd CHECK (id <> 70))")
+        piped.produce((None, {"id": n}) for n in range(100))
+        start(piped, server)
+        piped.stops('check constraint "odd"')
+        equal("70|69", server.sql(f"SELECT count(*), max(id) FROM {piped.name}"))
+        server.sql(f"ALTER TABLE {piped.name} DROP CONSTRAINT odd")
+        node.run("pipeline", "pause", piped.name)
+        node.run("pipeline", "resume", piped.name)
+        piped.catch_up()
+        equal("100|100", server.sql(f"SELECT count(*), count(DISTINCT id) FROM {piped.name}"))
+
+
+def test_changes_add_up_to_their_replay(node: Node, server: Postgres) -> None:
+    chance, missing = random.Random(1), 0
+    rows: dict[int, dict[str, Any]] = {}
+    records: list[tuple[Any, Any]] = []
+    for n in range(3000):
+        key, kind = chance.randrange(60), chance.random()
+        if n == 1000:
+            records.append((None, {"op": "t", "source": {}}))
+            rows.clear()
+        elif kind < 0.15:
+            records += [change("d", key), ({"id": key}, None)] if n % 2 else [(str(key), None)]
+            rows.pop(key, None)
+        elif kind < 0.4:
+            records.append(change("u", key, {"id": key, "n": n, "body": UNAVAILABLE}))
+            missing += key not in rows
+            rows.get(key, {})["n"] = n
+        else:
+            rows[key] = {"id": key, "n": n, "body": f"'{n}\\"}
+            records.append(change("u", key, dict(rows[key])))
+    with Piped(node, "postgres", server.grants()) as piped:
+        server.sql(f"CREATE TABLE {piped.name} (id int PRIMARY KEY, n int, body text NOT NULL)")
+        piped.produce(records)
+        start(piped, server)
+        piped.catch_up()
+        equal([rows[key] for key in sorted(rows)], server.rows(f"TABLE {piped.name} ORDER BY id"))
+        equal([True] * missing, ["does not exist" in reason for _, reason in piped.letters()])
+
+
+def test_the_table_is_created_and_grows_and_a_reset_writes_again(node: Node, server: Postgres) -> None:
+    with Piped(node, "postgres", server.grants()) as piped:
+        piped.produce([(None, '{"id":18446744073709551615,"a b":true,"o":{"x":[1]}}')])
+        start(piped, server, table="{topic}", create_table=True, add_columns=True, key="id")
+        piped.catch_up()
+        piped.produce(
+            [(None, '{"id":0.10,"new":"x"}'), (None, '{"id":0.1,"a b":false}'), (None, {"id": 1, "x" * 64: 1})]
+        )
+        piped.catch_up()
+        expected = [
+            {"id": Decimal("0.1"), "a b": False, "o": None, "new": "x"},
+            {"id": 2**64 - 1, "a b": True, "o": {"x": [1]}, "new": None},
+        ]
+        equal(expected, server.rows(f"TABLE {piped.name} ORDER BY id"))
+        equal(1, len(piped.letters()))
+        node.run("pipeline", "pause", piped.name)
+        server.sql(f"DROP TABLE {piped.name}")
+        node.run("pipeline", "reset", piped.name, "--to", "beginning")
+        node.run("pipeline", "resume", piped.name)
+        piped.catch_up()
+        equal(expected, server.rows(f"TABLE {piped.name} ORDER BY id"))
+
+
+def test_a_captured_table_is_copied_without_loss(node: Node, server: Postgres) -> None:
+    columns = """id int GENERATED ALWAYS AS IDENTITY, part text, n numeric, f float8, b bytea, j jsonb, at timestamptz,
+        local timestamp, span interval, list text[], docs json[], box box[], m money, PRIMARY KEY (id, part)"""
+    with Captured(
+        node, server, f"CREATE TABLE kinds ({columns}); CREATE TABLE copy (LIKE kinds INCLUDING ALL)"
+    ) as shop:
+        insert = r"""INSERT INTO kinds VALUES (DEFAULT, 'a', 1.10, 'NaN', '\x00ff', 'null', 'infinity', '0044-03-15 BC',
+            '1 day -2 hours', '{{"a\"b",NULL},{"NULL","\\"}}', '{"[1]","\"x\""}', '{(1,1),(0,0);(2,2),(0,0)}', 1234.5);
+            INSERT INTO kinds (part, j) VALUES ('b', '"5"'), ('c', NULL);"""
+        shop.sql(insert)
+        pipeline = shop.pipeline("kinds")
+        config = {"connection": server.connection(shop.name), "table": "copy"}
+        pipeline["plugins"]["out"] = {"file": "builtin:postgres", "config": config, "grants": server.grants()}
+        node.apply(pipeline | {"sinks": {"out": {"from": f"{shop.name}.kinds", "plugin": "out"}}})
+        shop.sql(f"{insert} DELETE FROM kinds WHERE id = 3; UPDATE kinds SET part = 'z', n = 2 WHERE id = 4")
+        rows = "SELECT found::text FROM {} found ORDER BY id"
+        eventually(lambda: shop.sql(rows.format("copy")) == shop.sql(rows.format("kinds")), "the tables are equal")
+
+
+def test_kills_of_either_side_lose_and_repeat_nothing(node: Node, server: Postgres) -> None:
+    count, kills = (20_000, 2) if IS_GATE else (400_000, 20)
+    with Piped(node, "postgres", server.grants(), 3) as piped:
+        piped.sink["parallelism"] = 2
+        server.sql(f"CREATE TABLE {piped.name} (id int CHECK (id % 997 <> 0))")
+        piped.produce((str(n), {"id": n}) for n in range(count))
+        start(piped, server, max_records=300)
+        for kill in range(kills):
+            goal = count * (kill + 1) // (kills + 2)
+            eventually(lambda goal=goal: int(server.sql(f"SELECT count(*) FROM {piped.name}")) > goal, "rows arrive")
+            victim = server if kill % 2 else node
+            victim.kill()
+            victim.start()
+        piped.catch_up()
+        written = server.sql(f"SELECT id FROM {piped.name} ORDER BY id").split()
+        equal([n for n in range(count) if n % 997], list(map(int, written)))
+        equal(list(range(0, count, 997)), sorted(json.loads(value)["id"] for value, _ in piped.letters()))
+
+
+def test_errors_of_the_setup_are_named_and_cause_no_dead_letter(node: Node, server: Postgres) -> None:
+    def check(**config: Any) -> str:
+        pipeline = piped.pipeline(**{"connection": server.connection(), "table": piped.name} | config)
+        done = node.attempt("validate", "--connect", node.write(pipeline))
+        return f"{done.returncode} {done.stdout}{done.stderr}"
+
+    with Piped(node, "postgres", server.grants()) as piped:
+        assert "does not exist" in check() and check(create_table=True).startswith("0 ")
+        server.sql(f"""CREATE TABLE {piped.name} (id int); CREATE USER reader PASSWORD $${Postgres.PASSWORD}$$;
+            CREATE SCHEMA own AUTHORIZATION reader""")
+        assert "has no primary key" in check(mode="upsert") and "CREATE UNIQUE INDEX" in check(key="id")
+        reader = {"connection": server.connection() | {"user": "reader"}, "offsets_table": "own.offsets"}
+        assert "GRANT INSERT" in check(**reader)
+        piped.produce([(None, {"id": 1})])
+        start(piped, server, **reader)
+        piped.stops("permission denied")
+        equal([], piped.letters())
+
+
+if __name__ == "__main__":
+    with Postgres() as the_server, Node() as the_node:
+        the_node.secret("postgres", Postgres.PASSWORD)
+        tests = [test for name, test in globals().items() if name.startswith("test_")]
+        run_tests(tests, the_node, the_server)

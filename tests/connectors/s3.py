@@ -1,0 +1,176 @@
+"""builtin:s3 with a real store. DuckDB reads the objects, and the rows are compared with the records."""
+
+import itertools
+import json
+import random
+import subprocess
+import threading
+from collections.abc import Callable
+from datetime import date, datetime, time
+from decimal import Decimal
+from typing import Any
+
+import duckdb
+
+from checks import IS_GATE, equal, eventually, run_tests
+from node import Node
+from object_store import Answer, Store
+from sinks import Piped
+
+
+def select(store: Store, prefix: str, query: str, extension: str = "parquet") -> list[tuple[Any, ...]]:
+    """Runs a query in which FILES is a plain glob."""
+    files = f"'{store.download(prefix)}/**/*.{extension}'"
+    return list(duckdb.connect().sql(query.replace("FILES", files)).fetchall())
+
+
+def test_declared_columns_keep_their_values(node: Node, store: Store) -> None:
+    cases: list[tuple[Any, str, Any]] = [
+        ("int64", "-9223372036854775808", -(2**63)),
+        ("uint64", "18446744073709551615", 2**64 - 1),
+        ("int32", "7", 7),
+        (
+            "decimal(38,10)",
+            "-1234567890123456789012345678.0123456789",
+            Decimal("-1234567890123456789012345678.0123456789"),
+        ),
+        ("decimal(5,2)", "1.5", Decimal("1.50")),
+        ("double", "0.30000000000000004", 0.30000000000000004),
+        ("float", "0.5", 0.5),
+        ("boolean", "false", False),
+        ("string", r'"é\u0000\n"', "é\0\n"),
+        ("string", '""', ""),
+        ("bytes", '"AP8="', b"\0\xff"),
+        ("json", '{"a":1e999}', '{"a":1e999}'),
+        ("date", '"1969-12-31"', date(1969, 12, 31)),
+        ("time", '"23:59:59.000001"', time(23, 59, 59, 1)),
+        ("local-timestamp", '"2026-01-02T03:04:05.678901"', datetime(2026, 1, 2, 3, 4, 5, 678901)),
+        ([["int32"]], "[[1,null],[],null,[2]]", [[1, None], [], None, [2]]),
+        ({"a": [{"b": "string"}]}, '{"a":[{"b":"x"},{},null]}', {"a": [{"b": "x"}, {"b": None}, None]}),
+    ]
+    columns = {"id": "int32", "at": "timestamp"} | {f"c{at}": kind for at, (kind, _, _) in enumerate(cases)}
+    fields = ",".join(f'"c{at}":{text}' for at, (_, text, _) in enumerate(cases))
+    bad = ['{"c0":1.5}', '{"c4":1.005}', '{"c16":{"a":[{"new":1}]}}', "[1]", "{"]
+    with Piped(node, "s3", store.grants()) as piped:
+        good = ['{"id":1,"at":"1970-01-01T02:00:01+02:00",' + fields + "}", '{"id":2}']
+        piped.produce((None, value) for value in [good[0], *bad, good[1]])
+        node.apply(piped.pipeline(**store.config(piped.name), columns=columns, roll_ms=100))
+        piped.catch_up()
+        names = ", ".join(f"c{at}" for at in range(len(cases)))
+        rows = select(store, piped.name, f'SELECT epoch_us("at"), {names} FROM FILES ORDER BY id')
+        equal([(1_000_000, *(value for _, _, value in cases)), (None,) * (len(cases) + 1)], rows)
+        letters = piped.letters()
+        equal(bad, [value for value, _ in letters])
+        assert '"c16.a.0.new" has no column' in letters[2][1], letters
+
+
+def test_inferred_columns_outlive_a_restart_and_values_stay_data_in_folders(node: Node, store: Store) -> None:
+    places = ["a'\"b", "../../x", "a/b=c", "NULL", None, "", "_x", "é ü+%41", "-5"]
+    rows = [{"id": 2**62 + at, "place": place, "tags": ["t"] * at} for at, place in enumerate(places)]
+    with Piped(node, "s3", store.grants(), 2) as piped:
+        config = {"format": "parquet", "folder": "place={value.place}", "other_fields": "keep", "roll_ms": 500}
+        piped.produce((str(row["id"]), row) for row in rows)
+        node.apply(piped.pipeline(**store.config(piped.name), **config))
+        piped.catch_up()
+        node.run("pipeline", "pause", piped.name)
+        piped.produce([(None, {"id": 0, "place": "x" * 5000, "new": [1]})])
+        node.run("pipeline", "resume", piped.name)
+        piped.catch_up()
+        query = "SELECT id, place, tags, _other FROM read_parquet(FILES, hive_partitioning = false) ORDER BY id"
+        expected = [(0, "x" * 5000, None, '{"new":[1]}'), *((*row.values(), None) for row in rows)]
+        equal(expected, select(store, piped.name, query))
+        equal(
+            [(row["id"],) for row in rows], select(store, piped.name, "SELECT id FROM FILES WHERE id > 0 ORDER BY id")
+        )
+
+
+def test_kills_between_two_objects_and_lost_answers_cause_no_duplicate(node: Node, store: Store) -> None:
+    count, kills = (6000, 2) if IS_GATE else (60_000, 12)
+    chance, killed = random.Random(1), threading.Event()
+    puts_left = 0
+
+    def fault(method: str, path: str, ask: Callable[[], Answer]) -> Answer | None:
+        nonlocal puts_left
+        answer = ask()
+        puts_left -= method == "PUT" and "_millstream" not in path
+        if puts_left == 0 and not killed.is_set():
+            node.kill()
+            killed.set()
+        return None if chance.random() < 0.01 else answer
+
+    with Piped(node, "s3", store.grants(), 3) as piped:
+        piped.sink["parallelism"] = 2
+        config = {"folder": "day={date}/{value.kind}", "time_field": "at", "compression": "gzip", "roll_ms": 300}
+        node.apply(piped.pipeline(**store.config(piped.name), **config))
+        ids = iter(range(count))
+        for _ in range(kills):
+            node.run("pipeline", "pause", piped.name)
+            part = itertools.islice(ids, count // kills)
+            piped.produce((str(n), {"id": n, "kind": n % 3, "at": n % 2 * 86_400_000}) for n in part)
+            puts_left = chance.randrange(2, 12)
+            killed.clear()
+            store.fault = fault
+            node.attempt("pipeline", "resume", piped.name)
+            assert killed.wait(120)
+            node.start()
+        piped.catch_up()
+        store.fault = None
+        expected = [(n, date(1970, 1, 1 + n % 2)) for n in range(count)]
+        equal(expected, select(store, piped.name, "SELECT id, day FROM FILES ORDER BY id", "jsonl.gz"))
+
+
+def test_the_status_names_a_failing_store_and_a_stop_writes_everything(node: Node, store: Store) -> None:
+    released = threading.Event()
+    with Piped(node, "s3", store.grants()) as piped:
+        store.fault = lambda *_: (503, [], b"<Error><Code>SlowDown</Code></Error>")
+        node.apply(piped.pipeline(**store.config(piped.name), roll_ms="1h", timeout_ms="1s"))
+        piped.shows("503 SlowDown")
+        store.fault = lambda *_: None if released.wait() else None
+        piped.shows("imeout")
+        store.fault = None
+        released.set()
+        piped.produce((None, {"id": n}) for n in range(100))
+        eventually(lambda: piped.status()["records_uncommitted"] == 100, "the sink has the records")
+        node.run("pipeline", "pause", piped.name)
+        equal([(100, 4950)], select(store, piped.name, "SELECT count(*), sum(id) FROM FILES", "jsonl"))
+
+
+def test_the_check_names_what_is_wrong(node: Node, store: Store) -> None:
+    def check(**config: Any) -> str:
+        done = node.attempt("validate", "--connect", node.write(piped.pipeline(**store.config("check") | config)))
+        assert Store.SECRET_KEY not in done.stdout + done.stderr
+        return f"{done.returncode} {done.stdout}{done.stderr}"
+
+    with Piped(node, "s3", store.grants()) as piped:
+        assert check().startswith("0 "), check()
+        assert "create the bucket" in check(bucket="missing")
+        assert not store.checks_signatures or "check `access_key`" in check(access_key="other")
+        store.fault = lambda _, __, ask: (200, [], b"") if (answer := ask())[0] == 412 else answer
+        assert "ignores If-None-Match" in check()
+        store.fault = None
+        equal([], list(store.download("check").iterdir()))
+
+
+def test_a_run_until_the_end_writes_many_folders_in_bounded_memory(node: Node, store: Store) -> None:
+    count, folders = (3000, 30) if IS_GATE else (400_000, 150)
+    config = store.config("run") | {"format": "parquet", "folder": "n={value.n}", "roll_ms": "1h"}
+    pipeline = {
+        "pipeline": "run",
+        "topics": {"lines": {"partitions": 2 if IS_GATE else 8}},
+        "plugins": {"out": {"file": "builtin:s3", "config": config, "grants": store.grants()}},
+        "sources": {"in": {"plugin": "builtin:stdin", "to": "lines"}},
+        "sinks": {"out": {"from": "lines", "plugin": "out"}},
+    }
+    lines = "".join(json.dumps({"id": n, "n": n % folders, "text": f"{n:0200}"}) + "\n" for n in range(count))
+    command = [node.program, "run", node.write(pipeline), "--until-end"]
+    done = subprocess.run(command, input=lines, capture_output=True, text=True, timeout=900)
+    assert done.returncode == 0, done.stderr
+    query = f"SELECT count(*), count(DISTINCT id), bool_and(n = id % {folders} AND text::int = id) FROM FILES"
+    equal([(count, count, True)], select(store, "run", query))
+
+
+if __name__ == "__main__":
+    with Store() as the_store, Node() as the_node:
+        the_node.secret("s3", Store.SECRET_KEY)
+        tests = [test for name, test in globals().items() if name.startswith("test_")]
+        run_tests(tests, the_node, the_store)
