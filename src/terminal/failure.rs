@@ -153,6 +153,9 @@ pub(crate) fn explain(code: RDKafkaErrorCode) -> String {
             "not a valid replication factor: it must be at least 1 and at most the number of brokers"
         }
         Code::InvalidConfig => "the cluster refuses one of the settings: check each --config name and value",
+        Code::InvalidRecord => {
+            "the broker refuses a record of the batch: if the topic has an ingest, `millstream status` shows its reason"
+        }
         Code::PolicyViolation => "a policy of the cluster forbids it",
         Code::MessageSizeTooLarge => {
             "a record is larger than the topic's max.message.bytes: raise that, or send smaller records"

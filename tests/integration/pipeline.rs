@@ -36,6 +36,7 @@ mod random;
 mod redpanda;
 mod run;
 mod runners;
+mod schemas;
 mod signatures;
 mod state;
 mod tables;

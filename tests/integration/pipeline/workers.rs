@@ -2,14 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
+use std::io::Write as _;
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use rdkafka::producer::Producer as _;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{FILTER, millstream, produce, producer, read, stage_of, succeed};
+use super::http::Server;
+use super::schemas::{ORDER, avro, send_bytes};
+use super::{FILTER, millstream, produce, producer, read, stage_of, stored, succeed};
 use crate::node::{Ended, Node, PATIENCE, until, wait};
 
 /// Counts the sales of each shop and minute. The source sends 50 sales of the first minute.
@@ -205,4 +210,36 @@ fn ingests_and_views_are_refused_before_a_topic_is_created() {
     }
     let topics = millstream(&["topic", "list", "--bootstrap", &node.bootstrap()]);
     assert!(topics.status.success() && !topics.stdout.contains("__millstream"), "{}", topics.stdout);
+}
+
+const DECODING: &str = "\
+pipeline: decoding
+topics: {orders: {partitions: 1}, plain: {partitions: 1}, bad: {partitions: 1}}
+stages: {decode: {from: orders, plugin: builtin:decode, to: plain, retries: 0, on_error: {dead_letter: bad}}}
+";
+
+#[test]
+fn a_stage_waits_for_its_registry_and_rejects_only_unknown_ids() {
+    let is_up = Arc::new(AtomicBool::new(false));
+    let answers = Arc::clone(&is_up);
+    let registry = Server::with_requests(move |mut stream, _, seen| {
+        let (status, body) = match answers.load(Ordering::SeqCst) {
+            false => (503, Value::Null),
+            true if seen.head.starts_with("GET /schemas/ids/1 ") => (200, json!({"schema": ORDER})),
+            true => (404, json!({"error_code": 40403, "message": "Schema not found"})),
+        };
+        let body = body.to_string();
+        let head = format!("HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {}\r\n\r\n", body.len());
+        // The worker may have ended.
+        let _ = stream.write_all((head + &body).as_bytes());
+    });
+    let (node, url) = (Node::start(), format!("http://{}", registry.address));
+    let worker = Worker::spawn(&node.bootstrap(), DECODING, &["--registry", &url]);
+    worker.await_stage("decode", runs_on(1));
+    send_bytes(&node, "orders", [avro(1, 7, "Oslo"), avro(2, 8, "Lima")]);
+    let waits = |stage: &Value| stage["state"] == "waiting" && stage["reason"].to_string().contains("answers 503");
+    worker.await_stage("decode", waits);
+    is_up.store(true, Ordering::SeqCst);
+    assert!(until(|| stored(&node, "bad") == 1), "{}", worker.stderr());
+    assert!(until(|| read(&node, "plain") == [r#"{"id":7,"city":"Oslo"}"#]), "{}", worker.stderr());
 }

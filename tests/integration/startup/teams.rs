@@ -353,3 +353,14 @@ fn a_plan_shows_and_an_update_changes_only_what_the_user_may() {
     assert!(error.contains("ALTER_CONFIGS on topic"), "{error}");
     assert!(alice.succeeds("plan p.yaml").contains("partitions: 1 in the cluster, 2 in the file"));
 }
+
+#[test]
+fn a_pipeline_reads_and_registers_only_the_subjects_of_its_user() {
+    let shared = Shared::start();
+    let with_schema = |schema: &str| SHOP.replace("shop.in: {", &format!("shop.in: {{schema: {schema}, "));
+    shared.accepts(&with_schema("{format: avro, text: '\"string\"'}"));
+    let referring = "{format: avro, text: [Card], references: {Card: {subject: bank.in-value}}}";
+    shared.refuses(&with_schema(referring), "bank.in-value");
+    shared.refuses(&SHOP.replace("builtin:filter,", "builtin:filter, grants: {subjects: bank.*},"), "bank.*");
+    shared.refuses(&SHOP.replace("plugin: f,", "plugin: builtin:encode, config: {subject: bank.in-value},"), "bank.in-value");
+}

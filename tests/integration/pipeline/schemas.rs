@@ -1,0 +1,162 @@
+//! Pipelines on topics with schemas. The tests write and read Avro by hand.
+#![expect(clippy::unwrap_used, reason = "a test may panic, also outside its #[test] function")]
+
+use std::net::TcpStream;
+
+use millstream_wire::ErrorCode;
+
+use super::*;
+use crate::admin_topics::Http;
+use crate::wire_client::{WireClient, batch_of};
+
+pub(super) const ORDER: &str = r#"{"type": "record", "name": "Order", "fields": [
+    {"name": "id", "type": "long"}, {"name": "city", "type": "string"}]}"#;
+const CITIES: [&str; 3] = ["Oslo", "Köln", "Lima"];
+
+/// The schemas get their ids in this order: 1 for orders, and 2 for totals.
+const SHOP: &str = "\
+pipeline: shop
+topics:
+  orders: {partitions: 2, schema: order.avsc}
+  totals:
+    partitions: 1
+    schema: {format: avro, text: {type: record, name: Total, fields: [{name: n, type: long}, {name: city, type: string}]}}
+stages:
+  sum:
+    from: orders
+    idle: never
+    plugins:
+      - builtin:decode
+      - {plugin: builtin:aggregate, config: {by: [city], window: 1h, values: {n: {sum: id}}}}
+      - {plugin: builtin:jq, config: {program: '{city, n}'}}
+      - builtin:encode
+    to: totals
+views:
+  orders.json: {from: orders, plugin: builtin:decode, budget_ms: 9000}
+";
+
+fn long(number: i64, out: &mut Vec<u8>) {
+    let mut rest = ((number << 1) ^ (number >> 63)).cast_unsigned();
+    while rest >= 0x80 {
+        out.push(rest as u8 | 0x80);
+        rest >>= 7;
+    }
+    out.push(rest as u8);
+}
+
+/// Returns a record of a long and a string, with the id of its schema.
+pub(super) fn avro(schema: u8, number: i64, text: &str) -> Vec<u8> {
+    let mut record = vec![0, 0, 0, 0, schema];
+    long(number, &mut record);
+    long(text.len() as i64, &mut record);
+    record.extend_from_slice(text.as_bytes());
+    record
+}
+
+pub(super) fn send_bytes(node: &Node, topic: &str, values: impl IntoIterator<Item = Vec<u8>>) {
+    let producer = producer(&node.bootstrap());
+    for value in values {
+        let record = BaseRecord::<(), [u8]>::to(topic).payload(&value).timestamp(1_700_000_000_000);
+        producer.send(record).map_err(|(error, _)| error).unwrap();
+    }
+    producer.flush(PATIENCE).unwrap();
+}
+
+fn project(pipeline: &str, order: &str) -> (TempDir, PathBuf) {
+    let (dir, file) = pipeline_file(pipeline);
+    fs::write(dir.path().join("order.avsc"), format!("\u{feff}{order}\r\n")).unwrap();
+    (dir, file)
+}
+
+#[test]
+fn an_avro_topic_is_aggregated_and_viewed_as_json() {
+    let (node, (_dir, file)) = (Node::start(), project(SHOP, ORDER));
+    assert_eq!(succeed(&apply(&node, &file))["registered_schemas"], json!(["orders-value", "totals-value"]));
+    let orders: Vec<(i64, &str)> = (-20..100).zip(CITIES.into_iter().cycle()).collect();
+    send_bytes(&node, "orders", orders.iter().map(|(id, city)| avro(1, *id, city)));
+    succeed(&admin(&node, &["pipeline", "flush", "shop", "--json"]));
+
+    let total = |city: &str| orders.iter().filter(|order| order.1 == city).map(|order| order.0).sum();
+    let mut expected = CITIES.map(|city| avro(2, total(city), city)).to_vec();
+    let mut totals = Vec::new();
+    each_record(&node, &["totals"], |record| totals.push(record.payload().unwrap().to_vec()));
+    expected.sort();
+    totals.sort();
+    assert_eq!(totals, expected, "{:#}", status(&node));
+
+    let mut viewed: Vec<Value> = read(&node, "orders.json").iter().map(|text| text.parse().unwrap()).collect();
+    viewed.sort_by_key(|order| order["id"].as_i64());
+    assert_eq!(viewed, Vec::from_iter(orders.iter().map(|(id, city)| json!({"id": id, "city": city}))));
+}
+
+const GUARDED: &str = "\
+pipeline: guarded
+topics: {orders: {partitions: 1, schema: order.avsc}}
+ingests: {check: {topic: orders, plugin: builtin:validate, budget_ms: 9000}}
+";
+
+#[test]
+fn an_ingest_names_the_field_and_a_plan_the_incompatible_change() {
+    let (node, (dir, file)) = (Node::start(), project(GUARDED, ORDER));
+    succeed(&apply(&node, &file));
+    let mut client = WireClient::new(TcpStream::connect(node.bootstrap()).unwrap());
+    let mut produce = |value: &[u8]| loop {
+        let answer = client.produce("orders", batch_of(value));
+        // The plugin may not have started yet.
+        if answer.error_code != ErrorCode::NOT_ENOUGH_REPLICAS {
+            let reasons = answer.record_errors.iter().filter_map(|error| error.batch_index_error_message.as_deref());
+            break (answer.error_code, reasons.collect::<String>());
+        }
+    };
+    assert_eq!(produce(&avro(1, 7, "Oslo")).0, ErrorCode::NONE);
+    let (code, reason) = produce(&avro(1, 7, "Oslo")[..8]);
+    assert!(code == ErrorCode::INVALID_RECORD && reason.contains("city"), "{reason}");
+    assert_eq!(produce(&avro(2, 7, "Oslo")).0, ErrorCode::INVALID_RECORD);
+
+    let plan = || admin(&node, &["plan", &text(&file), "--json"]);
+    assert_eq!(succeed(&plan())["pipelines"][0]["action"], "unchanged");
+    let change = |field: &str| fs::write(dir.path().join("order.avsc"), ORDER.replace("}]}", &format!("}}, {field}]}}")));
+    change(r#"{"name": "note", "type": "string"}"#).unwrap();
+    for ended in [plan(), apply(&node, &file)] {
+        let said = ended.stdout + &ended.stderr;
+        assert!(!ended.status.success() && said.contains("not compatible") && said.contains("note"), "{said}");
+    }
+    let versions = || Http { node: &node, user: "" }.get("/registry/subjects/orders-value/versions");
+    change(r#"{"name": "note", "type": "null", "default": null}"#).unwrap();
+    let planned = &succeed(&plan())["pipelines"][0]["schemas"];
+    assert_eq!(planned[0]["changes"], json!([{"path": "version", "old": 1, "new": 2}]));
+    assert_eq!(versions(), json!([1]));
+    succeed(&apply(&node, &file));
+    assert_eq!(versions(), json!([1, 2]));
+    // The id that was unknown a moment ago is found. A null takes no bytes.
+    assert_eq!(produce(&avro(2, 7, "Oslo")).0, ErrorCode::NONE);
+}
+
+const DOUBLING: &str = "\
+pipeline: doubling
+topics: {orders: {schema: order.avsc}, doubled: {schema: order.avsc}}
+stages:
+  double:
+    from: orders
+    plugins: [builtin:decode, {plugin: builtin:jq, config: {program: '.id *= 2'}}, builtin:encode]
+    to: doubled
+";
+
+#[test]
+fn cases_and_trials_use_the_declared_schemas_without_registering_them() {
+    let (dir, _) = project(DOUBLING, ORDER);
+    let case = "{name: n, input: {orders: [{value: {id: 4, city: Oslo}}]}, output: {doubled: [{value: {id: 8, city: Oslo}}]}}";
+    fs::write(dir.path().join("pipeline.test.yaml"), case).unwrap();
+    let tested = millstream(&["test", &text(&dir.path().join("pipeline.test.yaml"))]);
+    assert!(tested.status.success(), "{}{}", tested.stdout, tested.stderr);
+
+    let node = Node::start();
+    let http = Http { node: &node, user: "" };
+    let inline = DOUBLING.replace("order.avsc", &json!({"format": "avro", "text": ORDER}).to_string());
+    let records = json!([{"value": r#"{"id": 4, "city": "Oslo"}"#}, {"value": r#"{"id": 4, "city": []}"#}]);
+    let trial = json!({"file": "p.yaml", "text": inline, "stage": "double", "skip_plugins": 1, "records": records});
+    let results = &http.call("POST /v1/trials", &trial)["results"];
+    assert_eq!(results[0]["outputs"].as_array().map(Vec::len), Some(1), "{results}");
+    assert!(results[1]["rejected"].as_str().is_some_and(|reason| reason.contains("city")), "{results}");
+    assert_eq!(http.get("/registry/subjects"), json!([]));
+}
