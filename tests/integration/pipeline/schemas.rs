@@ -84,7 +84,8 @@ fn an_avro_topic_is_aggregated_and_viewed_as_json() {
     totals.sort();
     assert_eq!(totals, expected, "{:#}", status(&node));
 
-    let mut viewed: Vec<Value> = read(&node, "orders.json").iter().map(|text| text.parse().unwrap()).collect();
+    let mut viewed: Vec<Value> =
+        read(&node, "orders.json").iter().map(|text| text.parse().unwrap()).collect();
     viewed.sort_by_key(|order| order["id"].as_i64());
     assert_eq!(viewed, Vec::from_iter(orders.iter().map(|(id, city)| json!({"id": id, "city": city}))));
 }
@@ -104,7 +105,8 @@ fn an_ingest_names_the_field_and_a_plan_the_incompatible_change() {
         let answer = client.produce("orders", batch_of(value));
         // The plugin may not have started yet.
         if answer.error_code != ErrorCode::NOT_ENOUGH_REPLICAS {
-            let reasons = answer.record_errors.iter().filter_map(|error| error.batch_index_error_message.as_deref());
+            let reasons =
+                answer.record_errors.iter().filter_map(|error| error.batch_index_error_message.as_deref());
             break (answer.error_code, reasons.collect::<String>());
         }
     };
@@ -115,11 +117,16 @@ fn an_ingest_names_the_field_and_a_plan_the_incompatible_change() {
 
     let plan = || admin(&node, &["plan", &text(&file), "--json"]);
     assert_eq!(succeed(&plan())["pipelines"][0]["action"], "unchanged");
-    let change = |field: &str| fs::write(dir.path().join("order.avsc"), ORDER.replace("}]}", &format!("}}, {field}]}}")));
+    let change = |field: &str| {
+        fs::write(dir.path().join("order.avsc"), ORDER.replace("}]}", &format!("}}, {field}]}}")))
+    };
     change(r#"{"name": "note", "type": "string"}"#).unwrap();
     for ended in [plan(), apply(&node, &file)] {
         let said = ended.stdout + &ended.stderr;
-        assert!(!ended.status.success() && said.contains("not compatible") && said.contains("note"), "{said}");
+        assert!(
+            !ended.status.success() && said.contains("not compatible") && said.contains("note"),
+            "{said}"
+        );
     }
     let versions = || Http { node: &node, user: "" }.get("/registry/subjects/orders-value/versions");
     change(r#"{"name": "note", "type": "null", "default": null}"#).unwrap();
@@ -154,7 +161,8 @@ fn cases_and_trials_use_the_declared_schemas_without_registering_them() {
     let http = Http { node: &node, user: "" };
     let inline = DOUBLING.replace("order.avsc", &json!({"format": "avro", "text": ORDER}).to_string());
     let records = json!([{"value": r#"{"id": 4, "city": "Oslo"}"#}, {"value": r#"{"id": 4, "city": []}"#}]);
-    let trial = json!({"file": "p.yaml", "text": inline, "stage": "double", "skip_plugins": 1, "records": records});
+    let trial =
+        json!({"file": "p.yaml", "text": inline, "stage": "double", "skip_plugins": 1, "records": records});
     let results = &http.call("POST /v1/trials", &trial)["results"];
     assert_eq!(results[0]["outputs"].as_array().map(Vec::len), Some(1), "{results}");
     assert!(results[1]["rejected"].as_str().is_some_and(|reason| reason.contains("city")), "{results}");

@@ -229,7 +229,8 @@ fn a_stage_waits_for_its_registry_and_rejects_only_unknown_ids() {
             true => (404, json!({"error_code": 40403, "message": "Schema not found"})),
         };
         let body = body.to_string();
-        let head = format!("HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {}\r\n\r\n", body.len());
+        let head =
+            format!("HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {}\r\n\r\n", body.len());
         // The worker may have ended.
         let _ = stream.write_all((head + &body).as_bytes());
     });
@@ -237,7 +238,8 @@ fn a_stage_waits_for_its_registry_and_rejects_only_unknown_ids() {
     let worker = Worker::spawn(&node.bootstrap(), DECODING, &["--registry", &url]);
     worker.await_stage("decode", runs_on(1));
     send_bytes(&node, "orders", [avro(1, 7, "Oslo"), avro(2, 8, "Lima")]);
-    let waits = |stage: &Value| stage["state"] == "waiting" && stage["reason"].to_string().contains("answers 503");
+    let waits =
+        |stage: &Value| stage["state"] == "waiting" && stage["reason"].to_string().contains("answers 503");
     worker.await_stage("decode", waits);
     is_up.store(true, Ordering::SeqCst);
     assert!(until(|| stored(&node, "bad") == 1), "{}", worker.stderr());

@@ -362,5 +362,8 @@ fn a_pipeline_reads_and_registers_only_the_subjects_of_its_user() {
     let referring = "{format: avro, text: [Card], references: {Card: {subject: bank.in-value}}}";
     shared.refuses(&with_schema(referring), "bank.in-value");
     shared.refuses(&SHOP.replace("builtin:filter,", "builtin:filter, grants: {subjects: bank.*},"), "bank.*");
-    shared.refuses(&SHOP.replace("plugin: f,", "plugin: builtin:encode, config: {subject: bank.in-value},"), "bank.in-value");
+    shared.refuses(
+        &SHOP.replace("plugin: f,", "plugin: builtin:encode, config: {subject: bank.in-value},"),
+        "bank.in-value",
+    );
 }

@@ -99,13 +99,14 @@ impl<'a> Comparison<'a> {
         }
         let Resolved { references, texts, has_new } = self.resolve(&spec.references, refused).await?;
         let new = Schema { id: 0, format: spec.format, text: text.clone(), references: texts.clone() };
-        let new = computed(move || parse(&new)).await?.map_err(|reason| {
+        let invalid = |reason: String| {
             let file = spec.file.as_ref().map(|file| format!(" in {file}")).unwrap_or_default();
             Refusal::Mistake(
                 format!("the schema of subject {subject:?}{file} is not valid: {reason}"),
                 "correct it",
             )
-        })?;
+        };
+        let new = computed(move || parse(&new)).await?.map_err(invalid)?;
         let schema = NewSchema { format: spec.format, text, references };
         let live = registry.numbers(subject, false).await?;
         let known =
@@ -115,6 +116,7 @@ impl<'a> Comparison<'a> {
         let number = match known {
             Some(number) => number,
             None => {
+                new.check_new().map_err(|error| invalid(error.to_string()))?;
                 self.check_compatibility(subject, new, &live, &level).await?;
                 registry.numbers(subject, true).await?.last().map_or(1, |last| last.saturating_add(1))
             }

@@ -251,15 +251,13 @@ impl PipelineSpec {
             ("decode" | "validate", _) => inputs.iter().map(|(topic, _)| topic).collect(),
             _ => return BTreeSet::new(),
         };
-        let has_keys = config.get("key").is_none_or(|set| *set != false);
-        let ends = [("subject", "value", true), ("key_subject", "key", has_keys)];
-        let subjects =
-            ends.into_iter().filter(|(.., is_used)| *is_used).flat_map(|(key, end, _)| {
-                match config.get(key).and_then(serde_json::Value::as_str) {
-                    Some(subject) => vec![subject.to_owned()],
-                    None => topics.iter().map(|topic| format!("{topic}-{end}")).collect(),
-                }
-            });
+        let parts = [("subject", "value"), ("key_subject", "key")].into_iter();
+        let subjects = parts.filter(|(_, end)| config[*end] != false).flat_map(|(key, end)| {
+            match config[key].as_str() {
+                Some(subject) => vec![subject.to_owned()],
+                None => topics.iter().map(|topic| format!("{topic}-{end}")).collect(),
+            }
+        });
         subjects.collect()
     }
 }

@@ -397,7 +397,7 @@ pub mod millstream {
                 }
             }
             #[allow(unused_unsafe, clippy::all)]
-            /// Replaces the status, which lasts until the instance ends. The text is cut at 200 characters and names at 40. The first
+            /// Replaces the status, which lasts until the instance ends. The text is cut at 200 bytes and names at 40. The first
             /// 8 figures that are finite are kept. Secrets are hidden as in the log.
             #[allow(async_fn_in_trait)]
             pub fn set(text: &str, figures: &[Figure]) -> () {
@@ -693,7 +693,8 @@ pub mod exports {
                     #[allow(async_fn_in_trait)]
                     fn check() -> ::core::option::Option<_rt::Vec<Finding>>;
                     /// Returns a warning for people who pause or remove the source or sink: that a replication slot keeps the database's log,
-                    /// for example. It is made from the configuration and the identity, and can reach no other system.
+                    /// for example. It is made from the configuration and the identity, and can reach no other system. The host asks only
+                    /// plugins that are granted TCP or HTTP.
                     #[allow(async_fn_in_trait)]
                     fn stop_warning() -> ::core::option::Option<_rt::String>;
                 }

@@ -15,8 +15,8 @@ pub mod millstream {
         /// ask again in each batch. The host has a cache. It says `not-found` only if the registry did not have the schema after
         /// the records of the present call were written. A new or deleted version shows within a second.
         ///
-        /// With access control, a plugin reads the subjects `TOPIC-key` and `TOPIC-value` of the topics that it reads and writes,
-        /// and those under `grants: {subjects: […]}`. Other ids and GUIDs are `not-found`.
+        /// With access control, a plugin reads only the subjects under `grants: {subjects: […]}`. The ids and GUIDs of other
+        /// subjects are `not-found`.
         #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
         pub mod schemas {
             #[used]
@@ -120,7 +120,7 @@ pub mod millstream {
                 pub id: u32,
                 pub format: Format,
                 pub text: _rt::String,
-                /// All schemas that it needs, also indirectly. Each comes once, and after those that it refers to.
+                /// All schemas that it needs, also indirectly. Each name comes once.
                 pub references: _rt::Vec<Reference>,
             }
             impl ::core::fmt::Debug for Schema {
