@@ -32,7 +32,7 @@ pub(super) fn end_point_hash(certificate: &[u8]) -> Option<Vec<u8>> {
 fn element(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let [_tag, first, rest @ ..] = bytes else { return None };
     let (length, rest) = match *first {
-        short @ 0..0x80 => (usize::from(short), rest),
+        short @ 0..=0x7f => (usize::from(short), rest),
         long @ 0x81..=0x83 => {
             let (digits, rest) = rest.split_at_checked(usize::from(long - 0x80))?;
             (digits.iter().fold(0, |length, digit| (length << 8) | usize::from(*digit)), rest)
