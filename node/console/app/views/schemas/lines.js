@@ -17,7 +17,7 @@ export function indented(json) {
   for (let at = 0; at < tokens.length; at++) {
     const token = tokens[at];
     if (token === '{' || token === '[') {
-      const inline = depth > 0 ? inlineAt(tokens, at) : undefined;
+      const inline = depth > 0 || tokens.length === 2 ? inlineAt(tokens, at) : undefined;
       if (inline) {
         text += inline.text;
         at = inline.end;
