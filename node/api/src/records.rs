@@ -21,9 +21,9 @@ pub struct TopicRecord {
     #[serde(flatten)]
     pub value: RecordValue,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub key_decoded: Option<Decoded>,
+    pub key_decoded: Option<Box<Decoded>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub value_decoded: Option<Decoded>,
+    pub value_decoded: Option<Box<Decoded>>,
     pub headers: Vec<TopicRecordHeader>,
     /// Present if a list shows only the beginning of a large record. It has the record's whole size.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -81,9 +81,9 @@ impl Selector for Shown {
     }
 }
 
-fn cut_json(decoded: Decoded, bytes_max: usize) -> Decoded {
+fn cut_json(decoded: Decoded, bytes_max: usize) -> Box<Decoded> {
     let json = decoded.json.map(|json| json[..json.floor_char_boundary(bytes_max)].to_owned());
-    Decoded { json, ..decoded }
+    Box::new(Decoded { json, ..decoded })
 }
 
 /// Returns at most `bytes_max` bytes. Text is not cut within a character, or it would be shown as binary.
