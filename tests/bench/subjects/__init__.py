@@ -2,6 +2,7 @@
 
 from subjects import (
     access_log,
+    avro,
     budget,
     cluster,
     console,
@@ -34,6 +35,7 @@ BENCHMARKS = (
     idle.BENCHMARK,
     failover.BENCHMARK,
     jq.BENCHMARK,
+    avro.BENCHMARK,
     short_run.BENCHMARK,
     console.BENCHMARK,
     *tenfold.BENCHMARKS,
