@@ -152,6 +152,7 @@ impl Route {
             }
         };
         let candidate = register::candidate(state, subject, &new, self.query.flag("normalize"))?;
+        candidate.check_new()?;
         let messages = candidate.conflicts(state, state.level(subject), versions.into_iter());
         let is_compatible = messages.is_empty();
         let messages = self.query.flag("verbose").then_some(messages);

@@ -60,6 +60,11 @@ impl Candidate {
         Ok(Self { schema, sent_text, parsed, hash })
     }
 
+    /// Refuses the mistakes that only an imported schema may have.
+    pub(crate) fn check_new(&self) -> Result<(), RegistryError> {
+        self.parsed.check_new().map_err(|error| RegistryError::InvalidSchema(error.to_string()))
+    }
+
     /// Returns true if the stored schema is this one. A request need not repeat its metadata and rules.
     pub(crate) fn finds(&self, state: &State, stored: &Stored) -> bool {
         let (own, other) = (&self.schema, &stored.schema);

@@ -66,6 +66,7 @@ pub(crate) fn check(
         return Ok(Verdict::Exists(found.clone()));
     }
     check_writable(state, Some(subject))?;
+    candidate.check_new()?;
     let level = level.unwrap_or_else(|| state.level(subject));
     let messages = candidate.conflicts(state, level, state.versions(subject, false).rev());
     Ok(if messages.is_empty() { Verdict::Compatible } else { Verdict::Incompatible(messages) })
@@ -130,6 +131,7 @@ pub(crate) fn register(
 }
 
 fn check_new_version(state: &State, subject: &str, candidate: &Candidate) -> Result<(), RegistryError> {
+    candidate.check_new()?;
     for to in &candidate.schema.references {
         if state.version(&to.subject, to.version).is_none() {
             return Err(missing(&to.name, &to.subject, to.version));
