@@ -29,6 +29,8 @@ pub(crate) struct Layout<'c> {
     time_field: Option<JsonFields>,
     /// For Parquet. There is none while no record has had a field.
     table: Option<Table>,
+    /// The number of scalar columns. A row counts at least a byte for each, because its nulls take time and memory, too.
+    pub(crate) row_bytes_min: usize,
     /// Differs if the same records would give other objects.
     pub(crate) hash: String,
 }
@@ -56,6 +58,7 @@ impl<'c> Layout<'c> {
             folder_bytes_max: FOLDER_BYTES_MAX - config.prefix().len(),
             time_field: time_field.transpose().map_err(Error::stop)?,
             hash: format!("{:016x}", hash(&[&serde_json::to_vec(&settings).map_err(Error::stop)?])),
+            row_bytes_min: columns.as_ref().map_or(0, |columns| columns.leaves().len()),
             table: columns.map(|columns| Table::new(columns, config.other_fields)),
         })
     }

@@ -55,6 +55,7 @@ pub(crate) fn write<'a>(
         table.shred(row?, &mut |leaf, levels, cell| bytes += leaves[leaf].push(levels, cell))?;
         if bytes >= GROUP_BYTES_MAX || rows.peek().is_none() {
             write_group(&mut file, &mut leaves).map_err(failed)?;
+            metrics::counter("row_groups", 1)?;
             bytes = 0;
         }
     }

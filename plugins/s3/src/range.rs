@@ -29,7 +29,7 @@ pub(crate) struct Range {
     pub(crate) inherited: Option<Claim>,
     pub(crate) folders: BTreeMap<String, Lines>,
     pub(crate) rows: u64,
-    /// The size of the lines.
+    /// The size that is compared with `roll_bytes`.
     pub(crate) bytes: usize,
     /// The size of the pieces that hold them.
     pub(crate) memory: usize,
@@ -42,7 +42,7 @@ impl Range {
     }
 
     /// Adds valid JSON. Returns the memory that this has taken.
-    pub(crate) fn push(&mut self, folder: String, json: &str) -> usize {
+    pub(crate) fn push(&mut self, folder: String, json: &str, bytes_min: usize) -> usize {
         let lines = self.folders.entry(folder).or_default();
         let (size, mut memory) = (json.len() + 1, 0);
         if lines.pieces.last().is_none_or(|piece| piece.capacity() - piece.len() < size) {
@@ -58,7 +58,8 @@ impl Range {
         }
         piece.push('\n');
         lines.bytes += size;
-        (self.rows, self.bytes, self.memory) = (self.rows + 1, self.bytes + size, self.memory + memory);
+        (self.rows, self.bytes, self.memory) =
+            (self.rows + 1, self.bytes + size.max(bytes_min), self.memory + memory);
         memory
     }
 

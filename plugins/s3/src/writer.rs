@@ -162,6 +162,8 @@ impl<'a> Writer<'a> {
             let sharing: BTreeSet<&str> =
                 topics.iter().copied().filter(|other| key_of(other) == key).collect();
             let shared = messages.iter().filter(|message| sharing.contains(message.topic.as_str()));
+            // The calls of the host keep a large sample within `call_timeout_ms`.
+            let shared = shared.inspect(|_| _ = metrics::counter("sampled", 1));
             let except = (self.config.other_fields == OtherFields::Keep).then_some(OTHER);
             if let Some(columns) =
                 infer::columns(shared.filter_map(|message| layout::json(message).ok()), except)
@@ -207,7 +209,7 @@ impl<'a> Writer<'a> {
             range.next = message.offset + 1;
             if let Some(row) = row {
                 let objects = range.folders.len();
-                self.memory += range.push(row.folder, row.json);
+                self.memory += range.push(row.folder, row.json, layout.row_bytes_min);
                 self.objects += range.folders.len() - objects;
                 if row.has_dropped_fields {
                     metrics::counter("records_with_dropped_fields", 1)?;
