@@ -3,6 +3,7 @@
 import itertools
 import json
 import random
+import signal
 import subprocess
 import threading
 from collections.abc import Callable
@@ -121,11 +122,15 @@ def test_kills_between_two_objects_and_lost_answers_cause_no_duplicate(node: Nod
 
 def test_the_status_names_a_failing_store_and_a_stop_writes_everything(node: Node, store: Store) -> None:
     released = threading.Event()
+
+    def hang(*_: object) -> None:
+        released.wait()
+
     with Piped(node, "s3", store.grants()) as piped:
         store.fault = lambda *_: (503, [], b"<Error><Code>SlowDown</Code></Error>")
         node.apply(piped.pipeline(**store.config(piped.name), roll_ms="1h", timeout_ms="1s"))
         piped.shows("503 SlowDown")
-        store.fault = lambda *_: None if released.wait() else None
+        store.fault = hang
         piped.shows("imeout")
         store.fault = None
         released.set()
@@ -169,8 +174,42 @@ def test_a_run_until_the_end_writes_many_folders_in_bounded_memory(node: Node, s
     equal([(count, count, True)], select(store, "run", query))
 
 
+def long_test_a_former_owner_that_wakes_up_adds_nothing(node: Node, store: Store) -> None:
+    frozen, released, written = threading.Event(), threading.Event(), threading.Event()
+    puts = itertools.count(1)
+
+    def fault(method: str, path: str, ask: Callable[[], Answer]) -> Answer:
+        if method != "PUT" or "_millstream" in path or next(puts) != 3:
+            return ask()
+        former.send_signal(signal.SIGSTOP)
+        frozen.set()
+        released.wait()
+        answer = ask()
+        written.set()
+        return answer
+
+    with Piped(node, "s3", store.grants(), 2) as piped:
+        config = store.config(piped.name) | {"folder": "{value.kind}", "roll_ms": 500}
+        piped.produce((str(n), {"id": n, "kind": n % 7}) for n in range(1000))
+        store.fault = fault
+        with piped.worker(**config) as former:
+            assert frozen.wait(120)
+            piped.produce((str(n), {"id": n, "kind": n % 7}) for n in range(1000, 2000))
+            with piped.worker(**config):
+                piped.catch_up()
+                released.set()
+                assert written.wait(120)
+                former.send_signal(signal.SIGCONT)
+            # Only the former owner is left for these.
+            piped.produce((str(n), {"id": n, "kind": n % 7}) for n in range(2000, 3000))
+            piped.catch_up()
+        store.fault = None
+        equal([(n,) for n in range(3000)], select(store, piped.name, "SELECT id FROM FILES ORDER BY id", "jsonl"))
+
+
 if __name__ == "__main__":
     with Store() as the_store, Node() as the_node:
         the_node.secret("s3", Store.SECRET_KEY)
-        tests = [test for name, test in globals().items() if name.startswith("test_")]
+        starts = "test_" if IS_GATE else ("test_", "long_test_")
+        tests = [test for name, test in globals().items() if name.startswith(starts)]
         run_tests(tests, the_node, the_store)

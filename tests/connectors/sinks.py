@@ -2,7 +2,9 @@
 
 import itertools
 import json
-from collections.abc import Iterable
+import subprocess
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -35,6 +37,19 @@ class Piped:
             "plugins": {"out": {"file": f"builtin:{self.plugin}", "config": config, "grants": self.grants}},
             "sinks": {"out": {"from": self.name, "plugin": "out", "group": self.name} | self.sink},
         }
+
+    @contextmanager
+    def worker(self, **config: Any) -> Iterator[subprocess.Popen[bytes]]:
+        """Runs the pipeline in a process of its own, with the node as its cluster."""
+        file = self.node.write(self.pipeline(**config))
+        command = [self.node.program, "run", file, "--bootstrap", self.node.bootstrap, "--admin", "127.0.0.1:0"]
+        with (self.node.directory / "log").open("ab") as log:
+            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        try:
+            yield process
+        finally:
+            process.kill()
+            process.wait()
 
     def produce(self, records: Iterable[tuple[Any, Any]]) -> None:
         """Sends keys and values. A text is sent as it is, None as null, and all else as JSON."""
