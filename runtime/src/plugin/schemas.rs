@@ -1,6 +1,6 @@
 //! The interface of `sdk/wit/0.5/schemas`: the schema registry, for all kinds of plugins.
 //!
-//! The cache may confirm that something exists. Only the registry may deny it, after it has caught up within the present
+//! The cache may confirm that an id exists. Only the registry may deny it, after it has caught up within the present
 //! call: a record can have an id that was registered a moment ago. So unknown ids cost one catch-up for each batch, and
 //! one question for each different id.
 

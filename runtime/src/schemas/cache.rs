@@ -12,6 +12,8 @@ const BYTES_MAX: usize = 32 * 1024 * 1024;
 const ENTRY_BYTES: usize = 256;
 /// An answer about a subject is asked for again after this time.
 const AGE_MAX: Duration = Duration::from_secs(1);
+/// The same for a missing subject. Plugins ask for `TOPIC-key` in each batch, and most topics have none.
+const MISSING_AGE_MAX: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Question {
@@ -56,19 +58,21 @@ impl Cache {
     pub(crate) fn get(&self, question: &Question, now: Moment, started: Duration) -> Option<Answer> {
         let entries = self.entries();
         let (answer, asked) = entries.answers.get(question)?;
-        let is_recent = asked.time >= started && now.time.saturating_sub(asked.time) < AGE_MAX;
+        let age_max = if *answer == Answer::Nothing { MISSING_AGE_MAX } else { AGE_MAX };
+        let is_recent = asked.time >= started && now.time.saturating_sub(asked.time) < age_max;
         let holds = matches!(answer, Answer::Schema(_)) || (is_recent && asked.revision == now.revision);
         holds.then(|| answer.clone())
     }
 
-    /// Keeps an answer, unless it is empty: a flood of unknown ids displaces nothing.
+    /// Keeps an answer, unless it is about an unknown id: the next record may need a newer answer.
     pub(crate) fn put(&self, question: &Question, answer: &Answer, asked: Moment) {
         let mut entries = self.entries();
         if let Some((old, _)) = entries.answers.remove(question) {
             entries.bytes -= size(question, &old);
         }
         let bytes = size(question, answer);
-        if answer.is_empty() || bytes > BYTES_MAX {
+        let is_unknown_id = answer.is_empty() && !matches!(question, Question::Version(..));
+        if is_unknown_id || bytes > BYTES_MAX {
             return;
         }
         if entries.bytes + bytes > BYTES_MAX {
@@ -84,7 +88,7 @@ impl Cache {
 }
 
 impl Answer {
-    pub(crate) fn is_empty(&self) -> bool {
+    fn is_empty(&self) -> bool {
         match self {
             Self::Nothing => true,
             Self::Subjects(subjects) => subjects.is_empty(),
@@ -126,7 +130,16 @@ mod tests {
         assert!(cache.get(&latest, at(200, 6), Duration::ZERO).is_none());
         assert!(cache.get(&latest, at(200, 5), Duration::from_millis(150)).is_none());
         cache.put(&latest, &Answer::Nothing, at(200, 5));
-        assert_eq!((cache.get(&latest, at(200, 5), Duration::ZERO), cache.entries().bytes), (None, 0));
+        assert_eq!(cache.get(&latest, at(299, 5), Duration::ZERO), Some(Answer::Nothing));
+        assert_eq!(cache.get(&latest, at(300, 5), Duration::ZERO), None);
+    }
+
+    #[test]
+    fn an_unknown_id_is_not_kept() {
+        let cache = Cache::default();
+        cache.put(&Question::Schema(SchemaKey::Id(1)), &Answer::Nothing, at(0, 0));
+        cache.put(&Question::Subjects { id: 1, with_deleted: false }, &Answer::Subjects([].into()), at(0, 0));
+        assert_eq!((cache.entries().answers.len(), cache.entries().bytes), (0, 0));
     }
 
     #[test]

@@ -12,7 +12,7 @@ pub mod millstream {
         /// Reads schemas of the cluster's registry. The wait for the registry does not count as the plugin's time.
         ///
         /// An id always stands for the same schema, so a plugin may keep what it has made of one. All other answers can change:
-        /// ask again in each batch. The host has a cache. It says `not-found` only if the registry did not have the schema after
+        /// ask again in each batch. The host has a cache. It denies an id or a GUID only if the registry did not have it after
         /// the records of the present call were written. A new or deleted version shows within a second.
         ///
         /// With access control, a plugin reads only the subjects under `grants: {subjects: […]}`. The ids and GUIDs of other
