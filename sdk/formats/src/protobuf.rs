@@ -1,0 +1,114 @@
+//! Protobuf: schemas as .proto text or descriptors, their compatibility, and records as JSON.
+
+mod builtin;
+mod compatibility;
+mod compile;
+mod decode;
+mod encode;
+mod guard;
+mod layout;
+mod print;
+#[cfg(test)]
+mod tests;
+mod wire;
+
+use std::collections::HashMap;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use prost_reflect::FileDescriptor;
+
+use crate::error::{SchemaError, ValueError, shortened};
+use crate::json::Document;
+use crate::limits::SCHEMA_BYTES_MAX;
+use layout::Layout;
+
+pub(crate) struct Schema {
+    text: String,
+    file: FileDescriptor,
+    layout: Layout,
+}
+
+impl Schema {
+    pub(crate) fn parse(text: &str, references: &[(String, String)]) -> Result<Self, SchemaError> {
+        let references: HashMap<_, _> = references.iter().map(|(name, text)| (&**name, &**text)).collect();
+        let compile = |text: &str| compile::compile(text, &references).map_err(SchemaError::new);
+        let (mut text, mut file) = (text.to_owned(), compile(text)?);
+        // The text is stored in place of a descriptor. So it has to compile, which checks more than a descriptor does.
+        if compile::binary(&text).is_some() {
+            text = print::print(&file);
+            if text.len() > SCHEMA_BYTES_MAX {
+                return Err(SchemaError::new(format!(
+                    "the schema has more than {SCHEMA_BYTES_MAX} bytes as text: move some types to referenced schemas"
+                )));
+            }
+            file = compile(&text)?;
+        }
+        Ok(Self { layout: Layout::new(&file), text, file })
+    }
+
+    pub(crate) fn text(&self) -> String {
+        self.text.clone()
+    }
+
+    pub(crate) fn normal_form(&self) -> String {
+        print::print(&self.file)
+    }
+
+    pub(crate) fn serialized(&self) -> String {
+        STANDARD.encode(self.file.encode_to_vec())
+    }
+
+    pub(crate) fn incompatibilities(&self, writer: &Self) -> Vec<String> {
+        compatibility::check(&self.file, &writer.file)
+    }
+
+    /// Finds a message by its full name, or by its name in the package.
+    pub(crate) fn message_path(&self, name: Option<&str>) -> Result<Vec<u32>, SchemaError> {
+        let Some(name) = name else {
+            return self
+                .message(&[])
+                .map(|_| vec![0])
+                .map_err(|_| SchemaError::new("the schema has no message"));
+        };
+        let names = [name.trim_start_matches('.').to_owned(), format!("{}.{name}", self.file.package_name())];
+        let mut found = names.iter().filter_map(|name| self.file.parent_pool().get_message_by_name(name));
+        match found.find(|message| message.parent_file() == self.file && !message.is_map_entry()) {
+            // The path of a descriptor has a field number before each position.
+            Some(message) => {
+                Ok(message.path().iter().skip(1).step_by(2).map(|index| *index as u32).collect())
+            }
+            None => {
+                let names: Vec<_> =
+                    self.file.messages().take(20).map(|message| message.name().to_owned()).collect();
+                let (name, names) = (shortened(name), names.join(", "));
+                Err(SchemaError::new(format!("the schema has no message {name}: its messages are [{names}]")))
+            }
+        }
+    }
+
+    pub(crate) fn message_name(&self, path: &[u32]) -> Option<String> {
+        self.message(path).ok().map(|message| self.layout.messages[message].name.clone())
+    }
+
+    pub(crate) fn decode(&self, path: &[u32], payload: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
+        decode::decode(&self.layout, self.message(path)?, payload, out)
+    }
+
+    pub(crate) fn encode(&self, path: &[u32], json: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
+        encode::encode(&self.layout, self.message(path)?, Document::read(json)?.root(), out)
+    }
+
+    pub(crate) fn validate(&self, path: &[u32], payload: &[u8]) -> Result<(), ValueError> {
+        self.decode(path, payload, &mut Vec::new())
+    }
+
+    fn message(&self, path: &[u32]) -> Result<usize, ValueError> {
+        self.layout.at(if path.is_empty() { &[0] } else { path }).ok_or_else(|| {
+            ValueError::new(format!(
+                "the schema has no message at the position {}",
+                shortened(&format!("{path:?}"))
+            ))
+        })
+    }
+}

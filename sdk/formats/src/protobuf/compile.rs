@@ -1,0 +1,195 @@
+//! Compiles a schema with its imports, from .proto text or from a FileDescriptorProto in base64.
+
+use std::collections::HashMap;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
+use prost_reflect::prost::Message;
+use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::{DescriptorPool, FileDescriptor};
+use protox::file::File;
+
+use super::guard::{self, Guard};
+use super::{builtin, wire};
+use crate::error::ValueError;
+
+/// The file name of the schema itself. Confluent's registry gives it the same.
+const ROOT: &str = "default";
+/// Longest chain of imports.
+const IMPORT_DEPTH_MAX: usize = 64;
+/// Most chains of `import public` that begin at one file. prost-reflect follows each of them.
+const PUBLIC_CHAINS_MAX: usize = 1000;
+/// Longest text whose errors of names and types get a line. Finding lines takes quadratic time.
+const LOCATED_BYTES_MAX: usize = 64 << 10;
+
+/// `references` has the text of each reference by its name.
+pub(super) fn compile(text: &str, references: &HashMap<&str, &str>) -> Result<FileDescriptor, String> {
+    let mut compiler = Compiler {
+        references,
+        pool: DescriptorPool::new(),
+        guard: Guard::default(),
+        importers: Vec::new(),
+        public_chains: HashMap::new(),
+    };
+    let mut source = Source::read(ROOT, text)?;
+    // Serializers that don't skip known types register descriptor.proto. Options work only with our copy of it.
+    if source.file.package() == "google.protobuf"
+        && source.file.message_type.iter().any(|message| message.name() == "FileDescriptorSet")
+        && let Some(file) = builtin::file("google/protobuf/descriptor.proto")
+    {
+        source = Source::from(file);
+    } else {
+        compiler.guard.check(&source.file)?;
+    }
+    compiler.add(ROOT, source)?;
+    compiler.pool.get_file_by_name(ROOT).ok_or_else(|| "the schema is empty".to_owned())
+}
+
+/// Returns the bytes of a schema that is written in base64. Text with a declaration is never base64.
+pub(super) fn binary(text: &str) -> Option<Vec<u8>> {
+    let text = text.trim_start_matches('\u{feff}').trim().replace(['\r', '\n'], "");
+    STANDARD_PAD_INDIFFERENT.decode(text).ok().filter(|bytes| !bytes.is_empty())
+}
+
+/// A file whose names are not resolved yet.
+struct Source {
+    file: FileDescriptorProto,
+    /// The file as it was sent, if that was binary: `file` lacks the custom options.
+    encoded: Option<Vec<u8>>,
+    has_lines: bool,
+}
+
+impl From<FileDescriptorProto> for Source {
+    fn from(file: FileDescriptorProto) -> Self {
+        Self { file, encoded: None, has_lines: false }
+    }
+}
+
+impl Source {
+    fn read(name: &str, text: &str) -> Result<Self, String> {
+        const EDITIONS: &str = "Protobuf editions are not supported: use syntax = \"proto3\" or \"proto2\"";
+        if let Some(encoded) = binary(text) {
+            let file = FileDescriptorProto::decode(encoded.as_slice()).map_err(|error| {
+                format!("the schema is neither .proto text nor a FileDescriptorProto in base64: {error}")
+            })?;
+            return match file.syntax.as_deref() {
+                None | Some("proto2" | "proto3") => {
+                    let encoded = without_source_info(&encoded).map_err(|error| error.to_string())?;
+                    Ok(Self { file, encoded: Some(encoded), has_lines: false })
+                }
+                Some("editions") => Err(EDITIONS.to_owned()),
+                Some(other) => Err(format!("the syntax {other:.40} is neither proto2 nor proto3")),
+            };
+        }
+        let text = text.trim_start_matches('\u{feff}');
+        if text.trim().is_empty() {
+            return Err("the schema is empty".to_owned());
+        }
+        guard::check_text(text)?;
+        let file = File::from_source(name, text).map_err(|error| match located(name, &error) {
+            message if message.ends_with("found 'edition'") => EDITIONS.to_owned(),
+            message => message,
+        })?;
+        Ok(Self { file: file.into(), encoded: None, has_lines: text.len() <= LOCATED_BYTES_MAX })
+    }
+}
+
+/// Returns a descriptor without its comments and positions, which prost-reflect would trust.
+fn without_source_info(mut descriptor: &[u8]) -> Result<Vec<u8>, ValueError> {
+    const SOURCE_CODE_INFO: u32 = 9;
+    let mut kept = Vec::new();
+    while !descriptor.is_empty() {
+        let before = descriptor;
+        let (number, wire) = wire::read_tag(&mut descriptor)?;
+        wire::read_value(number, wire, &mut descriptor)?;
+        if number != SOURCE_CODE_INFO {
+            kept.extend_from_slice(&before[..before.len() - descriptor.len()]);
+        }
+    }
+    Ok(kept)
+}
+
+struct Compiler<'a> {
+    references: &'a HashMap<&'a str, &'a str>,
+    pool: DescriptorPool,
+    guard: Guard,
+    /// The files whose imports are being added.
+    importers: Vec<String>,
+    /// The number of chains of `import public`, for each file in the pool.
+    public_chains: HashMap<String, usize>,
+}
+
+impl Compiler<'_> {
+    fn import(&mut self, name: &str) -> Result<(), String> {
+        if self.public_chains.contains_key(name) {
+            return Ok(());
+        }
+        if self.importers.iter().any(|importer| importer == name) {
+            return Err(format!("import {name:?} leads back to itself"));
+        }
+        if self.importers.len() > IMPORT_DEPTH_MAX {
+            return Err(format!("import {name:?} is more than {IMPORT_DEPTH_MAX} imports away"));
+        }
+        // A reference does not replace a built-in file: the JSON form relies on the fields of these.
+        let source = match (builtin::file(name), self.references.get(name)) {
+            (Some(file), _) => Source::from(file),
+            (None, Some(text)) => Source::read(name, text)
+                .and_then(|source| self.guard.check(&source.file).map(|()| source))
+                .map_err(|error| format!("import {name:?}: {error}"))?,
+            (None, None) => {
+                return Err(format!("import {name:?} is not built in: add a reference with this name"));
+            }
+        };
+        self.add(name, source)
+    }
+
+    fn add(&mut self, name: &str, Source { mut file, encoded, has_lines }: Source) -> Result<(), String> {
+        self.importers.push(name.to_owned());
+        file.dependency.iter().try_for_each(|import| self.import(import))?;
+        self.importers.pop();
+        let mut imports: Vec<_> = file.dependency.iter().collect();
+        imports.sort_unstable();
+        if let Some(pair) = imports.windows(2).find(|pair| pair[0] == pair[1]) {
+            return Err(format!("import {:?} is listed twice", pair[0]));
+        }
+        let public = file.public_dependency.iter().filter_map(|index| file.dependency.get(*index as usize));
+        let chains = 1 + public.filter_map(|import| self.public_chains.get(import)).sum::<usize>();
+        if chains > PUBLIC_CHAINS_MAX {
+            return Err(format!("more than {PUBLIC_CHAINS_MAX} chains of `import public` begin at {name:?}"));
+        }
+        self.public_chains.insert(name.to_owned(), chains);
+
+        file.name = Some(name.to_owned());
+        let lines = file.source_code_info.take().filter(|_| has_lines);
+        let added = match encoded {
+            Some(mut encoded) => {
+                // Of two values of a field, the last one counts.
+                encoded.extend(
+                    FileDescriptorProto { name: file.name.clone(), ..Default::default() }.encode_to_vec(),
+                );
+                self.pool.decode_file_descriptor_proto(encoded.as_slice())
+            }
+            None => self.pool.add_file_descriptor_proto(file.clone()),
+        };
+        added.map_err(|error| {
+            let with_lines = lines.and_then(|lines| {
+                file.source_code_info = Some(lines);
+                self.pool.add_file_descriptor_proto(file).err()
+            });
+            located(name, &with_lines.unwrap_or(error))
+        })
+    }
+}
+
+/// Errors of protox and prost-reflect have their position only in their debug form, `FILE:LINE:COLUMN: TEXT`.
+fn located(name: &str, error: &impl std::fmt::Debug) -> String {
+    let text = format!("{error:?}");
+    let rest = text.strip_prefix(name).and_then(|rest| rest.strip_prefix(':')).unwrap_or(&text);
+    let file = if name == ROOT { String::new() } else { format!("{name}: ") };
+    match rest.splitn(3, ':').collect::<Vec<_>>().as_slice() {
+        [line, column, message] if line.parse::<u32>().is_ok() => {
+            format!("{file}line {line}, column {column}: {:.600}", message.trim_start())
+        }
+        _ => format!("{file}{:.600}", rest.trim_start()),
+    }
+}
