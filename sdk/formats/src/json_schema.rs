@@ -1,0 +1,63 @@
+//! JSON Schema, drafts 4 to 2020-12: schemas, their compatibility, and the validation of records.
+//!
+//! boon checks a schema against its draft, and strings against `pattern` and `format`. The other keywords become a
+//! graph of our own, which compatibility needs anyway. Records are validated on that graph too, because boon has no
+//! limit on its work, and compares numbers as floats: for it, 19.99 is no multiple of 0.01.
+
+mod build;
+mod compatibility;
+mod draft;
+mod graph;
+mod number;
+mod places;
+mod strings;
+#[cfg(test)]
+mod tests;
+mod validate;
+
+use crate::error::{SchemaError, ValueError};
+use crate::json::{Document, without_bom};
+use graph::Graph;
+
+pub(crate) struct Schema {
+    text: String,
+    normal_form: String,
+    graph: Graph,
+}
+
+impl Schema {
+    pub(crate) fn parse(text: &str, references: &[(String, String)]) -> Result<Self, SchemaError> {
+        let invalid = |name: &str, error| SchemaError::new(format!("{name} is not valid JSON: {error}"));
+        let document = Document::read(text.as_bytes()).map_err(|error| invalid("the schema", error))?;
+        let mut referenced = Vec::new();
+        for (name, text) in references {
+            let document = Document::read(without_bom(text.as_bytes()));
+            referenced.push((
+                name.as_str(),
+                document.map_err(|error| invalid(&format!("reference {name:?}"), error))?,
+            ));
+        }
+        let referenced: Vec<_> = referenced.iter().map(|(name, document)| (*name, document.root())).collect();
+        let graph = build::build(document.root(), &referenced).map_err(SchemaError::new)?;
+        let mut text = Vec::new();
+        document.root().write(&mut text);
+        let text = String::from_utf8_lossy(&text).into_owned();
+        Ok(Self { text, normal_form: graph::canonical(document.root()), graph })
+    }
+
+    pub(crate) fn text(&self) -> String {
+        self.text.clone()
+    }
+
+    pub(crate) fn normal_form(&self) -> String {
+        self.normal_form.clone()
+    }
+
+    pub(crate) fn incompatibilities(&self, writer: &Self) -> Vec<String> {
+        compatibility::check(&self.graph, &writer.graph)
+    }
+
+    pub(crate) fn validate(&self, payload: &[u8]) -> Result<(), ValueError> {
+        validate::validate(&self.graph, Document::read(payload)?.root(), payload.len())
+    }
+}

@@ -1,0 +1,157 @@
+//! The keywords `pattern` and `format`, which boon evaluates.
+
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
+
+use boon::{SchemaIndex, Schemas};
+use serde_json::{Value, json};
+
+use super::draft;
+use crate::error::shortened;
+
+/// The formats that are checked. Any other is only a note.
+const FORMATS: &str = "date date-time duration email hostname idn-email idn-hostname ipv4 ipv6 iri iri-reference \
+    json-pointer regex relative-json-pointer time uri uri-reference uri-template uuid";
+/// The most that the sizes of a schema's patterns add up to. A unit takes some 50 bytes when it is compiled.
+const SIZE_MAX: usize = 1 << 20;
+
+/// A pattern or a format. It is compiled when a string first meets it.
+pub(super) struct Matcher {
+    text: String,
+    is_format: bool,
+    size: usize,
+    compiled: OnceLock<Option<(Schemas, SchemaIndex)>>,
+}
+
+impl PartialEq for Matcher {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.text, self.is_format) == (&other.text, other.is_format)
+    }
+}
+
+impl Matcher {
+    pub(super) fn describe(&self) -> String {
+        format!("the {} {}", if self.is_format { "format" } else { "pattern" }, shortened(&self.text))
+    }
+
+    /// Returns the steps of work that a string costs.
+    pub(super) fn steps(&self, text: &str) -> usize {
+        let is_quadratic = self.is_format && (self.text == "regex" || self.text.starts_with("idn-"));
+        let per_byte = if is_quadratic { text.len() / 4 } else { self.size / 1000 };
+        4 + text.len().saturating_mul(1 + per_byte) / 8
+    }
+
+    /// Returns `None` for a pattern that can't be evaluated, such as one with look-ahead.
+    pub(super) fn matches(&self, text: &str) -> Option<bool> {
+        let (schemas, index) = self.compiled().as_ref()?;
+        Some(if self.is_format {
+            schemas.validate(&text.into(), *index).is_ok()
+        } else {
+            schemas.validate(&Value::from_iter([(text, Value::Null)]), *index).is_err()
+        })
+    }
+
+    fn compiled(&self) -> &Option<(Schemas, SchemaIndex)> {
+        // With the keyword `pattern`, a debug build of boon panics if the compiled pattern is too large.
+        self.compiled.get_or_init(|| match self.is_format {
+            true => compile(json!({"format": self.text})),
+            false => compile(json!({"patternProperties": {&self.text: false}})),
+        })
+    }
+}
+
+fn compile(schema: Value) -> Option<(Schemas, SchemaIndex)> {
+    const URL: &str = "urn:millstream:string";
+    let (mut compiler, mut schemas) = (draft::compiler(), Schemas::new());
+    compiler.add_resource(URL, schema).ok()?;
+    let index = compiler.compile(URL, &mut schemas).ok()?;
+    Some((schemas, index))
+}
+
+/// The matchers of one schema, each once.
+#[derive(Default)]
+pub(super) struct Matchers {
+    all: HashMap<(String, bool), Arc<Matcher>>,
+    size: usize,
+}
+
+impl Matchers {
+    pub(super) fn format(&mut self, name: &str) -> Option<Arc<Matcher>> {
+        FORMATS.split(' ').any(|known| known == name).then(|| self.matcher(name, true, 0))
+    }
+
+    /// Refuses a pattern that is wrong in every dialect. One that only boon can't evaluate may still be registered.
+    pub(super) fn pattern(&mut self, text: &str) -> Result<Arc<Matcher>, String> {
+        const MISTAKES: [&str; 4] = ["unclosed", "unopened", "missing expression", "start must be <="];
+        if let Some(matcher) = self.all.get(&(text.to_owned(), false)) {
+            return Ok(Arc::clone(matcher));
+        }
+        let size = size(text);
+        self.size = self.size.saturating_add(size);
+        if self.size > SIZE_MAX {
+            let text = shortened(text);
+            return Err(format!(
+                "the patterns are too large, with {text}: use maxLength in place of long repetitions"
+            ));
+        }
+        if let Some((schemas, index)) = self.matcher("regex", true, 0).compiled()
+            && let Err(error) = schemas.validate(&text.into(), *index)
+        {
+            let message: String = error.causes.iter().map(|cause| cause.kind.to_string()).collect();
+            let reason = message.rsplit("error: ").next().unwrap_or_default();
+            // In other dialects, `[` within a class and a single `{` are ordinary characters.
+            let is_dialect =
+                reason.contains("counted") || (reason.contains("unclosed char") && text.contains(']'));
+            if !is_dialect && MISTAKES.iter().any(|mistake| reason.contains(mistake)) {
+                return Err(format!(
+                    "the pattern {} is not a regular expression: {reason:.200}",
+                    shortened(text)
+                ));
+            }
+        }
+        Ok(self.matcher(text, false, size))
+    }
+
+    fn matcher(&mut self, text: &str, is_format: bool, size: usize) -> Arc<Matcher> {
+        let new = || Arc::new(Matcher { text: text.to_owned(), is_format, size, compiled: OnceLock::new() });
+        Arc::clone(self.all.entry((text.to_owned(), is_format)).or_insert_with(new))
+    }
+}
+
+/// Estimates the states of a compiled pattern, in which repetitions are written out.
+fn size(pattern: &str) -> usize {
+    // boon parses the pattern again for each escape that it translates.
+    let fixed = 200 + pattern.matches('\\').count().saturating_mul(pattern.len()) / 8;
+    let (mut outer, mut sum, mut last, mut is_in_class) = (Vec::new(), 0_usize, 0_usize, false);
+    let mut letters = pattern.chars();
+    while let Some(letter) = letters.next() {
+        let own = match letter {
+            '\\' if matches!(letters.next(), Some('p' | 'P')) => {
+                if letters.as_str().starts_with('{') {
+                    letters.find(|letter| *letter == '}');
+                }
+                400
+            }
+            '.' | '^' | '\\' => 8,
+            _ => 1,
+        };
+        match letter {
+            _ if is_in_class => (last, is_in_class) = (last.saturating_add(own), letter != ']'),
+            '(' => outer.push(std::mem::take(&mut sum).saturating_add(std::mem::take(&mut last))),
+            ')' => (last, sum) = (sum.saturating_add(last), outer.pop().unwrap_or(0)),
+            '{' => {
+                let rest = letters.as_str();
+                let counts =
+                    rest.split(|letter: char| !letter.is_ascii_digit() && !", ".contains(letter)).next();
+                let counts =
+                    counts.unwrap_or_default().split(',').filter_map(|count| count.trim().parse().ok());
+                last = last.saturating_mul(counts.max().unwrap_or(1).max(1));
+                letters =
+                    rest.trim_start_matches(|letter: char| letter.is_ascii_digit() || letter == ',').chars();
+            }
+            '}' | '?' | '*' | '+' => last = last.saturating_add(1),
+            _ => (sum, last, is_in_class) = (sum.saturating_add(last), own, letter == '['),
+        }
+    }
+    outer.into_iter().chain([sum, last]).fold(fixed, usize::saturating_add)
+}
