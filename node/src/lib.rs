@@ -379,7 +379,7 @@ fn environment(config: &NodeConfig) -> Result<Environment, NodeError> {
 
 /// Adds what plugins need to know of the broker.
 fn of_broker(environment: Environment, broker: &Arc<RunningBroker>) -> Environment {
-    let cluster_id = broker.image().cluster_id().to_string();
+    let cluster_id = broker.metadata().image().cluster_id().to_string();
     environment.with_link_check(file_links::check(broker)).with_cluster_id(&cluster_id)
 }
 

@@ -105,7 +105,7 @@ impl Client {
         let reason = match (status, serde_json::from_slice::<ErrorBody>(&bytes)) {
             (404, Ok(error)) if NOT_FOUND.contains(&error.error_code) => return Ok(None),
             (401, _) => "refuses the login: check basic.auth.user.info in --client-config".to_owned(),
-            (404, _) | (200..400, _) => {
+            (404, _) | (200..=399, _) => {
                 format!(
                     "answers {status}, but not as a schema registry: check the URL, which ends with /registry for Millstream"
                 )
