@@ -118,10 +118,10 @@ BENCHMARK = Benchmark(
     "avro",
     "Decoding Avro",
     f"""
-One stage converts {RECORDS:,} orders of {PAYLOAD_BYTES} bytes to JSON with `builtin:decode`. An order has 16 values, among
-them a timestamp, a decimal, two unions and an array of records. The time is `millstream_stage_plugin_cpu_seconds_total`:
-it includes reading the batch and packing the outputs in the sandbox. **Check:** each output is the order that Python
-has encoded.
+One stage converts {RECORDS:,} orders of {PAYLOAD_BYTES} bytes to JSON with `builtin:decode`. An order has 16 values,
+among them a timestamp, a decimal, two unions and an array of records. The time is that of the metric
+`millstream_stage_plugin_cpu_seconds_total`: it includes reading the batch and packing the outputs in the sandbox.
+**Check:** each output is the order that Python has encoded.
 """,
     (simple_side(OURS, measure),),
     (Quantity("CPU time to decode Avro, for a record of 200 bytes", (OURS, PLUGIN_CPU), unit="µs", at_most=2),),
