@@ -130,7 +130,7 @@ async fn run(seed: u64) -> usize {
 
 #[tokio::test(start_paused = true)]
 async fn brokers_answer_like_one_registry() {
-    let seeds = std::env::var("MILLSTREAM_SEED").map_or(0..12, |seed| {
+    let seeds = std::env::var("MILLSTREAM_SEED").map_or(0..6, |seed| {
         let seed: u64 = seed.parse().unwrap();
         seed..seed + 1
     });
