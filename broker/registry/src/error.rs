@@ -12,7 +12,7 @@ pub enum RegistryError {
     NoRoute,
     #[error("this path does not take this method")]
     Method,
-    // Some clients look for the words of these three messages.
+    // The messages that begin with a capital have words that clients look for.
     #[error("Subject '{0}' not found.")]
     NoSubject(String),
     #[error("Version {0} not found.")]
@@ -39,7 +39,7 @@ pub enum RegistryError {
     Incompatible { subject: String, level: Level, messages: Vec<String> },
     #[error("Invalid schema: {0}")]
     InvalidSchema(String),
-    #[error("{0:?} is not a valid version id: write a number from 1 to 2147483647, or \"latest\"")]
+    #[error("The specified version {0:?} is not a valid version id: write a number from 1, or \"latest\"")]
     InvalidVersion(String),
     #[error("Invalid compatibility level: {0}")]
     InvalidLevel(String),
