@@ -242,7 +242,7 @@ impl ClusterHealth {
                 if isr.len() < replicas.len() - adding || (leader.is_none() && replicas.len() > 1) {
                     self.under_replicated.add(described);
                 }
-                if isr.len() < min_in_sync.min(replicas.len()) {
+                if isr.len() < min_in_sync.min(replicas.len() - adding) {
                     self.under_min_in_sync.add(described);
                 }
                 if moving.is_some() {

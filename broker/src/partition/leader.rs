@@ -120,6 +120,8 @@ pub(super) struct Leader {
     high_watermark: Offset,
     in_sync: InSync,
     min_insync_replicas: usize,
+    /// The number of replicas, without those that a move has added and that have not been in sync yet.
+    established_replicas: usize,
     followers: BTreeMap<BrokerId, Progress>,
     waiting_for_all: Delayed,
     waiting_for_leader: Delayed,
@@ -150,6 +152,7 @@ impl Leader {
             high_watermark,
             in_sync: InSync::new(image),
             min_insync_replicas: 0,
+            established_replicas: image.replicas.len(),
             followers: BTreeMap::new(),
             waiting_for_all: Delayed::default(),
             waiting_for_leader: Delayed::default(),
@@ -209,8 +212,10 @@ impl Leader {
     pub(super) fn update(&mut self, image: &PartitionImage, min_insync_replicas: usize) -> bool {
         assert_eq!(image.leader_epoch, self.epoch, "another epoch is another leader");
         self.in_sync.update(image);
-        // A partition can't require more replicas than it has.
-        self.min_insync_replicas = min_insync_replicas.min(image.replicas.len());
+        // A partition can't require more replicas than it has. If those that are still being copied counted, a move
+        // would refuse producers until the copy ends, and librdkafka could duplicate the records that were waiting.
+        self.established_replicas = self.established_replicas.min(image.replicas.len()).max(image.isr.len());
+        self.min_insync_replicas = min_insync_replicas.min(self.established_replicas);
         for gone in self.followers.extract_if(.., |id, _| !image.replicas.contains(id)) {
             // The connection then finds that the broker is no longer a replica, and ends the subscription.
             gone.1.notifier.iter().for_each(SlotNotifier::notify);

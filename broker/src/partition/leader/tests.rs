@@ -309,3 +309,18 @@ fn consumers_may_read_from_followers_in_the_isr_that_have_their_offset() {
     leader.reset_follower(BrokerId(2));
     assert!(found(&leader, 8).is_empty(), "its connection has ended");
 }
+
+#[test]
+fn a_replica_that_a_move_adds_is_required_only_once_it_has_been_in_sync() {
+    let mut leader = leader(&image(0, &[1], &[1]), 2, 0);
+    leader.assign(1);
+    let mut waiting = leader.when_acknowledged(Offset(1), Acks::All);
+    leader.update(&image(1, &[1, 2, 3], &[1]), 2);
+    assert!(leader.has_enough_replicas());
+    leader.flushed(Offset(1), at(0));
+    assert_eq!(state(&mut waiting), "acknowledged");
+    leader.update(&image(2, &[1, 2, 3], &[1, 2]), 2);
+    assert!(leader.has_enough_replicas());
+    leader.update(&image(3, &[1, 2, 3], &[1]), 2);
+    assert!(!leader.has_enough_replicas());
+}
