@@ -29,7 +29,7 @@ test('each broker has the history of the cluster, and a dead broker leaves gaps'
 
   const page = await openConsole(t, node);
   await page.getByText(`Other groups ${RECORDS}`).waitFor();
-  await page.getByText(/^Broker 3/).waitFor();
+  await page.locator('.series-2', { hasText: 'Broker 3' }).first().waitFor();
   node.killBroker(3);
   await page
     .getByRole('region', { name: 'Health' })
