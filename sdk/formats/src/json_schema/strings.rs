@@ -55,7 +55,14 @@ impl Matcher {
         // With the keyword `pattern`, a debug build of boon panics if the compiled pattern is too large.
         self.compiled.get_or_init(|| match self.is_format {
             true => compile(json!({"format": self.text})),
-            false => compile(json!({"patternProperties": {&self.text: false}})),
+            false => {
+                // In `[\w-.]`, the dash is an ordinary character for JavaScript and Java, but a mistake for boon.
+                let escape =
+                    |text: String, class: &str| text.replace(&format!("{class}-"), &format!("{class}\\-"));
+                let repaired = || ["\\w", "\\d", "\\s"].into_iter().fold(self.text.clone(), escape);
+                let pattern = |text: String| compile(json!({"patternProperties": {text: false}}));
+                pattern(self.text.clone()).or_else(|| pattern(repaired()))
+            }
         })
     }
 }

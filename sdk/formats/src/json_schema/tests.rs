@@ -60,6 +60,7 @@ fn validation_names_the_field() {
         ("{'maximum':9007199254740992}", "9007199254740992", "9007199254740993", "expected at most"),
         ("{'uniqueItems':true}", "[1,'1']", "[{'a':1,'b':2},{'b':2.0,'a':1}]", "field [1]: "),
         ("{'pattern':'^\\\\d+$','maxLength':2}", "'12'", "'1x'", "the string does not match the pattern"),
+        ("{'pattern':'^[\\\\w-.]+$'}", "'a-b.c'", "'a b'", "the string does not match"),
         ("{'format':'date'}", "'2024-02-29'", "'2023-02-29'", "the string does not match the format date"),
         ("{'if':{'required':['a']},'then':{'required':['b']}}", "{'b':1}", "{'a':1}", "field b: "),
         (

@@ -1,6 +1,8 @@
 //! The files that a schema can import without a reference.
 
-use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::prost_types::{
+    DescriptorProto, EnumDescriptorProto, FileDescriptorProto, UninterpretedOption,
+};
 use protox::file::{File, FileResolver, GoogleFileResolver};
 
 /// Returns the built-in file with this name.
@@ -22,6 +24,39 @@ pub(super) fn file(name: &str) -> Option<FileDescriptorProto> {
     };
     let text = format!("syntax = \"proto3\"; package {package}; {body}");
     File::from_source(name, &text).ok().map(Into::into)
+}
+
+/// In the package `io.confluent.shop`, the name `confluent.type.Decimal` would mean `io.confluent.type.Decimal`. Kafka
+/// Connect writes such schemas, and means the built-in type. The same holds for its options.
+pub(super) fn make_names_absolute(file: &mut FileDescriptorProto) {
+    in_options(file.options.iter_mut().flat_map(|options| &mut options.uninterpreted_option));
+    file.enum_type.iter_mut().for_each(in_enum);
+    file.message_type.iter_mut().for_each(in_message);
+}
+
+fn in_message(message: &mut DescriptorProto) {
+    in_options(message.options.iter_mut().flat_map(|options| &mut options.uninterpreted_option));
+    for field in &mut message.field {
+        in_options(field.options.iter_mut().flat_map(|options| &mut options.uninterpreted_option));
+        let prefixes = ["confluent.type.", "google.protobuf.", "google.type."];
+        let is_built_in = |name: &&mut String| prefixes.iter().any(|prefix| name.starts_with(prefix));
+        field.type_name.iter_mut().filter(is_built_in).for_each(|name| name.insert(0, '.'));
+    }
+    message.enum_type.iter_mut().for_each(in_enum);
+    message.nested_type.iter_mut().for_each(in_message);
+}
+
+fn in_enum(declared: &mut EnumDescriptorProto) {
+    in_options(declared.options.iter_mut().flat_map(|options| &mut options.uninterpreted_option));
+    let of_values = declared.value.iter_mut().flat_map(|value| &mut value.options);
+    in_options(of_values.flat_map(|options| &mut options.uninterpreted_option));
+}
+
+fn in_options<'a>(options: impl Iterator<Item = &'a mut UninterpretedOption>) {
+    let names = options.flat_map(|option| &mut option.name).map(|part| &mut part.name_part);
+    names
+        .filter(|name| name.starts_with("confluent.") && name.ends_with("_meta"))
+        .for_each(|name| name.insert(0, '.'));
 }
 
 const META: &str = r#"

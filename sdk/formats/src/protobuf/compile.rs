@@ -20,7 +20,7 @@ const IMPORT_DEPTH_MAX: usize = 64;
 /// Most chains of `import public` that begin at one file. prost-reflect follows each of them.
 const PUBLIC_CHAINS_MAX: usize = 1000;
 /// Longest text whose errors of names and types get a line. Finding lines takes quadratic time.
-const LOCATED_BYTES_MAX: usize = 64 << 10;
+const LOCATED_BYTES_MAX: usize = 16 << 10;
 
 /// `references` has the text of each reference by its name.
 pub(super) fn compile(text: &str, references: &HashMap<&str, &str>) -> Result<FileDescriptor, String> {
@@ -90,7 +90,9 @@ impl Source {
             message if message.ends_with("found 'edition'") => EDITIONS.to_owned(),
             message => message,
         })?;
-        Ok(Self { file: file.into(), encoded: None, has_lines: text.len() <= LOCATED_BYTES_MAX })
+        let mut file = file.into();
+        builtin::make_names_absolute(&mut file);
+        Ok(Self { file, encoded: None, has_lines: text.len() <= LOCATED_BYTES_MAX })
     }
 }
 

@@ -107,6 +107,15 @@ fn a_map_that_java_wrote_as_a_message_is_a_map() {
 }
 
 #[test]
+fn a_package_does_not_hide_built_in_names() {
+    let schema = parse(
+        "syntax = 'proto3'; package io.confluent.shop; import 'confluent/meta.proto'; import 'confluent/type/decimal.proto';
+        message M { confluent.type.Decimal d = 1 [(confluent.field_meta).doc = 'price']; }",
+    );
+    assert_eq!(parse(&schema.serialized()).normal_form(), schema.normal_form());
+}
+
+#[test]
 fn messages_keep_their_positions() {
     let text = "syntax = 'proto3'; package p; message A {}
         message B { message C {} map<string, C> late = 9; message D {} map<string, D> early = 1; message E {} }";
