@@ -56,12 +56,13 @@ const TABLE: &[(&str, &str, &str)] = &[
     (
         "plugins/*",
         "plugins/http-endpoint plugins/line-records plugins/record-gate plugins/record-identity \
-         plugins/record-schemas plugins/postgres-client sdk/rust sdk/csv sdk/formats",
+         plugins/record-schemas plugins/path-template plugins/postgres-client sdk/rust sdk/csv sdk/formats",
         "",
     ),
     ("plugins/record-gate", "plugins/record-identity sdk/rust", ""),
     ("plugins/record-identity", "sdk/rust", ""),
     ("plugins/record-schemas", "sdk/rust sdk/formats", ""),
+    ("plugins/path-template", "sdk/rust", ""),
     ("plugins/postgres-client", "sdk/rust", ""),
     ("plugins/http-endpoint", "sdk/rust", ""),
     ("plugins/line-records", "sdk/rust sdk/csv", ""),

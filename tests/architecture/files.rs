@@ -43,12 +43,14 @@ fn each_library_is_used_only_by_its_modules() {
     assert_none(&violations.concat());
 }
 
-/// All other commands reach a node through its listeners, so they work with a node on another machine. They share two
-/// tools with the node, which need no running node: the HTTPS client, and the process that compiles plugins.
+/// All other commands reach a node through its listeners, so they work with a node on another machine. They share some
+/// tools with the node, which need no running node: the HTTPS client, the process that compiles plugins, the codecs of
+/// records that have a schema, and the address of a schema registry.
 #[test]
 fn only_commands_that_start_a_node_import_it() {
     let homes = ["src/cli/up", "src/cli/demo", "src/cli/run"];
-    let is_tool = |path: &str| path.starts_with("::https") || path.starts_with("::compile_plugin");
+    let tools = ["::https", "::compile_plugin", "::codecs", "::RegistryAddress"];
+    let is_tool = |path: &str| tools.iter().any(|tool| path.starts_with(tool));
     let imports_node = |line: &str| !line.split("millstream_node").skip(1).all(is_tool);
     assert_none(&files_that("imports the node: use millstream_api", |file| {
         file.is_in(&["src"]) && !file.is_in(&homes) && file.code().any(imports_node)

@@ -70,7 +70,8 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
     // Makes stages, sources, sinks, ingests and views of a file. It loads and tries their plugins.
     (
         "pipeline",
-        "batch clock engine environment grants inline limits loader passwords plugin printable runner stage state time",
+        "batch clock engine environment grants inline limits loader passwords plugin printable runner schemas stage \
+         state time",
     ),
     // Runs a plugin without a cluster, for its developer.
     ("trial", "batch clock environment grants inline limits outputs plugin runner stage state time"),
@@ -86,12 +87,12 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
     // Passes batches from a port through plugins to a port.
     ("stage", "batch clock engine environment grants limits outputs partitioner plugin state time"),
     // Runs on the engine, with its limits and grants. Its outputs are checked.
-    ("plugin", "batch clock engine environment grants limits outputs passwords printable state"),
+    ("plugin", "batch clock engine environment grants limits outputs passwords printable schemas state"),
     // Values and timers of transforms. node/pipelines implements what it needs from disk and cluster.
     ("state", "batch clock limits partitioner"),
     // Parts of a plugin: its code, its grants, and its outputs. None of these modules imports `plugin`.
     ("outputs", "batch limits printable"),
-    ("environment", "grants http"),
+    ("environment", "grants http schemas"),
     ("http", "grants limits"),
     ("engine", "clock grants limits"),
     // Modules that all others may use, and that import none.
@@ -104,4 +105,5 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
     ("partitioner", ""),
     ("passwords", ""),
     ("printable", ""),
+    ("schemas", ""),
 ];

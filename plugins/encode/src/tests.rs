@@ -1,3 +1,5 @@
+//! Encodes records with the schemas of a registry in memory.
+
 use millstream_sdk::registry::Format;
 use millstream_sdk::testing::{Harness, Input};
 

@@ -1,3 +1,5 @@
+//! Checks records against the schemas of a registry in memory.
+
 use millstream_sdk::registry::Format;
 use millstream_sdk::testing::{Harness, Input};
 
