@@ -92,8 +92,18 @@ pub trait SchemaLookup: Send {
 struct Codec {
     id: u32,
     schema: Result<Schema, String>,
-    /// True if the schema is registered only for the values of topics.
-    is_of_values: bool,
+    subjects: Vec<String>,
+}
+
+impl Codec {
+    /// Returns false if the schema is registered only for values, or for the keys of other topics.
+    fn may_be_for_keys_of(&self, topic: &str) -> bool {
+        let may_be = |subject: &String| match subject.strip_suffix("-key") {
+            Some(its_topic) => its_topic == topic,
+            None => !subject.ends_with("-value"),
+        };
+        self.subjects.is_empty() || self.subjects.iter().any(may_be)
+    }
 }
 
 /// The parsed schemas of a registry.
@@ -114,8 +124,10 @@ impl Codecs {
     }
 
     /// Returns none for bytes that name no known schema. `header` is the value of the last header [`Part::header`].
+    /// The `topic` of a dead letter is that of its original.
     pub fn decode(
         &mut self,
+        topic: &str,
         part: Part,
         header: Option<&[u8]>,
         bytes: Option<&[u8]>,
@@ -124,7 +136,7 @@ impl Codecs {
         let Ok(Some(frame)) = Frame::read(header, bytes) else { return Ok(None) };
         let Some(codec) = self.codec(frame.id)? else { return Ok(None) };
         // Java's LongSerializer writes keys from 2^24 on like a small id, and three bytes can fit a schema by chance.
-        if part == Part::Key && header.is_none() && bytes.len() == 8 && codec.is_of_values {
+        if part == Part::Key && header.is_none() && bytes.len() == 8 && !codec.may_be_for_keys_of(topic) {
             return Ok(None);
         }
         let mut decoded = Decoded { schema_id: codec.id, ..Decoded::default() };
@@ -140,7 +152,7 @@ impl Codecs {
         let mut decode = |part: Part, bytes: Option<Vec<u8>>| {
             let header = record.headers.iter().rfind(|header| header.key == part.header());
             let header = header.and_then(|header| header.value.bytes());
-            self.decode(part, header.as_deref(), bytes.as_deref().filter(|_| !record.cut))
+            self.decode(&record.topic, part, header.as_deref(), bytes.as_deref().filter(|_| !record.cut))
         };
         let key = decode(Part::Key, record.key.bytes())?;
         record.value_decoded = decode(Part::Value, record.value.bytes())?;
@@ -202,10 +214,9 @@ impl Codecs {
         else {
             return Ok(None);
         };
-        let is_of_values = !subjects.is_empty() && subjects.iter().all(|subject| subject.ends_with("-value"));
         let schema = Schema::parse(format, &text, &references)
             .map_err(|why| format!("schema {id} is not valid: {why}"));
-        let codec = Arc::new(Codec { id, schema, is_of_values });
+        let codec = Arc::new(Codec { id, schema, subjects });
         if self.known.len() == KNOWN_MAX {
             self.known.clear();
         }
@@ -276,7 +287,7 @@ mod tests {
                 format: Format::Avro,
                 text: "\"string\"".into(),
                 references: vec![],
-                subjects: vec!["names-value".into()],
+                subjects: vec!["names-key".into()],
             };
             match id {
                 SchemaId::Number(7) if fetches => Err("it is down".to_owned()),
@@ -295,7 +306,7 @@ mod tests {
     }
 
     fn json(codecs: &mut Codecs, part: Part, bytes: &[u8]) -> Option<String> {
-        codecs.decode(part, None, Some(bytes)).unwrap()?.json
+        codecs.decode("counts", part, None, Some(bytes)).unwrap()?.json
     }
 
     #[tokio::test(start_paused = true)]
@@ -308,13 +319,14 @@ mod tests {
         assert_eq!(json(&mut codecs, Part::Value, b"\0\0\0\0\x01\x04ab").as_deref(), Some("\"ab\""));
         assert_eq!(json(&mut codecs, Part::Value, b"\0\0\0\0\x01\x04abc"), None, "a byte is left over");
         assert_eq!(json(&mut codecs, Part::Key, b"\0\0\0\0\x01\x04ab"), None, "it is a long");
+        assert!(codecs.decode("names", Part::Key, None, Some(b"\0\0\0\0\x01\x04ab")).unwrap().is_some());
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_registry_that_is_down_is_asked_again_after_a_pause() {
         let (mut codecs, fetches) = codecs();
-        assert!(codecs.decode(Part::Value, None, Some(b"\0\0\0\0\x07")).is_err());
-        assert!(codecs.decode(Part::Value, None, Some(b"\0\0\0\0\x01\0")).is_err());
+        assert!(codecs.decode("names", Part::Value, None, Some(b"\0\0\0\0\x07")).is_err());
+        assert!(codecs.decode("names", Part::Value, None, Some(b"\0\0\0\0\x01\0")).is_err());
         assert_eq!(fetches.load(Ordering::Relaxed), 1);
         tokio::time::advance(FAILURE_PAUSE).await;
         assert_eq!(json(&mut codecs, Part::Value, b"\0\0\0\0\x01\0").as_deref(), Some("\"\""));

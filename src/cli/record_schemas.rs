@@ -141,24 +141,26 @@ impl Decoder {
     /// Decodes a key and a value. Those that can't be decoded stay bytes, and the first reason is printed to stderr.
     pub(super) fn decode<'a>(
         &mut self,
+        topic: &str,
         key: Option<&[u8]>,
         value: Option<&[u8]>,
         headers: impl DoubleEndedIterator<Item = (&'a str, Option<&'a [u8]>)> + Clone,
     ) -> Result<RecordJson, Failure> {
         let header =
             |part: Part| headers.clone().rfind(|(name, _)| *name == part.header()).and_then(|(_, of)| of);
-        let key = self.decode_part(Part::Key, header(Part::Key), key)?;
-        Ok(RecordJson { key, value: self.decode_part(Part::Value, header(Part::Value), value)? })
+        let key = self.decode_part(topic, Part::Key, header(Part::Key), key)?;
+        Ok(RecordJson { key, value: self.decode_part(topic, Part::Value, header(Part::Value), value)? })
     }
 
     fn decode_part(
         &mut self,
+        topic: &str,
         part: Part,
         header: Option<&[u8]>,
         bytes: Option<&[u8]>,
     ) -> Result<Option<Decoded>, Failure> {
         let Some(codecs) = &mut self.codecs else { return Ok(None) };
-        let why = match codecs.decode(part, header, bytes) {
+        let why = match codecs.decode(topic, part, header, bytes) {
             Ok(Some(Decoded { schema_id, error: Some(error), .. })) => {
                 format!("a {} does not match its schema {schema_id}: {error}", part.name())
             }

@@ -137,7 +137,12 @@ impl Format {
         let has = |part| matches!(self, Self::Template(parts) if parts.contains(&part));
         let key = message.key().filter(|_| matches!(self, Self::Json) || has(Part::Key));
         let value = message.payload().filter(|_| !matches!(self, Self::Template(_)) || has(Part::Value));
-        let json = decoder.decode(key, value, headers.iter().map(|header| (header.key, header.value)))?;
+        let json = decoder.decode(
+            message.topic(),
+            key,
+            value,
+            headers.iter().map(|header| (header.key, header.value)),
+        )?;
         let value = readable(json.value.as_ref(), value);
         let record = || Record {
             topic: message.topic(),

@@ -172,7 +172,8 @@ fn show(topic: &str, letter: &Letter, decoder: &mut Decoder, output: &mut Output
     let headers = letter.headers.iter().map(|(name, value)| (name.as_str(), value.as_deref()));
     // The beginning of a Protobuf message is a valid message with fewer fields.
     let value = letter.value.as_deref().filter(|_| letter.incomplete().is_none() || letter.error.is_none());
-    let json = decoder.decode(letter.key.as_deref(), value, headers)?;
+    let original = letter.error.as_ref().map_or(topic, |error| error.topic.as_str());
+    let json = decoder.decode(original, letter.key.as_deref(), value, headers)?;
     if output.json() {
         return output.document(&shown(topic, letter, &json));
     }

@@ -54,8 +54,10 @@ impl Conditions {
 
     fn decode(&self, record: &Record<'_>) -> Result<Json, String> {
         let json = |part| {
-            let decoded =
-                self.schemas.decode(record, part).map_err(|why| format!("can't read its schema: {why}"));
+            let decoded = self
+                .schemas
+                .decode(&self.topic, record, part)
+                .map_err(|why| format!("can't read its schema: {why}"));
             decoded.map(|decoded| decoded.and_then(|decoded| decoded.json).map(String::into_bytes))
         };
         match (&self.key, self.text.is_some() || self.jq.is_some()) {

@@ -12,6 +12,7 @@ use millstream_broker::security::acl::Operation;
 use millstream_formats::SchemaId;
 use millstream_record::Record;
 use millstream_registry::{Registry, State};
+use millstream_runtime::stage::dead_letter_headers;
 use tokio::runtime::Handle;
 
 use super::send::{Encoding, RecordBytes};
@@ -44,10 +45,17 @@ impl RecordSchemas {
     }
 
     /// The error is the reason why the registry gives no answer.
-    pub(super) fn decode(&self, record: &Record<'_>, part: Part) -> Result<Option<Decoded>, String> {
-        let header = record.headers.clone().filter(|header| header.key == part.header().as_bytes()).last();
+    pub(super) fn decode(
+        &self,
+        topic: &str,
+        record: &Record<'_>,
+        part: Part,
+    ) -> Result<Option<Decoded>, String> {
+        let header =
+            |name: &str| record.headers.clone().filter(|header| header.key == name.as_bytes()).last()?.value;
+        let original = header(dead_letter_headers::TOPIC).and_then(|name| str::from_utf8(name).ok());
         let bytes = if part == Part::Key { record.key } else { record.value };
-        self.codecs().decode(part, header.and_then(|header| header.value), bytes)
+        self.codecs().decode(original.unwrap_or(topic), part, header(part.header()), bytes)
     }
 
     /// Encodes the keys and values that ask for it. Without a topic, only those that name their schema.

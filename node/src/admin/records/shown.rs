@@ -41,7 +41,7 @@ impl Shown {
     /// Returns a record with only its first `headers` headers, and about how many bytes it has.
     pub(in crate::admin) fn record(&self, found: &Found<'_>, headers: usize) -> (TopicRecord, usize) {
         let Found { partition, offset, timestamp, ref record } = *found;
-        let decoded = |part| self.schemas.as_ref()?.decode(record, part).ok()?;
+        let decoded = |part| self.schemas.as_ref()?.decode(&self.topic, record, part).ok()?;
         let [key_decoded, value_decoded] = [Part::Key, Part::Value].map(decoded);
         let jsons = [&key_decoded, &value_decoded].into_iter().filter_map(|of| of.as_ref()?.json.as_ref());
         let bytes = record.body.as_bytes().len() + jsons.map(String::len).sum::<usize>();
