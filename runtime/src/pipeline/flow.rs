@@ -10,11 +10,13 @@ use crate::batch::Position;
 use crate::time::{Flow, FlowInput, FlowStage, Timing};
 
 /// Built-in plugins whose records keep their timestamps. Those with timers get them as they are.
-const KEEPING: [&str; 13] = [
+const KEEPING: [&str; 16] = [
     "access-log-errors",
     "aggregate",
     "csv-lines",
+    "decode",
     "dedupe",
+    "encode",
     "enrich",
     "filter",
     "join",
@@ -24,6 +26,7 @@ const KEEPING: [&str; 13] = [
     "rekey",
     "sample",
     "throttle",
+    "validate",
 ];
 
 /// A stage with its pipeline.

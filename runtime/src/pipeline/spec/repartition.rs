@@ -188,6 +188,9 @@ impl Splitter<'_> {
         let Writing { rekey, plugins, place } = writing;
         // The plugins that stay read no tables.
         let tables = if plugins > 0 { std::mem::take(&mut stage.tables) } else { Vec::new() };
+        // `by` names fields of JSON, so records are decoded before they get their keys.
+        let decoding = stage.plugins.iter().take_while(|used| builtin_of(used, self.plugins).0 == "decode");
+        let plugins = plugins.max(decoding.count());
         let rekey = PluginUse { name: format!("{BUILTIN}rekey"), place, config: Some(rekey) };
         let plugins = stage.plugins.drain(..plugins).chain([rekey]).collect();
         let topic = (repartition_topic(self.pipeline, &stage.name), place);

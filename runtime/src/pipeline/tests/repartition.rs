@@ -127,6 +127,7 @@ fn a_stage_is_split_where_its_records_must_change_partitions() {
             "from: a, plugins: [builtin:parse, builtin:throttle]",
             r#"parse,rekey {"by":[],"key_header":"__by.key"} throttle"#,
         ),
+        ("from: a, plugins: [builtin:decode, builtin:join], by: id", r#"decode,rekey {"by":["id"]} join"#),
         ("from: a, by: {key: true}", r#"rekey {"by":["$key"]} "#),
         (
             "from: [a, b], by: {a: id, b: $KEY}, plugin: builtin:join",
