@@ -19,10 +19,12 @@ const NEW_STATE: [&str; 2] = ["aggregate", "join"];
 
 const NEEDS_LEVEL_2: &str = "needs cluster level 2, and the cluster has level 1";
 
-/// Returns an error for each built-in plugin whose records older brokers would not bring together in one partition.
+/// Returns an error for each built-in plugin whose records older brokers would not bring together in one partition,
+/// and for `builtin:s3`, whose imports they lack.
 pub(crate) fn check_level_3(peers: &dyn Peers, spec: &PipelineSpec) -> Vec<Problem> {
-    let is_new =
-        |file: &str| matches!(file.strip_prefix(BUILTIN), Some("dedupe" | "jq" | "parse" | "throttle"));
+    let is_new = |file: &str| {
+        matches!(file.strip_prefix(BUILTIN), Some("dedupe" | "jq" | "parse" | "s3" | "throttle"))
+    };
     let refusals = spec.plugins.iter().filter(|plugin| is_new(&plugin.file)).filter_map(|plugin| {
         let ClusterLevel { current, remedy } = peers.cluster_level();
         (current < 3).then(|| Problem {
