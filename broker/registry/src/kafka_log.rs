@@ -54,7 +54,16 @@ impl KafkaLog {
     async fn open(&self) -> Result<Option<TopicClient>, LogError> {
         let connect = || Arc::new(Cluster::new(Arc::clone(&self.connector), CLIENT_ID, &self.principal));
         let cluster = Arc::clone(self.cluster().get_or_insert_with(connect));
-        match TopicClient::open(cluster, TOPIC).await? {
+        let topic = match TopicClient::open(cluster, TOPIC).await {
+            // Brokers say this even if there is no such topic, and a worker without schemas needs no permission on it.
+            Err(ClientError::Topic { code: ErrorCode::TOPIC_AUTHORIZATION_FAILED, .. })
+                if self.owner.is_none() =>
+            {
+                None
+            }
+            opened => opened?,
+        };
+        match topic {
             Some(topic) if topic.partitions() > 1 => Err(LogError::Refused(format!(
                 "it has {} partitions, and must have one: delete it, or copy its records to one partition",
                 topic.partitions()

@@ -66,7 +66,9 @@ impl SchemaSource for TopicSchemas {
                 (None, _) => "the node is stopping".to_owned(),
                 // An empty registry would reject every record.
                 (Some(Ok(state)), Place::Worker) if state.subjects().next().is_none() => {
-                    format!("the cluster has no schemas in a topic _schemas; {NAME_A_URL}")
+                    format!(
+                        "the cluster has no schemas in a topic _schemas that the worker may read; {NAME_A_URL}"
+                    )
                 }
                 (Some(Ok(_)), _) => return Ok(()),
                 (Some(Err(error)), Place::Worker) => format!("{error}; or {NAME_A_URL}"),
