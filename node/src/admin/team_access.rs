@@ -105,23 +105,30 @@ pub(super) fn permit_grants(node: &AdminParts, caller: &Caller, grants: &Grants)
 }
 
 /// Returns the refusal if the client may not read these subjects. A name that ends with `*` also needs each subject with
-/// that beginning that an entry names.
+/// that beginning that an entry names, itself or through its topic.
 fn permit_subjects(
     node: &AdminParts,
     caller: &Caller,
     granted: impl Iterator<Item = String>,
 ) -> Result<(), Refused> {
     let filter = AclFilter { resource_type: Some(ResourceType::Subject), ..AclFilter::EVERYTHING };
-    let mut names = Vec::new();
+    let of_topics = AclFilter { resource_type: Some(ResourceType::Topic), ..AclFilter::EVERYTHING };
+    let (mut names, mut covered) = (Vec::<String>::new(), Vec::<String>::new());
     for name in granted {
         if let Some((prefix, broker)) = name.strip_suffix('*').zip(node.broker.own()) {
             let named = broker.acls(&filter).into_iter().map(|acl| acl.pattern.name);
-            names.extend(named.filter(|named| named.starts_with(prefix)));
+            // The name itself stands for the topics that a shorter prefix or a wildcard covers.
+            let topics =
+                broker.acls(&of_topics).into_iter().map(|acl| acl.pattern.name).chain([name.clone()]);
+            let inheriting = topics.flat_map(|topic| [format!("{topic}-key"), format!("{topic}-value")]);
+            covered.extend(named.chain(inheriting).filter(|named| named.starts_with(prefix)));
         }
         names.push(name);
     }
     let needed: Vec<_> = names.iter().map(|name| (Operation::Read, Resource::Subject(name))).collect();
-    caller.require_named(&node.broker, &needed)
+    caller.require_named(&node.broker, &needed)?;
+    let needed: Vec<_> = covered.iter().map(|name| (Operation::Read, Resource::Subject(name))).collect();
+    caller.require(&node.broker, &needed)
 }
 
 /// Returns the name of each granted directory, and the names below it that an entry denies to somebody: a directory
