@@ -27,12 +27,17 @@ def cached(kind: str, sources: list[Path], command: Callable[[Path], Command]) -
     return directory
 
 
+def fetched(pom: Path) -> Path:
+    """Returns the directory with the jars that a POM names."""
+    fetch = ["mvn", "-q", "-B", "-f", pom, "dependency:copy-dependencies"]
+    return cached("jars", [pom], lambda to: [*fetch, f"-DoutputDirectory={to}"])
+
+
 @cache
 def classpath(project: Path) -> str:
     pom = project / "pom.xml"
     sources = sorted({*project.glob("*.java"), STREAMS / "LogLine.java"})
-    fetch = ["mvn", "-q", "-B", "-f", pom, "dependency:copy-dependencies"]
-    jars = cached("jars", [pom], lambda to: [*fetch, f"-DoutputDirectory={to}"])
+    jars = fetched(pom)
     build = ["javac", "-proc:none", "-cp", f"{jars}/*", *sources]
     classes = cached("classes", [pom, *sources], lambda to: [*build, "-d", to])
     return f"{classes}:{jars}/*"
