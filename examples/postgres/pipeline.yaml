@@ -57,7 +57,8 @@ stages:
   mask:
     from: customers.changes
     plugin: builtin:mask
-    config: {hide: [before.email, after.email]}
+    # With REPLICA IDENTITY FULL, hide before.email, too.
+    config: {hide: [after.email]}
     to: customers.masked
   # Files can't be updated, so they get a row for each change.
   flatten:

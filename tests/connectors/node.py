@@ -20,7 +20,11 @@ class Node:
         self.program = os.environ["MILLSTREAM"]
         self.directory = Path(tempfile.mkdtemp(prefix="node-"))
         (self.directory / "secrets").mkdir(mode=0o700)
-        self.settings = {"plugin.secrets.dir": str(self.directory / "secrets")} | (settings or {})
+        # All nodes share the machine code of plugins, which a debug build takes long to compile.
+        compiled = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "millstream/compiled"
+        compiled.mkdir(mode=0o700, parents=True, exist_ok=True)
+        usual = {"plugin.secrets.dir": str(self.directory / "secrets"), "plugin.cache.dir": str(compiled)}
+        self.settings = usual | (settings or {})
         self.bootstrap = f"127.0.0.1:{free_port()}"
         self.admin = f"127.0.0.1:{free_port()}"
         self.process: subprocess.Popen[bytes] | None = None

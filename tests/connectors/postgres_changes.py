@@ -274,12 +274,12 @@ def test_an_invalidated_slot_stops_the_source(node: Node, _: Postgres) -> None:
 def test_a_row_beyond_the_limit(node: Node, server: Postgres) -> None:
     with Captured(node, server, ITEMS) as shop:
         shop.topic = {"partitions": 1, "config": {"max.message.bytes": 20_000_000}}
-        shop.start("items")
-        shop.sql("INSERT INTO items VALUES (1, 0, repeat('x\"', 4000000)); UPDATE items SET id = 2")
+        shop.start("items", max_row_bytes="4MiB")
+        shop.sql("INSERT INTO items VALUES (1, 0, repeat('x\"', 2090000)); UPDATE items SET id = 2")
         shop.compare("items")
-        shop.sql("INSERT INTO items VALUES (3, 0, repeat('x', 9000000))")
+        shop.sql("INSERT INTO items VALUES (3, 0, repeat('x', 4500000))")
         shop.stops("Raise `max_row_bytes`")
-        shop.apply("items", max_row_bytes="10MiB")
+        shop.apply("items", max_row_bytes="5MiB")
         eventually(lambda: shop.status()["state"] != "failed", "the source runs again")
         shop.compare("items")
 

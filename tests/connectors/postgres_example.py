@@ -24,7 +24,8 @@ def stages(node: Node) -> dict[str, Any]:
 
 def kill_under_load(node: Node, server: Postgres, victim: Node | Postgres) -> None:
     """Kills while changes are on their way to the copy."""
-    command = [*server.client("pgbench"), "-n", "-f", str(EXAMPLE / "load.sql"), "-c", "2", "-R", "300", "-T", "600"]
+    options = ["-n", "-f", str(EXAMPLE / "load.sql"), "-c", "2", "-R", "300", "-T", "600", "postgres"]
+    command = [*server.client("pgbench"), *options]
     newest = "SELECT count(*) FROM customers_copy WHERE changed > '{}'".format(server.sql("SELECT now()"))
     goal = random.randint(1, 200)
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as load:
