@@ -40,7 +40,7 @@ pub(crate) struct Config {
     /// A publication that you keep yourself; by default, the source keeps one with the slot's name.
     #[serde(default)]
     pub(crate) publication: Option<String>,
-    /// The largest row or change, as text, like 16MiB; 8 MiB by default.
+    /// The largest row or change, as text, like 16MiB; 4 MiB by default.
     #[serde(default = "default_max_row_bytes", deserialize_with = "millstream_sdk::units::bytes")]
     pub(crate) max_row_bytes: usize,
 }
@@ -161,7 +161,7 @@ fn yes() -> bool {
 }
 
 fn default_max_row_bytes() -> usize {
-    8 << 20
+    4 << 20
 }
 
 #[cfg(test)]
