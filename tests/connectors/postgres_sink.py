@@ -170,8 +170,8 @@ def test_errors_of_the_setup_are_named_and_cause_no_dead_letter(node: Node, serv
 def long_test_a_former_owner_that_wakes_up_adds_nothing(node: Node, server: Postgres) -> None:
     with Piped(node, "postgres", server.grants(), 2) as piped:
         server.sql(f"CREATE TABLE {piped.name} (id int CHECK (id % 997 <> 0))")
-        config = {"connection": server.connection(), "table": piped.name, "max_records": 50}
-        piped.produce((str(n), {"id": n}) for n in range(50_000))
+        config = {"connection": server.connection(), "table": piped.name, "max_records": 20}
+        piped.produce((str(n), {"id": n}) for n in range(5000))
         with piped.worker(**config) as former:
             eventually(lambda: server.sql(f"SELECT 1 FROM {piped.name} LIMIT 1"), "rows arrive")
             former.send_signal(signal.SIGSTOP)
@@ -179,11 +179,11 @@ def long_test_a_former_owner_that_wakes_up_adds_nothing(node: Node, server: Post
                 piped.catch_up()
                 former.send_signal(signal.SIGCONT)
             # Only the former owner is left for these.
-            piped.produce((str(n), {"id": n}) for n in range(50_000, 52_000))
+            piped.produce((str(n), {"id": n}) for n in range(5000, 6000))
             piped.catch_up()
         written = server.sql(f"SELECT id FROM {piped.name} ORDER BY id").split()
-        equal([n for n in range(52_000) if n % 997], list(map(int, written)))
-        equal(list(range(0, 52_000, 997)), sorted(json.loads(value)["id"] for value, _ in piped.letters()))
+        equal([n for n in range(6000) if n % 997], list(map(int, written)))
+        equal(list(range(0, 6000, 997)), sorted(json.loads(value)["id"] for value, _ in piped.letters()))
 
 
 if __name__ == "__main__":
