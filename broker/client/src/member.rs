@@ -290,6 +290,8 @@ impl Member {
             };
             // The port is closed, and the task is about to be stopped.
             let Ok(room) = room else { return std::future::pending().await };
+            // This includes the seeks of earlier memberships, which must not end the wait below.
+            let seen = self.seeks.last_number();
             for (number, partition, to) in self.seeks.after(serial, seek) {
                 fetcher.seek(&partition, to);
                 seek = seek.max(number);
@@ -297,7 +299,7 @@ impl Member {
             let fetched = tokio::select! {
                 biased;
                 fetched = fetcher.next() => fetched,
-                () = self.seeks.wait_after(seek) => continue,
+                () = self.seeks.wait_after(seen) => continue,
             };
             match fetched {
                 Ok(partitions) => {

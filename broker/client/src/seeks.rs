@@ -52,6 +52,11 @@ impl Seeks {
         wanted.last.get(partition).map_or(0, |(number, _)| *number)
     }
 
+    /// Returns the number of the last seek under any membership; 0 if there is none.
+    pub(crate) fn last_number(&self) -> u64 {
+        *self.last.borrow()
+    }
+
     /// Waits for a seek after the one with this number.
     pub(crate) async fn wait_after(&self, number: u64) {
         // This can't fail, because `self` has the sender.
