@@ -25,7 +25,7 @@ class Mosquitto:
             apt_install("mosquitto", "mosquitto-clients")
         self.port = free_port()
         self.directory = Path(tempfile.mkdtemp(prefix="mosquitto-"))
-        subprocess.run(["mosquitto_passwd", "-bc", self.directory / "users", "ada", PASSWORD], check=True)
+        subprocess.run(["mosquitto_passwd", "-c", "-b", self.directory / "users", "ada", PASSWORD], check=True)
         (self.directory / "acl").write_text("user ada\ntopic open/#\n")
         settings = [f"listener {self.port} 127.0.0.1", "user root", "password_file users", "acl_file acl"]
         (self.directory / "conf").write_text("\n".join([*settings, "max_queued_messages 0", "log_dest none", ""]))
