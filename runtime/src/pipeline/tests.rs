@@ -199,7 +199,8 @@ fn errors_for_unknown_keys_name_the_nearest_key() {
     check(
         "{partitions: 3,",
         "{colour: red,",
-        "p.yaml:3:12: error: unknown key \"colour\" in topic \"parsed\"; known keys: partitions, config",
+        "p.yaml:3:12: error: unknown key \"colour\" in topic \"parsed\"; known keys: partitions, config, \
+         key_schema, schema",
     );
     check(
         "{call_timeout_ms: 50}",

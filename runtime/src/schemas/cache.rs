@@ -139,7 +139,8 @@ mod tests {
         let cache = Cache::default();
         cache.put(&Question::Schema(SchemaKey::Id(1)), &Answer::Nothing, at(0, 0));
         cache.put(&Question::Subjects { id: 1, with_deleted: false }, &Answer::Subjects([].into()), at(0, 0));
-        assert_eq!((cache.entries().answers.len(), cache.entries().bytes), (0, 0));
+        let entries = cache.entries();
+        assert_eq!((entries.answers.len(), entries.bytes), (0, 0));
     }
 
     #[test]

@@ -96,9 +96,10 @@ fn mistakes_with_builtin_plugins_are_errors_with_a_remedy() {
 fn settings_of(plugin: &str, role: &str) -> BTreeSet<String> {
     // The plugin reads its settings only if it has the grants that it needs. The expected end is wrong on purpose, so
     // that the report has the real one.
-    let run = "files: {f: \"\"}\nread: {d: {}}\nhttp: [\"http://localhost:1\"]\nend: {failed: otherwise}";
+    let run = "files: {f: \"\"}\nread: {d: {}}\nhttp: [\"http://localhost:1\"]\ntcp: [\"localhost:1\"]\n\
+               end: {failed: otherwise}";
     let more = match role {
-        "source" => run.to_owned(),
+        "source" | "source or sink" => run.to_owned(),
         "sink" => format!("input: []\n{run}"),
         _ => "input: []".to_owned(),
     };
