@@ -33,10 +33,10 @@ CREATE TABLE orders (id bigint PRIMARY KEY, customer int, total numeric(12, 2), 
 CREATE PUBLICATION shop FOR TABLE orders;
 SELECT pg_create_logical_replication_slot('backlog', 'pgoutput');
 SET synchronous_commit = off;
-DO $$ BEGIN FOR first IN 1..{rows} BY {step} LOOP
+DO $$ BEGIN FOR low IN 1..{rows} BY {step} LOOP
     INSERT INTO orders SELECT n, n % 9973, n % 100000 / 100.0, n % 3 = 0, to_timestamp(1.7e9 + n),
         'customer' || n % 9973 || '@example.com', md5(n::text) || md5((-n)::text)
-        FROM generate_series(first, first + {step} - 1) n;
+        FROM generate_series(low, low + {step} - 1) n;
     COMMIT;
 END LOOP; END $$;
 VACUUM ANALYZE orders;
@@ -187,7 +187,7 @@ def our_sink(lab: Lab) -> Figures:
 
         def is_done() -> bool:
             stage = node.control("status")["stages"][0]
-            require(stage["state"] != "failed", str(stage["reason"]))
+            require(stage["state"] != "failed", str(stage.get("reason")))
             return bool(stage["records_in"] >= rows and not stage["records_uncommitted"])
 
         until("all rows are committed", is_done, 0.1)
