@@ -102,7 +102,7 @@ impl Printer<'_> {
         if self.normal.is_some() { json.write_sorted(&mut self.out) } else { json.write(&mut self.out) }
     }
 
-    /// Of several members with one name, it prints the last, which is the one that counts.
+    /// Prints an object. If a name occurs more than once, only its last member is printed.
     fn object<'j>(
         &mut self,
         members: Vec<(&str, Json<'j>)>,

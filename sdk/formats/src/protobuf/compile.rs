@@ -165,7 +165,7 @@ impl Compiler<'_> {
         let lines = file.source_code_info.take().filter(|_| has_lines);
         let added = match encoded {
             Some(mut encoded) => {
-                // Of two values of a field, the last one counts.
+                // Protobuf keeps the last value of a field, so the appended name replaces the old one.
                 encoded.extend(
                     FileDescriptorProto { name: file.name.clone(), ..Default::default() }.encode_to_vec(),
                 );
