@@ -25,6 +25,9 @@ pub const UNAVAILABLE: &str = "__debezium_unavailable_value";
 /// The header that names the table, as `SCHEMA.TABLE`, in records whose value does not.
 pub const TABLE_HEADER: &str = "postgres.table";
 
+/// The header of a record that has [`UNAVAILABLE`] because its row no longer exists. The row's delete follows.
+pub const GONE_HEADER: &str = "postgres.gone";
+
 /// Quotes a text as a constant of SQL. A statement with a zero byte is refused when it is sent.
 pub fn literal(text: &str) -> String {
     postgres_protocol::escape::escape_literal(text)
