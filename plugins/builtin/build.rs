@@ -1,9 +1,9 @@
 //! Compiles the plugins that `src/lib.rs` embeds.
 //!
-//! `GUEST_<NAME>` is the path of each plugin, and `SHA256_<NAME>` its hash, for `env!`:
+//! `GUEST_<NAME>` is the path of each plugin's compressed component, and `SHA256_<NAME>` the component's hash, for `env!`:
 //!
 //! ```text
-//! component: include_bytes!(env!("GUEST_ACCESS_LOG_PARSER")),
+//! compressed: include_bytes!(env!("GUEST_ACCESS_LOG_PARSER")),
 //! ```
 //!
 //! All other plugins are for tests, and `tests/plugins` compiles them.
@@ -60,9 +60,13 @@ fn build() -> Result<(), String> {
     let root = plugins::workspace()?;
     let out = plugins::directory("OUT_DIR")?;
     for (name, path) in plugins::build(&root, &out, &BUILTIN)? {
-        println!("cargo::rustc-env=GUEST_{name}={}", path.display());
         let component =
             std::fs::read(&path).map_err(|error| format!("can't read {}: {error}", path.display()))?;
+        let compressed = path.with_extension("wasm.zst");
+        zstd::bulk::compress(&component, zstd::DEFAULT_COMPRESSION_LEVEL)
+            .and_then(|bytes| plugins::write_if_changed(&compressed, &bytes))
+            .map_err(|error| format!("can't write {}: {error}", compressed.display()))?;
+        println!("cargo::rustc-env=GUEST_{name}={}", compressed.display());
         let sha256: String = Sha256::digest(component).iter().map(|byte| format!("{byte:02x}")).collect();
         println!("cargo::rustc-env=SHA256_{name}={sha256}");
     }

@@ -3,6 +3,7 @@
 use millstream_builtin::{BUILTINS, Builtin};
 use millstream_runtime::engine::{EngineConfig, PluginForm};
 use millstream_runtime::loader::PluginEngine;
+use sha2::{Digest as _, Sha256};
 
 const GUESTS: [(&str, &str); 7] = [
     (test_plugins::FILTER, "transform-batch"),
@@ -25,7 +26,7 @@ const MODULE: &[u8] = b"\0asm\x01\0\0\0";
 fn guests_are_components_of_the_contract() {
     let files = GUESTS.map(|(path, form)| (path, std::fs::read(path).unwrap(), form));
     let embedded = ["access-log-parser", "access-log-errors"]
-        .map(|name| (name, millstream_builtin::find(name).unwrap().component.to_vec(), "transform-batch"));
+        .map(|name| (name, millstream_builtin::find(name).unwrap().component(), "transform-batch"));
     for (path, guest, form) in files.into_iter().chain(embedded) {
         assert!(guest.starts_with(COMPONENT), "{path}");
         assert!(contains(&guest, &format!("millstream:plugin/{form}@0.2.0#transform")), "{path}");
@@ -40,8 +41,10 @@ fn builtins_are_sorted_by_name_and_match_their_roles() {
     let names = millstream_builtin::names();
     assert!(names.is_sorted(), "{names:?}");
     let engine = PluginEngine::new(EngineConfig { instances_max: 4, ..EngineConfig::default() });
-    for Builtin { name, role, component, .. } in &BUILTINS {
-        let plugin = engine.load(component).unwrap();
+    for builtin @ Builtin { name, role, sha256, .. } in &BUILTINS {
+        let component = builtin.component();
+        assert_eq!(hex::encode(Sha256::digest(&component)), *sha256, "{name}");
+        let plugin = engine.load(&component).unwrap();
         assert_eq!(plugin.form() == PluginForm::Run, *role != "transform", "{name}");
         let imports = |capability: &str| plugin.needs().iter().any(|need| need.interface() == capability);
         // The needs of a plugin that can be both leave these out.

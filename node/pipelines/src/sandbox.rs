@@ -92,8 +92,8 @@ impl Sandbox {
         if let Some(plugin) = &*loaded {
             return Ok(Arc::clone(plugin));
         }
-        let component = builtin::find(JQ).expect("it is built in").component;
-        let plugin = self.engine.load_until(&self.stop, component);
+        let component = builtin::find(JQ).expect("it is built in").component();
+        let plugin = self.engine.load_until(&self.stop, &component);
         let plugin = plugin.map_err(|error| SandboxError::Unavailable(format!("can't load jq: {error}")))?;
         Ok(Arc::clone(loaded.insert(Arc::new(plugin))))
     }

@@ -24,7 +24,7 @@ impl PluginSchemas {
     pub fn of_builtins() -> Self {
         let mut plugins = Self::default();
         for builtin in &BUILTINS {
-            if let Some(mut schema) = config_schema::read(builtin.component) {
+            if let Some(mut schema) = config_schema::read(&builtin.component()) {
                 schema.insert(
                     "description".to_owned(),
                     format!("{}: {}", builtin.role, builtin.description).into(),

@@ -72,7 +72,7 @@ impl Uploads {
         for plugin in &spec.plugins {
             let Some(builtin) = plugin.file.strip_prefix(BUILTIN).and_then(builtin::find) else { continue };
             let sha256 = builtin.sha256.to_owned();
-            let stored = if stores { self.plugins.put(&sha256, builtin.component, None) } else { Ok(()) };
+            let stored = if stores { self.plugins.put(&sha256, &builtin.component(), None) } else { Ok(()) };
             stored.map_err(|error| Problem {
                 severity: Severity::Error,
                 file: spec.file.clone(),
@@ -167,7 +167,7 @@ impl Uploaded<'_> {
         let Some(PlanComponent { bytes, signature }) = self.lent?.get(sha256) else {
             let mut files = self.document.plugins.iter().filter(|(_, hash)| *hash == sha256);
             let builtin = files.find_map(|(file, _)| builtin::find(file.strip_prefix(BUILTIN)?))?;
-            return self.uploads.shipped().contains(sha256).then(|| Ok(builtin.component.to_vec()));
+            return self.uploads.shipped().contains(sha256).then(|| Ok(builtin.component()));
         };
         if plugin_hash(bytes) != sha256 {
             return Some(Err(io::Error::other("the component has another hash")));

@@ -85,7 +85,8 @@ pub(crate) fn build(root: &Path, out: &Path, plugins: &Plugins) -> Result<Vec<(S
     for package in plugins.packages {
         let file = (plugins.file)(package);
         let copy = out.join(&file);
-        copy_if_changed(&built.join(&file), &copy)
+        fs::read(built.join(&file))
+            .and_then(|component| write_if_changed(&copy, &component))
             .map_err(|error| format!("can't copy {}: {error}", built.join(&file).display()))?;
         copies.push((package.replace('-', "_").to_uppercase(), copy));
     }
@@ -160,7 +161,6 @@ fn belongs_to_the_outer_build(variable: &OsString) -> bool {
 }
 
 /// Leaves an identical file untouched: a new modification time would recompile all code that includes the file.
-fn copy_if_changed(from: &Path, to: &Path) -> io::Result<()> {
-    let new = fs::read(from)?;
-    if fs::read(to).is_ok_and(|old| old == new) { Ok(()) } else { fs::write(to, new) }
+pub(crate) fn write_if_changed(path: &Path, new: &[u8]) -> io::Result<()> {
+    if fs::read(path).is_ok_and(|old| old == new) { Ok(()) } else { fs::write(path, new) }
 }

@@ -1,6 +1,5 @@
 //! `millstream plugin list --builtin`, and `builtin:NAME` in the place of a component's path.
 
-use std::borrow::Cow;
 use std::fs;
 use std::path::Path;
 
@@ -22,7 +21,7 @@ pub(super) struct Described {
 
 impl Described {
     pub(super) fn of(plugin: &'static Builtin) -> Self {
-        Self { plugin, settings: config_schema::settings(plugin.component) }
+        Self { plugin, settings: config_schema::settings(&plugin.component()) }
     }
 }
 
@@ -56,13 +55,10 @@ fn find(name: &str) -> Result<&'static Builtin, String> {
 }
 
 /// Reads the component in a file, or of a plugin that ships with this binary.
-pub(super) fn read(path: &Path) -> Result<Cow<'static, [u8]>, Failure> {
+pub(super) fn read(path: &Path) -> Result<Vec<u8>, Failure> {
     match named(path)? {
-        Some(builtin) => Ok(builtin.component.into()),
-        None => match fs::read(path) {
-            Ok(bytes) => Ok(bytes.into()),
-            Err(source) => Err(Failure::Input { path: path.to_owned(), source }),
-        },
+        Some(builtin) => Ok(builtin.component()),
+        None => fs::read(path).map_err(|source| Failure::Input { path: path.to_owned(), source }),
     }
 }
 

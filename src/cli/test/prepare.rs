@@ -235,7 +235,7 @@ struct LocalPlugins(DirPlugins);
 impl PluginSource for LocalPlugins {
     fn read(&self, file: &str) -> io::Result<Vec<u8>> {
         match file.strip_prefix(BUILTIN).and_then(millstream_builtin::find) {
-            Some(builtin) => Ok(builtin.component.to_vec()),
+            Some(builtin) => Ok(builtin.component()),
             None => self.0.read(file),
         }
     }

@@ -150,7 +150,7 @@ fn the_published_schema_is_up_to_date() {
 fn the_schema_of_a_file_describes_the_config_of_its_own_plugins() {
     let (dir, file) =
         pipeline_file("pipeline: p\nplugins: {mine: m.wasm}\nstages: {s: {from: a, to: b, plugin: mine}}\n");
-    std::fs::write(dir.path().join("m.wasm"), millstream_builtin::find("mask").unwrap().component).unwrap();
+    std::fs::write(dir.path().join("m.wasm"), millstream_builtin::find("mask").unwrap().component()).unwrap();
     let schema = succeed(&millstream(&["pipeline", "schema", &text(&file)]));
     assert_eq!(schema["$defs"]["stage"]["allOf"], json!([{"$ref": "#/$defs/configOfPlugin"}]));
     let rules = schema["$defs"]["configOfPlugin"]["allOf"].as_array().unwrap();

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use millstream_api::plugins::plugin_hash;
 use millstream_builtin as builtin;
 use millstream_runtime::pipeline::{
     BUILTIN, PipelineSpec, Place, Problem, Severity, needs_of_level_2, parse_level_1,
@@ -91,7 +90,7 @@ impl BelowLevel2 {
     ) -> Result<(), Vec<Problem>> {
         let mut refusals = Vec::new();
         for builtin in NEW_STATE.into_iter().filter_map(builtin::find) {
-            let sha256 = plugin_hash(builtin.component);
+            let sha256 = builtin.sha256;
             for plugin in &spec.plugins {
                 let versions = document.versions.get(&plugin.name);
                 if versions.into_iter().flat_map(|of| of.running()).any(|version| version.sha256 == sha256) {
