@@ -17,6 +17,9 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::{Decimal, Expected, JsonObject};
 use serde::Deserialize;
 
+/// In a captured change, this stands for a large value that an UPDATE has left alone. Sinks must still recognize it.
+const UNCHANGED: &str = r#""__debezium_unavailable_value""#;
+
 /// The pipeline's `config:`.
 #[derive(Debug, Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
@@ -78,6 +81,10 @@ impl Transform for Mask {
             let changed = object.change_path(path, |object, name| {
                 is_found = true;
                 match *change {
+                    // It is set, because an earlier field with the same name may have a real value.
+                    Change::Hide | Change::Round(_) if object.get(name) == Some(UNCHANGED) => {
+                        object.set_json(name, UNCHANGED)
+                    }
                     Change::Hide => object.set(name, "***"),
                     Change::Remove => {
                         object.remove(name);
@@ -168,6 +175,15 @@ mod tests {
             outcome.outputs[0].text(),
             r#"{"id": 1, "user": {"email": "***"}, "items": [{"price": 3}, {"price": 3}]}"#
         );
+    }
+
+    #[test]
+    fn the_placeholder_of_an_unchanged_value_stays() {
+        let mut harness =
+            Harness::<Mask>::new(r#"{"hide": ["a"], "round": {"b": 0}, "remove": ["c"]}"#).unwrap();
+        let fill = |text: &str| text.replace('?', super::UNCHANGED);
+        let outcome = harness.run([Input::value(fill(r#"{"a":"eve","a":?,"b":?,"c":?}"#))]).unwrap();
+        assert_eq!(outcome.outputs[0].text(), fill(r#"{"a":?,"a":?,"b":?}"#));
     }
 
     #[test]

@@ -27,6 +27,8 @@ use sha2::Sha256;
 
 const KEY_BYTES_MIN: usize = 16;
 const PSEUDONYM_BYTES: usize = 16;
+/// In a captured change, this stands for a large value that an UPDATE has left alone. Sinks must still recognize it.
+const UNCHANGED: &str = r#""__debezium_unavailable_value""#;
 
 /// The pipeline's `config:`.
 #[derive(Debug, Deserialize, ConfigSchema)]
@@ -79,6 +81,10 @@ impl Transform for Pseudonymize {
             object.change_path(path, |object, name| {
                 is_found = true;
                 let Some(json) = object.get(name).filter(|json| *json != "null") else { return Ok(()) };
+                if json == UNCHANGED {
+                    // It is set, because an earlier field with the same name may have a real value.
+                    return object.set_json(name, UNCHANGED);
+                }
                 let pseudonym = self.pseudonym(path, &compact::json(json)?);
                 made += 1;
                 object.set(name, &pseudonym)
@@ -168,6 +174,14 @@ mod tests {
         assert_eq!(values[0]["u"]["m"].as_str().map(str::len), Some(32));
         assert!(values[1]["u"]["m"].is_null());
         assert_eq!(harness.counter("pseudonyms"), 1);
+    }
+
+    #[test]
+    fn the_placeholder_of_an_unchanged_value_stays() {
+        let mut harness = Harness::<Pseudonymize>::with_secrets(r#"{"fields": ["a"]}"#, [KEY]).unwrap();
+        let fill = |text: &str| text.replace('?', super::UNCHANGED);
+        let outcome = harness.run([Input::value(fill(r#"{"a":"eve","a":?}"#))]).unwrap();
+        assert_eq!(outcome.outputs[0].text(), fill(r#"{"a":?,"a":?}"#));
     }
 
     #[test]
