@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import re
 from decimal import Decimal
 from typing import Any
 
@@ -67,9 +68,13 @@ class Captured:
     def sql(self, statements: str) -> str:
         return self.server.sql(statements, self.name)
 
+    def topic_of(self, table: str) -> str:
+        name = table[1:-1].replace('""', '"') if table.startswith('"') else table
+        return f"{self.name}.{re.sub('[^A-Za-z0-9.-]', '_', name)}"
+
     def pipeline(self, *tables: str | Row, **config: Any) -> Row:
         names = [table if isinstance(table, str) else table["name"] for table in tables]
-        topics = [f"{self.name}.{name}" for name in [*names, "marks"]]
+        topics = [self.topic_of(name) for name in [*names, "marks"]]
         usual = {"connection": self.server.connection(self.name), "topic": f"{self.name}.{{table}}"}
         config = usual | {"tables": [*tables, "marks"]} | config
         plugin = {"file": "builtin:postgres-changes", "config": config, "grants": self.server.grants()}
@@ -88,7 +93,8 @@ class Captured:
         self.shows("streaming")
 
     def status(self) -> Row:
-        return next((stage for stage in self.node.status()["stages"] if stage["pipeline"] == self.name), {})
+        stages = self.node.status()["stages"]
+        return next((stage for stage in stages if (stage["pipeline"], stage["stage"]) == (self.name, "capture")), {})
 
     def shows(self, text: str) -> None:
         """Waits until the status has a text. Fails if the source stops without it."""
@@ -119,7 +125,7 @@ class Captured:
         return output
 
     def records(self, table: str) -> list[tuple[str, str]]:
-        return self.node.records(f"{self.name}.{table}")
+        return self.node.records(self.topic_of(table))
 
     def catch_up(self) -> None:
         """Waits for two marks: a snapshot may follow the first."""

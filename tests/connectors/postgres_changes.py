@@ -1,6 +1,7 @@
 """builtin:postgres-changes with a real PostgreSQL. The records are compared with the content of the database."""
 
 import random
+import re
 import signal
 import subprocess
 import tempfile
@@ -48,11 +49,23 @@ def test_types_ignore_the_settings_of_the_database(node: Node, server: Postgres)
         ("amount[]", "{{1.50,2},{3,NaN}}", [[Decimal("1.50"), 2], [3, "NaN"]]),
         ("int[]", "[0:1]={1,2}", "[0:1]={1,2}"),
         ("int4range", "[1,3]", "[1,4)"),
+        ("pair", '(1,"a b")', '(1,"a b")'),
+        ("smallint", "-32768", -32768),
+        ("char(3)", "a", "a  "),
+        ("uuid", "A0EEBC999C0B4EF8BB6D6BB9BD380A11", "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"),
+        ("time", "24:00", "24:00:00"),
+        ("timetz", "03:04:05.6+02", "03:04:05.6+02"),
+        ("money", "1234.5", "$1,234.50"),
+        ("inet", "10.0.0.1/8", "10.0.0.1/8"),
+        ("varbit", "0101", "0101"),
+        ("point", "(1.5,2)", "(1.5,2)"),
+        ("tsvector", "b a", "'a' 'b'"),
     ]
     columns = ", ".join(f"c{at} {kind}" for at, (kind, _, _) in enumerate(cases))
     insert = "INSERT INTO kinds VALUES (DEFAULT, " + ", ".join(f"$${text}$$" for _, text, _ in cases) + ");"
     key = '"i\'d""" serial PRIMARY KEY'
     schema = f"""CREATE TYPE mood AS ENUM ('so so'); CREATE DOMAIN amount AS numeric;
+        CREATE TYPE pair AS (n int, t text);
         CREATE TABLE kinds ({key}, {columns}, derived int GENERATED ALWAYS AS (2) STORED); {insert}"""
     with Captured(node, server, schema, "ENCODING LATIN1 TEMPLATE template0") as shop:
         settings = "DateStyle='SQL,DMY' TimeZone='Asia/Tokyo' bytea_output=escape extra_float_digits=-3"
@@ -72,22 +85,82 @@ def test_each_kind_of_change(node: Node, server: Postgres) -> None:
     with Captured(node, server, schema) as shop:
         log = {"name": "log", "exclude": ["secret"]}
         shop.start("items", log)
-        shop.sql("UPDATE items SET version = 1; UPDATE items SET id = 2; BEGIN; DELETE FROM items; ROLLBACK")
+        shop.sql("UPDATE items SET version = 1")
+        shop.catch_up()
+        shop.sql("UPDATE items SET id = 2; BEGIN; DELETE FROM items; ROLLBACK")
         shop.compare("items")
         shop.sql("TRUNCATE items; ALTER TABLE items ADD more int; INSERT INTO items VALUES (3, 0, NULL, 4)")
         shop.sql("INSERT INTO log VALUES ('a', 's'); UPDATE log SET line = 'b'; DELETE FROM log")
         shop.apply("items", log, "parts")
         shop.sql("UPDATE parts SET id = 30 WHERE id = 1")
         shop.compare("parts")
-        values = shop.values("items")
+        # A TRUNCATE with a new column looks like a rewrite, after which the rows are read again.
+        values = [value for value in shop.values("items") if not value or value["source"]["snapshot"] != "incremental"]
         equal(["r", "u", "d", None, "c", "t", "c"], [value and value["op"] for value in values])
-        equal(
-            (UNAVAILABLE, {"id": 1}, 4), (values[1]["after"]["body"], values[2]["before"], values[6]["after"]["more"])
-        )
+        equal(({"id": 1}, 4), (values[2]["before"], values[6]["after"]["more"]))
+        equal("x" * 9000, values[1]["after"]["body"])
         lines = [(None, {"line": "a"}), ({"line": "a"}, {"line": "b"}), ({"line": "b"}, None)]
         equal(lines, [(parse(value)["before"], parse(value)["after"]) for _, value in shop.records("log")])
         assert "slot lag" in node.run("status")
-        assert f"pg_drop_replication_slot('{shop.slot('slot_name')}')" in shop.pause()
+        warning = f"pg_drop_replication_slot('{shop.slot('slot_name')}')"
+        assert warning in shop.pause() and warning in shop.command("delete")
+
+
+def test_names_with_quotes(node: Node, server: Postgres) -> None:
+    """The statements of the snapshot, of a large value and of a table that is read again all have these names."""
+    table, key, body, more = (f'"{name}\'s ""\\; --"' for name in ["Table", "key", "body", "more"])
+    schema = f"""CREATE TABLE {table} ({key} text PRIMARY KEY, {body} text, n int);
+        ALTER TABLE {table} ALTER {body} SET STORAGE EXTERNAL;
+        INSERT INTO {table} VALUES ($$'); --\\$$, repeat('x', 9000), 0)"""
+    with Captured(node, server, schema) as shop:
+        shop.start(table)
+        shop.sql(f"UPDATE {table} SET n = 1")
+        shop.compare(table)
+        shop.sql(f"ALTER TABLE {table} ADD {more} int DEFAULT 7")
+        eventually(lambda: len(shop.values(table)) == 3, "the table is read again")
+        equal(server.rows(f"TABLE {table}", shop.name), [shop.values(table)[-1]["after"]])
+
+
+def test_masks_and_unchanged_values(node: Node, server: Postgres) -> None:
+    """After an UPDATE that leaves a large value alone, the masked records add up to the same value as before."""
+    node.secret("pseudonyms", "0123456789abcdef")
+    for mode in ["read", "placeholder"]:
+        with Captured(node, server, f"{ITEMS} INSERT INTO items VALUES (1, 0, repeat('x', 9000))") as shop:
+            pipeline = shop.pipeline("items", unchanged_values=mode)
+            pipeline["topics"] |= {shop.topic_of(name): shop.topic for name in ["hide", "replace"]}
+            replace = {"file": "builtin:pseudonymize", "grants": {"secrets": ["pseudonyms"]}}
+            pipeline["plugins"]["replace"] = replace | {"config": {"fields": ["after.body"]}}
+            pipeline["plugins"]["hide"] = {"file": "builtin:mask", "config": {"hide": ["after.body"]}}
+            names = ["hide", "replace"]
+            stages = {
+                name: {"from": shop.topic_of("items"), "plugin": name, "to": shop.topic_of(name)} for name in names
+            }
+            node.apply(pipeline | {"stages": stages})
+            shop.shows("streaming")
+            shop.sql("UPDATE items SET version = 1")
+            for name in names:
+                eventually(lambda shop=shop, name=name: len(shop.records(name)) == 2, "the update is masked")
+                first, second = (value["after"]["body"] for value in shop.values(name))
+                equal(UNAVAILABLE if mode == "placeholder" else first, second)
+                assert first != UNAVAILABLE and "x" not in first, first
+
+
+def test_a_transaction_of_1_gb(_: Node, server: Postgres) -> None:
+    """The source's first run is killed inside it. The node is a new one, so that its peak of memory is this test's."""
+    rows = 130_000
+    with Node() as node, Captured(node, server, ITEMS) as shop:
+        node.secret("postgres", server.PASSWORD)
+        shop.start("items")
+        shop.sql(f"INSERT INTO items SELECT n, 0, repeat(md5(n::text), 250) FROM generate_series(1, {rows}) n")
+        eventually(lambda: shop.status()["records_out"] > 0, "a part is committed", 600)
+        node.kill()
+        node.start()
+        shop.catch_up()
+        assert node.process
+        peak = re.search(r"VmHWM:\s*(\d+) kB", Path(f"/proc/{node.process.pid}/status").read_text())
+        assert peak and int(peak[1]) < 500_000, peak
+        keys = node.run("consume", "-t", shop.topic_of("items"), "--from", "beginning", "--until-end", "-f", r"%k\n")
+        equal([f'{{"id":{number}}}' for number in range(1, rows + 1)], keys.split())
 
 
 def test_plain_rows(node: Node, server: Postgres) -> None:
@@ -218,6 +291,9 @@ def test_logins(node: Node, server: Postgres) -> None:
             done = node.attempt("validate", "--connect", node.write(pipeline))
             assert done.returncode == code and server.PASSWORD not in done.stdout + done.stderr, done
         assert "password authentication failed" in done.stdout + done.stderr
+        node.apply(pipeline)
+        shop.stops("password authentication failed")
+        assert server.PASSWORD not in node.run("status") + node.log()
 
 
 def test_a_server_that_hangs_or_shuts_down(node: Node, server: Postgres) -> None:
@@ -305,6 +381,9 @@ def main() -> None:
     ]
     long_tests = [
         test_plain_rows,
+        test_names_with_quotes,
+        test_masks_and_unchanged_values,
+        test_a_transaction_of_1_gb,
         test_logins,
         test_a_server_that_hangs_or_shuts_down,
         test_idle_tables_keep_no_wal,

@@ -1,7 +1,5 @@
 //! The state of a run: its start from the saved position, and the checks that nothing was changed behind its back.
 
-use std::collections::BTreeSet;
-
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::connector::{self, Figure};
 use postgres_client::{Connection, Failure, Types, literal};
@@ -11,6 +9,7 @@ use crate::outbox::Outbox;
 use crate::position::{Lsn, Position, Progress, READ_AGAIN, RESET, Read};
 use crate::publication::Publication;
 use crate::replication::Replication;
+use crate::shape::first_shapes;
 use crate::slot::{Slot, server_problems};
 use crate::table::Table;
 
@@ -23,8 +22,6 @@ pub(crate) struct Capture<'a> {
     pub(crate) tables: Vec<Table>,
     pub(crate) publication: Publication,
     pub(crate) outbox: Outbox<'a>,
-    /// The partitions at the last check, each with its table and its file.
-    partitions: BTreeSet<(String, String, String)>,
 }
 
 impl<'a> Capture<'a> {
@@ -32,8 +29,10 @@ impl<'a> Capture<'a> {
     pub(crate) fn start(source: &'a mut Source, config: &'a Config) -> Result<Self> {
         let saved = source.load_position()?.map(|bytes| Position::parse(&bytes)).transpose()?;
         let mut sql = Connection::open(&config.connection)?;
+        // With `row_security` off, a policy causes an error and hides no row.
         sql.execute(
-            "SELECT set_config(name, '0', false) FROM pg_settings WHERE name = 'idle_session_timeout'",
+            "SET row_security = off; \
+             SELECT set_config(name, '0', false) FROM pg_settings WHERE name = 'idle_session_timeout'",
         )?;
         sql.limit_messages(config.max_row_bytes.max(64 << 10));
         let problems = server_problems(&mut sql)?;
@@ -52,8 +51,7 @@ impl<'a> Capture<'a> {
             None => first_position(&mut sql, &mut replication, config, &publication, &tables)?,
         };
         let outbox = Outbox::new(source, position);
-        let (types, partitions) = Default::default();
-        let mut capture = Self { config, sql, types, tables, publication, outbox, partitions };
+        let mut capture = Self { config, sql, types: Types::default(), tables, publication, outbox };
         capture.adopt_tables()?;
         Ok(capture)
     }
@@ -85,25 +83,18 @@ impl<'a> Capture<'a> {
                 return Err(replaced(&wanted.name));
             }
         }
-        let mut partitions = BTreeSet::new();
-        for table in self.tables.iter().filter(|table| table.is_partitioned) {
-            table.check_identity(&mut self.sql)?;
-            let condition = table.with_partitions();
-            let sql = format!(
-                "SELECT c.relname, c.relfilenode FROM pg_class c WHERE {condition} AND c.relkind = 'r'"
-            );
-            let rows = self.sql.query(&sql)?;
-            partitions.extend(
-                rows.iter().map(|row| (table.label(), row.text(0).to_owned(), row.text(1).to_owned())),
-            );
+        let mut partitioned = self.tables.iter().filter(|table| table.is_partitioned);
+        partitioned.try_for_each(|table| table.check_identity(&mut self.sql))
+    }
+
+    /// Reads the columns and the key of a table again.
+    pub(crate) fn describe_again(&mut self, at: usize) -> Result<()> {
+        let wanted = &self.config.tables[at];
+        let table = Table::describe(&mut self.sql, self.config, wanted)?;
+        if table.oid != self.tables[at].oid {
+            return Err(replaced(&wanted.name));
         }
-        for (table, partition, _) in self.partitions.difference(&partitions) {
-            log::warn(format!(
-                "table {table}: the partition {partition} was dropped, detached, truncated or rewritten. PostgreSQL sends \
-                 no changes for that, so rows that were removed with only this partition stay in the topic"
-            ));
-        }
-        self.partitions = partitions;
+        self.tables[at] = table;
         Ok(())
     }
 
@@ -142,20 +133,30 @@ impl<'a> Capture<'a> {
             self.publication.add(&mut self.sql, table)?;
         }
         let entries = self.entries()?;
+        let mut shapeless = Vec::new();
         for ((table, wanted), entry) in self.tables.iter().zip(&self.config.tables).zip(entries) {
             let entry = entry.ok_or_else(|| self.publication.lacks(table))?;
-            let new = Progress { name: String::new(), entry, read: Read::Nothing };
+            let new = Progress { name: String::new(), entry, read: Read::Nothing, again: None, shape: None };
             let progress = self.outbox.position.tables.entry(table.oid).or_insert(new);
             progress.name.clone_from(&wanted.name);
-            if !self.config.snapshot {
+            let is_wanted =
+                if progress.again.is_some() { self.config.read_again } else { self.config.snapshot };
+            if !is_wanted {
                 progress.read = Read::All;
+                progress.again = None;
+            }
+            if !self.config.watches_tables() {
+                progress.shape = None;
+            } else if progress.shape.is_none() && progress.read != Read::Nothing {
+                shapeless.push(table.clone());
             }
         }
+        self.outbox.position.set_shapes(first_shapes(&mut self.sql, &shapeless, self.config.snapshot)?);
         self.outbox.save()
     }
 }
 
-pub(crate) fn replaced(name: &str) -> Error {
+fn replaced(name: &str) -> Error {
     Error::stop(format!("table {name}: another table has taken its name. {READ_AGAIN}"))
 }
 

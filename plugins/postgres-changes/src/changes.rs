@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use millstream_sdk::prelude::*;
-use postgres_client::Failure;
+use postgres_client::{Failure, GONE_HEADER};
 
-use crate::capture::{Capture, replaced};
+use crate::capture::Capture;
 use crate::config::{Format, OnTruncate};
-use crate::layout::{Change, Layout, Origin};
+use crate::layout::{Change, Kind, Layout, Origin};
 use crate::lookup;
 use crate::outbox::{Measured, Outbox};
 use crate::pgoutput::{Old, Relation, Value};
@@ -19,6 +19,8 @@ pub(crate) struct Changes {
     /// By the table's OID, with its place in the configuration.
     layouts: BTreeMap<u32, (usize, Layout)>,
     transaction: Transaction,
+    /// The table that was described since the last change. The server describes a partition just before its first one.
+    described: Option<u32>,
 }
 
 #[derive(Default)]
@@ -49,36 +51,46 @@ impl Changes {
         }
         position.advance(commit);
         (self.transaction.id, self.transaction.is_visible) = (id, false);
-        self.transaction.origin.begin(Some(id), commit, time_ms);
+        self.transaction.origin.begin(Kind::Transaction(id), commit, time_ms);
         Ok(())
     }
 
     /// Takes the columns that the following changes of a table have.
     pub(crate) fn describe(&mut self, capture: &mut Capture<'_>, relation: Relation) -> Result<()> {
-        let Capture { config, sql, types, tables, .. } = capture;
-        let Some(at) = tables.iter().position(|table| table.oid == relation.oid) else { return Ok(()) };
         let Relation { oid, is_full, mut columns } = relation;
+        self.described = Some(oid);
+        let Some(at) = capture.tables.iter().position(|table| table.oid == oid) else { return Ok(()) };
         let has = |name: &String| columns.iter().any(|column| column.name == *name);
-        if !tables[at].exclude.iter().all(has) || !tables[at].key.iter().all(|column| has(&column.name)) {
+        let known = &capture.tables[at];
+        if !known.exclude.iter().all(has) || !known.key.iter().all(|column| has(&column.name)) {
             // This fails if an excluded column was renamed, whose values would otherwise be produced.
-            let table = Table::describe(sql, config, &config.tables[at])?;
-            if table.oid != oid {
-                return Err(replaced(&config.tables[at].name));
-            }
-            tables[at] = table;
+            capture.describe_again(at)?;
         }
+        let Capture { config, sql, types, tables, .. } = capture;
         if is_full {
             mark_key(&tables[at], &mut columns)?;
         }
-        let known = self.layouts.get(&oid).map_or(&tables[at].columns, |(_, layout)| &layout.columns);
-        if *known != columns {
-            let label = tables[at].label();
-            log::warn(format!(
-                "table {label} was altered: its rows appear with the new columns when they next change"
-            ));
-        }
         self.layouts.insert(oid, (at, Layout::new(sql, types, config, &tables[at], columns)?));
         Ok(())
+    }
+
+    /// Notes the partition of the next change, which has the name of the whole table.
+    pub(crate) fn note_partition(&mut self, outbox: &mut Outbox<'_>, table: u32) {
+        if let Some(partition) = self.described.take().filter(|described| *described != table)
+            && let Some(shape) = outbox.position.shape(table)
+        {
+            shape.note_change(partition, self.transaction.id);
+        }
+    }
+
+    /// Notes a TRUNCATE. Like a change of a partition, it is noted again if its transaction is repeated.
+    pub(crate) fn note_truncate(&mut self, outbox: &mut Outbox<'_>, tables: &[u32]) {
+        self.described = None;
+        for table in tables {
+            if let Some(shape) = outbox.position.shape(*table) {
+                shape.note_truncate();
+            }
+        }
     }
 
     /// Counts a change. Unless the position has passed it, `produce` sends its records.
@@ -213,8 +225,14 @@ impl Transaction {
             self.is_visible = true;
         }
         let current = lookup::current_values(&mut capture.sql, &capture.tables[table], layout, row, &places)?;
+        let Some(current) = current else {
+            let Measured { record, bytes } = layout.record(change, &self.origin);
+            let record =
+                Measured { record: record.header(GONE_HEADER, "true"), bytes: bytes + GONE_HEADER.len() };
+            return self.send(&mut capture.outbox, record).map_err(|error| layout.refusal(error, Some(row)));
+        };
         let mut row = row.to_vec();
-        for (at, value) in places.iter().zip(current.iter().flat_map(|current| &current.0)) {
+        for (at, value) in places.iter().zip(&current.0) {
             row[*at] = value.as_ref().map_or(Value::Null, |text| Value::Text(text.as_bytes()));
         }
         self.produce(&mut capture.outbox, layout, Change { after: Some(&row), ..change })

@@ -81,7 +81,11 @@ fn check_table(
         let reason = format!(
             "table {label}: the user can't read all of it. Grant SELECT to {user}, and BYPASSRLS if it has row security"
         );
-        if config.snapshot { check.error(reason) } else { check.warning(reason) }
+        if config.snapshot || config.reads_unchanged_values() {
+            check.error(reason)
+        } else {
+            check.warning(reason)
+        }
     }
     if !table.generated.is_empty() {
         let columns = table.generated.join(", ");

@@ -6,6 +6,8 @@ use millstream_sdk::schema::Either;
 use postgres_client::Settings;
 use serde::Deserialize;
 
+use crate::hash::hash;
+
 /// The position has an entry for each table, and at most 64 KiB.
 const TABLES_MAX: usize = 400;
 const NAME_BYTES_MAX: usize = 63;
@@ -31,9 +33,15 @@ pub(crate) struct Config {
     /// "record", "skip" or "stop" at a TRUNCATE; "record" by default, and "stop" for plain rows.
     #[serde(default)]
     on_truncate: Option<OnTruncate>,
-    /// "placeholder" or "read", for large values that an UPDATE leaves unchanged; "read" by default for plain rows.
+    /// "read", the default, or "placeholder", for large values that an UPDATE leaves unchanged.
     #[serde(default)]
-    unchanged_values: Option<Unchanged>,
+    unchanged_values: Unchanged,
+    /// Produces rows again after ALTER TABLE has changed them, or has attached them; true by default.
+    #[serde(default = "yes")]
+    pub(crate) read_again: bool,
+    /// "stop", the default, "skip" or "reload", when rows vanish without changes, as with a dropped partition.
+    #[serde(default)]
+    pub(crate) on_stale_rows: OnStaleRows,
     /// The name of the replication slot; by default, it is made from the names of pipeline and source.
     #[serde(default)]
     slot: Option<String>,
@@ -74,10 +82,20 @@ pub(crate) enum OnTruncate {
     Stop,
 }
 
-#[derive(Clone, Copy, Deserialize, PartialEq, ConfigSchema)]
+#[derive(Clone, Copy, Deserialize, Default, PartialEq, ConfigSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum OnStaleRows {
+    #[default]
+    Stop,
+    Skip,
+    Reload,
+}
+
+#[derive(Clone, Copy, Deserialize, Default, PartialEq, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 enum Unchanged {
     Placeholder,
+    #[default]
     Read,
 }
 
@@ -106,7 +124,12 @@ impl Config {
     }
 
     pub(crate) fn reads_unchanged_values(&self) -> bool {
-        self.unchanged_values.map_or(self.format == Format::Rows, |choice| choice == Unchanged::Read)
+        self.unchanged_values == Unchanged::Read
+    }
+
+    /// Returns false if nothing would follow from rows that change without events.
+    pub(crate) fn watches_tables(&self) -> bool {
+        self.read_again || self.on_stale_rows != OnStaleRows::Skip
     }
 
     fn validate(&self) -> Result<(), String> {
@@ -127,6 +150,9 @@ impl Config {
                 "plain rows have no record for a TRUNCATE: set `on_truncate` to skip or stop".to_owned()
             );
         }
+        if self.on_stale_rows == OnStaleRows::Reload && (self.format == Format::Rows || !self.snapshot) {
+            return Err("`on_stale_rows: reload` needs `format: debezium` and `snapshot: true`".to_owned());
+        }
         let mut topics = self.tables.iter().flat_map(|table| &table.topic).chain(&self.topic);
         match topics.find(|topic| topic.replace("{schema}", "").replace("{table}", "").contains(['{', '}'])) {
             Some(topic) => {
@@ -139,8 +165,7 @@ impl Config {
 
 /// The hash keeps sources apart whose names look alike here, and those of different clusters.
 fn default_slot(cluster: &str, pipeline: &str, name: &str) -> String {
-    let fnv = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
-    let hash = format!("{cluster}/{pipeline}/{name}").bytes().fold(0x811c_9dc5, fnv);
+    let hash = hash(format!("{cluster}/{pipeline}/{name}").bytes());
     let plain = |letter: char| if letter.is_ascii_alphanumeric() { letter.to_ascii_lowercase() } else { '_' };
     let front: String =
         format!("millstream_{pipeline}_{name}").chars().map(plain).take(NAME_BYTES_MAX - 9).collect();

@@ -48,6 +48,15 @@ pub(crate) struct Origin {
     pub(crate) now_ms: i64,
 }
 
+/// The cause of records.
+#[derive(Clone, Copy)]
+pub(crate) enum Kind {
+    Transaction(u32),
+    Snapshot,
+    /// A snapshot of rows that may have had records before.
+    Again,
+}
+
 /// The content of a record.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Change<'a> {
@@ -59,16 +68,16 @@ pub(crate) struct Change<'a> {
 }
 
 impl Origin {
-    /// Begins a transaction, or a snapshot if there is no id.
-    pub(crate) fn begin(&mut self, id: Option<u32>, lsn: Lsn, time_ms: i64) {
+    pub(crate) fn begin(&mut self, kind: Kind, lsn: Lsn, time_ms: i64) {
         let out = &mut self.fields;
         out.clear();
-        match id {
-            Some(id) => {
+        match kind {
+            Kind::Transaction(id) => {
                 out.extend_from_slice(br#","snapshot":"false","txId":"#);
                 write_number(id, out);
             }
-            None => out.extend_from_slice(br#","snapshot":"true","txId":null"#),
+            Kind::Snapshot => out.extend_from_slice(br#","snapshot":"true","txId":null"#),
+            Kind::Again => out.extend_from_slice(br#","snapshot":"incremental","txId":null"#),
         }
         out.extend_from_slice(br#","ts_ms":"#);
         write_number(time_ms, out);

@@ -10,11 +10,16 @@
 //!
 //! So each row appears once, and each later change of it once. The slot is never confirmed beyond the saved position.
 //! If it is beyond it, somebody else has moved it, and the source stops.
+//!
+//! Some statements change rows without events. `watch` finds them in the catalog, and the rows are then read again in
+//! the same way, except that the changes of all rows are produced meanwhile.
 
 mod capture;
+mod catalog;
 mod changes;
 mod check;
 mod config;
+mod hash;
 mod json;
 mod layout;
 mod lookup;
@@ -23,10 +28,12 @@ mod pgoutput;
 mod position;
 mod publication;
 mod replication;
+mod shape;
 mod slot;
 mod snapshot;
 mod stream;
 mod table;
+mod watch;
 
 use millstream_sdk::prelude::*;
 
@@ -37,8 +44,10 @@ use config::Config;
 #[source(check = check, stop_warning = stop_warning)]
 fn postgres_changes(source: &mut Source, config: &Config) -> Result<()> {
     let mut capture = Capture::start(source, config)?;
-    snapshot::read(&mut capture)?;
-    stream::follow(&mut capture, None)
+    loop {
+        snapshot::read(&mut capture)?;
+        stream::follow(&mut capture, None)?;
+    }
 }
 
 fn stop_warning(config: &Config) -> Option<String> {

@@ -3,15 +3,17 @@
 use std::cmp::Ordering;
 
 use millstream_sdk::{Error, Result};
-use postgres_client::{Connection, Failure, Row, identifier, literal};
+use postgres_client::{Connection, Failure, Kind, Row, identifier, literal};
 
 use crate::layout::Layout;
 use crate::pgoutput::Value;
 use crate::position::{Bound, READ_AGAIN, Read};
+use crate::replication::explain;
 use crate::table::Table;
 
 /// The most times that the source waits 10 ms for a commit to become visible, before it starts over.
 const COMMIT_WAITS_MAX: u32 = 1000;
+const UNDEFINED_COLUMN: &str = "42703";
 
 /// Returns true if the snapshot has reached the row with this key.
 pub(crate) fn is_reached(
@@ -64,7 +66,7 @@ pub(crate) fn find_operators(table: &Table) -> String {
 }
 
 /// Reads the current values of the columns at these places of a row. Returns `None` if the row is gone, or has another
-/// key by now: a later change then says so.
+/// key by now: a later change then says so. A column that was dropped or renamed since the change is NULL.
 pub(crate) fn current_values(
     sql: &mut Connection,
     table: &Table,
@@ -78,15 +80,24 @@ pub(crate) fn current_values(
         let Value::Text(text) = row[field.at] else { return Ok(None) };
         conditions.push(format!("{} = {}", name(field.at), literal(&String::from_utf8_lossy(text))));
     }
-    let columns: Vec<_> = places.iter().map(|at| name(*at)).collect();
-    let query =
-        format!("SELECT {} FROM {} WHERE {}", columns.join(", "), table.in_sql(), conditions.join(" AND "));
-    match sql.query(&query) {
+    let rest = format!("FROM {} WHERE {}", table.in_sql(), conditions.join(" AND "));
+    let mut columns: Vec<_> = places.iter().map(|at| name(*at)).collect();
+    let mut found = sql.query(&format!("SELECT {} {rest}", columns.join(", ")));
+    if found.as_ref().is_err_and(|failure| failure.code == UNDEFINED_COLUMN) {
+        let left = sql.query(&format!("SELECT attname FROM pg_attribute WHERE attrelid = {}", table.oid))?;
+        for column in
+            columns.iter_mut().filter(|column| !left.iter().any(|row| identifier(row.text(0)) == **column))
+        {
+            "NULL".clone_into(column);
+        }
+        found = sql.query(&format!("SELECT {} {rest}", columns.join(", ")));
+    }
+    match found {
         Ok(mut rows) => Ok(rows.pop()),
-        // A column was dropped or renamed since the change.
-        Err(failure) if failure.code == "42703" => Ok(None),
+        // The key was altered since the change, which the source finds in the catalog.
+        Err(failure) if failure.code == UNDEFINED_COLUMN || failure.kind == Kind::BadRow => Ok(None),
         Err(failure) => {
-            Err(failure.during(&format!("can't read an unchanged value of {}", layout.label)).into())
+            Err(explain(failure, &format!("can't read an unchanged value of {}", layout.label)).into())
         }
     }
 }

@@ -8,6 +8,8 @@ use crate::position::{Lsn, Position};
 const COMMIT_BYTES: usize = 3 << 20;
 /// A commit is due even inside a transaction. At 8 MiB, the host would write the records without a position.
 const COMMIT_BYTES_MAX: usize = 6 << 20;
+/// The largest position that the host stores.
+const POSITION_BYTES_MAX: usize = 64 << 10;
 
 /// A record, with an upper bound of its size in a batch.
 pub(crate) struct Measured {
@@ -47,7 +49,14 @@ impl<'a> Outbox<'a> {
     }
 
     pub(crate) fn save(&mut self) -> Result<()> {
-        self.source.save_position(serde_json::to_vec(&self.position)?)?;
+        let position = serde_json::to_vec(&self.position)?;
+        if position.len() > POSITION_BYTES_MAX {
+            return Err(Error::stop(
+                "the tables have too many columns and partitions for one source to watch: use several sources, or set \
+                 `read_again: false` and `on_stale_rows: skip`",
+            ));
+        }
+        self.source.save_position(position)?;
         self.saved = self.position.lsn;
         self.unsaved_bytes = 0;
         Ok(())

@@ -7,6 +7,8 @@ use millstream_sdk::{Error, Result};
 use postgres_client::Failure;
 use serde::{Deserialize, Serialize};
 
+use crate::shape::Shape;
+
 /// The remedy for a position from which the source can't continue.
 pub(crate) const RESET: &str =
     "To begin again with a new snapshot, pause the source and run `millstream pipeline reset`";
@@ -41,6 +43,12 @@ pub(crate) struct Progress {
     /// The OID of the table's entry in the publication. It changes if the table leaves the publication for a while.
     pub(crate) entry: u32,
     pub(crate) read: Read,
+    /// Set while rows are read again, with the partitions to read; none stands for all. `read` is the progress of that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) again: Option<Vec<u32>>,
+    /// `None` before the snapshot, and if the source does not watch its tables.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) shape: Option<Shape>,
 }
 
 /// The rows of a table that the snapshot has reached.
@@ -77,8 +85,23 @@ impl Position {
         }
     }
 
+    /// Returns the rows of a table whose changes are produced.
     pub(crate) fn read(&self, table: u32) -> &Read {
-        self.tables.get(&table).map_or(&Read::Nothing, |progress| &progress.read)
+        match self.tables.get(&table) {
+            Some(Progress { again: Some(_), .. }) => &Read::All,
+            Some(progress) => &progress.read,
+            None => &Read::Nothing,
+        }
+    }
+
+    pub(crate) fn shape(&mut self, table: u32) -> Option<&mut Shape> {
+        self.tables.get_mut(&table)?.shape.as_mut()
+    }
+
+    pub(crate) fn set_shapes(&mut self, shapes: Vec<(u32, Shape)>) {
+        for (table, shape) in shapes {
+            self.tables.entry(table).and_modify(|progress| progress.shape = Some(shape));
+        }
     }
 }
 

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::connector::Figure;
-use postgres_client::{Data, Failure, identifier};
+use postgres_client::{Connection, Data, Failure, identifier};
 
 use crate::capture::Capture;
-use crate::layout::{Change, Layout, Origin};
+use crate::layout::{Change, Kind, Layout, Origin};
 use crate::pgoutput::{self, Value};
-use crate::position::{Bound, Lsn, READ_AGAIN, Read};
+use crate::position::{Bound, Lsn, Position, Progress, READ_AGAIN, Read};
 use crate::replication::{Replication, TICK, explain};
+use crate::shape::first_shapes;
 use crate::table::{Attribute, Table};
 use crate::{lookup, stream};
 
@@ -20,45 +21,63 @@ const BOUND_BYTES_MAX: usize = 8 << 10;
 /// A transaction that sees exactly the transactions that were committed before a place in the WAL.
 struct Snapshot {
     replication: Replication,
-    origin: Origin,
+    lsn: Lsn,
+    time_ms: i64,
 }
 
 pub(crate) fn read(capture: &mut Capture<'_>) -> Result<()> {
-    let position = &capture.outbox.position;
-    let is_unread = |at: &usize| *position.read(capture.tables[*at].oid) != Read::All;
-    let unread: Vec<_> = (0..capture.tables.len()).filter(is_unread).collect();
+    let mut unread = Vec::new();
+    for (at, table) in capture.tables.iter().enumerate() {
+        let progress = progress_of(&mut capture.outbox.position, table)?;
+        if progress.read != Read::All {
+            check_progress(table, progress)?;
+            capture.sql.execute(&lookup::find_operators(table))?;
+            unread.push(at);
+        }
+    }
     if unread.is_empty() {
         return Ok(());
     }
-    for table in unread.iter().map(|at| &capture.tables[*at]) {
-        check_progress(table, position.read(table.oid))?;
-        capture.sql.execute(&lookup::find_operators(table))?;
-    }
-    let (mut snapshot, lsn) = Snapshot::begin(capture)?;
+    let mut snapshot = Snapshot::begin(capture)?;
     let tables = unread.iter().map(|at| snapshot.lock(capture, *at)).collect::<Result<Vec<_>>>()?;
-    if capture.outbox.position.tables.values().all(|progress| progress.read == Read::Nothing) {
-        capture.outbox.position.advance(lsn);
+    let position = &mut capture.outbox.position;
+    if position.tables.keys().all(|oid| *position.read(*oid) == Read::Nothing) {
+        position.advance(snapshot.lsn);
     } else {
-        stream::follow(capture, Some(lsn))?;
+        stream::follow(capture, Some(snapshot.lsn))?;
+    }
+    if capture.config.watches_tables() {
+        let position = &mut capture.outbox.position;
+        let new: Vec<_> =
+            tables.iter().filter(|table| *position.read(table.oid) == Read::Nothing).cloned().collect();
+        position.set_shapes(first_shapes(&mut snapshot.replication.connection, &new, true)?);
     }
     tables.iter().try_for_each(|table| snapshot.read(capture, table))
 }
 
-/// Returns an error if the rows that were read can't be told from the others.
-fn check_progress(table: &Table, read: &Read) -> Result<()> {
+fn progress_of<'a>(position: &'a mut Position, table: &Table) -> Result<&'a mut Progress> {
+    Ok(position.tables.get_mut(&table.oid).ok_or_else(Failure::malformed)?)
+}
+
+/// Returns an error if the rows that were read can't be told from the others. A repeated reading then starts over.
+fn check_progress(table: &Table, progress: &mut Progress) -> Result<()> {
     let key = table.key.iter().map(|column| (&column.name, &column.cast));
-    let reason = match read {
+    let reason = match &progress.read {
         Read::Part => "its snapshot was interrupted, and can't continue without a key of less than 8 KiB",
         Read::UpTo(bounds) if !key.eq(bounds.iter().map(|bound| (&bound.column, &bound.cast))) => {
             "its key has changed during its snapshot"
         }
         _ => return Ok(()),
     };
+    if progress.again.is_some() {
+        progress.read = Read::Nothing;
+        return Ok(());
+    }
     Err(table.refused(&format!("{reason}. {READ_AGAIN}")))
 }
 
 impl Snapshot {
-    fn begin(capture: &mut Capture<'_>) -> Result<(Self, Lsn)> {
+    fn begin(capture: &mut Capture<'_>) -> Result<Self> {
         let mut replication = capture.replication()?;
         let slot = format!("millstream_snapshot_{}", replication.process);
         let mut run = |command: &str| replication.run(&mut capture.sql, "begin a snapshot", command);
@@ -68,10 +87,7 @@ impl Snapshot {
         run(&format!("DROP_REPLICATION_SLOT {slot}"))?;
         let time = run("SELECT (extract(epoch FROM clock_timestamp()) * 1000)::bigint")?;
         let ([created], [time]) = (&created[..], &time[..]) else { return Err(Failure::malformed().into()) };
-        let (lsn, mut origin) = (Lsn::parse(created.text(1))?, Origin::default());
-        origin.now_ms = time.number(0)?;
-        origin.begin(None, lsn, origin.now_ms);
-        Ok((Self { replication, origin }, lsn))
+        Ok(Self { replication, lsn: Lsn::parse(created.text(1))?, time_ms: time.number(0)? })
     }
 
     /// Keeps a table from being altered, and describes it as the snapshot sees it. A table that was rewritten between the
@@ -80,12 +96,10 @@ impl Snapshot {
         let known = &capture.tables[at];
         let (step, oid) = (format!("read the table {}", known.label()), known.oid);
         let files = format!(
-            "SELECT FROM {} LIMIT 0; WITH RECURSIVE tree (oid) AS (SELECT {oid}::oid UNION SELECT inhrelid \
-               FROM pg_inherits, tree WHERE inhparent = tree.oid AND {}) \
-             SELECT 1 FROM tree JOIN pg_class c USING (oid) \
-             WHERE c.relkind = 'r' AND c.relfilenode IS DISTINCT FROM pg_relation_filenode(c.oid)",
+            "SELECT FROM {} LIMIT 0; SELECT 1 FROM pg_class c \
+             WHERE {} AND c.relkind = 'r' AND c.relfilenode IS DISTINCT FROM pg_relation_filenode(c.oid)",
             known.in_sql(),
-            known.is_partitioned
+            known.with_partitions()
         );
         let rewritten = self.replication.run(&mut capture.sql, &step, &files)?;
         let wanted = &capture.config.tables[at];
@@ -97,7 +111,7 @@ impl Snapshot {
                 table.label()
             )));
         }
-        check_progress(&table, capture.outbox.position.read(oid))?;
+        check_progress(&table, progress_of(&mut capture.outbox.position, &table)?)?;
         Ok(table)
     }
 
@@ -106,7 +120,16 @@ impl Snapshot {
             table.columns.iter().filter(|column| !table.exclude.contains(&column.name)).cloned().collect();
         let replication = &mut self.replication;
         replication.connection.execute(&lookup::find_operators(table))?;
-        replication.connection.send(&query(table, &columns, capture.outbox.position.read(table.oid)))?;
+        let known = progress_of(&mut capture.outbox.position, table)?;
+        let mut origin = Origin::default();
+        origin.now_ms = self.time_ms;
+        origin.begin(
+            if known.again.is_some() { Kind::Again } else { Kind::Snapshot },
+            self.lsn,
+            self.time_ms,
+        );
+        let query = query(&mut replication.connection, table, &columns, known)?;
+        replication.connection.send(&query)?;
         let layout = Layout::new(&mut capture.sql, &mut capture.types, capture.config, table, columns)?;
         let (status, step) =
             (format!("snapshot of {}", layout.label), format!("can't read the table {}", layout.label));
@@ -123,7 +146,7 @@ impl Snapshot {
             };
             replication.silence = Duration::ZERO;
             layout.check(&row)?;
-            let record = layout.record(Change { op: b'r', before: None, after: Some(&row) }, &self.origin);
+            let record = layout.record(Change { op: b'r', before: None, after: Some(&row) }, &origin);
             capture.outbox.send(record).map_err(|error| layout.refusal(error, Some(&row)))?;
             rows += 1;
             if capture.outbox.is_full() {
@@ -134,17 +157,20 @@ impl Snapshot {
     }
 }
 
-fn query(table: &Table, columns: &[Attribute], read: &Read) -> String {
+fn query(sql: &mut Connection, table: &Table, columns: &[Attribute], progress: &Progress) -> Result<String> {
     let columns: Vec<_> = columns.iter().map(|column| identifier(&column.name)).collect();
     let key = table.key.iter().map(|column| identifier(&column.name)).collect::<Vec<_>>().join(", ");
-    let mut query = format!("SELECT {} FROM {}", columns.join(", "), table.in_sql());
-    if let Read::UpTo(bounds) = read {
-        query += &format!(" WHERE ({key}) > {}", lookup::last_key(bounds));
+    let mut query = format!("SELECT {} FROM {} WHERE true", columns.join(", "), table.in_sql());
+    if let Some(partitions) = progress.again.as_ref().filter(|partitions| !partitions.is_empty()) {
+        query += &format!(" AND {}", Table::rows_of(sql, partitions)?);
+    }
+    if let Read::UpTo(bounds) = &progress.read {
+        query += &format!(" AND ({key}) > {}", lookup::last_key(bounds));
     }
     if !key.is_empty() {
         query += &format!(" ORDER BY {key}");
     }
-    query
+    Ok(query)
 }
 
 /// Returns the progress after a row.
@@ -161,8 +187,8 @@ fn progress(table: &Table, layout: &Layout, row: &[Value<'_>]) -> Read {
 }
 
 fn save(capture: &mut Capture<'_>, table: &Table, read: Read) -> Result<()> {
-    if let Some(progress) = capture.outbox.position.tables.get_mut(&table.oid) {
-        progress.read = read;
-    }
+    let progress = progress_of(&mut capture.outbox.position, table)?;
+    progress.again.take_if(|_| read == Read::All);
+    progress.read = read;
     capture.outbox.save()
 }

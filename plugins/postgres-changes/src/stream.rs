@@ -5,13 +5,14 @@
 use std::time::Duration;
 
 use millstream_sdk::prelude::*;
-use postgres_client::{Data, Failure, identifier};
+use postgres_client::{Data, Failure, identifier, literal};
 
 use crate::capture::Capture;
 use crate::changes::Changes;
 use crate::pgoutput::{self, Event};
 use crate::position::Lsn;
 use crate::replication::{Replication, TICK, explain};
+use crate::watch::Watch;
 
 /// The wait for a further transaction before records are committed.
 const LINGER: Duration = Duration::from_millis(5);
@@ -21,6 +22,8 @@ const COMMIT_MS: u64 = 100;
 const REPORT_MS: u64 = 1000;
 /// The time between two checks of the tables. The position of idle tables is saved as often.
 const CHECK_MS: u64 = 5000;
+/// The most times that the source waits 20 ms for its former connection to release the slot.
+const RELEASE_WAITS_MAX: u32 = 100;
 
 #[derive(Default)]
 struct Stream {
@@ -31,6 +34,11 @@ struct Stream {
     saved_ms: i64,
     reported_ms: i64,
     checked_ms: i64,
+    watch: Watch,
+    /// True if the tables are to be compared with their shapes after the current transaction.
+    must_watch: bool,
+    /// True if the server has described a table since the last report, as it does after ALTER TABLE.
+    has_description: bool,
 }
 
 /// The next step after a message.
@@ -41,7 +49,8 @@ enum Next {
     End,
 }
 
-/// Produces changes. With an `end`, returns when those of all transactions before it are saved.
+/// Produces changes. With an `end`, returns when those of all transactions before it are saved. Without one, returns
+/// when a table must be read again.
 pub(crate) fn follow(capture: &mut Capture<'_>, end: Option<Lsn>) -> Result<()> {
     let mut replication = start(capture)?;
     let slot = &capture.outbox.position.slot;
@@ -74,6 +83,12 @@ pub(crate) fn follow(capture: &mut Capture<'_>, end: Option<Lsn>) -> Result<()> 
         if must_report {
             stream.check(capture)?;
         }
+        if stream.must_watch && !stream.is_in_transaction && end.is_none() {
+            stream.must_watch = false;
+            if stream.watch.compare(capture, stream.now_ms)? {
+                return Ok(());
+            }
+        }
         if must_report || next == Next::Confirm {
             replication.connection.send_data(&pgoutput::confirmation(
                 capture.outbox.saved,
@@ -91,6 +106,15 @@ pub(crate) fn follow(capture: &mut Capture<'_>, end: Option<Lsn>) -> Result<()> 
 fn start(capture: &mut Capture<'_>) -> Result<Replication> {
     let mut replication = capture.replication()?;
     let position = &capture.outbox.position;
+    let in_use = format!(
+        "SELECT pg_sleep(0.02) FROM pg_replication_slots WHERE active AND slot_name = {}",
+        literal(&position.slot)
+    );
+    for _ in 0..RELEASE_WAITS_MAX {
+        if capture.sql.query(&in_use)?.is_empty() {
+            break;
+        }
+    }
     // The commands of replication know no backslashes in texts.
     let publication = identifier(&capture.publication.name).replace('\'', "''");
     let command = format!(
@@ -132,7 +156,10 @@ impl Stream {
                 self.changes.begin(&mut capture.outbox, id, commit, time_ms)?;
                 self.is_in_transaction = true;
             }
-            Event::Relation(relation) => self.changes.describe(capture, relation)?,
+            Event::Relation(relation) => {
+                self.has_description = true;
+                self.changes.describe(capture, relation)?;
+            }
             Event::Other => {}
             _ if is_between => return Err(Failure::malformed().into()),
             Event::Commit { end } => {
@@ -140,11 +167,13 @@ impl Stream {
                 self.is_in_transaction = false;
             }
             Event::Row { table, is_insert, old, new } => {
+                self.changes.note_partition(&mut capture.outbox, table);
                 self.changes.count(capture, now_ms, |changes, capture| {
                     changes.row(capture, table, is_insert, old, new)
                 })?;
             }
             Event::Truncate(tables) => {
+                self.changes.note_truncate(&mut capture.outbox, &tables);
                 self.changes.count(capture, now_ms, |changes, capture| changes.truncate(capture, &tables))?;
             }
         }
@@ -159,7 +188,9 @@ impl Stream {
     /// Checks the tables if that is due. Also saves the place that other tables have moved the WAL to, so that the server
     /// can remove that WAL.
     fn check(&mut self, capture: &mut Capture<'_>) -> Result<()> {
-        if self.now_ms.abs_diff(self.checked_ms) < CHECK_MS {
+        let is_due = self.now_ms.abs_diff(self.checked_ms) >= CHECK_MS;
+        self.must_watch |= is_due | self.watch.is_waiting() | std::mem::take(&mut self.has_description);
+        if !is_due {
             return Ok(());
         }
         self.checked_ms = self.now_ms;

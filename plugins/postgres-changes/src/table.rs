@@ -6,7 +6,7 @@ use postgres_client::{Connection, Row, identifier, literal};
 use crate::config::{Config, TableConfig};
 
 /// The condition for the index `i` by which PostgreSQL identifies the rows of the table `c`.
-const IDENTITY_INDEX: &str = "i.indrelid = c.oid AND i.indisvalid AND i.indimmediate \
+pub(crate) const IDENTITY_INDEX: &str = "i.indrelid = c.oid AND i.indisvalid AND i.indimmediate \
     AND CASE c.relreplident WHEN 'i' THEN i.indisreplident ELSE i.indisprimary END";
 
 #[derive(Clone, Default)]
@@ -95,9 +95,24 @@ impl Table {
         format!("{only}{}.{}", identifier(&self.schema), identifier(&self.name))
     }
 
-    /// Returns the condition for the table and its partitions as `c` of `pg_class`.
+    /// Returns the condition for the table and its partitions as `c` of `pg_class`. Unlike `pg_partition_tree`, it does
+    /// not wait for the locks of ALTER TABLE.
     pub(crate) fn with_partitions(&self) -> String {
-        format!("c.oid IN (SELECT {0}::oid UNION SELECT relid FROM pg_partition_tree({0}))", self.oid)
+        format!(
+            "c.oid IN (WITH RECURSIVE tree (oid) AS (SELECT {}::oid UNION SELECT inhrelid FROM pg_inherits, tree \
+               WHERE inhparent = tree.oid AND {}) TABLE tree)",
+            self.oid, self.is_partitioned
+        )
+    }
+
+    /// Returns the condition for the rows of partitions. With their bounds in it, the server skips the other ones.
+    pub(crate) fn rows_of(sql: &mut Connection, partitions: &[u32]) -> Result<String> {
+        let rows = sql.query(&format!(
+            "SELECT oid, pg_get_partition_constraintdef(oid) FROM unnest(ARRAY{partitions:?}::oid[]) oid"
+        ))?;
+        let condition =
+            |row: &Row| format!("tableoid = {} AND {}", row.text(0), row.get(1).unwrap_or("true"));
+        Ok(format!("({})", rows.iter().map(condition).collect::<Vec<_>>().join(" OR ")))
     }
 
     pub(crate) fn refused(&self, reason: &str) -> Error {
@@ -113,12 +128,18 @@ impl Table {
         let rows = sql.query(&format!(
             "SELECT c.oid::regclass, c.relreplident, (SELECT array_agg(a.attname ORDER BY a.attname) \
                FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = ANY (i.indkey) \
-               WHERE {IDENTITY_INDEX}) \
+               WHERE {IDENTITY_INDEX}), c.relkind = 'f' OR c.relpersistence <> 'p' \
              FROM pg_class c WHERE {} AND (c.oid = {oid} OR c.relkind <> 'p') ORDER BY c.oid <> {oid}",
             self.with_partitions(),
             oid = self.oid,
         ))?;
         let Some(root) = rows.first() else { return Err(self.refused("it was dropped")) };
+        if let Some(unlogged) = rows.iter().find(|row| row.flag(3)) {
+            return Err(self.refused(&format!(
+                "{} is unlogged or foreign, so its changes are not in the WAL. Detach it, and make it an ordinary table",
+                unlogged.text(0)
+            )));
+        }
         let fits = |row: &&Row| match (root.text(1), row.text(1)) {
             (_, "f") => true,
             ("f", _) | (_, "n") => false,
