@@ -5,7 +5,8 @@ use std::collections::HashMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
 use prost_reflect::prost::Message;
-use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::prost_types::field_descriptor_proto::Type;
+use prost_reflect::prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorProto};
 use prost_reflect::{DescriptorPool, FileDescriptor};
 use protox::file::File;
 
@@ -68,6 +69,8 @@ impl From<FileDescriptorProto> for Source {
 impl Source {
     fn read(name: &str, text: &str) -> Result<Self, String> {
         const EDITIONS: &str = "Protobuf editions are not supported: use syntax = \"proto3\" or \"proto2\"";
+        const BAD_NAME: &str = "invalid import or group: an import names a reference, and is no URL or path \
+            with `..`; the name of a group begins with a capital";
         if let Some(encoded) = binary(text) {
             let file = FileDescriptorProto::decode(encoded.as_slice()).map_err(|error| {
                 format!("the schema is neither .proto text nor a FileDescriptorProto in base64: {error}")
@@ -88,11 +91,30 @@ impl Source {
         guard::check_text(text)?;
         let file = File::from_source(name, text).map_err(|error| match located(name, &error) {
             message if message.ends_with("found 'edition'") => EDITIONS.to_owned(),
+            // protox has the same message for the name of a group, and for the path of an import.
+            message if message.ends_with("invalid group name") => {
+                message.replace("invalid group name", BAD_NAME)
+            }
             message => message,
         })?;
-        let mut file = file.into();
+        let mut file: FileDescriptorProto = file.into();
+        shorten_defaults(&mut file.extension, &mut file.message_type);
         builtin::make_names_absolute(&mut file);
         Ok(Self { file, encoded: None, has_lines: text.len() <= LOCATED_BYTES_MAX })
+    }
+}
+
+/// protox writes the default 1e100 with all its zeros, and Python refuses such a descriptor.
+fn shorten_defaults(fields: &mut [FieldDescriptorProto], messages: &mut [DescriptorProto]) {
+    let floats = fields.iter_mut().filter(|field| field.type_name.is_none());
+    for field in floats.filter(|field| matches!(field.r#type(), Type::Float | Type::Double)) {
+        if let (17.., Ok(number)) = (field.default_value().len(), field.default_value().parse::<f64>()) {
+            field.default_value = Some(format!("{number:e}"));
+        }
+    }
+    for message in messages {
+        shorten_defaults(&mut message.field, &mut message.nested_type);
+        shorten_defaults(&mut message.extension, &mut []);
     }
 }
 

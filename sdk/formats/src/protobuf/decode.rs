@@ -140,7 +140,7 @@ impl<'a> Decoder<'a, '_> {
             let items = rest.start..rest.start + count;
             rest.start = items.end;
             let is_extension = field.name.starts_with('[');
-            if count == 0 && (is_extension || matches!(field.shape, Shape::Oneof(_) | Shape::Omitted)) {
+            if count == 0 && (is_extension || field.shape == Shape::Omitted || self.is_null_branch(field)) {
                 self.end_max = self.end_max.saturating_sub(1);
                 continue;
             }
@@ -155,6 +155,11 @@ impl<'a> Decoder<'a, '_> {
         }
         self.close(b'}');
         Ok(())
+    }
+
+    /// Returns true for a field of a oneof that `null` would set.
+    fn is_null_branch(&self, field: &Field) -> bool {
+        matches!(field.shape, Shape::Oneof(_)) && self.layout.has_null(field.kind)
     }
 
     /// Names of fields need no escapes.
@@ -177,7 +182,7 @@ impl<'a> Decoder<'a, '_> {
             (Shape::Required, _) if items.is_empty() => {
                 Err(ValueError::new("the field is required, but missing"))
             }
-            (Shape::Optional, _) if items.is_empty() => {
+            (Shape::Optional | Shape::Oneof(_), _) if items.is_empty() => {
                 self.out.extend_from_slice(b"null");
                 Ok(())
             }

@@ -15,6 +15,8 @@ const NAME_BYTES_MAX: usize = 512;
 const RANGES_MAX: usize = 1000;
 /// Most extension ranges that share options. Each range gets a copy.
 const RANGES_WITH_OPTIONS_MAX: usize = 16;
+/// Most messages, fields, oneofs and constants of a schema with its imports. Each takes some kilobytes to compile.
+const DECLARATIONS_MAX: usize = 50_000;
 
 /// Checks the nesting of text, before it is parsed.
 pub(super) fn check_text(text: &str) -> Result<(), String> {
@@ -58,6 +60,7 @@ pub(super) fn check_text(text: &str) -> Result<(), String> {
 pub(super) struct Guard {
     /// The kind and number of each custom option.
     options: HashSet<(String, i32)>,
+    declarations: usize,
 }
 
 impl Guard {
@@ -78,7 +81,17 @@ impl Guard {
         }
         file.extension.iter().try_for_each(|field| self.check_field(&scope, field))?;
         file.enum_type.iter().try_for_each(|declared| check_enum(&scope, declared))?;
-        file.message_type.iter().try_for_each(|message| self.check_message(&scope, message, 1))
+        file.message_type.iter().try_for_each(|message| self.check_message(&scope, message, 1))?;
+        let methods: usize = file.service.iter().map(|service| 1 + service.method.len()).sum();
+        self.declarations +=
+            methods + file.extension.len() + declarations(&file.enum_type, &file.message_type);
+        if self.declarations > DECLARATIONS_MAX {
+            return Err(format!(
+                "the schema and its imports declare more than {DECLARATIONS_MAX} messages, fields and constants: \
+                 import only the files that it needs"
+            ));
+        }
+        Ok(())
     }
 
     fn check_message(&mut self, scope: &str, message: &DescriptorProto, depth: usize) -> Result<(), String> {
@@ -126,6 +139,14 @@ impl Guard {
         }
         check_options(field.options.iter().flat_map(|options| &options.uninterpreted_option))
     }
+}
+
+fn declarations(enums: &[EnumDescriptorProto], messages: &[DescriptorProto]) -> usize {
+    let of_message = |message: &DescriptorProto| {
+        let own = 1 + message.field.len() + message.extension.len() + message.oneof_decl.len();
+        own + declarations(&message.enum_type, &message.nested_type)
+    };
+    enums.iter().map(|declared| 1 + declared.value.len()).chain(messages.iter().map(of_message)).sum()
 }
 
 fn check_enum(scope: &str, declared: &EnumDescriptorProto) -> Result<(), String> {

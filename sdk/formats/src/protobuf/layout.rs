@@ -71,7 +71,7 @@ pub(super) enum Shape {
     Optional,
     /// An absent value has no member: an extension, or a type that has `null` as a value.
     Omitted,
-    /// An absent value has no member. The number tells the oneofs of a message apart.
+    /// An absent value is `null`, unless the type has that value. The number tells the oneofs of a message apart.
     Oneof(i32),
     Required,
     List,
@@ -124,11 +124,17 @@ impl Layout {
     }
 
     /// Returns the message at a path. The entries of maps count as positions, as they do in a descriptor.
+    /// A path that then names no message is from a writer that counts the messages of the text.
     pub(super) fn at(&self, path: &[u32]) -> Option<usize> {
         let (first, rest) = path.split_first()?;
-        let nested = |outer: usize, index: &u32| self.messages[outer].nested.get(*index as usize).copied();
-        let message = rest.iter().try_fold(*self.top.get(*first as usize)?, nested)?;
-        (self.messages[message].form != Form::MapEntry).then_some(message)
+        let is_declared = |message: &usize| self.messages[*message].form != Form::MapEntry;
+        let find = |counts_entries: bool| {
+            rest.iter().try_fold(*self.top.get(*first as usize)?, |outer, index| {
+                let nested = self.messages[outer].nested.iter().copied();
+                nested.filter(|message| counts_entries || is_declared(message)).nth(*index as usize)
+            })
+        };
+        find(true).filter(is_declared).or_else(|| find(false).filter(is_declared))
     }
 
     /// Returns the message that the type URL of an `Any` names.

@@ -31,7 +31,7 @@ const ORDER: &str = r#"
     service Shop { rpc Buy(stream Order) returns (Order) { option deprecated = true; } }"#;
 
 const FULL_ORDER: &str = concat!(
-    r#"{"id":-9007199254740993,"by_shelf":{"-1":{"count":-2,"sizes":[]},"7":{"count":0,"sizes":[-0.0,"NaN"]}},"#,
+    r#"{"id":-9007199254740993,"person":null,"by_shelf":{"-1":{"count":-2,"sizes":[]},"7":{"count":0,"sizes":[-0.0,"NaN"]}},"#,
     r#""items":[{"count":3,"sizes":[1.5]}],"serial_number":18446744073709551615,"state":77,"#,
     r#""price":-12345678901234567890.120,"at":"1969-12-31T23:59:59.000000001Z","took":"-0.250s","#,
     r#""extra":{"a":[null,true,"é",1.5,{}]},"paid":false,"more":{"@type":"x/shop.Order.Item","count":1,"sizes":[]},"#,
@@ -107,6 +107,28 @@ fn a_map_that_java_wrote_as_a_message_is_a_map() {
 }
 
 #[test]
+fn a_descriptor_has_short_defaults() {
+    let schema = parse("message M { optional double d = 1 [default = 1e100]; }");
+    let descriptor = STANDARD.decode(schema.serialized()).unwrap();
+    assert!(String::from_utf8_lossy(&descriptor).contains("1e100"));
+    assert_eq!(parse(&schema.serialized()).normal_form(), schema.normal_form());
+}
+
+#[test]
+fn null_sets_a_oneof_only_if_it_is_a_value_of_the_field() {
+    let schema = parse(
+        "syntax = 'proto3'; import 'google/protobuf/struct.proto';
+        message M { oneof o { int32 n = 1; google.protobuf.Value v = 2; } }",
+    );
+    for (payload, json) in
+        [(&[][..], r#"{"n":null}"#), (&[8, 0], r#"{"n":0}"#), (&[18, 2, 8, 0], r#"{"n":null,"v":null}"#)]
+    {
+        assert_eq!(decode(&schema, payload).unwrap(), json);
+        assert_eq!(encode(&schema, json).unwrap(), payload);
+    }
+}
+
+#[test]
 fn a_package_does_not_hide_built_in_names() {
     let schema = parse(
         "syntax = 'proto3'; package io.confluent.shop; import 'confluent/meta.proto'; import 'confluent/type/decimal.proto';
@@ -124,7 +146,9 @@ fn messages_keep_their_positions() {
             assert_eq!(schema.message_path(Some(name)).unwrap(), path);
             assert_eq!(schema.message_name(&path).unwrap(), format!("p.{name}"));
         }
-        assert_eq!([schema.message_name(&[1, 1]), schema.message_name(&[2])], [None, None]);
+        // Position 1 is the entry of a map, so this writer has counted only the messages of the text.
+        assert_eq!(schema.message_name(&[1, 1]).unwrap(), "p.B.D");
+        assert_eq!([schema.message_name(&[1, 3]), schema.message_name(&[2])], [None, None]);
     }
 }
 
@@ -160,6 +184,8 @@ fn bad_schemas_are_refused_with_a_reason() {
         ("message A { option map_entry = true; }".into(), "key = 1"),
         ("package google.protobuf; message FileOptions {}".into(), "built in"),
         ("enum E {}".into(), "no constant"),
+        ("import 'https://example.com/a.proto';".into(), "no URL"),
+        (format!("enum E {{ {} }}", "A=0;".repeat(50_000)), "more than 50000"),
         ("edition = \"2023\";".into(), "editions"),
         ("nonsense".into(), "neither"),
         (" ".into(), "empty"),
@@ -191,8 +217,8 @@ fn json_survives_encoding_and_decoding() {
     let order = parse(ORDER);
     assert_eq!(decode(&order, &encode(&order, FULL_ORDER).unwrap()).unwrap(), FULL_ORDER);
     let empty = concat!(
-        r#"{"id":0,"by_shelf":{},"items":[],"serial_number":null,"state":"NEW","price":null,"at":null,"took":null,"#,
-        r#""paid":null,"more":null,"day":null,"hour":null,"key":""}"#
+        r#"{"id":0,"person":null,"by_shelf":{},"items":[],"serial_number":null,"state":"NEW","price":null,"at":null,"took":null,"#,
+        r#""paid":null,"more":null,"day":null,"hour":null,"key":"","gift":null}"#
     );
     assert_eq!(decode(&order, &[]).unwrap(), empty);
     assert_eq!(encode(&order, empty).unwrap(), [0; 0]);
@@ -233,8 +259,8 @@ fn repeated_occurrences_merge() {
         &[50, 4, 16, 2, 8, 0],
     ];
     let json = concat!(
-        r#"{"n":9,"m":{"n":4,"m":null,"l":[5],"p":{}},"l":[1,2,3],"#,
-        r#""a":{"n":0,"m":null,"l":[7],"p":{}},"p":{"false":2}}"#
+        r#"{"n":9,"m":{"n":4,"m":null,"l":[5],"a":null,"b":null,"p":{}},"l":[1,2,3],"#,
+        r#""a":{"n":0,"m":null,"l":[7],"a":null,"b":null,"p":{}},"b":null,"p":{"false":2}}"#
     );
     assert_eq!(decode(&schema, &parts.concat()).unwrap(), json);
 }
