@@ -16,12 +16,12 @@ mod tests;
 mod validate;
 
 use crate::error::{SchemaError, ValueError};
-use crate::json::{Document, without_bom};
+use crate::json::{Document, Json, without_bom};
 use graph::Graph;
 
 pub(crate) struct Schema {
-    text: String,
-    normal_form: String,
+    /// The text as it was given, which is valid JSON.
+    source: String,
     graph: Graph,
 }
 
@@ -39,18 +39,25 @@ impl Schema {
         }
         let referenced: Vec<_> = referenced.iter().map(|(name, document)| (*name, document.root())).collect();
         let graph = build::build(document.root(), &referenced).map_err(SchemaError::new)?;
-        let mut text = Vec::new();
-        document.root().write(&mut text);
-        let text = String::from_utf8_lossy(&text).into_owned();
-        Ok(Self { text, normal_form: graph::canonical(document.root()), graph })
+        Ok(Self { source: text.to_owned(), graph })
+    }
+
+    fn with_root<T>(&self, convert: impl FnOnce(Json) -> T) -> T {
+        convert(Document::read(self.source.as_bytes()).expect("`parse` has read it").root())
+    }
+
+    pub(crate) fn check_new(&self) -> Result<(), SchemaError> {
+        self.with_root(draft::check_name).map_err(SchemaError::new)
     }
 
     pub(crate) fn text(&self) -> String {
-        self.text.clone()
+        let mut text = Vec::new();
+        self.with_root(|root| root.write(&mut text));
+        String::from_utf8_lossy(&text).into_owned()
     }
 
     pub(crate) fn normal_form(&self) -> String {
-        self.normal_form.clone()
+        self.with_root(graph::canonical)
     }
 
     pub(crate) fn incompatibilities(&self, writer: &Self) -> Vec<String> {

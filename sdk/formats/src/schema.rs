@@ -36,7 +36,8 @@ impl Schema {
     pub fn check_new(&self) -> Result<(), SchemaError> {
         match &self.0 {
             Parsed::Avro(schema) => schema.check_new(),
-            Parsed::Protobuf(_) | Parsed::Json(_) => Ok(()),
+            Parsed::Protobuf(_) => Ok(()),
+            Parsed::Json(schema) => schema.check_new(),
         }
     }
 

@@ -36,6 +36,25 @@ pub(super) fn of(schema: Json, default: Draft) -> Draft {
     }
 }
 
+/// Refuses another draft of json-schema.org, or a misspelt one. Read as draft 7, some of its keywords would not count.
+pub(super) fn check_name(schema: Json) -> Result<(), String> {
+    let Json::Object(members) = schema else { return Ok(()) };
+    match members.get("$schema") {
+        Some(Json::String(url))
+            if url.contains("json-schema.org/draft")
+                && !url.contains("draft-07")
+                && Draft::from_url(url).is_none() =>
+        {
+            Err(format!(
+                "$schema {:?} is not supported: write http://json-schema.org/draft-07/schema# (or 04, 06), or \
+                 https://json-schema.org/draft/2020-12/schema (or 2019-09)",
+                shortened(url)
+            ))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Returns a compiler that loads neither files nor URLs.
 pub(super) fn compiler() -> Compiler {
     let mut compiler = Compiler::new();
@@ -55,6 +74,10 @@ impl Checker {
     /// Checks a schema without its subschemas: boon needs much stack for each level. An error begins with the
     /// keyword's path.
     pub(super) fn check(&mut self, schema: Json, draft: Draft) -> Result<(), String> {
+        // A plugin gets its schemas from a registry, which has checked them.
+        if cfg!(target_family = "wasm") {
+            return Ok(());
+        }
         let url = match draft {
             Draft::V4 => "http://json-schema.org/draft-04/schema",
             Draft::V6 => "http://json-schema.org/draft-06/schema",

@@ -41,7 +41,7 @@ impl Matcher {
         4 + text.len().saturating_mul(1 + per_byte) / 8
     }
 
-    /// Returns `None` for a pattern that can't be evaluated, such as one with look-ahead.
+    /// Returns `None` for a pattern that can't be evaluated, such as one with look-behind.
     pub(super) fn matches(&self, text: &str) -> Option<bool> {
         let (schemas, index) = self.compiled().as_ref()?;
         Some(if self.is_format {
@@ -60,11 +60,53 @@ impl Matcher {
                 let escape =
                     |text: String, class: &str| text.replace(&format!("{class}-"), &format!("{class}\\-"));
                 let repaired = || ["\\w", "\\d", "\\s"].into_iter().fold(self.text.clone(), escape);
-                let pattern = |text: String| compile(json!({"patternProperties": {text: false}}));
+                let pattern =
+                    |text: String| compile(refusing_look_aheads(&text).unwrap_or_else(|| refusing(&text)));
                 pattern(self.text.clone()).or_else(|| pattern(repaired()))
             }
         })
     }
+}
+
+/// Returns a schema that refuses an object if the name of its member matches.
+fn refusing(pattern: &str) -> Value {
+    json!({"patternProperties": {pattern: false}})
+}
+
+/// Does the same for `^(?=A)(?!B)C`, which boon can't compile: a text matches it if it matches `^A` and `^C`, but not `^B`.
+fn refusing_look_aheads(pattern: &str) -> Option<Value> {
+    const LOOK_AHEADS_MAX: usize = 16;
+    let at_start = |part: &str| refusing(&format!("^(?:{part})"));
+    let (mut rest, mut branches) = (pattern.strip_prefix('^')?, Vec::new());
+    while let Some(inner) = rest.strip_prefix("(?=").or_else(|| rest.strip_prefix("(?!")) {
+        let end = find_outside_groups(inner, ')').filter(|_| branches.len() < LOOK_AHEADS_MAX)?;
+        let branch = at_start(&inner[..end]);
+        branches.push(if rest.starts_with("(?!") { json!({"not": branch}) } else { branch });
+        rest = &inner[end + 1..];
+    }
+    // In `^(?=A)B|C`, the look-ahead does not hold for `C`.
+    if branches.is_empty() || find_outside_groups(rest, '|').is_some() {
+        return None;
+    }
+    branches.push(at_start(rest));
+    Some(json!({"anyOf": branches}))
+}
+
+/// Finds a character that is not escaped, and lies in no group or class.
+fn find_outside_groups(pattern: &str, wanted: char) -> Option<usize> {
+    let (mut letters, mut depth, mut is_in_class) = (pattern.char_indices(), 0, false);
+    while let Some((at, letter)) = letters.next() {
+        match letter {
+            '\\' => _ = letters.next(),
+            _ if is_in_class => is_in_class = letter != ']',
+            _ if letter == wanted && depth == 0 => return Some(at),
+            '[' => is_in_class = true,
+            '(' => depth += 1,
+            ')' => depth -= 1,
+            _ => {}
+        }
+    }
+    None
 }
 
 fn compile(schema: Value) -> Option<(Schemas, SchemaIndex)> {

@@ -69,7 +69,11 @@ fn validation_names_the_field() {
             "{'next':{'next':1}}",
             "field next.next: ",
         ),
-        ("{'pattern':'^(?!a)'}", "1", "'b'", "the pattern ^(?!a) can't be evaluated"),
+        ("{'pattern':'^(?!^[-+.]*$)[+-]?[0-9.]*$'}", "'-1.5'", "'-.'", "the string does not match"),
+        ("{'pattern':'^(?=.*(1|[)]))(?!a|b).{3}$'}", "'c)c'", "'ccc'", "the string does not match"),
+        ("{'pattern':'^(?=.*1)(?!a|b).{3}$'}", "'cb1'", "'bb1'", "the string does not match"),
+        ("{'pattern':'^(?=.*1).{3}$'}", "'cc1'", "'ccc1'", "the string does not match"),
+        ("{'pattern':'^(?!a)b|c'}", "1", "'ac'", "the pattern ^(?!a)b|c can't be evaluated"),
         (&closed, "{'a':1}", "{'a':1,'b':2}", "field b: "),
         (draft_4, "1.1", "1", "expected more than 1"),
     ] {
@@ -120,6 +124,18 @@ fn bad_schemas_are_refused_with_a_reason() {
     ] {
         let error = parse_with(text, &[]).err().expect(text);
         assert!(error.contains(reason), "{text}: {error}");
+    }
+}
+
+#[test]
+fn a_new_schema_names_a_known_draft() {
+    for (url, is_known) in [
+        ("https://json-schema.org/draft-07/schema", true),
+        ("https://example.com/own", true),
+        ("http://json-schema.org/draft-03/schema#", false),
+        ("http://json-schema.org/draft-2020-12/schema", false),
+    ] {
+        assert_eq!(parse(&format!("{{'$schema':'{url}'}}")).check_new().is_ok(), is_known, "{url}");
     }
 }
 
