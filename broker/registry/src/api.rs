@@ -14,7 +14,7 @@ use self::rights::{Guard, Rights};
 use self::target::{Query, version_number};
 use crate::change::{Change, delete, find_version, register, settings};
 use crate::error::RegistryError;
-use crate::json::{Compatibility, ErrorBody, Guid, Mode, NewSchema};
+use crate::json::{Compatibility, ErrorBody, Guid, Mode, NewSchema, Tags};
 use crate::record::to_json;
 use crate::state::State;
 
@@ -108,6 +108,10 @@ impl Route {
             ("POST", []) => Ok(Change::none(Answer::json(json!({})))),
             ("POST", ["subjects", subject, "versions"]) => {
                 let new = self.new_schema(guard, Operation::Write, subject)?;
+                if self.json::<Tags>()?.has_changes() {
+                    let (feature, remedy) = ("a change of tags".to_owned(), "write the tags into the schema");
+                    return Err(RegistryError::Unsupported { feature, remedy });
+                }
                 let change = register::register(state, subject, &new, self.query.flag("normalize"))?;
                 let answer = Answer::json(reads::body(state, &change.answer, &self.query)?);
                 Ok(change.map(|_| answer))
@@ -152,7 +156,7 @@ impl Route {
             }
         };
         let candidate = register::candidate(state, subject, &new, self.query.flag("normalize"))?;
-        candidate.check_new()?;
+        candidate.check_new(state)?;
         let messages = candidate.conflicts(state, state.level(subject), versions.into_iter());
         let is_compatible = messages.is_empty();
         let messages = self.query.flag("verbose").then_some(messages);

@@ -3,6 +3,7 @@
 pub(crate) mod delete;
 pub(crate) mod register;
 pub(crate) mod settings;
+mod unsupported;
 
 use crate::error::RegistryError;
 use crate::json::Mode;
@@ -47,7 +48,7 @@ fn check_subject(subject: &str) -> Result<(), RegistryError> {
         "" | "*" | "__GLOBAL" | "__EMPTY" => "this name is reserved",
         _ if subject.len() > SUBJECT_BYTES_MAX => "it has more than 1024 bytes",
         _ if subject.contains(char::is_control) => "it has a control character",
-        _ if subject.starts_with(":.") => "it names a context, and this registry has only the default one",
+        _ if subject.starts_with(":.") => return Err(RegistryError::Context),
         _ => return Ok(()),
     }))
 }

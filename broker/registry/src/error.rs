@@ -8,7 +8,7 @@ pub enum RegistryError {
     BadRequest(String),
     #[error("{client} needs {lacking}: an administrator grants it with `millstream acl add`")]
     Denied { client: String, lacking: String },
-    #[error("the schema registry has no such path")]
+    #[error("the schema registry has no such path; associations, exporters, tags and keys are not supported")]
     NoRoute,
     #[error("this path does not take this method")]
     Method,
@@ -51,6 +51,10 @@ pub enum RegistryError {
     Referenced(String, i32),
     #[error("the subject is invalid: {0}")]
     InvalidSubject(&'static str),
+    #[error("contexts are not supported: leave out the context, and put a prefix in the names of subjects")]
+    Context,
+    #[error("{feature} is not supported: {remedy}")]
+    Unsupported { feature: String, remedy: &'static str },
     #[error("{0}")]
     TooLarge(String),
     #[error("can't use the topic _schemas: {0}")]
@@ -81,9 +85,9 @@ impl RegistryError {
             Self::InvalidVersion(_) => 42202,
             Self::InvalidLevel(_) => 42203,
             Self::InvalidMode(_) => 42204,
-            Self::NotPermitted(_) => 42205,
+            Self::NotPermitted(_) | Self::Unsupported { .. } => 42205,
             Self::Referenced(..) => 42206,
-            Self::InvalidSubject(_) => 42208,
+            Self::InvalidSubject(_) | Self::Context => 42208,
             Self::TooLarge(_) => 42209,
             Self::Store(_) => 50001,
             Self::Timeout(_) => 50002,

@@ -155,6 +155,20 @@ impl From<Schema> for NewSchema {
     }
 }
 
+/// The tags that a request wants the registry to write into its schema, or to remove from it.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Tags {
+    schema_tags_to_add: Option<Vec<Value>>,
+    schema_tags_to_remove: Option<Vec<Value>>,
+}
+
+impl Tags {
+    pub(crate) fn has_changes(&self) -> bool {
+        self.schema_tags_to_add.iter().chain(&self.schema_tags_to_remove).any(|tags| !tags.is_empty())
+    }
+}
+
 /// A version of a subject, in answers and in `_schemas`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionBody {

@@ -1,10 +1,12 @@
 //! Parses schemas with their references, and compares them. Two spellings of one schema are equal.
 
+use std::collections::{BTreeMap, VecDeque};
+
 use md5::{Digest as _, Md5};
 use millstream_formats::{Format, Schema as Parsed};
 
 use crate::error::RegistryError;
-use crate::json::{Level, Schema, SchemaType};
+use crate::json::{Level, Reference, Schema, SchemaType};
 use crate::state::{REFERENCED_MAX, State, Stored, Version, too_many_references};
 
 impl From<SchemaType> for Format {
@@ -35,6 +37,30 @@ impl State {
     }
 }
 
+/// Refuses two unrelated schemas under one name, such as `common.json`. A `$ref` would get the wrong one, which still
+/// parses. Two versions of one subject may share a name.
+fn check_reference_names(state: &State, schema: &Schema) -> Result<(), RegistryError> {
+    let (mut by_name, mut queue) =
+        (BTreeMap::<&str, &Version>::new(), VecDeque::from_iter(&schema.references));
+    while let Some(Reference { name, subject, version }) = queue.pop_front() {
+        let Some(found) = state.any_version(subject, *version) else { continue };
+        match by_name.get(name.as_str()) {
+            Some(first) if first.subject != found.subject && first.stored.id != found.stored.id => {
+                return Err(RegistryError::InvalidSchema(format!(
+                    "reference {name:?} names the subjects {:?} and {subject:?}: rename one of the two",
+                    first.subject
+                )));
+            }
+            Some(_) => {}
+            None => {
+                by_name.insert(name, found);
+                queue.extend(&found.stored.schema.references);
+            }
+        }
+    }
+    Ok(())
+}
+
 /// The schema of a request.
 pub(crate) struct Candidate {
     /// The schema as it would be stored.
@@ -61,8 +87,12 @@ impl Candidate {
     }
 
     /// Refuses the mistakes that only an imported schema may have.
-    pub(crate) fn check_new(&self) -> Result<(), RegistryError> {
-        self.parsed.check_new().map_err(|error| RegistryError::InvalidSchema(error.to_string()))
+    pub(crate) fn check_new(&self, state: &State) -> Result<(), RegistryError> {
+        self.parsed.check_new().map_err(|error| RegistryError::InvalidSchema(error.to_string()))?;
+        match self.schema.schema_type {
+            SchemaType::Json => check_reference_names(state, &self.schema),
+            SchemaType::Avro | SchemaType::Protobuf => Ok(()),
+        }
     }
 
     /// Returns true if the stored schema is this one. A request need not repeat its metadata and rules.

@@ -62,14 +62,21 @@ pub(super) fn answer(guard: Guard<'_>, path: &[&str], query: &Query) -> Answered
 /// Returns a version in the format that the query names.
 pub(super) fn body(state: &State, version: &Version, query: &Query) -> Result<VersionBody, RegistryError> {
     let mut body = version.body();
-    if body.schema.schema_type == SchemaType::Protobuf && query.get("format") == Some("serialized") {
-        body.schema.text = state.parse(&body.schema)?.serialized().unwrap_or_default();
+    match (body.schema.schema_type, query.get("format")) {
+        (SchemaType::Protobuf, Some("serialized")) => {
+            body.schema.text = state.parse(&body.schema)?.serialized().unwrap_or_default();
+        }
+        (SchemaType::Avro, Some("resolved")) if !body.schema.references.is_empty() => {
+            let (feature, remedy) = ("format=resolved".to_owned(), "leave it out, and get each reference");
+            return Err(RegistryError::Unsupported { feature, remedy });
+        }
+        _ => {}
     }
     Ok(body)
 }
 
 fn is_selected(query: &Query, is_deleted: bool) -> bool {
-    if query.flag("deletedOnly") { is_deleted } else { !is_deleted || query.flag("deleted") }
+    if query.is_deleted_only() { is_deleted } else { !is_deleted || query.flag("deleted") }
 }
 
 fn subjects<'a>(guard: Guard<'a>, operation: Operation, query: &'a Query) -> impl Iterator<Item = &'a str> {
@@ -78,6 +85,10 @@ fn subjects<'a>(guard: Guard<'a>, operation: Operation, query: &'a Query) -> imp
 }
 
 fn schemas(guard: Guard<'_>, query: &Query) -> Answered {
+    if query.get("ruleType").is_some() {
+        let (feature, remedy) = ("ruleType".to_owned(), "leave it out, and look at each schema's ruleSet");
+        return Err(RegistryError::Unsupported { feature, remedy });
+    }
     let (with_deleted, is_latest_only) = (query.flag("deleted"), query.flag("latestOnly"));
     let versions = query.page(subjects(guard, Operation::Read, query).flat_map(|subject| {
         let versions = || guard.state.versions(subject, with_deleted);

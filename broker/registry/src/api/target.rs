@@ -21,6 +21,11 @@ impl Query {
         self.get(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
+    /// Python's client writes this flag with an underscore.
+    pub(super) fn is_deleted_only(&self) -> bool {
+        self.flag("deletedOnly") || self.flag("deleted_only")
+    }
+
     /// Returns the beginning of the subjects that a list selects. `:*:` stands for all contexts.
     pub(super) fn subject_prefix(&self) -> &str {
         let prefix = self.get("subjectPrefix").unwrap_or_default();
@@ -56,7 +61,14 @@ pub(super) fn parse(target: &str) -> Result<(Vec<String>, Query), RegistryError>
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         pairs.push((decoded(name)?, decoded(value)?));
     }
-    Ok((segments, Query(pairs)))
+    let query = Query(pairs);
+    // Another context has ids of its own, so an answer from the default one would have the wrong schema.
+    let has_context = |name: &str| name.starts_with(":.") && !name.starts_with(DEFAULT_CONTEXT);
+    let is_below_context = segments.len() > 2 && segments[0] == "contexts";
+    if is_below_context || segments.iter().map(String::as_str).chain(query.all("subject")).any(has_context) {
+        return Err(RegistryError::Context);
+    }
+    Ok((segments, query))
 }
 
 /// Returns None for the latest version.

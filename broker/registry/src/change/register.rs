@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use serde_json::Value;
 
-use super::{Change, check_subject, check_writable, find_version};
+use super::{Change, check_subject, check_writable, find_version, unsupported};
 use crate::error::RegistryError;
 use crate::json::{Guid, Level, Mode, NewSchema, Schema};
 use crate::parsed::Candidate;
@@ -66,7 +66,8 @@ pub(crate) fn check(
         return Ok(Verdict::Exists(found.clone()));
     }
     check_writable(state, Some(subject))?;
-    candidate.check_new()?;
+    candidate.check_new(state)?;
+    unsupported::check_version(state, subject, &candidate.schema)?;
     let level = level.unwrap_or_else(|| state.level(subject));
     let messages = candidate.conflicts(state, level, state.versions(subject, false).rev());
     Ok(if messages.is_empty() { Verdict::Compatible } else { Verdict::Incompatible(messages) })
@@ -131,7 +132,8 @@ pub(crate) fn register(
 }
 
 fn check_new_version(state: &State, subject: &str, candidate: &Candidate) -> Result<(), RegistryError> {
-    candidate.check_new()?;
+    candidate.check_new(state)?;
+    unsupported::check_version(state, subject, &candidate.schema)?;
     for to in &candidate.schema.references {
         if state.version(&to.subject, to.version).is_none() {
             return Err(missing(&to.name, &to.subject, to.version));

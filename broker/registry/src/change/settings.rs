@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Change, check_subject, check_writable};
+use super::{Change, check_subject, check_writable, unsupported};
 use crate::error::RegistryError;
 use crate::json::{Level, Mode};
 use crate::record::{Key, to_json};
@@ -34,6 +34,7 @@ pub(crate) fn set_config(
     subject.map_or(Ok(()), check_subject)?;
     request.retain(|_, value| !value.is_null());
     let level = [LEVEL_FIELD, LEVEL_IN_REQUEST].into_iter().filter_map(|name| request.remove(name)).last();
+    unsupported::check_settings(&request)?;
     let mut config = state.own_config(subject).cloned().unwrap_or_default();
     config.extend(request.clone());
     match level {

@@ -63,6 +63,7 @@ async fn an_id_stands_for_all_spellings_of_a_schema_in_all_subjects() {
         POST /subjects/c {"schema":"\"int\""} -> !40403
         DELETE /subjects/c -> [1]
         GET /subjects?deletedOnly=true -> ["c"]
+        GET /subjects?deleted_only=True -> ["c"]
         GET /subjects/c/versions?deleted=true -> [1]
         POST /subjects/c {"schema":"\"string\""} -> !40401
     "#;
@@ -176,4 +177,52 @@ async fn a_new_version_inherits_metadata_and_rules() {
     client.register("s", record(&["a?"])).await.unwrap();
     let found = client.send("GET /subjects/s/metadata?key=owner&value=shop", Value::Null).await.unwrap();
     assert_eq!((&found["version"], &found["ruleSet"]), (&json!(2), &first["ruleSet"]));
+}
+
+#[tokio::test]
+async fn a_feature_that_would_have_no_effect_is_refused() {
+    let client = Client::new();
+    client.register("r", record(&[])).await.unwrap();
+    client.register("list", list_of("r", 1)).await.unwrap();
+    let script = r#"
+        GET /schemas/ids/1?subject=:.other:r -> !42208
+        GET /schemas/ids/1/subjects?subject=:.:r -> ["r"]
+        GET /contexts/.other/subjects -> !42208
+        POST /compatibility/subjects/:.other:r/versions {"schema":"\"int\""} -> !42208
+        GET /schemas/ids/2?format=resolved -> !42205
+        GET /schemas?ruleType=CEL -> !42205
+        PUT /config {"compatibility":"NONE","compatibilityPolicy":"LENIENT"} -> !42205
+        PUT /config {"compatibilityGroup":"major"} -> !42205
+        PUT /config/s {"alias":"r"} -> !42205
+        PUT /config {"overrideMetadata":{"tags":{"mail":["PII"]}}} -> !42205
+        PUT /config {"compatible":"NONE"} -> !42205
+        PUT /config {"normalize":"yes"} -> !400
+        GET /config -> {"compatibilityLevel":"BACKWARD"}
+        PUT /config {"validateFields":false} -> {"validateFields":false}
+        POST /subjects/s/versions {"schema":"\"int\"","schemaTagsToAdd":[{}]} -> !42205
+        POST /subjects/s/versions {"schema":"\"int\"","ruleSet":{"domainRules":[{"kind":"TRANSFORM"}]}} -> !42205
+    "#;
+    client.check(script).await;
+    let rules =
+        json!({ "domainRules": [{ "kind": "CONDITION" }, { "kind": "TRANSFORM", "disabled": true }] });
+    let harmless = json!({ "schema": "\"int\"", "schemaTagsToAdd": [], "ruleSet": rules });
+    assert_eq!(client.register("s", harmless).await, Ok((3, 1)));
+}
+
+#[tokio::test]
+async fn a_name_of_a_reference_stands_for_one_subject() {
+    let client = Client::new();
+    let of = |text: Value, references: &[(&str, &str)]| {
+        let to = |(name, subject): &(&str, &str)| json!({ "name": name, "subject": subject, "version": 1 });
+        let references: Vec<_> = references.iter().map(to).collect();
+        json!({ "schemaType": "JSON", "schema": text.to_string(), "references": references })
+    };
+    client.register("text", of(json!({ "type": "string" }), &[])).await.unwrap();
+    client.register("flag", of(json!({ "type": "boolean" }), &[])).await.unwrap();
+    client.register("list", of(json!({ "items": { "$ref": "item" } }), &[("item", "text")])).await.unwrap();
+    let both = |item| {
+        of(json!({ "anyOf": [{ "$ref": "list" }, { "$ref": "item" }] }), &[("list", "list"), ("item", item)])
+    };
+    assert_eq!(client.register("s", both("flag")).await, Err(42201));
+    assert_eq!(client.register("s", both("text")).await, Ok((4, 1)));
 }
