@@ -56,14 +56,16 @@ const TABLE: &[(&str, &str, &str)] = &[
     (
         "plugins/*",
         "plugins/http-endpoint plugins/line-records plugins/record-gate plugins/record-identity \
-         plugins/record-schemas plugins/path-template plugins/postgres-client sdk/rust sdk/csv sdk/formats",
+         plugins/record-schemas plugins/path-template plugins/postgres-client plugins/server-login \
+         sdk/rust sdk/csv sdk/formats",
         "",
     ),
     ("plugins/record-gate", "plugins/record-identity sdk/rust", ""),
     ("plugins/record-identity", "sdk/rust", ""),
     ("plugins/record-schemas", "sdk/rust sdk/formats", ""),
     ("plugins/path-template", "sdk/rust", ""),
-    ("plugins/postgres-client", "sdk/rust", ""),
+    ("plugins/postgres-client", "plugins/server-login sdk/rust", ""),
+    ("plugins/server-login", "sdk/rust", ""),
     ("plugins/http-endpoint", "sdk/rust", ""),
     ("plugins/line-records", "sdk/rust sdk/csv", ""),
     ("tests/guests/*", "sdk/rust", ""),

@@ -24,6 +24,7 @@ const SHARED_SOURCES: &[&str] = &[
     "plugins/line-records",
     "plugins/path-template",
     "plugins/postgres-client",
+    "plugins/server-login",
     "sdk/csv",
     "sdk/formats",
     "sdk/record/Cargo.toml",

@@ -1,12 +1,11 @@
 //! The configuration, for both roles.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use millstream_sdk::ConfigSchema;
 use millstream_sdk::run::connector;
 use serde::Deserialize;
-use serde_json::Value;
+use server_login::{Password, default_timeout_ms};
 
 #[derive(Debug, Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
@@ -39,10 +38,8 @@ pub(crate) struct Settings {
     #[serde(default)]
     pub(crate) user: Option<String>,
     /// {secret: NAME}: the granted secret with the user's password.
-    // Any value is read: an error of serde would show a password that was written in place of the secret's name.
     #[serde(default)]
-    #[schema(Option<Secret>)]
-    password: Option<Value>,
+    pub(crate) password: Option<Password>,
     /// Encrypts the connection and checks the broker's certificate; true by default, except for localhost and port 1883.
     #[serde(default)]
     tls: Option<bool>,
@@ -54,21 +51,9 @@ pub(crate) struct Settings {
     timeout_ms: u64,
 }
 
-#[derive(Debug, Deserialize, ConfigSchema)]
-#[serde(deny_unknown_fields)]
-struct Secret {
-    /// The name of a granted secret.
-    secret: String,
-}
-
-fn default_timeout_ms() -> u64 {
-    30_000
-}
-
 impl Settings {
     pub(crate) fn uses_tls(&self) -> bool {
-        let is_local = self.host == "localhost" || self.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-        self.tls.unwrap_or(!is_local && self.port != Some(1883))
+        self.tls.unwrap_or_else(|| server_login::needs_tls(&self.host) && self.port != Some(1883))
     }
 
     pub(crate) fn port(&self) -> u16 {
@@ -76,16 +61,11 @@ impl Settings {
     }
 
     pub(crate) fn address(&self) -> String {
-        format!("{}:{}", self.host, self.port())
+        server_login::address(&self.host, self.port())
     }
 
     pub(crate) fn timeout(&self) -> Duration {
         Duration::from_millis(self.timeout_ms.max(1))
-    }
-
-    /// Returns the name of the password's secret.
-    pub(crate) fn secret(&self) -> Option<String> {
-        Secret::deserialize(self.password.as_ref()?).ok().map(|password| password.secret)
     }
 }
 
@@ -100,10 +80,8 @@ impl<'de> Deserialize<'de> for Config {
 impl Config {
     fn validate(&self) -> Result<(), String> {
         let Self { connection, subscribe, client_id, publish, retain } = self;
-        if connection.password.is_some() && connection.secret().is_none() {
-            return Err(
-                "`password` must be {secret: NAME}: put the password into a secret, and grant it".into()
-            );
+        if connection.legacy && connection.password.is_some() && connection.user.is_none() {
+            return Err("MQTT 3.1.1 has no password without a user: add `user`".into());
         }
         if connector::is_sink() {
             let Some(topic) = publish.as_ref().filter(|_| subscribe.is_empty() && client_id.is_none()) else {

@@ -162,10 +162,10 @@ fn connect_packet(settings: &Settings, lifetime: Lifetime<'_>) -> Result<Vec<u8>
         flags |= 0x80;
         payload.extend(sized(user.as_bytes()));
     }
-    if let Some(name) = settings.secret() {
-        let password = millstream_sdk::run::secret(&name)?;
+    if let Some(password) = &settings.password {
+        let password = password.reveal()?;
         if password.len() > usize::from(u16::MAX) {
-            return Err(Error::stop(format_args!("the secret {name} has more than 65,535 bytes")));
+            return Err(Error::stop("the password has more than 65,535 bytes"));
         }
         flags |= 0x40;
         payload.extend(sized(&password));

@@ -95,11 +95,7 @@ fn password(settings: &Settings) -> Result<Vec<u8>> {
             "the server asks for a password: add `password: {secret: NAME}`",
         ));
     };
-    let secret = millstream_sdk::run::secret(&password.0.secret)?;
-    // Editors put these around the text of a file.
-    let text = secret.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&secret);
-    let text = text.strip_suffix(b"\n").unwrap_or(text);
-    Ok(text.strip_suffix(b"\r").unwrap_or(text).to_vec())
+    Ok(password.reveal()?)
 }
 
 fn unsupported() -> Failure {
