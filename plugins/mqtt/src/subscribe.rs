@@ -10,6 +10,8 @@ use crate::config::Config;
 use crate::packet::{self, FAILURE, PUBACK, Packet, SUBSCRIBE, UNSUBSCRIBE, sized};
 use crate::session::{Lifetime, Session};
 
+const SESSION_LOST: &str = "subscribed, but the broker had lost the session: messages may be missing";
+
 /// The session that the broker should have.
 #[derive(Default, Deserialize, Serialize)]
 struct Position {
@@ -27,7 +29,8 @@ pub(crate) fn run(source: &mut Source, config: &Config) -> Result<()> {
     let saved: Position =
         source.load_position()?.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
     let mut session = Session::open(config, Lifetime::Lasting(&client_id))?;
-    let is_lost = saved.client_id == client_id && !session.was_kept;
+    // With another client id, the messages that were queued for the former one are missing, too.
+    let is_lost = !saved.client_id.is_empty() && !session.was_kept;
     if is_lost {
         log::warn("the MQTT broker has lost the session: messages of the time without it are missing");
     }
@@ -63,8 +66,7 @@ pub(crate) fn run(source: &mut Source, config: &Config) -> Result<()> {
                 Packet::SubAck { codes } => {
                     check_granted(&config.subscribe, &codes)?;
                     source.save_position(serde_json::to_vec(&position)?)?;
-                    status =
-                        if sessions_lost == 0 { "subscribed" } else { "subscribed; messages may be missing" };
+                    status = if sessions_lost == 0 { "subscribed" } else { SESSION_LOST };
                 }
                 _ => {}
             }
@@ -74,7 +76,7 @@ pub(crate) fn run(source: &mut Source, config: &Config) -> Result<()> {
             session.output.extend(acknowledgements);
             session.flush()?;
         }
-        let lost = [Figure::count("sessions lost by the broker", sessions_lost)];
+        let lost = [Figure::count("sessions lost", sessions_lost)];
         connector::set_status(status, &lost[..usize::from(sessions_lost > 0)]);
     }
 }
