@@ -17,6 +17,7 @@
 
 mod check;
 mod finding;
+mod held_letters;
 mod input_queue;
 mod instance;
 mod outgoing;

@@ -6,9 +6,10 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use millstream_record::{BatchError, RecordBatch};
 
+use super::held_letters::HeldLetters;
 use crate::batch::{InputBatch, InputError, Position};
 use crate::plugin::message_bytes;
-use crate::stage::{FetchedPartition, SeekTo, TopicPartition, consumer_lag};
+use crate::stage::{FetchedPartition, Letter, SeekTo, TopicPartition, consumer_lag};
 
 /// Bytes that one poll delivers. The first record may exceed it.
 const POLL_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -38,6 +39,8 @@ struct AssignedPartition {
     last_stable_offset: i64,
     /// None until it is known, and if the plugin has no progress keys.
     progress: Option<ProgressKey>,
+    /// They are dropped when their records are to be read again, by this member or another one.
+    letters: HeldLetters,
 }
 
 /// The name under which a sink stores the offset of a partition in another system.
@@ -261,6 +264,7 @@ impl InputQueue {
         for (partition, offset) in offsets {
             if let Some(reader) = self.partitions.get_mut(partition) {
                 reader.committed = Some(*offset);
+                reader.letters.committed(*offset);
                 reader.is_uncommitted &= reader.next != Some(*offset);
             }
         }
@@ -312,6 +316,27 @@ impl InputQueue {
         }
     }
 
+    /// Keeps a dead letter until its record is committed.
+    pub(super) fn hold_letter(&mut self, partition: &TopicPartition, offset: i64, letter: Letter) {
+        if let Some(reader) = self.partitions.get_mut(partition) {
+            reader.letters.insert(offset, letter);
+        }
+    }
+
+    /// Returns the held dead letters that a commit of these offsets covers.
+    pub(super) fn letters_below(&self, offsets: &[(TopicPartition, i64)]) -> impl Iterator<Item = &Letter> {
+        let owned = offsets.iter().filter_map(|(of, next)| Some((self.partitions.get(of)?, *next)));
+        owned.flat_map(|(reader, next)| reader.letters.below(next))
+    }
+
+    pub(super) fn take_letters(&mut self) -> Vec<Letter> {
+        self.partitions.values_mut().flat_map(|reader| reader.letters.take()).collect()
+    }
+
+    pub(super) fn letter_bytes(&self) -> usize {
+        self.partitions.values().map(|reader| reader.letters.bytes()).sum()
+    }
+
     pub(super) fn owns(&self, partition: &TopicPartition) -> bool {
         self.partitions.contains_key(partition)
     }
@@ -340,6 +365,7 @@ impl InputQueue {
         if let Some(reader) = self.partitions.get_mut(partition) {
             (reader.next, reader.is_uncommitted) = (next, false);
             (reader.is_paused, reader.sought) = (false, None);
+            reader.letters = HeldLetters::default();
         }
     }
 

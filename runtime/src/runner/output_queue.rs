@@ -140,20 +140,8 @@ impl OutputQueue {
         }
     }
 
-    /// Queues a dead letter. The topics must be known. The error is the reason why the dead letter topic refuses the
-    /// dead letter.
-    pub(super) fn put_letter(
-        &mut self,
-        original: &Original<'_>,
-        cause: &Cause<'_>,
-        now_ms: i64,
-    ) -> Result<(), String> {
-        let letter = self.letter(original, cause, now_ms)?;
-        self.put(letter);
-        Ok(())
-    }
-
-    /// Returns a dead letter that fits its topic, without queueing it.
+    /// Returns a dead letter that fits its topic, without queueing it. The topics must be known. The error is the
+    /// reason why the dead letter topic refuses the dead letter.
     pub(crate) fn letter(
         &self,
         original: &Original<'_>,
@@ -166,6 +154,21 @@ impl OutputQueue {
 
     pub(crate) fn put(&mut self, letter: Letter) {
         letter.put(&mut self.assembler);
+    }
+
+    /// Returns dead letters as batches, and their number, without queueing them.
+    pub(super) fn batches_of<'a>(
+        &self,
+        letters: impl Iterator<Item = &'a Letter>,
+    ) -> (Vec<OutputBatch>, u64) {
+        let mut letters = letters.peekable();
+        if letters.peek().is_none() {
+            return (Vec::new(), 0);
+        }
+        let mut assembler = Assembler::new(&self.topics, self.compression);
+        letters.for_each(|letter| letter.put(&mut assembler));
+        let records = assembler.records;
+        (assembler.take(), records)
     }
 
     /// Returns the batches to write, and the number of their records. They stay queued until `written` is called.

@@ -288,7 +288,10 @@ impl Session {
             let partitions: Vec<&TopicPartition> = offsets.iter().map(|(partition, _)| partition).collect();
             self.find_progress_keys(partitions).await?;
         }
-        let (outputs, records) = self.output.batches();
+        let (mut outputs, queued) = self.output.batches();
+        let (letters, held) = self.output.batches_of(self.input.letters_below(&offsets));
+        outputs.extend(letters);
+        let records = queued + held;
         let bytes: usize = outputs.iter().map(|batch| batch.bytes.len()).sum();
         let committed = offsets.iter().map(|(partition, next)| self.offset_to_commit(partition, *next));
         let commit = Commit { outputs, position, offsets: committed.collect() };

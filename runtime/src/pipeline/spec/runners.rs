@@ -107,11 +107,12 @@ pub(super) fn runner(
     })
 }
 
-/// Lets a sink with `builtin:postgres` commit in transactions if it has dead letters. It rejects records just before the
-/// commit that covers them, so a crash then repeats no dead letter.
+/// Lets a sink with `builtin:postgres` or `builtin:s3` commit in transactions if it has dead letters. Each is then written
+/// in the commit of its record, so a crash repeats none.
 pub(super) fn commit_dead_letters_once(plugins: &[PluginSpec], stages: &mut [StageDefinition]) {
     for sink in stages.iter_mut().filter(|stage| stage.runner == Some(RunnerKind::Sink)) {
-        let is_exact = sink.plugins.iter().any(|used| builtin_of(used, plugins).0 == "postgres");
+        let is_exact =
+            sink.plugins.iter().any(|used| matches!(builtin_of(used, plugins).0, "postgres" | "s3"));
         if is_exact && matches!(sink.on_error, OnErrorSpec::DeadLetter { .. }) {
             sink.delivery = Delivery::ExactlyOnce;
         }

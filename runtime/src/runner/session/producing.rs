@@ -36,6 +36,10 @@ impl Session {
 
     /// Describes the output topics if that is due.
     pub(super) async fn describe_topics(&mut self) -> Result<()> {
+        // Held dead letters were made to fit the topics as they are described.
+        if self.input.letter_bytes() > 0 {
+            return Ok(());
+        }
         let now = self.shared.clock().monotonic();
         let Some(unknown) = self.output.unknown(now).filter(|names| !names.is_empty()) else {
             return Ok(());

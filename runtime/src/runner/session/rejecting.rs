@@ -7,10 +7,13 @@ use crate::batch::InputBatch;
 use crate::outputs::cut;
 use crate::runner::input_queue::{Undeliverable, Unreadable};
 use crate::runner::poison::{NotKept, Suspicion, first_offset, last_offset, partition_of};
-use crate::stage::{Cause, OnError, Original, Rejection, StageFailure, StageSpec, TopicPartition};
+use crate::stage::{Cause, Delivery, OnError, Original, Rejection, StageFailure, StageSpec, TopicPartition};
 
 /// How many times in a row records may be rejected for crashes, without a commit by the plugin in between.
 const REJECTIONS_MAX: u32 = 20;
+/// The most memory for dead letters that wait for the commit of their records. More are written before it, and a crash
+/// repeats them.
+const HELD_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 impl Session {
     /// Rejects a record that the plugin has polled and not committed.
@@ -185,20 +188,29 @@ impl Session {
         Ok(())
     }
 
-    /// Queues a dead letter. It is written before an offset after its record is committed.
+    /// Queues a dead letter. It is written with the commit of its record at the latest, and only then if the sink
+    /// delivers exactly once.
     async fn put_letter(&mut self, original: &Original<'_>, reason: &str, by_plugin: bool) -> Result<()> {
         self.describe_topics().await?;
+        if self.input.letter_bytes() >= HELD_BYTES_MAX {
+            self.input.take_letters().into_iter().for_each(|letter| self.output.put(letter));
+        }
         if self.output.is_full() {
             self.write(None, Vec::new()).await?;
         }
+        let partition = TopicPartition { topic: original.topic.into(), partition: original.partition };
         let plugin = self.plugin.as_ref().filter(|_| by_plugin);
         let cause = Cause::of(&self.shared.spec, reason, plugin);
-        let put = self.output.put_letter(original, &cause, self.shared.clock().wall_ms());
-        put.map_err(|refused| {
-            let partition = TopicPartition { topic: original.topic.into(), partition: original.partition };
-            let failure = StageFailure::without_batch("dead_letter", &refused);
-            self.stop_at(partition, original.offset, failure)
-        })
+        let is_held = self.has_progress_keys && self.shared.spec.delivery == Delivery::ExactlyOnce;
+        match self.output.letter(original, &cause, self.shared.clock().wall_ms()) {
+            Ok(letter) if is_held => self.input.hold_letter(&partition, original.offset, letter),
+            Ok(letter) => self.output.put(letter),
+            Err(refused) => {
+                let failure = StageFailure::without_batch("dead_letter", &refused);
+                return Err(self.stop_at(partition, original.offset, failure));
+            }
+        }
+        Ok(())
     }
 
     /// Stops the runner at a record that needs an operator. Neither that record nor a later one is committed.

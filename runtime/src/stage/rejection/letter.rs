@@ -32,7 +32,12 @@ impl Letter {
         Ok(Self { topic: at, partition: original.partition.rem_euclid(topic.partitions), timestamp, body })
     }
 
-    pub(crate) fn put(self, assembler: &mut Assembler) {
+    /// Returns the memory that the dead letter takes.
+    pub(crate) fn bytes(&self) -> usize {
+        size_of::<Self>() + self.body.len()
+    }
+
+    pub(crate) fn put(&self, assembler: &mut Assembler) {
         assembler.append(self.topic, self.partition, self.timestamp, &self.body);
     }
 }
