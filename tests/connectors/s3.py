@@ -48,6 +48,7 @@ def test_declared_columns_keep_their_values(node: Node, store: Store) -> None:
         ("local-timestamp", '"2026-01-02T03:04:05.678901"', datetime(2026, 1, 2, 3, 4, 5, 678901)),
         ([["int32"]], "[[1,null],[],null,[2]]", [[1, None], [], None, [2]]),
         ({"a": [{"b": "string"}]}, '{"a":[{"b":"x"},{},null]}', {"a": [{"b": "x"}, {"b": None}, None]}),
+        ([{"*": ["int32"]}], '[{"k":[1,2],"":null},{},null]', [{"k": [1, 2], "": None}, {}, None]),
     ]
     columns = {"id": "int32", "at": "timestamp"} | {f"c{at}": kind for at, (kind, _, _) in enumerate(cases)}
     fields = ",".join(f'"c{at}":{text}' for at, (_, text, _) in enumerate(cases))
@@ -74,15 +75,14 @@ def test_inferred_columns_outlive_a_restart_and_values_stay_data_in_folders(node
         node.apply(piped.pipeline(**store.config(piped.name), **config))
         piped.catch_up()
         node.run("pipeline", "pause", piped.name)
-        piped.produce([(None, {"id": 0, "place": "x" * 5000, "new": [1]})])
+        piped.produce([(None, {"id": 0, "place": "€" * 5000, "new": [1]})])
         node.run("pipeline", "resume", piped.name)
         piped.catch_up()
         query = "SELECT id, place, tags, _other FROM read_parquet(FILES, hive_partitioning = false) ORDER BY id"
-        expected = [(0, "x" * 5000, None, '{"new":[1]}'), *((*row.values(), None) for row in rows)]
+        expected = [(0, "€" * 5000, None, '{"new":[1]}'), *((*row.values(), None) for row in rows)]
         equal(expected, select(store, piped.name, query))
-        equal(
-            [(row["id"],) for row in rows], select(store, piped.name, "SELECT id FROM FILES WHERE id > 0 ORDER BY id")
-        )
+        from_folders = select(store, piped.name, "SELECT place FROM FILES WHERE id > 0 ORDER BY id")
+        equal([(place,) for place in places], from_folders)
 
 
 def test_kills_between_two_objects_and_lost_answers_cause_no_duplicate(node: Node, store: Store) -> None:
@@ -99,6 +99,9 @@ def test_kills_between_two_objects_and_lost_answers_cause_no_duplicate(node: Nod
             killed.set()
         return None if chance.random() < 0.01 else answer
 
+    def value(n: int) -> object:
+        return {"id": n, "kind": n % 3, "at": n % 2 * 86_400_000} if n % 50 else f"bad {n}"
+
     with Piped(node, "s3", store.grants(), 3) as piped:
         piped.sink["parallelism"] = 2
         config = {"folder": "day={date}/{value.kind}", "time_field": "at", "compression": "gzip", "roll_ms": 300}
@@ -107,7 +110,7 @@ def test_kills_between_two_objects_and_lost_answers_cause_no_duplicate(node: Nod
         for _ in range(kills):
             node.run("pipeline", "pause", piped.name)
             part = itertools.islice(ids, count // kills)
-            piped.produce((str(n), {"id": n, "kind": n % 3, "at": n % 2 * 86_400_000}) for n in part)
+            piped.produce((str(n), value(n)) for n in part)
             puts_left = chance.randrange(2, 12)
             killed.clear()
             store.fault = fault
@@ -116,8 +119,9 @@ def test_kills_between_two_objects_and_lost_answers_cause_no_duplicate(node: Nod
             node.start()
         piped.catch_up()
         store.fault = None
-        expected = [(n, date(1970, 1, 1 + n % 2)) for n in range(count)]
+        expected = [(n, date(1970, 1, 1 + n % 2)) for n in range(count) if n % 50]
         equal(expected, select(store, piped.name, "SELECT id, day FROM FILES ORDER BY id", "jsonl.gz"))
+        equal(sorted(f"bad {n}" for n in range(0, count, 50)), sorted(letter for letter, _ in piped.letters()))
 
 
 def test_the_status_names_a_failing_store_and_a_stop_writes_everything(node: Node, store: Store) -> None:

@@ -12,6 +12,8 @@ pub(crate) const OTHER: &str = "_other";
 pub(crate) const DIGITS_MAX: u8 = 38;
 /// The most columns of a file, with those inside of objects and lists. Each takes memory for every row.
 pub(crate) const LEAVES_MAX: usize = 2000;
+/// The only field of the mapping that stands for a map.
+const ANY_KEY: &str = "*";
 
 const NAMES: [(&str, Scalar); 15] = [
     ("boolean", Scalar::Boolean),
@@ -54,6 +56,8 @@ pub(crate) enum Scalar {
 pub(crate) enum Type {
     Scalar(Scalar),
     List(Box<Type>),
+    /// An object whose names are data, with the type of its values.
+    Map(Box<Type>),
     Object(Columns),
 }
 
@@ -98,6 +102,7 @@ impl Type {
         match self {
             Self::Scalar(scalar) => vec![*scalar],
             Self::List(element) => element.leaves(),
+            Self::Map(value) => [vec![Scalar::String], value.leaves()].concat(),
             Self::Object(columns) => columns.leaves(),
         }
     }
@@ -141,6 +146,7 @@ impl Serialize for Type {
         match self {
             Self::Scalar(scalar) => serializer.collect_str(scalar),
             Self::List(element) => serializer.collect_seq([element]),
+            Self::Map(value) => serializer.collect_map([(ANY_KEY, value)]),
             Self::Object(columns) => columns.serialize(serializer),
         }
     }
@@ -148,14 +154,18 @@ impl Serialize for Type {
 
 impl<'de> Deserialize<'de> for Columns {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        match Type::deserialize(deserializer) {
-            Ok(Type::Object(columns)) if columns.leaves().len() <= LEAVES_MAX => Ok(columns),
-            Ok(Type::Object(_)) => Err(Error::custom(format!(
+        let columns = match Type::deserialize(deserializer)? {
+            Type::Object(columns) => columns,
+            // A row is never a map, and a field may have this name.
+            Type::Map(value) => Self::new(vec![(ANY_KEY.to_owned(), *value)]),
+            _ => return Err(Error::custom("`columns` must be a mapping, like {id: int64, name: string}")),
+        };
+        if columns.leaves().len() > LEAVES_MAX {
+            return Err(Error::custom(format!(
                 "there are more than {LEAVES_MAX} columns: use json for some objects"
-            ))),
-            Ok(_) => Err(Error::custom("`columns` must be a mapping, like {id: int64, name: string}")),
-            Err(error) => Err(error),
+            )));
         }
+        Ok(columns)
     }
 }
 
@@ -172,7 +182,8 @@ impl<'de> Visitor<'de> for TypeVisitor {
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(
-            "the type of a column: a name like int64, [TYPE] for a list, or {FIELD: TYPE} for an object",
+            "the type of a column: a name like int64, [TYPE] for a list, {FIELD: TYPE} for an object, or \
+             {\"*\": TYPE} for a map",
         )
     }
 
@@ -194,9 +205,14 @@ impl<'de> Visitor<'de> for TypeVisitor {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Type, A::Error> {
-        let mut list = Vec::new();
+        let mut list: Vec<(String, Type)> = Vec::new();
         while let Some(column) = map.next_entry()? {
             list.push(column);
+        }
+        if let [(name, value)] = &list[..]
+            && name == ANY_KEY
+        {
+            return Ok(Type::Map(Box::new(value.clone())));
         }
         let columns = Columns::new(list);
         if columns.list.is_empty() || columns.list.len() != columns.places.len() {

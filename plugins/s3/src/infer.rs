@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use crate::cell;
 use crate::columns::{Columns, DIGITS_MAX, LEAVES_MAX, Scalar, Type};
 
-/// An inner object with more fields is taken for a map, whose keys are data. It gets the type json.
+/// An inner object with more fields has names that are data. It gets the type json.
 const FIELDS_MAX: usize = 200;
 /// Deeper values get the type json.
 const DEPTH_MAX: usize = 10;

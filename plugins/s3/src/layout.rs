@@ -12,6 +12,7 @@ use serde_json::value::RawValue;
 use crate::cell;
 use crate::columns::Columns;
 use crate::config::{Config, Format, ROLL_BYTES_MAX};
+use crate::folder;
 use crate::range::Lines;
 use crate::shred::Table;
 use crate::store::HIDDEN;
@@ -76,7 +77,7 @@ impl<'c> Layout<'c> {
         let Some(template) = &self.folder else {
             return Ok(Row { folder: String::new(), json, has_dropped_fields });
         };
-        let mut folder = template.fill(message, self.time_ms(message)?, push_value)?;
+        let mut folder = template.fill(message, self.time_ms(message)?, folder::push_value)?;
         if !folder.ends_with('/') {
             folder.push('/');
         }
@@ -165,30 +166,18 @@ pub(crate) fn columns_key(config: &Config, topic: &str) -> String {
     format!("{HIDDEN}/columns/{}", escaped(folder.as_bytes()))
 }
 
-/// Appends a part of a record to a folder. Query engines read `NAME=null` as NULL, and skip names that begin with `_`.
-fn push_value(folder: &mut String, value: Option<&[u8]>) {
-    let is_named = folder.ends_with('=');
-    match value {
-        Some([]) if is_named => {}
-        Some(value @ [first, rest @ ..]) if *first == b'_' || value.eq_ignore_ascii_case(b"null") => {
-            // The letter before the rest keeps a dot or a dash behind the first byte as it is.
-            let rest = escaped(&[b"x", rest].concat());
-            folder.push_str(&format!("%{first:02X}{}", &rest[1..]));
-        }
-        Some(value @ [b'-', b'0'..=b'9', ..]) => {
-            folder.push('-');
-            folder.push_str(&escaped(&value[1..]));
-        }
-        _ => folder.push_str(&escaped(value.unwrap_or_default())),
-    }
-}
-
 /// Returns the value of a record without blanks around it, if it is JSON that other programs can read.
 pub(crate) fn json(message: &Message) -> Result<&str> {
     if message.is_tombstone() {
         return Err(Error::reject(
             "the record is a tombstone, and has no value to write: set `tombstones: skip`",
         ));
+    }
+    if let Some(&[0, a, b, c, d]) = message.value().first_chunk() {
+        return Err(Error::reject(format!(
+            "the value is not JSON, and seems to have the schema id {}: let the sink read a view with builtin:decode",
+            u32::from_be_bytes([a, b, c, d])
+        )));
     }
     let text = message.text()?.trim_start_matches('\u{feff}').trim_matches([' ', '\t', '\r', '\n']);
     if text.len() >= ROLL_BYTES_MAX {

@@ -7,6 +7,7 @@ mod cell;
 mod claim;
 mod columns;
 mod config;
+mod folder;
 mod infer;
 mod layout;
 #[cfg(target_family = "wasm")]

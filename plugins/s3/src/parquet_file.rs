@@ -131,6 +131,14 @@ fn node(name: &str, column: &Type) -> Result<TypePtr, ParquetError> {
     let node = match column {
         Type::Scalar(scalar) => scalar_node(name, *scalar),
         Type::Object(columns) => group.with_fields(fields(columns)?).build(),
+        Type::Map(value) => {
+            let key = Node::primitive_type_builder("key", Physical::BYTE_ARRAY)
+                .with_repetition(Repetition::REQUIRED);
+            let key = key.with_logical_type(Some(LogicalType::String)).build()?;
+            let entry = Node::group_type_builder("key_value").with_repetition(Repetition::REPEATED);
+            let entry = entry.with_fields(vec![Arc::new(key), node("value", value)?]).build()?;
+            group.with_logical_type(Some(LogicalType::Map)).with_fields(vec![Arc::new(entry)]).build()
+        }
         Type::List(element) => {
             let list = Node::group_type_builder("list").with_repetition(Repetition::REPEATED);
             let list = list.with_fields(vec![node("element", element)?]).build()?;

@@ -33,12 +33,14 @@ pub(crate) struct Range {
     pub(crate) bytes: usize,
     /// The size of the pieces that hold them.
     pub(crate) memory: usize,
+    /// The estimated size of the dead letters, which the node holds until the range is committed.
+    pub(crate) letter_bytes: usize,
 }
 
 impl Range {
     pub(crate) fn new(first: i64, inherited: Option<Claim>) -> Self {
         let (begun, folders) = (Timestamp::now(), BTreeMap::new());
-        Self { first, next: first, begun, inherited, folders, rows: 0, bytes: 0, memory: 0 }
+        Self { first, next: first, begun, inherited, folders, rows: 0, bytes: 0, memory: 0, letter_bytes: 0 }
     }
 
     /// Adds valid JSON. Returns the memory that this has taken.
@@ -61,6 +63,11 @@ impl Range {
         (self.rows, self.bytes, self.memory) =
             (self.rows + 1, self.bytes + size.max(bytes_min), self.memory + memory);
         memory
+    }
+
+    /// Returns true if the range needs neither a claim nor an object.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.rows == 0 && self.inherited.is_none()
     }
 
     /// Returns false while records of an inherited claim are missing.

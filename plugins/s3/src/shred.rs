@@ -1,5 +1,8 @@
 //! Splits a JSON object into the values of the scalar columns, each with Parquet's definition and repetition level.
 
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
 use millstream_sdk::json_members;
 use millstream_sdk::prelude::*;
 use serde_json::value::RawValue;
@@ -91,20 +94,44 @@ impl<F: FnMut(usize, Levels, Option<Cell<'_>>)> Row<'_, F> {
                 let convert =
                     |json| cell::convert(json, *scalar).ok_or_else(|| Misfit::of_scalar(json, *scalar));
                 let cell = json.map(convert).transpose()?;
-                self.cells += 1;
-                if self.cells > CELLS_MAX {
-                    return Err(Misfit::new(format!(
-                        "makes more than {CELLS_MAX} values: give it the type json"
-                    )));
-                }
-                (self.put)(self.leaf, at, cell);
-                self.leaf += 1;
-                Ok(())
+                self.cell(at, cell)
             }
             (Type::Object(columns), _) => self.object(columns, json, at, lists),
+            (Type::Map(value), _) => self.map(value, json, at, lists + 1),
             (Type::List(element), None) => self.value(element, None, at, lists),
             (Type::List(element), Some(json)) => self.list(element, json, at, lists + 1),
         }
+    }
+
+    fn cell(&mut self, at: Levels, cell: Option<Cell<'_>>) -> Result<(), Misfit> {
+        self.cells += 1;
+        if self.cells > CELLS_MAX {
+            return Err(Misfit::new(format!("makes more than {CELLS_MAX} values: give it the type json")));
+        }
+        (self.put)(self.leaf, at, cell);
+        self.leaf += 1;
+        Ok(())
+    }
+
+    /// Parquet stores a map as a list of keys with their values.
+    fn map(&mut self, value: &Type, json: Option<&str>, at: Levels, lists: i16) -> Result<(), Misfit> {
+        let (mut keys, first_leaf) = (BTreeSet::new(), self.leaf);
+        for (key, item) in json.map(members).transpose()?.into_iter().flatten() {
+            self.leaf = first_leaf;
+            let repetition = if keys.is_empty() { at.repetition } else { lists };
+            let at = Levels { definition: at.definition + 1, repetition };
+            self.cell(at, Some(Cell::Bytes(key.as_bytes().into())))?;
+            self.value(value, Some(item), at, lists).map_err(|misfit| misfit.inside(&key))?;
+            // Readers refuse the whole file for such a map.
+            if let Some(key) = keys.replace(key) {
+                return Err(Misfit::new("is in its map twice".to_owned()).inside(&key));
+            }
+        }
+        if !keys.is_empty() {
+            return Ok(());
+        }
+        self.cell(at, None)?;
+        self.value(value, None, at, lists)
     }
 
     fn list(&mut self, element: &Type, json: &str, at: Levels, lists: i16) -> Result<(), Misfit> {
@@ -133,11 +160,7 @@ impl<F: FnMut(usize, Levels, Option<Cell<'_>>)> Row<'_, F> {
     ) -> Result<(), Misfit> {
         let mut values = vec![None; columns.list().len()];
         if let Some(json) = json {
-            let members = json_members(json).map_err(|error| match json.starts_with('{') {
-                true => Misfit::new(format!("can't be read: {}", error.reason())),
-                false => Misfit::new(format!("is {}, not an object", kind(json))),
-            })?;
-            for (likely, (name, value)) in members.enumerate() {
+            for (likely, (name, value)) in members(json)?.enumerate() {
                 match columns.place(&name, likely) {
                     Some(place) => values[place] = Some(value),
                     None if self.other_fields == OtherFields::Reject => {
@@ -156,12 +179,20 @@ impl<F: FnMut(usize, Levels, Option<Cell<'_>>)> Row<'_, F> {
     }
 }
 
+fn members(json: &str) -> Result<impl Iterator<Item = (Cow<'_, str>, &str)>, Misfit> {
+    json_members(json).map_err(|error| match json.starts_with('{') {
+        true => Misfit::new(format!("can't be read: {}", error.reason())),
+        false => Misfit::new(format!("is {}, not an object", kind(json))),
+    })
+}
+
 /// Returns the parts of a value that have no column, at their places, or `None` if there are none.
 fn without_columns(column: &Type, json: &str) -> Result<Option<String>> {
     match column {
         _ if json == "null" => Ok(None),
         Type::Scalar(_) => Ok(None),
         Type::Object(columns) => object_without_columns(columns, json),
+        Type::Map(value) => members_without_columns(json, |_, _| Some(value)),
         Type::List(element) => {
             let items: Vec<&RawValue> = serde_json::from_str(json)?;
             let rests =
@@ -173,10 +204,18 @@ fn without_columns(column: &Type, json: &str) -> Result<Option<String>> {
 }
 
 fn object_without_columns(columns: &Columns, json: &str) -> Result<Option<String>> {
+    members_without_columns(json, |name, likely| Some(&columns.list()[columns.place(name, likely)?].1))
+}
+
+/// `column_of` gets the name and the index of each member.
+fn members_without_columns<'c>(
+    json: &str,
+    column_of: impl Fn(&str, usize) -> Option<&'c Type>,
+) -> Result<Option<String>> {
     let mut fields = Vec::new();
     for (likely, (name, value)) in json_members(json)?.enumerate() {
-        let rest = match columns.place(&name, likely) {
-            Some(place) => without_columns(&columns.list()[place].1, value)?,
+        let rest = match column_of(&name, likely) {
+            Some(column) => without_columns(column, value)?,
             None => Some(value.to_owned()),
         };
         if let Some(rest) = rest {

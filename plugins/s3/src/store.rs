@@ -199,6 +199,10 @@ impl<'c> Store<'c> {
             (409, ..) | (_, "RequestTimeout" | "ExpiredToken" | "IncompleteBody", _) => {
                 return Error::retry(said);
             }
+            // An answer to HEAD has no body that could name the expired token.
+            (400, "", None) if call.method == "HEAD" && self.config.session_token.is_some() => {
+                return Error::retry(format!("{said}: `session_token` may have expired"));
+            }
             _ if response.is_retriable() => return Error::retry(said),
             (_, "NoSuchBucket", _) => "create the bucket, or check `bucket`".to_owned(),
             (_, "InvalidAccessKeyId", _) => "check `access_key`".to_owned(),

@@ -155,9 +155,46 @@ fn values_stay_data_in_folders_and_bad_records_are_rejected() {
     let done = run_on(&bucket, json!({"folder": "f={value.f}"}), &values);
     let folders: Vec<String> =
         bucket.borrow().keys().map(|key| key.rsplit_once('/').unwrap().0.into()).collect();
-    assert_eq!(folders, ["f=%2E.%2Fa%2F%27", "f=%4EULL", "f=%5Fx", "f=-5", "f=", "f=null"]);
+    assert_eq!(
+        folders,
+        ["f=%2E.%2Fa%2F%27", "f=%4EULL", "f=%5Fx", "f=-5", "f=", "f=__HIVE_DEFAULT_PARTITION__"]
+    );
     assert!(done.rejected("t", 0, 6).unwrap().contains("surrogate"));
     assert!(done.rejected("t", 0, 7).unwrap().contains("not JSON"));
+}
+
+#[test]
+fn a_record_with_a_schema_id_is_rejected_with_the_remedy_and_needs_no_claim() {
+    let bucket = Bucket::default();
+    let done = run(json!({}), &[(0, "\0\0\0\0\x07avro".to_owned())], move |request| {
+        assert!(request.method() == "GET" || !request.url().contains("claims"));
+        Ok(answer(&bucket, request))
+    });
+    assert!(done.rejected("t", 0, 0).unwrap().contains("schema id 7: let the sink read a view"));
+    assert_eq!(done.committed("t", 0), Some(1));
+}
+
+#[test]
+fn many_dead_letters_end_a_range_before_the_node_must_write_them() {
+    let bucket = Bucket::default();
+    let value = |offset| if offset % 2 == 0 { format!(r#"{{"n":{offset}}}"#) } else { "x".repeat(1 << 20) };
+    run_on(&bucket, json!({}), &(0..20).map(|offset| (offset, value(offset))).collect::<Vec<_>>());
+    assert_eq!(numbers(&bucket), (0..20).step_by(2).collect::<Vec<_>>());
+    assert!(bucket.borrow().keys().any(|key| key.contains("-0000000000-0000000015-")));
+}
+
+#[test]
+fn an_expired_token_is_retried_until_it_is_replaced() {
+    let (bucket, mut refusals) = (Bucket::default(), 3);
+    let served = Rc::clone(&bucket);
+    let done = run(json!({"session_token": {"secret": "key"}}), &records(0..3), move |request| {
+        if refusals == 0 || !request.url().ends_with(".jsonl") {
+            return Ok(answer(&served, request));
+        }
+        refusals -= 1;
+        Ok(Response::new(400, if request.method() == "HEAD" { "" } else { "<Code>ExpiredToken</Code>" }))
+    });
+    assert_eq!((done.result, numbers(&bucket)), (Ok(()), vec![0, 1, 2]));
 }
 
 #[test]
@@ -232,4 +269,20 @@ fn nested_values_get_their_levels_and_new_fields_are_kept_or_named() {
     assert_eq!(levels, [(0, 6, 0), (0, 5, 2), (0, 2, 1), (0, 4, 1), (1, 1, 0)]);
     let refused = Table::new(columns, OtherFields::Reject).shred(r#"{"l":[{},{"z":2}]}"#, &mut |_, _, _| {});
     assert!(refused.unwrap_err().reason().starts_with("the field \"l.1.z\" has no column"));
+}
+
+#[test]
+fn a_map_takes_any_key_once() {
+    let table = Table::new(serde_json::from_str(r#"{"m": {"*": "int32"}}"#).unwrap(), OtherFields::Reject);
+    let levels = |row| {
+        let mut levels = Vec::new();
+        table.shred(row, &mut |leaf, at, _| levels.push((leaf, at.definition, at.repetition))).map(|_| levels)
+    };
+    assert_eq!(levels(r#"{"m":{"a":1,"b":null}}"#), Ok(vec![(0, 2, 0), (1, 3, 0), (0, 2, 1), (1, 2, 1)]));
+    assert_eq!(levels(r#"{"m":{}}"#), Ok(vec![(0, 1, 0), (1, 1, 0)]));
+    assert_eq!(levels("{}"), Ok(vec![(0, 0, 0), (1, 0, 0)]));
+    assert_eq!(
+        levels(r#"{"m":{"a":1,"a":2}}"#).unwrap_err().reason(),
+        "the field \"m.a\" is in its map twice"
+    );
 }

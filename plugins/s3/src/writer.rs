@@ -24,6 +24,10 @@ const POLL_TIME: Duration = Duration::from_millis(200);
 const OBJECTS_MAX: usize = 1000;
 /// The most memory for the records from which columns are inferred. The node lets a sink reject the last 16 MiB.
 const SAMPLE_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// The size of all waiting dead letters at which their ranges are written. The node holds up to 16 MiB of them.
+const LETTER_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// A dead letter is about this much larger than its record.
+const LETTER_HEADER_BYTES: usize = 1024;
 
 pub(crate) struct Writer<'a> {
     config: &'a Config,
@@ -94,7 +98,7 @@ impl<'a> Writer<'a> {
         if self.sample.bytes >= SAMPLE_BYTES_MAX.min(self.config.roll_bytes) || is_old(self.sample.begun) {
             self.infer_columns(sink)?;
         }
-        self.write_each(sink, |range| is_old(range.begun))?;
+        self.write_each(sink, |range| range.is_empty() || is_old(range.begun))?;
         if !self.has_inherited() {
             std::mem::take(&mut self.paused)
                 .iter()
@@ -197,6 +201,7 @@ impl<'a> Writer<'a> {
             let is_skipped = message.is_tombstone() && self.config.tombstones == Tombstones::Skip;
             let row = (!is_skipped).then(|| layout.row(message)).transpose();
             self.end_before(sink, &partition, message)?;
+            let is_rejected = row.is_err();
             let row = match row {
                 Ok(None) => metrics::counter("tombstones_skipped", 1).map(|()| None)?,
                 Ok(row) => row,
@@ -207,6 +212,9 @@ impl<'a> Writer<'a> {
             }
             let range = self.ranges.get_mut(&partition).expect("the partition has a range");
             range.next = message.offset + 1;
+            if is_rejected {
+                range.letter_bytes += size_in_memory(message) + LETTER_HEADER_BYTES;
+            }
             if let Some(row) = row {
                 let objects = range.folders.len();
                 self.memory += range.push(row.folder, row.json, layout.row_bytes_min);
@@ -219,6 +227,11 @@ impl<'a> Writer<'a> {
                 self.write(sink, &partition)?;
             }
             self.make_room(sink)?;
+            if is_rejected
+                && self.ranges.values().map(|range| range.letter_bytes).sum::<usize>() >= LETTER_BYTES_MAX
+            {
+                self.write_each(sink, |range| range.letter_bytes > 0)?;
+            }
         }
         Ok(())
     }
@@ -296,7 +309,8 @@ impl<'a> Writer<'a> {
         let progress_key = &self.progress_keys[partition];
         let claims = Claims::new(self.store, partition, progress_key);
         // A range of a topic without columns has only rejected records.
-        let Some(Some(layout)) = self.layouts.get(&partition.topic) else {
+        let layout = self.layouts.get(&partition.topic).and_then(Option::as_ref);
+        let Some(layout) = layout.filter(|_| !range.is_empty()) else {
             return claims.commit(sink, range.next);
         };
         let first = range.inherited.as_ref().map_or(range.first, |claim| claim.first);
@@ -337,16 +351,17 @@ impl Sample {
         if self.messages.is_empty() {
             self.begun = Timestamp::now();
         }
-        let size = |message: &Message| {
-            let headers = message.headers().map(|(key, value)| key.len() + value.map_or(0, <[u8]>::len));
-            size_of::<Message>()
-                + message.key().map_or(0, <[u8]>::len)
-                + message.value().len()
-                + headers.sum::<usize>()
-        };
-        self.bytes += messages.iter().map(size).sum::<usize>();
+        self.bytes += messages.iter().map(size_in_memory).sum::<usize>();
         self.messages.extend_from_slice(messages);
     }
+}
+
+fn size_in_memory(message: &Message) -> usize {
+    let headers = message.headers().map(|(key, value)| key.len() + value.map_or(0, <[u8]>::len));
+    size_of::<Message>()
+        + message.key().map_or(0, <[u8]>::len)
+        + message.value().len()
+        + headers.sum::<usize>()
 }
 
 fn is_same_partition(one: &Message, other: &Message) -> bool {
