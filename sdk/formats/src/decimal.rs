@@ -76,7 +76,9 @@ pub(crate) fn write_within(
 ) -> Result<(), ValueError> {
     let unscaled = shortest(unscaled);
     let is_negative = unscaled.first().is_some_and(|&byte| byte >= 0x80);
-    out.extend(is_negative.then_some(b'-'));
+    if is_negative {
+        out.push(b'-');
+    }
     let (mut buffer, long);
     let digits = if unscaled.len() <= 8 {
         let number = unscaled.iter().fold(-i64::from(is_negative), |sum, &byte| (sum << 8) | i64::from(byte));
@@ -90,13 +92,13 @@ pub(crate) fn write_within(
     };
     check_digits(digits.len() as u64, scale, precision)?;
     match usize::try_from(scale) {
-        Ok(0) => out.extend_from_slice(digits),
+        Ok(0) => json::append(digits, out),
         Ok(scale) if scale <= digits.len() + ZEROS_MAX => {
             let (whole, fraction) = digits.split_at(digits.len().saturating_sub(scale));
-            out.extend_from_slice(if whole.is_empty() { b"0" } else { whole });
+            json::append(if whole.is_empty() { b"0" } else { whole }, out);
             out.push(b'.');
             out.resize(out.len() + scale - fraction.len(), b'0');
-            out.extend_from_slice(fraction);
+            json::append(fraction, out);
         }
         _ => {
             out.extend_from_slice(digits);
@@ -107,6 +109,7 @@ pub(crate) fn write_within(
     Ok(())
 }
 
+#[inline(always)]
 fn check_digits(digits: u64, scale: i32, precision: Option<u32>) -> Result<(), ValueError> {
     match precision {
         Some(precision) if digits > precision.into() => Err(ValueError::new(format!(

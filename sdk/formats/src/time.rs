@@ -34,7 +34,9 @@ pub(crate) fn write_date_time(seconds: i64, nanos: u32, digits: u32, is_utc: boo
     push_date(seconds.div_euclid(DAY_SECONDS), out);
     out.push(b'T');
     push_time(seconds.rem_euclid(DAY_SECONDS) as u32, nanos, digits, out);
-    out.extend(is_utc.then_some(b'Z'));
+    if is_utc {
+        out.push(b'Z');
+    }
     out.push(b'"');
 }
 
@@ -68,8 +70,15 @@ pub(crate) fn read_date_time(text: &str) -> Option<DateTime> {
     text.0.is_empty().then_some(DateTime { seconds, nanos, offset_seconds })
 }
 
+#[inline(always)]
 fn pair(number: u32) -> [u8; 2] {
     [b'0' + (number / 10) as u8, b'0' + (number % 10) as u8]
+}
+
+#[inline(always)]
+fn triple(number: u32) -> [u8; 3] {
+    let [tens, ones] = pair(number % 100);
+    [b'0' + (number / 100) as u8, tens, ones]
 }
 
 fn push_date(days: i64, out: &mut Vec<u8>) {
@@ -86,13 +95,14 @@ fn push_date(days: i64, out: &mut Vec<u8>) {
 }
 
 fn push_time(seconds: u32, nanos: u32, digits: u32, out: &mut Vec<u8>) {
-    let [hour, minute, second] = [seconds / 3600, seconds / 60 % 60, seconds % 60].map(pair);
+    let [hour, minute, second] = [pair(seconds / 3600), pair(seconds / 60 % 60), pair(seconds % 60)];
     out.extend_from_slice(&[hour[0], hour[1], b':', minute[0], minute[1], b':', second[0], second[1]]);
-    out.extend((digits > 0).then_some(b'.'));
-    for &group in [nanos / 1_000_000, nanos / 1000 % 1000, nanos % 1000].iter().take(digits as usize / 3) {
-        let last = pair(group % 100);
-        out.extend_from_slice(&[b'0' + (group / 100) as u8, last[0], last[1]]);
-    }
+    let [millis, micros, nanos] =
+        [triple(nanos / 1_000_000), triple(nanos / 1000 % 1000), triple(nanos % 1000)];
+    let fraction = [
+        b'.', millis[0], millis[1], millis[2], micros[0], micros[1], micros[2], nanos[0], nanos[1], nanos[2],
+    ];
+    json::append_front(&fraction, if digits > 0 { 1 + digits as usize } else { 0 }, out);
 }
 
 /// Returns the year, the month and the day.

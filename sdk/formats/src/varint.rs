@@ -1,7 +1,7 @@
 //! Signed numbers as zigzag varints, as in Avro and in the path of a Protobuf message.
 
 /// Takes a number from the front. Returns `None` if the bytes end first, or if it has more than 64 bits.
-#[inline]
+#[inline(always)]
 pub(crate) fn read(bytes: &mut &[u8]) -> Option<i64> {
     let (&first, rest) = bytes.split_first()?;
     *bytes = rest;
@@ -10,8 +10,21 @@ pub(crate) fn read(bytes: &mut &[u8]) -> Option<i64> {
 }
 
 fn read_rest(first: u8, bytes: &mut &[u8]) -> Option<u64> {
-    let mut zigzag = u64::from(first & 0x7f);
-    for (index, &byte) in bytes.iter().take(9).enumerate() {
+    let (mut zigzag, mut done) = (u64::from(first & 0x7f), 0);
+    // The next eight bytes are read at once, without a loop.
+    if let Some(word) = bytes.first_chunk().map(|word| u64::from_le_bytes(*word)) {
+        let ends = !word & 0x8080_8080_8080_8080;
+        let word = word & (ends ^ ends.wrapping_sub(1));
+        let pairs = (word & 0x007f_007f_007f_007f) | ((word & 0x7f00_7f00_7f00_7f00) >> 1);
+        let quads = (pairs & 0x0000_3fff_0000_3fff) | ((pairs & 0x3fff_0000_3fff_0000) >> 2);
+        zigzag |= ((quads & 0x0fff_ffff) | ((quads >> 32) << 28)) << 7;
+        if ends != 0 {
+            *bytes = &bytes[ends.trailing_zeros() as usize / 8 + 1..];
+            return Some(zigzag);
+        }
+        done = 8;
+    }
+    for (index, &byte) in bytes.iter().enumerate().take(9).skip(done) {
         zigzag |= u64::from(byte & 0x7f) << (7 * (index + 1));
         if byte < 0x80 {
             *bytes = &bytes[index + 1..];

@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use serde_json::ser::{CompactFormatter, Formatter};
 
+use super::append::{append, append_front};
 use super::document::Json;
 use super::number::Number;
 use crate::error::{ValueError, shortened};
@@ -42,12 +43,45 @@ fn escapes(word: u64) -> u64 {
     (below(word, b' ') | equal(b'"') | equal(b'\\')) & (ONES * 0x80)
 }
 
+/// Returns true if the bytes are ASCII, and none needs an escape.
+#[inline(always)]
+fn is_plain_ascii(bytes: &[u8]) -> bool {
+    let special = |word: u64| escapes(word) | (word & (ONES * 0x80));
+    let of_word = |word: &[u8; 8]| special(u64::from_le_bytes(*word));
+    // The first and the last block may overlap the others.
+    if let (Some(first), Some(last)) = (bytes.first_chunk(), bytes.last_chunk()) {
+        let middle = bytes[8..bytes.len().max(9) - 1].as_chunks().0.iter();
+        return middle.fold(of_word(first) | of_word(last), |found, word| found | of_word(word)) == 0;
+    }
+    if let (Some(first), Some(last)) = (bytes.first_chunk(), bytes.last_chunk()) {
+        return special(u64::from(u32::from_le_bytes(*first)) << 32 | u64::from(u32::from_le_bytes(*last)))
+            == 0;
+    }
+    let (Some(&first), Some(&last)) = (bytes.first(), bytes.last()) else { return true };
+    of_word(&[first, bytes[bytes.len() / 2], last, b' ', b' ', b' ', b' ', b' ']) == 0
+}
+
+/// Writes bytes as a string, if they are UTF-8.
+pub(crate) fn write_utf8(bytes: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
+    if is_plain_ascii(bytes) {
+        out.push(b'"');
+        append(bytes, out);
+        out.push(b'"');
+    } else {
+        write_string(
+            std::str::from_utf8(bytes).map_err(|_| ValueError::new("the string is not UTF-8"))?,
+            out,
+        );
+    }
+    Ok(())
+}
+
 pub(crate) fn write_string(text: &str, out: &mut Vec<u8>) {
     let mut rest = text.as_bytes();
     out.push(b'"');
     loop {
         let (plain, after) = rest.split_at(plain_bytes(rest));
-        out.extend_from_slice(plain);
+        append(plain, out);
         let Some((&byte, after)) = after.split_first() else { break };
         match byte {
             b'"' | b'\\' => out.extend_from_slice(&[b'\\', byte]),
@@ -65,7 +99,7 @@ pub(crate) fn write_string(text: &str, out: &mut Vec<u8>) {
 }
 
 pub(crate) fn write_integer(number: impl itoa::Integer, out: &mut Vec<u8>) {
-    out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
+    append(itoa::Buffer::new().format(number).as_bytes(), out);
 }
 
 /// Reads a whole number, also as `"12"`, `12.0` or `1e3`. `name` is the type with its article, such as "an int".
@@ -88,12 +122,40 @@ pub(crate) fn read_integer<T: TryFrom<i128>>(json: Json<'_>, name: &str) -> Resu
 /// Writes the shortest digits that read back as the number, always with a point or an exponent. NaN and the infinities
 /// are strings.
 pub(crate) fn write_f64(number: f64, out: &mut Vec<u8>) {
+    // Prices and measurements have few digits. No other number of at most 15 digits reads as the same double.
+    let millionths = (number.abs() * 1e6 + 0.5) as i64;
     match number {
+        _ if (1000..1_000_000_000_000_000).contains(&millionths)
+            && millionths as f64 / 1e6 == number.abs() =>
+        {
+            write_millionths(number < 0.0, millionths as u64, out);
+        }
         _ if number.is_finite() => CompactFormatter.write_f64(out, number).expect("a vector takes any bytes"),
         f64::INFINITY => out.extend_from_slice(br#""Infinity""#),
         f64::NEG_INFINITY => out.extend_from_slice(br#""-Infinity""#),
         _ => out.extend_from_slice(br#""NaN""#),
     }
+}
+
+fn write_millionths(is_negative: bool, millionths: u64, out: &mut Vec<u8>) {
+    if is_negative {
+        out.push(b'-');
+    }
+    write_integer((millionths / 1_000_000) as u32, out);
+    // The digits after the point are the last six of eight bytes.
+    let digits = eight_digits((millionths % 1_000_000) as u32) >> 8;
+    let length = (8 - digits.leading_zeros() as usize / 8).max(2);
+    append_front(&((digits | (ONES * u64::from(b'0'))) & !0xff | u64::from(b'.')).to_le_bytes(), length, out);
+}
+
+/// Returns the eight digits of a number below 10^8 as bytes from 0 to 9, the first one in the lowest byte.
+#[inline(always)]
+fn eight_digits(number: u32) -> u64 {
+    let quads = u64::from(number / 10_000) | u64::from(number % 10_000) << 32;
+    let hundreds = ((quads * 10_486) >> 20) & 0x7f_0000_007f;
+    let pairs = hundreds | (quads - 100 * hundreds) << 16;
+    let tens = ((pairs * 103) >> 10) & 0x000f_000f_000f_000f;
+    tens | (pairs - 10 * tens) << 8
 }
 
 pub(crate) fn write_f32(number: f32, out: &mut Vec<u8>) {
@@ -168,6 +230,32 @@ mod tests {
             let mut out = Vec::new();
             write_string(&text, &mut out);
             assert_eq!(serde_json::from_slice::<String>(&out).unwrap(), text);
+        }
+    }
+
+    #[test]
+    fn a_special_byte_is_found_in_every_place_of_every_length() {
+        for (length, place) in (1..42).flat_map(|length| (0..length).map(move |place| (length, place))) {
+            for byte in [0, 0x1f, b' ', b'"', b'\\', 0x7f, 0x80, 0xff] {
+                let (mut bytes, mut out) = (vec![b'a'; length], Vec::new());
+                bytes[place] = byte;
+                let written =
+                    write_utf8(&bytes, &mut out).ok().map(|()| serde_json::from_slice(&out).unwrap());
+                assert_eq!(written, String::from_utf8(bytes).ok());
+            }
+        }
+    }
+
+    #[test]
+    fn doubles_have_their_shortest_digits() {
+        let wholes = (0..2000).chain((0..54).flat_map(|bits| [(1_i64 << bits) - 1, 3_i64.pow(bits / 2 + 7)]));
+        for (whole, power) in wholes.flat_map(|whole| (0..9).map(move |power| (whole, power))) {
+            let number = whole as f64 / 10_f64.powi(power);
+            for number in [number, -number, number.next_up()] {
+                let mut out = Vec::new();
+                write_f64(number, &mut out);
+                assert_eq!(String::from_utf8(out).unwrap(), serde_json::to_string(&number).unwrap());
+            }
         }
     }
 
