@@ -1,8 +1,8 @@
 //! Apache Avro, by its specification 1.12.
 //!
-//! `parse` makes the `types` of a schema. They are also the plan of the codecs: a field has its name as JSON and its
-//! default as bytes, and a union knows the order in which to try its branches. `decode` writes JSON while it reads, and
-//! `encode` writes bytes from the tokens of the JSON. Neither builds a tree of values.
+//! `parse` makes the `types` of a schema. From these, `encode` writes bytes while it reads the tokens of the JSON.
+//! `resolve` makes the `steps` for a reader's and a writer's types, by which `decode` writes JSON while it reads bytes.
+//! Neither builds a tree of values.
 
 mod compatibility;
 mod decode;
@@ -11,11 +11,19 @@ mod logical;
 mod names;
 mod parse;
 mod print;
+mod resolve;
+mod steps;
 mod types;
 mod union;
 
+use std::sync::OnceLock;
+
 use crate::error::{SchemaError, ValueError};
 use crate::json::Document;
+use crate::mismatch::Mismatch;
+pub(crate) use decode::decode;
+use resolve::Typed;
+pub(crate) use steps::Plan;
 use types::{Type, Types};
 
 pub(crate) struct Schema {
@@ -24,12 +32,13 @@ pub(crate) struct Schema {
     types: Types,
     /// The first mistake that does not keep records from being read.
     flaw: Option<SchemaError>,
+    plan: OnceLock<Plan>,
 }
 
 impl Schema {
     pub(crate) fn parse(text: &str, references: &[(String, String)]) -> Result<Self, SchemaError> {
         let (root, types, flaw) = parse::parse(text, references)?;
-        Ok(Self { text: text.to_owned(), root, types, flaw })
+        Ok(Self { text: text.to_owned(), root, types, flaw, plan: OnceLock::new() })
     }
 
     pub(crate) fn check_new(&self) -> Result<(), SchemaError> {
@@ -49,15 +58,27 @@ impl Schema {
     }
 
     pub(crate) fn decode(&self, payload: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
-        decode::decode(&self.root, &self.types, payload, out)
+        decode(self.plan(), payload, out)
     }
 
     pub(crate) fn validate(&self, payload: &[u8]) -> Result<(), ValueError> {
-        decode::validate(&self.root, &self.types, payload)
+        decode::validate(self.plan(), payload)
     }
 
     pub(crate) fn encode(&self, json: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
         encode::encode(&self.root, &self.types, json, out)
+    }
+
+    pub(crate) fn resolve(&self, writer: &Self, mismatch: Mismatch) -> Result<Plan, SchemaError> {
+        resolve::resolve(self.typed(), writer.typed(), mismatch)
+    }
+
+    fn plan(&self) -> &Plan {
+        self.plan.get_or_init(|| resolve::as_written(self.typed()))
+    }
+
+    fn typed(&self) -> Typed<'_> {
+        Typed { ty: &self.root, types: &self.types }
     }
 
     fn document(&self) -> Document<'_> {

@@ -23,19 +23,23 @@
 
 mod avro;
 mod decimal;
+mod decoder;
 mod error;
 mod format;
 mod frame;
 mod json;
 mod json_schema;
 mod limits;
+mod mismatch;
 mod protobuf;
 mod schema;
 mod time;
 mod varint;
 
+pub use decoder::{Decoder, Resolution};
 pub use error::{SchemaError, ValueError};
 pub use format::Format;
 pub use frame::{Frame, KEY_SCHEMA_HEADER, SchemaId, VALUE_SCHEMA_HEADER, write_header, write_prefix};
 pub use limits::{LEVELS_MAX, SCHEMA_BYTES_MAX};
-pub use schema::{Decoder, Schema};
+pub use mismatch::Mismatch;
+pub use schema::Schema;

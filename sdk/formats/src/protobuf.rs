@@ -8,6 +8,7 @@ mod encode;
 mod guard;
 mod layout;
 mod print;
+mod resolve;
 #[cfg(test)]
 mod tests;
 mod wire;
@@ -22,6 +23,7 @@ use crate::error::{SchemaError, ValueError, shortened};
 use crate::json::Document;
 use crate::limits::SCHEMA_BYTES_MAX;
 use layout::Layout;
+pub(crate) use resolve::Resolution;
 
 pub(crate) struct Schema {
     text: String,

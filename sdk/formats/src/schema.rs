@@ -147,47 +147,8 @@ impl Schema {
     }
 }
 
-/// A schema that only decodes. A plugin that uses it in place of [`Schema`] has no validator of JSON Schema.
-pub struct Decoder(Decoding);
-
-enum Decoding {
-    Avro(avro::Schema),
-    Protobuf(protobuf::Schema),
-    Json,
-}
-
-impl Decoder {
-    /// Takes the same arguments as [`Schema::parse`].
-    pub fn parse(format: Format, text: &str, references: &[(String, String)]) -> Result<Self, SchemaError> {
-        let text = checked(text, references)?;
-        Ok(Self(match format {
-            Format::Avro => Decoding::Avro(avro::Schema::parse(text, references)?),
-            Format::Protobuf => Decoding::Protobuf(protobuf::Schema::parse(text, references)?),
-            Format::Json => Decoding::Json,
-        }))
-    }
-
-    #[must_use]
-    pub fn format(&self) -> Format {
-        match &self.0 {
-            Decoding::Avro(_) => Format::Avro,
-            Decoding::Protobuf(_) => Format::Protobuf,
-            Decoding::Json => Format::Json,
-        }
-    }
-
-    /// Does the same as [`Schema::decode`].
-    pub fn decode(&self, message: &[u32], payload: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
-        all_or_nothing(out, |out| match &self.0 {
-            Decoding::Avro(schema) => schema.decode(payload, out),
-            Decoding::Protobuf(schema) => schema.decode(message, payload, out),
-            Decoding::Json => copy_json(payload, out),
-        })
-    }
-}
-
 /// Checks the sizes, and returns the text without a byte order mark.
-fn checked<'t>(text: &'t str, references: &[(String, String)]) -> Result<&'t str, SchemaError> {
+pub(crate) fn checked<'t>(text: &'t str, references: &[(String, String)]) -> Result<&'t str, SchemaError> {
     if text.len() > SCHEMA_BYTES_MAX {
         return Err(SchemaError::new(format!(
             "the schema has {} bytes, and the limit is {SCHEMA_BYTES_MAX}: move some types to referenced schemas",
@@ -204,14 +165,14 @@ fn checked<'t>(text: &'t str, references: &[(String, String)]) -> Result<&'t str
     Ok(text.strip_prefix('\u{feff}').unwrap_or(text))
 }
 
-fn copy_json(payload: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
+pub(crate) fn copy_json(payload: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
     let payload = json::without_bom(payload);
     json::Document::read(payload)?;
     out.extend_from_slice(payload);
     Ok(())
 }
 
-fn all_or_nothing(
+pub(crate) fn all_or_nothing(
     out: &mut Vec<u8>,
     write: impl FnOnce(&mut Vec<u8>) -> Result<(), ValueError>,
 ) -> Result<(), ValueError> {

@@ -151,7 +151,7 @@ impl Check<'_> {
         self.steps += writer.symbols.len();
         let symbols = writer.symbols.iter().map(String::as_str);
         let missing: Vec<_> = symbols.filter(|&symbol| !reader.places.contains_key(symbol)).collect();
-        if !missing.is_empty() && !reader.has_default {
+        if !missing.is_empty() && reader.default.is_none() {
             let missing = names::listed(missing.into_iter());
             self.report(
                 path,

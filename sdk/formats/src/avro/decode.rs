@@ -3,7 +3,7 @@
 //! Each value writes at least one byte, also one that reads none. So the limit on the output bounds the work, too.
 
 use super::logical::{self, Binary};
-use super::types::{Record, Shape, Type, Types, Union, kind};
+use super::steps::{Member, Members, Plan, Step, Wrapper};
 use crate::error::ValueError;
 use crate::json::{self, Json};
 use crate::limits::{LEVELS_MAX, output_bytes_max};
@@ -12,30 +12,30 @@ use crate::{decimal, varint};
 type Decoded<T = ()> = Result<T, ValueError>;
 
 struct Decoder<'d> {
-    types: &'d Types,
+    plan: &'d Plan,
     /// The bytes that are not read yet.
     input: &'d [u8],
     out: &'d mut Vec<u8>,
-    /// The length that `out` must not pass.
+    /// The length that `out` must not pass. A value that is skipped lowers it.
     end: usize,
     /// Also checks the precision of decimals and the form of UUIDs.
     is_strict: bool,
 }
 
-pub(super) fn decode(root: &Type, types: &Types, payload: &[u8], out: &mut Vec<u8>) -> Decoded {
+pub(crate) fn decode(plan: &Plan, payload: &[u8], out: &mut Vec<u8>) -> Decoded {
     let end = out.len().saturating_add(output_bytes_max(payload.len()));
-    Decoder { types, input: payload, out, end, is_strict: false }.payload(root)
+    Decoder { plan, input: payload, out, end, is_strict: false }.payload()
 }
 
 /// Accepts only a payload that can be decoded, and encoded again.
-pub(super) fn validate(root: &Type, types: &Types, payload: &[u8]) -> Decoded {
+pub(super) fn validate(plan: &Plan, payload: &[u8]) -> Decoded {
     let (out, end) = (&mut Vec::with_capacity(2 * payload.len() + 256), output_bytes_max(payload.len()));
-    Decoder { types, input: payload, out, end, is_strict: true }.payload(root)
+    Decoder { plan, input: payload, out, end, is_strict: true }.payload()
 }
 
 impl<'d> Decoder<'d> {
-    fn payload(mut self, root: &Type) -> Decoded {
-        self.value(root, 0)?;
+    fn payload(mut self) -> Decoded {
+        self.value(&self.plan.root, 0)?;
         match self.input.len() {
             0 => Ok(()),
             left => Err(ValueError::new(format!(
@@ -45,93 +45,148 @@ impl<'d> Decoder<'d> {
     }
 
     /// `depth` counts the objects and arrays around the value.
-    fn value(&mut self, ty: &Type, depth: usize) -> Decoded {
-        match ty {
-            Type::Null => self.out.extend_from_slice(b"null"),
-            Type::Boolean => match self.array()? {
+    fn value(&mut self, step: &'d Step, depth: usize) -> Decoded {
+        self.inlined_value(step, depth)
+    }
+
+    /// Converts the usual types without a call, which checks the stack and the time limit in a plugin.
+    #[inline(always)]
+    fn inlined_value(&mut self, mut step: &'d Step, depth: usize) -> Decoded {
+        if let Step::Union(branches) = step {
+            step = self.one_of(branches, "branch of the union")?;
+        }
+        match step {
+            Step::Null => self.out.extend_from_slice(b"null"),
+            Step::Boolean => match self.array()? {
                 [0] => self.out.extend_from_slice(b"false"),
                 [1] => self.out.extend_from_slice(b"true"),
                 [byte] => return Err(ValueError::new(format!("expected a boolean, found the byte {byte}"))),
             },
-            Type::Int(whole) => whole.write(self.int()?.into(), self.out),
-            Type::Long(whole) => whole.write(self.long()?, self.out),
-            Type::Float => json::write_f32(f32::from_le_bytes(self.array()?), self.out),
-            Type::Double => json::write_f64(f64::from_le_bytes(self.array()?), self.out),
-            Type::Bytes(binary) => {
+            Step::Int(whole) => whole.write(self.int()?.into(), self.out),
+            Step::Long(whole) => whole.write(self.long()?, self.out),
+            Step::Float => json::write_f32(f32::from_le_bytes(self.array()?), self.out),
+            Step::Double => json::write_f64(f64::from_le_bytes(self.array()?), self.out),
+            Step::String { is_uuid } if !(*is_uuid && self.is_strict) => {
+                json::write_utf8(self.bytes()?, self.out)?
+            }
+            Step::Bytes(binary) => {
                 let bytes = self.bytes()?;
                 self.binary(*binary, bytes)?;
             }
-            Type::String { is_uuid } => {
-                let text = self.string()?;
-                if *is_uuid && self.is_strict {
-                    logical::read_uuid(Json::String(text))?;
-                }
-                json::write_string(text, self.out);
-            }
-            Type::Array(items) => self.blocks(*b"[]", depth, |this, index, depth| {
-                this.value(items, depth).map_err(|error| error.in_item(index))
-            })?,
-            Type::Map(values) => self.blocks(*b"{}", depth, |this, _, depth| {
-                let key = this.string()?;
-                json::write_string(key, this.out);
-                this.out.push(b':');
-                this.value(values, depth).map_err(|error| error.in_field(key))
-            })?,
-            Type::Union(union) => self.union(union, depth)?,
-            Type::Named(place) => self.named(&self.types.named[*place].shape, depth)?,
+            Step::Array(items) => self.items(items, depth)?,
+            Step::Record(place) => self.record(&self.plan.records[*place], deeper(depth)?)?,
+            Step::Enum(place) => match self.one_of(&self.plan.enums[*place], "symbol of the enum")? {
+                Step::Constant(symbol) => symbol.write(self.out),
+                other => self.rare_value(other, depth)?,
+            },
+            _ => self.rare_value(step, depth)?,
         }
         Ok(())
     }
 
-    fn named(&mut self, shape: &Shape, depth: usize) -> Decoded {
-        match shape {
-            Shape::Record(record) if record.is_decimal => {
-                let scale = self.int()?;
-                decimal::write(self.bytes()?, scale, self.out)
+    #[inline(never)]
+    fn rare_value(&mut self, step: &'d Step, depth: usize) -> Decoded {
+        match step {
+            // All digits stay, also those that a float would round.
+            Step::WholeAsFraction => {
+                json::write_integer(self.long()?, self.out);
+                self.out.extend_from_slice(b".0");
             }
-            Shape::Record(record) => self.record(record, deeper(depth)?),
-            Shape::Enum(enumeration) => {
-                json::write_string(self.one_of(&enumeration.symbols, "symbol of the enum")?, self.out);
-                Ok(())
+            Step::FloatAsDouble => json::write_f64(f32::from_le_bytes(self.array()?).into(), self.out),
+            Step::String { .. } => {
+                let text = self.string()?;
+                logical::read_uuid(Json::String(text))?;
+                json::write_string(text, self.out);
             }
-            Shape::Fixed(size, binary) => {
+            Step::Fixed(size, binary) => {
                 let bytes = self.take(*size)?;
-                self.binary(*binary, bytes)
+                self.binary(*binary, bytes)?;
             }
+            Step::ScaledDecimal => {
+                let scale = self.int()?;
+                decimal::write(self.bytes()?, scale, self.out)?;
+            }
+            Step::Map(values) => self.blocks(*b"{}", depth, |this, _, depth| {
+                let key = this.bytes()?;
+                json::write_utf8(key, this.out)?;
+                this.out.push(b':');
+                this.value(values, depth).map_err(|error| error.in_field(&String::from_utf8_lossy(key)))
+            })?,
+            Step::Wrapped(wrapper) => self.wrapped(wrapper, depth)?,
+            Step::Default(bytes, step) => {
+                let after = std::mem::replace(&mut self.input, bytes);
+                self.value(step, depth)?;
+                self.input = after;
+            }
+            Step::Skip(step) => {
+                let start = self.out.len();
+                self.value(step, depth)?;
+                self.end = self.end.saturating_sub(self.out.len() - start);
+                self.out.truncate(start);
+            }
+            Step::Refuse(reason) => return Err(ValueError::new(reason)),
+            _ => unreachable!("`inlined_value` converts the other steps"),
         }
+        Ok(())
     }
 
-    fn record(&mut self, record: &Record, depth: usize) -> Decoded {
-        if record.fields.is_empty() {
+    #[inline(never)]
+    fn items(&mut self, step: &'d Step, depth: usize) -> Decoded {
+        self.blocks(*b"[]", depth, |this, index, depth| {
+            this.inlined_value(step, depth).map_err(|error| error.in_item(index))
+        })
+    }
+
+    #[inline(never)]
+    fn record(&mut self, record: &'d Members, depth: usize) -> Decoded {
+        if record.is_empty {
             self.out.push(b'{');
         }
-        for field in &record.fields {
-            self.out.extend_from_slice(&field.prefix);
-            self.value(&field.ty, depth).map_err(|error| error.in_field(&field.name))?;
-            self.check_room(0)?;
+        match &record.order {
+            None => {
+                for member in &record.members {
+                    self.member(member, depth)?;
+                }
+            }
+            Some(order) => self.reordered(&record.members, order, depth)?,
         }
         self.out.push(b'}');
         Ok(())
     }
 
-    fn union(&mut self, union: &Union, depth: usize) -> Decoded {
-        let branch = self.one_of(&union.branches, "branch of the union")?;
-        if branch.kinds == kind::NULL || !(union.is_wrapped || branch.wraps_rare) {
-            return self.value(&branch.ty, depth);
+    #[inline(always)]
+    fn member(&mut self, member: &'d Member, depth: usize) -> Decoded {
+        member.prefix.write(self.out);
+        self.inlined_value(&member.step, depth).map_err(|error| error.in_field(&member.name))?;
+        self.check_room(0)
+    }
+
+    #[inline(never)]
+    fn reordered(&mut self, members: &'d [Member], order: &[usize], depth: usize) -> Decoded {
+        let (start, mut ends) = (self.out.len(), Vec::with_capacity(members.len() + 1));
+        ends.push(0);
+        for member in members {
+            self.member(member, depth)?;
+            ends.push(self.out.len() - start);
         }
-        if !union.is_wrapped {
+        let written = self.out[start..].to_vec();
+        self.out.truncate(start);
+        order.iter().for_each(|&place| json::append(&written[ends[place]..ends[place + 1]], self.out));
+        Ok(())
+    }
+
+    fn wrapped(&mut self, wrapper: &'d Wrapper, depth: usize) -> Decoded {
+        if let Some(only_strings) = wrapper.only_strings {
             let (input, start) = (self.input, self.out.len());
-            self.value(&branch.ty, depth)?;
-            if (self.out[start] == b'"') == (branch.kinds == kind::STRING) {
+            self.value(&wrapper.step, depth)?;
+            if (self.out[start] == b'"') != only_strings {
                 return Ok(());
             }
             self.input = input;
             self.out.truncate(start);
         }
-        self.out.push(b'{');
-        json::write_string(self.types.name_of(&branch.ty), self.out);
-        self.out.push(b':');
-        self.value(&branch.ty, deeper(depth)?)?;
+        wrapper.prefix.write(self.out);
+        self.value(&wrapper.step, deeper(depth)?)?;
         self.out.push(b'}');
         Ok(())
     }
@@ -194,7 +249,7 @@ impl<'d> Decoder<'d> {
         Ok(())
     }
 
-    #[inline]
+    #[inline(always)]
     fn check_room(&self, more: u64) -> Decoded {
         match self.out.len() as u64 + more <= self.end as u64 {
             true => Ok(()),
@@ -202,26 +257,26 @@ impl<'d> Decoder<'d> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn long(&mut self) -> Decoded<i64> {
         varint::read(&mut self.input)
             .ok_or_else(|| ValueError::new("the record ends too early, or has a number of more than 64 bits"))
     }
 
-    #[inline]
+    #[inline(always)]
     fn int(&mut self) -> Decoded<i32> {
         let number = self.long()?;
         i32::try_from(number).map_err(|_| ValueError::new(format!("{number} is out of the range of an int")))
     }
 
-    #[inline]
+    #[inline(always)]
     fn one_of<'t, T>(&mut self, all: &'t [T], name: &str) -> Decoded<&'t T> {
         let index = self.long()?;
         let found = usize::try_from(index).ok().and_then(|index| all.get(index));
         found.ok_or_else(|| ValueError::new(format!("no {name} has the index {index}")))
     }
 
-    #[inline]
+    #[inline(always)]
     fn length(&mut self) -> Decoded<usize> {
         let (length, left) = (self.long()?, self.input.len());
         let fitting = usize::try_from(length).ok().filter(|&length| length <= left);
@@ -230,29 +285,29 @@ impl<'d> Decoder<'d> {
         })
     }
 
-    #[inline]
+    #[inline(always)]
     fn take(&mut self, count: usize) -> Decoded<&'d [u8]> {
         self.input.split_off(..count).ok_or_else(|| ValueError::new("the record ends too early"))
     }
 
-    #[inline]
+    #[inline(always)]
     fn array<const N: usize>(&mut self) -> Decoded<[u8; N]> {
         Ok(self.take(N)?.try_into().expect("the length is N"))
     }
 
-    #[inline]
+    #[inline(always)]
     fn bytes(&mut self) -> Decoded<&'d [u8]> {
         let length = self.length()?;
         self.take(length)
     }
 
-    #[inline]
+    #[inline(always)]
     fn string(&mut self) -> Decoded<&'d str> {
         std::str::from_utf8(self.bytes()?).map_err(|_| ValueError::new("the string is not UTF-8"))
     }
 }
 
-#[inline]
+#[inline(always)]
 fn deeper(depth: usize) -> Decoded<usize> {
     match depth < LEVELS_MAX {
         true => Ok(depth + 1),

@@ -52,12 +52,22 @@ impl Whole {
         }
     }
 
-    /// Writes the text of a number. A time of day before 00:00 or after 24:00 has none, and stays a number.
-    #[inline]
+    #[inline(always)]
     pub(super) fn write(self, number: i64, out: &mut Vec<u8>) {
-        let parts = |digits: u32| {
-            let second = 10_i64.pow(digits);
-            (number.div_euclid(second), number.rem_euclid(second) as u32 * 10_u32.pow(9 - digits))
+        match (self, number) {
+            (Self::Plain, 0..10) => out.push(b'0' + number as u8),
+            (Self::Plain, _) => json::write_integer(number, out),
+            _ => self.write_text(number, out),
+        }
+    }
+
+    /// Writes the text of a number. A time of day before 00:00 or after 24:00 has none, and stays a number.
+    fn write_text(self, number: i64, out: &mut Vec<u8>) {
+        // A division by a constant is much faster.
+        let parts = |digits: u32| match digits {
+            3 => (number.div_euclid(1000), number.rem_euclid(1000) as u32 * 1_000_000),
+            6 => (number.div_euclid(1_000_000), number.rem_euclid(1_000_000) as u32 * 1000),
+            _ => (number.div_euclid(1_000_000_000), number.rem_euclid(1_000_000_000) as u32),
         };
         match self {
             Self::Date => time::write_date(number, out),

@@ -146,12 +146,11 @@ impl<'a> Parser<'a> {
                 return Err(format!("enum {name} has the symbol {} twice", shortened(symbol)).into());
             }
         }
-        let default = object.get("default");
-        let has_default = default.and_then(Json::as_str).is_some_and(|symbol| places.contains_key(symbol));
-        if default.is_some() && !has_default {
+        let default = object.get("default").and_then(|symbol| places.get(symbol.as_str()?).copied());
+        if object.get("default").is_some() && default.is_none() {
             self.note_flaw(|| format!("the default of enum {name} is none of its symbols"));
         }
-        Ok(Enum { symbols, places, has_default })
+        Ok(Enum { symbols, places, default })
     }
 
     fn ty(&mut self, json: Json<'a>, namespace: &str) -> Parsed<Type> {
@@ -230,7 +229,7 @@ impl<'a> Parser<'a> {
                 let (name, field) = (shortened(name), shortened(field_name));
                 return Err(format!("record {name} has the field {field} twice").into());
             }
-            let field = self.field(item, field_name, index, names::split(name).0);
+            let field = self.field(item, field_name, names::split(name).0);
             fields.push(field.map_err(|mistake| mistake.in_field(name, field_name))?);
             if let Some(default) = item.get("default") {
                 self.defaults.insert((place, index), (default, self.is_main));
@@ -252,7 +251,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    fn field(&mut self, object: Members<'a>, name: &str, index: usize, namespace: &str) -> Parsed<Field> {
+    fn field(&mut self, object: Members<'a>, name: &str, namespace: &str) -> Parsed<Field> {
         self.check_name(name);
         let is_order = |order: Json<'_>| {
             let order = order.as_str().unwrap_or_default();
@@ -264,11 +263,8 @@ impl<'a> Parser<'a> {
             });
         }
         let ty = self.ty(object.get("type").ok_or_else(|| "it has no `type`".to_owned())?, namespace)?;
-        let mut prefix = vec![if index == 0 { b'{' } else { b',' }];
-        json::write_string(name, &mut prefix);
-        prefix.push(b':');
         let (aliases, has_default) = (self.aliases(object), object.get("default").is_some());
-        Ok(Field { name: name.to_owned(), aliases, ty, prefix, has_default, default: None })
+        Ok(Field { name: name.to_owned(), aliases, ty, has_default, default: None })
     }
 
     fn aliases(&mut self, object: Members<'a>) -> Vec<String> {

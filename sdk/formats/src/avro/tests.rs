@@ -3,6 +3,7 @@
 mod codec;
 mod compatibility;
 mod random;
+mod resolution;
 mod schemas;
 
 use crate::{Format, Schema};

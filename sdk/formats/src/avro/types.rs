@@ -57,8 +57,6 @@ pub(super) struct Field {
     pub(super) name: String,
     pub(super) aliases: Vec<String>,
     pub(super) ty: Type,
-    /// The JSON before the value: `{"name":` or `,"name":`.
-    pub(super) prefix: Vec<u8>,
     pub(super) has_default: bool,
     /// The default's bytes, if it fits the type.
     pub(super) default: Option<Vec<u8>>,
@@ -68,7 +66,8 @@ pub(super) struct Field {
 pub(super) struct Enum {
     pub(super) symbols: Vec<String>,
     pub(super) places: BTreeMap<String, usize>,
-    pub(super) has_default: bool,
+    /// The place of the symbol that stands for those of a writer which this enum lacks.
+    pub(super) default: Option<usize>,
 }
 
 #[derive(PartialEq)]
@@ -134,6 +133,11 @@ impl Types {
 impl Record {
     /// Returns the field with exactly this name.
     pub(super) fn field(&self, name: &str) -> Option<&Field> {
-        self.places.get(name).map(|&place| &self.fields[place]).filter(|field| field.name == name)
+        self.place(name).map(|place| &self.fields[place])
+    }
+
+    /// Returns the place of the field with exactly this name.
+    pub(super) fn place(&self, name: &str) -> Option<usize> {
+        self.places.get(name).copied().filter(|&place| self.fields[place].name == name)
     }
 }

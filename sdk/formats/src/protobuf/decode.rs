@@ -23,10 +23,30 @@ pub(super) fn decode(
     payload: &[u8],
     out: &mut Vec<u8>,
 ) -> Result<(), ValueError> {
+    run(layout, message, payload, out, true)
+}
+
+/// Leaves out the fields that the schema does not declare.
+pub(super) fn decode_known(
+    layout: &Layout,
+    message: usize,
+    payload: &[u8],
+    out: &mut Vec<u8>,
+) -> Result<(), ValueError> {
+    run(layout, message, payload, out, false)
+}
+
+fn run(
+    layout: &Layout,
+    message: usize,
+    payload: &[u8],
+    out: &mut Vec<u8>,
+    keeps_unknown: bool,
+) -> Result<(), ValueError> {
     let end_max = out.len() + output_bytes_max(payload.len());
     let mut items = Vec::with_capacity(32);
     items.push(Item { field: 0, is_packed: false, raw: Raw { number: 0, bytes: payload } });
-    Decoder { layout, items, out, end_max }.write_message(message, 0..1, 1)
+    Decoder { layout, items, out, end_max, keeps_unknown }.write_message(message, 0..1, 1)
 }
 
 #[derive(Clone, Copy)]
@@ -47,6 +67,7 @@ struct Decoder<'a, 'o> {
     out: &'o mut Vec<u8>,
     /// The limit of `out`. A field without a member lowers it by one, so it also bounds the work.
     end_max: usize,
+    keeps_unknown: bool,
 }
 
 impl<'a> Decoder<'a, '_> {
@@ -82,7 +103,11 @@ impl<'a> Decoder<'a, '_> {
                 let raw = wire::read_value(number, wire, &mut bytes);
                 let Some(position) = message.position(number) else {
                     let raw = raw.map(|_| Raw { number: 0, bytes: &before[..before.len() - bytes.len()] })?;
-                    self.items.push(Item { field: UNKNOWN, is_packed: false, raw });
+                    self.items.extend(self.keeps_unknown.then_some(Item {
+                        field: UNKNOWN,
+                        is_packed: false,
+                        raw,
+                    }));
                     continue;
                 };
                 let field = &message.fields[position];

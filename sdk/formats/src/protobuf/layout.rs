@@ -139,7 +139,12 @@ impl Layout {
 
     /// Returns the message that the type URL of an `Any` names.
     pub(super) fn of_url(&self, url: &str) -> Option<usize> {
-        self.by_name.get(url.rsplit('/').next()?).copied()
+        self.named(url.rsplit('/').next()?)
+    }
+
+    /// Returns the message with a full name.
+    pub(super) fn named(&self, name: &str) -> Option<usize> {
+        self.by_name.get(name).copied()
     }
 
     /// Returns true if `null` is a value of the type, and so does not mean that a field is absent.

@@ -1,0 +1,119 @@
+//! Reads a writer's records with a reader's schema. Messages are matched by name, and their fields by number.
+
+use std::sync::Arc;
+
+use super::layout::{Field, Layout, Message, Shape, Type};
+use super::{Schema, decode};
+use crate::error::{ValueError, shortened};
+use crate::mismatch::Mismatch;
+
+pub(crate) struct Resolution {
+    reader: Arc<Schema>,
+    writer: Arc<Schema>,
+    mismatch: Mismatch,
+    /// For each of the writer's messages the reader's, or the reason why that can't read it.
+    messages: Vec<Result<usize, String>>,
+    /// The first field that has two names: the writer's and the reader's.
+    pub(crate) renamed: Option<(String, String)>,
+}
+
+impl Resolution {
+    pub(crate) fn new(reader: Arc<Schema>, writer: Arc<Schema>, mismatch: Mismatch) -> Self {
+        let (readers, writers) = (&reader.layout, &writer.layout);
+        let (mut messages, mut renamed) = (Vec::new(), None);
+        // For each message, those that have it in a field which the reader knows.
+        let mut users = vec![Vec::new(); writers.messages.len()];
+        for (place, written) in writers.messages.iter().enumerate() {
+            let Some(found) = readers.named(&written.name) else {
+                messages.push(Err(format!("the reader has no message {}", shortened(&written.name))));
+                continue;
+            };
+            let read = &readers.messages[found];
+            let mut misfit = read
+                .required
+                .iter()
+                .map(|&position| &read.fields[position])
+                .find(|field| written.position(field.number).is_none());
+            for field in &written.fields {
+                let Some(other) = read.position(field.number).map(|position| &read.fields[position]) else {
+                    continue;
+                };
+                if !reads((other, readers), (field, writers)) {
+                    misfit = Some(other);
+                } else if let Type::Message(inner) | Type::Group(inner) = value_kind(field, writers) {
+                    users[inner].push(place);
+                }
+                if other.name != field.name {
+                    renamed.get_or_insert_with(|| (field.name.clone(), other.name.clone()));
+                }
+            }
+            messages.push(misfit.map_or(Ok(found), |field| Err(refusal(read, field))));
+        }
+        let mut pending: Vec<usize> = (0..messages.len()).filter(|&place| messages[place].is_err()).collect();
+        while let Some(inner) = pending.pop() {
+            for &user in &users[inner] {
+                if messages[user].is_ok() {
+                    messages[user] = messages[inner].clone();
+                    pending.push(user);
+                }
+            }
+        }
+        Self { reader, writer, mismatch, messages, renamed }
+    }
+
+    pub(crate) fn decode(&self, path: &[u32], payload: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
+        match (&self.messages[self.writer.message(path)?], self.mismatch) {
+            (Ok(message), _) => decode::decode_known(&self.reader.layout, *message, payload, out),
+            (Err(_), Mismatch::AsWritten) => self.writer.decode(path, payload, out),
+            (Err(reason), Mismatch::Refuse) => Err(ValueError::new(reason)),
+        }
+    }
+}
+
+fn refusal(message: &Message, field: &Field) -> String {
+    let (message, name) = (shortened(&message.name), shortened(&field.name));
+    format!("the reader's field {message}.{name} can't read the writer's field number {}", field.number)
+}
+
+/// Returns true if the reader's field gets the values that the writer's field has.
+fn reads((reader, readers): (&Field, &Layout), (writer, writers): (&Field, &Layout)) -> bool {
+    let matches = |read: Type, written: Type| match (read, written) {
+        (Type::Message(read), Type::Message(written)) | (Type::Group(read), Type::Group(written)) => {
+            readers.messages[read].name == writers.messages[written].name
+        }
+        _ => encoding(read) == encoding(written),
+    };
+    let is_list = |field: &Field| matches!(field.shape, Shape::List | Shape::Packed);
+    let keys_match = match (entry(reader, readers), entry(writer, writers)) {
+        (Some(read), Some(written)) => matches(read.fields[0].kind, written.fields[0].kind),
+        (read, written) => read.is_none() && written.is_none(),
+    };
+    // A single field would keep only the last item of a list.
+    keys_match
+        && (is_list(reader) || !is_list(writer))
+        && matches(value_kind(reader, readers), value_kind(writer, writers))
+}
+
+/// Returns the message of a map's entries. Its name changes with that of the field.
+fn entry<'l>(field: &Field, layout: &'l Layout) -> Option<&'l Message> {
+    match (field.shape, field.kind) {
+        (Shape::Map, Type::Message(entry)) => Some(&layout.messages[entry]),
+        _ => None,
+    }
+}
+
+fn value_kind(field: &Field, layout: &Layout) -> Type {
+    entry(field, layout).map_or(field.kind, |entry| entry.fields[1].kind)
+}
+
+/// Returns one type for all that can replace each other.
+fn encoding(kind: Type) -> Type {
+    match kind {
+        Type::Int32 | Type::Uint32 | Type::Uint64 | Type::Bool | Type::Enum(_) => Type::Int64,
+        Type::Sint32 => Type::Sint64,
+        Type::String => Type::Bytes,
+        Type::Sfixed32 => Type::Fixed32,
+        Type::Sfixed64 => Type::Fixed64,
+        other => other,
+    }
+}
