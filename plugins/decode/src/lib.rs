@@ -1,38 +1,51 @@
-//! Converts Avro, Protobuf and JSON Schema records to JSON, each with the schema that it names.
+//! Converts Avro, Protobuf and JSON Schema records to JSON, all in the shape of one version of their subject.
 //!
 //! ```yaml
 //! config:
+//!   version: 3     # or latest, or writer; without it the latest, unless a version has renamed a field
 //!   key: true      # without it, keys are decoded if the subject TOPIC-key exists
 //! ```
 //!
 //! Nulls and plain JSON pass as they are. A record is rejected if its schema is unknown, or if its bytes don't match it.
 
-use millstream_formats::{Decoder, Format, Frame};
+mod reader;
+mod version;
+
+use millstream_formats::{Decoder, Format};
 use millstream_sdk::prelude::*;
-use millstream_sdk::registry;
-use record_schemas::{Cache, Part, Subject};
+use record_schemas::{Cache, Part};
 use serde::Deserialize;
+
+use reader::{Reader, Schemas};
+use version::Wanted;
 
 #[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
-    /// True decodes keys, and false leaves them. Without it, they are decoded if the subject TOPIC-key exists.
-    key: Option<bool>,
+    /// The subject of the values' schemas. The default is TOPIC-value.
+    subject: Option<String>,
+    /// The version whose fields and names all values get: a number, `latest`, or `writer` for each record's own schema.
+    /// Without it the latest, and the plugin stops if a version has renamed a field.
+    version: Option<Wanted>,
     /// False leaves the values as they are.
     value: Option<bool>,
+    /// True decodes keys, and false leaves them. Without it, they are decoded if the subject TOPIC-key exists.
+    key: Option<bool>,
+    /// The subject of the keys' schemas. The default is TOPIC-key.
+    key_subject: Option<String>,
+    /// The version whose fields and names all keys get.
+    key_version: Option<Wanted>,
 }
 
 struct Decode {
-    config: Config,
-    key_subject: Subject,
-    decoders: Decoders,
+    schemas: Schemas,
+    plain_json: Decoder,
+    key_reader: Option<Reader>,
+    value_reader: Option<Reader>,
+    /// True if the configuration says that keys have schemas.
+    has_key_schemas: bool,
     key: Vec<u8>,
     value: Vec<u8>,
-}
-
-struct Decoders {
-    registered: Cache<Decoder>,
-    plain_json: Decoder,
 }
 
 #[transform]
@@ -40,12 +53,22 @@ impl Transform for Decode {
     type Config = Config;
 
     fn new(config: Config) -> Result<Self> {
-        let plain_json = Decoder::parse(Format::Json, "{}", &[])?;
-        let decoders = Decoders { registered: Cache::new(Decoder::parse), plain_json };
+        let reader = |part: Part, is_on: Option<bool>, subject: Option<String>, version: Option<Wanted>| {
+            if is_on == Some(false) && (subject.is_some() || version.is_some()) {
+                return Err(Error::stop(format!(
+                    "`{part}` is false, so it has no subject or version: remove them"
+                )));
+            }
+            Ok((is_on != Some(false)).then(|| Reader::new(part, subject, version)))
+        };
         Ok(Self {
-            config,
-            key_subject: Subject::new(Part::Key, None),
-            decoders,
+            schemas: Cache::new(reader::parse),
+            plain_json: Decoder::parse(Format::Json, "{}", &[])?,
+            has_key_schemas: config.key.is_some()
+                || config.key_subject.is_some()
+                || config.key_version.is_some(),
+            key_reader: reader(Part::Key, config.key, config.key_subject, config.key_version)?,
+            value_reader: reader(Part::Value, config.value, config.subject, config.version)?,
             key: Vec::new(),
             value: Vec::new(),
         })
@@ -68,28 +91,25 @@ impl Transform for Decode {
 impl Decode {
     /// Returns true if `self.key` has the new key.
     fn decode_key(&mut self, record: &Record<'_>) -> Result<bool> {
-        let Some(key) = record.key().filter(|_| self.config.key != Some(false)) else { return Ok(false) };
+        let (Some(reader), Some(key)) = (&mut self.key_reader, record.key()) else { return Ok(false) };
         let Some(frame) = Part::Key.frame(record, key)? else { return Ok(false) };
         // A binary number also begins with a zero byte, so a prefix alone does not show that a key has a schema.
-        let has_schema = self.config.key == Some(true)
-            || frame.is_in_header()
-            || registry::latest(self.key_subject.of(record.topic()))?.is_some();
+        let has_schema = self.has_key_schemas || frame.is_in_header() || reader.has_subject(record)?;
         if has_schema {
-            self.decoders.decode(frame, &mut self.key)?;
+            reader.decode(record, frame, &mut self.schemas, &mut self.key)?;
+            remove_quotes(&mut self.key);
         }
         Ok(has_schema)
     }
 
     /// Returns true if `self.value` has the new value.
     fn decode_value(&mut self, record: &Record<'_>) -> Result<bool> {
-        let Some(value) = record.value().filter(|_| self.config.value != Some(false)) else {
-            return Ok(false);
-        };
+        let (Some(reader), Some(value)) = (&mut self.value_reader, record.value()) else { return Ok(false) };
         if let Some(frame) = Part::Value.frame(record, value)? {
-            return self.decoders.decode(frame, &mut self.value).map(|()| true);
+            return reader.decode(record, frame, &mut self.schemas, &mut self.value).map(|()| true);
         }
         self.value.clear();
-        match self.decoders.plain_json.decode(&[], value, &mut self.value) {
+        match self.plain_json.decode(&[], value, &mut self.value) {
             Ok(()) => Ok(false),
             Err(error) => {
                 Err(format!("it has no schema id, neither in front nor in a header; {error}").into())
@@ -98,13 +118,18 @@ impl Decode {
     }
 }
 
-impl Decoders {
-    fn decode(&mut self, frame: Frame<'_>, json: &mut Vec<u8>) -> Result {
-        let (id, decoder) = self.registered.get(frame.id)?;
-        json.clear();
-        let parts = frame.split(decoder.format());
-        let decoded = parts.and_then(|(message, payload)| decoder.decode(&message, payload, json));
-        decoded.map_err(|error| format!("{error} (schema {id})").into())
+/// Writes a key that is a string as producers and `builtin:rekey` write a text, so that equal keys have equal bytes.
+/// It keeps its quotes if `builtin:encode` would take the bare text for a string in quotes, or for a schema id.
+fn remove_quotes(key: &mut Vec<u8>) {
+    let string = |json: &[u8]| {
+        let json = Some(json.trim_ascii_start()).filter(|json| json.starts_with(b"\""))?;
+        serde_json::from_slice::<String>(json).ok()
+    };
+    if let Some(text) = string(key)
+        && !text.starts_with(['\0', '\x01'])
+        && string(text.trim_start_matches('\u{feff}').as_bytes()).is_none()
+    {
+        *key = text.into_bytes();
     }
 }
 

@@ -144,9 +144,8 @@ impl Encoder {
         if let Some(frame) = frame.filter(|frame| !frame.is_in_header() || !looks_like_json(input)) {
             return check_encoded(frame, subject, schemas).map(|()| false);
         }
-        // Producers and builtin:rekey write a key that is a text without quotes.
-        let text =
-            std::str::from_utf8(input).ok().filter(|_| self.part == Part::Key && !looks_like_json(input));
+        // Producers, builtin:rekey and builtin:decode write a key that is a text without quotes.
+        let text = std::str::from_utf8(input).ok().filter(|_| self.part == Part::Key);
         match text.map(|text| schema.encode(path, quoted(text).as_bytes(), &mut self.bytes)) {
             Some(Ok(())) => Ok(true),
             _ => Err(format!("{error} (schema {id} of subject {subject})").into()),

@@ -54,6 +54,7 @@ fn keys_are_encoded_once_they_have_a_subject_also_those_of_tombstones() {
     assert_eq!(run(&mut harness, "12"), b"12");
     harness.registry().register("orders-key", Format::Avro, r#""string""#);
     assert_eq!([run(&mut harness, "12"), run(&mut harness, r#""12""#)], [b"\0\0\0\0\x02\x0412"; 2]);
+    assert_eq!(run(&mut harness, "{}"), b"\0\0\0\0\x02\x04{}");
 }
 
 #[test]

@@ -7,4 +7,4 @@ mod subject;
 
 pub use cache::Cache;
 pub use part::Part;
-pub use subject::{Subject, unregistered};
+pub use subject::{Subject, halt, unregistered};

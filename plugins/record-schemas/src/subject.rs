@@ -35,8 +35,7 @@ impl Subject {
     }
 }
 
-/// Returns the error for a subject without a schema. That is no fault of the record, so a stage stops and a view waits.
-/// On an ingest, only a rejection reaches the producer.
+/// Returns the error for a subject without a schema.
 #[must_use]
 pub fn unregistered(record: &Record<'_>, subject: &str, version: Option<u32>) -> Error {
     let reason = match version {
@@ -45,6 +44,13 @@ pub fn unregistered(record: &Record<'_>, subject: &str, version: Option<u32>) ->
         }
         None => format!("subject {subject} has no schema: register one with `millstream schema register`"),
     };
+    halt(record, reason)
+}
+
+/// Returns the error for a fault of the registry's content or of the configuration. That is no fault of the record, so a
+/// stage stops and a view waits. On an ingest, only a rejection reaches the producer.
+#[must_use]
+pub fn halt(record: &Record<'_>, reason: String) -> Error {
     match record.position() {
         Position::Stream => Error::Stop(reason),
         Position::View => Error::Retry(reason),
