@@ -90,7 +90,7 @@ def test_changes_add_up_to_their_replay(node: Node, server: Postgres) -> None:
 def test_the_table_is_created_and_grows_and_a_reset_writes_again(node: Node, server: Postgres) -> None:
     with Piped(node, "postgres", server.grants()) as piped:
         piped.produce([(None, '{"id":18446744073709551615,"a b":true,"o":{"x":[1]}}')])
-        start(piped, server, table="{topic}", create_table=True, add_columns=True, key="id")
+        start(piped, server, table="{topic}", create_table=True, key="id")
         piped.catch_up()
         piped.produce(
             [(None, '{"id":0.10,"new":"x"}'), (None, '{"id":0.1,"a b":false}'), (None, {"id": 1, "x" * 64: 1})]
@@ -108,6 +108,41 @@ def test_the_table_is_created_and_grows_and_a_reset_writes_again(node: Node, ser
         node.run("pipeline", "resume", piped.name)
         piped.catch_up()
         equal(expected, server.rows(f"TABLE {piped.name} ORDER BY id"))
+
+
+def test_times_and_decimals_of_debezium_are_written_right_or_refused(node: Node, server: Postgres) -> None:
+    kinds = {"id": "org.apache.kafka.connect.data.Decimal", "at": "io.debezium.time.MicroTimestamp"}
+    fields = [{"field": name, "type": "", "name": kind, "parameters": {"scale": "2"}} for name, kind in kinds.items()]
+
+    def with_schema(payload: Any) -> Any:
+        return {"schema": {"type": "struct", "fields": fields}, "payload": payload}
+
+    with Piped(node, "postgres", server.grants()) as piped:
+        server.sql(f"CREATE TABLE {piped.name} (id numeric(12, 2) PRIMARY KEY, at timestamp)")
+        values = [with_schema({"id": "1234", "at": 1704164645678901}), with_schema({"id": "ZA==", "at": -(2**63)})]
+        values += [with_schema({"id": "B8Y="}), {"id": "1234"}, {"id": 5, "at": 1704164645678}]
+        records = [(None, value) for value in values] + [(with_schema({"id": "B8Y="}), "null")]
+        piped.produce(records, {"__debezium.context.taskId": "0"})
+        start(piped, server)
+        piped.catch_up()
+        equal("-26588.24|2024-01-02 03:04:05.678901\n1.00|-infinity", server.sql(f"TABLE {piped.name} ORDER BY id"))
+        (_, decimal), (_, time) = piped.letters()
+        assert "`decimals`" in decimal and "`time_unit" in time
+
+
+def test_an_altered_table_is_noticed_and_a_row_that_is_gone_is_skipped(node: Node, server: Postgres) -> None:
+    with Piped(node, "postgres", server.grants()) as piped:
+        server.sql(f"CREATE TABLE {piped.name} (id int PRIMARY KEY, n numeric, body text)")
+        piped.produce([change("c", 1, {"id": 1, "n": 0.5, "body": "a"})])
+        start(piped, server)
+        piped.catch_up()
+        server.sql(f"ALTER TABLE {piped.name} ALTER n TYPE numeric(5, 1), ADD new int")
+        piped.produce([change("c", 2, {"id": 2, "n": 0.25}), change("c", 3, {"id": 3, "new": 7})])
+        updates = [change("u", key, {"id": key, "n": 2, "body": UNAVAILABLE}) for key in (1, 4)]
+        piped.produce(updates, {"postgres.gone": "true"})
+        piped.catch_up()
+        equal("1|2.0|a|\n3|||7", server.sql(f"TABLE {piped.name} ORDER BY id"))
+        equal([True], ["would round" in reason for _, reason in piped.letters()])
 
 
 def test_a_captured_table_is_copied_without_loss(node: Node, server: Postgres) -> None:
@@ -164,6 +199,35 @@ def test_errors_of_the_setup_are_named_and_cause_no_dead_letter(node: Node, serv
         piped.produce([(None, {"id": 1})])
         start(piped, server, **reader)
         piped.stops("permission denied")
+        equal([], piped.letters())
+
+
+def long_test_a_server_that_hangs_and_a_wrong_password_lose_nothing(node: Node, server: Postgres) -> None:
+    with Piped(node, "postgres", server.grants()) as piped:
+        server.sql(f"CREATE TABLE {piped.name} (id int)")
+        connection = server.connection() | {"timeout_ms": 2000}
+        piped.produce((None, {"id": n}) for n in range(100))
+        start(piped, server, connection=connection)
+        piped.catch_up()
+        server.signal_all(signal.SIGSTOP)
+        try:
+            piped.produce((None, {"id": n}) for n in range(100, 200))
+            piped.shows("has not answered")
+            node.secret("postgres", "a wrong password")
+            node.kill()
+            node.start()
+        finally:
+            server.signal_all(signal.SIGCONT)
+        try:
+            piped.stops("password authentication failed")
+            said = json.dumps(node.status()) + node.log()
+            assert "a wrong password" not in said and Postgres.PASSWORD not in said
+        finally:
+            node.secret("postgres", Postgres.PASSWORD)
+        node.run("pipeline", "pause", piped.name)
+        node.run("pipeline", "resume", piped.name)
+        piped.catch_up()
+        equal("200|200", server.sql(f"SELECT count(*), count(DISTINCT id) FROM {piped.name}"))
         equal([], piped.letters())
 
 

@@ -51,12 +51,12 @@ class Piped:
             process.kill()
             process.wait()
 
-    def produce(self, records: Iterable[tuple[Any, Any]]) -> None:
+    def produce(self, records: Iterable[tuple[Any, Any]], headers: dict[str, str] | None = None) -> None:
         """Sends keys and values. A text is sent as it is, None as null, and all else as JSON."""
         producer = Producer({"bootstrap.servers": self.node.bootstrap, "enable.idempotence": True, "linger.ms": 50})
         for count, record in enumerate(records, 1):
             key, value = (part if part is None or isinstance(part, str) else json.dumps(part) for part in record)
-            producer.produce(self.name, key=key, value=value)
+            producer.produce(self.name, key=key, value=value, headers=headers)
             if count % 50_000 == 0:
                 producer.flush(120)
         assert producer.flush(120) == 0

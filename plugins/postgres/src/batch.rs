@@ -8,10 +8,11 @@ use std::rc::Rc;
 use millstream_sdk::prelude::*;
 
 use crate::catalog::Tables;
-use crate::change::{Action, Change, Fields, Key};
-use crate::config::{Config, Format, Mode, OtherFields, Truncate};
+use crate::change::{Action, Change, Fields, Key, Origin};
+use crate::config::{Config, Mode, OtherFields, Truncate};
+use crate::connect_schema::{self, Meaning};
 use crate::table::Table;
-use crate::value;
+use crate::value::{self, Converter};
 
 /// In a table with up to this many columns, an insert has NULL for each missing field. So rows with different fields
 /// share a COPY.
@@ -48,6 +49,8 @@ pub(crate) struct Step {
     pub(crate) shape: Rc<Shape>,
     /// The place of its values in the batch's lines, with the line break.
     pub(crate) line: Range<usize>,
+    /// True if the record says that its row exists.
+    pub(crate) is_update: bool,
 }
 
 #[derive(Default)]
@@ -57,7 +60,9 @@ pub(crate) struct Batch {
     pub(crate) lines: String,
     /// The reasons to reject records, by their index.
     pub(crate) refused: BTreeMap<usize, String>,
-    /// True if a table or a column was not found. The catalog may have it by now.
+    /// The tables as the steps and the reasons assume them, by their names.
+    pub(crate) tables: BTreeMap<String, Rc<Table>>,
+    /// True if a table is unknown, or a column is to be added.
     pub(crate) lacks_names: bool,
     /// The counters of the records that lose something on purpose.
     pub(crate) counted: Vec<(usize, &'static str)>,
@@ -69,9 +74,14 @@ pub(crate) struct Encoder<'a, 'm> {
     /// The topics that are known to have several partitions.
     spread_topics: &'a BTreeSet<String>,
     batch: Batch,
+    /// The last table, the last schema of Kafka Connect, and the meaning that it gives to each column.
+    table: Option<&'a Rc<Table>>,
+    schema: Option<&'m str>,
+    meanings: Vec<Meaning>,
     /// The state of the record that is encoded: its index, the JSON of each column, and the columns of its step.
     record: usize,
-    is_captured: bool,
+    is_update: bool,
+    converter: Converter<'a>,
     values: Vec<Option<&'m str>>,
     columns: Vec<usize>,
 }
@@ -87,8 +97,20 @@ impl Batch {
 
 impl<'a, 'm> Encoder<'a, 'm> {
     pub(crate) fn new(config: &'a Config, tables: &'a Tables, spread_topics: &'a BTreeSet<String>) -> Self {
-        let (batch, values, columns) = (Batch::default(), Vec::new(), Vec::new());
-        Self { config, tables, spread_topics, batch, record: 0, is_captured: false, values, columns }
+        Self {
+            config,
+            tables,
+            spread_topics,
+            batch: Batch::default(),
+            table: None,
+            schema: None,
+            meanings: Vec::new(),
+            record: 0,
+            is_update: false,
+            converter: Converter { config, origin: Origin::Other, has_rounded: false },
+            values: Vec::new(),
+            columns: Vec::new(),
+        }
     }
 
     /// Returns the steps of the records. An error is not the fault of a record.
@@ -97,8 +119,11 @@ impl<'a, 'm> Encoder<'a, 'm> {
         self.batch.lines.reserve(messages.iter().map(|message| message.value().len()).sum());
         for (record, message) in messages.iter().enumerate() {
             let start = self.batch.lines.len();
-            self.record = record;
+            (self.record, self.converter.has_rounded) = (record, false);
             match self.add(message) {
+                Ok(()) if self.converter.has_rounded => {
+                    self.batch.counted.push((record, "records_with_rounded_values"))
+                }
                 Ok(()) => {}
                 Err(Error::Reject(reason)) => {
                     self.batch.lines.truncate(start);
@@ -113,10 +138,11 @@ impl<'a, 'm> Encoder<'a, 'm> {
     fn add(&mut self, message: &'m Message) -> Result<()> {
         let (config, tables) = (self.config, self.tables);
         let change = Change::read(message, config)?;
-        self.is_captured = change.is_captured;
+        (self.converter.origin, self.is_update) =
+            (change.origin, matches!(change.action, Action::Update { .. }));
         let name = match change.table(message, config.table_name()) {
             // Debezium's tombstone names no table. It follows a delete, which does.
-            Err(_) if message.is_tombstone() && config.format == Some(Format::Debezium) => return Ok(()),
+            Err(_) if message.is_tombstone() && change.origin == Origin::Debezium => return Ok(()),
             name => name?,
         };
         let Some(Some(table)) = tables.get(&*name) else {
@@ -128,9 +154,14 @@ impl<'a, 'm> Encoder<'a, 'm> {
                 None => Ok(()),
             };
         };
+        if self.table.replace(table).is_none_or(|last| !Rc::ptr_eq(last, table)) {
+            self.batch.tables.insert(name.into_owned(), Rc::clone(table));
+            self.use_schema(table, None)?;
+        }
+        self.use_schema(table, change.schema)?;
         let is_insert_only = config.mode == Some(Mode::Insert);
         match &change.action {
-            Action::Plain(row) if !config.upserts_plain_rows() && !change.is_captured => {
+            Action::Plain(row) if !config.upserts_plain_rows() && !change.is_captured() => {
                 self.insert(table, row)
             }
             Action::Plain(row) | Action::Create(row)
@@ -200,14 +231,17 @@ impl<'a, 'm> Encoder<'a, 'm> {
         Ok(())
     }
 
-    fn delete(&mut self, table: &Rc<Table>, before: &Fields<'m>, message: &Message) -> Result<()> {
+    fn delete(&mut self, table: &Rc<Table>, before: &Fields<'m>, message: &'m Message) -> Result<()> {
         require_key(table)?;
         let (start, record_key) = (self.batch.lines.len(), Key::read(message));
-        let key = key_of(table, before).or_else(|| match &record_key {
-            Some(Key::Fields(fields)) => key_of(table, fields),
-            Some(Key::Value(json)) if table.key.len() == 1 => Some(vec![json]),
-            _ => None,
-        });
+        let key = match (key_of(table, before), &record_key) {
+            (None, Some(Key::Fields(fields, schema))) => {
+                self.use_schema(table, *schema)?;
+                key_of(table, fields)
+            }
+            (None, Some(Key::Value(json))) if table.key.len() == 1 => Some(vec![&**json]),
+            (key, _) => key,
+        };
         let missing =
             || format!("the record deletes a row, but its key does not have {}", table.names(&table.key));
         self.push_key(table, &key.ok_or_else(missing)?)?;
@@ -233,6 +267,22 @@ impl<'a, 'm> Encoder<'a, 'm> {
         Ok(())
     }
 
+    /// Finds the meaning of each column's values in a schema of Kafka Connect.
+    fn use_schema(&mut self, table: &Table, schema: Option<&'m str>) -> Result<()> {
+        if self.schema == schema {
+            return Ok(());
+        }
+        let fields = schema.map(connect_schema::fields).transpose()?;
+        self.schema = schema;
+        self.meanings.clear();
+        for field in fields.iter().flatten() {
+            let Some(place) = table.place(&field.name, 0) else { continue };
+            self.meanings.resize(table.columns.len(), Meaning::Unknown);
+            self.meanings[place] = field.meaning();
+        }
+        Ok(())
+    }
+
     /// Finds the value of each column. Returns a column whose value is unavailable, if there is one.
     fn match_fields(&mut self, table: &Table, row: &Fields<'m>) -> Result<Option<usize>> {
         self.values.clear();
@@ -246,7 +296,6 @@ impl<'a, 'm> Encoder<'a, 'm> {
                 ))
             };
             let place = table.place(name, likely);
-            self.batch.lacks_names |= place.is_none();
             match place.filter(|place| !table.columns[*place].is_generated) {
                 Some(place) if self.values[place].is_some() => return Err(refused("occurs twice")),
                 Some(place) if value::is_unavailable(json) => unavailable = Some(place),
@@ -255,7 +304,10 @@ impl<'a, 'm> Encoder<'a, 'm> {
                 None if place.is_some() => {
                     return Err(refused("has a generated column: set `other_fields: drop`"));
                 }
-                None if self.config.add_columns => {
+                // The column is added with its first value, which shows its type.
+                None if self.config.adds_columns() && *json == "null" && self.schema.is_none() => {}
+                None if self.config.adds_columns() => {
+                    self.batch.lacks_names = true;
                     return Err(refused(
                         "can't get a column: its name is reserved or too long, or there are too many",
                     ));
@@ -275,22 +327,24 @@ impl<'a, 'm> Encoder<'a, 'm> {
 
     /// Appends the values of the row, each with a tab. Returns their start.
     fn push_values(&mut self, table: &Table) -> Result<usize> {
-        let (start, lines) = (self.batch.lines.len(), &mut self.batch.lines);
+        let start = self.batch.lines.len();
         self.columns.clear();
-        for (place, json) in self.values.iter().enumerate() {
-            let Some(json) = *json else { continue };
-            value::push(lines, &table.columns[place], json, self.is_captured)?;
-            lines.push('\t');
+        for place in 0..self.values.len() {
+            let Some(json) = self.values[place] else { continue };
+            self.push_value(table, place, json)?;
             self.columns.push(place);
         }
         Ok(start)
     }
 
     fn push_key(&mut self, table: &Table, key: &[&str]) -> Result<()> {
-        for (place, json) in table.key.iter().zip(key) {
-            value::push(&mut self.batch.lines, &table.columns[*place], json, self.is_captured)?;
-            self.batch.lines.push('\t');
-        }
+        table.key.iter().zip(key).try_for_each(|(place, json)| self.push_value(table, *place, json))
+    }
+
+    fn push_value(&mut self, table: &Table, place: usize, json: &str) -> Result<()> {
+        let meaning = self.meanings.get(place).copied().unwrap_or_default();
+        self.converter.push(&mut self.batch.lines, &table.columns[place], meaning, json)?;
+        self.batch.lines.push('\t');
         Ok(())
     }
 
@@ -307,7 +361,7 @@ impl<'a, 'm> Encoder<'a, 'm> {
         let shape = shape.unwrap_or_else(|| {
             Rc::new(Shape { table: Rc::clone(table), verb, columns: self.columns.clone() })
         });
-        steps.push(Step { record: self.record, shape, line: start..lines.len() });
+        steps.push(Step { record: self.record, shape, line: start..lines.len(), is_update: self.is_update });
     }
 }
 

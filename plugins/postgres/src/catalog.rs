@@ -8,6 +8,7 @@ use postgres_client::{Connection, Failure, Kind, identifier};
 
 use crate::change::{Change, Key};
 use crate::config::{Config, Mode, is_name};
+use crate::connect_schema;
 use crate::table::Table;
 use crate::value;
 
@@ -17,7 +18,7 @@ pub(crate) const LOCK: &str = "SELECT pg_catalog.pg_advisory_xact_lock(788395183
 /// The sink adds no column beyond this many. PostgreSQL allows 1600, including dropped ones.
 const COLUMNS_MAX: usize = 1000;
 /// The most tables of one batch, whose names may come from records.
-const TABLES_MAX: usize = 1000;
+pub(crate) const TABLES_MAX: usize = 1000;
 const SYSTEM_COLUMNS: [&str; 6] = ["tableoid", "xmin", "cmin", "xmax", "cmax", "ctid"];
 
 /// By their names without the schema. A table is `None` if no record has had a row from which to create it.
@@ -27,7 +28,9 @@ pub(crate) type Tables = BTreeMap<String, Option<Rc<Table>>>;
 #[derive(Default)]
 struct Wanted {
     /// Each with its number in the order of appearance, and its type unless all its values are null.
-    fields: BTreeMap<String, (usize, Option<&'static str>)>,
+    fields: BTreeMap<String, (usize, Option<String>)>,
+    /// The last schema of Kafka Connect, and the type that it gives to each field.
+    schema: (String, BTreeMap<String, String>),
     /// The fields of the first key of a record that may update a row.
     key: Vec<String>,
 }
@@ -38,7 +41,7 @@ pub(crate) fn refresh(connection: &mut Connection, config: &Config, messages: &[
     if !config.table_name().contains('{') {
         all.insert(config.table_name().to_owned(), Wanted::default());
     }
-    let needs_records = all.is_empty() || config.create_table || config.add_columns;
+    let needs_records = all.is_empty() || config.create_table || config.adds_columns();
     for message in messages.iter().filter(|_| needs_records) {
         let Ok(change) = Change::read(message, config) else { continue };
         let Ok(name) = change.table(message, config.table_name()) else { continue };
@@ -94,11 +97,23 @@ pub(crate) fn not_a_row(failure: Failure) -> Failure {
 impl Wanted {
     fn add(&mut self, config: &Config, message: &Message, change: &Change<'_>) {
         let Some(row) = change.row() else { return };
+        let has = |key: &String| row.iter().any(|(name, json)| name == key && *json != "null");
+        // If no column can be added later, only the first row counts. So the columns don't depend on where a batch ends.
+        if !config.adds_columns() && (!self.fields.is_empty() || !config.key.iter().all(has)) {
+            return;
+        }
+        if let Some(schema) = change.schema.filter(|schema| *schema != self.schema.0) {
+            let Ok(fields) = connect_schema::fields(schema) else { return };
+            let types = fields.iter().map(|field| (field.name.clone(), field.column_type())).collect();
+            self.schema = (schema.to_owned(), types);
+        }
         for (name, json) in row.iter().filter(|(name, _)| is_name(name) && !SYSTEM_COLUMNS.contains(&&**name))
         {
+            let declared = change.schema.and_then(|_| self.schema.1.get(&**name));
             // Each type takes all values of its kind in JSON without a loss, so later records fit, too.
             let wanted = match json.as_bytes().first() {
-                _ if value::is_unavailable(json) => None,
+                _ if declared.is_some() => declared.map(String::as_str),
+                _ if value::is_unavailable(json) => Some("text"),
                 Some(b'n') => None,
                 Some(b't' | b'f') => Some("boolean"),
                 Some(b'"') => Some("text"),
@@ -107,18 +122,18 @@ impl Wanted {
             };
             let count = self.fields.len();
             match self.fields.get_mut(&**name) {
-                Some((_, known)) if known.is_none() => *known = wanted,
-                Some((_, known)) if wanted.is_some() && wanted != *known => *known = Some("text"),
+                // The first value decides, wherever the batch ends.
+                Some((_, known)) if known.is_none() => *known = wanted.map(str::to_owned),
                 None if count < COLUMNS_MAX => {
-                    _ = self.fields.insert(name.clone().into_owned(), (count, wanted))
+                    _ = self.fields.insert(name.clone().into_owned(), (count, wanted.map(str::to_owned)))
                 }
                 _ => {}
             }
         }
-        let may_update = config.upserts_plain_rows() || (change.is_captured && config.mode.is_none());
+        let may_update = config.upserts_plain_rows() || (change.is_captured() && config.mode.is_none());
         if may_update
             && self.key.is_empty()
-            && let Some(Key::Fields(key)) = Key::read(message)
+            && let Some(Key::Fields(key, _)) = Key::read(message)
             && key.iter().all(|(name, _)| self.fields.contains_key(&**name))
         {
             self.key = key.into_iter().map(|(name, _)| name.into_owned()).collect();
@@ -128,11 +143,16 @@ impl Wanted {
     /// Returns the statement that creates the table or its missing columns, if there is something to do.
     fn statement(&self, config: &Config, name: &str, table: Option<&Table>) -> Result<Option<String>> {
         let is_new =
-            |field: &str| table.is_none_or(|table| config.add_columns && table.place(field, 0).is_none());
-        let new = self.fields.iter().filter(|(field, _)| is_new(field));
+            |field: &str| table.is_none_or(|table| config.adds_columns() && table.place(field, 0).is_none());
+        let key = if config.key.is_empty() { &self.key } else { &config.key };
+        // A field that was always null gets its column later, if columns can be added.
+        let new = self
+            .fields
+            .iter()
+            .filter(|(field, (_, kind))| is_new(field) && (kind.is_some() || !config.adds_columns()));
         let new: BTreeMap<usize, String> = new
             .map(|(field, (number, kind))| {
-                (*number, format!("{} {}", identifier(field), kind.unwrap_or("text")))
+                (*number, format!("{} {}", identifier(field), kind.as_deref().unwrap_or("text")))
             })
             .collect();
         let room = COLUMNS_MAX.saturating_sub(table.map_or(0, |table| table.columns.len()));
@@ -144,8 +164,7 @@ impl Wanted {
         if table.is_some() {
             return Ok(Some(format!("ALTER TABLE {name} ADD COLUMN {}", columns.join(", ADD COLUMN "))));
         }
-        let key = if config.key.is_empty() { &self.key } else { &config.key };
-        if !key.iter().all(|field| self.fields.contains_key(field)) {
+        if !key.iter().all(|field| self.fields.get(field).is_some_and(|(_, kind)| kind.is_some())) {
             // These records are rejected.
             return Ok(None);
         }

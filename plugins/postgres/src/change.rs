@@ -8,6 +8,9 @@ use postgres_client::TABLE_HEADER;
 
 use crate::config::{Config, Format, is_name};
 
+/// The start of the names of the headers that Debezium adds to each record, also to flattened rows and tombstones.
+const DEBEZIUM_HEADERS: &str = "__debezium.";
+
 /// The names and the JSON of the fields of an object.
 pub(crate) type Fields<'m> = Vec<(Cow<'m, str>, &'m str)>;
 
@@ -26,39 +29,61 @@ pub(crate) enum Action<'m> {
     Truncate,
 }
 
+/// The writer of a record. A capture sends the value of a JSON column as a string.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// `builtin:postgres-changes`, or another writer of envelopes.
+    Capture,
+    /// Debezium itself, which has its own forms of times and decimals.
+    Debezium,
+    Other,
+}
+
 pub(crate) struct Change<'m> {
     pub(crate) action: Action<'m>,
-    /// True if the record is from a database, which sends the value of a JSON column as a string.
-    pub(crate) is_captured: bool,
-    /// The JSON of the envelope's `source`.
-    source: Option<&'m str>,
+    pub(crate) origin: Origin,
+    /// The JSON of Kafka Connect's schema.
+    pub(crate) schema: Option<&'m str>,
+    /// The fields of the envelope's `source`.
+    source: Option<Fields<'m>>,
 }
 
 /// The key of a record.
 pub(crate) enum Key<'m> {
-    Fields(Fields<'m>),
+    /// With the JSON of Kafka Connect's schema.
+    Fields(Fields<'m>, Option<&'m str>),
     /// JSON, for a key of one column.
     Value(Cow<'m, str>),
+}
+
+impl Origin {
+    /// Returns the writer of a record that has no envelope.
+    fn of(message: &Message, config: &Config) -> Self {
+        let named = message.headers().find_map(|(key, _)| match key {
+            TABLE_HEADER => Some(Self::Capture),
+            _ => key.starts_with(DEBEZIUM_HEADERS).then_some(Self::Debezium),
+        });
+        named.unwrap_or(if config.format == Some(Format::Debezium) { Self::Debezium } else { Self::Other })
+    }
 }
 
 impl<'m> Change<'m> {
     /// Returns the change, or the reason to reject the record.
     pub(crate) fn read(message: &'m Message, config: &Config) -> Result<Self> {
-        let is_captured = message.headers().any(|(key, _)| key == TABLE_HEADER);
-        if message.is_tombstone() {
-            return Ok(Self { action: Action::Delete(Vec::new()), is_captured, source: None });
+        let origin = Origin::of(message, config);
+        if message.is_tombstone() || (origin == Origin::Debezium && is_null(message.value())) {
+            return Ok(Self { action: Action::Delete(Vec::new()), origin, schema: None, source: None });
         }
-        let fields = members(message.text()?.trim_start_matches('\u{feff}'))?;
-        if config.format == Some(Format::Plain) {
-            return Ok(Self { action: Action::Plain(fields), is_captured, source: None });
-        }
-        let fields = without_schema(fields)?;
-        let is_envelope = get(&fields, "op").is_some()
-            && get(&fields, "source").is_some_and(|source| source.starts_with('{'))
-            && (get(&fields, "after").or(get(&fields, "before")).is_some()
-                || get(&fields, "op") == Some("\"t\""));
-        if !is_envelope && config.format.is_none() {
-            return Ok(Self { action: Action::Plain(fields), is_captured, source: None });
+        let (fields, schema) = without_schema(members(message.text()?.trim_start_matches('\u{feff}'))?)?;
+        let source = get(&fields, "source").filter(|source| source.starts_with('{'));
+        let is_envelope = match config.format {
+            Some(format) => format == Format::Debezium,
+            None => source.and(get(&fields, "op")).is_some_and(|op| {
+                op == "\"t\"" || get(&fields, "after").or(get(&fields, "before")).is_some()
+            }),
+        };
+        if !is_envelope {
+            return Ok(Self { action: Action::Plain(fields), origin, schema, source: None });
         }
         let row = |name| get(&fields, name).filter(|json| *json != "null").map(members).transpose();
         let after = || row("after")?.ok_or_else(|| Error::reject("the change has no row in `after`"));
@@ -69,7 +94,19 @@ impl<'m> Change<'m> {
             "\"t\"" => Action::Truncate,
             _ => return Err(Error::reject("the record is not a change: its `op` is not c, r, u, d or t")),
         };
-        Ok(Self { action, is_captured: true, source: get(&fields, "source") })
+        let source = source.map(members).transpose()?;
+        let has_version = source.as_ref().is_some_and(|source| get(source, "version").is_some());
+        Ok(Self {
+            action,
+            origin: if has_version { Origin::Debezium } else { Origin::Capture },
+            schema,
+            source,
+        })
+    }
+
+    /// Returns true if the record is a change of a database.
+    pub(crate) fn is_captured(&self) -> bool {
+        self.origin != Origin::Other
     }
 
     /// Returns the name of the table to write, without its schema. `template` has the placeholders of `table`.
@@ -89,11 +126,11 @@ impl<'m> Change<'m> {
     }
 
     fn source_table(&self, message: &Message) -> Option<String> {
-        let Some(source) = self.source else {
+        let Some(source) = &self.source else {
             let header = message.headers().filter(|(key, _)| *key == TABLE_HEADER).last()?.1?;
             return Some(str::from_utf8(header).ok()?.split_once('.')?.1.to_owned());
         };
-        Some(json_text(get(&members(source).ok()?, "table")?).ok()??.into_owned())
+        Some(json_text(get(source, "table")?).ok()??.into_owned())
     }
 
     /// Returns the new row, if there is one.
@@ -109,14 +146,22 @@ impl<'m> Key<'m> {
     /// Reads the key of a record: a JSON object, a JSON string, or any other text.
     pub(crate) fn read(message: &'m Message) -> Option<Self> {
         let text = str::from_utf8(message.key()?).ok()?;
-        if let Ok(fields) = members(text).and_then(without_schema) {
-            return Some(Self::Fields(fields));
+        if let Ok((fields, schema)) = members(text).and_then(without_schema) {
+            return Some(match (fields.len(), get(&fields, "schema"), get(&fields, "payload")) {
+                (2, Some(schema), Some(value)) if schema.starts_with('{') => Self::Value(value.into()),
+                _ => Self::Fields(fields, schema),
+            });
         }
         match serde_json::from_str::<String>(text) {
             Ok(_) => Some(Self::Value(text.trim().into())),
             Err(_) => serde_json::to_string(text).ok().map(|json| Self::Value(json.into())),
         }
     }
+}
+
+/// Returns true for the values that Kafka Connect's JSON converter writes for a flattened delete.
+fn is_null(value: &[u8]) -> bool {
+    value == b"null" || (value.starts_with(br#"{"schema":"#) && value.ends_with(br#","payload":null}"#))
 }
 
 fn members(json: &str) -> Result<Fields<'_>> {
@@ -127,16 +172,16 @@ fn members(json: &str) -> Result<Fields<'_>> {
     }
 }
 
-/// Kafka Connect's JSON converter wraps keys and values in `{schema, payload}`.
-fn without_schema(fields: Fields<'_>) -> Result<Fields<'_>> {
-    if fields.len() != 2 {
-        return Ok(fields);
-    }
+/// Kafka Connect's JSON converter wraps keys and values in `{schema, payload}`. Returns the fields, and that schema.
+fn without_schema(fields: Fields<'_>) -> Result<(Fields<'_>, Option<&str>)> {
     let is_schema = |json| members(json).is_ok_and(|schema| get(&schema, "type") == Some("\"struct\""));
-    match (get(&fields, "schema"), get(&fields, "payload")) {
-        (Some(schema), Some(payload)) if is_schema(schema) => members(payload),
-        _ => Ok(fields),
+    if fields.len() == 2
+        && let (Some(schema), Some(payload)) = (get(&fields, "schema"), get(&fields, "payload"))
+        && is_schema(schema)
+    {
+        return Ok((members(payload)?, Some(schema)));
     }
+    Ok((fields, None))
 }
 
 fn get<'m>(fields: &Fields<'m>, name: &str) -> Option<&'m str> {

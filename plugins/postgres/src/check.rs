@@ -50,7 +50,9 @@ fn check_table(check: &mut Check, connection: &mut Connection, config: &Config, 
     let privileges: &[&str] = if updates { &["SELECT", "INSERT", "UPDATE", "DELETE"] } else { &["INSERT"] };
     check_privileges(check, connection, name, privileges)?;
     let owner = format!("(SELECT relowner FROM pg_catalog.pg_class WHERE oid = {}::regclass)", literal(name));
-    if config.add_columns && !is_true(connection, &format!("pg_catalog.pg_has_role({owner}, 'USAGE')"))? {
+    if config.add_columns == Some(true)
+        && !is_true(connection, &format!("pg_catalog.pg_has_role({owner}, 'USAGE')"))?
+    {
         check.error(format!(
             "`add_columns` needs the user to own the table: ALTER TABLE {name} OWNER TO the user"
         ));

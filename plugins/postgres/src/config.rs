@@ -1,9 +1,10 @@
 //! The pipeline's `config:`.
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU16;
 
 use millstream_sdk::ConfigSchema;
-use millstream_sdk::schema::OneOrMany;
+use millstream_sdk::schema::{Either, OneOrMany};
 use postgres_client::{Settings, identifier};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
@@ -32,22 +33,32 @@ pub(crate) struct Config {
     /// The form of the records. By default, each record is looked at.
     #[serde(default)]
     pub(crate) format: Option<Format>,
-    /// Creates the table from the first records if it does not exist.
+    /// Creates the table from the first record if it does not exist.
     #[serde(default)]
     pub(crate) create_table: bool,
-    /// Adds a column for each new field.
+    /// Adds a column for each new field. By default, true with `create_table`.
     #[serde(default)]
-    pub(crate) add_columns: bool,
+    pub(crate) add_columns: Option<bool>,
     /// The handling of a field that has no column.
     #[serde(default)]
     pub(crate) other_fields: OtherFields,
+    /// Lets a column round a number or a time. Otherwise such a record is rejected.
+    #[serde(default)]
+    pub(crate) round: bool,
+    /// The unit of times that are numbers: one for all columns except dates, or one for each column.
+    #[serde(default)]
+    #[schema(Option<Either<Unit, BTreeMap<String, Unit>>>)]
+    time_unit: Option<Units>,
+    /// The form of decimals that are strings, in records without a schema.
+    #[serde(default)]
+    pub(crate) decimals: Option<Decimals>,
     /// The handling of a TRUNCATE. By default, it is applied if the topic has one partition, and otherwise rejected.
     #[serde(default)]
     pub(crate) truncate: Option<Truncate>,
     /// The table in which the sink stores its offsets. By default, millstream_offsets in the schema of `table`.
     #[serde(default)]
     offsets_table: Option<String>,
-    /// The most records of one transaction; 25000 by default. Lower it if triggers make a transaction slow.
+    /// The most records of one transaction; 25000 by default. A slow table gets fewer.
     #[serde(default = "default_max_records")]
     pub(crate) max_records: NonZeroU16,
 }
@@ -85,6 +96,39 @@ pub(crate) enum OtherFields {
     Drop,
 }
 
+/// The unit of a time that is a number.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, ConfigSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Unit {
+    /// Days.
+    Days,
+    /// Seconds.
+    S,
+    /// Milliseconds.
+    Ms,
+    /// Microseconds.
+    Us,
+    /// Nanoseconds.
+    Ns,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "`time_unit` must be days, s, ms, us or ns, or a map from columns to those")]
+enum Units {
+    All(Unit),
+    Each(BTreeMap<String, Unit>),
+}
+
+/// The form of decimals that are strings.
+#[derive(Clone, Copy, Deserialize, PartialEq, Eq, ConfigSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Decimals {
+    /// Digits, like "19.90".
+    Text,
+    /// The bytes of Kafka Connect, with the scale of the column.
+    Base64,
+}
+
 /// The handling of a TRUNCATE.
 #[derive(Clone, Copy, Deserialize, PartialEq, Eq, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
@@ -119,7 +163,7 @@ impl Config {
         if self.key.iter().enumerate().any(|(at, name)| self.key[..at].contains(name)) {
             return Err("`key` names a column twice".to_owned());
         }
-        if self.add_columns && self.other_fields == OtherFields::Drop {
+        if self.add_columns == Some(true) && self.other_fields == OtherFields::Drop {
             return Err(
                 "`add_columns` and `other_fields: drop` exclude each other: keep one of them".to_owned()
             );
@@ -151,6 +195,19 @@ impl Config {
             Some((name, None)) => self.qualified(name),
             None => self.qualified("millstream_offsets"),
         }
+    }
+
+    /// Returns the unit of a column's numbers. A common unit is not for dates, which are often days beside finer times.
+    pub(crate) fn time_unit(&self, column: &str, is_date: bool) -> Option<Unit> {
+        match self.time_unit.as_ref()? {
+            Units::All(unit) => (is_date == (*unit == Unit::Days)).then_some(*unit),
+            Units::Each(units) => units.get(column).copied(),
+        }
+    }
+
+    /// Returns true if a new field gets a column.
+    pub(crate) fn adds_columns(&self) -> bool {
+        self.add_columns.unwrap_or(self.create_table && self.other_fields == OtherFields::Reject)
     }
 
     /// Returns true if plain rows update those with their key.

@@ -8,16 +8,18 @@ mod catalog;
 mod change;
 mod check;
 mod config;
+mod connect_schema;
+mod number;
 mod progress;
 mod statements;
 mod table;
+mod time;
 mod transaction;
 mod value;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use jiff::Timestamp;
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::Partition;
 use millstream_sdk::run::connector::{self, Figure};
@@ -27,13 +29,22 @@ use catalog::Tables;
 use check::check;
 use config::Config;
 use progress::Progress;
+use table::Table;
 use transaction::{Database, Transaction, Written, is_same_partition, partition_of};
 
 const POLL_TIME: Duration = Duration::from_secs(1);
 /// The time to finish a transaction after the sink is told to stop.
 const STOP_TIME: Duration = Duration::from_secs(10);
-/// The descriptions of tables are read again after this time, and whenever a field has no column.
-const CATALOG_TIME: Duration = Duration::from_secs(10);
+/// The records of the first transaction. Each later one may have `GROWTH` times as many, if the table is fast enough.
+const RECORDS_MIN: u32 = 16;
+const GROWTH: u32 = 8;
+/// The time that a transaction should take at most, unless the connection has a short timeout.
+const TRANSACTION_TIME: Duration = Duration::from_secs(5);
+/// The group's offsets are committed after this many bytes of dead letters. If the node's queue were full, it would write
+/// the letters without the offsets, and a crash would repeat them.
+const LETTERS_BYTES_MAX: usize = 768 * 1024;
+/// The most bytes that the node adds to a dead letter, beside its reason.
+const LETTER_HEADERS_BYTES: usize = 1024;
 /// For a TRUNCATE, the group is asked whether one of this many further partitions has an offset.
 const PARTITIONS_ASKED: u32 = 16;
 
@@ -46,7 +57,7 @@ fn postgres(sink: &mut Sink, config: &Config) -> Result<()> {
         config,
         database,
         tables,
-        tables_read: Timestamp::now(),
+        records: RECORDS_MIN,
         open: None,
         spread_topics: BTreeSet::new(),
         rows: [0; 2],
@@ -64,7 +75,8 @@ struct Writer<'c> {
     config: &'c Config,
     database: Database,
     tables: Tables,
-    tables_read: Timestamp,
+    /// The most records of the next transaction.
+    records: u32,
     /// The transaction of the last poll.
     open: Option<Transaction>,
     /// The topics that are known to have several partitions.
@@ -78,17 +90,28 @@ impl Writer<'_> {
         let figures = [Figure::count("written", self.rows[0]), Figure::count("deleted", self.rows[1])];
         connector::set_status(&format!("writing to {}", self.config.connection.address()), &figures);
         let timeout = if self.open.is_some() { Duration::ZERO } else { POLL_TIME };
-        let messages = sink.poll(self.config.max_records.get().into(), timeout)?;
+        let messages = sink.poll(self.records.min(self.config.max_records.get().into()), timeout)?;
         if messages.is_empty() {
             self.finish(sink)?;
             // This moves the offsets past the markers of transactions.
             return sink.commit().map(drop);
         }
         let progress = self.partitions(sink, &messages)?;
-        let batch = self.encode(sink, &messages)?;
-        let written = self.open.take().map(|open| self.database.finish(sink, open)).transpose()?;
+        let batch = self.encode(&messages);
+        let mut written = self.open.take().map(|open| self.database.finish(sink, open)).transpose()?;
         if written.as_ref().is_some_and(|written| written.stop.is_some()) {
             return self.commit(sink, written);
+        }
+        let mut batch = match batch {
+            Ok(batch) if self.is_current(&batch)? => batch,
+            _ => {
+                self.commit(sink, written.take())?;
+                self.read_tables(&messages)?;
+                self.encode(&messages)?
+            }
+        };
+        if self.config.truncate.is_none() && self.find_spread_topics(sink, &messages, &batch)? {
+            batch = self.encode(&messages)?;
         }
         let begun = self.database.begin(messages, batch, progress);
         self.commit(sink, written)?;
@@ -108,29 +131,22 @@ impl Writer<'_> {
         Ok(all)
     }
 
-    fn encode(&mut self, sink: &mut Sink, messages: &[Message]) -> Result<Batch> {
-        let encode = |writer: &Self| {
-            Encoder::new(writer.config, &writer.tables, &writer.spread_topics).encode(messages)
-        };
-        let mut batch = encode(self);
-        let is_old = Timestamp::now().duration_since(self.tables_read).unsigned_abs() > CATALOG_TIME;
-        if is_old || batch.as_ref().map_or(true, |batch| batch.lacks_names) {
-            self.finish(sink)?;
-            let tables = catalog::refresh(&mut self.database.connection, self.config, messages)?;
-            let has_changed = tables.iter().any(|(name, table)| self.tables.get(name) != Some(table));
-            if is_old {
-                (self.tables, self.tables_read) = (Tables::new(), Timestamp::now());
-            }
-            self.tables.extend(tables);
-            if has_changed {
-                batch = encode(self);
-            }
+    fn encode(&self, messages: &[Message]) -> Result<Batch> {
+        Encoder::new(self.config, &self.tables, &self.spread_topics).encode(messages)
+    }
+
+    /// Returns true if the batch was encoded for the tables as they are now.
+    fn is_current(&mut self, batch: &Batch) -> Result<bool> {
+        let tables = batch.tables.values().map(|table| &**table);
+        Ok(!batch.lacks_names && Table::are_current(&mut self.database.connection, tables)?)
+    }
+
+    fn read_tables(&mut self, messages: &[Message]) -> Result<()> {
+        if self.tables.len() > catalog::TABLES_MAX {
+            self.tables.clear();
         }
-        let batch = batch?;
-        if self.config.truncate.is_none() && self.find_spread_topics(sink, messages, &batch)? {
-            return encode(self);
-        }
-        Ok(batch)
+        self.tables.extend(catalog::refresh(&mut self.database.connection, self.config, messages)?);
+        Ok(())
     }
 
     /// Looks for other members' partitions of the topics that truncate a table. Returns true if it finds one.
@@ -154,16 +170,45 @@ impl Writer<'_> {
         self.commit(sink, written)
     }
 
+    /// Rejects the bad records of a committed transaction, and commits the group's offsets.
     fn commit(&mut self, sink: &mut Sink, written: Option<Written>) -> Result<()> {
-        let Some(Written { offsets, rows, stop }) = written else { return Ok(()) };
+        let Some(Written { messages, refused, time, rows, stop }) = written else { return Ok(()) };
         self.rows = [self.rows[0] + rows[0], self.rows[1] + rows[1]];
         metrics::counter("written", rows[0])?;
         metrics::counter("deleted", rows[1])?;
-        if !sink.commit_offsets(&offsets)? {
-            return Err(taken_over());
+        // A transaction that outlasts the timeout would fail again and again.
+        let goal = TRANSACTION_TIME.min(self.config.connection.timeout() / 5);
+        let fitting = (messages.len() as f64 * goal.div_duration_f64(time)) as u32;
+        self.records = fitting.clamp(RECORDS_MIN, (self.records * GROWTH).min(u16::MAX.into()));
+        let (mut start, mut bytes) = (0, 0);
+        for (index, (record, reason)) in refused.into_iter().enumerate() {
+            if bytes > LETTERS_BYTES_MAX {
+                commit_offsets(sink, &messages[start..record])?;
+                (start, bytes) = (record, 0);
+            }
+            if index > 0
+                && let Err(error) = sink.reject(&messages[record], &reason)
+            {
+                return commit_offsets(sink, &messages[start..record]).and(Err(error));
+            }
+            bytes += size_of_record(&messages[record]) + reason.len() + LETTER_HEADERS_BYTES;
         }
+        commit_offsets(sink, &messages[start..])?;
         stop.map_or(Ok(()), Err)
     }
+}
+
+/// Commits the group's offsets after these records.
+fn commit_offsets(sink: &mut Sink, messages: &[Message]) -> Result<()> {
+    let ends = messages.chunk_by(is_same_partition).filter_map(<[Message]>::last);
+    let offsets: BTreeMap<_, _> = ends.map(|last| (partition_of(last), last.offset + 1)).collect();
+    if sink.commit_offsets(&Vec::from_iter(offsets))? { Ok(()) } else { Err(taken_over()) }
+}
+
+fn size_of_record(message: &Message) -> usize {
+    let size = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+    let headers = message.headers().map(|(key, value)| key.len() + size(value) + 2 * size_of::<u32>());
+    size(message.key()) + message.value().len() + headers.sum::<usize>()
 }
 
 fn taken_over() -> Error {

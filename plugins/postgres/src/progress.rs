@@ -5,6 +5,7 @@
 //! committed, the next one skips the records, and needs the list for their dead letters.
 
 use std::collections::BTreeMap;
+use std::fmt::Write as _;
 
 use millstream_sdk::run::{Partition, connector};
 use postgres_client::{Connection, Failure, Result, literal};
@@ -52,15 +53,15 @@ impl Offsets {
         Ok(Self { table, group: connector::identity().group.unwrap_or_default() })
     }
 
-    /// Runs `before`, and then locks and reads the rows of these partitions.
+    /// Locks and reads the rows of these partitions, between two other statements.
     pub(crate) fn lock(
         &self,
         connection: &mut Connection,
-        before: &str,
+        (before, after): (&str, &str),
         all: &mut BTreeMap<Partition, Progress>,
     ) -> Result {
         let sql = format!(
-            "{before}; {} next_offset = stored.next_offset RETURNING topic, partition, next_offset, refused",
+            "{before}; {} next_offset = stored.next_offset RETURNING topic, partition, next_offset, refused; {after}",
             self.upsert(all)
         );
         let step = format!("can't lock the offsets in {}", self.table);
@@ -68,9 +69,7 @@ impl Offsets {
         for row in rows.iter().filter(|row| row.0.len() == 4) {
             let partition = Partition { topic: row.text(0).to_owned(), partition: row.number(1)? };
             let progress = all.get_mut(&partition).ok_or_else(Failure::malformed)?;
-            let refused = row.text(3).lines().filter_map(|line| line.split_once(' '));
-            progress.refused =
-                refused.filter_map(|(offset, reason)| Some((offset.parse().ok()?, reason.into()))).collect();
+            progress.refused = serde_json::from_str(row.text(3)).unwrap_or_default();
             progress.next = row.number(2)?;
         }
         Ok(())
@@ -89,14 +88,8 @@ impl Offsets {
     fn upsert(&self, all: &BTreeMap<Partition, Progress>) -> String {
         let share =
             REASONS_BYTES_MAX / all.values().map(|progress| progress.refused.len()).sum::<usize>().max(1);
-        let line = |(offset, reason): (&i64, &String)| {
-            format!(
-                "{offset} {}\n",
-                reason[..reason.floor_char_boundary(share)].replace(char::is_control, " ")
-            )
-        };
         let row = |(Partition { topic, partition }, progress): (&Partition, &Progress)| {
-            let refused: String = progress.refused.iter().map(line).collect();
+            let refused = ascii_json(&progress.refused, share);
             let [key, topic, group, refused] =
                 [&progress.key, topic, &self.group, &refused].map(|text| literal(text));
             format!("({key}, {topic}, {partition}, {group}, {}, {refused})", progress.next)
@@ -108,4 +101,22 @@ impl Offsets {
             all.iter().map(row).collect::<Vec<_>>().join(", ")
         )
     }
+}
+
+/// Writes reasons of at most `bytes_max` bytes as a JSON object, which a database with any encoding can store.
+fn ascii_json(reasons: &BTreeMap<i64, String>, bytes_max: usize) -> String {
+    let mut json = String::from("{");
+    for (offset, reason) in reasons {
+        _ = write!(json, "{}\"{offset}\":\"", if json.len() > 1 { "," } else { "" });
+        for unit in reason[..reason.floor_char_boundary(bytes_max)].encode_utf16() {
+            match u8::try_from(unit) {
+                Ok(byte @ (b'"' | b'\\')) => json.extend(['\\', byte.into()]),
+                Ok(byte @ b' '..=b'~') => json.push(byte.into()),
+                Ok(..b' ') => json.push(' '),
+                _ => _ = write!(json, "\\u{unit:04x}"),
+            }
+        }
+        json.push('"');
+    }
+    json + "}"
 }

@@ -10,6 +10,8 @@ use crate::value::push_literal;
 
 /// Fewer rows are inserted without COPY, which needs two round trips.
 const COPY_ROWS_MIN: usize = 32;
+/// Fewer rows are upserted without an attempt to COPY them, which saves little and may leave an error in the server's log.
+const ATTEMPT_ROWS_MIN: usize = 500;
 /// The most rows of a statement other than COPY.
 const ROWS_MAX: usize = 1000;
 /// The same for a DELETE with a key of several columns, which the server plans as one condition for each row.
@@ -23,33 +25,40 @@ pub(crate) struct Request<'b> {
     pub(crate) sql: String,
     /// The data, if the statement is a COPY.
     pub(crate) copied: Option<&'b str>,
+    /// True if the COPY stands for upserts. It fails if one of their rows exists.
+    pub(crate) is_attempt: bool,
 }
 
 /// The requests for some steps of a batch.
 pub(crate) struct Requests<'b> {
     pub(crate) steps: &'b [Step],
     pub(crate) lines: &'b str,
+    /// True if upserts may be attempted as a COPY, which is some times faster.
+    pub(crate) may_attempt: bool,
 }
 
 impl<'b> Iterator for Requests<'b> {
     type Item = Request<'b>;
 
     fn next(&mut self) -> Option<Request<'b>> {
-        let mut request = Request { sql: String::new(), copied: None };
+        let mut request = Request { sql: String::new(), copied: None, is_attempt: false };
         while let Some(first) =
             self.steps.first().filter(|_| request.sql.len() < SQL_BYTES && request.copied.is_none())
         {
-            let (steps, rest) = self.steps.split_at(self.shared_steps(&first.shape));
+            let copied = self.copied_steps(&first.shape);
+            let (steps, rest) =
+                self.steps.split_at(copied.unwrap_or_else(|| self.shared_steps(&first.shape)));
             let Shape { table, verb, columns } = &*first.shape;
             let sql = &mut request.sql;
             match verb {
-                Verb::Insert if steps.len() >= COPY_ROWS_MIN && table.takes_copy => {
+                _ if copied.is_some() => {
                     // The client reads no rows before a COPY, so that gets a request of its own.
                     if !sql.is_empty() {
                         break;
                     }
                     _ = write!(sql, "COPY {} ({}) FROM STDIN", table.quoted, table.names(columns));
                     request.copied = Some(&self.lines[first.line.start..steps[steps.len() - 1].line.end]);
+                    request.is_attempt = *verb == Verb::Upsert;
                 }
                 Verb::Insert if columns.is_empty() => {
                     _ = write!(sql, "INSERT INTO {} DEFAULT VALUES", table.quoted)
@@ -74,18 +83,31 @@ impl<'b> Iterator for Requests<'b> {
 }
 
 impl<'b> Requests<'b> {
-    /// Returns the number of steps in the next statement.
+    /// Returns the number of steps in the next statement, if that is a COPY.
+    fn copied_steps(&self, shape: &Rc<Shape>) -> Option<usize> {
+        let rows_min = match shape.verb {
+            _ if !shape.table.takes_copy || shape.table.is_row_by_row || shape.columns.is_empty() => {
+                return None;
+            }
+            Verb::Insert => COPY_ROWS_MIN,
+            Verb::Upsert if self.may_attempt => ATTEMPT_ROWS_MIN,
+            _ => return None,
+        };
+        // The lines of a COPY must follow each other.
+        let mut end = self.steps[0].line.start;
+        let alike = self.steps.iter().take_while(|step| Rc::ptr_eq(&step.shape, shape) && !step.is_update);
+        let count =
+            alike.take_while(|step| std::mem::replace(&mut end, step.line.end) == step.line.start).count();
+        (count >= rows_min).then_some(count)
+    }
+
+    /// Returns the number of steps in any other statement.
     fn shared_steps(&self, shape: &Rc<Shape>) -> usize {
         let Shape { table, verb, columns } = &**shape;
         let alike = self.steps.iter().take_while(|step| Rc::ptr_eq(&step.shape, shape));
         match verb {
             _ if table.is_row_by_row || columns.is_empty() => 1,
             Verb::Merge | Verb::Update | Verb::Truncate => 1,
-            // The lines of a COPY must follow each other.
-            Verb::Insert if table.takes_copy => {
-                let mut end = self.steps[0].line.start;
-                alike.take_while(|step| std::mem::replace(&mut end, step.line.end) == step.line.start).count()
-            }
             Verb::Insert => alike.take(ROWS_MAX).count(),
             Verb::Delete => alike.take(if columns.len() == 1 { ROWS_MAX } else { CONDITIONS_MAX }).count(),
             // A statement can update a row only once.

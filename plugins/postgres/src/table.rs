@@ -6,18 +6,53 @@ use postgres_client::{Connection, Failure, Form, Kind, Result, Row, Types, ident
 
 use crate::config::Config;
 
-/// The types for which a JSON number needs more than its text.
+/// Changes whenever the table `c` is replaced, or its columns, indexes, triggers or foreign keys are altered.
+const VERSION: &str = "pg_catalog.concat_ws(' ', c.oid, c.xmin, \
+    ARRAY(SELECT xmin FROM pg_catalog.pg_attribute WHERE attrelid = c.oid), \
+    ARRAY(SELECT xmin FROM pg_catalog.pg_index WHERE indrelid = c.oid), \
+    ARRAY(SELECT xmin FROM pg_catalog.pg_trigger WHERE tgrelid = c.oid))";
+/// Follows the type of the column `a` through domains and one array. Returns the OID and the modifier of the last type.
+const BASE_TYPE: &str = "WITH RECURSIVE chain (base, modifier, is_item, level) AS ( \
+      SELECT a.atttypid, a.atttypmod, false, 0 \
+      UNION ALL SELECT CASE typbasetype WHEN 0 THEN typelem ELSE typbasetype END, GREATEST(modifier, typtypmod), \
+        is_item OR typbasetype = 0, level + 1 \
+      FROM chain JOIN pg_catalog.pg_type ON oid = base WHERE typbasetype <> 0 OR typcategory = 'A' AND NOT is_item) \
+    SELECT base, modifier FROM chain ORDER BY level DESC LIMIT 1";
+
+/// The type of a column, or of the items of its array, if their values need a conversion or a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Class {
     Integer,
-    TimestampWithZone,
-    LocalTimestamp,
-    /// A date, a time of day, or an interval.
-    OtherTime,
+    /// `numeric` or `money`.
+    Decimal {
+        scale: Option<i32>,
+    },
+    Float {
+        is_single: bool,
+    },
+    Date,
+    /// `digits` are those after the seconds.
+    Timestamp {
+        has_zone: bool,
+        digits: usize,
+    },
+    Time {
+        has_zone: bool,
+        digits: usize,
+    },
+    Interval {
+        digits: usize,
+    },
+    Varchar {
+        chars: usize,
+    },
+    Bits {
+        is_varying: bool,
+    },
     Other,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) struct Column {
     pub(crate) name: String,
     /// The name for SQL.
@@ -31,10 +66,12 @@ pub(crate) struct Column {
     pub(crate) is_generated: bool,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub(crate) struct Table {
     /// The name for SQL.
     pub(crate) quoted: String,
+    /// The state of the catalog that is described here.
+    pub(crate) version: String,
     pub(crate) columns: Vec<Column>,
     pub(crate) places: BTreeMap<String, usize>,
     /// The indexes of the columns that identify a row. There may be none.
@@ -58,22 +95,24 @@ impl Table {
             "SELECT oid, relkind IN ('r', 'p') AND NOT relrowsecurity AND NOT relhasrules, \
                EXISTS (SELECT FROM pg_catalog.pg_constraint WHERE conrelid = c.oid \
                  AND (confrelid = conrelid OR condeferrable AND contype IN ('p', 'u', 'x'))), \
-               EXISTS (SELECT FROM pg_catalog.pg_constraint WHERE confrelid = c.oid) \
+               EXISTS (SELECT FROM pg_catalog.pg_constraint WHERE confrelid = c.oid), {VERSION} \
              FROM pg_catalog.pg_class c WHERE oid = pg_catalog.to_regclass({})",
             literal(&quoted)
         ))?;
         let Some(found) = found.first() else { return Ok(None) };
         let oid: u32 = found.number(0)?;
         let rows = connection.query(&format!(
-            "SELECT attname, atttypid, CASE typbasetype WHEN 0 THEN atttypid ELSE typbasetype END, typcategory, \
+            "SELECT attname, atttypid, base, modifier, \
                atthasdef OR attidentity <> '' OR typdefault IS NOT NULL, attnotnull OR typnotnull, \
                attgenerated <> '', attnum \
-             FROM pg_catalog.pg_attribute JOIN pg_catalog.pg_type t ON t.oid = atttypid \
+             FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = atttypid, \
+               LATERAL ({BASE_TYPE}) resolved \
              WHERE attrelid = {oid} AND attnum > 0 AND NOT attisdropped ORDER BY attnum"
         ))?;
         let mut types = Types::default();
-        let columns = rows.iter().map(|row| Ok(Column::new(row, types.form(connection, row.number(1)?)?)));
+        let columns = rows.iter().map(|row| Column::new(row, types.form(connection, row.number(1)?)?));
         let mut table = Self {
+            version: found.text(4).to_owned(),
             takes_copy: found.flag(1),
             is_row_by_row: found.flag(2),
             is_referenced: found.flag(3),
@@ -82,6 +121,27 @@ impl Table {
         let numbers: Vec<&str> = rows.iter().map(|row| row.text(7)).collect();
         table.find_key(connection, config, oid, &numbers)?;
         Ok(Some(table))
+    }
+
+    /// Returns true if none of these tables was altered since it was read.
+    pub(crate) fn are_current<'t>(
+        connection: &mut Connection,
+        tables: impl Iterator<Item = &'t Self>,
+    ) -> Result<bool> {
+        let (names, mut known): (Vec<_>, Vec<_>) = tables
+            .map(|table| (format!("pg_catalog.to_regclass({})", literal(&table.quoted)), &*table.version))
+            .unzip();
+        if names.is_empty() {
+            return Ok(true);
+        }
+        let rows = connection.query(&format!(
+            "SELECT {VERSION} FROM pg_catalog.pg_class c WHERE oid IN ({})",
+            names.join(", ")
+        ))?;
+        let mut found: Vec<&str> = rows.iter().map(|row| row.text(0)).collect();
+        found.sort_unstable();
+        known.sort_unstable();
+        Ok(found == known)
     }
 
     pub(crate) fn new(quoted: String, columns: Vec<Column>) -> Self {
@@ -124,9 +184,10 @@ impl Table {
 
     /// Returns the index of a field's column: the one with its name, or else with its name in lower case, as PostgreSQL
     /// stores a name without quotes. It is fastest if that is `likely`.
+    #[inline]
     pub(crate) fn place(&self, field: &str, likely: usize) -> Option<usize> {
         match self.columns.get(likely) {
-            Some(column) if column.name == field => Some(likely),
+            Some(column) if is_equal(&column.name, field) => Some(likely),
             _ => self.places.get(field).or_else(|| self.places.get(&field.to_ascii_lowercase())).copied(),
         }
     }
@@ -154,24 +215,57 @@ impl Table {
 }
 
 impl Column {
-    fn new(row: &Row, form: Form) -> Self {
-        let class = match (row.text(2), row.text(3)) {
-            ("20" | "21" | "23", _) => Class::Integer,
-            ("1114", _) => Class::LocalTimestamp,
-            ("1184", _) => Class::TimestampWithZone,
-            (_, "D" | "T") => Class::OtherTime,
-            _ => Class::Other,
-        };
+    fn new(row: &Row, form: Form) -> Result<Self> {
         let (name, has_default) = (row.text(0), row.flag(4));
-        let (is_required, is_generated) = (row.flag(5) && !has_default, row.flag(6));
-        Self {
+        Ok(Self {
             name: name.to_owned(),
             quoted: identifier(name),
             form,
-            class,
+            class: Class::of(row.number(2)?, row.number(3)?),
             has_default,
-            is_required,
-            is_generated,
+            is_required: row.flag(5) && !has_default,
+            is_generated: row.flag(6),
+        })
+    }
+}
+
+impl Class {
+    /// The modifier is -1 for a type without parameters. That of `numeric` and `varchar` counts a header of 4 bytes.
+    pub(crate) fn of(oid: u32, modifier: i32) -> Self {
+        let digits = (modifier & 0xffff).min(6) as usize;
+        match oid {
+            20 | 21 | 23 => Self::Integer,
+            // The scale is a signed number of 11 bits.
+            1700 => {
+                Self::Decimal { scale: (modifier >= 4).then(|| (((modifier - 4) & 0x7ff) ^ 0x400) - 0x400) }
+            }
+            790 => Self::Decimal { scale: Some(2) },
+            700 | 701 => Self::Float { is_single: oid == 700 },
+            1082 => Self::Date,
+            1114 | 1184 => Self::Timestamp { has_zone: oid == 1184, digits },
+            1083 | 1266 => Self::Time { has_zone: oid == 1266, digits },
+            1186 => Self::Interval { digits },
+            1043 if modifier >= 4 => Self::Varchar { chars: modifier as usize - 4 },
+            1560 | 1562 => Self::Bits { is_varying: oid == 1562 },
+            _ => Self::Other,
         }
     }
+}
+
+/// Compares two names in words. In WebAssembly, `==` calls a loop over single bytes.
+#[inline]
+pub(crate) fn is_equal(one: &str, other: &str) -> bool {
+    fn have_equal_ends<const N: usize>(one: &[u8], other: &[u8]) -> bool {
+        one.first_chunk::<N>() == other.first_chunk() && one.last_chunk::<N>() == other.last_chunk()
+    }
+
+    let (one, other) = (one.as_bytes(), other.as_bytes());
+    one.len() == other.len()
+        && match one.len() {
+            2..4 => have_equal_ends::<2>(one, other),
+            4..8 => have_equal_ends::<4>(one, other),
+            8..16 => have_equal_ends::<8>(one, other),
+            16..24 => have_equal_ends::<8>(one, other) && have_equal_ends::<8>(&one[8..], &other[8..]),
+            _ => one == other,
+        }
 }

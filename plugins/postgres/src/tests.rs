@@ -7,8 +7,12 @@ use postgres_client::Form;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::change::Origin;
+use crate::config::Unit;
+use crate::connect_schema::Meaning;
 use crate::statements::Requests;
-use crate::table::{Class, Column, Table};
+use crate::table::{Class, Column};
+use crate::value::Converter;
 
 fn parse(more: Value) -> serde_json::Result<Config> {
     let mut config = json!({"connection": {"host": "localhost", "database": "d", "user": "u"}, "table": "t"});
@@ -32,7 +36,7 @@ fn sql(config: Value, values: &[&str]) -> (String, Vec<String>) {
         (0..).zip(values).fold(RunTest::new(), |test, (offset, value)| test.message("in", 0, offset, *value));
     test.sink(|sink| sink.poll(1000, Duration::ZERO).map(|polled| messages = polled));
     let batch = Encoder::new(&config, &tables, &BTreeSet::new()).encode(&messages).unwrap();
-    let requests = Requests { steps: &batch.steps, lines: &batch.lines };
+    let requests = Requests { steps: &batch.steps, lines: &batch.lines, may_attempt: true };
     let sql: String = requests.map(|request| request.sql + request.copied.unwrap_or_default()).collect();
     (sql.replace(" OVERRIDING SYSTEM VALUE", ""), batch.refused.into_values().collect())
 }
@@ -84,28 +88,152 @@ fn no_field_is_lost_without_a_reason() {
 }
 
 #[test]
+fn many_upserts_are_attempted_as_a_copy_unless_they_are_updates() {
+    for (op, start) in [("r", "COPY"), ("u", "INSERT")] {
+        let change = |id| json!({"op": op, "source": {}, "after": {"id": id}}).to_string();
+        let values: Vec<String> = (0..500).map(change).collect();
+        assert!(sql(json!({}), &values.iter().map(String::as_str).collect::<Vec<_>>()).0.starts_with(start));
+    }
+}
+
+/// Returns the text of a value for a column, or `None` if the value is refused.
+fn convert(config: Value, origin: Origin, column: &Column, meaning: Meaning, json: &str) -> Option<String> {
+    let (config, mut line) = (parse(config).unwrap(), String::new());
+    let pushed =
+        Converter { config: &config, origin, has_rounded: false }.push(&mut line, column, meaning, json);
+    pushed.ok().map(|()| line)
+}
+
+/// Returns a column with the OID and the modifier of a type.
+fn typed(name: &str) -> Column {
+    let (oid, modifier) = match name {
+        "integer" => (23, -1),
+        "numeric" => (1700, -1),
+        "numeric(10,2)" => (1700, 655_366),
+        "numeric(3,-2)" => (1700, 198_658),
+        "real" => (700, -1),
+        "float8" => (701, -1),
+        "date" => (1082, -1),
+        "time" => (1083, -1),
+        "timestamp" => (1114, -1),
+        "timestamp(0)" => (1114, 0),
+        "timestamptz" => (1184, -1),
+        "interval" => (1186, -1),
+        "varchar(2)" => (1043, 6),
+        "bit" => (1560, 10),
+        _ => (25, -1),
+    };
+    column("c", Form::Text, Class::of(oid, modifier))
+}
+
+#[test]
 fn values_get_the_text_of_their_column() {
     let list = Form::Array { element: Box::new(Form::Text), delimiter: b',' };
-    for (form, class, json, is_captured, expected) in [
-        (Form::Bytes, Class::Other, r#""AP8=""#, false, Some(r"\\x00ff")),
-        (Form::Bytes, Class::Other, r#""?""#, false, None),
-        (Form::Json, Class::Other, r#""5""#, false, Some(r#""5""#)),
-        (Form::Json, Class::Other, r#""5""#, true, Some("5")),
-        (Form::Json, Class::Other, r#""a\n""#, true, Some(r#""a\\n""#)),
-        (list, Class::Other, r#"[["a\"",null],["NULL",1]]"#, false, Some(r#"{{"a\\"",NULL},{"NULL","1"}}"#)),
-        (Form::Timestamp, Class::TimestampWithZone, "1500", false, Some("1970-01-01T00:00:01.5Z")),
-        (Form::Timestamp, Class::TimestampWithZone, "1500", true, None),
-        (
-            Form::Timestamp,
-            Class::LocalTimestamp,
-            r#""2026-01-01T02:00:00+02:00""#,
-            false,
-            Some("2026-01-01T00:00:00Z"),
-        ),
+    for (form, json, origin, expected) in [
+        (Form::Bytes, r#""AP8=""#, Origin::Other, Some(r"\\x00ff")),
+        (Form::Bytes, r#""?""#, Origin::Other, None),
+        (Form::Json, r#""5""#, Origin::Other, Some(r#""5""#)),
+        (Form::Json, r#""5""#, Origin::Capture, Some("5")),
+        (Form::Json, r#""a\n""#, Origin::Capture, Some(r#""a\\n""#)),
+        (list, r#"[["a\"",null],["NULL",1]]"#, Origin::Other, Some(r#"{{"a\\"",NULL},{"NULL","1"}}"#)),
     ] {
-        let mut line = String::new();
-        let pushed = value::push(&mut line, &column("c", form, class), json, is_captured);
-        assert_eq!(pushed.ok().map(|()| line.as_str()), expected, "{json}");
+        let found = convert(json!({}), origin, &column("c", form, Class::Other), Meaning::Unknown, json);
+        assert_eq!(found.as_deref(), expected, "{json}");
+    }
+}
+
+#[test]
+fn a_value_is_rounded_only_on_request() {
+    for (name, exact, rounded) in [
+        ("numeric(10,2)", "1.2300", "1.234"),
+        ("numeric(10,2)", "1230e-3", r#""1e-3""#),
+        ("numeric(3,-2)", "-1200.0", "1210"),
+        ("real", "16777216", "16777217"),
+        ("float8", "12345678901234567000", "9007199254740993"),
+        ("date", r#""2024-01-02T00:00:00Z""#, r#""2024-01-02 00:00:01""#),
+        ("timestamp(0)", r#""2024-01-02T03:04:05.000""#, r#""2024-01-02T03:04:05.5+01:00""#),
+        ("timestamptz", r#""2024-01-02T03:04:05.123456000Z""#, r#""2024-01-02T03:04:05.1234567Z""#),
+        ("time", r#""03:04:05.000001""#, r#""03:04:05.0000001""#),
+        ("interval", r#""PT4.500S""#, r#""0.000000001s""#),
+        ("varchar(2)", r#""é ""#, r#""ab ""#),
+    ] {
+        let fits = |round: bool, json| {
+            convert(json!({"round": round}), Origin::Other, &typed(name), Meaning::Unknown, json).is_some()
+        };
+        assert_eq!(
+            [fits(false, exact), fits(false, rounded), fits(true, rounded)],
+            [true, false, true],
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn a_time_is_never_guessed() {
+    for (name, json, expected) in [
+        ("timestamp", r#""2026-01-01 02:00:00 +02:00""#, Some("2026-01-01T00:00:00Z")),
+        ("timestamp", r#""2026-01-01 02:00:00 PST""#, None),
+        ("timestamptz", r#""-000043-03-15T00:00:00Z""#, Some("0044-03-15T00:00:00Z BC")),
+        ("timestamptz", r#""now""#, None),
+        ("timestamptz", "1700000000", None),
+        ("date", r#""+012345-01-02""#, Some("12345-01-02")),
+        ("date", r#""01/02/03""#, None),
+        ("date", "19000", None),
+        ("time", r#""03:04:05+02""#, None),
+        ("time", r#""2024-01-02 03:04:05""#, None),
+    ] {
+        let found = convert(json!({}), Origin::Other, &typed(name), Meaning::Unknown, json);
+        assert_eq!(found.as_deref(), expected, "{json}");
+    }
+}
+
+#[test]
+fn a_schema_or_a_setting_explains_the_values_of_debezium() {
+    let (none, unknown) = (Value::Null, Meaning::Unknown);
+    for (config, name, meaning, json, expected) in [
+        (&none, "timestamp", Meaning::Timestamp(Unit::Us), "-1", Some("1969-12-31T23:59:59.999999")),
+        (&none, "timestamp", Meaning::Timestamp(Unit::Us), "9223372036825200000", Some("infinity")),
+        (&none, "timestamp", Meaning::Timestamp(Unit::Ms), "1700000000000000", None),
+        (&none, "integer", Meaning::Timestamp(Unit::Days), "19000", Some("19000")),
+        (&none, "time", Meaning::Time(Unit::Ms), "86400000", Some("24:00:00")),
+        (&none, "interval", Meaning::Duration(Unit::Us), "-90000000001", Some("-25:00:00.000001")),
+        (&none, "numeric", Meaning::Decimal(3), r#""/w==""#, Some("-0.001")),
+        (&none, "text", Meaning::Decimal(0), r#""/wAAAAAAAAAA""#, Some("-18446744073709551616")),
+        (&none, "bit", Meaning::Bits(10), r#""BQI=""#, Some("1000000101")),
+        (&none, "numeric", unknown, r#"{"scale":2,"value":"B8Y="}"#, Some("19.90")),
+        (&none, "date", unknown, "19000", Some("2022-01-08")),
+        (&none, "timestamp", unknown, "1700000000000000", None),
+        (&none, "numeric(10,2)", unknown, r#""1234""#, None),
+        (&none, "numeric(10,2)", unknown, r#""12.3""#, Some("12.3")),
+        (&json!({"decimals": "text"}), "numeric(10,2)", unknown, r#""1234""#, Some("1234")),
+        (&json!({"decimals": "base64"}), "numeric(10,2)", unknown, r#""1234""#, Some("-26588.24")),
+        (&json!({"decimals": "base64"}), "numeric", unknown, r#""1234""#, None),
+        (&json!({"decimals": "base64"}), "integer", unknown, r#""1234""#, None),
+        (&none, "bit", unknown, r#""B101""#, None),
+        (&json!({"time_unit": "s"}), "timestamp", unknown, "1.5", Some("1970-01-01T00:00:01.5")),
+        (&json!({"time_unit": "us"}), "date", unknown, "1", Some("1970-01-02")),
+        (&json!({"time_unit": {"c": "ms"}}), "date", unknown, "86400000", Some("1970-01-02T00:00:00")),
+    ] {
+        let config = if config.is_null() { json!({}) } else { config.clone() };
+        assert_eq!(
+            convert(config, Origin::Debezium, &typed(name), meaning, json).as_deref(),
+            expected,
+            "{json}"
+        );
+    }
+}
+
+#[test]
+fn names_differ_by_any_byte() {
+    for length in 0..40 {
+        let name = "a".repeat(length);
+        assert!(table::is_equal(&name, &name) && !table::is_equal(&name, &format!("{name}a")));
+        for at in 0..length {
+            assert!(
+                !table::is_equal(&name, &format!("{}b{}", &name[..at], &name[at + 1..])),
+                "{at} of {length}"
+            );
+        }
     }
 }
 

@@ -1,22 +1,25 @@
 //! Writes a batch and its offsets in one transaction. If the server refuses a statement, the steps are halved until the
 //! bad rows are found.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::Partition;
-use postgres_client::{Connection, Failure, Kind};
+use postgres_client::{Connection, Failure, GONE_HEADER, Kind};
 
 use crate::batch::{Batch, Step, Verb};
 use crate::config::Config;
 use crate::progress::{Offsets, Progress};
 use crate::statements::Requests;
+use crate::table::is_equal;
 
 /// The server ends a transaction whose member is silent for this long. Its locks would hold up the next owner.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(45);
 /// The list of refused records may be this large.
 const MESSAGE_BYTES_MAX: usize = 12 * 1024 * 1024;
+/// The most transactions that pass without an attempt to COPY upserts.
+const PAUSE_MAX: u32 = 4096;
 const MISSING_ROW: &str = "the row to update does not exist, and the record lacks its unchanged large columns: use \
                            REPLICA IDENTITY FULL for the table from which it comes";
 
@@ -25,6 +28,11 @@ pub(crate) struct Database {
     offsets: Offsets,
     /// The statements that begin a transaction.
     begin: String,
+    /// True if upserts were sent as a COPY since the savepoint.
+    is_attempting: bool,
+    /// The transactions that must pass before the next attempt, and their number after the last failure.
+    pause: u32,
+    last_pause: u32,
 }
 
 /// A transaction whose last request may still be under way.
@@ -35,6 +43,7 @@ pub(crate) struct Transaction {
     progress: BTreeMap<Partition, Progress>,
     /// The records whose rows were missing so far, or the failure that has ended the requests.
     sent: Result<Sent, Failure>,
+    begun: Instant,
 }
 
 #[derive(Default)]
@@ -47,8 +56,10 @@ struct Sent {
 /// The result of a committed transaction.
 #[derive(Default)]
 pub(crate) struct Written {
-    /// The offsets for the group.
-    pub(crate) offsets: Vec<(Partition, i64)>,
+    pub(crate) messages: Vec<Message>,
+    /// The reasons to reject records, by their index. The first record is rejected already.
+    pub(crate) refused: BTreeMap<usize, String>,
+    pub(crate) time: Duration,
     /// The numbers of the rows that were written and deleted.
     pub(crate) rows: [u64; 2],
     /// The error with which a rejected record has stopped the sink. Only the records before it are written.
@@ -71,7 +82,8 @@ impl Database {
              WHERE pg_catalog.current_setting('synchronous_commit') = 'off'",
             IDLE_TIME_MAX.as_millis()
         );
-        Ok(Self { offsets: Offsets::open(&mut connection, config.offsets_table())?, connection, begin })
+        let offsets = Offsets::open(&mut connection, config.offsets_table())?;
+        Ok(Self { connection, offsets, begin, is_attempting: false, pause: 0, last_pause: 0 })
     }
 
     /// Begins a transaction, and sends the rows that are not written yet. `progress` has the key of each partition.
@@ -81,8 +93,9 @@ impl Database {
         mut batch: Batch,
         mut progress: BTreeMap<Partition, Progress>,
     ) -> Result<Transaction> {
-        self.offsets.lock(&mut self.connection, &self.begin, &mut progress)?;
-        self.connection.execute("SAVEPOINT steps")?;
+        self.offsets.lock(&mut self.connection, (&self.begin, "SAVEPOINT steps"), &mut progress)?;
+        #[expect(clippy::disallowed_methods, reason = "in a plugin, this is the host's clock")]
+        let begun = Instant::now();
         let mut is_written = Vec::with_capacity(messages.len());
         let mut refused_before = Vec::new();
         for part in messages.chunk_by(is_same_partition) {
@@ -95,21 +108,24 @@ impl Database {
         }
         batch.retain(|record| !is_written[record]);
         batch.refused.extend(refused_before);
-        let sent = self.send(&batch.steps, &batch.lines);
-        Ok(Transaction { messages, batch, progress, sent })
+        self.pause = self.pause.saturating_sub(1);
+        let sent =
+            self.send(Requests { steps: &batch.steps, lines: &batch.lines, may_attempt: self.pause == 0 });
+        Ok(Transaction { messages, batch, progress, sent, begun })
     }
 
-    /// Waits for the rows, rejects the bad records, and commits the transaction.
+    /// Waits for the rows, rejects the first bad record, and commits the transaction.
     pub(crate) fn finish(&mut self, sink: &mut Sink, transaction: Transaction) -> Result<Written> {
-        let Transaction { mut messages, mut batch, mut progress, sent } = transaction;
+        let Transaction { mut messages, mut batch, mut progress, sent, begun } = transaction;
         let Batch { steps, lines, refused, .. } = &mut batch;
         self.settle(sent, steps, lines, refused)?;
+        skip_gone_rows(&mut batch, &messages);
         // Only the node knows whether a rejection stops the sink, so it is asked before the commit. It keeps the dead
-        // letters until the group's offset is committed.
+        // letter until the group's offset is committed.
         let rejected = |(record, reason): (&usize, &String)| {
             Some((*record, sink.reject(&messages[*record], reason).err()?))
         };
-        if let Some((end, stop)) = batch.refused.iter().find_map(rejected) {
+        if let Some((end, stop)) = batch.refused.first_key_value().and_then(rejected) {
             self.connection.execute("ROLLBACK")?;
             if end == 0 {
                 return Ok(Written { stop: Some(stop), ..Written::default() });
@@ -119,21 +135,23 @@ impl Database {
             let before = self.begin(messages, batch, progress)?;
             return Ok(Written { stop: Some(stop), ..self.finish(sink, before)? });
         }
-        let offsets = advance(&mut progress, &messages, &batch.refused);
+        advance(&mut progress, &messages, &batch.refused);
         self.offsets.commit(&mut self.connection, &progress)?;
-        batch.counted.iter().try_for_each(|(_, counter)| metrics::counter(counter, 1))?;
+        let mut counted = batch.counted.iter().filter(|(record, _)| !batch.refused.contains_key(record));
+        counted.try_for_each(|(_, counter)| metrics::counter(counter, 1))?;
         let mut rows = [0; 2];
         for step in batch.steps.iter().filter(|step| !batch.refused.contains_key(&step.record)) {
             rows[usize::from(matches!(step.shape.verb, Verb::Delete | Verb::Truncate))] += 1;
         }
-        Ok(Written { offsets, rows, stop: None })
+        Ok(Written { messages, refused: batch.refused, time: begun.elapsed(), rows, stop: None })
     }
 
     /// Sends steps, and does not wait for the last answer. Each request is made while the server works on the one before.
-    fn send(&mut self, steps: &[Step], lines: &str) -> Result<Sent, Failure> {
+    fn send(&mut self, requests: Requests<'_>) -> Result<Sent, Failure> {
         let mut sent = Sent::default();
-        for request in (Requests { steps, lines }) {
+        for request in requests {
             self.wait(&mut sent)?;
+            self.is_attempting |= request.is_attempt;
             match request.copied {
                 Some(data) => self.connection.send_copy(&request.sql, data.as_bytes())?,
                 None => self.connection.send(&request.sql)?,
@@ -160,8 +178,10 @@ impl Database {
         lines: &str,
         refused: &mut BTreeMap<usize, String>,
     ) -> Result<()> {
+        let is_attempt = std::mem::take(&mut self.is_attempting);
         let failure = match sent.and_then(|mut sent| self.wait(&mut sent).map(|()| sent.missing)) {
             Ok(missing) => {
+                self.last_pause /= if is_attempt { 2 } else { 1 };
                 let known = missing
                     .into_iter()
                     .filter(|record| steps.binary_search_by_key(record, |step| step.record).is_ok());
@@ -176,13 +196,19 @@ impl Database {
             Err(failure) => return Err(failure.into()),
         };
         self.connection.execute("ROLLBACK TO steps")?;
+        if is_attempt {
+            self.last_pause = (self.last_pause * 4).clamp(4, PAUSE_MAX);
+            self.pause = self.last_pause;
+            let sent = self.send(Requests { steps, lines, may_attempt: false });
+            return self.settle(sent, steps, lines, refused);
+        }
         if let [step] = steps {
             refused.insert(step.record, format!("PostgreSQL refuses the row: {}", failure.message));
             return Ok(());
         }
         let (first, second) = steps.split_at(steps.len() / 2);
         for half in [first, second] {
-            let sent = self.send(half, lines);
+            let sent = self.send(Requests { steps: half, lines, may_attempt: false });
             self.settle(sent, half, lines, refused)?;
             self.connection.execute("RELEASE steps; SAVEPOINT steps")?;
         }
@@ -190,18 +216,28 @@ impl Database {
     }
 }
 
-/// Moves the progress behind the records. Returns the offsets after them.
+/// Counts the updates whose rows are missing here and at the source. The deletes of those rows follow.
+fn skip_gone_rows(batch: &mut Batch, messages: &[Message]) {
+    let is_gone = |record: &usize, reason: &mut String| {
+        reason == MISSING_ROW && messages[*record].headers().any(|(key, _)| key == GONE_HEADER)
+    };
+    let gone: BTreeSet<usize> = batch.refused.extract_if(.., is_gone).map(|(record, _)| record).collect();
+    batch.retain(|record| !gone.contains(&record));
+    batch.counted.extend(gone.into_iter().map(|record| (record, "updates_of_deleted_rows_skipped")));
+}
+
+/// Moves the progress behind the records.
 fn advance(
     progress: &mut BTreeMap<Partition, Progress>,
     messages: &[Message],
     refused: &BTreeMap<usize, String>,
-) -> Vec<(Partition, i64)> {
-    let mut offsets = BTreeMap::new();
+) {
+    let mut seen = BTreeSet::new();
     for part in messages.chunk_by(is_same_partition) {
         let (partition, next) = (partition_of(&part[0]), part[part.len() - 1].offset + 1);
         let progress = progress.get_mut(&partition).expect("each partition is locked");
         progress.next = progress.next.max(next);
-        if offsets.insert(partition, next).is_none() {
+        if seen.insert(partition) {
             // The group has committed the records before this batch, with their dead letters.
             progress.refused = progress.refused.split_off(&part[0].offset);
         }
@@ -211,7 +247,6 @@ fn advance(
         let progress = progress.get_mut(&partition_of(message)).expect("each partition is locked");
         progress.refused.insert(message.offset, reason.clone());
     }
-    offsets.into_iter().collect()
 }
 
 fn is_caused_by_rows(failure: &Failure, steps: usize) -> bool {
@@ -220,12 +255,16 @@ fn is_caused_by_rows(failure: &Failure, steps: usize) -> bool {
         "21000" => steps > 1,
         // Some types, such as tsvector, report a bad value as a syntax error.
         "42601" => !failure.context.contains("function"),
+        // A trigger may raise a code of its own, or fail in another language than PL/pgSQL.
+        code if failure.kind == Kind::Stop && !code.starts_with("42") => {
+            failure.context.contains("RAISE") || code.starts_with("38")
+        }
         _ => failure.kind == Kind::BadRow,
     }
 }
 
 pub(crate) fn is_same_partition(one: &Message, other: &Message) -> bool {
-    one.partition == other.partition && one.topic == other.topic
+    one.partition == other.partition && is_equal(&one.topic, &other.topic)
 }
 
 pub(crate) fn partition_of(message: &Message) -> Partition {

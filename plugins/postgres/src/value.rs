@@ -1,66 +1,269 @@
-//! Converts a JSON value to PostgreSQL's text for a column, with the escapes of COPY. The server checks the text.
+//! Converts a JSON value to PostgreSQL's text for a column, with the escapes of COPY. The server checks the text, but it
+//! rounds and guesses without a word, so those cases are found here.
 
 use std::borrow::Cow;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
-use jiff::Timestamp;
 use millstream_sdk::prelude::*;
-use millstream_sdk::{Decimal, find_byte, json_text};
+use millstream_sdk::{find_byte, json_text};
 use postgres_client::{Form, UNAVAILABLE};
 use serde_json::value::RawValue;
 
+use crate::change::Origin;
+use crate::config::{Config, Decimals, Unit};
+use crate::connect_schema::Meaning;
 use crate::table::{Class, Column};
+use crate::{number, time};
 
 /// NULL in COPY.
 const NULL: &str = "\\N";
-
-/// Debezium's placeholder in a column of bytes.
-const UNAVAILABLE_BYTES: &str = "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==";
 /// The most dimensions of an array in PostgreSQL.
 const DIMENSIONS_MAX: usize = 6;
-/// A longer number is no integer of PostgreSQL, and is left for the server to refuse.
-const INTEGER_BYTES_MAX: usize = 40;
+const NO_SCALE: &str = "a decimal in base64 needs a column with a scale, like numeric(10,2)";
 
 /// Returns true for the placeholder of a large value that has not changed.
 pub(crate) fn is_unavailable(json: &str) -> bool {
-    let text = || json.trim_matches(['[', ']']).trim_matches('"');
-    (UNAVAILABLE.len()..UNAVAILABLE_BYTES.len() + 5).contains(&json.len())
-        && matches!(text(), UNAVAILABLE | UNAVAILABLE_BYTES)
+    // Debezium has further ones for bytes, for arrays of UUIDs and of integers, and for hstore.
+    json.len() >= UNAVAILABLE.len()
+        && matches!(json.as_bytes(), [b'[', ..] | [b'"', b'_' | b'X' | b'{', ..] | [b'"', b'b', b'6', ..])
+        && matches!(
+            json.trim_matches(['[', ']', '"']),
+            UNAVAILABLE
+                | "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ=="
+                | "b68a35a7-17ad-35b3-af2a-ae46edb4545a"
+                | "95,95,100,101,98,101,122,105,117,109,95,117,110,97,118,97,105,108,97,98,108,101,95,118,97,108,117,101"
+                | r#"{\"__debezium_unavailable_value\":\"__debezium_unavailable_value\"}"#
+        )
 }
 
-/// Appends a value. It then has no tab, line break or zero byte.
-pub(crate) fn push(line: &mut String, column: &Column, json: &str, is_captured: bool) -> Result<()> {
-    if json == "null" {
-        line.push_str(NULL);
-        return Ok(());
-    }
-    let text = text(&column.form, column.class, json, is_captured).map_err(|error| {
-        format!("the field {:?} does not fit its column: {}", column.name, error.reason())
-    })?;
-    // Only a string with an escape, or blanks between tokens, can bring a special byte.
-    if matches!(text, Cow::Borrowed(_)) && !json.starts_with(['{', '[']) && column.form != Form::Json {
-        line.push_str(&text);
-        return Ok(());
-    }
-    let mut rest = &*text;
-    while let Some(at) = find_byte(rest.as_bytes(), *b"\\\t\n\r\0") {
-        line.push_str(&rest[..at]);
-        line.push_str(match rest.as_bytes()[at] {
-            b'\\' => "\\\\",
-            b'\t' => "\\t",
-            b'\n' => "\\n",
-            b'\r' => "\\r",
-            // The server refuses it, with its reason.
-            _ => "\\000",
-        });
-        rest = &rest[at + 1..];
-    }
-    line.push_str(rest);
-    Ok(())
+/// Converts the values of a record.
+pub(crate) struct Converter<'c> {
+    pub(crate) config: &'c Config,
+    pub(crate) origin: Origin,
+    /// True if a column has rounded a value, as `round` allows.
+    pub(crate) has_rounded: bool,
 }
 
-/// Appends a value that [`push`] has written as a constant of SQL. Those constants have the same escapes as COPY.
+impl Converter<'_> {
+    /// Appends a value. It then has no tab, line break or zero byte.
+    #[inline]
+    pub(crate) fn push(
+        &mut self,
+        line: &mut String,
+        column: &Column,
+        meaning: Meaning,
+        json: &str,
+    ) -> Result<()> {
+        match unconverted(column, meaning, json) {
+            Some(text) => {
+                line.push_str(text);
+                Ok(())
+            }
+            None => self.push_converted(line, column, meaning, json),
+        }
+    }
+
+    #[inline(never)]
+    fn push_converted(
+        &mut self,
+        line: &mut String,
+        column: &Column,
+        meaning: Meaning,
+        json: &str,
+    ) -> Result<()> {
+        let text = self.text(column, &column.form, meaning, json).map_err(|error| {
+            format!("the field {:?} does not fit its column: {}", column.name, error.reason())
+        })?;
+        // Only a string with an escape, or blanks between tokens, can bring a special byte.
+        if matches!(text, Cow::Borrowed(_)) && !json.starts_with(['{', '[']) && column.form != Form::Json {
+            line.push_str(&text);
+            return Ok(());
+        }
+        let mut rest = &*text;
+        while let Some(at) = find_byte(rest.as_bytes(), *b"\\\t\n\r\0") {
+            line.push_str(&rest[..at]);
+            line.push_str(match rest.as_bytes()[at] {
+                b'\\' => "\\\\",
+                b'\t' => "\\t",
+                b'\n' => "\\n",
+                b'\r' => "\\r",
+                // The server refuses it, with its reason.
+                _ => "\\000",
+            });
+            rest = &rest[at + 1..];
+        }
+        line.push_str(rest);
+        Ok(())
+    }
+
+    fn text<'j>(
+        &mut self,
+        column: &Column,
+        form: &Form,
+        meaning: Meaning,
+        json: &'j str,
+    ) -> Result<Cow<'j, str>> {
+        match (form, json_text(json)?) {
+            (Form::Json, Some(text)) => {
+                if let Meaning::Decimal(scale) = meaning {
+                    return Ok(number::from_base64(&text, scale)?.into());
+                }
+                let may_be_json = self.origin != Origin::Other
+                    || meaning == Meaning::Json
+                    || text.trim_start().starts_with(['{', '[']);
+                Ok(if may_be_json && serde_json::from_str::<&RawValue>(&text).is_ok() {
+                    text
+                } else {
+                    json.into()
+                })
+            }
+            (Form::Bytes, text) => {
+                let bytes = text.and_then(|text| STANDARD_PAD_INDIFFERENT.decode(&*text).ok());
+                Ok(format!("\\x{}", hex::encode(bytes.ok_or("bytea takes a string in base64")?)).into())
+            }
+            (Form::Array { element, delimiter }, None) if json.starts_with('[') => {
+                let mut text = String::new();
+                let mut item = |json| self.text(column, element, meaning, json);
+                push_array(&mut text, json, char::from(*delimiter), &mut item, 1)?;
+                Ok(text.into())
+            }
+            (Form::Json | Form::Array { .. }, text) => Ok(text.unwrap_or(json.into())),
+            (_, Some(text)) => self.fit(self.of_string(text, column.class, meaning)?, column.class),
+            (_, None) => self.fit(self.of_other(json, column, meaning)?, column.class),
+        }
+    }
+
+    /// Decodes a string that stands for a decimal or for bits.
+    fn of_string<'j>(&self, text: Cow<'j, str>, class: Class, meaning: Meaning) -> Result<Cow<'j, str>> {
+        let scale = match (meaning, class) {
+            (Meaning::Decimal(scale), _) => scale,
+            (Meaning::Bits(count), Class::Bits { is_varying: false }) => {
+                let bytes = STANDARD_PAD_INDIFFERENT.decode(&*text).map_err(|_| "bits must be base64")?;
+                let is_set = |bit: usize| bytes.get(bit / 8).is_some_and(|byte| (byte >> (bit % 8)) & 1 == 1);
+                return Ok((0..count.into()).rev().map(|bit| if is_set(bit) { '1' } else { '0' }).collect());
+            }
+            (Meaning::Bits(_) | Meaning::Unknown, Class::Bits { .. })
+                if meaning != Meaning::Unknown || self.origin == Origin::Debezium =>
+            {
+                return Err(Error::reject(
+                    "Debezium's bits need a schema and the type bit(N): or else use bytea",
+                ));
+            }
+            (Meaning::Unknown, Class::Decimal { scale })
+                if self.config.decimals == Some(Decimals::Base64) =>
+            {
+                scale.ok_or(NO_SCALE)?
+            }
+            (Meaning::Unknown, Class::Integer | Class::Float { .. })
+                if self.config.decimals == Some(Decimals::Base64) && number::is_base64(&text) =>
+            {
+                return Err(Error::reject(NO_SCALE));
+            }
+            // 1234 is also base64.
+            (Meaning::Unknown, Class::Integer | Class::Decimal { .. } | Class::Float { .. })
+                if self.origin == Origin::Debezium
+                    && self.config.decimals != Some(Decimals::Text)
+                    && number::is_base64(&text) =>
+            {
+                return Err(Error::reject(
+                    "the string may be a decimal in base64, whose scale the record does not say: let Kafka Connect \
+                     write schemas, or set `decimals` to base64 or text",
+                ));
+            }
+            _ => return Ok(text),
+        };
+        Ok(number::from_base64(&text, scale)?.into())
+    }
+
+    /// Decodes a number that stands for a time, and an object that stands for a decimal.
+    fn of_other<'j>(&self, json: &'j str, column: &Column, meaning: Meaning) -> Result<Cow<'j, str>> {
+        let class = column.class;
+        let takes_numbers = matches!(class, Class::Integer | Class::Decimal { .. } | Class::Float { .. });
+        match json.as_bytes().first() {
+            Some(b'{') if takes_numbers || matches!(meaning, Meaning::Decimal(_)) => {
+                return Ok(number::from_object(json)?.map_or(json.into(), Cow::Owned));
+            }
+            Some(b't' | b'f') if matches!(class, Class::Bits { .. }) => {
+                return Ok(if json == "true" { "1" } else { "0" }.into());
+            }
+            Some(b'-' | b'0'..=b'9') if !takes_numbers => {}
+            _ => return Ok(json.into()),
+        }
+        let unit = || {
+            // Debezium always counts a date in days. Its other units depend on the column that it has read.
+            let usual = (class == Class::Date && self.origin == Origin::Debezium).then_some(Unit::Days);
+            self.config.time_unit(&column.name, class == Class::Date).or(usual).ok_or_else(|| {
+                format!(
+                    "a number does not say the unit of its time: write ISO 8601, or set `time_unit: {{{}: UNIT}}` \
+                     with days, s, ms, us or ns",
+                    column.name
+                )
+            })
+        };
+        Ok(Cow::Owned(match (meaning, class) {
+            (Meaning::Timestamp(unit), _) => time::timestamp(json, unit)?,
+            (Meaning::Time(unit), Class::Interval { .. }) | (Meaning::Duration(unit), _) => {
+                time::duration(json, unit)?
+            }
+            (Meaning::Time(unit), _) => time::time_of_day(json, unit)?,
+            (_, Class::Date | Class::Timestamp { .. }) => time::timestamp(json, unit()?)?,
+            (_, Class::Time { .. }) => time::time_of_day(json, unit()?)?,
+            (_, Class::Interval { .. }) => time::duration(json, unit()?)?,
+            _ => return Ok(json.into()),
+        }))
+    }
+
+    /// Refuses a text of which the column would lose a part.
+    fn fit<'j>(&mut self, text: Cow<'j, str>, class: Class) -> Result<Cow<'j, str>> {
+        let (is_rounded, text) = match class {
+            Class::Other | Class::Bits { .. } => return Ok(text),
+            Class::Integer => return Ok(number::as_integer(text)),
+            Class::Decimal { scale } => (
+                scale.is_some_and(|scale| number::places(&text).is_some_and(|places| places > scale.into())),
+                text,
+            ),
+            Class::Float { is_single } => (number::is_rounded_integer(&text, is_single), text),
+            // The server refuses a longer text, unless the rest is blank.
+            Class::Varchar { chars } => (
+                text.ends_with(' ')
+                    && text.chars().count() > chars
+                    && text.chars().skip(chars).all(|c| c == ' '),
+                text,
+            ),
+            Class::Date | Class::Timestamp { .. } | Class::Time { .. } | Class::Interval { .. } => {
+                let (text, is_rounded) = time::fit(text, class)?;
+                (is_rounded, text)
+            }
+        };
+        self.has_rounded |= is_rounded;
+        match is_rounded && !self.config.round {
+            true => Err(Error::reject(
+                "its type would round or cut the value: change the type, or set `round: true`",
+            )),
+            false => Ok(text),
+        }
+    }
+}
+
+/// Returns the text of the most common values, which need no conversion and no check.
+#[inline]
+fn unconverted<'j>(column: &Column, meaning: Meaning, json: &'j str) -> Option<&'j str> {
+    let bytes = json.as_bytes();
+    match (bytes.first()?, &column.form, column.class) {
+        (b'n', ..) => Some(NULL),
+        (b't' | b'f', Form::Boolean, _) => Some(json),
+        (b'-' | b'0'..=b'9', Form::Number, Class::Integer) => {
+            find_byte(bytes, *b".eE").is_none().then_some(json)
+        }
+        (b'"', Form::Text, Class::Other) if !matches!(meaning, Meaning::Decimal(_)) => {
+            json.get(1..json.len() - 1).filter(|_| find_byte(bytes, *b"\\").is_none())
+        }
+        _ => None,
+    }
+}
+
+/// Appends a value that [`Converter::push`] has written as a constant of SQL. Those constants have the same escapes as COPY.
 pub(crate) fn push_literal(sql: &mut String, value: &str) {
     if value == NULL {
         return sql.push_str("NULL");
@@ -74,77 +277,25 @@ pub(crate) fn push_literal(sql: &mut String, value: &str) {
     sql.extend([rest, "'"]);
 }
 
-fn text<'j>(form: &Form, class: Class, json: &'j str, is_captured: bool) -> Result<Cow<'j, str>> {
-    Ok(match (form, json_text(json)?) {
-        (Form::Json, Some(text)) => {
-            let is_json = (is_captured || text.trim_start().starts_with(['{', '[']))
-                && serde_json::from_str::<&RawValue>(&text).is_ok();
-            if is_json { text } else { json.into() }
-        }
-        (Form::Bytes, text) => {
-            let bytes = text.and_then(|text| STANDARD_PAD_INDIFFERENT.decode(&*text).ok());
-            format!("\\x{}", hex::encode(bytes.ok_or("bytea takes a string in base64")?)).into()
-        }
-        (Form::Array { element, delimiter }, None) if json.starts_with('[') => {
-            let mut text = String::new();
-            push_array(&mut text, (element, *delimiter), json, is_captured, 1)?;
-            text.into()
-        }
-        // The server would ignore the offset.
-        (_, Some(text))
-            if class == Class::LocalTimestamp
-                && text.get(10..).is_some_and(|time| time.contains(['+', '-'])) =>
-        {
-            text.parse::<Timestamp>().map_or(text, |time| time.to_string().into())
-        }
-        (_, Some(text)) => text,
-        (_, None) => number_or_other(class, json, is_captured)?,
-    })
-}
-
-fn number_or_other(class: Class, json: &str, is_captured: bool) -> Result<Cow<'_, str>> {
-    match class {
-        // The server refuses 1.0 and 1e3.
-        Class::Integer
-            if json.len() <= INTEGER_BYTES_MAX
-                && json.bytes().any(|byte| matches!(byte, b'.' | b'e' | b'E')) =>
-        {
-            Ok(Decimal::parse(json).map_or(json.into(), |number| number.to_string().into()))
-        }
-        Class::TimestampWithZone | Class::LocalTimestamp if !is_captured => {
-            let time = json.parse().ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
-            Ok(time.ok_or("write a time in ISO 8601, or in milliseconds since 1970")?.to_string().into())
-        }
-        // Debezium counts days, milliseconds or microseconds, depending on the column that it has read.
-        Class::TimestampWithZone | Class::LocalTimestamp | Class::OtherTime => {
-            Err(Error::reject("write a time in ISO 8601, because a number does not say its unit"))
-        }
-        Class::Integer | Class::Other => Ok(json.into()),
-    }
-}
-
-fn push_array(
+fn push_array<'j>(
     out: &mut String,
-    of: (&Form, u8),
-    json: &str,
-    is_captured: bool,
+    json: &'j str,
+    delimiter: char,
+    text: &mut dyn FnMut(&'j str) -> Result<Cow<'j, str>>,
     dimension: usize,
 ) -> Result<()> {
     if dimension > DIMENSIONS_MAX {
         return Err(Error::reject(format!("an array has at most {DIMENSIONS_MAX} dimensions")));
     }
     out.push('{');
-    for (index, item) in serde_json::from_str::<Vec<&RawValue>>(json)?.iter().enumerate() {
+    for (index, item) in serde_json::from_str::<Vec<&'j RawValue>>(json)?.into_iter().enumerate() {
         if index > 0 {
-            out.push(char::from(of.1));
+            out.push(delimiter);
         }
         match item.get() {
             "null" => out.push_str("NULL"),
-            inner if inner.starts_with('[') => push_array(out, of, inner, is_captured, dimension + 1)?,
-            item => {
-                let item = text(of.0, Class::Other, item, is_captured)?;
-                out.extend(["\"", &item.replace('\\', "\\\\").replace('"', "\\\""), "\""]);
-            }
+            inner if inner.starts_with('[') => push_array(out, inner, delimiter, text, dimension + 1)?,
+            item => out.extend(["\"", &text(item)?.replace('\\', "\\\\").replace('"', "\\\""), "\""]),
         }
     }
     out.push('}');
