@@ -74,7 +74,7 @@ def await_status(node: Node, text: str) -> None:
 
 
 def no_message_is_lost_when_the_node_is_killed(node: Node, broker: Mosquitto) -> None:
-    node.apply(source("new", broker.plugin({"subscribe": ["open/in/+"]})))
+    node.apply(source("new", broker.plugin({"subscribe": ["open/in/a", "open/in/+"]})))
     node.apply(source("old", broker.plugin({"subscribe": ["open/in/#"]}, legacy=True)))
     eventually(lambda: json.dumps(node.status()).count('"subscribed"') == 2, "both subscribe")
     sent = [(f"open/in/{part}", json.dumps({"n": number})) for part in "ab" for number in range(500)]

@@ -7,6 +7,8 @@ use millstream_sdk::run::connector;
 use serde::Deserialize;
 use server_login::{Password, default_timeout_ms};
 
+use crate::filters;
+
 #[derive(Debug, Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 pub(crate) struct Config {
@@ -71,8 +73,9 @@ impl Settings {
 
 impl<'de> Deserialize<'de> for Config {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let config = Self::deserialize(deserializer)?;
+        let mut config = Self::deserialize(deserializer)?;
         config.validate().map_err(serde::de::Error::custom)?;
+        config.subscribe = filters::without_covered(&config.subscribe);
         Ok(config)
     }
 }

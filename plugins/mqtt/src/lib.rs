@@ -3,6 +3,7 @@
 //! **Invariant:** a message is acknowledged on one side only after the other side has stored it.
 
 mod config;
+mod filters;
 mod packet;
 mod publish;
 mod session;
@@ -26,6 +27,7 @@ fn check(check: &mut Check, config: &Config) -> Result<()> {
     if !config.subscribe.is_empty() {
         subscribe::try_filters(&mut session, &config.subscribe)?;
         check.ok("the broker accepts the subscriptions");
+        filters::overlap_warning(&config.subscribe).into_iter().for_each(|warning| check.warning(warning));
     }
     Ok(())
 }

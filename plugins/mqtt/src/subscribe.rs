@@ -7,6 +7,7 @@ use millstream_sdk::run::connector::{self, Figure};
 use serde::{Deserialize, Serialize};
 
 use crate::config::Config;
+use crate::filters;
 use crate::packet::{self, FAILURE, PUBACK, Packet, SUBSCRIBE, UNSUBSCRIBE, sized};
 use crate::session::{Lifetime, Session};
 
@@ -26,6 +27,7 @@ pub(crate) fn run(source: &mut Source, config: &Config) -> Result<()> {
         let names = connector::identity();
         format!("millstream-{}-{}-{}", names.cluster, names.pipeline, names.name)
     });
+    filters::overlap_warning(&config.subscribe).into_iter().for_each(log::warn);
     let saved: Position =
         source.load_position()?.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
     let mut session = Session::open(config, Lifetime::Lasting(&client_id))?;
