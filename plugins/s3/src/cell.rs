@@ -1,6 +1,7 @@
 //! Converts a JSON value to the value of a scalar column. Nothing is rounded or cut: a value fits, or it is refused.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
@@ -16,6 +17,10 @@ const NANOS_PER_MILLI: i128 = 1_000_000;
 const SECONDS_PER_DAY: i64 = 24 * 60 * 60;
 /// A longer text is no number that fits a column, so it is not parsed.
 const NUMBER_BYTES_MAX: usize = 1100;
+/// These numbers are far more likely seconds from 1973 on than milliseconds before March 1973.
+const LIKELY_SECONDS: Range<i64> = 100_000_000..100_000_000_000;
+/// The end of the year 9999. A larger number has a smaller unit.
+const EPOCH_MS_MAX: i64 = 253_402_300_799_999;
 
 /// A value in one of Parquet's physical types.
 #[derive(Clone, Debug, PartialEq)]
@@ -62,7 +67,7 @@ pub(crate) fn convert(json: &str, to: Scalar) -> Option<Cell<'_>> {
         Scalar::Timestamp { is_utc, has_nanos } => {
             let nanos = match &text {
                 Some(text) => since_epoch(text).filter(|(_, has_zone)| *has_zone == is_utc)?.0.as_nanos(),
-                None => scaled(json, 0)?.checked_mul(NANOS_PER_MILLI)?,
+                None => i128::from(epoch_ms(json)?) * NANOS_PER_MILLI,
             };
             Cell::Int64(in_unit(nanos, if has_nanos { 1 } else { NANOS_PER_MICRO })?)
         }
@@ -78,6 +83,21 @@ pub(crate) fn since_epoch(text: &str) -> Option<(SignedDuration, bool)> {
     match has_offset {
         true => Some((text.parse::<Timestamp>().ok()?.as_duration(), true)),
         false => Some((local.parse::<DateTime>().ok()?.duration_since(epoch), has_zone)),
+    }
+}
+
+/// Returns a number of milliseconds since 1970, unless it seems to have another unit.
+pub(crate) fn epoch_ms(number: &str) -> Option<i64> {
+    let number = i64::try_from(scaled(number, 0)?).ok()?;
+    let size = number.checked_abs()?;
+    (size <= EPOCH_MS_MAX && !LIKELY_SECONDS.contains(&size)).then_some(number)
+}
+
+/// Returns the end of an error for a number that is no time, and otherwise nothing.
+pub(crate) fn unit_hint(json: &str) -> &'static str {
+    match scaled(json, 0).is_some() && epoch_ms(json).is_none() {
+        true => ": the number seems to count seconds or microseconds, so convert it with builtin:jq",
+        false => "",
     }
 }
 

@@ -94,12 +94,13 @@ impl<'c> Layout<'c> {
         let json = field.find(Some(message.value()))?[0].unwrap_or_default();
         let time = match json_text(json)? {
             Some(text) => cell::since_epoch(&text).and_then(|(since, _)| since.as_millis().try_into().ok()),
-            None => json.parse().ok(),
+            None => cell::epoch_ms(json),
         };
         time.ok_or_else(|| {
             let name = self.config.time_field.as_deref().unwrap_or_default();
             Error::reject(format!(
-                "the field {name:?} is not a time in ISO 8601, or in milliseconds since 1970"
+                "the field {name:?} is not a time in ISO 8601, or in milliseconds since 1970{}",
+                cell::unit_hint(json)
             ))
         })
     }
@@ -172,12 +173,6 @@ pub(crate) fn json(message: &Message) -> Result<&str> {
         return Err(Error::reject(
             "the record is a tombstone, and has no value to write: set `tombstones: skip`",
         ));
-    }
-    if let Some(&[0, a, b, c, d]) = message.value().first_chunk() {
-        return Err(Error::reject(format!(
-            "the value is not JSON, and seems to have the schema id {}: let the sink read a view with builtin:decode",
-            u32::from_be_bytes([a, b, c, d])
-        )));
     }
     let text = message.text()?.trim_start_matches('\u{feff}').trim_matches([' ', '\t', '\r', '\n']);
     if text.len() >= ROLL_BYTES_MAX {

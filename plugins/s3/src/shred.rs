@@ -234,6 +234,7 @@ impl Misfit {
         let hint = match column {
             Scalar::Float | Scalar::Double => ", which would round it: use a decimal for more digits",
             Scalar::Bytes => ", which takes base64",
+            Scalar::Timestamp { .. } if kind(json) == "a number" => cell::unit_hint(json),
             Scalar::Timestamp { is_utc: true, .. } => ", which takes ISO 8601 with a zone, without rounding",
             Scalar::Timestamp { is_utc: false, .. } => {
                 ", which takes ISO 8601 without a zone, without rounding"

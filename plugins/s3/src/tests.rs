@@ -164,13 +164,13 @@ fn values_stay_data_in_folders_and_bad_records_are_rejected() {
 }
 
 #[test]
-fn a_record_with_a_schema_id_is_rejected_with_the_remedy_and_needs_no_claim() {
+fn a_range_of_rejected_records_needs_no_claim() {
     let bucket = Bucket::default();
-    let done = run(json!({}), &[(0, "\0\0\0\0\x07avro".to_owned())], move |request| {
+    let done = run(json!({}), &[(0, "text".to_owned())], move |request| {
         assert!(request.method() == "GET" || !request.url().contains("claims"));
         Ok(answer(&bucket, request))
     });
-    assert!(done.rejected("t", 0, 0).unwrap().contains("schema id 7: let the sink read a view"));
+    assert!(done.rejected("t", 0, 0).unwrap().contains("not JSON"));
     assert_eq!(done.committed("t", 0), Some(1));
 }
 
@@ -237,6 +237,9 @@ fn a_value_fits_its_column_exactly_or_not_at_all() {
         ("timestamp", "\"9999-12-31T23:59:59Z\"", Some(Cell::Int64(253_402_300_799_000_000))),
         ("timestamp", "\"1970-01-01T00:00:00.000000001Z\"", None),
         ("timestamp", "\"1970-01-01T00:00:00\"", None),
+        ("timestamp", "1712138400", None),
+        ("timestamp", "1712138400000", Some(Cell::Int64(1_712_138_400_000_000))),
+        ("timestamp", "1712138400000000", None),
         ("local-timestamp", "2", Some(Cell::Int64(2000))),
     ] {
         let Type::Scalar(scalar) = serde_json::from_value(column.into()).unwrap() else { panic!("{column}") };
