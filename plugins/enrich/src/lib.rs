@@ -12,8 +12,9 @@
 //! All other fields keep their bytes and their order. A value of the table that is not JSON becomes a string. A record whose
 //! value is null is unchanged.
 
-use std::borrow::Cow;
+mod key_form;
 
+use key_form::{FieldKey, KeyForm};
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
 use millstream_sdk::{Decimal, Expected, JsonObject, check_json_nesting};
@@ -50,8 +51,11 @@ struct Enrich {
     table: State<Bytes>,
     /// The field `by`, or else the record's key.
     key: Expected,
-    /// True after a key was missing.
-    is_checked: bool,
+    /// A key that can be in the table, if its keys are objects.
+    fitting_key: Expected,
+    /// Unknown until a key is missing in a table that has others.
+    form: Option<KeyForm>,
+    has_warned: bool,
 }
 
 #[transform]
@@ -61,7 +65,9 @@ impl Transform for Enrich {
     fn new(config: Config) -> Result<Self> {
         let table = State::open(&config.table)?;
         let key = config.by.as_deref().map_or_else(|| Expected::named("a key"), Expected::field);
-        Ok(Self { config, table, key, is_checked: false })
+        let fitting_key =
+            Expected::named(format!("a JSON object as its key, like the keys of table {:?}", config.table));
+        Ok(Self { config, table, key, fitting_key, form: None, has_warned: false })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
@@ -70,22 +76,20 @@ impl Transform for Enrich {
             return Ok(());
         }
         let mut object = record.json_object()?;
-        let key: Option<Cow<'_, [u8]>> = match &self.config.by {
-            Some(path) => key_in(&mut object, path)?.map(|key| key.into_bytes().into()),
-            None => record.key().map(Cow::Borrowed),
+        let (by, own) = match &self.config.by {
+            Some(path) => (key_in(&mut object, path)?, None),
+            None => (None, record.key()),
         };
+        let key = by.as_ref().map(|by| by.plain.as_bytes()).or(own);
         self.key.note(key.is_some());
-        let value = key.as_deref().map_or(Ok(None), |key| self.table.get(key))?;
-        if value.is_none() {
-            self.warn_if_empty()?;
-        }
+        let value = key.map_or(Ok(None), |key| self.look_up(key, by.as_ref()))?;
         let field = self.config.field.as_ref().unwrap_or(&self.config.table);
         match (value, self.config.missing) {
             (Some(value), _) => set(&mut object, field, &value)?,
             (None, Missing::Keep) => object.set(field, &())?,
             (None, Missing::Drop) => return Ok(()),
             (None, Missing::Reject) => {
-                let key = key.as_deref().map_or("null".into(), String::from_utf8_lossy);
+                let key = key.map_or("null".into(), String::from_utf8_lossy);
                 return Err(Error::reject(format!("table {:?} has no key {key}", self.config.table)));
             }
         }
@@ -94,35 +98,60 @@ impl Transform for Enrich {
 }
 
 impl Enrich {
-    /// Logs once if the first missing key has an evident cause. The host has no other sign of a table that the stage does
-    /// not declare.
-    fn warn_if_empty(&mut self) -> Result<()> {
-        if !self.is_checked && self.table.scan("")?.next().is_none() {
+    /// Returns the value of a key. If the table's keys are objects with one field, `field` can be its value.
+    fn look_up(&mut self, key: &[u8], field: Option<&FieldKey>) -> Result<Option<Bytes>> {
+        if let Some(value) = self.table.get(key)? {
+            self.fitting_key.note(true);
+            return Ok(Some(value));
+        }
+        self.find_form()?;
+        match (&self.form, field) {
+            (Some(KeyForm::OneField(beginning)), Some(field)) => {
+                self.fitting_key.note(true);
+                let mut values = field.in_objects(beginning).into_iter().map(|key| self.table.get(&*key));
+                return values.find_map(Result::transpose).transpose();
+            }
+            (Some(KeyForm::OneField(_) | KeyForm::SeveralFields), _) => {
+                self.fitting_key.note(key.starts_with(b"{"));
+            }
+            (Some(KeyForm::Plain) | None, _) => {}
+        }
+        Ok(None)
+    }
+
+    /// Takes the form from the table's first key. Logs once if there is none: the host has no other sign of a table that
+    /// the stage does not declare.
+    fn find_form(&mut self) -> Result<()> {
+        if self.form.is_none() {
+            self.form = self.table.scan("")?.next().transpose()?.map(|(key, _)| KeyForm::of(&key));
+        }
+        if self.form.is_none() && !self.has_warned {
+            self.has_warned = true;
             log::warn(format!(
                 "table {0:?} is empty: if the stage has no table of this name, add `tables: {{{0}: TOPIC}}` to it",
                 self.config.table
             ));
         }
-        self.is_checked = true;
         Ok(())
     }
 }
 
-/// Returns the key that a field has: text as it is, and a number in its shortest form, as builtin:rekey writes it.
-fn key_in(object: &mut JsonObject<'_>, path: &str) -> Result<Option<String>> {
+/// Returns the key that a field has.
+fn key_in(object: &mut JsonObject<'_>, path: &str) -> Result<Option<FieldKey>> {
     let mut found = None;
     object.change_path(path, |object, name| {
         found = found.take().or_else(|| object.get(name).map(str::to_owned));
         Ok(())
     })?;
-    match found {
-        Some(json) if json.starts_with('"') => Ok(Some(serde_json::from_str(&json)?)),
-        Some(json) if json.starts_with(['{', '[']) => {
-            Err(Error::reject(format!("{path} is neither text nor a number, so it can't be a key")))
-        }
-        Some(json) if json == "null" => Ok(None),
-        found => Ok(found.map(|json| Decimal::parse(&json).map_or(json, |number| number.to_string()))),
+    let Some(json) = found.filter(|json| json != "null") else { return Ok(None) };
+    if json.starts_with(['{', '[']) {
+        return Err(Error::reject(format!("{path} is neither text nor a number, so it can't be a key")));
     }
+    let plain = match json.starts_with('"') {
+        true => serde_json::from_str(&json)?,
+        false => Decimal::parse(&json).map_or_else(|| json.clone(), |number| number.to_string()),
+    };
+    Ok(Some(FieldKey { plain, json }))
 }
 
 /// Sets a field to JSON, or to a string of other text.

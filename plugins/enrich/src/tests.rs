@@ -67,6 +67,30 @@ fn a_record_without_a_possible_key_is_rejected() {
     assert_eq!(outcome.rejected.len(), 2);
 }
 
+#[test]
+fn a_field_finds_the_object_that_capture_writes_as_a_key() {
+    let mut harness = Harness::<Enrich>::new(r#"{"table": "t", "by": "k"}"#).unwrap();
+    let rows =
+        [(r#"{"id":7}"#, "1"), (r#"{"id":"a\"b"}"#, "2"), (r#"{"id":"8"}"#, "3"), (r#"{"id":1.50}"#, "4")];
+    let keys = ["7", r#""7""#, "7.0", r#""a\u0022b""#, "8", "1.50", "9"];
+    let outcome = harness.table("t", rows).run(keys.map(|key| Input::value(format!(r#"{{"k":{key}}}"#))));
+    let values = keys.iter().zip(["1", "1", "1", "2", "3", "4", "null"]);
+    let expected: Vec<_> = values.map(|(key, value)| format!(r#"{{"k":{key},"t":{value}}}"#)).collect();
+    assert_eq!(texts(&outcome.unwrap()), expected);
+    assert!(harness.missing().is_empty());
+}
+
+#[test]
+fn keys_that_cant_be_in_a_table_of_objects_are_reported() {
+    for (config, key) in
+        [(r#"{"table": "t"}"#, r#"{"id":7}"#), (r#"{"table": "t", "by": "k"}"#, r#"{"a":7,"b":1}"#)]
+    {
+        let mut harness = Harness::<Enrich>::new(config).unwrap();
+        harness.table("t", [(key, "1")]).run([Input::value(r#"{"k":7}"#).key("7")]).unwrap();
+        assert_eq!(harness.missing(), [r#"a JSON object as its key, like the keys of table "t""#]);
+    }
+}
+
 /// A misspelt table is an empty store for the host.
 #[test]
 fn an_empty_table_is_logged_once() {
