@@ -31,6 +31,8 @@ pub(crate) struct Config {
     emit: Option<Emit>,
     /// "drop", the default, or "reject": records whose window is closed.
     late: Option<Late>,
+    /// "stop", the default, or "count": records of change data capture that update or delete a row.
+    changes: Option<Changes>,
     /// Names, each with count, or {sum: FIELD}, or min, max, average, count, distinct, first, last, or {percentile: 99,
     /// of: FIELD}, or {top: 10, of: FIELD}.
     #[serde(default)]
@@ -55,6 +57,14 @@ pub(crate) enum Late {
     Reject,
 }
 
+/// Decides what happens to records that replace or remove an earlier one.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, ConfigSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Changes {
+    Stop,
+    Count,
+}
+
 /// A checked configuration.
 #[derive(Debug)]
 pub(crate) struct Plan {
@@ -62,6 +72,7 @@ pub(crate) struct Plan {
     pub(crate) by: Option<Vec<GroupBy>>,
     pub(crate) window: Option<WindowPlan>,
     pub(crate) emit: Emit,
+    pub(crate) changes: Changes,
     pub(crate) values: BTreeMap<String, Function>,
 }
 
@@ -185,7 +196,9 @@ impl Config {
             }
             names.push(name);
         }
-        Ok(Plan { by, window, emit, values })
+        let is_by_operation = by.iter().flatten().any(|field| field.path == "op");
+        let changes = self.changes.unwrap_or(if is_by_operation { Changes::Count } else { Changes::Stop });
+        Ok(Plan { by, window, emit, changes, values })
     }
 }
 

@@ -34,7 +34,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::rc::Rc;
 
-use config::{Config, Emit, Function, Late, Plan, Span, WindowPlan};
+use config::{Changes, Config, Emit, Function, Late, Plan, Span, WindowPlan};
 use groups::Groups;
 use made_with::MadeWith;
 use members::Sets;
@@ -54,6 +54,9 @@ const SESSIONS_TOGETHER: usize = 8;
 /// The format of the stores. Format 0 had totals as one text, and no settings.
 const FORMAT: u32 = 1;
 
+/// The header of a record that updates or deletes a row of a captured table.
+const CHANGE_HEADER: &str = "cdc.op";
+
 const WINDOWS: &str = "windows";
 const TOTALS: &str = "totals";
 
@@ -67,6 +70,7 @@ struct Aggregate {
     sets: Sets,
     made_with: MadeWith,
     emit: Emit,
+    changes: Changes,
     bounds: Bounds,
     /// Memory that each output uses again.
     json: String,
@@ -99,7 +103,7 @@ impl Transform for Aggregate {
     type Config = Config;
 
     fn new(config: Config) -> Result<Self> {
-        let Plan { by, window, emit, values } = config.check().map_err(Error::stop)?;
+        let Plan { by, window, emit, changes, values } = config.check().map_err(Error::stop)?;
         let mut fields = JsonFields::default();
         let groups = Groups::new(by.clone(), &mut fields).map_err(Error::stop)?;
         let mut summary = Summary::new(&values, &mut fields).map_err(Error::stop)?;
@@ -133,6 +137,7 @@ impl Transform for Aggregate {
             sets,
             made_with,
             emit,
+            changes,
             bounds: Bounds::default(),
             json: String::new(),
         })
@@ -144,6 +149,13 @@ impl Transform for Aggregate {
             Some(Clock::Event) => return self.close(&record, has_held_back, out),
             Some(Clock::Wall) => return self.sets.delete_some(),
             None => {}
+        }
+        if self.changes == Changes::Stop && record.header(CHANGE_HEADER).is_some() {
+            return Err(Error::stop(
+                "the record updates or deletes a row of a captured table, but an aggregate can only add records, so its \
+                 totals would not be those of the table: set `changes: count` to count each change as a record, or see \
+                 \"Totals and look-ups\" in docs/plugins/postgres.md",
+            ));
         }
         let found = self.fields.find(record.value())?;
         for (field, expected) in &self.expected {

@@ -28,6 +28,18 @@ fn check(harness: &mut Harness<Aggregate>, records: impl IntoIterator<Item = Inp
     assert_eq!(lines(&harness.run(records).unwrap()), expect);
 }
 
+#[test]
+fn an_update_of_a_captured_row_is_only_counted_on_purpose() {
+    let update = || record(0, "k", r#"{"op":"u"}"#).header("cdc.op", "u");
+    let error = harness(r#"{"values":{"n":"count"}}"#).run([update()]).expect_err("the stage stops");
+    assert!(
+        matches!(&error, millstream_sdk::Error::Stop(why) if why.contains("`changes: count`")),
+        "{error:?}"
+    );
+    check(&mut harness(r#"{"changes":"count","values":{"n":"count"}}"#), [update()], &[r#"k {"n":1}"#]);
+    check(&mut harness(r#"{"by":"op","values":{"n":"count"}}"#), [update()], &[r#"u {"op":"u","n":1}"#]);
+}
+
 /// Compares the last value of a group whose records have these values.
 #[track_caller]
 fn check_value(function: &str, records: &[&str], expect: &str) {
