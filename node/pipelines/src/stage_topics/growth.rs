@@ -5,6 +5,8 @@
 //! | has `by` | nothing: the topic of `by` keeps its partitions |
 //! | only reads whole tables | its changelog gets the new partitions, too |
 //! | any other | it stops. `apply` and `reset` refuse it until it has `by`, and its state is computed again |
+//!
+//! A sink that updates rows is affected, too: it can get a key's new record before the old one in another partition.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,15 +15,20 @@ use std::time::Duration;
 use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem, Severity, StageDefinition, TopicSpec};
 use millstream_runtime::runtime::Runtime;
 use millstream_runtime::stage::{GrownInput, REPARTITION_PREFIX};
+use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
 use crate::backend::{Documents, Snapshot, TopicError, Topics};
 use crate::dependencies::Dependencies;
 use crate::stored::document::{PIPELINE, PipelineDocument, problem_of};
+use crate::stored::parts::{Flow, Part};
 use crate::stored::{applied_specs, find_spec, has_changelog};
 
 /// The plugin that is known to have no state of its own.
 const ENRICH: &str = "builtin:enrich";
+/// The sink whose rows depend on the order of a key's records, and the source whose records make it update them.
+const ROW_SINK: &str = "builtin:postgres";
+const ROW_SOURCE: &str = "builtin:postgres-changes";
 /// The time after a change of the metadata at which changelogs are compared with the inputs of their stages.
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -140,6 +147,7 @@ impl Growth {
                 ));
             }
         }
+        warnings.extend(overtaken_rows(&applied, topic, &grown));
         warnings
     }
 
@@ -186,10 +194,44 @@ pub fn grows_with_input(snapshot: &Snapshot, pipeline: &str, stage: &str) -> boo
 /// True if the results of the stage don't depend on the partition that a record is in.
 fn only_reads_tables(spec: &PipelineSpec, stage: &StageDefinition) -> bool {
     // Only one plugin of a stage can have state.
-    let is_enrich =
-        |name: &str| spec.plugins.iter().any(|plugin| plugin.name == name && plugin.file == ENRICH);
-    stage.plugins.iter().any(|used| is_enrich(&used.name))
-        && !stage.tables.iter().any(|table| table.is_partitioned)
+    config_of(spec, stage, ENRICH).is_some() && !stage.tables.iter().any(|table| table.is_partitioned)
+}
+
+/// Returns a warning for each sink that updates rows with the records of `topic`. `grown` are that and its views.
+fn overtaken_rows(specs: &[PipelineSpec], topic: &str, grown: &BTreeSet<&str>) -> Vec<String> {
+    let stages = || specs.iter().flat_map(|spec| spec.stages.iter().map(move |stage| (spec, stage)));
+    let parts: Vec<Part> = specs.iter().flat_map(Part::all_of).collect();
+    let flow = Flow::of(&parts);
+    let sources = stages().filter(|(spec, stage)| config_of(spec, stage, ROW_SOURCE).is_some());
+    let captured = flow.downstream(sources.flat_map(|(_, stage)| stage.to.iter().map(|(to, _)| to)));
+    let inputs = stages().flat_map(|(_, stage)| stage.from.iter().map(|(from, _)| from));
+    let behind = flow.downstream(inputs.filter(|from| grown.contains(from.as_str())));
+    let updates_rows = |(spec, stage): &(&PipelineSpec, &StageDefinition)| {
+        let Some(config) = config_of(spec, stage, ROW_SINK) else { return false };
+        let upserts = config["mode"] == "upsert" || !config["key"].is_null();
+        config["mode"] != "insert"
+            && stage
+                .from
+                .iter()
+                .any(|(from, _)| behind.contains(from) && (upserts || captured.contains(from)))
+    };
+    let warning = |(spec, stage): (&PipelineSpec, &StageDefinition)| {
+        format!(
+            "sink {}/{} can overwrite rows with older values if {topic} gets more partitions, because keys move to other \
+             partitions; to prevent that, pause all that writes {topic}, wait until no stage or sink has a lag, and add \
+             the partitions with `millstream topic alter`",
+            spec.name, stage.name
+        )
+    };
+    stages().filter(updates_rows).map(warning).collect()
+}
+
+/// Returns the configuration with which a stage uses the plugin in `file`, if it does.
+fn config_of<'a>(spec: &'a PipelineSpec, stage: &'a StageDefinition, file: &str) -> Option<&'a Value> {
+    stage.plugins.iter().find_map(|used| {
+        let plugin = spec.plugins.iter().find(|plugin| plugin.name == used.name && plugin.file == file)?;
+        Some(used.config.as_ref().unwrap_or(&plugin.config))
+    })
 }
 
 fn reads(stage: &StageDefinition, topics: &BTreeSet<&str>) -> bool {
@@ -230,4 +272,32 @@ fn larger_input(snapshot: &Snapshot, spec: &PipelineSpec, stage: &StageDefinitio
             state_partitions,
         })
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use millstream_runtime::pipeline::parse;
+
+    use super::*;
+
+    #[test]
+    fn only_sinks_that_update_rows_can_be_overtaken() {
+        let text = "pipeline: p\n\
+            sources: {capture: {plugin: 'builtin:postgres-changes', to: changes}}\n\
+            stages: {hide: {from: changes, to: hidden}}\n\
+            sinks:\n  \
+              copy: {from: hidden, plugin: 'builtin:postgres', config: {table: a}}\n  \
+              log: {from: events, plugin: 'builtin:postgres', config: {table: b}}\n  \
+              latest: {from: events, plugin: 'builtin:postgres', config: {table: c, key: [id]}}\n";
+        let specs = [parse("p.yaml", text).unwrap()];
+        let sinks = |topic| {
+            let warnings = overtaken_rows(&specs, topic, &BTreeSet::from([topic]));
+            warnings.iter().map(|warning| warning.split(' ').nth(1).unwrap().to_owned()).collect::<Vec<_>>()
+        };
+        assert_eq!(
+            [sinks("changes"), sinks("hidden"), sinks("events")],
+            [["p/copy"], ["p/copy"], ["p/latest"]]
+        );
+        assert!(sinks("other").is_empty());
+    }
 }
