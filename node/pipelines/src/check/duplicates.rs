@@ -12,7 +12,7 @@ use crate::backend::Snapshot;
 use crate::client_ids::{PRINCIPAL, RESET_CLIENT_ID};
 use crate::offsets::partitions_of;
 use crate::stored::history::History;
-use crate::stored::parts::{Flow, Part, PartKind};
+use crate::stored::parts::{Flow, Part, PartKind, SINK_OUTPUT};
 
 /// A part of the new file that would repeat the work of another one.
 struct Repeat<'a> {
@@ -82,7 +82,13 @@ fn repeats<'a>(part: &'a Part, file: &'a [Part], applied: &'a [Part], former: &'
                 earlier.from.iter().filter(|from| !next().any(|other| reads(other, &earlier.group, from)));
             earlier.has_progress()
                 && !old_flow.upstream(ended).is_disjoint(&origins)
-                && !old_flow.downstream(&earlier.to).is_disjoint(&reached)
+                && old_flow.downstream(&earlier.to).intersection(&reached).any(|output| {
+                    // The same plugins at both ends say nothing about a source of another pipeline: it can read
+                    // another database, and its sink can write another table.
+                    part.kind != PartKind::Source
+                        || earlier.pipeline == part.pipeline
+                        || !output.starts_with(SINK_OUTPUT)
+                })
         };
         let is_equal = |earlier: &&Part| {
             earlier.kind == part.kind
@@ -234,5 +240,22 @@ mod tests {
         check(ONE, "p stages: {b: {from: other, to: out}}", &[]);
         check(ONE, "p stages: {a: {from: in, to: out}, b: {from: in, plugin: f, to: out}}", &[]);
         check(TWO, &TWO.replace("mid", "middle"), &[]);
+    }
+
+    #[test]
+    fn a_source_repeats_one_of_a_deleted_pipeline_only_through_the_same_topic() {
+        let parts = |pipeline: &str, topic: &str| {
+            let text = format!(
+                "pipeline: {pipeline}\nplugins: {{f: f.wasm}}\nsources: {{a: {{to: {topic}, plugin: f}}}}\n\
+                 sinks: {{b: {{from: {topic}, plugin: f}}}}"
+            );
+            Part::all_of(&parse("p.yaml", &text).unwrap())
+        };
+        let former = parts("p", "users");
+        for (topic, count) in [("users", 1), ("orders", 0)] {
+            let file = parts("q", topic);
+            let source = file.iter().find(|part| part.kind == PartKind::Source).unwrap();
+            assert_eq!(repeats(source, &file, &[], &former).len(), count, "{topic}");
+        }
     }
 }

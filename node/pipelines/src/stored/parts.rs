@@ -11,6 +11,9 @@ use serde::{Deserialize, Serialize};
 use crate::backend::Snapshot;
 use crate::stored::applied_specs;
 
+/// The beginning of the name of the outside that a sink writes.
+pub(crate) const SINK_OUTPUT: &str = "sink ";
+
 /// A source, stage, sink, ingest or view. A stage with `by` is one part, without its repartition topics.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Part {
@@ -93,7 +96,7 @@ impl Part {
                 PartKind::Source
             }
             (Some(RunnerKind::Sink), _) => {
-                to.push(format!("sink {file}"));
+                to.push(format!("{SINK_OUTPUT}{file}"));
                 PartKind::Sink
             }
             (None, Position::Stream) => PartKind::Stage,
