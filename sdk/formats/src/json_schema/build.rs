@@ -13,6 +13,8 @@ use crate::json::Json;
 
 /// Most subschemas of a schema with its references.
 const NODES_MAX: usize = 50_000;
+/// Most subschemas and names that `inherited_properties` visits in all. The remaining nodes stay as they are.
+const INHERITED_STEPS_MAX: usize = 200_000;
 
 pub(super) fn build<'a>(schema: Json<'a>, references: &[(&str, Json<'a>)]) -> Result<Graph, String> {
     let mut builder = Builder {
@@ -21,7 +23,6 @@ pub(super) fn build<'a>(schema: Json<'a>, references: &[(&str, Json<'a>)]) -> Re
         ids: HashMap::new(),
         queue: Vec::new(),
         place: 0,
-        links: Vec::new(),
     };
     // Definitions that nothing uses are checked too.
     let own = std::mem::take(&mut builder.places.own);
@@ -35,7 +36,37 @@ pub(super) fn build<'a>(schema: Json<'a>, references: &[(&str, Json<'a>)]) -> Re
     if has_circle(&nodes) {
         return Err("a $ref leads back to itself without a property or an item in between".to_owned());
     }
+    let mut steps_left = INHERITED_STEPS_MAX;
+    for id in NOTHING + 1..nodes.len() {
+        if nodes[id].rules.unevaluated_properties.is_some()
+            && let Some(names) = inherited_properties(&nodes, id, &mut steps_left)
+        {
+            // As `additionalProperties`, the keyword can be compared with that of another version.
+            let rules = &mut nodes[id].rules;
+            names.into_iter().for_each(|name| _ = rules.properties.entry(name).or_insert(Link(ANY)));
+            rules.other_properties = rules.unevaluated_properties.take();
+        }
+        nodes[id].measure();
+    }
     Ok(Graph { nodes, root })
+}
+
+/// Returns the properties that a node evaluates through `allOf` and `$ref`, if they are the same for every record.
+fn inherited_properties(nodes: &[Node], id: usize, steps_left: &mut usize) -> Option<Vec<String>> {
+    let (mut names, mut pending) = (Vec::new(), vec![id]);
+    while let Some(next) = pending.pop() {
+        let rules = &nodes[next].rules;
+        let bytes: usize = rules.properties.keys().map(|name| 32 + name.len()).sum();
+        *steps_left = steps_left.saturating_sub(1 + rules.in_place().count() + bytes / 32);
+        let has_unnamed = rules.other_properties.or(rules.unevaluated_properties).is_some()
+            || !rules.pattern_properties.is_empty();
+        if *steps_left == 0 || rules.in_place().count() > rules.all_of.len() || (has_unnamed && next != id) {
+            return None;
+        }
+        names.extend(rules.properties.keys().cloned());
+        pending.extend(rules.all_of.iter().map(|link| link.0));
+    }
+    Some(names)
 }
 
 /// Finds a circle on which validation would never end, by removing the nodes that nothing else applies in place.
@@ -59,14 +90,13 @@ struct Builder<'a> {
     ids: HashMap<usize, usize>,
     /// The place of each node after `ANY` and `NOTHING`.
     queue: Vec<usize>,
-    /// The place and the links of the node that is being built.
+    /// The place of the node that is being built.
     place: usize,
-    links: Vec<usize>,
 }
 
 impl<'a> Builder<'a> {
     fn node(&mut self, place: usize) -> Result<Node, String> {
-        (self.place, self.links) = (place, Vec::new());
+        self.place = place;
         let mut rules = Rules::default();
         if let Some(reference) = self.text("$ref")? {
             let target = self.places.resolve(place, reference)?;
@@ -80,15 +110,7 @@ impl<'a> Builder<'a> {
             self.read_objects(&mut rules)?;
             self.read_combinators(&mut rules)?;
         }
-        let names = rules.values.iter().flatten().chain(&rules.required).chain(rules.properties.keys());
-        let names = names.chain(rules.dependent_required.iter().flat_map(|(name, other)| [name, other]));
-        let weight = 1 + self.links.len() + names.map(|name| 1 + name.len() / 64).sum::<usize>();
-        Ok(Node {
-            rules,
-            links: std::mem::take(&mut self.links),
-            has_default: self.json("default").is_some(),
-            weight,
-        })
+        Ok(Node { rules, has_default: self.json("default").is_some(), ..Node::default() })
     }
 
     fn read_values(&mut self, rules: &mut Rules) -> Result<(), String> {
@@ -196,14 +218,8 @@ impl<'a> Builder<'a> {
         rules.one_of = self.schemas("oneOf")?;
         rules.not = self.schema("not")?;
         if let Some(condition) = self.schema("if")? {
-            let mut branches = [condition, Link(ANY), Link(ANY)];
-            for (branch, keyword) in branches[1..].iter_mut().zip(["then", "else"]) {
-                match self.schema(keyword)? {
-                    Some(link) => *branch = link,
-                    None => self.links.push(ANY),
-                }
-            }
-            rules.condition = Some(branches);
+            let (then, otherwise) = (self.schema("then")?, self.schema("else")?);
+            rules.condition = Some([condition, then.unwrap_or(Link(ANY)), otherwise.unwrap_or(Link(ANY))]);
         }
         // Without subschemas in place, the unevaluated parts are simply the other ones.
         let is_simple = rules.in_place().next().is_none();
@@ -236,7 +252,6 @@ impl<'a> Builder<'a> {
                 "the schema has more than {NODES_MAX} subschemas: share equal ones with $ref"
             ));
         }
-        self.links.push(id);
         Ok(Link(id))
     }
 

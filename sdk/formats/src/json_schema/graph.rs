@@ -59,6 +59,27 @@ pub(super) struct Node {
     pub(super) weight: usize,
 }
 
+impl Node {
+    /// Sets `links` and `weight` from the rules.
+    pub(super) fn measure(&mut self) {
+        let rules = &self.rules;
+        let single = [
+            rules.other_items,
+            rules.contains.map(|(link, _)| link),
+            rules.unevaluated_items,
+            rules.other_properties,
+            rules.property_names,
+            rules.unevaluated_properties,
+        ];
+        let parts = single.iter().flatten().chain(&rules.first_items).chain(rules.properties.values());
+        let parts = parts.chain(rules.pattern_properties.iter().map(|(_, link)| link));
+        self.links = parts.map(|link| link.0).chain(rules.in_place()).collect();
+        let names = rules.values.iter().flatten().chain(&rules.required).chain(rules.properties.keys());
+        let names = names.chain(rules.dependent_required.iter().flat_map(|(name, other)| [name, other]));
+        self.weight = 1 + self.links.len() + names.map(|name| 1 + name.len() / 64).sum::<usize>();
+    }
+}
+
 #[derive(Default, PartialEq)]
 pub(super) struct Rules {
     pub(super) refused_types: Types,

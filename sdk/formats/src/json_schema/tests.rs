@@ -171,8 +171,18 @@ fn the_reader_must_accept_all_that_the_writer_does() {
     };
     let (one, two) = (closed("'a':{}"), closed("'a':{},'b':{'type':'string'}"));
     let events = format!("{{'oneOf':[{},{}]}}", event("b"), event("a"));
+    let extended = |base: &str, own: &str| {
+        format!(
+            "{{{DRAFT_2020},'$ref':'#/$defs/base','$defs':{{'base':{{'properties':{{{base}}}}}}},\
+             'properties':{{{own}}},'unevaluatedProperties':false}}"
+        )
+    };
+    let (text, both) = ("'a':{'type':'string'}", "'a':{'type':'string'},'b':{'type':'null'}");
     for (writer, reader, reason) in [
         (&*one, &*two, ""),
+        (&extended(text, ""), &extended(both, "'c':{'type':'null'}"), ""),
+        (&extended(both, ""), &extended(text, ""), "field b: the writer allows null"),
+        (&extended(text, ""), &extended("'a':{'type':'null'}", ""), "field a: the type"),
         (&two, &one, "field b: the writer allows it"),
         ("{}", "{'properties':{'a':{'type':'string'}}}", "field a: the reader declares it"),
         ("{'properties':{'a':{'type':'string'}}}", "{'title':'open'}", ""),
