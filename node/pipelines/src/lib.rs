@@ -104,6 +104,7 @@ pub use self::services::Services;
 pub use self::stage_topics::growth::grows_with_input;
 pub use self::stage_topics::{is_node_topic, use_of_topic};
 pub use self::state_stores::StateStores;
+pub use self::state_stores::allocator::return_free_memory;
 pub use self::stored::history::written_topics;
 pub use self::stored::lineage::{Inheritance, Lineage, PartNames, Quoted};
 pub use self::uploads::Uploads;

@@ -4,7 +4,7 @@
 //! These files are caches. The changelog has all that they contain, so a file that is damaged, outdated or of another
 //! topic is deleted, and the runtime reads the changelog from its beginning.
 
-mod allocator;
+pub(crate) mod allocator;
 mod block;
 mod file;
 mod files;

@@ -22,6 +22,8 @@ use super::parts::{AdminParts, Host};
 pub(super) const ROOT: &str = "/registry";
 /// Enough for the largest schema, whose quotes and line breaks are escaped.
 const BODY_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// Parsing takes up to 200 times the size of a schema, which the allocator would keep for each thread.
+const LARGE_BODY_BYTES: usize = 64 * 1024;
 const ERROR_BYTES_MAX: usize = 64 * 1024;
 
 /// Returns the registry's routes, whose paths begin at the root.
@@ -52,8 +54,12 @@ async fn answer(
         is_change: request.is_change(),
         status: None,
     };
+    let is_large = request.body.len() >= LARGE_BODY_BYTES;
     let answer =
         node.registry.answer(request, Arc::new(CallerRights { caller, host: node.broker.clone() })).await;
+    if is_large {
+        drop(tokio::task::spawn_blocking(millstream_pipelines::return_free_memory).await);
+    }
     let status = StatusCode::from_u16(answer.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     audited.status = Some(status);
     (status, [(header::CONTENT_TYPE, CONTENT_TYPE)], answer.body).into_response()

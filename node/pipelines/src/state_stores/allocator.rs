@@ -18,7 +18,7 @@ pub(crate) fn limit_kept_memory() {
 }
 
 /// Returns the free pages between blocks in use. Blocks for some milliseconds.
-pub(crate) fn return_free_memory() {
+pub fn return_free_memory() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     // SAFETY: the call takes no pointers, is thread-safe, and touches only free memory.
     unsafe {
