@@ -1,5 +1,5 @@
 //! The traits through which plugins process record batches, on produce and on fetch. [`Hooks`] bundles them with the
-//! other calls that the broker makes to its node: [`TopicRules`], [`PeerRequests`] and [`UrlFetcher`].
+//! other calls that the broker makes to its node: [`TopicRules`], [`PeerRequests`], [`ClientQueries`] and [`UrlFetcher`].
 //!
 //! ```text
 //! produce -> validated -> Ingest::transform -> validated -> partition      (records that are checked, mapped, refused)
@@ -16,6 +16,7 @@
 //! - The broker limits how many batches are at the hooks, and their bytes as they came. An implementation that
 //!   decompresses them must limit the memory for that.
 
+mod client_queries;
 mod hook_limits;
 mod ingest;
 mod peer_requests;
@@ -31,6 +32,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
+pub use self::client_queries::{ClientQueries, QUERY_TOPIC};
 pub(crate) use self::ingest::{Appending, IngestError, Lanes, Sender};
 pub use self::peer_requests::PeerRequests;
 pub use self::rewrite::{Rewrite, RewriteError};
@@ -53,13 +55,20 @@ pub struct Hooks {
     pub batches: Arc<dyn BatchHooks>,
     pub topics: Arc<dyn TopicRules>,
     pub peers: Arc<dyn PeerRequests>,
+    pub clients: Arc<dyn ClientQueries>,
     pub urls: Arc<dyn UrlFetcher>,
 }
 
 impl Hooks {
-    /// Returns the hooks of a value that does all four jobs.
-    pub fn of(node: Arc<impl BatchHooks + TopicRules + PeerRequests + UrlFetcher>) -> Self {
-        Self { batches: node.clone(), topics: node.clone(), peers: node.clone(), urls: node }
+    /// Returns the hooks of a value that does all of these jobs.
+    pub fn of(node: Arc<impl BatchHooks + TopicRules + PeerRequests + ClientQueries + UrlFetcher>) -> Self {
+        Self {
+            batches: node.clone(),
+            topics: node.clone(),
+            peers: node.clone(),
+            clients: node.clone(),
+            urls: node,
+        }
     }
 }
 

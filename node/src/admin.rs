@@ -9,6 +9,7 @@
 mod acls;
 mod audit;
 mod body;
+mod caller_schemas;
 mod cluster;
 mod connection_slots;
 mod console;
@@ -81,6 +82,7 @@ use self::team_access::permit_check;
 use self::typed::Encoded;
 use self::viewer::Viewer;
 
+pub(crate) use self::caller_schemas::CallerSchemas;
 pub(crate) use self::listener::AdminListener;
 pub(crate) use self::own_names::OwnNames;
 pub use self::owner::Owner;

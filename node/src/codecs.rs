@@ -4,16 +4,17 @@
 //! Any bytes may begin like a schema id. So the registry is asked about few unknown ids, and bytes count as decoded
 //! only if all of them match the schema.
 
+pub mod query;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_api::record_json::Decoded;
 use millstream_api::tap::TapRecord;
-use millstream_formats::{
-    Format, Frame, KEY_SCHEMA_HEADER, Schema, SchemaId, VALUE_SCHEMA_HEADER, write_prefix,
-};
-use millstream_registry::{Guid, State};
+use millstream_formats::{Frame, KEY_SCHEMA_HEADER, Schema, SchemaId, VALUE_SCHEMA_HEADER, write_prefix};
+use millstream_registry::{Guid, SchemaType, State};
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 /// The number of schemas and of unknown ids that are remembered.
@@ -54,9 +55,10 @@ impl Part {
 }
 
 /// A schema with the names and texts of all schemas that it refers to, also through others.
+#[derive(Serialize, Deserialize)]
 pub struct SchemaTexts {
     pub id: u32,
-    pub format: Format,
+    pub format: SchemaType,
     pub text: String,
     pub references: Vec<(String, String)>,
     /// The subjects that have it, also in soft-deleted versions.
@@ -72,7 +74,7 @@ impl SchemaTexts {
         let Some(stored) = stored else { return Ok(None) };
         Ok(Some(Self {
             id: stored.id.cast_unsigned(),
-            format: stored.schema.schema_type.into(),
+            format: stored.schema.schema_type,
             text: stored.schema.text.clone(),
             references: state.referenced(&stored.schema).map_err(|error| error.to_string())?,
             subjects: state.uses(stored.id).map(|version| version.subject.to_string()).collect(),
@@ -214,7 +216,7 @@ impl Codecs {
         else {
             return Ok(None);
         };
-        let schema = Schema::parse(format, &text, &references)
+        let schema = Schema::parse(format.into(), &text, &references)
             .map_err(|why| format!("schema {id} is not valid: {why}"));
         let codec = Arc::new(Codec { id, schema, subjects });
         if self.known.len() == KNOWN_MAX {
@@ -284,7 +286,7 @@ mod tests {
             self.0.fetch_add(fetches.into(), Ordering::Relaxed);
             let texts = SchemaTexts {
                 id: 1,
-                format: Format::Avro,
+                format: SchemaType::Avro,
                 text: "\"string\"".into(),
                 references: vec![],
                 subjects: vec!["names-key".into()],

@@ -1,32 +1,60 @@
-//! The hooks that the broker calls: for ingests, views, files of plugins, and queries of other nodes.
+//! The hooks that the broker calls: for ingests, views, files of plugins, and queries of other nodes and of commands.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::{Arc, OnceLock, Weak};
 
 use futures_util::future::BoxFuture;
-use millstream_broker::hooks::{BatchHooks, IngestBinding, PeerRequests, TopicRules, UrlFetcher, View};
+use millstream_broker::hooks::{
+    BatchHooks, ClientQueries, IngestBinding, PeerRequests, TopicRules, UrlFetcher, View,
+};
+use millstream_broker::ids::Principal;
 use millstream_broker::metadata::{ManagedTopics, MetadataImage, SCHEMAS_TOPIC, TopicImage, ViewImage};
+use millstream_broker::run::RunningBroker;
+use millstream_formats::SchemaId;
 use millstream_pipelines::{
     Bindings, BrokerQuery, ClusterQueries, Plugins, is_node_topic, use_of_topic, written_topics,
 };
+use millstream_registry::Registry;
 use millstream_runtime::state::CHANGELOG_PREFIX;
+use serde::Serialize;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
+use super::admin::CallerSchemas;
 use super::broker_backend::snapshot_of;
+use super::codecs::query::Query;
 use super::fetch_url::fetch_url;
 use super::inline_hooks::{ingest_hook, view_hook};
+use super::refusals::Refusals;
+
+const STARTING: &str = "this node is starting";
 
 /// Implements the broker's hooks with the parts of the node.
 pub(super) struct NodeHooks {
-    pub(super) bindings: Bindings,
-    pub(super) plugins: Arc<Plugins>,
+    bindings: Bindings,
+    plugins: Arc<Plugins>,
+    refusals: Refusals,
     /// Set once the node runs.
     pub(super) queries: OnceLock<Weak<ClusterQueries>>,
+    /// Set once the node runs.
+    pub(super) schemas: OnceLock<(Weak<RunningBroker>, Weak<Registry>)>,
+}
+
+impl NodeHooks {
+    pub(super) fn new(bindings: Bindings, plugins: Arc<Plugins>) -> Self {
+        let refusals = Refusals::default();
+        Self { bindings, plugins, refusals, queries: OnceLock::new(), schemas: OnceLock::new() }
+    }
+
+    fn schemas_of(&self, client: Principal, host: IpAddr) -> Option<CallerSchemas> {
+        let (broker, registry) = self.schemas.get()?;
+        Some(CallerSchemas::of_kafka_client(broker.upgrade()?, registry.upgrade()?, client, host))
+    }
 }
 
 impl BatchHooks for NodeHooks {
     fn ingest(&self, topic: &TopicImage) -> IngestBinding {
-        ingest_hook(self.bindings.ingest(topic.name.as_str()))
+        self.refusals.watch(ingest_hook(self.bindings.ingest(topic.name.as_str())))
     }
 
     fn view(&self, view: &ViewImage) -> Option<Arc<dyn View>> {
@@ -68,12 +96,35 @@ impl UrlFetcher for NodeHooks {
     }
 }
 
+impl ClientQueries for NodeHooks {
+    fn answer_client(&self, client: Principal, host: IpAddr, query: &str) -> BoxFuture<'_, Option<String>> {
+        let query = serde_json::from_str(query).ok();
+        Box::pin(async move {
+            let Some(schemas) = self.schemas_of(client.clone(), host) else {
+                return json::<()>(&Err(STARTING.to_owned()));
+            };
+            match query? {
+                Query::Latest(subject) => json(&schemas.latest(&subject).await),
+                Query::Id(id) => json(&schemas.schema(SchemaId::Number(id)).await),
+                Query::Guid(guid) => json(&schemas.schema(SchemaId::Guid(guid)).await),
+                Query::Refusal { topic, partition, timestamp } => {
+                    json(&Ok(self.refusals.find(&client, &topic, partition, timestamp)))
+                }
+            }
+        })
+    }
+}
+
+fn json<T: Serialize>(answer: &Result<Option<T>, String>) -> Option<String> {
+    serde_json::to_string(answer).ok()
+}
+
 impl PeerRequests for NodeHooks {
     fn answer_query(&self, name: &str, argument: &[u8]) -> Option<Result<Vec<u8>, String>> {
         let query = BrokerQuery::parse(name, argument)?;
         Some(match self.queries.get().and_then(Weak::upgrade) {
             Some(queries) => queries.answer(&query).map_err(|error| error.to_string()),
-            None => Err("this node is starting".to_owned()),
+            None => Err(STARTING.to_owned()),
         })
     }
 

@@ -24,6 +24,7 @@ mod inline_hooks;
 mod metrics;
 mod open_files;
 mod ports;
+mod refusals;
 mod registry;
 mod sampler;
 mod schema_sources;
@@ -37,7 +38,7 @@ use std::net::SocketAddr;
 use std::ops::Deref;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
@@ -174,8 +175,7 @@ impl Node {
         watch_dir.as_deref().map_or(Ok(()), create_watch_dir)?;
         let environment = environment(&node_config)?;
         let bindings = Bindings::default();
-        let (plugins_of_hooks, queries) = (Arc::clone(&plugins), OnceLock::new());
-        let hooks = Arc::new(NodeHooks { bindings: bindings.clone(), plugins: plugins_of_hooks, queries });
+        let hooks = Arc::new(NodeHooks::new(bindings.clone(), Arc::clone(&plugins)));
         let (listeners, time) = (Listeners { clients, brokers }, SystemClock::shared());
         let broker =
             RunningBroker::start(config, time, Hooks::of(hooks.clone()), &mut registry, listeners, &starting);
@@ -265,6 +265,7 @@ impl Parts {
     ) -> Self {
         let services = Services::new(dependencies);
         hooks.queries.set(Arc::downgrade(&services.queries)).expect("it is set here");
+        hooks.schemas.set((Arc::downgrade(&broker), Arc::downgrade(&schemas))).expect("it is set here");
         services.remove_unused();
         let served = AdminParts::new(Host::Broker(Arc::clone(&broker)), &services, metrics, schemas);
         admin.serve_node(served.clone());

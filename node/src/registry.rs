@@ -1,5 +1,7 @@
 //! Connects the schema registry to the brokers.
 
+pub(crate) mod used_subjects;
+
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -8,7 +10,7 @@ use millstream_broker::metadata::{Command, ConfigResource, SCHEMAS_TOPIC};
 use millstream_broker::run::RunningBroker;
 use millstream_broker::security::REGISTRY_PRINCIPAL;
 use millstream_client::Connector;
-use millstream_registry::{KafkaLog, LogError, Registry, TopicOwner};
+use millstream_registry::{KafkaLog, LogError, Record, Registry, TopicOwner};
 use tokio_util::task::TaskTracker;
 
 use crate::ports::NodeConnector;
@@ -60,8 +62,8 @@ impl TopicOwner for OwnTopic {
         })
     }
 
-    fn prepare_append(&self) -> BoxFuture<'_, Result<(), LogError>> {
-        Box::pin(async {
+    fn prepare_append<'a>(&'a self, records: &'a [Record]) -> BoxFuture<'a, Result<(), LogError>> {
+        Box::pin(async move {
             let level = self.broker.metadata().image().cluster_level();
             if level.current < CONDITIONAL_LEVEL {
                 let remedy = level.remedy().unwrap_or_else(|| "try again in a moment".to_owned());
@@ -69,6 +71,8 @@ impl TopicOwner for OwnTopic {
                     "changes need cluster level {CONDITIONAL_LEVEL}: {remedy}"
                 )));
             }
+            let subjects: Vec<String> = records.iter().filter_map(Record::subject).collect();
+            used_subjects::add(&self.broker, &subjects).await.map_err(unavailable)?;
             self.broker.ensure_schemas_topic().await.map_err(unavailable)
         })
     }

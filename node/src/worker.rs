@@ -108,13 +108,13 @@ impl Worker {
         let engine = Arc::new(PluginEngine::new(crate::engine_config(&node_config)?));
         let environment = crate::environment(&node_config)?;
         let bootstrap = connector.bootstrap();
-        let (joining_plugins, joining_clock) = (Arc::clone(&plugins), Arc::clone(&clock));
         let joining =
-            Joining { connector, file, replaces, home, plugins: joining_plugins, clock: joining_clock };
+            Joining { connector, file, replaces, home, plugins: plugins.clone(), clock: clock.clone() };
         let connector: Arc<dyn Connector> = Arc::new(joining.connector.clone());
         let (backend, has_to_apply) = KafkaBackend::join(joining).await?;
         let (stop, stop_reading) = (CancellationToken::new(), CancellationToken::new());
         let schemas = crate::registry::open_to_read(Arc::clone(&connector));
+        let has_url = address.is_some();
         let subjects: Arc<dyn Subjects> = match address {
             Some(address) => Arc::new(HttpSchemas::new(address)),
             None => Arc::new(TopicSchemas::new(&schemas, Place::Worker, &tasks, &stop_reading)),
@@ -157,7 +157,7 @@ impl Worker {
             tasks,
             stop,
         };
-        serve(&dependencies, &backend, bootstrap, metrics, schemas, &admin);
+        serve(&dependencies, &backend, bootstrap, metrics, schemas, has_url, &admin);
         let Dependencies { runtime, tasks, stop, .. } = dependencies;
         Ok(Self { has_to_apply, backend, runtime, admin, tasks, stop, stop_reading, _home: home_file })
     }
@@ -201,6 +201,7 @@ fn serve(
     bootstrap: String,
     metrics: Arc<NodeMetrics>,
     schemas: Arc<millstream_registry::Registry>,
+    has_registry_url: bool,
     admin: &AdminListener,
 ) {
     let services = Services::new(dependencies);
@@ -208,7 +209,9 @@ fn serve(
     services.remove_unused();
     let connector = Arc::clone(&dependencies.connector);
     let host = Host::Worker { backend: Arc::clone(backend), bootstrap, connector };
-    admin.serve_node(AdminParts::new(host, &services, metrics, schemas));
+    let mut parts = AdminParts::new(host, &services, metrics, schemas);
+    parts.named_registry = has_registry_url.then(|| Arc::clone(&dependencies.subjects) as _);
+    admin.serve_node(parts);
     services.spawn_tasks(dependencies, None);
     crate::sampler::spawn(None, &services.queries, dependencies);
     if let Some(owner) = admin.owner.clone() {

@@ -11,7 +11,7 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
 use self::format::{Format, NotAFormat};
 use self::source::{Source, check_stall};
-use super::record_schemas::KafkaSchemaOptions;
+use super::record_schemas::SchemaOptions;
 use crate::input::units;
 use crate::kafka::connection::Connection;
 use crate::terminal::clock::Stopwatch;
@@ -65,7 +65,7 @@ pub(crate) struct ConsumeArgs {
     format: Format,
 
     #[command(flatten)]
-    schemas: KafkaSchemaOptions,
+    schemas: SchemaOptions,
 }
 
 fn format(text: &str) -> Result<Format, NotAFormat> {

@@ -7,6 +7,7 @@
 mod encoding;
 mod full_disk;
 mod records;
+mod refusal;
 mod summary;
 
 use std::path::PathBuf;
@@ -15,6 +16,7 @@ use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use millstream_base::clock::{SharedClock, SystemClock};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext, PurgeConfig};
@@ -22,8 +24,8 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext, Pur
 use self::encoding::Encoding;
 use self::full_disk::Stall;
 pub(super) use self::records::records_of_file;
-use self::summary::{Deliveries, Summary};
-use super::record_schemas::KafkaSchemaOptions;
+use self::summary::{Deliveries, SentLine, Summary};
+use super::record_schemas::SchemaOptions;
 use crate::input::lines::{Line, LineSource, has_csv_extension};
 use crate::input::units::name_and_value;
 use crate::kafka::connection::Connection;
@@ -81,7 +83,7 @@ pub(crate) struct ProduceArgs {
     delivery: Delivery,
 
     #[command(flatten)]
-    schemas: KafkaSchemaOptions,
+    schemas: SchemaOptions,
 
     /// If the topic has a Protobuf schema: the message that the values are [default: its first one]
     #[arg(long, value_name = "NAME", conflicts_with = "raw")]
@@ -162,6 +164,7 @@ pub(crate) fn run(args: &ProduceArgs, output: &mut Output) -> Result<(), Failure
         headers: headers(args),
         interrupt: &interrupt,
         encoding,
+        clock: SystemClock::shared(),
         lines: 0,
         sent: 0,
         stall: Stall::new(),
@@ -169,8 +172,10 @@ pub(crate) fn run(args: &ProduceArgs, output: &mut Output) -> Result<(), Failure
     };
     let read = sending.send_all(lines);
     deliver_rest(&producer, &args.topic, &interrupt, || sending.has_full_disk())?;
+    sending.explain_refusal();
     let known_full_disk = sending.full_disk.take();
     let mut summary = Summary::new(&args.topic, &deliveries, watch.seconds());
+    summary.value_schema_id = sending.encoding.value_schema_id();
     // With acks=0, brokers acknowledge nothing: the records are sent, but may not have arrived.
     if args.delivery.acks == Acks::None {
         summary.confirmed = false;
@@ -285,6 +290,7 @@ struct Sending<'a> {
     headers: Option<OwnedHeaders>,
     interrupt: &'a Interrupt,
     encoding: Encoding,
+    clock: SharedClock,
     lines: usize,
     sent: u64,
     stall: Stall,
@@ -296,6 +302,7 @@ impl Sending<'_> {
     fn send_all(&mut self, lines: LineSource) -> Result<(), Failure> {
         while !self.interrupt.requested() {
             self.producer.poll(Duration::ZERO);
+            self.explain_refusal();
             self.check_cluster()?;
             match lines.next_chunk(POLL) {
                 Ok(chunk) => {
@@ -308,6 +315,12 @@ impl Sending<'_> {
             }
         }
         Ok(())
+    }
+
+    /// The leader keeps only the last reasons, so this does not wait for the end of the input.
+    fn explain_refusal(&self) {
+        let ProduceArgs { connection, topic, .. } = self.args;
+        self.deliveries.explain_refusal(|batch| refusal::reason(self.producer, connection, topic, batch));
     }
 
     /// Returns true if a disk refuses the records that wait. They need no more time then.
@@ -336,7 +349,10 @@ impl Sending<'_> {
             ))
         })?;
         let Some((key, value)) = encoded else { return Ok(()) };
-        let mut record = BaseRecord::<[u8], [u8], usize>::with_opaque_to(&self.args.topic, number);
+        let timestamp = self.clock.wall_ms();
+        let sent = Box::new(SentLine { number, timestamp });
+        let mut record =
+            BaseRecord::<[u8], [u8], _>::with_opaque_to(&self.args.topic, sent).timestamp(timestamp);
         record.partition = self.args.partition;
         record.key = key.as_deref();
         record.payload = value.as_deref();

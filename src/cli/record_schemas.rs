@@ -3,11 +3,12 @@
 //! | the schemas come from | if |
 //! | --- | --- |
 //! | the registry at a URL | `--registry` names it |
+//! | a broker, through its Kafka listener | it is one of Millstream |
 //! | the cluster's topic `_schemas` | the user may read it |
-//! | a node's admin listener | `--admin` or a stored login names it, and it has the cluster's id |
 //!
 //! No default address is ever tried: another cluster's registry has other schemas under the same ids.
 
+mod cluster;
 mod http;
 mod topic;
 
@@ -15,28 +16,18 @@ use std::time::Duration;
 
 use clap::Args;
 use millstream_api::record_json::Decoded;
-use millstream_api::route;
-use millstream_formats::SchemaId;
-use millstream_node::codecs::{Codecs, Part, SchemaLookup, SchemaTexts};
+use millstream_node::codecs::{Codecs, Part};
 
+use self::cluster::ClusterLookup;
 use self::http::HttpLookup;
-use self::topic::{TopicLookup, Unreadable};
-use crate::admin::client::{AdminClient, AdminConnection};
-use crate::admin::credentials::StoredCredentials;
 use crate::admin::registry::{REGISTRY_LOGIN, RegistryClient};
 use crate::kafka::connection::Connection;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::remark;
 
-const ADMIN: &str = "MILLSTREAM_ADMIN";
 /// How long a registry may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a node may take to name its cluster.
-const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The reason why a user gets no schemas. The cluster may have none.
-pub(super) const FORBIDDEN: &str = "this user may not read the topic _schemas: run `millstream login` and name that \
-                                    node with --admin, or name a registry with --registry";
+const POLL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Args)]
 pub(super) struct SchemaOptions {
@@ -50,17 +41,6 @@ pub(super) struct SchemaOptions {
     pub(super) registry: Option<String>,
 }
 
-/// The same for a command that is a Kafka client.
-#[derive(Debug, Args)]
-pub(super) struct KafkaSchemaOptions {
-    #[command(flatten)]
-    options: SchemaOptions,
-
-    /// Get schemas from this admin listener of the cluster, if the user may not read the topic _schemas
-    #[arg(long, value_name = "HOST:PORT", env = ADMIN)]
-    admin: Option<String>,
-}
-
 impl SchemaOptions {
     /// Returns the schemas of `--registry`.
     pub(super) fn named(&self) -> Result<Option<Codecs>, Failure> {
@@ -68,27 +48,19 @@ impl SchemaOptions {
         let client = RegistryClient::at(url, None, REGISTRY_LOGIN, TIMEOUT)?;
         Ok(Some(Codecs::new(Box::new(HttpLookup(client)))))
     }
-}
 
-impl KafkaSchemaOptions {
     /// Returns none for `--raw`. Nothing is connected before the first schema is needed.
     pub(super) fn codecs(&self, connection: &Connection) -> Result<Option<Codecs>, Failure> {
-        if self.options.raw || self.options.registry.is_some() {
-            return self.options.named();
+        if self.raw || self.registry.is_some() {
+            return self.named();
         }
-        let lookup = ClusterLookup {
-            topic: TopicLookup::new(connection.clone()),
-            admin: self.admin.clone().filter(|admin| !admin.is_empty()),
-            bootstrap: connection.bootstrap().to_owned(),
-            node: None,
-        };
-        Ok(Some(Codecs::new(Box::new(lookup))))
+        Ok(Some(Codecs::new(Box::new(ClusterLookup::new(connection)))))
     }
 
     pub(super) fn decoder(&self, connection: &Connection) -> Result<Decoder, Failure> {
         Ok(Decoder {
             codecs: self.codecs(connection)?,
-            is_named: self.options.registry.is_some(),
+            is_named: self.registry.is_some(),
             has_remarked: false,
         })
     }
@@ -172,76 +144,5 @@ impl Decoder {
             remark(format_args!("some records are printed as bytes: {why}"));
         }
         Ok(None)
-    }
-}
-
-/// The cluster's own registry.
-struct ClusterLookup {
-    topic: TopicLookup,
-    admin: Option<String>,
-    bootstrap: String,
-    /// Set once the topic has turned out to be forbidden.
-    node: Option<HttpLookup>,
-}
-
-impl ClusterLookup {
-    /// Returns a node's registry, or else brings the topic's state up to date.
-    fn fetch(&mut self) -> Result<Option<&mut HttpLookup>, String> {
-        if self.node.is_none() {
-            match self.topic.catch_up() {
-                Ok(()) => {}
-                Err(Unreadable::Failed(why)) => return Err(format!("can't read the topic _schemas: {why}")),
-                Err(Unreadable::Forbidden) => self.node = Some(self.find_node()?),
-            }
-        }
-        Ok(self.node.as_mut())
-    }
-
-    /// Returns the registry of a node that belongs to the cluster.
-    fn find_node(&self) -> Result<HttpLookup, String> {
-        let cluster_id = self.topic.cluster_id();
-        let is_on_a_broker =
-            |url: &String| self.bootstrap.split(',').any(|broker| host_of(broker) == host_of(url));
-        let logins = StoredCredentials::read().unwrap_or_default().0.into_keys().filter(is_on_a_broker);
-        let mut failure = FORBIDDEN.to_owned();
-        for admin in self.admin.iter().cloned().chain(logins) {
-            // Other commands need the variable, so only the flag makes a node that is down an error.
-            let is_named =
-                self.admin.as_ref() == Some(&admin) && std::env::var(ADMIN).ok().as_ref() != Some(&admin);
-            let connection = AdminConnection { admin };
-            match AdminClient::with_timeout(&connection, IDENTIFY_TIMEOUT).call(&route::GetSession::request())
-            {
-                Ok(session) if Some(&session.cluster_id) == cluster_id.as_ref() && !session.worker => {
-                    return Ok(HttpLookup(RegistryClient::of_node(AdminClient::with_timeout(
-                        &connection,
-                        TIMEOUT,
-                    ))));
-                }
-                Err(why) if is_named => failure = why.to_string(),
-                _ => {}
-            }
-        }
-        Err(failure)
-    }
-}
-
-fn host_of(address: &str) -> &str {
-    let address = address.trim().rsplit("://").next().unwrap_or_default();
-    address.rsplit_once(':').map_or(address, |(host, _)| host)
-}
-
-impl SchemaLookup for ClusterLookup {
-    fn schema(&mut self, id: SchemaId, fetches: bool) -> Result<Option<SchemaTexts>, String> {
-        if fetches && let Some(node) = self.fetch()? {
-            return node.schema(id, true);
-        }
-        SchemaTexts::find(&self.topic.state, id)
-    }
-
-    fn latest(&mut self, subject: &str) -> Result<Option<u32>, String> {
-        if let Some(node) = self.fetch()? {
-            return node.latest(subject);
-        }
-        Ok(self.topic.state.latest(subject).map(|version| version.stored.id.cast_unsigned()))
     }
 }

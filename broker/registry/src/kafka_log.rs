@@ -28,7 +28,7 @@ pub trait TopicOwner: Send + Sync {
     fn find(&self) -> BoxFuture<'_, Result<(), LogError>>;
 
     /// Returns when the topic exists, and all brokers support conditional appends.
-    fn prepare_append(&self) -> BoxFuture<'_, Result<(), LogError>>;
+    fn prepare_append<'a>(&'a self, records: &'a [Record]) -> BoxFuture<'a, Result<(), LogError>>;
 
     fn now_ms(&self) -> i64;
 }
@@ -115,7 +115,7 @@ impl Log for KafkaLog {
         self.limited(async move {
             let read_only = || LogError::Refused("only the brokers of its cluster change it".to_owned());
             let owner = self.owner.as_ref().ok_or_else(read_only)?;
-            owner.prepare_append().await?;
+            owner.prepare_append(records).await?;
             let batch = batch_of(at, records, owner.now_ms()).ok_or(LogError::TooLarge)?;
             let Err(failure) = self.open_existing().await?.append(0, batch.into()).await else {
                 return Ok(());

@@ -14,6 +14,16 @@ pub struct Record {
     pub value: Option<Vec<u8>>,
 }
 
+impl Record {
+    /// Returns the subject, if the record is a version of one.
+    pub fn subject(&self) -> Option<String> {
+        match serde_json::from_slice(&self.key) {
+            Ok(Key::Schema { subject, .. }) => Some(subject),
+            _ => None,
+        }
+    }
+}
+
 /// A key. No subject stands for the whole registry.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(tag = "keytype", rename_all = "SCREAMING_SNAKE_CASE")]

@@ -183,7 +183,7 @@ pub struct NewRecord {
     pub key: Option<Box<RawValue>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_base64: Option<String>,
-    /// Encodes the JSON of `key` with this schema.
+    /// Encodes the JSON of `key` with this schema. 0 stands for the topic's latest one, if it has any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_schema_id: Option<u32>,
     /// The Protobuf message of that schema. The default is its first one.
@@ -195,7 +195,7 @@ pub struct NewRecord {
     pub value: Option<Box<RawValue>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value_base64: Option<String>,
-    /// Encodes the JSON of `value` with this schema.
+    /// Encodes the JSON of `value` with this schema. 0 stands for the topic's latest one, if it has any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value_schema_id: Option<u32>,
     /// The Protobuf message of that schema. The default is its first one.

@@ -10,6 +10,7 @@ use millstream_pipelines::{
     ClusterQueries, Deployments, KafkaBackend, Limits, Pipelines, Sandbox, Services, Uploads,
 };
 use millstream_registry::Registry;
+use millstream_runtime::schemas::SchemaSource;
 
 use super::records::RecordPermits;
 use crate::broker_backend::snapshot_of;
@@ -76,6 +77,8 @@ pub struct AdminParts {
     pub(super) records: Arc<RecordPermits>,
     pub(crate) metrics: Arc<NodeMetrics>,
     pub registry: Arc<Registry>,
+    /// The registry that a worker uses in place of the topic `_schemas`.
+    pub(crate) named_registry: Option<Arc<dyn SchemaSource>>,
 }
 
 impl AdminParts {
@@ -97,6 +100,7 @@ impl AdminParts {
             records: Arc::default(),
             metrics,
             registry,
+            named_registry: None,
         }
     }
 

@@ -9,7 +9,7 @@ use millstream_runtime::printable::printable;
 use serde::Serialize;
 
 use super::reader::{self, Next};
-use crate::cli::record_schemas::{Decoder, KafkaSchemaOptions, RecordJson, SchemaFields, readable};
+use crate::cli::record_schemas::{Decoder, RecordJson, SchemaFields, SchemaOptions, readable};
 use crate::kafka::connection::Connection;
 use crate::kafka::queries::Cluster;
 use crate::terminal::failure::Failure;
@@ -49,7 +49,7 @@ pub(crate) struct ShowArgs {
     from: Option<Position>,
 
     #[command(flatten)]
-    schemas: KafkaSchemaOptions,
+    schemas: SchemaOptions,
 }
 
 /// A letter as JSON. Bytes that are not UTF-8 go into the `_base64` twin of their field.

@@ -4,17 +4,13 @@ use std::borrow::Cow;
 
 use millstream_node::codecs::{Codecs, Encoder, Part};
 
-use crate::cli::record_schemas::FORBIDDEN;
 use crate::input::lines::Line;
 use crate::terminal::failure::Failure;
-use crate::terminal::output::remark;
 
 #[derive(Default)]
 pub(super) struct Encoding {
     key: Option<Encoder>,
     value: Option<Encoder>,
-    /// True until the user was told that the topic's schemas are not known.
-    is_in_doubt: bool,
 }
 
 /// A key and a value.
@@ -39,10 +35,7 @@ impl Encoding {
             Ok((_, None)) if message.is_some() => Err(Failure::Usage(format!(
                 "--message needs a schema, but there is no subject {topic}-value"
             ))),
-            Ok((key, value)) => Ok(Self { key, value, is_in_doubt: false }),
-            Err(why) if why == FORBIDDEN && message.is_none() => {
-                Ok(Self { is_in_doubt: true, ..Self::default() })
-            }
+            Ok((key, value)) => Ok(Self { key, value }),
             Err(why) => Err(Failure::Client {
                 action: format!("get the schema of {topic}"),
                 reason: format!("{why}; nothing was sent: --raw sends the lines as they are"),
@@ -50,14 +43,12 @@ impl Encoding {
         }
     }
 
+    pub(super) fn value_schema_id(&self) -> Option<u32> {
+        self.value.as_ref().map(Encoder::id)
+    }
+
     /// Returns none for a blank line among those that are encoded. A key with an empty value is a tombstone then.
-    pub(super) fn encode<'a>(&mut self, line: &Line<'a>) -> Result<Option<Fields<'a>>, String> {
-        if self.is_in_doubt && line.value.starts_with(b"{") {
-            self.is_in_doubt = false;
-            remark(format_args!(
-                "sending plain JSON, as --raw does, even if the topic has a schema: {FORBIDDEN}"
-            ));
-        }
+    pub(super) fn encode<'a>(&self, line: &Line<'a>) -> Result<Option<Fields<'a>>, String> {
         let key = match (&self.key, line.key) {
             (Some(encoder), Some(key)) => Some(encoder.encode(Part::Key, key)?.into()),
             (_, key) => key.map(Cow::Borrowed),

@@ -2,10 +2,12 @@
 
 use std::sync::{Mutex, PoisonError};
 
+use rdkafka::Message as _;
 use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::producer::DeliveryResult;
 use serde::Serialize;
 
+use super::refusal::RefusedBatch;
 use crate::kafka::delivery;
 use crate::terminal::failure::{Failure, explain};
 use crate::terminal::output::{Output, human_bytes};
@@ -24,12 +26,43 @@ struct Counts {
     too_large: Option<usize>,
     /// True if a record was given up after its time limit.
     timed_out: bool,
+    /// Set while `first_error` is a refusal whose reason was not asked for.
+    refused: Option<RefusedBatch>,
+}
+
+/// A line that waits for its delivery report.
+pub(crate) struct SentLine {
+    /// Counts from 1.
+    pub(super) number: usize,
+    /// The report of a record that has failed does not have it.
+    pub(super) timestamp: i64,
+}
+
+impl Counts {
+    fn add_refused(&mut self, partition: i32, line: &SentLine) {
+        if self.first_error.is_none() {
+            self.first_error = Some(explain(RDKafkaErrorCode::InvalidRecord));
+            self.refused =
+                Some(RefusedBatch { partition, first_timestamp: line.timestamp, lines: Vec::new() });
+        }
+        if let Some(batch) = self.refused.as_mut().filter(|batch| batch.partition == partition) {
+            batch.lines.push(line.number);
+        }
+    }
 }
 
 impl Deliveries {
     /// Returns true if records were given up because the cluster did not acknowledge them in time.
     pub(super) fn timed_out(&self) -> bool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).timed_out
+    }
+
+    /// Replaces the first error by the result of `reason`, if it is a refusal. Calls `reason` only once.
+    pub(super) fn explain_refusal(&self, reason: impl FnOnce(&RefusedBatch) -> Option<String>) {
+        let refused = self.0.lock().unwrap_or_else(PoisonError::into_inner).refused.take();
+        if let Some(reason) = refused.as_ref().and_then(reason) {
+            self.0.lock().unwrap_or_else(PoisonError::into_inner).first_error = Some(reason);
+        }
     }
 
     /// Returns the number of records that were delivered or given up.
@@ -40,10 +73,10 @@ impl Deliveries {
 }
 
 impl delivery::Deliveries for Deliveries {
-    /// The number of the line, from 1.
-    type Sent = usize;
+    type Sent = Box<SentLine>;
 
-    fn report(&self, result: &DeliveryResult<'_>, line: usize) {
+    fn report(&self, result: &DeliveryResult<'_>, sent: Box<SentLine>) {
+        let line = sent.number;
         let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match result {
             Ok(record) => {
@@ -55,6 +88,13 @@ impl delivery::Deliveries for Deliveries {
                 let code = error.rdkafka_error_code();
                 counts.failed += 1;
                 counts.timed_out |= code == Some(RDKafkaErrorCode::MessageTimedOut);
+                if matches!(
+                    code,
+                    Some(RDKafkaErrorCode::InvalidRecord | RDKafkaErrorCode::InvalidDifferentRecord)
+                ) {
+                    counts.add_refused(record.partition(), &sent);
+                    return;
+                }
                 let reason = || code.map_or_else(|| error.to_string(), explain);
                 if code != Some(RDKafkaErrorCode::MessageSizeTooLarge) {
                     counts.first_error.get_or_insert_with(reason);
@@ -80,6 +120,8 @@ pub(super) struct Summary<'a> {
     seconds: f64,
     /// True if the cluster has acknowledged the records.
     pub(super) confirmed: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) value_schema_id: Option<u32>,
     #[serde(rename = "error")]
     pub(super) first_error: Option<String>,
 }
@@ -94,6 +136,7 @@ impl<'a> Summary<'a> {
             failed: counts.failed,
             seconds,
             confirmed: true,
+            value_schema_id: None,
             first_error: counts.first_error,
         }
     }
@@ -103,8 +146,9 @@ impl<'a> Summary<'a> {
             return output.document(self);
         }
         let verb = if self.confirmed { "delivered" } else { "sent, unconfirmed," };
+        let schema = self.value_schema_id.map(|id| format!(", encoded with schema {id}")).unwrap_or_default();
         output.line(format_args!(
-            "{verb} {} record(s), {}, to {} in {:.1} s",
+            "{verb} {} record(s), {}, to {} in {:.1} s{schema}",
             self.records,
             human_bytes(self.bytes),
             self.topic,

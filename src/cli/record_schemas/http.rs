@@ -56,7 +56,7 @@ impl HttpLookup {
         // Not every registry has this route, and the list only sharpens a guess.
         let subjects = self.0.get(&format!("/schemas/ids/{id}/subjects?deleted=true")).unwrap_or_default();
         let references = references.into_iter().collect();
-        Ok(Some(SchemaTexts { id, format, text: definition.schema, references, subjects }))
+        Ok(Some(SchemaTexts { id, format: format.into(), text: definition.schema, references, subjects }))
     }
 }
 

@@ -1,22 +1,24 @@
 //! Reads the topic `_schemas`, in which Millstream, Confluent's registry, Karapace and Redpanda keep their schemas.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
 
+use millstream_formats::{Frame, SchemaId};
 use millstream_registry::{State, TOPIC};
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::{Message as _, Offset, TopicPartitionList};
 
-use super::TIMEOUT;
+use super::{POLL, TIMEOUT};
 use crate::kafka::connection::{Connection, LogToTracing};
 use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::{Failure, explain};
 
-const POLL: Duration = Duration::from_millis(50);
-
+#[derive(Debug, thiserror::Error)]
 pub(super) enum Unreadable {
     /// The user may not read the topic. The brokers don't tell if it exists.
+    #[error("this user may not read the topic _schemas: name the registry with --registry")]
     Forbidden,
+    #[error("the topic _schemas can't be read: {0}")]
     Failed(String),
 }
 
@@ -54,8 +56,32 @@ impl TopicLookup {
         Self { connection, queries: None, state: State::default(), next_offset: 0 }
     }
 
-    pub(super) fn cluster_id(&self) -> Option<String> {
-        self.queries.as_ref()?.client().fetch_cluster_id(TIMEOUT)
+    /// Returns true if the newest value of any partition begins with a schema id; none if no value can be read.
+    pub(super) fn newest_have_schema_id(&self, topic: &str) -> Option<bool> {
+        let consumer = self.reader().ok()?;
+        let metadata = consumer.fetch_metadata(Some(topic), TIMEOUT).ok()?;
+        let mut list = TopicPartitionList::new();
+        for partition in metadata.topics().first()?.partitions().iter().filter(|of| of.leader() >= 0) {
+            // The last offset may be the marker of a transaction.
+            list.add_partition_offset(topic, partition.id(), Offset::OffsetTail(2)).ok()?;
+        }
+        consumer.assign(&list).ok()?;
+        let waited = Stopwatch::start();
+        let mut unread = list.count();
+        let mut newest = BTreeMap::new();
+        while unread > 0 && waited.seconds() < TIMEOUT.as_secs_f64() {
+            match consumer.poll(POLL) {
+                Some(Ok(message)) => {
+                    let Some(value) = message.payload() else { continue };
+                    let id = Frame::read(None, value).ok().flatten().map(|frame| frame.id);
+                    newest.insert(message.partition(), matches!(id, Some(SchemaId::Number(1..))));
+                }
+                Some(Err(KafkaError::PartitionEOF(_))) => unread -= 1,
+                Some(Err(error)) if is_forbidden(&error) => break,
+                _ => {}
+            }
+        }
+        newest.into_values().max()
     }
 
     /// Reads the records that were written since the last call. A topic that does not exist is empty.
@@ -91,7 +117,7 @@ impl TopicLookup {
         }
     }
 
-    fn read_to(&mut self, end: i64) -> Result<(), Unreadable> {
+    fn reader(&self) -> Result<BaseConsumer<LogToTracing>, Failure> {
         let settings = [
             // librdkafka needs a group id even if the consumer neither joins nor commits.
             ("group.id", "millstream-consume"),
@@ -100,7 +126,11 @@ impl TopicLookup {
             ("auto.offset.reset", "earliest"),
             ("fetch.wait.max.ms", "10"),
         ];
-        let consumer = self.connection.consumer(&settings, LogToTracing)?;
+        self.connection.consumer(&settings, LogToTracing)
+    }
+
+    fn read_to(&mut self, end: i64) -> Result<(), Unreadable> {
+        let consumer = self.reader()?;
         let mut list = TopicPartitionList::new();
         list.add_partition_offset(TOPIC, 0, Offset::Offset(self.next_offset))?;
         consumer.assign(&list)?;
@@ -114,11 +144,7 @@ impl TopicLookup {
                     quiet = Stopwatch::start();
                 }
                 Some(Err(KafkaError::PartitionEOF(_))) => self.next_offset = end,
-                Some(Err(error))
-                    if error.rdkafka_error_code() == Some(RDKafkaErrorCode::TopicAuthorizationFailed) =>
-                {
-                    return Err(Unreadable::Forbidden);
-                }
+                Some(Err(error)) if is_forbidden(&error) => return Err(Unreadable::Forbidden),
                 _ if quiet.seconds() > TIMEOUT.as_secs_f64() => {
                     return Err(RDKafkaErrorCode::OperationTimedOut.into());
                 }
@@ -127,4 +153,8 @@ impl TopicLookup {
         }
         Ok(())
     }
+}
+
+fn is_forbidden(error: &KafkaError) -> bool {
+    error.rdkafka_error_code() == Some(RDKafkaErrorCode::TopicAuthorizationFailed)
 }

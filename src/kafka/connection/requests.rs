@@ -8,7 +8,10 @@ use millstream_auth::ScramMechanism;
 use millstream_client::{
     CallError, Cluster, Login, RefusedConnection, Security, SecurityError, SocketConnector, Target,
 };
+use millstream_node::codecs::query::{QUERY_TOPIC, Query};
+use millstream_wire::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use millstream_wire::{Api, Request};
+use serde::de::DeserializeOwned;
 use tokio::runtime::{Builder, Runtime};
 use tokio_util::task::TaskTracker;
 use zeroize::Zeroizing;
@@ -20,6 +23,12 @@ use crate::terminal::failure::Failure;
 
 /// How long a broker may take to answer, in addition to the time for opening the connection.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Kafka's `ConfigResource.Type` of topics.
+const TOPIC_RESOURCE: i8 = 2;
+/// A version of DescribeConfigs that every Kafka since 1.1 has.
+const QUERY_VERSION: i16 = 1;
+const QUERY_ATTEMPTS: usize = 3;
 
 /// A client whose calls block. It connects with its first request, and keeps its connections.
 pub(crate) struct Requests<'a> {
@@ -83,6 +92,26 @@ impl<'a> Requests<'a> {
             }
             Err(_) => Ok(None),
         }
+    }
+
+    /// Sends a query to a broker of Millstream. Returns none if the broker is of another kind, or of an older release.
+    pub(crate) fn query<T: DeserializeOwned>(&self, query: &Query) -> Option<Result<Option<T>, String>> {
+        let resource = DescribeConfigsResource {
+            resource_type: TOPIC_RESOURCE,
+            resource_name: QUERY_TOPIC.into(),
+            configuration_keys: Some(vec![serde_json::to_string(query).ok()?.into()]),
+        };
+        let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+        let call = async || {
+            let call = self.cluster.call_in_version(Target::Any, QUERY_VERSION, &request, |response, _| {
+                let parts = response.results.iter().flat_map(|result| &result.configs);
+                parts.filter_map(|part| part.value.as_deref()).collect::<String>()
+            });
+            call.await.ok()
+        };
+        // A broker that lacks the request closes the connection, like one that stops. Then another one is tried.
+        let answer = (0..QUERY_ATTEMPTS).find_map(|_| self.runtime.block_on(call()))?;
+        serde_json::from_str(&answer).ok()
     }
 
     /// Returns the address that a broker advertises.

@@ -15,6 +15,7 @@ use crate::api::error_code::of_topic;
 use crate::api::{Needs, Refused, RequestContext};
 use crate::broker::Broker;
 use crate::config::{ConfigSource, DescribedConfig, describe_broker, describe_dynamic, describe_topic};
+use crate::hooks::QUERY_TOPIC;
 use crate::ids::TopicName;
 use crate::metadata::replication_factor;
 use crate::security::acl::{Operation, ResourceType};
@@ -37,6 +38,9 @@ pub(in crate::api) const GROUP: i8 = 32;
 /// so the response has the number that a new topic gets.
 const REPLICATION_FACTORS: [&str; 2] = ["default.replication.factor", "offsets.topic.replication.factor"];
 
+/// A string of the protocol has less than 32 KiB.
+const ANSWER_PART_BYTES: usize = 30_000;
+
 /// The optional parts of a response.
 #[derive(Clone, Copy)]
 struct Include {
@@ -49,6 +53,9 @@ pub(in crate::api) async fn handle(
     context: &RequestContext,
     request: DescribeConfigsRequest<'_>,
 ) -> DescribeConfigsResponse<'static> {
+    if let Some(result) = answer_query(broker, context, &request).await {
+        return DescribeConfigsResponse { results: vec![result], ..Default::default() };
+    }
     let include =
         Include { synonyms: request.include_synonyms, documentation: request.include_documentation };
     let describe = |resource: DescribeConfigsResource<'_>| {
@@ -78,6 +85,33 @@ pub(in crate::api) async fn handle(
         .into_iter()
         .filter(|resource| seen.insert((resource.resource_type, resource.resource_name.clone())));
     DescribeConfigsResponse { results: resources.map(describe).collect(), ..Default::default() }
+}
+
+/// Returns the node's answer, if the request is a query of a command.
+async fn answer_query(
+    broker: &Broker,
+    context: &RequestContext,
+    request: &DescribeConfigsRequest<'_>,
+) -> Option<DescribeConfigsResult<'static>> {
+    let [resource] = &request.resources[..] else { return None };
+    let [query] = resource.configuration_keys.as_deref()? else { return None };
+    if resource.resource_type != TOPIC || resource.resource_name != QUERY_TOPIC {
+        return None;
+    }
+    let peer = &context.peer;
+    let answer = broker.hooks.clients.answer_client(peer.principal.clone(), peer.address.ip(), query).await?;
+    let mut configs = Vec::new();
+    let mut rest = answer.as_str();
+    while !rest.is_empty() {
+        let (part, after) = rest.split_at(rest.floor_char_boundary(ANSWER_PART_BYTES));
+        configs.push(DescribeConfigsResourceResult {
+            value: Some(part.to_owned().into()),
+            ..Default::default()
+        });
+        rest = after;
+    }
+    let resource_name = QUERY_TOPIC.into();
+    Some(DescribeConfigsResult { resource_type: TOPIC, resource_name, configs, ..Default::default() })
 }
 
 /// Returns the requested keys, or `None` for all. An empty list requests all keys too, as in Kafka.

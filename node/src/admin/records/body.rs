@@ -114,8 +114,10 @@ pub(in crate::admin) fn record_bytes(record: &NewRecord) -> Result<RecordBytes, 
     }
     let (key, value) = key_and_value(record)?;
     let headers = record.headers.as_deref().map_or_else(|| Ok(Vec::new()), |of| headers(of.get()))?;
-    let encoding = |id: Option<u32>, message: &Option<String>| {
-        id.map_or(Encoding::Raw, |id| Encoding::Schema { id, message: message.clone() })
+    let encoding = |id: Option<u32>, message: &Option<String>| match id {
+        None => Encoding::Raw,
+        Some(0) => Encoding::OfTopic,
+        Some(id) => Encoding::Schema { id, message: message.clone() },
     };
     Ok(RecordBytes {
         partition: record.partition,

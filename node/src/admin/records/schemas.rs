@@ -3,25 +3,19 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use axum::http::StatusCode;
 use millstream_api::record_json::Decoded;
-use millstream_broker::security::Resource;
-use millstream_broker::security::acl::Operation;
-use millstream_formats::SchemaId;
 use millstream_record::Record;
-use millstream_registry::{Registry, State};
 use millstream_runtime::stage::dead_letter_headers;
-use tokio::runtime::Handle;
 
 use super::send::{Encoding, RecordBytes};
+use crate::admin::caller_schemas::lookup;
 use crate::admin::gate::Caller;
-use crate::admin::parts::{AdminParts, Host};
+use crate::admin::parts::AdminParts;
 use crate::admin::{Refused, refused};
-use crate::codecs::{Codecs, Encoder, EncoderError, Part, SchemaLookup, SchemaTexts};
+use crate::codecs::{Codecs, Encoder, EncoderError, Part};
 
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 /// The limit for the bytes of a request's records after they are encoded. Defaults can make them much larger.
 const ENCODED_BYTES_MAX: usize = 64 << 20;
 
@@ -31,13 +25,7 @@ pub(in crate::admin) struct RecordSchemas(Arc<Mutex<Codecs>>);
 
 impl RecordSchemas {
     pub(in crate::admin) fn new(node: &AdminParts, caller: &Caller) -> Self {
-        let lookup = CallerLookup {
-            registry: Arc::clone(&node.registry),
-            host: node.broker.clone(),
-            caller: caller.clone(),
-            runtime: Handle::current(),
-        };
-        Self(Arc::new(Mutex::new(Codecs::new(Box::new(lookup)))))
+        Self(Arc::new(Mutex::new(Codecs::new(lookup(node, caller)))))
     }
 
     pub(in crate::admin) fn codecs(&self) -> MutexGuard<'_, Codecs> {
@@ -120,37 +108,5 @@ impl RecordSchemas {
                 ),
             ),
         })
-    }
-}
-
-struct CallerLookup {
-    registry: Arc<Registry>,
-    host: Host,
-    caller: Caller,
-    runtime: Handle,
-}
-
-impl CallerLookup {
-    fn current(&self) -> Result<Arc<State>, String> {
-        match self
-            .runtime
-            .block_on(async { tokio::time::timeout(ANSWER_TIME_MAX, self.registry.current()).await })
-        {
-            Ok(state) => state.map_err(|why| why.to_string()),
-            Err(_) => Err("the topic _schemas can't be read in time".to_owned()),
-        }
-    }
-}
-
-impl SchemaLookup for CallerLookup {
-    fn schema(&mut self, id: SchemaId, fetches: bool) -> Result<Option<SchemaTexts>, String> {
-        let state = if fetches { self.current()? } else { self.registry.state() };
-        let may_read =
-            |subject: &String| self.caller.may(&self.host, Operation::Read, Resource::Subject(subject));
-        Ok(SchemaTexts::find(&state, id)?.filter(|texts| texts.subjects.iter().any(may_read)))
-    }
-
-    fn latest(&mut self, subject: &str) -> Result<Option<u32>, String> {
-        Ok(self.current()?.latest(subject).map(|version| version.stored.id.cast_unsigned()))
     }
 }

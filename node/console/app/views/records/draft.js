@@ -70,7 +70,10 @@ export function draftOf(record) {
 export const needsSchemas = ({ key, value }) =>
   [key, value].some((field) => field.encodes && field.form === 'Text' && !field.original);
 
-/** Returns the record for the API, or throws an error. @param {Draft} draft @param {TopicSchemas} [schemas] */
+/**
+ * Returns the record for the API, or throws an error.
+ * @param {Draft} draft @param {{key?: {id: number}, value?: {id: number}}} [schemas]
+ */
 export function recordOf(draft, schemas) {
   /** @param {'key' | 'value'} name @param {Field} field @param {{id: number}} [latest] @returns {object} */
   function part(name, field, latest) {

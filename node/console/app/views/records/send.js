@@ -6,12 +6,15 @@ import { session } from '../../lib/session.js';
 import { Checkbox, Dialog, Field, Segmented, Select, toast } from '../../ui.js';
 import { html, useState } from '../../vendor/preact.js';
 import { schemasOf } from '../schemas/registry.js';
-import { DraftForm, draftOf, needsSchemas, recordOf } from './draft.js';
+import { DraftForm, draftOf, recordOf } from './draft.js';
 
 const SOURCES = [
   ['record', 'One record'],
   ['file', 'A file'],
 ];
+
+/** Lets the node decide. It knows that a topic has no schema even while the registry is down. */
+const OF_TOPIC = { id: 0 };
 
 /** @param {Api<'Topic'> | undefined} topic */
 export const maySend = (topic) => !session.value?.worker && topic?.kind === 'topic' && topic.allowed.includes('WRITE');
@@ -33,7 +36,7 @@ export function SendDialog({ name, partitions, record, onClose, onSent }) {
 
   async function send() {
     const format = source === 'record' || isExport ? 'records' : 'values';
-    const known = schemas ?? (source === 'record' && needsSchemas(draft) ? await schemasOf(name) : undefined);
+    const known = { key: schemas?.key ?? OF_TOPIC, value: schemas?.value ?? OF_TOPIC };
     const body = source === 'record' ? new Blob([JSON.stringify(recordOf(draft, known))]) : file;
     const parameters = { name, format, partition: partition || null, raw: (source === 'file' && !encodesFile) || null };
     const { records } = await post('/v1/topics/{name}/records', parameters, body);

@@ -1,0 +1,26 @@
+//! The queries that commands send to a broker through its Kafka listener. A query and its answer are JSON. The answer is
+//! a `Result` of an `Option`, with a reason as its error.
+
+pub use millstream_broker::hooks::QUERY_TOPIC;
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Query {
+    /// The id of a subject's latest version.
+    Latest(String),
+    /// The texts of the schema with this id.
+    Id(u32),
+    /// The same for a GUID.
+    Guid([u8; 16]),
+    /// The [`Refusal`] of the client's batch that began with this timestamp. Only the partition's leader has it.
+    Refusal { topic: String, partition: i32, timestamp: i64 },
+}
+
+/// The reason why an ingest has refused a batch.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Refusal {
+    /// The place in the batch of the first record that is to blame; none if the reason is about the whole batch.
+    pub index: Option<usize>,
+    pub reason: String,
+}
