@@ -165,6 +165,10 @@ impl Peer {
         Self { address, is_trusted, has_quotas: true, ..Self::of_pipeline(principal) }
     }
 
+    pub(crate) fn is_http_caller(&self) -> bool {
+        self.listener.is_none() && self.has_quotas
+    }
+
     fn with(
         address: SocketAddr,
         principal: Principal,

@@ -94,7 +94,7 @@ pub use self::stream_transport::StreamTransport;
 pub use self::topic_admin::{
     ClusterDescription, NewTopic, TopicAdmin, TopicAdminError, TopicConfig, TopicDescription,
 };
-pub use self::topic_client::{AppendFailure, TopicClient};
+pub use self::topic_client::{AppendFailure, AppendedBatch, TopicClient};
 pub use self::transactional_ids::transactional_ids;
 pub use self::transport::{Connector, Target, Transport, TransportError};
 pub use self::versions::{OLDEST_KAFKA, VersionError};

@@ -18,7 +18,7 @@ use millstream_wire::{ApiKey, ErrorCode};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-pub use self::append::AppendFailure;
+pub use self::append::{AppendFailure, AppendedBatch};
 use super::backoff::{Backoff, retry};
 use super::cluster::Cluster;
 use super::config::{FETCH_WAIT_MAX, millis};

@@ -216,10 +216,16 @@ impl Lanes {
             IngestOutcome::TryLater { .. } => HookOutcome::Later,
         };
         self.metrics.ingest.batch(&topic, records_in, counted);
+        let dropped = match &outcome {
+            IngestOutcome::Rewritten(rewrite) => rewrite.dropped(),
+            _ => Vec::new(),
+        };
         let verdict = self.rebuild(&in_lane, outcome).await;
         in_lane.turn.come().await;
         match verdict {
-            Verdict::Store(bytes, origin) => self.append_in_turn(&in_lane, bytes, origin).await,
+            Verdict::Store(bytes, origin) => {
+                Ok(Appended { dropped, ..self.append_in_turn(&in_lane, bytes, origin).await? })
+            }
             Verdict::Reject(error) => {
                 if let (IngestError::Later(_), Some(producer)) = (&error, &meta.producer) {
                     in_lane.partition.expect_retry(producer);

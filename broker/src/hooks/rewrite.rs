@@ -1,5 +1,7 @@
 //! Builds the batch that replaces another one after a hook.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use millstream_record::{AppendError, BatchBuilder, BuildError, Compression, RecordBatch, RecordBody};
 
@@ -14,6 +16,9 @@ pub struct Rewrite {
     builder: BatchBuilder,
     compression: Compression,
     last_offset_delta: i32,
+    /// The index after the last record that was kept, and the gaps before it.
+    next_index: i32,
+    gaps: Vec<Range<i32>>,
     /// Base offset and checksum of the batch that it replaces.
     of: (i64, u32),
 }
@@ -36,6 +41,8 @@ impl Rewrite {
             builder: replacement_builder(batch, OPENED_BYTES_MAX).ok()?,
             compression: batch.compression().ok()?,
             last_offset_delta: batch.last_offset_delta(),
+            next_index: 0,
+            gaps: Vec::new(),
             of: (batch.base_offset(), batch.crc()),
         })
     }
@@ -49,7 +56,18 @@ impl Rewrite {
         self.builder.append_body_at(index, timestamp, body).map_err(|error| match error {
             AppendError::OffsetDelta(index) => RewriteError::OutOfOrder { index },
             AppendError::Full { needed, limit } => RewriteError::TooLarge { needed, limit },
-        })
+        })?;
+        if index > self.next_index {
+            self.gaps.push(self.next_index..index);
+        }
+        self.next_index = index.saturating_add(1);
+        Ok(())
+    }
+
+    /// Returns the indexes of the records that were not kept.
+    pub(crate) fn dropped(&self) -> Vec<Range<i32>> {
+        let last = self.next_index..self.last_offset_delta.saturating_add(1);
+        self.gaps.iter().cloned().chain((!last.is_empty()).then_some(last)).collect()
     }
 
     /// Returns how many records have been kept.
@@ -106,6 +124,7 @@ mod tests {
                 rewrite.keep(*index, *timestamp, RecordBody::parse(body).unwrap()).unwrap();
             }
             assert_eq!((rewrite.records_count(), rewrite.is_compressed()), (2, compression.id() != 0));
+            assert_eq!(rewrite.dropped(), [0..1, 2..3]);
             let after = rewrite.finish(&before).unwrap();
             assert_eq!(bodies(&after), [records[1].clone(), records[3].clone()], "{compression}");
             let (old, new) = (RecordBatch::new(&before).unwrap(), RecordBatch::new(&after).unwrap());

@@ -56,6 +56,8 @@ pub struct Appended {
     pub append_time_ms: Option<i64>,
     /// Number of records added to the log: 0 for a duplicate.
     pub records: i64,
+    /// The indexes of the records that an ingest hook has left out.
+    pub dropped: Vec<std::ops::Range<i32>>,
     /// Resolves when the records are on this broker's disk.
     pub stored: ProduceDone,
     /// Resolves when the replicas that the producer's `acks` names have the records on disk.
@@ -178,7 +180,15 @@ impl Partition {
         let high_watermark = state.role.high_watermark();
         state.producers.add(&meta, high_watermark, now_ms);
         let [stored, done] = state.leader()?.when_stored_and_acknowledged(meta.end_offset(), acks);
-        Ok(Appended { base_offset, log_start_offset, append_time_ms, records, stored, done })
+        Ok(Appended {
+            base_offset,
+            log_start_offset,
+            append_time_ms,
+            records,
+            dropped: Vec::new(),
+            stored,
+            done,
+        })
     }
 
     /// Returns the result for a batch that the log already contains, below `end`. The first append may not be on disk
@@ -193,7 +203,15 @@ impl Partition {
     ) -> Result<Appended, AppendError> {
         let log_start_offset = self.log.log_start_offset();
         let [stored, done] = state.leader()?.when_stored_and_acknowledged(end, acks);
-        Ok(Appended { base_offset, log_start_offset, append_time_ms, records: 0, stored, done })
+        Ok(Appended {
+            base_offset,
+            log_start_offset,
+            append_time_ms,
+            records: 0,
+            dropped: Vec::new(),
+            stored,
+            done,
+        })
     }
 }
 

@@ -233,6 +233,8 @@ pub struct SendOutcome {
     pub error: Option<String>,
     /// The number of records that all in-sync replicas have on disk.
     pub written: usize,
+    /// The number of those that the topic's ingest has dropped, skipped or sent to dead letters. Their offsets are empty.
+    pub dropped: usize,
     /// An entry for each record, in the order of the request.
     pub records: Vec<SentRecord>,
 }
@@ -245,6 +247,9 @@ pub struct SentRecord {
     /// Present if the record was written. A record that an ingest has dropped has an offset, too.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub offset: Option<i64>,
+    /// Present if the topic's ingest has dropped the record, skipped it, or sent it to dead letters.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub dropped: bool,
     /// Present if this record is to blame.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,

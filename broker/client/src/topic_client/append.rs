@@ -28,6 +28,14 @@ const UNCERTAIN: [ErrorCode; 5] = [
     ErrorCode::UNKNOWN_SERVER_ERROR,
 ];
 
+/// A batch that was acknowledged.
+#[derive(Debug)]
+pub struct AppendedBatch {
+    pub base_offset: i64,
+    /// The indexes of the records that an ingest has left out, ascending. Only clients of the admin listener get them.
+    pub dropped: Vec<i32>,
+}
+
 /// A batch that was not acknowledged.
 #[derive(Debug)]
 pub struct AppendFailure {
@@ -44,13 +52,17 @@ impl AppendFailure {
 }
 
 impl TopicClient {
-    /// Returns the offset of the batch's first record, when all in-sync replicas have it.
-    pub fn append(&self, partition: i32, batch: Bytes) -> BoxFuture<'_, Result<i64, Box<AppendFailure>>> {
+    /// Returns when all in-sync replicas have the batch.
+    pub fn append(
+        &self,
+        partition: i32,
+        batch: Bytes,
+    ) -> BoxFuture<'_, Result<AppendedBatch, Box<AppendFailure>>> {
         Box::pin(async move {
             let (of, mut backoff) = (self.partition(partition), Backoff::new(RETRY_TIME_MAX));
             loop {
                 let failure = match self.append_once(&of, batch.clone()).await {
-                    Ok(offset) => return Ok(offset),
+                    Ok(appended) => return Ok(appended),
                     Err(failure) => failure,
                 };
                 if failure.may_be_written || !self.wait_for_retry(&of, &failure.error, &mut backoff).await {
@@ -60,7 +72,11 @@ impl TopicClient {
         })
     }
 
-    async fn append_once(&self, of: &TopicPartition, batch: Bytes) -> Result<i64, Box<AppendFailure>> {
+    async fn append_once(
+        &self,
+        of: &TopicPartition,
+        batch: Bytes,
+    ) -> Result<AppendedBatch, Box<AppendFailure>> {
         let leader = self.ready_leader(of).await.map_err(|error| AppendFailure::new(error, false))?;
         let data =
             PartitionProduceData { index: of.partition, records: Some(Records::from_chunks(vec![batch])) };
@@ -71,7 +87,7 @@ impl TopicClient {
         let answer =
             self.cluster.call_leader(leader, partitions, 2 * REQUEST_TIMEOUT, &request, |answer, _| {
                 self.note_throttle(leader, answer.throttle_time_ms);
-                base_offset(answer, of)
+                outcome(answer, of)
             });
         answer.await.map_err(|error| AppendFailure::new(error, true))?
     }
@@ -98,14 +114,15 @@ fn request(topic_data: Vec<TopicProduceData<'_>>) -> ProduceRequest<'_> {
     ProduceRequest { transactional_id: None, acks: ACKS_ALL, timeout_ms: millis(REQUEST_TIMEOUT), topic_data }
 }
 
-fn base_offset(answer: ProduceResponse<'_>, of: &TopicPartition) -> Result<i64, Box<AppendFailure>> {
+fn outcome(answer: ProduceResponse<'_>, of: &TopicPartition) -> Result<AppendedBatch, Box<AppendFailure>> {
     let key = ApiKey::Produce;
     let Some(found) = answer.responses.into_iter().flat_map(|topic| topic.partition_responses).next() else {
         return Err(AppendFailure::new(ClientError::Incomplete { key, missing: of.topic.to_string() }, true));
     };
     let code = found.error_code;
     if !code.is_error() {
-        return Ok(found.base_offset);
+        let dropped = found.record_errors.iter().map(|record| record.batch_index).collect();
+        return Ok(AppendedBatch { base_offset: found.base_offset, dropped });
     }
     let detail = found.error_message.map_or_else(String::new, |message| format!(": {message}"));
     let records = found.record_errors.into_iter().filter_map(|record| {

@@ -275,7 +275,7 @@ pub(in crate::api) async fn finish(broker: &Broker, context: &RequestContext, pe
     for PendingTopic { name, topic_id, partitions } in pending.topics {
         let mut acknowledged = Vec::with_capacity(partitions.len());
         for (index, begun) in partitions {
-            acknowledged.push((index, acknowledge(index, begun, deadlines, is_confirmed).await));
+            acknowledged.push((index, acknowledge(context, index, begun, deadlines, is_confirmed).await));
         }
         decided.push((name, topic_id, acknowledged));
     }
@@ -329,6 +329,7 @@ async fn appended(begun: Result<Appending, Refusal>) -> Result<Appended, Refusal
 /// Waits until the batch has the acknowledgements that its producer requested. `is_confirmed` returns true if it is
 /// enough that the batch is queued.
 async fn acknowledge(
+    context: &RequestContext,
     index: i32,
     begun: Result<Appending, Refusal>,
     deadlines: Deadlines,
@@ -340,8 +341,12 @@ async fn acknowledge(
         decided(timeout_at(deadlines.stored, appended.stored).await.map_err(late)?)?;
         decided(timeout_at(deadlines.acknowledged, appended.done).await.map_err(late)?)?;
     }
+    // Kafka's clients take any entry in `record_errors` for a failure.
+    let dropped = appended.dropped.into_iter().filter(|_| context.peer.is_http_caller()).flatten();
+    let entry = |batch_index| BatchIndexAndErrorMessage { batch_index, batch_index_error_message: None };
     Ok(PartitionProduceResponse {
         index,
+        record_errors: dropped.map(entry).collect(),
         base_offset: appended.base_offset.0,
         log_append_time_ms: appended.append_time_ms.unwrap_or(-1),
         log_start_offset: appended.log_start_offset.0,

@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use millstream_api::records::{SendOutcome, SentRecord, SentState};
 use millstream_broker::clock::SystemClock;
-use millstream_client::{AppendFailure, TopicClient};
+use millstream_client::{AppendFailure, AppendedBatch, TopicClient};
 use millstream_record::{BatchBuilder, Compression, Header};
 use millstream_runtime::partitioner::Partitioner;
 use millstream_wire::ErrorCode;
@@ -58,13 +58,14 @@ impl Sent {
         let Self { records, failure } = self;
         let count = |state| records.iter().filter(|record| record.state == state).count();
         let (written, unknown) = (count(SentState::Written), count(SentState::Unknown));
+        let dropped = records.iter().filter(|record| record.dropped).count();
         let Some((at, Refused(status, why))) = failure else {
-            return (StatusCode::OK, SendOutcome { error: None, written, records });
+            return (StatusCode::OK, SendOutcome { error: None, written, dropped, records });
         };
         let perhaps = if unknown > 0 { format!(", and {unknown} may have been") } else { String::new() };
         let error =
             format!("record {}: {why} ({written} of {} were written{perhaps})", at + 1, records.len());
-        (status, SendOutcome { error: Some(error), written, records })
+        (status, SendOutcome { error: Some(error), written, dropped, records })
     }
 }
 
@@ -131,10 +132,12 @@ impl Writer<'_> {
                 }
             };
             match self.topic.append(partition, batch.into()).await {
-                Ok(base_offset) => {
-                    written.records.extend(rest[..count].iter().zip(base_offset..).map(|(at, offset)| {
+                Ok(AppendedBatch { base_offset, dropped }) => {
+                    written.records.extend(rest[..count].iter().zip(0..).map(|(at, index)| {
+                        let offset = Some(base_offset + i64::from(index));
+                        let dropped = dropped.binary_search(&index).is_ok();
                         let state = SentState::Written;
-                        (*at, SentRecord { state, partition, offset: Some(offset), error: None })
+                        (*at, SentRecord { state, partition, offset, dropped, error: None })
                     }));
                     rest = &rest[count..];
                 }
@@ -180,8 +183,8 @@ impl Written {
         }
         self.failure = blamed.first_key_value().map(|(at, why)| (places[*at], refused(status, why)));
         for (in_batch, at) in places.iter().enumerate() {
-            self.records
-                .push((*at, SentRecord { state, partition, offset: None, error: blamed.remove(&in_batch) }));
+            let error = blamed.remove(&in_batch);
+            self.records.push((*at, SentRecord { state, partition, error, ..SentRecord::default() }));
         }
     }
 }

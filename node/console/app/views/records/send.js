@@ -39,13 +39,11 @@ export function SendDialog({ name, partitions, record, onClose, onSent }) {
     const known = { key: schemas?.key ?? OF_TOPIC, value: schemas?.value ?? OF_TOPIC };
     const body = source === 'record' ? new Blob([JSON.stringify(recordOf(draft, known))]) : file;
     const parameters = { name, format, partition: partition || null, raw: (source === 'file' && !encodesFile) || null };
-    const { records } = await post('/v1/topics/{name}/records', parameters, body);
+    const { records, dropped } = await post('/v1/topics/{name}/records', parameters, body);
     const [first] = records;
-    toast(
-      records.length === 1
-        ? `Sent to partition ${first.partition} at offset ${first.offset}`
-        : `Sent ${count(records.length, 'record')}`,
-    );
+    const sent = `Sent ${count(records.length, 'record')}`;
+    if (dropped) toast(`${sent}, but the topic's ingest has left out ${dropped}`, 'warning');
+    else toast(records.length === 1 ? `Sent to partition ${first.partition} at offset ${first.offset}` : sent);
     onSent?.();
   }
   /** @param {{currentTarget: HTMLInputElement}} event */
