@@ -42,8 +42,8 @@ pub use schema::json_schema;
 pub use schema_files::{SchemaFile, schema_files};
 pub use spec::{
     BUILTIN, InlineOptions, OnErrorSpec, PipelineSpec, PluginSpec, PluginUse, ReferenceSpec, Repartition,
-    SchemaSpec, StageDefinition, StdioConfig, StdioPart, TopicSpec, parse, parse_level_1, parse_yaml_1_1,
-    unknown_builtin,
+    SchemaSpec, StageDefinition, StdioConfig, StdioPart, TopicSpec, builtin_of, parse, parse_level_1,
+    parse_yaml_1_1, unknown_builtin,
 };
 pub use topics::TopicCatalogue;
 pub use validate::{Validated, World, validate};

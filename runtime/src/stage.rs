@@ -66,6 +66,7 @@ pub(crate) use ports::any_port::{AnyFactory, AnyPort};
 pub(crate) use rejection::encoding::{Cause, Original};
 pub(crate) use rejection::halving::Halving;
 pub(crate) use rejection::letter::Letter;
+pub(crate) use rejection::undecoded::with_remedy;
 pub(crate) use rejection::{Rejection, Rejections};
 pub(crate) use status::StageShared;
 pub(crate) use task::event_time::EventTime;

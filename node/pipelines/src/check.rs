@@ -11,6 +11,7 @@ mod new_grants;
 pub(crate) mod new_topics;
 mod schemas;
 pub(crate) mod topic_updates;
+mod undecoded;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -109,6 +110,9 @@ impl Checker {
                 let earlier = preview.as_ref().map_or(&[][..], |preview| &preview.earlier);
                 let (schemas, mut problems) = DeclaredSchemas::check(&*self.subjects, &spec, earlier).await;
                 checked.schemas = schemas;
+                problems.extend(
+                    undecoded::check_decoding(&self.documents.snapshot(), &*self.subjects, &spec).await,
+                );
                 problems.extend(self.topics.check_pipeline(&spec, checked.validated.pipeline.as_ref()).await);
                 problems
             }

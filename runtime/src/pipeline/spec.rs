@@ -18,8 +18,7 @@ use std::time::Duration;
 use millstream_record::Compression;
 use serde_saphyr::Options;
 
-pub(super) use self::builtin::builtin_of;
-pub use self::builtin::{BUILTIN, unknown_builtin};
+pub use self::builtin::{BUILTIN, builtin_of, unknown_builtin};
 pub use self::inlines::InlineOptions;
 pub(super) use self::inlines::{BUDGET_MS_MAX, INGEST_BUDGET_MS, VIEW_BUDGET_MS};
 use self::names::{check_group, check_name, check_topic_name};

@@ -12,6 +12,7 @@ use self::crash_lines::CrashLines;
 use self::stamps::Stamps;
 use super::deployment::track_record::TrackRecord;
 use super::rejection::Rejection;
+use super::rejection::undecoded::with_remedy;
 use super::spec::StagePlugin;
 use super::status::StageShared;
 use crate::batch::{InputBatch, InputRecord, Lineage, Span};
@@ -296,11 +297,9 @@ impl Chain {
             link.record.add(link.out.outputs.len() as u64);
             for rejected in &link.out.rejected {
                 let origin = lineage(current, rejected.index).origin;
-                self.rejected.push(Rejection {
-                    origin,
-                    plugin: Some(index),
-                    reason: rejected.reason.as_str().into(),
-                });
+                let record = current.fields(&current.records[rejected.index as usize]);
+                let reason = with_remedy(&rejected.reason, record, &link.plugin).into();
+                self.rejected.push(Rejection { origin, plugin: Some(index), reason });
             }
             self.last = Some(index);
         }

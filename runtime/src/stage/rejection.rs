@@ -4,6 +4,7 @@ pub(super) mod encoding;
 pub(super) mod halving;
 pub mod headers;
 pub(super) mod letter;
+pub(super) mod undecoded;
 
 use std::sync::Arc;
 

@@ -21,10 +21,7 @@ impl PluginSpec {
 
 /// Returns the name of the built-in plugin that a stage uses, and its configuration in the file. The name is empty for other
 /// plugins.
-pub(in super::super) fn builtin_of<'a>(
-    used: &'a PluginUse,
-    plugins: &'a [PluginSpec],
-) -> (&'a str, &'a Value) {
+pub fn builtin_of<'a>(used: &'a PluginUse, plugins: &'a [PluginSpec]) -> (&'a str, &'a Value) {
     let name = used.name.strip_prefix(BUILTIN).unwrap_or(&used.name);
     let declared = plugins.iter().find(|plugin| plugin.name == name);
     let file = declared.map_or(&used.name, |declared| &declared.file);

@@ -7,7 +7,9 @@ use crate::batch::InputBatch;
 use crate::outputs::cut;
 use crate::runner::input_queue::{Undeliverable, Unreadable};
 use crate::runner::poison::{NotKept, Suspicion, first_offset, last_offset, partition_of};
-use crate::stage::{Cause, Delivery, OnError, Original, Rejection, StageFailure, StageSpec, TopicPartition};
+use crate::stage::{
+    Cause, Delivery, OnError, Original, Rejection, StageFailure, StageSpec, TopicPartition, with_remedy,
+};
 
 /// How many times in a row records may be rejected for crashes, without a commit by the plugin in between.
 const REJECTIONS_MAX: u32 = 20;
@@ -41,7 +43,10 @@ impl Session {
             return Err(SessionError::Stopping);
         }
         let Some(record) = record else { return Ok(()) };
-        let reason = cut(reason);
+        let mut reason = cut(reason);
+        if let (Some(running), Some(first)) = (&self.plugin, record.records.first()) {
+            reason = with_remedy(&reason, record.fields(first), &running.plugin).into_owned();
+        }
         if self.shared.spec.on_error == OnError::Stop {
             let said = format!("the plugin rejected the record: {reason}");
             let plugin = self.plugin.as_ref().map(|plugin| plugin.name.clone());

@@ -1,0 +1,82 @@
+//! Warns of built-in plugins that would read the records of a topic with a schema as JSON.
+
+use std::time::Duration;
+
+use millstream_runtime::batch::Position;
+use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity, StageDefinition, builtin_of};
+
+use crate::backend::{Snapshot, Subjects};
+
+const SCHEMAS_TOPIC: &str = "_schemas";
+/// A registry that is slower costs only the warnings.
+const TIME_MAX: Duration = Duration::from_secs(3);
+
+/// Returns a warning for each input that has a schema, in the file or in the registry, and is not decoded.
+pub(super) async fn check_decoding(
+    snapshot: &Snapshot,
+    registry: &dyn Subjects,
+    spec: &PipelineSpec,
+) -> Vec<Problem> {
+    let parts: Vec<_> = spec.stages.iter().filter(|part| needs_json(part, spec)).collect();
+    let is_known = !parts.is_empty()
+        && snapshot.partition_count(SCHEMAS_TOPIC).is_some()
+        && matches!(tokio::time::timeout(TIME_MAX, registry.catch_up()).await, Ok(Ok(())));
+    let mut warnings = Vec::new();
+    for part in parts {
+        for (topic, place) in part.from.iter().filter(|(topic, _)| !is_stored_decoded(topic, spec)) {
+            let subject = format!("{topic}-value");
+            let is_declared = spec.schemas.iter().any(|schema| schema.subject == subject);
+            if is_declared || (is_known && matches!(registry.version(&subject, None).await, Ok(Some(_)))) {
+                let remedy = match part.runner {
+                    Some(_) => "let the sink read a view of the topic that has \"plugin: builtin:decode\"",
+                    None => "make builtin:decode the first of the \"plugins\"",
+                };
+                warnings.push(Problem {
+                    severity: Severity::Warning,
+                    file: spec.file.clone(),
+                    place: *place,
+                    message: format!(
+                        "topic {topic:?} has a schema, but a plugin reads it as plain JSON, and will reject each record with a schema id"
+                    ),
+                    remedy: Some(remedy.to_owned()),
+                });
+            }
+        }
+    }
+    warnings
+}
+
+/// Returns true if a plugin parses values as JSON before any other one can have converted them.
+fn needs_json(part: &StageDefinition, spec: &PipelineSpec) -> bool {
+    for used in &part.plugins {
+        match builtin_of(used, &spec.plugins) {
+            ("validate", _) => {}
+            ("filter", config) if config["field"].is_null() => {}
+            ("jq", config) => return config["raw_input"] != true,
+            (name, _) => {
+                return matches!(
+                    name,
+                    "aggregate"
+                        | "enrich"
+                        | "filter"
+                        | "join"
+                        | "mask"
+                        | "postgres"
+                        | "pseudonymize"
+                        | "rekey"
+                        | "s3"
+                );
+            }
+        }
+    }
+    false
+}
+
+/// Returns true if an ingest of the file converts the topic's records to JSON before they are stored.
+fn is_stored_decoded(topic: &str, spec: &PipelineSpec) -> bool {
+    let ingests = spec.stages.iter().filter(|part| part.position == Position::Ingest);
+    let plugins =
+        ingests.filter(|part| part.from.iter().any(|(from, _)| from == topic)).flat_map(|part| &part.plugins);
+    let mut names = plugins.map(|used| builtin_of(used, &spec.plugins).0);
+    names.rfind(|name| matches!(*name, "decode" | "encode")) == Some("decode")
+}
