@@ -5,10 +5,9 @@ use std::str::FromStr;
 
 use clap::{Args, ValueEnum};
 use millstream_api::record_json::{Decoded, RecordKey, RecordValue};
-use millstream_api::request::{Empty, Lines, Request, WithJson};
+use millstream_api::request::WithJson;
 use millstream_api::route;
-use millstream_api::tap::{TapFate, TapLine, TapParameters, TapRecord, TapSide};
-use millstream_node::codecs::Codecs;
+use millstream_api::tap::{TapContent, TapFate, TapLine, TapParameters, TapRecord, TapSide};
 use millstream_runtime::printable::printable;
 use serde::Deserialize as _;
 use serde::de::value::{Error as NameError, StrDeserializer};
@@ -109,10 +108,15 @@ const CONDITIONS: &str = "write partition=N, key=TEXT, contains=TEXT or fate=FAT
 const FATES: &str = "a record is passed, dropped, skipped, dead_lettered, refused";
 
 pub(crate) fn run(args: &TapArgs, output: &mut Output) -> Result<(), Failure> {
-    let request = request(args)?;
+    let mut parameters = parameters(args)?;
     let interrupt = Interrupt::watch().map_err(Failure::Signals)?;
     let client = AdminClient::new(&args.connection);
     let mut codecs = args.schemas.named()?;
+    // The node can't match the JSON of another registry.
+    let content = codecs
+        .is_some()
+        .then(|| TapContent { key: parameters.key.take(), value_contains: parameters.value_contains.take() });
+    let request = route::Tap::request().query(&parameters);
     let mut shown = 0;
     if args.max == Some(0) {
         return Ok(());
@@ -146,13 +150,19 @@ pub(crate) fn run(args: &TapArgs, output: &mut Output) -> Result<(), Failure> {
                     continue;
                 }
             };
-            match (decoded(record, args.schemas.raw, codecs.as_mut())?, output.json()) {
-                (Some((record, json)), true) => {
-                    output.document(&DecodedRecord { record, schemas: json.schema_fields() })?;
+            let mut record = (**record).clone();
+            if let Some((codecs, content)) = codecs.as_mut().zip(content.as_ref()) {
+                codecs.decode_tapped(&mut record).map_err(Failure::Incomplete)?;
+                if !content.matches(&record) {
+                    continue;
                 }
-                (Some((record, _)), false) => output.line(text(&record))?,
+            }
+            match (put_json_in_place(&mut record, args.schemas.raw), output.json()) {
+                (Some(json), true) => {
+                    output.document(&DecodedRecord { record, schemas: json.schema_fields() })?
+                }
                 (None, true) => output.document(&message)?,
-                (None, false) => output.line(text(record))?,
+                (_, false) => output.line(text(&record))?,
             }
             output.flush()?;
             shown += 1;
@@ -179,18 +189,9 @@ struct DecodedRecord<'a> {
     schemas: SchemaFields<'a>,
 }
 
-/// Returns the record with JSON in place of the bytes that have a schema; none if it needs no change. The node has
-/// decoded it, unless the user has named another registry.
-fn decoded(
-    record: &TapRecord,
-    is_raw: bool,
-    codecs: Option<&mut Codecs>,
-) -> Result<Option<(TapRecord, RecordJson)>, Failure> {
-    if codecs.is_none() && record.key_decoded.is_none() && record.value_decoded.is_none() {
-        return Ok(None);
-    }
-    let mut record = record.clone();
-    codecs.map(|codecs| codecs.decode_tapped(&mut record)).transpose().map_err(Failure::Incomplete)?;
+/// Replaces the bytes that have a schema by their JSON. Returns none if the record has none.
+fn put_json_in_place(record: &mut TapRecord, is_raw: bool) -> Option<RecordJson> {
+    record.key_decoded.as_ref().or(record.value_decoded.as_ref())?;
     let is_shown = |decoded: &Decoded| !is_raw && decoded.json.is_some();
     let key = record.key_decoded.take().filter(is_shown);
     let value = record.value_decoded.take().filter(is_shown);
@@ -200,10 +201,10 @@ fn decoded(
     if let Some(value) = &value {
         record.value = RecordValue::Text(value.json.clone());
     }
-    Ok(Some((record, RecordJson { key, value })))
+    Some(RecordJson { key, value })
 }
 
-fn request(args: &TapArgs) -> Result<Request<Empty, Empty, Lines<TapLine>>, Failure> {
+fn parameters(args: &TapArgs) -> Result<TapParameters, Failure> {
     let TapTarget { pipeline, stage } = args.of.clone();
     let side = match args.side {
         Side::In => Some(TapSide::In),
@@ -222,7 +223,7 @@ fn request(args: &TapArgs) -> Result<Request<Empty, Empty, Lines<TapLine>>, Fail
             return Err(Failure::Usage("each condition of --filter can be given once".to_owned()));
         }
     }
-    Ok(route::Tap::request().query(&parameters))
+    Ok(parameters)
 }
 
 /// Formats a record as one line.

@@ -98,6 +98,37 @@ pub struct TapRecord {
     pub cut: bool,
 }
 
+/// The conditions of a tap that hold if the bytes or the decoded JSON meet them.
+#[derive(Debug, Clone, Default)]
+pub struct TapContent {
+    pub key: Option<String>,
+    pub value_contains: Option<String>,
+}
+
+impl TapContent {
+    pub fn matches(&self, record: &TapRecord) -> bool {
+        let has_key = |key: &String| {
+            let is_key =
+                |json: &str| json == key || serde_json::from_str::<String>(json).is_ok_and(|of| of == *key);
+            record.key.bytes().is_some_and(|bytes| bytes == key.as_bytes())
+                || json_of(record.key_decoded.as_ref()).is_some_and(is_key)
+        };
+        let has_text = |text: &String| {
+            text.is_empty()
+                || json_of(record.value_decoded.as_ref()).is_some_and(|json| json.contains(text.as_str()))
+                || record
+                    .value
+                    .bytes()
+                    .is_some_and(|bytes| bytes.windows(text.len()).any(|of| of == text.as_bytes()))
+        };
+        self.key.as_ref().is_none_or(has_key) && self.value_contains.as_ref().is_none_or(has_text)
+    }
+}
+
+fn json_of(decoded: Option<&Decoded>) -> Option<&str> {
+    decoded?.json.as_deref()
+}
+
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct TapHeader {
     pub key: String,

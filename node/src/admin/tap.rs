@@ -9,7 +9,7 @@ use axum::extract::{Query, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream;
-use millstream_api::tap::{self, TapLine, TapParameters};
+use millstream_api::tap::{self, TapContent, TapLine, TapParameters};
 use millstream_broker::clock::SystemClock;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
@@ -49,6 +49,7 @@ async fn tap(
         let message = format!("{TAPS_MAX} taps are open already: close one");
         return Err(failed(StatusCode::SERVICE_UNAVAILABLE, message));
     };
+    let content = TapContent { key: key.clone(), value_contains: value_contains.clone() };
     let filter =
         TapFilter { side: side.map(side_of), partition, key, fate: fate.map(fate_of), value_contains };
     let opened = ClusterTap::open(Arc::clone(&node.queries), pipeline, stage, filter).await;
@@ -56,7 +57,7 @@ async fn tap(
         TapError::NoStage { .. } => failed(StatusCode::NOT_FOUND, error),
         TapError::TooMany => failed(StatusCode::SERVICE_UNAVAILABLE, error),
     })?;
-    let open = OpenTap { reader, queries: node.queries, tap, schemas, _permit: permit };
+    let open = OpenTap { reader, queries: node.queries, tap, schemas, content, _permit: permit };
     let lines = stream::unfold(Some(open), |open| async { Some(open?.next().await) });
     let body = Body::from_stream(lines);
     Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], body).into_response())
@@ -151,6 +152,7 @@ struct OpenTap {
     queries: Arc<ClusterQueries>,
     tap: ClusterTap,
     schemas: RecordSchemas,
+    content: TapContent,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -173,7 +175,8 @@ impl OpenTap {
         let mut lines = lines(update);
         if lines.iter().any(|line| may_name_schema(line)) {
             let schemas = self.schemas.clone();
-            let decoding = tokio::task::spawn_blocking(move || decoded(lines, &schemas));
+            let content = self.content.clone();
+            let decoding = tokio::task::spawn_blocking(move || decoded(lines, &schemas, &content));
             lines = decoding.await.unwrap_or_else(|_| vec![over("the node stops")]);
         }
         (Ok(text(lines).into()), (!is_over).then_some(self))
@@ -182,25 +185,31 @@ impl OpenTap {
 
 /// Returns false for the lines of most records that are text.
 fn may_name_schema(line: &str) -> bool {
-    ["\"\\u000", "_base64\""].into_iter().any(|sign| line.contains(sign))
+    ["\"\\u000", "_base64\"", "_schema_id\""].into_iter().any(|sign| line.contains(sign))
 }
 
-/// Adds the JSON of keys and values that have a schema.
-fn decoded(mut lines: Vec<String>, schemas: &RecordSchemas) -> Vec<String> {
+/// Adds the JSON of keys and values that have a schema, and removes the records that don't match `content`.
+fn decoded(mut lines: Vec<String>, schemas: &RecordSchemas, content: &TapContent) -> Vec<String> {
     let mut bytes = 0;
-    for line in lines.iter_mut().filter(|line| may_name_schema(line)) {
-        let Ok(TapLine::Record(mut record)) = serde_json::from_str(line) else { continue };
-        if bytes > UPDATE_BYTES_MAX || schemas.codecs().decode_tapped(&mut record).is_err() {
-            continue;
+    lines.retain_mut(|line| {
+        let parsed = may_name_schema(line).then(|| serde_json::from_str(line));
+        let Some(Ok(TapLine::Record(mut record))) = parsed else { return true };
+        // Without its schema, the record is shown as bytes.
+        let _ = schemas.codecs().decode_tapped(&mut record);
+        if !content.matches(&record) {
+            return false;
         }
-        let fields = [&mut record.key_decoded, &mut record.value_decoded];
-        for text in fields.into_iter().filter_map(|decoded| decoded.as_mut()?.json.as_mut()) {
-            bytes += text.len();
-            record.cut |= text.len() > JSON_BYTES_MAX;
-            text.truncate(text.floor_char_boundary(JSON_BYTES_MAX));
+        if bytes <= UPDATE_BYTES_MAX {
+            let fields = [&mut record.key_decoded, &mut record.value_decoded];
+            for text in fields.into_iter().filter_map(|decoded| decoded.as_mut()?.json.as_mut()) {
+                record.cut |= text.len() > JSON_BYTES_MAX;
+                text.truncate(text.floor_char_boundary(JSON_BYTES_MAX));
+                bytes += text.len();
+            }
+            *line = json(&TapLine::Record(record));
         }
-        *line = json(&TapLine::Record(record));
-    }
+        true
+    });
     lines
 }
 

@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use crate::batch::{InputBatch, InputRecord};
 use crate::stage::chain::{ChainOutput, ChainRecord};
 use crate::stage::rejection::Rejection;
+use crate::stage::rejection::undecoded::{KEY_SCHEMA_HEADER, VALUE_SCHEMA_HEADER, may_name_schema};
 
 /// The most taps of one stage. Each copies its records.
 const TAPS_MAX: usize = 4;
@@ -83,7 +84,8 @@ pub enum TapFate {
     Refused,
 }
 
-/// A filter for records. All conditions must hold.
+/// A filter for records. All conditions must hold. A key or a value that may name a schema meets its condition: the
+/// reader of the tap decodes it, and checks it again.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TapFilter {
     /// None for both sides.
@@ -296,10 +298,12 @@ impl Queue {
             &self.filter;
         let shown = |bytes: &[u8]| bytes.len().min(FIELD_BYTES_MAX);
         let contains = |text: &String| {
-            text.is_empty() || value.is_some_and(|value| finds(&value[..shown(value)], text.as_bytes()))
+            text.is_empty()
+                || may_name_schema(body, value, VALUE_SCHEMA_HEADER)
+                || value.is_some_and(|value| finds(&value[..shown(value)], text.as_bytes()))
         };
         let is_wanted = of.is_none_or(|of| of == partition)
-            && with_key.as_ref().is_none_or(|wanted| key == Some(wanted.as_bytes()))
+            && with_key.as_ref().is_none_or(|wanted| key == Some(wanted.as_bytes()) || may_name_schema(body, key, KEY_SCHEMA_HEADER))
             && with_fate.is_none_or(|wanted| fate == Some(wanted))
             // Checked last, because it costs the most. It searches only the part that is shown. This precedes the check
             // for room, so that records that do not match take no room.
