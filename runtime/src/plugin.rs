@@ -186,6 +186,11 @@ impl Plugin {
         }
     }
 
+    /// True if the plugin imports any of the functions for connectors.
+    pub fn imports_connector(&self) -> bool {
+        self.runner_imports(|name| name.starts_with("millstream:connector/"))
+    }
+
     /// True if the plugin is a sink that stores its offsets in another system, under progress keys.
     pub(crate) fn has_progress_keys(&self) -> bool {
         self.runner_imports(|name| name.starts_with("millstream:connector/progress@"))

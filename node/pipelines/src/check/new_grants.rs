@@ -1,4 +1,4 @@
-//! Refuses directories and TCP while the cluster has brokers that can't read their grants.
+//! Refuses directories, TCP and the functions for connectors while the cluster has brokers that lack them.
 
 use millstream_runtime::grants::{Capability, Grants};
 use millstream_runtime::pipeline::{PipelineSpec, PluginSpec, Problem, Severity, Validated};
@@ -8,7 +8,8 @@ use crate::stored::document::PipelineDocument;
 
 const LEVEL: i32 = 3;
 
-/// Refuses the pipeline if a plugin is granted a directory or a TCP port, or would wait for one, unless the level allows that.
+/// Refuses the pipeline if a plugin is granted a directory or a TCP port, or would wait for one, or imports
+/// `millstream:connector`, unless the level allows that.
 pub(super) fn check_level(
     peers: &dyn Peers,
     spec: &PipelineSpec,
@@ -20,16 +21,24 @@ pub(super) fn check_level(
         let directories = grants.directories().next().map(|_| Capability::Directories);
         directories.or(grants.tcp.first().map(|_| Capability::Tcp))
     };
+    let stages = validated.pipeline.iter().flat_map(|pipeline| &pipeline.stages);
+    let links =
+        stages.flat_map(|part| part.plugins.iter().chain(part.canary.iter().map(|canary| &canary.plugin)));
     let used = |plugin: &PluginSpec| {
         let mut needs = validated.needs.get(&plugin.name).into_iter().flatten().copied();
         let needed = needs.find(|need| matches!(need, Capability::Directories | Capability::Tcp));
-        granted(&plugin.grants).or_else(|| granted(&document.grants(&plugin.name))).or(needed)
+        let is_connector =
+            || links.clone().any(|link| link.name == plugin.name && link.plugin.imports_connector());
+        match granted(&plugin.grants).or_else(|| granted(&document.grants(&plugin.name))).or(needed) {
+            Some(Capability::Tcp) => Some("TCP connections"),
+            Some(_) => Some("directories"),
+            None => is_connector().then_some("imports of millstream:connector"),
+        }
     };
     let mut plugins = spec.plugins.iter().filter(|_| current < LEVEL);
-    let Some((plugin, used)) = plugins.find_map(|plugin| Some((plugin, used(plugin)?))) else {
+    let Some((plugin, what)) = plugins.find_map(|plugin| Some((plugin, used(plugin)?))) else {
         return;
     };
-    let what = if used == Capability::Tcp { "TCP connections" } else { "directories" };
     validated.pipeline = None;
     validated.needs.clear();
     validated.problems.push(Problem {
