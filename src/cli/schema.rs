@@ -13,9 +13,9 @@ use ureq::http::Method;
 
 use self::file::SchemaFile;
 use crate::admin::client::{AdminClient, AdminConnection};
-use crate::admin::registry::{REGISTRY_LOGIN, RegistryClient, found, path_of};
+use crate::admin::registry::{REGISTRY_LOGIN, RegistryClient, Version, found, path_of};
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{Output, safe};
+use crate::terminal::output::{Output, remark, safe};
 
 /// How long a registry may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -70,6 +70,10 @@ pub(crate) struct CheckArgs {
 
     #[command(flatten)]
     file: SchemaFile,
+
+    /// Accept a new SUBJECT although SUBJECT-value exists
+    #[arg(long)]
+    new_subject: bool,
 }
 
 #[derive(Debug, Args)]
@@ -77,7 +81,7 @@ pub(crate) struct RegisterArgs {
     #[command(flatten)]
     schema: CheckArgs,
 
-    /// Set the subject's compatibility level first
+    /// Check the schema at this compatibility level, which the subject keeps unless the schema is refused
     #[arg(long, value_name = "LEVEL", value_parser = LEVELS, ignore_case = true)]
     compatibility: Option<String>,
 }
@@ -110,25 +114,32 @@ pub(crate) fn run(command: SchemaCommand, output: &mut Output) -> Result<(), Fai
 }
 
 fn register(args: &RegisterArgs, output: &mut Output) -> Result<(), Failure> {
-    let CheckArgs { address, subject, file } = &args.schema;
+    let CheckArgs { address, subject, file, .. } = &args.schema;
     let client = address.client()?;
+    refuse_topic_name(&client, &args.schema)?;
     let definition = file.read(&client, subject)?;
     let known = client.look_up(subject, &definition, "")?;
-    if let Some(level) = &args.compatibility {
-        let config = json!({"compatibility": level.to_ascii_uppercase()});
-        client.send::<Value>(Method::PUT, &path_of("/config", subject), &config)?;
-    }
     let is_new = known.is_none();
-    let registered = match known {
-        Some(known) => known,
+    let register = || match known {
+        Some(known) => Ok(known),
         None => {
             let path = path_of("/subjects", subject);
             client.send::<Value>(Method::POST, &format!("{path}/versions"), &definition)?;
             // Older registries answer only with the id.
-            client.send(Method::POST, &path, &definition)?
+            client.send(Method::POST, &path, &definition)
         }
     };
+    let registered = match &args.compatibility {
+        Some(level) => at_level(&client, subject, &level.to_ascii_uppercase(), register)?,
+        None => register()?,
+    };
     let (version, id) = (registered.version, registered.id);
+    let is_of_topic = subject.ends_with("-value") || subject.ends_with("-key");
+    if is_new && version == 1 && !is_of_topic && !args.schema.new_subject && !output.json() {
+        remark(format_args!(
+            "no topic uses this subject: the schema of a topic {subject} would belong in {subject}-value"
+        ));
+    }
     match (output.json(), is_new) {
         (true, _) => output.document(
             &json!({"subject": subject, "version": version, "id": id, "format": definition.format, "is_new": is_new}),
@@ -138,6 +149,45 @@ fn register(args: &RegisterArgs, output: &mut Output) -> Result<(), Failure> {
     }
 }
 
+/// Sets a subject's level and runs `register`. Restores the subject's settings if that fails.
+fn at_level(
+    client: &RegistryClient,
+    subject: &str,
+    level: &str,
+    register: impl FnOnce() -> Result<Version, Failure>,
+) -> Result<Version, Failure> {
+    let path = path_of("/config", subject);
+    let before: Option<Value> = client.find(&path)?;
+    let put = |config: &Value| client.send::<Value>(Method::PUT, &path, config).map(drop);
+    put(&json!({"compatibility": level}))?;
+    let restore = || match before.as_ref().map(|config| (config, config["compatibilityLevel"].as_str())) {
+        Some((_, Some(old))) => put(&json!({"compatibility": old})),
+        other => {
+            client.send::<Value>(Method::DELETE, &path, &())?;
+            other.map_or(Ok(()), |(settings, _)| put(settings))
+        }
+    };
+    register().inspect_err(|_| {
+        if let Err(failure) = restore() {
+            remark(format_args!("{subject} still has the level {level}: {failure}"));
+        }
+    })
+}
+
+/// Refuses the name of a topic in place of its subject. A new subject is compatible with everything.
+fn refuse_topic_name(client: &RegistryClient, args: &CheckArgs) -> Result<(), Failure> {
+    let CheckArgs { subject, new_subject, .. } = args;
+    let meant = format!("{subject}-value");
+    // The user may not be allowed to see that subject.
+    let exists = client.versions(&meant, false).is_ok_and(|versions| !versions.is_empty());
+    if *new_subject || !exists || client.versions(subject, false).is_ok_and(|versions| !versions.is_empty()) {
+        return Ok(());
+    }
+    Err(Failure::Incomplete(format!(
+        "there is no subject {subject}: did you mean {meant}? If not, add --new-subject"
+    )))
+}
+
 #[derive(Deserialize)]
 struct Compatibility {
     is_compatible: bool,
@@ -145,8 +195,9 @@ struct Compatibility {
 }
 
 fn check(args: &CheckArgs, output: &mut Output) -> Result<(), Failure> {
-    let CheckArgs { address, subject, file } = args;
+    let CheckArgs { address, subject, file, .. } = args;
     let client = address.client()?;
+    refuse_topic_name(&client, args)?;
     let definition = file.read(&client, subject)?;
     // A version that exists can be registered again, even if it does not fit the later ones.
     let known = client.look_up(subject, &definition, "")?.map(|known| known.version);
