@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::admin_topics::{Http, column};
-use crate::node::{Ended, Node, run_to_end};
+use crate::node::{Ended, Node, Settings, run_to_end, until};
 
 const ORDER: &str = r#"{"type": "record", "name": "Order", "fields": [
     {"name": "id", "type": "long"}, {"name": "city", "type": "string"}]}"#;
@@ -21,7 +21,11 @@ struct Shell {
 
 impl Shell {
     fn start() -> Self {
-        let shell = Self { node: Node::start(), dir: TempDir::new().expect("a directory") };
+        Self::with(Node::start())
+    }
+
+    fn with(node: Node) -> Self {
+        let shell = Self { node, dir: TempDir::new().expect("a directory") };
         shell.write("order.avsc", &format!("\u{feff}{ORDER}\r\n"));
         shell.write("basket.json", BASKET);
         shell
@@ -34,7 +38,7 @@ impl Shell {
     fn run(&self, line: &str) -> Ended {
         let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
         command.args(line.split(' ')).current_dir(self.dir.path()).env("XDG_CONFIG_HOME", self.dir.path());
-        match line.starts_with("schema") {
+        match ["schema", "acl", "apply", "status"].iter().any(|name| line.starts_with(name)) {
             true => command.args(["--admin", &self.node.admin().to_string()]),
             false => command.args(["--bootstrap", &self.node.bootstrap()]).env_remove("MILLSTREAM_ADMIN"),
         };
@@ -129,4 +133,90 @@ fn an_import_keeps_ids_and_refuses_a_clash() {
     assert_eq!(new.json("schema register c c.avsc")["id"], 4, "the mode is restored");
     new.fails(&import, "id 4");
     assert_eq!(column(&new.json("schema list"), "subject"), json!(["baskets", "c", "parts"]));
+}
+
+#[test]
+fn a_mistaken_registration_changes_nothing() {
+    let shell = Shell::start();
+    shell.write("text.avsc", "\"string\"");
+    shell.succeeds("schema register orders-value order.avsc");
+    let level = || column(&shell.json("schema list"), "compatibility");
+    shell.fails("schema register orders-value text.avsc --compatibility full", "refused");
+    assert_eq!(level(), json!(["BACKWARD"]));
+    shell.succeeds("schema register orders-value order.avsc --compatibility forward");
+    shell.fails("schema register orders-value basket.json --compatibility none", "Order");
+    assert_eq!(level(), json!(["FORWARD"]));
+
+    shell.fails("schema check orders text.avsc", "did you mean orders-value?");
+    shell.fails("schema register orders text.avsc", "did you mean orders-value?");
+    shell.succeeds("schema register orders text.avsc --new-subject");
+}
+
+#[test]
+fn a_user_needs_only_the_permissions_of_the_topic() {
+    let settings = Settings::default()
+        .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+        .with("allow.everyone.if.no.acl.found", "true");
+    let shell = Shell::with(Node::start_with(settings));
+    // The answer for this schema has several parts.
+    shell.write("long.avsc", &ORDER.replacen('{', &format!("{{\"doc\": \"{}\", ", "é".repeat(40_000)), 1));
+    shell.succeeds("schema register orders-value long.avsc");
+    shell.succeeds("topic create orders --partitions 1");
+    shell.succeeds("acl add --deny-principal User:ANONYMOUS --operation all --topic _schemas");
+    shell.write("lines", "{\"id\": 1, \"city\": \"Oslo\"}");
+    assert_eq!(shell.json("produce -t orders -f lines")["value_schema_id"], 1);
+    let consume = "consume -t orders --from beginning --until-end";
+    assert_eq!(shell.succeeds(&format!("{consume} --raw")), "\0\0\0\0\x01\x02\x08Oslo\n");
+    assert_eq!(shell.succeeds(consume), "{\"id\":1,\"city\":\"Oslo\"}\n");
+}
+
+#[test]
+fn only_topics_with_a_schema_need_the_registry() {
+    let shell = Shell::start();
+    shell.succeeds("schema register orders-value order.avsc");
+    shell.succeeds("topic create orders");
+    shell.succeeds("topic create plain");
+    // No broker reads a registry with two partitions, and after a restart none remembers its subjects.
+    shell.succeeds(&format!("topic alter _schemas --partitions 2 --admin {}", shell.node.admin()));
+    let shell = Shell::with(shell.node.stop().start());
+    let order = json!({"id": 1, "city": "Oslo"});
+    shell.write("lines", &order.to_string());
+    assert_eq!(shell.json("produce -t plain -f lines")["records"], 1);
+    shell.http().call("POST /v1/topics/plain/records", &order);
+    shell.http().refuses("POST /v1/topics/orders/records", &order, 503, "nothing was written");
+}
+
+const INGESTS: &str = "pipeline: p
+topics: {orders: {partitions: 1}, picked: {partitions: 1}, loose: {partitions: 1}, out: {partitions: 1}}
+ingests:
+  check: {topic: orders, plugin: builtin:filter, config: {field: id, exists: true}, budget_ms: 9000}
+  pick: {topic: picked, plugin: builtin:filter, config: {field: id, exists: true}, on_error: skip, budget_ms: 9000}
+stages: {s: {from: loose, to: out, plugin: builtin:filter, config: {field: id, exists: true}, on_error: skip}}
+";
+
+#[test]
+fn a_sender_learns_why_records_were_not_stored() {
+    let shell = Shell::start();
+    shell.succeeds("schema register loose-value order.avsc");
+    shell.write("p.yaml", INGESTS);
+    let applied = shell.run("apply p.yaml");
+    assert!(applied.status.success() && applied.stderr.contains("builtin:decode"), "{}", applied.stderr);
+
+    shell.write("lines", "{\"id\": 1}\nbroken\n{\"id\": 3}\n");
+    shell.fails("produce -t orders -f lines", "line 2: ingest \"check\"");
+
+    let mut answer = String::new();
+    // The plugin may not have started yet.
+    assert!(until(|| {
+        let body = r#"{"a": 1} {"id": 2} {"b": 3}"#;
+        let (status, text) = shell.http().send_text("POST /v1/topics/picked/records", Some(body));
+        answer = text;
+        status == 200
+    }));
+    let sent: Value = serde_json::from_str(&answer).unwrap();
+    assert_eq!((&sent["written"], &sent["dropped"]), (&json!(3), &json!(2)));
+    assert_eq!(column(&sent["records"], "dropped"), json!([true, null, true]));
+
+    shell.http().call("POST /v1/topics/loose/records", &json!({"id": 1, "city": "Oslo"}));
+    assert!(until(|| shell.succeeds("status").contains("begins with schema id 1: put builtin:decode")));
 }
