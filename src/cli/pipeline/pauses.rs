@@ -5,6 +5,7 @@ use millstream_api::pipelines::{PauseOutcome, ResetOffset, ResetRequest};
 use millstream_api::position::Position;
 use millstream_api::request::{Empty, Request, WithJson};
 use millstream_api::route;
+use millstream_api::stage::StageState;
 
 use crate::admin::client::{AdminClient, AdminConnection, report_warnings};
 use crate::terminal::failure::Failure;
@@ -90,10 +91,24 @@ pub(super) fn resume(args: &PipelinePauseArgs, output: &mut Output) -> Result<()
         None => route::Resume::request(pipeline),
     };
     let outcome = change(args, request)?;
-    match output.json() {
-        true => output.document(&outcome),
-        false => output.line(format_args!("resumed {}", display(&args.name))),
+    if output.json() {
+        return output.document(&outcome);
     }
+    output.line(format_args!("resumed {}", display(&args.name)))?;
+    output.flush()?;
+    // The command has succeeded even without a status.
+    let status = AdminClient::new(&args.connection).call(&route::GetStatus::request()).unwrap_or_default();
+    let named = status
+        .stages
+        .iter()
+        .filter(|of| of.pipeline == *pipeline && stage.as_ref().is_none_or(|name| of.stage == *name));
+    for failed in named.filter(|of| of.state == StageState::Failed) {
+        output::remark(format_args!(
+            "{pipeline}/{} has failed, and does not run: `millstream apply FILE` starts it again",
+            failed.stage
+        ));
+    }
+    Ok(())
 }
 
 fn change(
