@@ -101,9 +101,13 @@ impl<'a> Comparison<'a> {
         let new = Schema { id: 0, format: spec.format, text: text.clone(), references: texts.clone() };
         let invalid = |reason: String| {
             let file = spec.file.as_ref().map(|file| format!(" in {file}")).unwrap_or_default();
+            let remedy = match reason.contains("add a reference") {
+                true => "write references as \"schema: {file: FILE, references: {NAME: OTHER_FILE}}\"",
+                false => "correct it",
+            };
             Refusal::Mistake(
                 format!("the schema of subject {subject:?}{file} is not valid: {reason}"),
-                "correct it",
+                remedy,
             )
         };
         let new = computed(move || parse(&new)).await?.map_err(invalid)?;
