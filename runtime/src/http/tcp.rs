@@ -151,9 +151,14 @@ impl TcpConnection {
         let encrypted = timeout(time_max, self.tls.connect(name, plain)).await;
         let encrypted = encrypted.map_err(|_| late(&self.origin, "finish the TLS handshake", time_max))?;
         let encrypted = encrypted.map_err(|error| {
-            let remedy = match error.to_string().contains("UnknownIssuer") {
-                true => "; to trust its authority, set plugin.http.ca.file",
-                false => "",
+            let remedy = match error.kind() {
+                _ if error.to_string().contains("UnknownIssuer") => {
+                    "; to trust its authority, or the certificate itself, set plugin.http.ca.file"
+                }
+                ErrorKind::ConnectionReset | ErrorKind::UnexpectedEof => {
+                    "; check that the server uses TLS on this port"
+                }
+                _ => "",
             };
             TcpError::Tls(format!("TLS with {target} failed: {error}{remedy}"))
         })?;
