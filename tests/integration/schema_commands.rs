@@ -177,7 +177,8 @@ fn only_topics_with_a_schema_need_the_registry() {
     shell.succeeds("topic create orders");
     shell.succeeds("topic create plain");
     // No broker reads a registry with two partitions, and after a restart none remembers its subjects.
-    shell.succeeds(&format!("topic alter _schemas --partitions 2 --admin {}", shell.node.admin()));
+    shell.succeeds("topic delete _schemas");
+    shell.succeeds("topic create _schemas --partitions 2");
     let shell = Shell::with(shell.node.stop().start());
     let order = json!({"id": 1, "city": "Oslo"});
     shell.write("lines", &order.to_string());

@@ -88,7 +88,9 @@ impl CallerSchemas {
 }
 
 fn lacks_leader(image: &MetadataImage) -> bool {
-    image.topic(SCHEMAS_TOPIC).is_some_and(|topic| topic.partitions.iter().any(|of| of.leader.is_none()))
+    image
+        .topic(SCHEMAS_TOPIC)
+        .is_some_and(|topic| topic.partitions.iter().any(|of| image.leader_of(of).is_none()))
 }
 
 /// Returns the schemas of a caller of the admin listener, for a thread that may block.
