@@ -27,7 +27,7 @@ def test_refused_rows_are_dead_letters_with_the_reason_of_the_database(node: Nod
         10: ({"id": 9}, "duplicate key"),
         50: ({"id": 50, "t'\"": "a\0b"}, "0x00"),
         51: ({"id": 51, "parent": 2}, "foreign key"),
-        120: ({"id": 1.5}, "invalid input syntax"),
+        120: ({"id": 1.5}, 'field "id": invalid input syntax'),
         150: ({"id": 150, "new": 1}, 'the field "new" has no column'),
         199: ({"id": 199, "t'\"": "x" * 100}, "too long"),
     }
@@ -145,6 +145,17 @@ def test_an_altered_table_is_noticed_and_a_row_that_is_gone_is_skipped(node: Nod
         equal([True], ["would round" in reason for _, reason in piped.letters()])
 
 
+def test_captured_rows_without_their_key_are_not_appended(node: Node, server: Postgres) -> None:
+    with Piped(node, "postgres", server.grants()) as piped:
+        piped.produce([({"id": 1}, {"renamed": 1, "n": n}) for n in range(2)], {"postgres.table": "public.t"})
+        start(piped, server, create_table=True)
+        piped.stops("set `key`")
+        server.sql(f"CREATE TABLE {piped.name} (renamed int, n int)")
+        start(piped, server)
+        piped.shows("has no primary key")
+        equal("", server.sql(f"TABLE {piped.name}"))
+
+
 def test_a_captured_table_is_copied_without_loss(node: Node, server: Postgres) -> None:
     columns = """id int GENERATED ALWAYS AS IDENTITY, part text, n numeric, f float8, b bytea, j jsonb, at timestamptz,
         local timestamp, span interval, list text[], docs json[], box box[], m money, PRIMARY KEY (id, part)"""
@@ -194,6 +205,8 @@ def test_errors_of_the_setup_are_named_and_cause_no_dead_letter(node: Node, serv
         server.sql(f"""CREATE TABLE {piped.name} (id int); CREATE USER reader PASSWORD $${Postgres.PASSWORD}$$;
             CREATE SCHEMA own AUTHORIZATION reader""")
         assert "has no primary key" in check(mode="upsert") and "CREATE UNIQUE INDEX" in check(key="id")
+        server.sql("CREATE TABLE own.users (id int PRIMARY KEY, email text UNIQUE)")
+        assert all("second unique index" in check(table=table) for table in ("own.users", "own.{table}"))
         reader = {"connection": server.connection() | {"user": "reader"}, "offsets_table": "own.offsets"}
         assert "GRANT INSERT" in check(**reader)
         piped.produce([(None, {"id": 1})])

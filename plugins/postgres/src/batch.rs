@@ -164,6 +164,12 @@ impl<'a, 'm> Encoder<'a, 'm> {
             Action::Plain(row) if !config.upserts_plain_rows() && !change.is_captured() => {
                 self.insert(table, row)
             }
+            // A flattened update looks like a new row.
+            Action::Plain(row)
+                if config.mode.is_none() && (!table.key.is_empty() || change.has_source_key(message)) =>
+            {
+                self.upsert(table, &Vec::new(), row)
+            }
             Action::Plain(row) | Action::Create(row)
                 if is_insert_only || (table.key.is_empty() && config.mode.is_none()) =>
             {
@@ -295,21 +301,22 @@ impl<'a, 'm> Encoder<'a, 'm> {
                     name.chars().take(NAME_CHARS_MAX).collect::<String>()
                 ))
             };
+            let json = if self.config.empty_as_null && *json == "\"\"" { "null" } else { *json };
             let place = table.place(name, likely);
             match place.filter(|place| !table.columns[*place].is_generated) {
                 Some(place) if self.values[place].is_some() => return Err(refused("occurs twice")),
                 Some(place) if value::is_unavailable(json) => unavailable = Some(place),
-                Some(place) => (self.values[place], likely) = (Some(*json), place + 1),
+                Some(place) => (self.values[place], likely) = (Some(json), place + 1),
                 None if self.config.other_fields == OtherFields::Drop => has_dropped = true,
                 None if place.is_some() => {
                     return Err(refused("has a generated column: set `other_fields: drop`"));
                 }
                 // The column is added with its first value, which shows its type.
-                None if self.config.adds_columns() && *json == "null" && self.schema.is_none() => {}
+                None if self.config.adds_columns() && json == "null" && self.schema.is_none() => {}
                 None if self.config.adds_columns() => {
                     self.batch.lacks_names = true;
                     return Err(refused(
-                        "can't get a column: its name is reserved or too long, or there are too many",
+                        "can't get a column: the row lacks its key, the name is reserved or too long, or the table is full",
                     ));
                 }
                 None => {

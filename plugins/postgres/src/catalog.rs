@@ -33,6 +33,8 @@ struct Wanted {
     schema: (String, BTreeMap<String, String>),
     /// The fields of the first key of a record that may update a row.
     key: Vec<String>,
+    /// True if the rows have a key at their source.
+    needs_key: bool,
 }
 
 /// Reads the tables of these records again, and creates what they need.
@@ -97,9 +99,11 @@ pub(crate) fn not_a_row(failure: Failure) -> Failure {
 impl Wanted {
     fn add(&mut self, config: &Config, message: &Message, change: &Change<'_>) {
         let Some(row) = change.row() else { return };
-        let has = |key: &String| row.iter().any(|(name, json)| name == key && *json != "null");
+        let has =
+            |key: &String| row.iter().any(|(name, json)| name.eq_ignore_ascii_case(key) && *json != "null");
+        let lacks_key = config.upserts_plain_rows() && !config.key.iter().all(has);
         // If no column can be added later, only the first row counts. So the columns don't depend on where a batch ends.
-        if !config.adds_columns() && (!self.fields.is_empty() || !config.key.iter().all(has)) {
+        if lacks_key || (!config.adds_columns() && !self.fields.is_empty()) {
             return;
         }
         if let Some(schema) = change.schema.filter(|schema| *schema != self.schema.0) {
@@ -114,6 +118,7 @@ impl Wanted {
             let wanted = match json.as_bytes().first() {
                 _ if declared.is_some() => declared.map(String::as_str),
                 _ if value::is_unavailable(json) => Some("text"),
+                _ if config.empty_as_null && *json == "\"\"" => None,
                 Some(b'n') => None,
                 Some(b't' | b'f') => Some("boolean"),
                 Some(b'"') => Some("text"),
@@ -131,6 +136,7 @@ impl Wanted {
             }
         }
         let may_update = config.upserts_plain_rows() || (change.is_captured() && config.mode.is_none());
+        self.needs_key = self.needs_key || (may_update && change.has_source_key(message));
         if may_update
             && self.key.is_empty()
             && let Some(Key::Fields(key, _)) = Key::read(message)
@@ -171,9 +177,10 @@ impl Wanted {
         if !key.is_empty() {
             let key: Vec<String> = key.iter().map(|field| identifier(field)).collect();
             columns.push(format!("PRIMARY KEY ({})", key.join(", ")));
-        } else if config.mode == Some(Mode::Upsert) {
+        } else if self.needs_key || config.mode == Some(Mode::Upsert) {
             return Err(Error::stop(format!(
-                "the new table {name} needs a primary key for upserts: set `key`"
+                "the new table {name} needs a primary key for upserts, and the records' key does not name fields of \
+                 the row: set `key`, or `mode: insert`"
             )));
         }
         Ok(Some(format!("CREATE TABLE {name} ({})", columns.join(", "))))

@@ -109,6 +109,11 @@ impl<'m> Change<'m> {
         self.origin != Origin::Other
     }
 
+    /// Returns true if the record is a captured row with a key. An earlier record may have had the same row.
+    pub(crate) fn has_source_key(&self, message: &Message) -> bool {
+        self.is_captured() && matches!(Key::read(message), Some(Key::Fields(..)))
+    }
+
     /// Returns the name of the table to write, without its schema. `template` has the placeholders of `table`.
     pub(crate) fn table<'t>(&self, message: &Message, template: &'t str) -> Result<Cow<'t, str>> {
         if !template.contains('{') {

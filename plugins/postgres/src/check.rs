@@ -8,6 +8,7 @@ use crate::catalog;
 use crate::config::{Config, Format, Mode};
 use crate::progress::Offsets;
 use crate::table::Table;
+use crate::transaction::ORDER;
 
 pub(crate) fn check(check: &mut Check, config: &Config) -> Result<()> {
     let connection = &mut Connection::open(&config.connection)?;
@@ -27,7 +28,12 @@ pub(crate) fn check(check: &mut Check, config: &Config) -> Result<()> {
     let name = config.table_name();
     if name.contains('{') {
         check.warning("the tables are not checked, because their names depend on the records");
-        return Ok(());
+        let same_schema = format!(
+            "indrelid = pg_catalog.to_regclass({} || (SELECT pg_catalog.quote_ident(relname) \
+             FROM pg_catalog.pg_class WHERE oid = indrelid AND relnamespace <> 'pg_catalog'::regnamespace))",
+            literal(config.qualified("x").trim_end_matches("\"x\""))
+        );
+        return check_order(check, connection, &same_schema);
     }
     match Table::load(connection, config, name)? {
         Some(table) => check_table(check, connection, config, &table),
@@ -49,12 +55,31 @@ fn check_table(check: &mut Check, connection: &mut Connection, config: &Config, 
     let updates = must_update || (may_update && config.format == Some(Format::Debezium));
     let privileges: &[&str] = if updates { &["SELECT", "INSERT", "UPDATE", "DELETE"] } else { &["INSERT"] };
     check_privileges(check, connection, name, privileges)?;
+    if !table.key.is_empty() && (must_update || (may_update && config.format != Some(Format::Plain))) {
+        check_order(check, connection, &format!("indrelid = {}::regclass", literal(name)))?;
+    }
     let owner = format!("(SELECT relowner FROM pg_catalog.pg_class WHERE oid = {}::regclass)", literal(name));
     if config.add_columns == Some(true)
         && !is_true(connection, &format!("pg_catalog.pg_has_role({owner}, 'USAGE')"))?
     {
         check.error(format!(
             "`add_columns` needs the user to own the table: ALTER TABLE {name} OWNER TO the user"
+        ));
+    }
+    Ok(())
+}
+
+/// Warns about a constraint that ties rows with different keys together. `tables` is a condition on `pg_index`.
+fn check_order(check: &mut Check, connection: &mut Connection, tables: &str) -> Result<()> {
+    let found = connection.query(&format!(
+        "SELECT indrelid::regclass FROM pg_catalog.pg_index WHERE indisunique AND {tables} GROUP BY indrelid \
+         HAVING count(*) > 1 OR pg_catalog.current_setting('session_replication_role') <> 'replica' AND EXISTS \
+           (SELECT FROM pg_catalog.pg_constraint WHERE contype = 'f' AND indrelid IN (conrelid, confrelid)) LIMIT 1"
+    ))?;
+    if let Some(row) = found.first() {
+        check.warning(format!(
+            "the table {} has a foreign key or a second unique index. {ORDER}",
+            row.text(0)
         ));
     }
     Ok(())

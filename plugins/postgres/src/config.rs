@@ -45,6 +45,9 @@ pub(crate) struct Config {
     /// Lets a column round a number or a time. Otherwise such a record is rejected.
     #[serde(default)]
     pub(crate) round: bool,
+    /// Writes each empty string as NULL, such as an empty cell of a CSV file.
+    #[serde(default)]
+    pub(crate) empty_as_null: bool,
     /// The unit of times that are numbers: one for all columns except dates, or one for each column.
     #[serde(default)]
     #[schema(Option<Either<Unit, BTreeMap<String, Unit>>>)]

@@ -88,6 +88,13 @@ fn no_field_is_lost_without_a_reason() {
 }
 
 #[test]
+fn an_empty_string_is_null_on_request() {
+    let values = [r#"{"id":"","v":""}"#];
+    assert!(sql(json!({}), &values).1[0].contains("empty_as_null"));
+    assert_eq!(sql(json!({"empty_as_null": true}), &values).0, "INSERT INTO t (id, v) VALUES (NULL,NULL);");
+}
+
+#[test]
 fn many_upserts_are_attempted_as_a_copy_unless_they_are_updates() {
     for (op, start) in [("r", "COPY"), ("u", "INSERT")] {
         let change = |id| json!({"op": op, "source": {}, "after": {"id": id}}).to_string();

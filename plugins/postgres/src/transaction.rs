@@ -8,7 +8,7 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::run::Partition;
 use postgres_client::{Connection, Failure, GONE_HEADER, Kind};
 
-use crate::batch::{Batch, Step, Verb};
+use crate::batch::{Batch, Shape, Step, Verb};
 use crate::config::Config;
 use crate::progress::{Offsets, Progress};
 use crate::statements::Requests;
@@ -23,6 +23,10 @@ const PAUSE_MAX: u32 = 4096;
 const MISSING_ROW: &str = "the row to update does not exist, and the record lacks its unchanged large columns: use \
                            REPLICA IDENTITY FULL for the table from which it comes";
 
+/// The remedy for a constraint between rows with different keys.
+pub(crate) const ORDER: &str = "Records are in order only within a partition: to copy captured tables, drop such a \
+                                constraint from the copy, or use one topic with one partition";
+
 pub(crate) struct Database {
     pub(crate) connection: Connection,
     offsets: Offsets,
@@ -33,6 +37,8 @@ pub(crate) struct Database {
     /// The transactions that must pass before the next attempt, and their number after the last failure.
     pause: u32,
     last_pause: u32,
+    /// The values of the last step, if that was a delete.
+    last_delete: String,
 }
 
 /// A transaction whose last request may still be under way.
@@ -83,7 +89,15 @@ impl Database {
             IDLE_TIME_MAX.as_millis()
         );
         let offsets = Offsets::open(&mut connection, config.offsets_table())?;
-        Ok(Self { connection, offsets, begin, is_attempting: false, pause: 0, last_pause: 0 })
+        Ok(Self {
+            connection,
+            offsets,
+            begin,
+            is_attempting: false,
+            pause: 0,
+            last_pause: 0,
+            last_delete: String::new(),
+        })
     }
 
     /// Begins a transaction, and sends the rows that are not written yet. `progress` has the key of each partition.
@@ -139,11 +153,24 @@ impl Database {
         self.offsets.commit(&mut self.connection, &progress)?;
         let mut counted = batch.counted.iter().filter(|(record, _)| !batch.refused.contains_key(record));
         counted.try_for_each(|(_, counter)| metrics::counter(counter, 1))?;
+        let rows = self.count(&batch);
+        Ok(Written { messages, refused: batch.refused, time: begun.elapsed(), rows, stop: None })
+    }
+
+    /// Returns the numbers of the rows that are written and deleted. The tombstone after a delete does not count.
+    fn count(&mut self, batch: &Batch) -> [u64; 2] {
         let mut rows = [0; 2];
         for step in batch.steps.iter().filter(|step| !batch.refused.contains_key(&step.record)) {
-            rows[usize::from(matches!(step.shape.verb, Verb::Delete | Verb::Truncate))] += 1;
+            if matches!(step.shape.verb, Verb::Delete | Verb::Truncate) {
+                let delete = format!("{} {}", step.shape.table.quoted, &batch.lines[step.line.clone()]);
+                rows[1] += u64::from(delete != self.last_delete);
+                self.last_delete = delete;
+            } else {
+                rows[0] += 1;
+                self.last_delete.clear();
+            }
         }
-        Ok(Written { messages, refused: batch.refused, time: begun.elapsed(), rows, stop: None })
+        rows
     }
 
     /// Sends steps, and does not wait for the last answer. Each request is made while the server works on the one before.
@@ -203,7 +230,7 @@ impl Database {
             return self.settle(sent, steps, lines, refused);
         }
         if let [step] = steps {
-            refused.insert(step.record, format!("PostgreSQL refuses the row: {}", failure.message));
+            refused.insert(step.record, self.reason(step, lines, &failure)?);
             return Ok(());
         }
         let (first, second) = steps.split_at(steps.len() / 2);
@@ -213,6 +240,34 @@ impl Database {
             self.connection.execute("RELEASE steps; SAVEPOINT steps")?;
         }
         Ok(())
+    }
+
+    /// Returns the reason for a refused step, with its column or its remedy.
+    fn reason(&mut self, step: &Step, lines: &str, failure: &Failure) -> Result<String> {
+        let Shape { table, verb, columns } = &*step.shape;
+        let reason = format!("PostgreSQL refuses the row: {}", failure.message);
+        if matches!(&*failure.code, "23503" | "23505") && *verb != Verb::Insert {
+            return Ok(format!("{reason}. {ORDER}"));
+        }
+        if !failure.code.starts_with("22") || !table.takes_copy || columns.is_empty() || *verb == Verb::Delete
+        {
+            return Ok(reason);
+        }
+        // Only COPY names the column of a bad value.
+        let values: Vec<&str> =
+            lines[step.line.start..step.line.end - 1].split('\t').take(columns.len()).collect();
+        let copy = format!("COPY {} ({}) FROM STDIN", table.quoted, table.names(columns));
+        let context = match self.connection.copy_in(&copy, (values.join("\t") + "\n").as_bytes()) {
+            Err(again) if again.code.is_empty() => return Err(again.into()),
+            Err(again) if again.code == failure.code => again.context,
+            _ => String::new(),
+        };
+        self.connection.execute("ROLLBACK TO steps")?;
+        let mut names = columns.iter().map(|place| &table.columns[*place].name);
+        Ok(match names.find(|name| context.contains(&format!(", line 1, column {name}: "))) {
+            Some(name) => format!("PostgreSQL refuses the field {name:?}: {}", failure.message),
+            None => reason,
+        })
     }
 }
 

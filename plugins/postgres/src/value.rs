@@ -136,7 +136,11 @@ impl Converter<'_> {
 
     /// Decodes a string that stands for a decimal or for bits.
     fn of_string<'j>(&self, text: Cow<'j, str>, class: Class, meaning: Meaning) -> Result<Cow<'j, str>> {
+        let takes_empty = matches!(class, Class::Other | Class::Varchar { .. } | Class::Bits { .. });
         let scale = match (meaning, class) {
+            _ if text.is_empty() && !takes_empty => {
+                return Err(Error::reject("the string is empty: `empty_as_null: true` writes NULL for it"));
+            }
             (Meaning::Decimal(scale), _) => scale,
             (Meaning::Bits(count), Class::Bits { is_varying: false }) => {
                 let bytes = STANDARD_PAD_INDIFFERENT.decode(&*text).map_err(|_| "bits must be base64")?;
