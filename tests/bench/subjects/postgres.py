@@ -68,7 +68,7 @@ SINK = Benchmark(
     f"""
 `builtin:postgres` inserts {ROWS:,} JSON records of 7 fields into an empty table with a primary key, exactly once. One
 task reads them from {PARTITIONS} partitions. The time begins before the paused pipeline is resumed, and ends when the
-group has committed the last offset. `psql` copies the same rows from a file in one transaction, in the order of the key.
+group has committed the last offset. `psql` copies the same rows from a file in one transaction, sorted by their key.
 **Check:** the table is equal to the one that the rows came from.
 """,
     (simple_side(OURS, our_sink), simple_side(COPY, copy)),
