@@ -41,6 +41,8 @@ pub(super) fn of_append(error: &AppendError) -> ErrorCode {
         AppendError::NotLeader => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         // Clients retry after this code, and then the coordinator is asked again.
         AppendError::Unverified => ErrorCode::NOT_ENOUGH_REPLICAS,
+        // Clients retry with the same sequence, and do nothing else.
+        AppendError::BehindRejected => ErrorCode::NOT_ENOUGH_REPLICAS,
         AppendError::OpenTransaction => ErrorCode::INVALID_TXN_STATE,
         AppendError::OtherEnd => ErrorCode::OFFSET_OUT_OF_RANGE,
     }

@@ -103,6 +103,7 @@ impl LocalLog {
                 AppendError::Invalid(_)
                 | AppendError::Producer(_)
                 | AppendError::Unverified
+                | AppendError::BehindRejected
                 | AppendError::OpenTransaction
                 | AppendError::OtherEnd,
             ) => unreachable!("the batch was built here, without a producer"),

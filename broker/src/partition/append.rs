@@ -33,6 +33,9 @@ pub enum AppendError {
     /// The coordinator has not confirmed the transaction of this batch. The client may retry.
     #[error("the batch's transaction is not verified")]
     Unverified,
+    /// The client may retry, after it has retried the earlier batch.
+    #[error("an earlier batch of the producer was rejected")]
+    BehindRejected,
     /// The producer has an open transaction, and this batch is not part of it.
     #[error("the producer has an open transaction, and the batch is not part of it")]
     OpenTransaction,
@@ -139,7 +142,7 @@ impl Partition {
             return Err(AppendError::OtherEnd);
         }
         if let (Some(producer), Origin::Client | Origin::Ingest) = (&batch.meta.producer, origin) {
-            let checked = state.producers.check(producer, batch.meta.last_offset.0 as i32)?;
+            let checked = state.producers.check_for_append(producer, batch.meta.last_offset.0 as i32)?;
             if let ProducerCheck::Duplicate { base_offset, last_offset } = checked {
                 let end = last_offset.plus(1);
                 return self.appended_before(&mut state, base_offset, end, batch.append_time_ms, acks);

@@ -453,7 +453,7 @@ mod tests {
             node.topics.expect_retry(name, id, 0, ProducerBatch::read(&first).unwrap());
             node.learn(&cluster);
             let append = |batch: &Bytes| node.partition(0).append(batch.clone(), Origin::Client, Acks::All);
-            assert!(matches!(append(&second), Err(AppendError::Producer(_))));
+            assert!(matches!(append(&second), Err(AppendError::BehindRejected)));
             assert_eq!(append(&first).unwrap().base_offset, Offset(0));
             assert_eq!(append(&second).unwrap().base_offset, Offset(2));
         }

@@ -16,7 +16,7 @@ use crate::log::producer_states::{ProducerCheck, ProducerCheckError, ProducerSta
 pub(super) struct Producers {
     /// Includes batches that are not on disk yet.
     states: ProducerStates,
-    /// The next sequence of producers that have no state here.
+    /// The next sequence of producers whose batch was rejected.
     expected_sequences: ExpectedSequences,
     verifications: Verifications,
     marker_attempts: MarkerAttempts,
@@ -45,6 +45,22 @@ impl Producers {
             self.expected_sequences.check(batch)?;
         }
         self.states.check(batch, last_offset_delta)
+    }
+
+    /// Does the same as [`Self::check`] for a batch whose turn has come, and tells apart the reasons for a gap.
+    pub(super) fn check_for_append(
+        &mut self,
+        batch: &ProducerBatch,
+        last_offset_delta: i32,
+    ) -> Result<ProducerCheck, AppendError> {
+        match self.check(batch, last_offset_delta) {
+            Err(ProducerCheckError::OutOfOrderSequence { .. })
+                if self.expected_sequences.count_behind(batch) =>
+            {
+                Err(AppendError::BehindRejected)
+            }
+            checked => Ok(checked?),
+        }
     }
 
     /// Checks that a client's new batch continues the producer's transaction, begins one that is verified, or belongs

@@ -66,6 +66,28 @@ fn a_batch_that_too_few_replicas_had_waits_as_a_duplicate_when_it_is_retried() {
     assert_eq!(state(&mut retry), "acknowledged");
 }
 
+/// Regression: the ISR grew between two retries, and the second one was told that its sequence was out of order.
+/// librdkafka then sent all batches under a new epoch, including one that the log had already.
+#[test]
+fn a_batch_behind_one_that_too_few_replicas_rejected_is_told_to_retry() {
+    let mut cluster = Cluster::new(&[&[1, 2]], &[("min.insync.replicas", "2")]);
+    let node = Node::start(1);
+    node.learn(&cluster);
+    let (partition, batches) = (node.partition(0), [0, 1, 2].map(|sequence| node.batch(sequence, 1)));
+    let append = |batch: &Bytes| partition.append(batch.clone(), Origin::Client, Acks::All);
+    append(&batches[0]).unwrap();
+    cluster.change(0, None, Some(&[1]));
+    node.learn(&cluster);
+    for batch in &batches[..2] {
+        assert_eq!(partition.admit(batch, Acks::All), Err(Inadmissible::NotEnoughReplicas));
+    }
+    cluster.change(0, None, Some(&[1, 2]));
+    node.learn(&cluster);
+    assert!(matches!(append(&batches[2]), Err(AppendError::BehindRejected)));
+    assert_eq!(batches.each_ref().map(|batch| append(batch).unwrap().records), [0, 1, 1]);
+    assert!(matches!(append(&node.batch(4, 1)), Err(AppendError::Producer(_))), "a real gap");
+}
+
 /// Regression: a follower that lost its disk made the leader start a new epoch. Waiting producers were told that
 /// another broker led, and some records were duplicated.
 #[test]

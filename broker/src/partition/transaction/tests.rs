@@ -65,7 +65,7 @@ fn the_first_batch_of_a_transaction_must_be_verified() {
     assert_eq!(verification.producer(), end(0, 0, false).producer);
     assert_eq!(partition.begin_verification(&second), Some(verification));
     partition.verified(verification);
-    assert!(matches!(append(&partition, &second), Err(AppendError::Producer(_))), "the first comes first");
+    assert!(matches!(append(&partition, &second), Err(AppendError::BehindRejected)), "the first comes first");
     assert_eq!(append(&partition, &first).unwrap(), 0);
     for batch in [&first, &second] {
         assert_eq!(partition.begin_verification(batch), None, "a duplicate, and the next batch");

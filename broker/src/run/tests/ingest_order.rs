@@ -216,7 +216,7 @@ async fn a_hook_that_is_not_ready_refuses_batches_and_the_sequence_is_unchanged(
     assert_eq!(message, "the topic's ingest plugin is not ready yet");
     node.fakes.ingest("orders", |_| IngestOutcome::Unchanged);
     let behind = || node.produce("orders", sequenced_batch(0, 2, &["c"]));
-    assert_eq!(behind().await.error_code, ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
+    assert_eq!(behind().await.error_code, ErrorCode::NOT_ENOUGH_REPLICAS);
     assert_eq!(node.fetch("orders", 0).await.high_watermark, 0);
     assert_eq!(first().await.base_offset, 0);
     assert_eq!(behind().await.base_offset, 2);
@@ -240,7 +240,7 @@ async fn batches_behind_a_refused_one_are_refused_too() {
     let ((one, other), ()) = join(join(first(), second()), answers).await;
     assert_eq!(one.error_code, ErrorCode::NOT_ENOUGH_REPLICAS);
     assert_eq!(one.error_message.as_deref(), Some("the plugin is overloaded"));
-    assert_eq!(other.error_code, ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
+    assert_eq!(other.error_code, ErrorCode::NOT_ENOUGH_REPLICAS);
     let answers = async {
         answer(held.next().await);
         answer(held.next().await);
