@@ -22,6 +22,7 @@ use rdkafka::{ClientContext, Offset, TopicPartitionList};
 
 use crate::dice::{Dice, seed};
 use crate::node::{Node, PATIENCE, Settings, StoppedNode, run_to_end, until};
+use crate::polling;
 
 const ROUNDS: u64 = 4;
 const PARTITIONS: usize = 6;
@@ -293,7 +294,7 @@ impl Workload {
         }
         consumer.assign(&assignment).expect("a valid assignment");
         while stored.iter().map(Vec::len).ne(ends.iter().copied()) {
-            let record = consumer.poll(PATIENCE).expect("there is more").expect("it can be read");
+            let record = polling::next(&consumer).expect("it can be read");
             let partition = usize::try_from(record.partition()).expect("a valid partition");
             assert_eq!(record.offset(), stored[partition].len() as i64, "{}-{partition}", self.topic);
             let payload = record.payload().expect("every record has one");

@@ -26,6 +26,8 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 
+use crate::polling;
+
 const TIMEOUT: Duration = Duration::from_secs(60);
 const TOPIC: &str = "orders";
 const VIEW: &str = "orders.shown";
@@ -174,11 +176,11 @@ fn an_idempotent_producer_loses_nothing_and_repeats_nothing() {
     let reader = node.reader(TOPIC, &[]);
     for codec in ["none", "lz4"] {
         for n in 0..RECORDS {
-            let message = reader.poll(TIMEOUT).expect("all of them come").unwrap();
+            let message = polling::next(&reader).unwrap();
             assert_eq!(message.payload_view::<str>(), Some(Ok(format!("{codec}-{n}").as_str())));
         }
     }
-    assert!(reader.poll(Duration::from_millis(500)).is_none());
+    assert!((0..5).all(|_| polling::poll(&reader).is_none()));
     drop(reader);
     node.stop();
 }
@@ -246,11 +248,9 @@ fn a_consumer_skips_records_that_a_view_hides() {
     let node = Node::start(Selective);
     let producer = node.producer(&[]);
     let reader = node.reader(VIEW, &[("enable.partition.eof", "true"), ("fetch.wait.max.ms", "10")]);
-    // A single poll may return nothing.
-    let next = || (0..600).find_map(|_| reader.poll(Duration::from_millis(100)));
     // Waits until the consumer has reached the end again.
-    let wait = || match next() {
-        Some(Err(KafkaError::PartitionEOF(0))) => {}
+    let wait = || match polling::next(&reader) {
+        Err(KafkaError::PartitionEOF(0)) => {}
         other => panic!("{other:?}"),
     };
     wait();
@@ -259,7 +259,7 @@ fn a_consumer_skips_records_that_a_view_hides() {
         wait();
     }
     let offset = node.send(&producer, "signal").unwrap();
-    let shown = next().unwrap().unwrap();
+    let shown = polling::next(&reader).unwrap();
     assert_eq!((shown.offset(), shown.payload(), shown.topic()), (offset, Some(&b"signal"[..]), VIEW));
     drop(shown);
     drop(reader);

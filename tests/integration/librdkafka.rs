@@ -15,10 +15,9 @@ use rdkafka::util::Timeout;
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 
 use crate::node::{Node, Settings, until};
+use crate::polling;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a consumer waits for a message in one poll.
-const POLL: Duration = Duration::from_millis(100);
 
 fn config(node: &Node, settings: &[(&str, &str)]) -> ClientConfig {
     let mut config = ClientConfig::new();
@@ -59,15 +58,7 @@ fn member(node: &Node, group: &str) -> BaseConsumer {
 
 /// Reads the next `count` messages.
 fn read(consumer: &BaseConsumer, count: usize) -> Vec<OwnedMessage> {
-    let mut messages = Vec::new();
-    let complete = until(|| {
-        if let Some(message) = consumer.poll(POLL) {
-            messages.push(message.unwrap().detach());
-        }
-        messages.len() == count
-    });
-    assert!(complete, "{} of {count} messages came", messages.len());
-    messages
+    (0..count).map(|_| polling::next(consumer).unwrap().detach()).collect()
 }
 
 fn create_topic(node: &Node, runtime: &tokio::runtime::Runtime, name: &str, partitions: i32) {
@@ -170,7 +161,7 @@ fn two_members_share_the_partitions_of_a_topic() {
     }
     let partitions = |member: &BaseConsumer| -> BTreeSet<i32> {
         // A consumer joins the group, and takes part in rebalances, only when it is polled.
-        assert!(member.poll(POLL).is_none());
+        assert!(polling::poll(member).is_none());
         member.assignment().unwrap().elements().iter().map(|element| element.partition()).collect()
     };
     let balanced = until(|| {

@@ -20,6 +20,9 @@ mod registry_client;
 #[path = "../support/wire_client.rs"]
 mod wire_client;
 
+// Support for these tests only.
+mod polling;
+
 // The life of a node.
 mod crash;
 mod hostile;

@@ -62,6 +62,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::node::{Ended, Node, PATIENCE, Settings, run_to_end, until};
+use crate::polling;
 
 const FILTER: &str = test_plugins::FILTER;
 const HOSTILE: &str = test_plugins::HOSTILE;
@@ -202,7 +203,7 @@ fn each_record(node: &Node, topics: &[&str], mut visit: impl FnMut(&BorrowedMess
     }
     consumer.assign(&assignment).expect("a valid assignment");
     while left.values().any(|topics| *topics > 0) {
-        match consumer.poll(PATIENCE).expect("there is more") {
+        match polling::next(&consumer) {
             Ok(record) => visit(&record),
             Err(KafkaError::PartitionEOF(partition)) => {
                 let topics = left.entry(partition).or_default();

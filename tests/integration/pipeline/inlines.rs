@@ -147,8 +147,7 @@ fn a_view_has_the_offsets_of_its_source() {
         consumer.assign(&assignment).expect("it can be assigned");
         let mut found = Vec::new();
         while found.last().is_none_or(|(offset, _)| *offset < last) {
-            let Some(message) = consumer.poll(PATIENCE) else { break };
-            let message = message.expect("a record");
+            let message = polling::next(&consumer).expect("a record");
             let value = String::from_utf8_lossy(message.payload().expect("a value")).into_owned();
             found.push((message.offset(), value));
         }
