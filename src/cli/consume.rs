@@ -138,7 +138,6 @@ fn print_records(
                 quiet = Stopwatch::start();
             }
             Some(Err(KafkaError::PartitionEOF(partition))) => source.reached_end(partition),
-            Some(Err(error)) if is_transient(&error) => {}
             Some(Err(error)) => {
                 return Err(Failure::kafka(format!("consume {}", args.topics.join(", ")), &error));
             }

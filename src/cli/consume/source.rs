@@ -12,7 +12,7 @@ use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 use rdkafka::message::BorrowedMessage;
 use rdkafka::{Offset, TopicPartitionList};
 
-use super::{ConsumeArgs, POLL};
+use super::{ConsumeArgs, POLL, is_transient};
 use crate::kafka::connection::{Connection, REQUEST_TIMEOUT, log_error, log_to_tracing};
 use crate::kafka::queries::{Cluster, Topic, TopicPartition};
 use crate::terminal::clock::Stopwatch;
@@ -173,8 +173,10 @@ impl Source {
         self.unread.as_ref().is_none_or(|unread| unread.contains_key(&partition))
     }
 
+    /// Returns the next record, or an error that the client does not recover from by itself.
     pub(crate) fn poll(&self, timeout: Duration) -> Option<KafkaResult<BorrowedMessage<'_>>> {
         match self.consumer.poll(timeout) {
+            Some(Err(error)) if is_transient(&error) => None,
             // librdkafka asks for the coordinator of its group id, although the consumer does not join.
             Some(Err(error)) if !self.in_group && is_of_group(&error) => None,
             polled => polled,

@@ -17,6 +17,7 @@ use rdkafka::{ClientContext, Offset, TopicPartitionList};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
+use crate::cli::consume::is_transient;
 use crate::cli::produce::deliver_rest;
 use crate::input::text::Utf8Reader;
 use crate::terminal::failure::Failure;
@@ -181,6 +182,7 @@ impl<T: DeserializeOwned + Send + 'static> Follower<T> {
             while !stopped.load(Ordering::Relaxed) {
                 let taken = match consumer.poll(POLL_INTERVAL) {
                     None => continue,
+                    Some(Err(error)) if is_transient(&error) => continue,
                     Some(Ok(message)) => decoded(message.payload().unwrap_or_default()),
                     Some(Err(error)) => Err(Failure::kafka("consume the results", &error)),
                 };

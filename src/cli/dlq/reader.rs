@@ -7,8 +7,8 @@ use rdkafka::Message as _;
 use rdkafka::error::KafkaError;
 use rdkafka::message::{BorrowedMessage, Header};
 
+use crate::cli::consume::POLL;
 use crate::cli::consume::source::{Source, check_stall};
-use crate::cli::consume::{POLL, is_transient};
 use crate::kafka::connection::Connection;
 use crate::kafka::headers;
 use crate::kafka::queries::{Cluster, TopicPartition};
@@ -105,10 +105,8 @@ pub(super) fn read(
                 quiet = Stopwatch::start();
             }
             Some(Err(KafkaError::PartitionEOF(partition))) => source.reached_end(partition),
-            Some(Err(error)) if !is_transient(&error) => {
-                return Err(Failure::kafka(format!("read {topic}"), &error));
-            }
-            Some(Err(_)) | None => check_stall(topic, quiet.seconds())?,
+            Some(Err(error)) => return Err(Failure::kafka(format!("read {topic}"), &error)),
+            None => check_stall(topic, quiet.seconds())?,
         }
     }
     Ok(true)
