@@ -17,9 +17,15 @@ from checks import eventually
 
 
 def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
+    """Returns a port that the system assigns to nobody else, even while its server is down."""
+    holder = socket.socket()
+    # A server with the same option can listen on the port.
+    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    holder.bind(("127.0.0.1", 0))
+    port = int(holder.getsockname()[1])
+    # The socket stays open until the script ends.
+    holder.detach()
+    return port
 
 
 def apt_install(*packages: str) -> None:

@@ -1,14 +1,12 @@
 //! The schema registry of a node: its listeners, its topic and its permissions. `broker/registry` tests the rules.
 #![expect(clippy::unwrap_used, reason = "a test may panic, also outside its #[test] function")]
 
-use std::net::TcpListener;
-
 use millstream_record::BatchBuilder;
 use millstream_wire::ErrorCode;
 use millstream_wire::describe_acls_request::DescribeAclsRequest;
 use serde_json::{Value, json};
 
-use crate::node::{Node, Settings, until};
+use crate::node::{Node, Port, Settings, until};
 use crate::registry_client::RegistryClient;
 use crate::startup::admin_access::{User, secured};
 use crate::wire_client::WireClient;
@@ -71,7 +69,8 @@ fn a_copied_topic_is_served_and_kept() {
 
 #[test]
 fn the_registrys_own_listener_applies_logins_and_the_permissions_of_topics() {
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let port = Port::reserve();
+    let address = port.address().to_string();
     let node = secured("SASL_PLAINTEXT", &[("registry.listener", &address)]);
     let of = |login: Option<&str>| RegistryClient {
         url: format!("http://{address}"),

@@ -6,11 +6,12 @@ use std::io::{BufRead, BufReader, Read, Seek, SeekFrom};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
 use tempfile::TempDir;
+use tokio::net::TcpSocket;
 
 /// How long a node may take to start or to stop. A debug build on a busy machine needs time.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
@@ -55,22 +56,55 @@ impl Settings {
     }
 }
 
+/// A free port on loopback. While this exists, the system assigns the port to nobody else, and refuses connections
+/// unless a server listens there. A server can do that, because both sockets have `SO_REUSEADDR`.
+pub(crate) struct Port(TcpSocket);
+
+impl Port {
+    pub(crate) fn reserve() -> Self {
+        let socket = TcpSocket::new_v4().expect("a socket can be opened");
+        socket.set_reuseaddr(true).expect("the socket is open");
+        socket.bind(ANY_PORT.parse().expect("it is an address")).expect("there is a free port");
+        Self(socket)
+    }
+
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.0.local_addr().expect("it is bound")
+    }
+}
+
+/// The directory and the ports of a node, which it keeps over restarts.
+struct Home {
+    dir: TempDir,
+    kafka: Port,
+    admin: Port,
+}
+
+impl Home {
+    fn new() -> Arc<Self> {
+        let dir = TempDir::new().expect("a temporary directory");
+        Arc::new(Self { dir, kafka: Port::reserve(), admin: Port::reserve() })
+    }
+
+    fn path(&self) -> &Path {
+        self.dir.path()
+    }
+}
+
 /// A running node. Dropping it kills the process and removes the directory.
 pub(crate) struct Node {
     child: Child,
     kafka: SocketAddr,
     admin: SocketAddr,
     settings: Settings,
-    home: TempDir,
+    home: Arc<Home>,
 }
 
 /// A node that has ended, with its directory and its addresses, so that it can be restarted.
 pub(crate) struct StoppedNode {
     pub(crate) status: ExitStatus,
-    kafka: SocketAddr,
-    admin: SocketAddr,
     settings: Settings,
-    home: TempDir,
+    home: Arc<Home>,
 }
 
 impl Node {
@@ -80,21 +114,21 @@ impl Node {
     }
 
     pub(crate) fn start_with(settings: Settings) -> Self {
-        let home = TempDir::new().expect("a temporary directory");
-        Self::launch(home, settings, ANY_PORT, ANY_PORT)
+        Self::launch(Home::new(), settings)
     }
 
     /// Starts a node with the directory `data` of an archive.
     pub(crate) fn start_from(archive: &Path, settings: Settings) -> Self {
-        let home = TempDir::new().expect("a temporary directory");
+        let home = Home::new();
         let unpacked = run_to_end(Command::new("tar").arg("-xf").arg(archive).arg("-C").arg(home.path()));
         assert!(unpacked.status.success(), "{}", unpacked.stderr);
-        Self::launch(home, settings, ANY_PORT, ANY_PORT)
+        Self::launch(home, settings)
     }
 
-    fn launch(home: TempDir, settings: Settings, kafka: &str, admin: &str) -> Self {
+    fn launch(home: Arc<Home>, settings: Settings) -> Self {
+        let [kafka, admin] = [&home.kafka, &home.admin].map(|port| port.address().to_string());
         let log = OpenOptions::new().create(true).append(true).open(home.path().join(STDERR));
-        let mut command = command(&home.path().join(DATA), kafka, admin);
+        let mut command = command(&home.path().join(DATA), &kafka, &admin);
         if let Some(text) = &settings.file {
             let file = home.path().join(CONFIG);
             fs::write(&file, text).expect("the directory is writable");
@@ -195,10 +229,7 @@ impl Node {
     fn ended(mut self) -> StoppedNode {
         let ended = wait(&mut self.child);
         let status = ended.unwrap_or_else(|| panic!("the node did not end; it said:\n{}", self.stderr()));
-        // A type with a destructor can't be taken apart, so each field is replaced.
-        let home = std::mem::replace(&mut self.home, TempDir::new().expect("a temporary directory"));
-        let settings = std::mem::take(&mut self.settings);
-        StoppedNode { status, kafka: self.kafka, admin: self.admin, settings, home }
+        StoppedNode { status, settings: self.settings.clone(), home: Arc::clone(&self.home) }
     }
 }
 
@@ -218,8 +249,7 @@ impl StoppedNode {
 
     /// Restarts the node with the same directory and addresses.
     pub(crate) fn start(self) -> Node {
-        let (kafka, admin) = (self.kafka.to_string(), self.admin.to_string());
-        Node::launch(self.home, self.settings, &kafka, &admin)
+        Node::launch(self.home, self.settings)
     }
 
     pub(crate) fn data_dir(&self) -> PathBuf {
