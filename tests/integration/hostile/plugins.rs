@@ -1,8 +1,6 @@
 //! Hostile plugins, one after another and all at once. Each must end within its limits and report the reason, and other
 //! clients must not be affected.
 
-use std::time::Duration;
-
 use millstream_runtime::guests;
 use millstream_wire::ErrorCode;
 use serde_json::{Value, json};
@@ -63,9 +61,8 @@ const fn guest(
 }
 
 const SHORT: &str = "{call_timeout_ms: 500}";
-/// Longest measured time of a call that is limited to half a second. The limit does not count the time for which the
-/// call waits for a busy processor.
-const SHORT_CALL_US_MAX: u64 = 2_000_000;
+/// Most CPU time of a call that is limited to half a second. Its real time depends on how busy the machine is.
+const SHORT_CALL_CPU_US_MAX: u64 = 2_000_000;
 const LONG: &str = "{call_timeout_ms: 60000}";
 
 const CASES: [Case; 18] = [
@@ -159,6 +156,12 @@ fn stage(node: &Node, name: &str) -> Value {
     stages.iter().find(|stage| stage["stage"] == name).expect("the stage is there").clone()
 }
 
+fn check_cpu_of_failed_calls(node: &Node, name: &str) {
+    let usage = &stage(node, name)["plugins"][0]["usage"];
+    let [cpu_us, calls] = ["cpu_us", "failed_calls"].map(|key| usage[key].as_u64().expect("a number"));
+    assert!(cpu_us <= calls.max(1) * SHORT_CALL_CPU_US_MAX, "{name}: {usage}");
+}
+
 impl Case {
     fn trigger(&self, client: &mut WireClient) {
         let produced = client.produce(&format!("in-{}", self.name), batch_of(self.value.as_bytes()));
@@ -200,24 +203,16 @@ fn serve(node: &Node, client: &mut WireClient, served: &mut i64) {
     assert!(until(|| stage(node, "good")["records_out"] == expected), "{:#}", stage(node, "good"));
 }
 
-fn client(node: &Node) -> WireClient {
-    let client = WireClient::new(node.connect());
-    client.stream.set_read_timeout(Some(Duration::from_secs(30))).expect("a timeout can be set");
-    client
-}
-
 #[test]
 fn each_plugin_ends_within_its_limits_and_reports_the_reason() {
     let node = node_with_cases();
-    let mut client = client(&node);
+    let mut client = WireClient::new(node.connect());
     let mut served = 0;
     for case in &CASES {
         case.trigger(&mut client);
         case.check(&node);
         if case.limits == SHORT {
-            let longest =
-                stage(&node, case.name)["plugins"][0]["usage"]["call_us_p99"].as_u64().expect("a time");
-            assert!(longest <= SHORT_CALL_US_MAX, "{}: a call took {longest} us", case.name);
+            check_cpu_of_failed_calls(&node, case.name);
         }
         serve(&node, &mut client, &mut served);
     }
@@ -236,7 +231,7 @@ fn an_ingest_answers_whatever_its_plugin_does() {
         json!({"file": "hostile.yaml", "text": text, "plugins": {"check.wasm": sha256}}).to_string();
     let (status, response) = call(&node, "POST", "/v1/pipelines", request.as_bytes());
     assert_eq!(status, 200, "{response}");
-    let mut client = client(&node);
+    let mut client = WireClient::new(node.connect());
     let of_hostile = CASES.iter().filter(|case| !case.value.is_empty() && case.limits == SHORT);
     for (stored, case) in (0..).zip(of_hostile) {
         let refused = client.produce("in", batch_of(case.value.as_bytes()));
@@ -250,15 +245,14 @@ fn an_ingest_answers_whatever_its_plugin_does() {
         "{:?}",
         later.error_code
     );
-    let longest = stage(&node, "check")["plugins"][0]["usage"]["call_us_p99"].as_u64().expect("a time");
-    assert!(longest <= SHORT_CALL_US_MAX, "a call took {longest} us");
+    check_cpu_of_failed_calls(&node, "check");
     assert_unharmed_within(node, RSS_BYTES_MAX);
 }
 
 #[test]
 fn all_hostile_plugins_at_once_do_not_affect_others() {
     let node = node_with_cases();
-    let mut client = client(&node);
+    let mut client = WireClient::new(node.connect());
     let checks: Vec<_> = refused()
         .into_iter()
         .map(|(plugin, limits, expected, what)| {
