@@ -267,7 +267,7 @@ fn incomplete_frames_do_not_block_other_clients() {
         })
         .collect();
     let mut client = WireClient::new(node.connect());
-    client.stream.set_read_timeout(Some(std::time::Duration::from_secs(10))).unwrap();
+    client.stream.set_read_timeout(Some(std::time::Duration::from_secs(25))).unwrap();
     for value in 0..10_u8 {
         assert_eq!(client.produce(TOPIC, batch_of(&[value])).base_offset, i64::from(value));
     }

@@ -291,7 +291,11 @@ async fn an_error_of_the_users_function_is_the_reason_why_the_stage_fails() {
         let fixture = Fixture::new();
         fixture.cluster.append("in", 0, &batch(&["a"]));
         fixture.cluster.append("in", 0, &batch(&["b", value]));
-        fixture.apply(fixture.stage(&[HOSTILE], "null")).await;
+        let mut stage = fixture.stage(&[HOSTILE], "null");
+        if kind != "timeout" {
+            stage.plugins[0].limits.call_timeout_ms = 60_000;
+        }
+        fixture.apply(stage).await;
         let failure = fixture.until_failed().await;
         assert_eq!((failure.kind, failure.offset), (kind, Some(1)), "{}", failure.reason);
         assert!(failure.reason.contains(reason), "{}", failure.reason);

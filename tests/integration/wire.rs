@@ -19,7 +19,7 @@ use millstream_wire::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use millstream_wire::produce_request::ProduceRequest;
 use millstream_wire::{ApiKey, ErrorCode, Message, Reader};
 
-use crate::node::{Node, Settings};
+use crate::node::{Node, PATIENCE, Settings};
 use crate::wire_client::{ACKS_ALL, PRODUCE_BY_NAME, TIMESTAMP, WireClient, batch_of, produce_request};
 use samples::every_api_in_every_version;
 
@@ -153,14 +153,14 @@ fn a_waiting_fetch_is_answered_as_soon_as_there_is_a_record() {
     let node = start();
     let (mut consumer, mut producer) = (client(&node), client(&node));
     producer.create_topic("awaited", &[]);
-    let fetch = consumer.send(&fetch_request("awaited", 0, 0, 5_000), FETCH_BY_NAME);
+    let fetch = consumer.send(&fetch_request("awaited", 0, 0, 600_000), FETCH_BY_NAME);
     // There is no response while there is no record.
     consumer.stream.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
     let early = consumer.stream.peek(&mut [0]).unwrap_err();
     assert!(matches!(early.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut), "{early}");
     let batch = batch_of(b"at last");
     assert_eq!(producer.produce("awaited", batch.clone()).error_code, ErrorCode::NONE);
-    consumer.stream.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
+    consumer.stream.set_read_timeout(Some(PATIENCE)).unwrap();
     let response = consumer.receive::<FetchRequest<'_>>(fetch, FETCH_BY_NAME);
     let partition = &response.responses[0].partitions[0];
     assert_eq!((partition.error_code, partition.high_watermark), (ErrorCode::NONE, 1));

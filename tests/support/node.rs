@@ -334,6 +334,16 @@ pub(crate) fn until(mut condition: impl FnMut() -> bool) -> bool {
     condition()
 }
 
+/// Returns the number of HTTP connections that have got the status 503 so far. Does not wait.
+pub(crate) fn count_unavailable(streams: &[TcpStream]) -> usize {
+    let is_unavailable = |stream: &&TcpStream| {
+        stream.set_nonblocking(true).expect("the socket is open");
+        let mut first = [0; 12];
+        stream.peek(&mut first).is_ok() && first == *b"HTTP/1.1 503"
+    };
+    streams.iter().filter(is_unavailable).count()
+}
+
 /// Returns the first line of `stdout`. The rest is read and dropped, so that the process never blocks on its output.
 pub(crate) fn ready_line(stdout: ChildStdout) -> Option<String> {
     let (sender, receiver) = mpsc::channel();

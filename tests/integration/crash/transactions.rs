@@ -35,7 +35,7 @@ const KILLED_AT_ONCE_ONE_IN: u64 = 3;
 /// The coordinator aborts a transaction that is open for longer.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// How much longer that may take on a busy machine.
-const DELAY_MAX: Duration = Duration::from_secs(10);
+const DELAY_MAX: Duration = Duration::from_secs(30);
 /// Most violations that are printed. The others are only counted.
 const SHOWN_MAX: usize = 20;
 

@@ -9,15 +9,16 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::{Node, TOPIC, WireClient, assert_unharmed, batch_of, start, start_with};
-use crate::node::PATIENCE;
+use crate::node::{PATIENCE, count_unavailable, until};
 
 const HOSTILE: &str = test_plugins::HOSTILE;
 
-/// Sends a request. If the node does not read the whole body, sending stops after two seconds.
+/// Sends a request. If the body is incomplete and the node does not read it, sending stops after two seconds.
 pub(super) fn send(node: &Node, method: &str, path: &str, content_length: usize, body: &[u8]) -> TcpStream {
     let mut stream = TcpStream::connect(node.admin()).expect("the node accepts connections");
     stream.set_read_timeout(Some(PATIENCE)).expect("a timeout can be set");
-    stream.set_write_timeout(Some(Duration::from_secs(2))).expect("a timeout can be set");
+    let patience = if body.len() < content_length { Duration::from_secs(2) } else { PATIENCE };
+    stream.set_write_timeout(Some(patience)).expect("a timeout can be set");
     let head = format!(
         "{method} {path} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n\
          Content-Length: {content_length}\r\nConnection: close\r\n\r\n"
@@ -119,22 +120,23 @@ fn plugins_that_never_start_do_not_block_other_clients() {
     let endless = pipeline_with(&sha256, "{never_start: true}", "{init_timeout_ms: 30000}");
     let checks: Vec<_> = (0..40).map(|_| send_check(&node, &endless)).collect();
     let mut client = WireClient::new(node.connect());
-    client.stream.set_read_timeout(Some(Duration::from_secs(10))).expect("a timeout can be set");
+    client.stream.set_read_timeout(Some(Duration::from_secs(25))).expect("a timeout can be set");
     for value in 0..10_u8 {
         assert_eq!(client.produce(TOPIC, batch_of(&[value])).base_offset, i64::from(value));
     }
     // Some requests wait, and the others were refused at once.
-    let refused = checks.into_iter().filter(|check| {
-        check.set_read_timeout(Some(Duration::from_millis(100))).expect("a timeout can be set");
-        let mut first = [0; 12];
-        matches!((&*check).read(&mut first), Ok(12) if first == *b"HTTP/1.1 503")
-    });
-    assert!(refused.count() >= 20, "not all of them may wait");
+    assert!(until(|| count_unavailable(&checks) >= 20), "not all of them may wait");
+    drop(checks);
     // All those clients have disconnected. The next request is served long before their plugins' time is over.
-    let harmless = send_check(&node, &pipeline_with(&sha256, "null", "{}"));
-    harmless.set_read_timeout(Some(Duration::from_secs(25))).expect("a timeout can be set");
-    let (status, response) = answer(harmless);
-    assert_eq!((status, response.as_str()), (200, "[]"));
+    let mut answered = (0, String::new());
+    until(|| {
+        let harmless = send_check(&node, &pipeline_with(&sha256, "null", "{}"));
+        harmless.set_read_timeout(Some(Duration::from_secs(25))).expect("a timeout can be set");
+        answered = answer(harmless);
+        // The node may not have noticed yet that they are gone.
+        answered.0 != 503
+    });
+    assert_eq!(answered, (200, "[]".to_owned()));
     // A node that stops cancels a validation that is running.
     let _waiting = send_check(&node, &endless);
     assert_unharmed(node);

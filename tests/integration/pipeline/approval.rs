@@ -40,11 +40,12 @@ fn file(grants: &str) -> (TempDir, PathBuf) {
 /// Sends a record, and checks the output record.
 fn passes(node: &Node, value: &str, becomes: &str) {
     let producer = producer(&node.bootstrap());
-    let before = stored(node, "out");
     produce(&producer, "in", value);
     producer.flush(PATIENCE).expect("everything is acknowledged");
-    assert!(until(|| stored(node, "out") > before), "{:#}\n{}", status(node), node.stderr());
-    assert_eq!(read(node, "out").last().map(String::as_str), Some(becomes));
+    // After a kill, the sink may first repeat the record before.
+    let last = || read(node, "out").pop().unwrap_or_default();
+    until(|| last().ends_with(value));
+    assert_eq!(last(), becomes, "{:#}\n{}", status(node), node.stderr());
 }
 
 fn refused(ended: &Ended, code: Option<i32>, expect: &str) {
@@ -258,7 +259,7 @@ fn limits_change_while_a_plugin_runs() {
         (&json!(33_554_432), &json!(700), &json!(5000))
     );
     passes(&node, "two", "two");
-    assert_eq!(members(), 2, "the sink has gone on in its place");
+    assert!(until(|| members() == 2), "the sink has not gone on in its place: {}", members());
     let table = plugin(&node, &["limits", "p/f"]).stdout;
     assert!(table.contains("call_timeout_ms") && table.contains("700"), "{table}");
     let unknown = plugin(&node, &["limits", "p/f", "--set", "memory=1"]);

@@ -60,6 +60,12 @@ fn await_status(node: &Node, key: &str, value: &Value) {
     );
 }
 
+/// Waits until consumers see a window, and returns the counts.
+fn first_counts(node: &Node) -> Vec<(i64, i64)> {
+    assert!(until(|| stored(node, "out") > 0), "{:#}\n{}", status(node), node.stderr());
+    counts(node)
+}
+
 fn flush(node: &Node) {
     assert_eq!(succeed(&admin(node, &["pipeline", "flush", "p", "--json"]))["flushed"], json!(["count"]));
 }
@@ -72,12 +78,11 @@ fn a_window_waits_for_the_slowest_partition_and_ignores_a_fast_clock() {
     await_status(&node, "event_time_ms", &json!(MARCH + 4000));
     await_status(&node, "held_back_by", &json!("in-1"));
     send_at(&producer, 1, &[5, 61]);
-    await_status(&node, "records_out", &json!(1));
-    assert_eq!(counts(&node), [(0, 5)]);
+    assert_eq!(first_counts(&node), [(0, 5)]);
 
     send_at(&producer, 1, &[6]);
     await_status(&node, "records_late", &json!(1));
-    assert_eq!(stored(&node, "bad"), 1);
+    assert!(until(|| stored(&node, "bad") == 1), "{:#}", status(&node));
     let shown = admin(&node, &["status"]).stdout;
     assert!(
         shown.contains("p/count: event time 2026-03-01T00:01:01Z, held back by in-1; 1 late record(s)"),
@@ -102,8 +107,7 @@ fn a_window_waits_for_the_slowest_partition_and_ignores_a_fast_clock() {
 fn an_idle_partition_does_not_hold_time_back_and_a_flush_leaves_later_windows_open() {
     let (node, producer) = counting("1s");
     send_at(&producer, 0, &[1, 2, 70]);
-    await_status(&node, "records_out", &json!(1));
-    assert_eq!(counts(&node), [(0, 2)]);
+    assert_eq!(first_counts(&node), [(0, 2)]);
     flush(&node);
     assert_eq!(counts(&node), [(0, 2), (60, 1)]);
     send_at(&producer, 0, &[71, 125]);
@@ -149,8 +153,7 @@ fn a_stage_without_a_thread_wakes_for_records_for_timers_and_for_a_flush() {
     await_rest(&node);
     // The window closes when the other partition is idle, for which no record wakes the stage.
     send_at(&producer, 0, &[2, 70]);
-    await_status(&node, "records_out", &json!(1));
-    assert_eq!(counts(&node), [(0, 2)]);
+    assert_eq!(first_counts(&node), [(0, 2)]);
     await_rest(&node);
     flush(&node);
     assert_eq!(counts(&node), [(0, 2), (60, 1)]);
@@ -171,8 +174,8 @@ fn the_time_can_be_a_field_that_a_plugin_parses() {
         let record = BaseRecord::<(), str>::to("in").payload(line).partition(partition);
         producer.send(record).map_err(|(error, _)| error).expect("the queue has room");
     }
-    await_status(&node, "records_out", &json!(1));
-    assert_eq!((counts(&node), read(&node, "bad")), (vec![(0, 4)], vec!["soon,a".to_owned(); 2]));
+    assert_eq!(first_counts(&node), [(0, 4)]);
+    assert!(until(|| read(&node, "bad") == ["soon,a"; 2]), "{:?}", read(&node, "bad"));
     let reason = stage_of(&status(&node), "parse")["last_rejection"].to_string();
     assert!(reason.contains("it has no readable time: the field at is"), "{reason}");
     assert!(node.stop().status.success());

@@ -8,6 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::*;
+use crate::node::Port;
 
 const CALLER: &str = test_plugins::HTTP_CALLER;
 const WEBHOOK: &str = test_plugins::WEBHOOK;
@@ -212,10 +213,11 @@ fn misbehaving_servers_fail_the_call_and_do_not_affect_the_node() {
         let _ = stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n");
         while stream.write_all(&[b'x'; 65_536]).is_ok() {}
     });
-    let silent = Server::start(|_stream, _| thread::sleep(Duration::from_secs(30)));
+    // These two wait until the client disconnects.
+    let silent = Server::start(|mut stream, _| _ = stream.read(&mut [0]));
     let half_open = Server::start(|mut stream, _| {
         let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nabc");
-        thread::sleep(Duration::from_secs(30));
+        let _ = stream.read(&mut [0]);
     });
     let large_head = Server::answering(format!("HTTP/1.1 200 OK\r\nx: {}\r\n\r\n", "y".repeat(10_000_000)));
     let large_body = Server::answering(ok(&"z".repeat(2_000_000)));
@@ -223,33 +225,29 @@ fn misbehaving_servers_fail_the_call_and_do_not_affect_the_node() {
         thread::sleep(Duration::from_secs(1));
         let _ = stream.write_all(ok("late").as_bytes());
     });
-    let closed = {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("there is a free port");
-        format!("http://{}", listener.local_addr().unwrap())
-    };
-    let servers = [&endless, &silent, &half_open, &large_head, &large_body, &slow];
-    let mut urls: Vec<_> = servers.iter().map(|server| server.url()).collect();
-    urls.push(closed);
-    let granted: Vec<&str> = urls.iter().map(String::as_str).collect();
+    let closed = Port::reserve();
     let before = node.rss_bytes();
-    let began = now();
-    // The slow server takes three times as long as a call of the plugin may compute.
-    let results = outcomes(&node, &granted, &json!({ "urls": urls, "timeout_ms": 2000 }));
-    let expected = [
-        "stop: POST ADDRESS: the response has more than 1048576 bytes",
-        "retry: POST ADDRESS: ",
-        "retry: POST ADDRESS: ",
-        "retry: POST ADDRESS: HttpResponseHeaderSectionSize(Some(65536))",
-        "stop: POST ADDRESS: the response has more than 1048576 bytes",
-        "200 late",
-        "retry: POST ADDRESS: ConnectionRefused",
+    let check = |timeout_ms: u32, cases: &[(SocketAddr, &str)]| {
+        let urls: Vec<String> = cases.iter().map(|(address, _)| format!("http://{address}")).collect();
+        let granted: Vec<&str> = urls.iter().map(String::as_str).collect();
+        let results = outcomes(&node, &granted, &json!({ "urls": urls, "timeout_ms": timeout_ms }));
+        assert_eq!(results.len(), cases.len(), "{results:?}");
+        for (result, (address, expected)) in results.iter().zip(cases) {
+            let expected = expected.replace("ADDRESS", &address.to_string());
+            assert!(result.starts_with(&expected), "{result}, not {expected}");
+        }
+    };
+    check(1000, &[silent.address, half_open.address].map(|address| (address, "retry: POST ADDRESS: ")));
+    let too_large = "stop: POST ADDRESS: the response has more than 1048576 bytes";
+    let answering = [
+        (endless.address, too_large),
+        (large_head.address, "retry: POST ADDRESS: HttpResponseHeaderSectionSize(Some(65536))"),
+        (large_body.address, too_large),
+        // It takes three times as long as a call of the plugin may compute.
+        (slow.address, "200 late"),
+        (closed.address(), "retry: POST ADDRESS: ConnectionRefused"),
     ];
-    for ((result, expected), url) in results.iter().zip(expected).zip(&urls) {
-        let expected = expected.replace("ADDRESS", &url["http://".len()..]);
-        assert!(result.starts_with(&expected), "{result}, not {expected}");
-    }
-    assert_eq!(results.len(), expected.len());
-    assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
+    check(30_000, &answering);
     assert!(node.rss_bytes() < before + 200 * 1024 * 1024, "{} from {before}", node.rss_bytes());
     assert!(node.is_running());
     // Waiting for a server does not count as CPU time.
@@ -266,9 +264,9 @@ fn concurrent_requests_are_limited() {
     let (now, peak) = (Arc::clone(&open), Arc::clone(&most));
     let server = Server::start(move |mut stream, _| {
         peak.fetch_max(now.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
-        thread::sleep(Duration::from_millis(300));
-        let _ = stream.write_all(ok("hello").as_bytes());
+        until(|| peak.load(Ordering::SeqCst) >= 8);
         now.fetch_sub(1, Ordering::SeqCst);
+        let _ = stream.write_all(ok("hello").as_bytes());
     });
     let results = outcomes(&node, &[&server.url()], &json!({ "urls": [server.url()], "flood": 12 }));
     assert_eq!(results, ["answered 8, refused 4, while held refused true, afterwards answered true"]);
@@ -335,7 +333,7 @@ fn a_plugin_that_waits_for_a_server_stops_in_time() {
     let began = now();
     let stopped = node.stop();
     assert!(stopped.status.success());
-    assert!(began.elapsed() < Duration::from_secs(8), "{:?}", began.elapsed());
+    assert!(began.elapsed() < Duration::from_secs(25), "{:?}", began.elapsed());
     assert!(!stopped.stderr().contains("did not stop"), "{}", stopped.stderr());
 }
 

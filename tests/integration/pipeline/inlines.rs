@@ -4,7 +4,7 @@ use super::*;
 
 const PIPELINE: &str = "pipeline: guard\ntopics: {orders: {partitions: 1}}\nplugins:\n  hostile: HOSTILE\n  filter: \
                         {file: FILTER, config: {field: country, equals: de}}\ningests:\n  check: {topic: orders, \
-                        plugin: hostile, budget_ms: 2000}\nviews:\n  orders.de: {from: orders, plugin: filter}\n";
+                        plugin: hostile, budget_ms: 9000}\nviews:\n  orders.de: {from: orders, plugin: filter}\n";
 
 fn guard() -> (TempDir, PathBuf) {
     pipeline_file(&PIPELINE.replace("HOSTILE", HOSTILE).replace("FILTER", FILTER))
@@ -54,7 +54,7 @@ fn rejected_records_of_an_ingest_can_go_to_a_dead_letter_topic() {
     let node = Node::start();
     let dead = PIPELINE
         .replace("orders: {partitions: 1}", "orders: {partitions: 1}, dead: {partitions: 1}")
-        .replace("budget_ms: 2000", "budget_ms: 5000, on_error: {dead_letter: dead}");
+        .replace("budget_ms: 9000", "budget_ms: 9000, on_error: {dead_letter: dead}");
     let (_dir, file) = pipeline_file(&dead.replace("HOSTILE", HOSTILE).replace("FILTER", FILTER));
     succeed(&apply(&node, &file));
     let sent = send_lines(&node, "good\nreject\nalso good\npanic\nstill good\n");
@@ -92,13 +92,15 @@ fn the_file_decides_what_happens_if_a_plugin_fails() {
     let node = Node::start();
     let guarded = |how: &str| {
         let text = PIPELINE.replace("HOSTILE", HOSTILE).replace("FILTER", FILTER);
-        let (_dir, file) = pipeline_file(&text.replace("budget_ms: 2000", how));
+        let (_dir, file) = pipeline_file(&text.replace("budget_ms: 9000", how));
         succeed(&apply(&node, &file));
     };
-    guarded("budget_ms: 300, on_failure: pass");
+    guarded("budget_ms: 9000, on_failure: pass");
     // A rejected record does not count as a failure of the plugin.
     assert!(!send_lines(&node, "reject\n").status.success());
-    let sent = send_lines(&node, "panic\ngood\nloop\n");
+    assert!(send_lines(&node, "panic\ngood\n").status.success());
+    guarded("budget_ms: 300, on_failure: pass");
+    let sent = send_lines(&node, "loop\n");
     assert!(sent.status.success(), "{}", sent.stderr);
     assert_eq!(read(&node, "orders"), ["panic", "good", "loop"]);
     guarded("budget_ms: 9000, on_error: skip");

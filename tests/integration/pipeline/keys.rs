@@ -202,7 +202,7 @@ fn a_stage_warns_if_it_has_too_many_keys_of_an_unknown_partitioner() {
     send(100..101);
     check_counts(&node, 101, 1);
     assert!(
-        warnings().contains("can't check that each key of in is in only one partition"),
+        until(|| warnings().contains("can't check that each key of in is in only one partition")),
         "{}",
         warnings()
     );

@@ -130,12 +130,12 @@ fn without_kills_every_line_is_produced_and_counted_once() {
     succeed(&apply(&node, &file));
     assert!(until(|| state(&node, "lines") == "finished"), "{:#}", status(&node));
     assert_eq!(stored(&node, "raw"), raw.len());
-    let metrics = http_text(&node, "/metrics");
+    let metrics = || http_text(&node, "/metrics");
     let line = format!(
         "millstream_plugin_counter_total{{pipeline=\"quakes\",plugin=\"counter\",name=\"counted\"}} {}",
         raw.len()
     );
-    assert!(metrics.contains(&line), "{line}\n{metrics}");
+    assert!(until(|| metrics().contains(&line)), "{line}\n{}", metrics());
     assert!(node.stop().status.success());
 }
 
@@ -166,10 +166,14 @@ fn a_plugin_and_a_plain_consumer_share_a_group() {
     succeed(&apply(&node, &file));
     let lines = |prefix: &str| (0..200).map(|at| format!("{prefix}{at}")).collect::<Vec<_>>();
     let producer = producer(&node.bootstrap());
-    for line in lines("a") {
-        produce(&producer, "in", &line);
-    }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    let spread = |prefix: &str| {
+        for (line, partition) in lines(prefix).iter().zip((0..4).cycle()) {
+            let record: BaseRecord<'_, (), str> = BaseRecord::to("in").partition(partition).payload(line);
+            producer.send(record).map_err(|(error, _)| error).expect("the queue has room");
+        }
+        producer.flush(PATIENCE).expect("everything is acknowledged");
+    };
+    spread("a");
     assert!(until(|| stored(&node, "out") == 200), "{:#}\n{}", status(&node), node.stderr());
 
     // A consumer of librdkafka joins the group and gets its share of the partitions.
@@ -189,10 +193,7 @@ fn a_plugin_and_a_plain_consumer_share_a_group() {
     assert!(until(|| share() == 2), "{} partitions", share());
     let theirs: Vec<i32> = other.assignment().unwrap().elements().iter().map(|of| of.partition()).collect();
     let mine: Vec<i32> = (0..4).filter(|partition| !theirs.contains(partition)).collect();
-    for line in lines("b") {
-        produce(&producer, "in", &line);
-    }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    spread("b");
     let ends: BTreeMap<i32, i64> = ends(&other, "in").into_iter().collect();
     let committed = |partitions: &[i32]| {
         let mut list = TopicPartitionList::new();

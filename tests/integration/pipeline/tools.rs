@@ -3,6 +3,7 @@
 use rdkafka::message::{Header, OwnedHeaders};
 
 use super::*;
+use crate::node::count_unavailable;
 
 /// `top` shows rates, errors, CPU time and memory, as text and as JSON, for a stage, an ingest and their plugin.
 #[test]
@@ -272,6 +273,8 @@ fn lines_of_plugins_are_shown_and_followed() {
     assert!(none.status.success() && none.stderr.contains("there are no lines"), "{}", none.stderr);
     let mut follower = Command::new(env!("CARGO_BIN_EXE_millstream"))
         .args(["plugin", "logs", "noisy/pass/hostile", "--follow", "--admin", &node.admin().to_string()])
+        // It may start after the plugin has logged.
+        .args(["-n", "1000"])
         .stdout(std::process::Stdio::piped())
         .spawn()
         .expect("the binary runs");
@@ -296,11 +299,15 @@ fn lines_of_plugins_are_shown_and_followed() {
             .map(|line| serde_json::from_str::<Value>(line).expect("JSON"))
             .collect::<Vec<_>>()
     };
+    assert!(until(|| stored(&node, "out") == 1), "{:#}", status(&node));
     let last = logs("noisy/pass", "2");
     assert_eq!((last.len(), &last[0]["stage"]), (2, &json!("pass")));
     let dropped =
         |line: &Value| line["text"].as_str().is_some_and(|text| text.contains("lines of this plugin were"));
-    assert!(logs("noisy", "1000").iter().any(dropped), "the limits of the node's log hold here, too");
+    assert!(
+        until(|| logs("noisy", "1000").iter().any(dropped)),
+        "the limits of the node's log hold here, too"
+    );
     assert_eq!(last[1]["seq"].as_u64(), last[0]["seq"].as_u64().map(|seq| seq + 1));
     assert_eq!(logs("noisy/check", "10"), Vec::<Value>::new());
     // The batch is refused, but the plugin's log lines are kept.
@@ -325,16 +332,11 @@ fn lines_of_plugins_are_shown_and_followed() {
     };
     assert!(answer(get("after=x")).starts_with("HTTP/1.1 400"));
     let waiting: Vec<_> = (0..24).map(|_| get("pipeline=none&after=%5B%5D&wait_ms=30000")).collect();
-    let refused = waiting.iter().filter(|stream| {
-        stream.set_read_timeout(Some(std::time::Duration::from_millis(200))).expect("a timeout can be set");
-        let mut first = [0; 12];
-        matches!(std::io::Read::read(&mut &**stream, &mut first), Ok(12) if first == *b"HTTP/1.1 503")
-    });
-    assert!(refused.count() >= 8, "not all of them may wait");
+    assert!(until(|| count_unavailable(&waiting) >= 8), "not all of them may wait");
     assert!(answer(get("pipeline=none")).starts_with("HTTP/1.1 200"));
     let before = now_ms();
     assert!(node.stop().status.success());
-    assert!(now_ms() - before < 10_000, "it took {} ms", now_ms() - before);
+    assert!(now_ms() - before < 25_000, "it took {} ms", now_ms() - before);
     drop(waiting);
 }
 

@@ -40,7 +40,7 @@ fn the_status_names_a_field_until_a_record_has_had_it() {
     assert!(!warnings("large").contains("amout"), "{:#}", status(&node));
     produce(&producer, "in", r#"{"total": "1250.00"}"#);
     assert!(until(|| stored(&node, "out") == 1), "{:#}", status(&node));
-    assert_eq!(warnings("large"), "[]");
+    assert!(until(|| warnings("large") == "[]"), "{:#}", status(&node));
     assert!(node.stop().status.success());
 }
 
