@@ -8,6 +8,7 @@ use std::process::Command;
 use rdkafka::ClientConfig;
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
+use rdkafka::error::RDKafkaErrorCode;
 use tempfile::TempDir;
 
 use super::broker::Broker;
@@ -99,14 +100,15 @@ impl<'a> Cluster<'a> {
         self.brokers.iter().filter(|broker| broker.is_running()).map(|broker| broker.addresses.kafka)
     }
 
-    /// Returns the metadata of the first broker that answers.
+    /// Returns the metadata of the first broker that knows a controller and all leaders. On a busy machine, an
+    /// election can begin at any time.
     pub(crate) fn image(&self) -> Image {
         let mut image = None;
         until(|| {
-            image = self.running().find_map(|address| image::fetch(address).ok());
+            image = self.running().find_map(|address| image::fetch(address).ok().filter(Image::has_leaders));
             image.is_some()
         });
-        image.expect("a broker answers")
+        image.expect("a broker knows all leaders")
     }
 
     /// Waits until a group has a coordinator, and returns its broker.
@@ -143,11 +145,15 @@ impl<'a> Cluster<'a> {
         let mut config = ClientConfig::new();
         let admin: AdminClient<DefaultClientContext> =
             config.set("bootstrap.servers", self.bootstrap()).create().expect("valid settings");
-        let topic = NewTopic::new(name, partitions, TopicReplication::Fixed(replicas));
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let created =
-            runtime.expect("a runtime").block_on(admin.create_topics(&[topic], &AdminOptions::new()));
-        assert_eq!(created, Ok(vec![Ok(name.to_owned())]));
+        let topics = [NewTopic::new(name, partitions, TopicReplication::Fixed(replicas))];
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        let mut created = Ok(Vec::new());
+        // An election can interrupt the request, before or after it has taken effect.
+        let exists = until(|| {
+            created = runtime.block_on(admin.create_topics(&topics, &AdminOptions::new()));
+            matches!(created.as_deref(), Ok([Ok(_) | Err((_, RDKafkaErrorCode::TopicAlreadyExists))]))
+        });
+        assert!(exists, "{created:?}");
         self.wait_until_healthy();
     }
 
@@ -190,8 +196,8 @@ impl<'a> Cluster<'a> {
     }
 
     pub(crate) fn elect_preferred_leaders(&self) {
-        let status = self.command(1, &["cluster", "elect"]).status();
-        assert!(status.expect("the binary runs").success());
+        let elect = || self.run(1, &["cluster", "elect"]);
+        assert!(until(|| elect().0), "{}", elect().1);
     }
 
     /// Stops all brokers one after another. Each must end without an error or a panic, even the last ones, which have

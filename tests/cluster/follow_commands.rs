@@ -11,14 +11,14 @@ use std::thread;
 
 use rdkafka::ClientConfig;
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, ThreadedProducer};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tempfile::TempDir;
 
 use super::BROKERS;
 use super::cluster::Cluster;
 use super::network::on_a_network;
 use super::node::until;
-use super::pipelines::{answer, non_controllers, wait_for_version};
+use super::pipelines::{apply_everywhere, non_controllers, wait_for_version};
 
 const PARTITIONS: i32 = 6;
 const POLLS_PER_RECORD: u32 = 20;
@@ -85,7 +85,7 @@ fn one_broker_shows_plugin_logs_and_taps_of_all_brokers() {
         let file = home.path().join("pipeline.yaml");
         fs::write(&file, PIPELINE.replace("HOSTILE", test_plugins::HOSTILE)).expect("it can be written");
         let file = file.to_str().expect("the path is text");
-        assert_eq!(answer(&mut cluster.command(1, &["apply", file]))["warnings"], json!([]));
+        apply_everywhere(&mut cluster.command(1, &["apply", file]));
         wait_for_version(&cluster, 1, &(1..=BROKERS).collect());
 
         let mut config = ClientConfig::new();
@@ -128,7 +128,9 @@ fn one_broker_shows_plugin_logs_and_taps_of_all_brokers() {
         cluster.broker(victim).kill();
         received_by_all("then", &|_, partitions| partitions.len() == PARTITIONS as usize);
         for follower in &followers {
-            let (remarks, expected) = (follower.remarks(), format!("broker {victim} does not answer"));
+            let expected = format!("broker {victim} does not answer");
+            until(|| follower.remarks().contains(&expected));
+            let remarks = follower.remarks();
             assert_eq!(remarks.matches(&expected).count(), 1, "{remarks}");
         }
         cluster.broker(victim).restart();

@@ -51,9 +51,13 @@ impl Image {
     /// in sync.
     pub(crate) fn is_healthy(&self, brokers: usize) -> bool {
         let mut partitions = self.topics.values().flat_map(|topic| topic.partitions.values());
-        let is_healthy =
-            |partition: &Partition| partition.leader != NOBODY && partition.isr == partition.replicas;
-        self.brokers.len() == brokers && self.controller != NOBODY && partitions.all(is_healthy)
+        let is_in_sync = |partition: &Partition| partition.isr == partition.replicas;
+        self.brokers.len() == brokers && self.has_leaders() && partitions.all(is_in_sync)
+    }
+
+    /// Returns true if there is a controller, and every partition has a leader.
+    pub(crate) fn has_leaders(&self) -> bool {
+        self.controller != NOBODY && !self.leads(NOBODY)
     }
 
     /// Returns true if the broker leads a partition.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::cluster::Cluster;
 use super::load::{TOPIC, under_load_of};
 use super::network::on_a_network;
+use super::node::until;
 use super::{BROKERS, check};
 
 fn output(cluster: &Cluster<'_>, arguments: &[&str]) -> String {
@@ -16,9 +17,15 @@ fn output(cluster: &Cluster<'_>, arguments: &[&str]) -> String {
 
 fn replicate(cluster: &Cluster<'_>, replicas: &str) {
     output(cluster, &["cluster", "move", TOPIC, "--replicas", replicas]);
-    let counts: BTreeSet<usize> =
-        cluster.image().topics[TOPIC].partitions.values().map(|found| found.replicas.len()).collect();
-    assert_eq!(counts, BTreeSet::from([replicas.parse().expect("a number")]));
+    // The broker that tells the metadata is not the one that has answered.
+    let counts = || -> BTreeSet<String> {
+        cluster.image().topics[TOPIC]
+            .partitions
+            .values()
+            .map(|found| found.replicas.len().to_string())
+            .collect()
+    };
+    assert!(until(|| counts().iter().eq([replicas])), "{:?}", counts());
 }
 
 #[test]
@@ -30,8 +37,8 @@ fn changing_the_number_of_replicas_loses_nothing() {
             let remedy = "`millstream cluster move --replicas 3`";
             assert!(status.contains("1 topic (records)") && status.contains(remedy), "{status}");
             replicate(cluster, "3");
-            let status = output(cluster, &["cluster", "status"]);
-            assert!(status.contains("all is well"), "{status}");
+            let status = || cluster.run(2, &["cluster", "status"]).1;
+            assert!(until(|| status().contains("all is well")), "{}", status());
             cluster.broker(1).kill();
             journal.begin_fault();
             journal.wait_until_recovered();

@@ -172,7 +172,7 @@ fn all_brokers_run_the_deployed_version_even_if_one_dies_meanwhile() {
         let file = file.to_str().expect("the path is text");
         let all: BTreeSet<i32> = (1..=BROKERS).collect();
         let [receiver, _] = non_controllers(&cluster);
-        assert_eq!(answer(&mut cluster.command(receiver, &["apply", file]))["warnings"], json!([]));
+        apply_everywhere(&mut cluster.command(receiver, &["apply", file]));
 
         let (bootstrap, stop) = (cluster.bootstrap(), AtomicBool::new(false));
         let sent = thread::scope(|scope| {

@@ -2,11 +2,9 @@
 
 use std::fs;
 
-use serde_json::json;
-
 use super::super::cluster::Cluster;
 use super::super::network::on_a_network;
-use super::super::pipelines::answer;
+use super::super::pipelines::apply_everywhere;
 use super::super::{BROKERS, rounds};
 use super::{check, copy_during, number_in};
 
@@ -30,7 +28,7 @@ fn a_stage_copies_each_record_once_although_its_brokers_are_killed() {
         let file = cluster.home().join("copies.yaml");
         fs::write(&file, PIPELINE).expect("the directory is writable");
         let file = file.to_str().expect("a path of ours");
-        assert_eq!(answer(&mut cluster.command(1, &["apply", file]))["warnings"], json!([]));
+        apply_everywhere(&mut cluster.command(1, &["apply", file]));
         cluster.wait_until_healthy();
         let copies = copy_during(&mut cluster, number_in, |cluster, progress| {
             for (round, victim) in (0..rounds(ROUNDS)).zip((1..=BROKERS).cycle()) {
