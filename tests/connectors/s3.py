@@ -87,16 +87,17 @@ def test_inferred_columns_outlive_a_restart_and_values_stay_data_in_folders(node
 
 def test_kills_between_two_objects_and_lost_answers_cause_no_duplicate(node: Node, store: Store) -> None:
     count, kills = (6000, 2) if IS_GATE else (60_000, 12)
-    chance, killed = random.Random(1), threading.Event()
+    chance, killed, counting = random.Random(1), threading.Event(), threading.Lock()
     puts_left = 0
 
     def fault(method: str, path: str, ask: Callable[[], Answer]) -> Answer | None:
         nonlocal puts_left
         answer = ask()
-        puts_left -= method == "PUT" and "_millstream" not in path
-        if puts_left == 0 and not killed.is_set():
-            node.kill()
-            killed.set()
+        with counting:
+            puts_left -= method == "PUT" and "_millstream" not in path
+            if puts_left == 0 and not killed.is_set():
+                node.kill()
+                killed.set()
         return None if chance.random() < 0.01 else answer
 
     def value(n: int) -> object:
@@ -138,6 +139,8 @@ def test_the_status_names_a_failing_store_and_a_stop_writes_everything(node: Nod
         piped.shows("imeout")
         store.fault = None
         released.set()
+        # A healthy store may take longer than a second on a busy machine.
+        node.apply(piped.pipeline(**store.config(piped.name), roll_ms="1h"))
         piped.produce((None, {"id": n}) for n in range(100))
         eventually(lambda: piped.status()["records_uncommitted"] == 100, "the sink has the records")
         node.run("pipeline", "pause", piped.name)
