@@ -77,7 +77,7 @@ fn a_consumer_over_its_quota_gets_its_records_and_waits() {
 
 #[test]
 fn topics_beyond_the_quota_are_refused() {
-    let node = start("controller_mutation_rate", 10.0);
+    let node = start("controller_mutation_rate", 0.25);
     let mut client = client(&node);
     let mut create = |name: &'static str, num_partitions| {
         let topic =
@@ -88,5 +88,5 @@ fn topics_beyond_the_quota_are_refused() {
     assert_eq!(create("large", 30), (ErrorCode::NONE, 0), "it may exceed the quota once");
     let (error_code, throttle_time_ms) = create("next", 1);
     assert_eq!(error_code, ErrorCode::THROTTLING_QUOTA_EXCEEDED);
-    assert!((1..=2_000).contains(&throttle_time_ms), "{throttle_time_ms} ms");
+    assert!((1..=120_000).contains(&throttle_time_ms), "{throttle_time_ms} ms");
 }
