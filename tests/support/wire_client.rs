@@ -12,6 +12,8 @@ use millstream_wire::produce_response::PartitionProduceResponse;
 use millstream_wire::{Api, ErrorCode, Message, Reader, Records, Request};
 use millstream_wire::{decode_response_header, encode_request};
 
+use super::node::until;
+
 /// The newest version of Produce that identifies topics by name.
 pub(crate) const PRODUCE_BY_NAME: i16 = 12;
 pub(crate) const ACKS_ALL: i16 = -1;
@@ -88,6 +90,19 @@ impl WireClient {
     pub(crate) fn produce(&mut self, topic: &str, batch: Vec<u8>) -> PartitionProduceResponse<'static> {
         let mut response = self.call(&produce_request(topic, 0, ACKS_ALL, batch), PRODUCE_BY_NAME);
         response.responses.remove(0).partition_responses.remove(0)
+    }
+
+    /// Does the same, and retries as clients do while the topic's ingest is late.
+    pub(crate) fn produce_with_retries(
+        &mut self,
+        topic: &str,
+        batch: &[u8],
+    ) -> PartitionProduceResponse<'static> {
+        let mut response = None;
+        until(|| {
+            response.insert(self.produce(topic, batch.to_vec())).error_code != ErrorCode::NOT_ENOUGH_REPLICAS
+        });
+        response.expect("it was sent at least once")
     }
 }
 

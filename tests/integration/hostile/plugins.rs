@@ -61,7 +61,7 @@ const fn guest(
 }
 
 const SHORT: &str = "{call_timeout_ms: 500}";
-/// Most CPU time of a call that is limited to half a second. Its real time depends on how busy the machine is.
+/// Most CPU time of a call that is limited to at most half a second. Its real time depends on how busy the machine is.
 const SHORT_CALL_CPU_US_MAX: u64 = 2_000_000;
 const LONG: &str = "{call_timeout_ms: 60000}";
 
@@ -226,7 +226,7 @@ fn an_ingest_answers_whatever_its_plugin_does() {
     let (sha256, status, response) = upload(&node, &hostile());
     assert_eq!(status, 204, "{response}");
     let text = "pipeline: hostile\ntopics:\n  in: {partitions: 1}\nplugins:\n  check: {file: check.wasm, limits: \
-                {call_timeout_ms: 500}}\ningests:\n  check: {topic: in, plugin: check, budget_ms: 9000}\n";
+                {call_timeout_ms: 200}}\ningests:\n  check: {topic: in, plugin: check, budget_ms: 9000}\n";
     let request =
         json!({"file": "hostile.yaml", "text": text, "plugins": {"check.wasm": sha256}}).to_string();
     let (status, response) = call(&node, "POST", "/v1/pipelines", request.as_bytes());
@@ -234,9 +234,9 @@ fn an_ingest_answers_whatever_its_plugin_does() {
     let mut client = WireClient::new(node.connect());
     let of_hostile = CASES.iter().filter(|case| !case.value.is_empty() && case.limits == SHORT);
     for (stored, case) in (0..).zip(of_hostile) {
-        let refused = client.produce("in", batch_of(case.value.as_bytes()));
+        let refused = client.produce_with_retries("in", &batch_of(case.value.as_bytes()));
         assert_eq!(refused.error_code, ErrorCode::INVALID_RECORD, "{}", case.name);
-        let taken = client.produce("in", batch_of(b"harmless"));
+        let taken = client.produce_with_retries("in", &batch_of(b"harmless"));
         assert_eq!((taken.error_code, taken.base_offset), (ErrorCode::NONE, stored), "{}", case.name);
     }
     let later = client.produce("in", batch_of(b"retry"));
