@@ -115,8 +115,8 @@ const NOTES: &str = "\n## Notes\n\n\
     - **Produce** is answered after the records are synced, with acks=1 as with acks=all. The timeout of the request \
       applies to the other replicas only, as in Kafka. With acks=0 there is no response, and an error closes the \
       connection.\n\
-    - **Produce** of an idempotent producer gets NOT_ENOUGH_REPLICAS for up to four batches behind one that it was told \
-      to retry. Kafka answers OUT_OF_ORDER_SEQUENCE_NUMBER, after which librdkafka can duplicate records.\n\
+    - **Produce** of an idempotent producer gets NOT_ENOUGH_REPLICAS for up to four batches behind one that it was \
+      told to retry. Kafka answers OUT_OF_ORDER_SEQUENCE_NUMBER, after which librdkafka can duplicate records.\n\
     - **Fetch** sessions (KIP-227) belong to a connection, and end with it. A client that connects again begins a new \
       one.\n\
     - Followers in the ISR serve **Fetch** requests of consumers that name their rack, from version 11 on (KIP-392). \
