@@ -57,7 +57,6 @@ stages:
   mask:
     from: customers.changes
     plugin: builtin:mask
-    # With REPLICA IDENTITY FULL, hide before.email, too.
     config: {hide: [after.email]}
     to: customers.masked
   # Files can't be updated, so they get a row for each change.

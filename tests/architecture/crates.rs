@@ -57,9 +57,10 @@ const TABLE: &[(&str, &str, &str)] = &[
         "plugins/*",
         "plugins/http-endpoint plugins/line-records plugins/record-gate plugins/record-identity \
          plugins/record-schemas plugins/path-template plugins/postgres-client plugins/server-login \
-         sdk/rust sdk/csv sdk/formats",
+         plugins/change-fields sdk/rust sdk/csv sdk/formats",
         "",
     ),
+    ("plugins/change-fields", "sdk/rust", ""),
     ("plugins/record-gate", "plugins/record-identity sdk/rust", ""),
     ("plugins/record-identity", "sdk/rust", ""),
     ("plugins/record-schemas", "sdk/rust sdk/formats", ""),

@@ -17,6 +17,7 @@ const PROFILE: &str = "guest";
 const SHARED_SOURCES: &[&str] = &[
     "Cargo.lock",
     "Cargo.toml",
+    "plugins/change-fields",
     "plugins/http-endpoint",
     "plugins/record-gate",
     "plugins/record-identity",

@@ -10,15 +10,15 @@
 //! `user.email` is the field `email` of the object `user`. All other fields keep their bytes and their order. Fields that
 //! don't exist are not added. A record whose value is null is unchanged. A record is rejected if its value is not a JSON
 //! object, or if a field to be rounded is not a number.
+//!
+//! In a captured change, a column is masked in both `after` and `before`. A column of its key stops the plugin.
 
 use std::collections::BTreeMap;
 
+use change_fields::{Field, UNCHANGED};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Decimal, Expected, JsonObject};
 use serde::Deserialize;
-
-/// In a captured change, this stands for a large value that an UPDATE has left alone. Sinks must still recognize it.
-const UNCHANGED: &str = r#""__debezium_unavailable_value""#;
 
 /// The pipeline's `config:`.
 #[derive(Debug, Deserialize, ConfigSchema)]
@@ -36,7 +36,7 @@ struct Config {
 }
 
 /// The fields, in the order in which they are changed.
-struct Mask(Vec<(String, Change, Expected)>);
+struct Mask(Vec<(Field, Change, Expected)>);
 
 #[derive(Clone, Copy)]
 enum Change {
@@ -59,44 +59,54 @@ impl Transform for Mask {
                 "`round` keeps {places} decimal places of {name:?}: use at most 15"
             )));
         }
+        let named: Vec<_> = hide.iter().chain(&remove).chain(round.keys()).cloned().collect();
         let hide = hide.into_iter().map(|path| (path, Change::Hide));
         let remove = remove.into_iter().map(|path| (path, Change::Remove));
         let round = round.into_iter().map(|(path, places)| (path, Change::Round(places)));
-        let field = |(path, change): (String, Change)| {
-            let expected = Expected::field(&path);
-            (path, change, expected)
-        };
+        let field =
+            |(path, change): (String, Change)| (Field::new(&path, &named), change, Expected::field(&path));
         Ok(Self(hide.chain(remove).chain(round).map(field).collect()))
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
         // The guessed header line of a CSV file may be a row of data.
         let output = out.record(&record).remove_header(millstream_csv::HEADER);
-        if record.value().is_none() {
-            return output.emit();
+        let object = record.value().map(|_| record.json_object()).transpose()?;
+        if let Some(column) = self.0.iter().find_map(|(field, ..)| field.in_key(&record, object.as_ref())) {
+            return Err(Error::stop(format!(
+                "the column {column:?} is a part of the row's key: it would stay readable there, and masked rows could not \
+                 be told apart. Use builtin:pseudonymize, which also replaces it in the key"
+            )));
         }
-        let mut object = record.json_object()?;
-        for (path, change, expected) in &self.0 {
+        let Some(mut object) = object else { return output.emit() };
+        for (field, change, expected) in &self.0 {
             let mut is_found = false;
-            let changed = object.change_path(path, |object, name| {
+            let changed = object.change_path(&field.path, |object, name| {
                 is_found = true;
-                match *change {
-                    // It is set, because an earlier field with the same name may have a real value.
-                    Change::Hide | Change::Round(_) if object.get(name) == Some(UNCHANGED) => {
-                        object.set_json(name, UNCHANGED)
-                    }
-                    Change::Hide => object.set(name, "***"),
-                    Change::Remove => {
-                        object.remove(name);
-                        Ok(())
-                    }
-                    Change::Round(places) => round(object, name, places),
-                }
+                change.apply(object, name)
             });
             expected.note(is_found);
             changed?;
+            if let Some(twin) = field.twin(&object) {
+                object.change_path(twin, |object, name| change.apply(object, name))?;
+            }
         }
         output.value(&object).emit()
+    }
+}
+
+impl Change {
+    fn apply(self, object: &mut JsonObject<'_>, name: &str) -> Result<()> {
+        match self {
+            Self::Remove => {
+                object.remove(name);
+                Ok(())
+            }
+            // It is set, because an earlier field with the same name may have a real value.
+            _ if object.get(name) == Some(UNCHANGED) => object.set_json(name, UNCHANGED),
+            Self::Hide => object.set(name, "***"),
+            Self::Round(places) => round(object, name, places),
+        }
     }
 }
 
@@ -184,6 +194,25 @@ mod tests {
         let fill = |text: &str| text.replace('?', super::UNCHANGED);
         let outcome = harness.run([Input::value(fill(r#"{"a":"eve","a":?,"b":?,"c":?}"#))]).unwrap();
         assert_eq!(outcome.outputs[0].text(), fill(r#"{"a":?,"a":?,"b":?}"#));
+    }
+
+    #[test]
+    fn no_copy_of_a_column_stays_in_a_change() {
+        let run = |input: Input| {
+            let config = r#"{"hide": ["after.email", "phone"]}"#;
+            Harness::<Mask>::new(config).unwrap().run([input]).map(|outcome| outcome.outputs[0].text())
+        };
+        let change = r#"{"before":{"email":"al"},"after":{"email":"al"},"source":{},"op":"u"}"#;
+        assert_eq!(run(Input::value(change).key(r#"{"id":1}"#)).unwrap(), change.replace("al", "***"));
+        let other = r#"{"before":{"email":"al"}}"#;
+        assert_eq!(run(Input::value(other).key(r#"{"email":"al","phone":1}"#)).unwrap(), other);
+        for in_key in [
+            Input::value(change).key(r#"{"email":"al"}"#),
+            Input::null().key(r#"{"email":"al"}"#),
+            Input::value(r#"{"phone":1}"#).key(r#"{"phone":1}"#).header("postgres.table", "public.people"),
+        ] {
+            assert!(run(in_key).unwrap_err().reason().contains("builtin:pseudonymize"));
+        }
     }
 
     #[test]

@@ -16,19 +16,20 @@
 //! name as configured, a zero byte, and the value as compact JSON. `user.email` is the field `email` of the object `user`.
 //! Other fields keep their bytes and their order. Fields that don't exist or are null stay so. A record whose value is
 //! null is unchanged. One whose value is not a JSON object is rejected.
+//!
+//! In a captured change, a column gets the same pseudonym in `after`, in `before` and in the key, also in a tombstone.
 
 mod compact;
 
+use change_fields::{Field, UNCHANGED};
 use hmac::{Hmac, KeyInit, Mac};
-use millstream_sdk::Expected;
 use millstream_sdk::prelude::*;
+use millstream_sdk::{Expected, JsonObject};
 use serde::Deserialize;
 use sha2::Sha256;
 
 const KEY_BYTES_MIN: usize = 16;
 const PSEUDONYM_BYTES: usize = 16;
-/// In a captured change, this stands for a large value that an UPDATE has left alone. Sinks must still recognize it.
-const UNCHANGED: &str = r#""__debezium_unavailable_value""#;
 
 /// The pipeline's `config:`.
 #[derive(Debug, Deserialize, ConfigSchema)]
@@ -46,7 +47,7 @@ fn key_name() -> String {
 }
 
 struct Pseudonymize {
-    fields: Vec<(Expected, String)>,
+    fields: Vec<(Expected, Field)>,
     mac: Hmac<Sha256>,
 }
 
@@ -64,39 +65,58 @@ impl Transform for Pseudonymize {
             return Err(Error::stop(format!("the key {key:?} is shorter than {KEY_BYTES_MIN} bytes")));
         }
         let mac = Hmac::new_from_slice(&secret).map_err(|error| Error::stop(error.to_string()))?;
-        let fields = fields.into_iter().map(|path| (Expected::field(&path), path)).collect();
+        let fields = fields.iter().map(|path| (Expected::field(path), Field::new(path, &fields))).collect();
         Ok(Self { fields, mac })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
         // The guessed header line of a CSV file may be a row of data.
-        let output = out.record(&record).remove_header(millstream_csv::HEADER);
-        if record.value().is_none() {
-            return output.emit();
-        }
-        let mut object = record.json_object()?;
+        let mut output = out.record(&record).remove_header(millstream_csv::HEADER);
+        let mut value = record.value().map(|_| record.json_object()).transpose()?;
+        let mut key = None;
         let mut made = 0;
-        for (expected, path) in &self.fields {
-            let mut is_found = false;
-            object.change_path(path, |object, name| {
-                is_found = true;
-                let Some(json) = object.get(name).filter(|json| *json != "null") else { return Ok(()) };
-                if json == UNCHANGED {
-                    // It is set, because an earlier field with the same name may have a real value.
-                    return object.set_json(name, UNCHANGED);
-                }
-                let pseudonym = self.pseudonym(path, &compact::json(json)?);
-                made += 1;
-                object.set(name, &pseudonym)
-            })?;
-            expected.note(is_found);
+        for (expected, field) in &self.fields {
+            let in_key = field.in_key(&record, value.as_ref());
+            let label = if in_key.is_some() { field.common_path() } else { &field.path };
+            if let Some(path) = in_key.filter(|_| label == field.path) {
+                key = key.or_else(|| change_fields::key(&record));
+                key.as_mut().map(|key| self.replace(key, path, label, &mut made)).transpose()?;
+            }
+            let Some(value) = &mut value else { continue };
+            expected.note(self.replace(value, &field.path, label, &mut made)?);
+            if let Some(twin) = field.twin(value) {
+                self.replace(value, twin, label, &mut made)?;
+            }
         }
         metrics::counter("pseudonyms", made)?;
-        output.value(&object).emit()
+        if let Some(key) = &key {
+            output = output.key(key);
+        }
+        match &value {
+            Some(value) => output.value(value).emit(),
+            None => output.emit(),
+        }
     }
 }
 
 impl Pseudonymize {
+    /// Replaces the fields at a path by their pseudonyms under `label`, and counts those. Returns true if there is a field.
+    fn replace(&self, object: &mut JsonObject<'_>, path: &str, label: &str, made: &mut u64) -> Result<bool> {
+        let mut is_found = false;
+        object.change_path(path, |object, name| {
+            is_found = true;
+            let Some(json) = object.get(name).filter(|json| *json != "null") else { return Ok(()) };
+            if json == UNCHANGED {
+                // It is set, because an earlier field with the same name may have a real value.
+                return object.set_json(name, UNCHANGED);
+            }
+            let pseudonym = self.pseudonym(label, &compact::json(json)?);
+            *made += 1;
+            object.set(name, &pseudonym)
+        })?;
+        Ok(is_found)
+    }
+
     fn pseudonym(&self, field: &str, json: &str) -> String {
         let mut mac = self.mac.clone();
         mac.update(field.as_bytes());
@@ -182,6 +202,21 @@ mod tests {
         let fill = |text: &str| text.replace('?', super::UNCHANGED);
         let outcome = harness.run([Input::value(fill(r#"{"a":"eve","a":?}"#))]).unwrap();
         assert_eq!(outcome.outputs[0].text(), fill(r#"{"a":?,"a":?}"#));
+    }
+
+    #[test]
+    fn a_column_has_one_pseudonym_in_all_parts_of_a_change() {
+        let key = r#"{"m":"eve"}"#;
+        let change = r#"{"before":{"m":"eve"},"after":{"m":"eve"},"source":{},"op":"u"}"#;
+        for config in [r#"{"fields": ["after.m"]}"#, r#"{"fields": ["before.m", "after.m"]}"#] {
+            let mut harness = Harness::<Pseudonymize>::with_secrets(config, [KEY]).unwrap();
+            let outputs =
+                harness.run([Input::value(change).key(key), Input::null().key(key)]).unwrap().outputs;
+            let pseudonym = outputs[0].json()["after"]["m"].as_str().unwrap().to_owned();
+            assert_eq!((pseudonym.len(), outputs[0].text()), (32, change.replace("eve", &pseudonym)));
+            let key = Some(key.replace("eve", &pseudonym).into_bytes());
+            assert_eq!((&outputs[0].key, &outputs[1].key, &outputs[1].value), (&key, &key, &None));
+        }
     }
 
     #[test]
