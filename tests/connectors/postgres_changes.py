@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from decimal import Decimal
 from pathlib import Path
 
-from captured import UNAVAILABLE, Captured, parse
+from captured import UNAVAILABLE, Captured, Row, parse
 from checks import IS_GATE, equal, eventually, run_tests
 from node import Node
 from servers import Postgres
@@ -275,6 +275,30 @@ def test_validate_names_what_is_missing(node: Node, server: Postgres) -> None:
         equal("", shop.sql("UPDATE loose SET n = 1; TABLE pg_publication") + shop.slot("slot_name"))
 
 
+def test_a_table_with_heirs(node: Node, server: Postgres) -> None:
+    with Captured(node, server, ITEMS) as shop:
+        shop.start("items")
+        shop.sql("CREATE TABLE old (PRIMARY KEY (id)) INHERITS (items); INSERT INTO old VALUES (1)")
+        shop.stops("Add old to `tables`")
+        cases: list[tuple[str | Row, int]] = [("items", 1), ({"name": "items", "only": True}, 0)]
+        for table, code in cases:
+            equal(code, node.attempt("validate", "--connect", node.write(shop.pipeline(table))).returncode)
+        shop.apply("items", "old")
+        eventually(lambda: shop.status()["state"] != "failed", "the source runs again")
+        shop.compare("old")
+
+
+def test_two_sources_cant_share_a_slot(node: Node, server: Postgres) -> None:
+    with Captured(node, server, ITEMS) as shop, Captured(node, server, "") as other:
+        shop.start("items", slot="shared")
+        node.run("validate", "--connect", node.write(shop.pipeline("items", slot="shared")))
+        pipeline = other.pipeline(slot="shared", connection=server.connection(shop.name))
+        done = node.attempt("validate", "--connect", node.write(pipeline))
+        assert done.returncode == 1 and "can't share a slot" in done.stdout + done.stderr, done
+        node.apply(pipeline)
+        other.stops("can't share a slot")
+
+
 def test_logins(node: Node, server: Postgres) -> None:
     users = f"""SET password_encryption = md5; CREATE USER old SUPERUSER PASSWORD $${server.PASSWORD}$$;
         CREATE USER plain SUPERUSER PASSWORD $${server.PASSWORD}$$; CREATE USER changed PASSWORD 'another'"""
@@ -384,6 +408,8 @@ def main() -> None:
         test_names_with_quotes,
         test_masks_and_unchanged_values,
         test_a_transaction_of_1_gb,
+        test_a_table_with_heirs,
+        test_two_sources_cant_share_a_slot,
         test_logins,
         test_a_server_that_hangs_or_shuts_down,
         test_idle_tables_keep_no_wal,

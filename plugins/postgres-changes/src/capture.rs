@@ -11,7 +11,7 @@ use crate::publication::Publication;
 use crate::replication::Replication;
 use crate::shape::first_shapes;
 use crate::slot::{Slot, server_problems};
-use crate::table::Table;
+use crate::table::{Table, check_heirs};
 
 pub(crate) struct Capture<'a> {
     pub(crate) config: &'a Config,
@@ -83,6 +83,7 @@ impl<'a> Capture<'a> {
                 return Err(replaced(&wanted.name));
             }
         }
+        check_heirs(&mut self.sql, self.config)?;
         let mut partitioned = self.tables.iter().filter(|table| table.is_partitioned);
         partitioned.try_for_each(|table| table.check_identity(&mut self.sql))
     }
@@ -169,6 +170,7 @@ fn describe_tables(sql: &mut Connection, config: &Config) -> Result<Vec<Table>> 
         }
         tables.push(table);
     }
+    check_heirs(sql, config)?;
     Ok(tables)
 }
 
@@ -199,7 +201,8 @@ fn first_position(
 ) -> Result<Position> {
     let name = config.slot();
     let mut slot = Slot::find(sql, &name)?;
-    if let Some(Slot { user: Some(process), .. }) = &slot {
+    if let Some(used @ Slot { user: Some(process), .. }) = &slot {
+        used.check_owner(&name)?;
         return Err(Error::retry(format!(
             "process {process} of PostgreSQL uses the replication slot {name}"
         )));

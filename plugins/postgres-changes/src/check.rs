@@ -8,7 +8,7 @@ use crate::config::{Config, Format};
 use crate::publication::Publication;
 use crate::replication::Replication;
 use crate::slot::{Slot, server_problems};
-use crate::table::Table;
+use crate::table::{Table, check_heirs};
 
 pub(crate) fn check(check: &mut Check, config: &Config) -> Result<()> {
     let mut sql = Connection::open(&config.connection)?;
@@ -47,6 +47,10 @@ pub(crate) fn check(check: &mut Check, config: &Config) -> Result<()> {
             Err(Error::Stop(reason)) => check.error(reason),
             other => other?,
         }
+    }
+    match check_heirs(&mut sql, config) {
+        Err(Error::Stop(reason)) => check.error(reason),
+        other => other?,
     }
     if problems.is_empty() {
         check_resources(check, &mut sql, config, !exists && publication.is_ours)
@@ -114,6 +118,7 @@ fn check_resources(
 ) -> Result<()> {
     let name = config.slot();
     let slot = Slot::find(sql, &name)?;
+    slot.iter().try_for_each(|slot| slot.check_owner(&name))?;
     match &slot {
         Some(slot) if slot.is_lost => {
             check.error(format!("the replication slot {name} was invalidated: reset the source"))

@@ -17,7 +17,7 @@ const NAME_BYTES_MAX: usize = 63;
 pub(crate) struct Config {
     /// {host, port, database, user, password: {secret: NAME}, tls, timeout_ms}: the database.
     pub(crate) connection: Settings,
-    /// Tables as SQL names them, like public.orders, or {name, topic, exclude}.
+    /// Tables as SQL names them, like public.orders, or {name, topic, exclude, only}.
     #[schema(Vec<Either<String, TableConfig>>)]
     #[serde(deserialize_with = "tables")]
     pub(crate) tables: Vec<TableConfig>,
@@ -64,6 +64,9 @@ pub(crate) struct TableConfig {
     /// Columns to leave out.
     #[serde(default)]
     pub(crate) exclude: Vec<String>,
+    /// Leaves out the rows of tables that inherit from it, like ONLY in SQL.
+    #[serde(default)]
+    pub(crate) only: bool,
 }
 
 #[derive(Clone, Copy, Deserialize, Default, PartialEq, ConfigSchema)]
@@ -109,10 +112,7 @@ impl<'de> Deserialize<'de> for Config {
 
 impl Config {
     pub(crate) fn slot(&self) -> String {
-        self.slot.clone().unwrap_or_else(|| {
-            let connector::Identity { cluster, pipeline, name, .. } = connector::identity();
-            default_slot(&cluster, &pipeline, &name)
-        })
+        self.slot.clone().unwrap_or_else(source_name)
     }
 
     pub(crate) fn on_truncate(&self) -> OnTruncate {
@@ -163,6 +163,12 @@ impl Config {
     }
 }
 
+/// Returns the name of this source in PostgreSQL: that of its replication connections, and by default that of its slot.
+pub(crate) fn source_name() -> String {
+    let connector::Identity { cluster, pipeline, name, .. } = connector::identity();
+    default_slot(&cluster, &pipeline, &name)
+}
+
 /// The hash keeps sources apart whose names look alike here, and those of different clusters.
 fn default_slot(cluster: &str, pipeline: &str, name: &str) -> String {
     let hash = hash(format!("{cluster}/{pipeline}/{name}").bytes());
@@ -174,7 +180,9 @@ fn default_slot(cluster: &str, pipeline: &str, name: &str) -> String {
 
 fn tables<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<TableConfig>, D::Error> {
     let table = |written| match written {
-        serde_json::Value::String(name) => Ok(TableConfig { name, topic: None, exclude: Vec::new() }),
+        serde_json::Value::String(name) => {
+            Ok(TableConfig { name, topic: None, exclude: Vec::new(), only: false })
+        }
         other => serde_json::from_value(other)
             .map_err(|error| serde::de::Error::custom(format!("`tables`: {error}"))),
     };

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use crate::shape::Shape;
 
 /// The remedy for a position from which the source can't continue.
-pub(crate) const RESET: &str =
-    "To begin again with a new snapshot, pause the source and run `millstream pipeline reset`";
+pub(crate) const RESET: &str = "To begin again with a new snapshot, pause the source and run `millstream pipeline reset`. \
+    A snapshot removes no rows, so empty the topic and its copies if they must be exact";
 /// The same for one table.
 pub(crate) const READ_AGAIN: &str = "To read the table again, remove it from `tables`, apply, and add it again; or pause \
     the source and run `millstream pipeline reset`";

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use millstream_sdk::Result;
 use millstream_sdk::run::connector;
-use postgres_client::{Connection, Data, Failure, Row};
+use postgres_client::{Connection, Data, Failure, Row, literal};
 
-use crate::config::Config;
+use crate::config::{Config, source_name};
 use crate::position::Lsn;
 
 /// The longest wait for data before the source looks at the server.
@@ -32,7 +32,7 @@ pub(crate) struct Replication {
 impl Replication {
     pub(crate) fn open(config: &Config) -> Result<Self> {
         let mut connection = Connection::open_for_replication(&config.connection)?;
-        connection.execute(SESSION)?;
+        connection.execute(&format!("{SESSION}; SET application_name = {}", literal(&source_name())))?;
         let mut first = |sql| connection.query(sql)?.pop().ok_or_else(Failure::malformed);
         let system = first("IDENTIFY_SYSTEM")?;
         let session =

@@ -3,6 +3,7 @@
 use millstream_sdk::{Error, Result};
 use postgres_client::{Connection, literal};
 
+use crate::config::source_name;
 use crate::position::{Lsn, Position, RESET};
 
 /// The first version that publishes the changes of partitions under the name of their table.
@@ -13,6 +14,8 @@ pub(crate) struct Slot {
     pub(crate) confirmed: Option<Lsn>,
     /// The process that uses the slot.
     pub(crate) user: Option<String>,
+    /// The name that this process has given itself.
+    application: String,
     /// True if the server has removed WAL that the slot needs.
     pub(crate) is_lost: bool,
     /// The WAL after the confirmed place.
@@ -26,7 +29,9 @@ impl Slot {
         let rows = sql.query(&format!(
             "SELECT plugin = 'pgoutput' AND database = current_database(), confirmed_flush_lsn, active_pid, \
                wal_status = 'lost', greatest(pg_current_wal_lsn() - confirmed_flush_lsn, 0), \
-               greatest(pg_current_wal_lsn() - restart_lsn, 0) FROM pg_replication_slots WHERE slot_name = {}",
+               greatest(pg_current_wal_lsn() - restart_lsn, 0), \
+               (SELECT application_name FROM pg_stat_activity WHERE pid = active_pid) \
+             FROM pg_replication_slots WHERE slot_name = {}",
             literal(name)
         ))?;
         let Some(row) = rows.first() else { return Ok(None) };
@@ -38,10 +43,23 @@ impl Slot {
         Ok(Some(Self {
             confirmed: row.get(1).map(Lsn::parse).transpose()?,
             user: row.get(2).map(str::to_owned),
+            application: row.text(6).to_owned(),
             is_lost: row.flag(3),
             lag_bytes: row.number(4)?,
             kept_bytes: row.number(5)?,
         }))
+    }
+
+    /// Returns an error if another source reads the slot. This one would take its changes away at its next restart.
+    pub(crate) fn check_owner(&self, name: &str) -> Result<()> {
+        let other = &self.application;
+        if other.starts_with("millstream_") && *other != source_name() {
+            return Err(Error::stop(format!(
+                "another source reads the replication slot {name} ({other} in pg_stat_activity), and two sources can't \
+                 share a slot: set another `slot`, or none"
+            )));
+        }
+        Ok(())
     }
 
     /// Returns the slot if it still has all changes after the position.

@@ -198,6 +198,27 @@ impl Table {
     }
 }
 
+/// Returns an error if a table shows rows that belong to one that inherits from it and is not captured.
+pub(crate) fn check_heirs(sql: &mut Connection, config: &Config) -> Result<()> {
+    let values: Vec<_> = config
+        .tables
+        .iter()
+        .map(|table| format!("(to_regclass({}), {})", literal(&table.name), table.only))
+        .collect();
+    let found = sql.query(&format!(
+        "WITH named (oid, is_only) AS (VALUES {}) SELECT named.oid, inhrelid::regclass \
+         FROM named JOIN pg_class c ON c.oid = named.oid JOIN pg_inherits ON inhparent = c.oid \
+         WHERE c.relkind = 'r' AND NOT is_only AND NOT EXISTS (SELECT FROM named WHERE oid = inhrelid) LIMIT 1",
+        values.join(", ")
+    ))?;
+    let Some(row) = found.first() else { return Ok(()) };
+    let (parent, heir) = (row.text(0), row.text(1));
+    Err(Error::stop(format!(
+        "table {parent}: the table {heir} inherits from it, and its rows would be missing. Add {heir} to `tables`, or set \
+         `only: true` for {parent}"
+    )))
+}
+
 /// Replaces the characters that the name of a topic can't have.
 fn in_topic(name: &str) -> String {
     name.replace(|letter: char| !letter.is_ascii_alphanumeric() && !matches!(letter, '.' | '-'), "_")
