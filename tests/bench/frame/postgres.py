@@ -38,13 +38,13 @@ def row_count(lab: Lab) -> int:
     return lab.size(ROWS, 50_000)
 
 
-def database(lab: Lab) -> Postgres:
+def database(lab: Lab, rows: int | None = None) -> Postgres:
     """Returns the server of all sides. Its slot `backlog` is before the rows of `orders`."""
 
     @contextlib.contextmanager
     def start() -> Iterator[Postgres]:
         with Postgres(max_wal_size="4GB") as server:
-            server.sql(LOAD.format(rows=row_count(lab), step=TRANSACTION_ROWS))
+            server.sql(LOAD.format(rows=rows or row_count(lab), step=TRANSACTION_ROWS))
             yield server
 
     return lab.inputs.get("postgres", start)

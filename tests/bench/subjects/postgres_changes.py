@@ -10,9 +10,10 @@ from frame.java import STREAMS, fetched
 from frame.kafka import topics_removed, warm_kafka
 from frame.lab import Lab, require, until
 from frame.model import OURS, Benchmark, Figures, Quantity, simple_side
-from frame.postgres import RATE, ROWS, TOPIC, TRANSACTION_ROWS, Postgres, connected_node, database, pipeline, row_count
+from frame.postgres import RATE, TOPIC, TRANSACTION_ROWS, Postgres, connected_node, database, pipeline
 from frame.process import Process, free_ports, running
 
+ROWS = 600_000
 DEBEZIUM = "Debezium"
 MEMORY = "peak MB"
 
@@ -53,6 +54,10 @@ poll.interval.ms=20
 CONNECT = ("java", "-Xms256m", "-Xmx2g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20")
 
 
+def row_count(lab: Lab) -> int:
+    return lab.size(ROWS, 100_000)
+
+
 @contextlib.contextmanager
 def backlog(server: Postgres) -> Iterator[None]:
     server.sql("SELECT pg_copy_logical_replication_slot('backlog', 'round')")
@@ -72,7 +77,7 @@ def capture_figures(broker: Broker, process: Process, server: Postgres, rows: in
             samples.append((time.monotonic(), count))
         return count >= rows
 
-    until("all changes are in the topic", is_done, 0.02, 600)
+    until("all changes are in the topic", is_done, 0.05, 600)
     require(len(samples) > 1, "the capture was too short to be measured")
     (started, first), (ended, last) = samples[0], samples[-1]
     figures = {RATE: (last - first) / (ended - started), MEMORY: process.peak_megabytes()}
@@ -85,7 +90,7 @@ def capture_figures(broker: Broker, process: Process, server: Postgres, rows: in
 
 
 def our_capture(lab: Lab) -> Figures:
-    server = database(lab)
+    server = database(lab, row_count(lab))
     config = {"tables": ["orders"], "slot": "round", "publication": "shop", "snapshot": False}
     sources = {"capture": {"plugin": "postgres", "to": TOPIC}}
     with backlog(server), connected_node(lab) as node:
@@ -94,7 +99,7 @@ def our_capture(lab: Lab) -> Figures:
 
 
 def debezium(lab: Lab) -> Figures:
-    server, kafka, jars = database(lab), warm_kafka(lab), fetched(STREAMS / "debezium/pom.xml")
+    server, kafka, jars = database(lab, row_count(lab)), warm_kafka(lab), fetched(STREAMS / "debezium/pom.xml")
     with backlog(server), topics_removed(kafka), lab.directory() as directory:
         kafka.create(TOPIC)
         worker, connector = directory / "worker.properties", directory / "connector.properties"
@@ -113,7 +118,8 @@ CAPTURE = Benchmark(
 A replication slot has a backlog of {ROWS:,} inserts of 7 columns, in transactions of {TRANSACTION_ROWS} rows. Each side
 reads a copy of that slot, and writes Debezium's envelope as JSON to {PARTITIONS} partitions. Millstream delivers
 exactly once. Debezium 3.7.1 runs in a standalone Kafka Connect, writes to Apache Kafka, and delivers at least once. The
-time begins after the first tenth of the rows. The memory is that of the whole node, and that of Connect without Kafka.
+time begins after the first tenth of the rows, and includes some of the JVM's warm-up. The memory is the peak of the
+whole node, and that of Connect without Kafka, with Connect's default limit of 2 GB for its heap.
 **Check:** the topic has the id and the note of each row once.
 """,
     (simple_side(OURS, our_capture), simple_side(DEBEZIUM, debezium, needs_kafka=True)),
