@@ -168,6 +168,8 @@ def test_plain_rows(node: Node, server: Postgres) -> None:
         shop.start("items", format="rows", snapshot=False)
         shop.sql("UPDATE items SET version = 1 WHERE id = 1; DELETE FROM items WHERE id = 2")
         equal([{"id": 1, "version": 1, "body": "x" * 9000}, None], shop.values("items"))
+        headers = node.run("consume", "-t", shop.topic_of("items"), "--from", "beginning", "--until-end", "-f", r"%h\n")
+        equal(["u", "d"], re.findall(r"cdc\.op\W+(\w)", headers))
         shop.sql("TRUNCATE items")
         shop.stops("on_truncate: skip")
 

@@ -11,7 +11,9 @@ use crate::position::Lsn;
 use crate::table::{Attribute, Table};
 
 /// An upper bound for the bytes of a record in a batch, beside key, value and the table's name.
-const RECORD_OVERHEAD_BYTES: usize = 64;
+const RECORD_OVERHEAD_BYTES: usize = 80;
+/// The header of a record that replaces or removes an earlier one. It has the letter of the operation.
+const OP_HEADER: &str = "cdc.op";
 
 pub(crate) struct Layout {
     /// `SCHEMA.TABLE`.
@@ -46,6 +48,7 @@ pub(crate) struct Origin {
     /// The number of the change in its transaction, from 1 on. It is 0 in a snapshot.
     pub(crate) index: u64,
     pub(crate) now_ms: i64,
+    is_again: bool,
 }
 
 /// The cause of records.
@@ -85,6 +88,7 @@ impl Origin {
         write_number(lsn.0, out);
         out.extend_from_slice(br#","index":"#);
         self.index = 0;
+        self.is_again = matches!(kind, Kind::Again);
     }
 }
 
@@ -157,11 +161,12 @@ impl Layout {
             write_number(origin.now_ms, out);
             out.push(b'}');
         }
-        self.address(Some(value), after.or(before.map(|(row, _)| row)))
+        let replaces = origin.is_again || !matches!(op, b'c' | b'r');
+        self.address(Some(value), after.or(before.map(|(row, _)| row)), replaces.then_some(op))
     }
 
     pub(crate) fn tombstone(&self, row: &[Value<'_>]) -> Measured {
-        self.address(None, Some(row))
+        self.address(None, Some(row), Some(b'd'))
     }
 
     /// Names the row in the error of a record that its topic refuses.
@@ -188,7 +193,7 @@ impl Layout {
         Some(key)
     }
 
-    fn address(&self, value: Option<Vec<u8>>, row: Option<&[Value<'_>]>) -> Measured {
+    fn address(&self, value: Option<Vec<u8>>, row: Option<&[Value<'_>]>, op: Option<u8>) -> Measured {
         let key = self.key_of(row);
         let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
         let bytes = length(&key) + length(&value) + self.label.len() + RECORD_OVERHEAD_BYTES;
@@ -201,6 +206,9 @@ impl Layout {
         };
         if needs_header {
             record = record.header(TABLE_HEADER, self.label.as_bytes());
+        }
+        if let Some(op) = op {
+            record = record.header(OP_HEADER, vec![op]);
         }
         if let Some(topic) = &self.topic {
             record = record.to(topic);
