@@ -4,8 +4,8 @@
 #   MILLSTREAM=/path/to/millstream BOOTSTRAP=127.0.0.1:9092 MILLSTREAM_ADMIN=127.0.0.1:9644 \
 #     tests/languages/run.sh [--gate | LANGUAGE[-ROLE] ...]
 #
-# Languages: rust js python c go; roles: transform count source sink, and in js and python webhook, and in python redis;
-# without arguments, all of them.
+# Languages: rust js python c go; roles: transform count source sink, in js and python webhook, in js schemas, and in
+# python redis; without arguments, all of them.
 # --gate is the part that .ci/run has time for: one plugin in each language, each role at least once, and a small input.
 # Toolchains are installed with their own package managers. The last line is "N passed, N failed"; the exit code is 0 only
 # if nothing failed.
@@ -23,10 +23,10 @@ roles=(transform count source sink)
 is_gate=
 if [ "${1:-}" = --gate ]; then
   is_gate=1
-  set -- rust-transform js-sink python-count c-source go-transform
+  set -- rust-transform js-sink js-schemas python-count c-source go-transform
 fi
 wanted=("$@")
-[ ${#wanted[@]} -gt 0 ] || wanted=(rust js js-webhook python python-webhook python-redis c go)
+[ ${#wanted[@]} -gt 0 ] || wanted=(rust js js-webhook js-schemas python python-webhook python-redis c go)
 plugins=()
 for one in "${wanted[@]}"; do
   case $one in
@@ -168,6 +168,17 @@ does_webhook() {
 
 delivered() { [ "$(wc -l < "$1")" -ge "$(wc -l < "$input")" ] && cmp "$input" "$1"; }
 
+# A transform that reads the registry.
+does_schemas() {
+  echo '"long"' > number.avsc
+  "$MILLSTREAM" schema register "$name-value" number.avsc
+  "$MILLSTREAM" plugin deploy
+  printf '%s\n' "$name-value" "$name-unknown" | "$MILLSTREAM" produce --topic "$name.in"
+  eventually has_all "$name.out" 2
+  "$MILLSTREAM" consume --topic "$name.out" --from beginning --until-end > "$work/$name.out"
+  printf '%s\n' 'avro "long"' not-found | cmp - "$work/$name.out"
+}
+
 # The example with TCP, and a real Redis.
 does_redis() {
   local port
@@ -195,12 +206,15 @@ goes_live() {
   local language=${1%-*} role=${1#*-} name=$1-$run_id
   "tools_$language"
   cd "$work"
-  "$MILLSTREAM" plugin new "$name" --lang "$language" --role "$(sed -E 's/webhook|redis/sink/' <<< "$role")"
+  "$MILLSTREAM" plugin new "$name" --lang "$language" --role "$(sed -E 's/webhook|redis/sink/; s/schemas/transform/' <<< "$role")"
   cd "$name"
   if [ "$role" = webhook ]; then
     cp "$here"/webhook/plugin.* .
     cp "$here/webhook/cases.yaml" cases/summary.yaml
     sed -i 's/import producer;/import http;/' wit/plugin.wit
+  elif [ "$role" = schemas ]; then
+    cp "$here/schemas/plugin.js" .
+    sed -i 's|^world transformer {|&\n    import millstream:schemas/schemas@0.5.0;|' wit/host.wit
   elif [ "$role" = redis ]; then
     cp "$root/examples/redis-sink/plugin.py" .
     cp "$root/examples/redis-sink/plugin.wit" wit/
@@ -209,7 +223,7 @@ goes_live() {
   share "$language"
   time "$MILLSTREAM" plugin build
   keep "$language"
-  [ "$role" = redis ] || "$MILLSTREAM" plugin test
+  [[ $role == redis || $role == schemas ]] || "$MILLSTREAM" plugin test
   "does_$role"
   "$MILLSTREAM" pipeline delete "$name"
 }
