@@ -9,9 +9,26 @@ use crate::time;
 pub(super) enum Whole {
     Plain,
     Date,
-    Time { digits: u32 },
-    Timestamp { digits: u32, is_utc: bool },
+    Time {
+        digits: u32,
+    },
+    Timestamp {
+        digits: u32,
+        is_utc: bool,
+    },
+    /// Debezium's date and its local timestamp, which have numbers for the infinities of PostgreSQL.
+    EndlessDate,
+    EndlessTimestamp {
+        digits: u32,
+    },
+    /// Debezium's duration in microseconds.
+    Microseconds,
 }
+
+/// The numbers for `-infinity` and `infinity`.
+const DATE_ENDS: [i64; 2] = [-2_147_472_691, 2_146_033_979];
+const MILLIS_ENDS: [i64; 2] = [-9_223_372_036_832_400_000, 9_223_372_036_825_200_000];
+const END_NAMES: [&str; 2] = ["-infinity", "infinity"];
 
 /// The meaning of bytes or a fixed.
 #[derive(Clone, Copy, PartialEq)]
@@ -31,12 +48,22 @@ pub(super) fn name_in(object: Members<'_>) -> &str {
     object.get("logicalType").and_then(Json::as_str).unwrap_or_default()
 }
 
+/// Debezium marks its times only with the name of their type in Kafka Connect.
+fn debezium_name_in(object: Members<'_>) -> &str {
+    let name = object.get("connect.name").and_then(Json::as_str);
+    name.and_then(|name| name.strip_prefix("io.debezium.time.")).unwrap_or_default()
+}
+
 impl Whole {
     pub(super) fn of_int(object: Members<'_>) -> Self {
         match name_in(object) {
             "date" => Self::Date,
             "time-millis" => Self::Time { digits: 3 },
-            _ => Self::Plain,
+            _ => match debezium_name_in(object) {
+                "Date" => Self::EndlessDate,
+                "Time" => Self::Time { digits: 3 },
+                _ => Self::Plain,
+            },
         }
     }
 
@@ -48,7 +75,25 @@ impl Whole {
             "timestamp-millis" => Self::Timestamp { digits: 3, is_utc },
             "timestamp-micros" => Self::Timestamp { digits: 6, is_utc },
             "timestamp-nanos" => Self::Timestamp { digits: 9, is_utc },
-            _ => Self::Plain,
+            _ => match debezium_name_in(object) {
+                "MicroTime" => Self::Time { digits: 6 },
+                "NanoTime" => Self::Time { digits: 9 },
+                "Timestamp" => Self::EndlessTimestamp { digits: 3 },
+                "MicroTimestamp" => Self::EndlessTimestamp { digits: 6 },
+                "NanoTimestamp" => Self::EndlessTimestamp { digits: 9 },
+                "MicroDuration" => Self::Microseconds,
+                _ => Self::Plain,
+            },
+        }
+    }
+
+    /// Returns the numbers for the infinities, if the type has them.
+    fn ends(self) -> Option<[i64; 2]> {
+        match self {
+            Self::EndlessDate => Some(DATE_ENDS),
+            Self::EndlessTimestamp { digits: 3 } => Some(MILLIS_ENDS),
+            Self::EndlessTimestamp { .. } => Some([i64::MIN, i64::MAX]),
+            _ => None,
         }
     }
 
@@ -69,8 +114,22 @@ impl Whole {
             6 => (number.div_euclid(1_000_000), number.rem_euclid(1_000_000) as u32 * 1000),
             _ => (number.div_euclid(1_000_000_000), number.rem_euclid(1_000_000_000) as u32),
         };
+        if let Some(ends) = self.ends() {
+            // Older releases of Debezium have the numbers of milliseconds for all units.
+            let is_end = |end: &usize| number == ends[*end] || number == MILLIS_ENDS[*end];
+            if let Some(end) = (0..2).find(is_end) {
+                return json::write_string(END_NAMES[end], out);
+            }
+        }
         match self {
-            Self::Date => time::write_date(number, out),
+            Self::Date | Self::EndlessDate => time::write_date(number, out),
+            Self::EndlessTimestamp { digits } => {
+                Self::Timestamp { digits, is_utc: false }.write_text(number, out)
+            }
+            Self::Microseconds => {
+                let (sign, size) = (if number < 0 { "-" } else { "" }, number.unsigned_abs());
+                json::write_string(&format!("PT{sign}{}.{:06}S", size / 1_000_000, size % 1_000_000), out);
+            }
             Self::Time { digits } if (0..=86_400 * 10_i64.pow(digits)).contains(&number) => {
                 let (seconds, nanos) = parts(digits);
                 time::write_time(seconds as u32, nanos, digits, out);
@@ -91,8 +150,22 @@ impl Whole {
             Json::Number(_) | Json::String(_) => return json::read_integer(json, name),
             _ => "",
         };
+        let fitting = |number: i128| {
+            T::try_from(number).map_err(|_| ValueError::new(format!("{text} is out of the range of {name}")))
+        };
+        if let (Some(end), Some(ends)) = (END_NAMES.iter().position(|name| *name == text), self.ends()) {
+            return fitting(ends[end].into());
+        }
         let number = match self {
-            Self::Plain | Self::Date => {
+            Self::EndlessTimestamp { digits } => {
+                return Self::Timestamp { digits, is_utc: false }.read(json, name);
+            }
+            Self::Microseconds => {
+                let seconds = text.strip_prefix("PT").and_then(|text| Number::parse(text.strip_suffix('S')?));
+                let number = seconds.and_then(|seconds| seconds.times_ten_to(6));
+                number.ok_or_else(|| json::expected("a duration like PT1.500000S", json))?
+            }
+            Self::Plain | Self::Date | Self::EndlessDate => {
                 time::read_date(text).ok_or_else(|| json::expected("a date like 2024-01-31", json))?.into()
             }
             Self::Time { digits } => {
@@ -109,7 +182,7 @@ impl Whole {
                 units(time.seconds, time.nanos, digits)?
             }
         };
-        T::try_from(number).map_err(|_| ValueError::new(format!("{text} is out of the range of {name}")))
+        fitting(number)
     }
 }
 

@@ -61,6 +61,27 @@ fn each_type_has_one_json_form() {
 }
 
 #[test]
+fn the_times_of_debezium_are_texts() {
+    for (ty, name, number, text) in [
+        ("int", "Date", 19_753, "2024-01-31"),
+        ("int", "Date", 2_146_033_979, "infinity"),
+        ("int", "Time", 1500, "00:00:01.500"),
+        ("long", "MicroTime", 86_400_000_000, "24:00:00.000000"),
+        ("long", "NanoTime", 1, "00:00:00.000000001"),
+        ("long", "Timestamp", -1, "1969-12-31T23:59:59.999"),
+        ("long", "Timestamp", 9_223_372_036_825_200_000, "infinity"),
+        ("long", "MicroTimestamp", i64::MIN, "-infinity"),
+        ("long", "NanoTimestamp", 1, "1970-01-01T00:00:00.000000001"),
+        ("long", "MicroDuration", -500_000, "PT-0.500000S"),
+    ] {
+        let schema = schema(&format!("{{'type': '{ty}', 'connect.name': 'io.debezium.time.{name}'}}"));
+        let (payload, json) = (encoded(&schema, &number.to_string()).unwrap(), format!("\"{text}\""));
+        assert_eq!(decoded(&schema, &payload).as_ref(), Ok(&json));
+        assert_eq!(encoded(&schema, &json), Ok(payload));
+    }
+}
+
+#[test]
 fn other_spellings_are_encoded_too() {
     let order = record(&[
         "order_id: 'long', 'aliases': ['no']",
