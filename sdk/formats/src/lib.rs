@@ -21,6 +21,8 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+#![cfg_attr(target_family = "wasm", allow(dead_code, reason = "plugins neither print nor compare schemas"))]
+
 mod avro;
 mod decimal;
 mod decoder;

@@ -2,7 +2,7 @@
 
 use crate::error::{SchemaError, ValueError};
 use crate::format::Format;
-use crate::limits::{INCOMPATIBILITIES_MAX, SCHEMA_BYTES_MAX, SCHEMAS_BYTES_MAX};
+use crate::limits::{SCHEMA_BYTES_MAX, SCHEMAS_BYTES_MAX};
 use crate::{avro, json, json_schema, protobuf};
 
 /// A valid schema, prepared to convert and to check records. Parse it once, and keep it by its id.
@@ -31,16 +31,6 @@ impl Schema {
         }))
     }
 
-    /// Refuses mistakes that [`parse`](Self::parse) lets pass because stored schemas have them, such as an Avro default
-    /// that does not fit its type. Call it for a schema that is new to a registry.
-    pub fn check_new(&self) -> Result<(), SchemaError> {
-        match &self.0 {
-            Parsed::Avro(schema) => schema.check_new(),
-            Parsed::Protobuf(_) => Ok(()),
-            Parsed::Json(schema) => schema.check_new(),
-        }
-    }
-
     #[must_use]
     pub fn format(&self) -> Format {
         match &self.0 {
@@ -48,53 +38,6 @@ impl Schema {
             Parsed::Protobuf(_) => Format::Protobuf,
             Parsed::Json(_) => Format::Json,
         }
-    }
-
-    /// Returns the text that a registry stores and shows: JSON without blanks, or a `.proto` file. It keeps all
-    /// attributes in their order, and leaves out the referenced schemas.
-    #[must_use]
-    pub fn text(&self) -> String {
-        match &self.0 {
-            Parsed::Avro(schema) => schema.text(),
-            Parsed::Protobuf(schema) => schema.text(),
-            Parsed::Json(schema) => schema.text(),
-        }
-    }
-
-    /// Returns a text that is equal for all spellings of one schema. It is a schema itself, and keeps defaults and
-    /// other attributes.
-    #[must_use]
-    pub fn normal_form(&self) -> String {
-        match &self.0 {
-            Parsed::Avro(schema) => schema.normal_form(),
-            Parsed::Protobuf(schema) => schema.normal_form(),
-            Parsed::Json(schema) => schema.normal_form(),
-        }
-    }
-
-    /// Returns a Protobuf schema as a `FileDescriptorProto` in base64, for `format=serialized`.
-    #[must_use]
-    pub fn serialized(&self) -> Option<String> {
-        match &self.0 {
-            Parsed::Protobuf(schema) => Some(schema.serialized()),
-            Parsed::Avro(_) | Parsed::Json(_) => None,
-        }
-    }
-
-    /// Returns the reasons why a reader with this schema can't read all records that were written with `writer`.
-    /// They call the two schemas "the reader" and "the writer". The list is empty if it can.
-    ///
-    /// BACKWARD is `new.incompatibilities(&old)`, and FORWARD is `old.incompatibilities(&new)`.
-    #[must_use]
-    pub fn incompatibilities(&self, writer: &Self) -> Vec<String> {
-        let mut reasons = match (&self.0, &writer.0) {
-            (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.incompatibilities(writer),
-            (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => reader.incompatibilities(writer),
-            (Parsed::Json(reader), Parsed::Json(writer)) => reader.incompatibilities(writer),
-            _ => vec![format!("the reader is {}, but the writer is {}", self.format(), writer.format())],
-        };
-        reasons.truncate(INCOMPATIBILITIES_MAX);
-        reasons
     }
 
     /// Returns the path of the Protobuf message with this name, or of the first message without a name.
@@ -144,6 +87,67 @@ impl Schema {
             Parsed::Protobuf(schema) => schema.validate(message, payload),
             Parsed::Json(schema) => schema.validate(json::without_bom(payload)),
         }
+    }
+}
+
+/// The functions of a registry. Plugins lack them, which shortens their build.
+#[cfg(not(target_family = "wasm"))]
+impl Schema {
+    /// Refuses mistakes that [`parse`](Self::parse) lets pass because stored schemas have them, such as an Avro default
+    /// that does not fit its type. Call it for a schema that is new to a registry.
+    pub fn check_new(&self) -> Result<(), SchemaError> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.check_new(),
+            Parsed::Protobuf(_) => Ok(()),
+            Parsed::Json(schema) => schema.check_new(),
+        }
+    }
+
+    /// Returns the text that a registry stores and shows: JSON without blanks, or a `.proto` file. It keeps all
+    /// attributes in their order, and leaves out the referenced schemas.
+    #[must_use]
+    pub fn text(&self) -> String {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.text(),
+            Parsed::Protobuf(schema) => schema.text(),
+            Parsed::Json(schema) => schema.text(),
+        }
+    }
+
+    /// Returns a text that is equal for all spellings of one schema. It is a schema itself, and keeps defaults and
+    /// other attributes.
+    #[must_use]
+    pub fn normal_form(&self) -> String {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.normal_form(),
+            Parsed::Protobuf(schema) => schema.normal_form(),
+            Parsed::Json(schema) => schema.normal_form(),
+        }
+    }
+
+    /// Returns a Protobuf schema as a `FileDescriptorProto` in base64, for `format=serialized`.
+    #[must_use]
+    pub fn serialized(&self) -> Option<String> {
+        match &self.0 {
+            Parsed::Protobuf(schema) => Some(schema.serialized()),
+            Parsed::Avro(_) | Parsed::Json(_) => None,
+        }
+    }
+
+    /// Returns the reasons why a reader with this schema can't read all records that were written with `writer`.
+    /// They call the two schemas "the reader" and "the writer". The list is empty if it can.
+    ///
+    /// BACKWARD is `new.incompatibilities(&old)`, and FORWARD is `old.incompatibilities(&new)`.
+    #[must_use]
+    pub fn incompatibilities(&self, writer: &Self) -> Vec<String> {
+        let mut reasons = match (&self.0, &writer.0) {
+            (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.incompatibilities(writer),
+            (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => reader.incompatibilities(writer),
+            (Parsed::Json(reader), Parsed::Json(writer)) => reader.incompatibilities(writer),
+            _ => vec![format!("the reader is {}, but the writer is {}", self.format(), writer.format())],
+        };
+        reasons.truncate(crate::limits::INCOMPATIBILITIES_MAX);
+        reasons
     }
 }
 
