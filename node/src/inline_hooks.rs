@@ -11,7 +11,7 @@ use millstream_broker::hooks::{
 use millstream_pipelines::IngestState;
 use millstream_record::RecordBody;
 use millstream_runtime::inline::{
-    DeadLetterError, Inline, InlineAnswer, InlineBatch, InlineError, InlineRecords, OnFailure,
+    DeadLetterError, Inline, InlineAnswer, InlineBatch, InlineError, InlineRecords,
 };
 
 pub(super) fn ingest_hook(ingest: IngestState) -> IngestBinding {
@@ -50,7 +50,7 @@ impl Ingest for IngestHook {
                     };
                     IngestOutcome::Refused { message, records: rejected.into_iter().map(refusal).collect() }
                 }
-                Err(_) if inline.spec().on_failure == OnFailure::Pass => IngestOutcome::Unchanged,
+                Err(error) if inline.passes(&error) => IngestOutcome::Unchanged,
                 Err(error) if may_pass(&error) => IngestOutcome::TryLater { message: error.to_string() },
                 Err(error) => refused(error.to_string()),
             }

@@ -81,6 +81,20 @@ impl Inline {
         (self.number << 32) | (self.shared.deployments.current().generation & u64::from(u32::MAX))
     }
 
+    /// True if an ingest stores the batch unchanged after this error.
+    ///
+    /// A plugin that reads schemas is also late, or not running, while the registry is down. That is no failure of the
+    /// plugin, and the producer can wait.
+    pub fn passes(&self, error: &InlineError) -> bool {
+        let waits_for_registry = || {
+            let deployment = self.shared.deployments.current();
+            let canary = deployment.canary.as_ref().map(|canary| &canary.plugin);
+            matches!(error, InlineError::Late { .. } | InlineError::NotStarted(_) | InlineError::Stopped)
+                && deployment.plugins.iter().chain(canary).any(|used| used.plugin.reads_schemas())
+        };
+        self.spec.on_failure == OnFailure::Pass && !waits_for_registry()
+    }
+
     /// Transforms one batch. Fails after the binding's time budget.
     pub fn map(&self, batch: InlineBatch) -> BoxFuture<'_, Result<InlineAnswer, InlineError>> {
         Box::pin(self.map_in_time(batch))

@@ -11,7 +11,7 @@ use millstream_record::{
 
 use crate::batch::Position;
 use crate::clock::SharedClock;
-use crate::inline::{Inline, InlineAnswer, InlineBatch, InlineRecords, OnFailure};
+use crate::inline::{Inline, InlineAnswer, InlineBatch, InlineRecords};
 use crate::partitioner::partition_of_key;
 use crate::pipeline::TopicSpec;
 use crate::stage::memory::MemoryCluster;
@@ -186,7 +186,7 @@ impl Topics {
                 Ok(answer) => {
                     batch = mapped(batch, answer).map_err(|why| format!("ingest {name} rejects it: {why}"))?
                 }
-                Err(_) if ingest.spec().on_failure == OnFailure::Pass => {}
+                Err(error) if ingest.passes(&error) => {}
                 Err(error) => return Err(format!("ingest {name} fails: {error}")),
             }
         }
