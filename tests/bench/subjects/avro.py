@@ -16,7 +16,7 @@ from frame.lab import Lab, until
 from frame.model import OURS, Benchmark, Figures, Quantity, simple_side
 from frame.node import new_node
 
-RECORDS = 1_000_000
+RECORDS = 500_000
 DIFFERENT = 1000
 PAYLOAD_BYTES = 200
 PLUGIN_CPU = "CPU µs a record in the plugin"
@@ -66,12 +66,15 @@ def order(seed: int) -> tuple[bytes, dict[str, Any]]:
     chance = random.Random(seed)
     number, cents = chance.getrandbits(62), chance.randrange(1 << 16, 1 << 23)
     millis, state, weight = 1_700_000_000_000 + chance.getrandbits(32), seed % 3, chance.randrange(10**5) / 1000
+    # Some orders take the slower ways for a double of 17 digits, and for a text that is not ASCII.
+    weight += chance.random() if seed % 4 == 0 else 0
+    words = "Bitte läuten, oder beim Nachbarn abgeben. " if seed % 4 == 1 else "Please ring, or leave it next door. "
     customer, email = str(uuid.UUID(int=chance.getrandbits(128))), f"customer{seed}@example.com"
     lines = [(f"article-{chance.getrandbits(20)}", chance.randrange(1, 10)) for _ in range(3)]
     payload = long(number) + text(customer) + long(millis) + long(state) + long(3) + cents.to_bytes(3)
     payload += struct.pack("<d?", weight, seed % 2) + long(1) + text(email) + long(0)
     payload += long(len(lines)) + b"".join(text(article) + long(count) for article, count in lines) + long(0)
-    note = ("Please ring twice, or leave it with a neighbour. " * 2)[: PAYLOAD_BYTES - len(payload) - 1]
+    note = (3 * words).encode()[: PAYLOAD_BYTES - len(payload) - 1].decode(errors="ignore")
     created = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=millis)
     return payload + text(note), {
         "id": number,
@@ -119,7 +122,8 @@ BENCHMARK = Benchmark(
     "Decoding Avro",
     f"""
 One stage converts {RECORDS:,} orders of {PAYLOAD_BYTES} bytes to JSON with `builtin:decode`. An order has 16 values,
-among them a timestamp, a decimal, two unions and an array of records. The time is that of the metric
+among them a timestamp, a decimal, two unions and an array of records. A quarter of the orders have a text that is not
+ASCII, and another quarter a double with all its digits. The time is that of the metric
 `millstream_stage_plugin_cpu_seconds_total`: it includes reading the batch and packing the outputs in the sandbox.
 **Check:** each output is the order that Python has encoded.
 """,
