@@ -53,14 +53,15 @@ struct Entries {
 }
 
 impl Cache {
-    /// Returns an answer that still holds. A schema never changes. Other answers must be younger than the instance that
-    /// asks, which began at `started`: a stage sees the schemas that were registered with it.
+    /// Returns an answer that still holds. A schema holds until the registry changes: an import can give the id of a
+    /// deleted schema to another one. Other answers must also be younger than the instance that asks, which began at
+    /// `started`: a stage sees the schemas that were registered with it.
     pub(crate) fn get(&self, question: &Question, now: Moment, started: Duration) -> Option<Answer> {
         let entries = self.entries();
         let (answer, asked) = entries.answers.get(question)?;
         let age_max = if *answer == Answer::Nothing { MISSING_AGE_MAX } else { AGE_MAX };
         let is_recent = asked.time >= started && now.time.saturating_sub(asked.time) < age_max;
-        let holds = matches!(answer, Answer::Schema(_)) || (is_recent && asked.revision == now.revision);
+        let holds = asked.revision == now.revision && (is_recent || matches!(answer, Answer::Schema(_)));
         holds.then(|| answer.clone())
     }
 
@@ -144,14 +145,15 @@ mod tests {
     }
 
     #[test]
-    fn schemas_stay_until_the_cache_is_full() {
+    fn schemas_stay_until_the_cache_is_full_or_the_registry_changes() {
         let cache = Cache::default();
-        let has = |id| cache.get(&Question::Schema(SchemaKey::Id(id)), at(9000, 9), Duration::ZERO).is_some();
+        let has = |id| cache.get(&Question::Schema(SchemaKey::Id(id)), at(9000, 0), Duration::ZERO).is_some();
         for id in 1..=3 {
             let text = " ".repeat(BYTES_MAX / 3);
             let schema = Schema { id, format: SchemaFormat::Avro, text, references: Vec::new() };
             cache.put(&Question::Schema(SchemaKey::Id(id)), &Answer::Schema(schema.into()), at(0, 0));
             assert_eq!((has(1), has(id)), (id < 3, true));
         }
+        assert!(cache.get(&Question::Schema(SchemaKey::Id(3)), at(0, 1), Duration::ZERO).is_none());
     }
 }
