@@ -139,6 +139,27 @@ fn an_ingest_names_the_field_and_a_plan_the_incompatible_change() {
     assert_eq!(produce(&avro(2, 7, "Oslo")).0, ErrorCode::NONE);
 }
 
+/// A registry that hangs makes a plugin late. Here the short budget does.
+#[test]
+fn an_ingest_that_reads_schemas_passes_nothing_when_it_is_late() {
+    let pipeline = GUARDED.replace("budget_ms: 9000", "budget_ms: 1, on_failure: pass");
+    let (node, (_dir, file)) = (Node::start(), project(&pipeline, ORDER));
+    succeed(&apply(&node, &file));
+    let mut client = WireClient::new(TcpStream::connect(node.bootstrap()).unwrap());
+    // One byte is left over after a text that takes longer than the budget.
+    let mut value = avro(1, 7, &"\n".repeat(500_000));
+    value.push(0);
+    loop {
+        let answer = client.produce("orders", batch_of(&value));
+        assert_ne!(answer.error_code, ErrorCode::NONE);
+        // The plugin may not have started yet.
+        let is_late = answer.error_message.as_deref().is_some_and(|message| message.contains("budget_ms"));
+        if is_late || answer.error_code == ErrorCode::INVALID_RECORD {
+            break;
+        }
+    }
+}
+
 const DOUBLING: &str = "\
 pipeline: doubling
 topics: {orders: {schema: order.avsc}, doubled: {schema: order.avsc}}
