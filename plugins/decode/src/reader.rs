@@ -13,9 +13,9 @@ use crate::version::Wanted;
 const TEXT_BYTES_MAX: usize = 4 << 20;
 const TEXT_BYTES_MIN: usize = 2 << 10;
 
-/// The search for a renamed field goes back so many versions, and so much text. A stage that runs sees each new version.
+/// The search for a renamed field goes back so many versions, and so much text, to stay within the time of a call.
 const HISTORY_MAX: u32 = 20;
-const HISTORY_BYTES_MAX: usize = 1 << 20;
+const HISTORY_BYTES_MAX: usize = 256 << 10;
 
 /// Parsed schemas, each with the bytes of its texts.
 pub(crate) type Schemas = Cache<(Decoder, usize)>;
