@@ -156,6 +156,20 @@ def test_captured_rows_without_their_key_are_not_appended(node: Node, server: Po
         equal("", server.sql(f"TABLE {piped.name}"))
 
 
+def test_tables_of_two_schemas_are_not_merged(node: Node, server: Postgres) -> None:
+    with Piped(node, "postgres", server.grants()) as piped:
+        for schema in ("eu", "us"):
+            piped.produce([({"id": 1}, {"id": 1, "region": schema})], {"postgres.table": f"{schema}.sales"})
+        start(piped, server, table="{table}", create_table=True)
+        piped.stops("use {schema}")
+        node.run("pipeline", "pause", piped.name)
+        node.run("pipeline", "reset", piped.name, "--to", "beginning")
+        start(piped, server, table="{schema}_{table}", create_table=True)
+        node.run("pipeline", "resume", piped.name)
+        piped.catch_up()
+        equal("1|eu\n1|us", server.sql("TABLE eu_sales; TABLE us_sales"))
+
+
 def test_a_captured_table_is_copied_without_loss(node: Node, server: Postgres) -> None:
     columns = """id int GENERATED ALWAYS AS IDENTITY, part text, n numeric, f float8, b bytea, j jsonb, at timestamptz,
         local timestamp, span interval, list text[], docs json[], box box[], m money, PRIMARY KEY (id, part)"""

@@ -62,6 +62,8 @@ pub(crate) struct Batch {
     pub(crate) refused: BTreeMap<usize, String>,
     /// The tables as the steps and the reasons assume them, by their names.
     pub(crate) tables: BTreeMap<String, Rc<Table>>,
+    /// Each table that `{table}` names, with the schema of the captured table.
+    pub(crate) sources: BTreeSet<(String, String)>,
     /// True if a table is unknown, or a column is to be added.
     pub(crate) lacks_names: bool,
     /// The counters of the records that lose something on purpose.
@@ -73,6 +75,7 @@ pub(crate) struct Encoder<'a, 'm> {
     tables: &'a Tables,
     /// The topics that are known to have several partitions.
     spread_topics: &'a BTreeSet<String>,
+    is_named_by_source: bool,
     batch: Batch,
     /// The last table, the last schema of Kafka Connect, and the meaning that it gives to each column.
     table: Option<&'a Rc<Table>>,
@@ -101,6 +104,7 @@ impl<'a, 'm> Encoder<'a, 'm> {
             config,
             tables,
             spread_topics,
+            is_named_by_source: config.table_name().contains("{table}"),
             batch: Batch::default(),
             table: None,
             schema: None,
@@ -154,6 +158,11 @@ impl<'a, 'm> Encoder<'a, 'm> {
                 None => Ok(()),
             };
         };
+        if self.is_named_by_source
+            && let Some(schema) = change.source_schema(message)
+        {
+            self.batch.sources.insert((table.quoted.clone(), schema.into_owned()));
+        }
         if self.table.replace(table).is_none_or(|last| !Rc::ptr_eq(last, table)) {
             self.batch.tables.insert(name.into_owned(), Rc::clone(table));
             self.use_schema(table, None)?;

@@ -120,6 +120,11 @@ impl<'m> Change<'m> {
             return Ok(template.into());
         }
         let mut name = template.replace("{topic}", &message.topic);
+        if template.contains("{schema}") {
+            let missing =
+                "the record does not name its schema, which {schema} needs: it is in `source.schema`";
+            name = name.replace("{schema}", &self.source_schema(message).ok_or(missing)?);
+        }
         if template.contains("{table}") {
             let missing = "the record does not name its table, which {table} needs: it is in `source.table`";
             name = name.replace("{table}", &self.source_table(message).ok_or(missing)?);
@@ -130,12 +135,20 @@ impl<'m> Change<'m> {
         }
     }
 
-    fn source_table(&self, message: &Message) -> Option<String> {
-        let Some(source) = &self.source else {
-            let header = message.headers().filter(|(key, _)| *key == TABLE_HEADER).last()?.1?;
-            return Some(str::from_utf8(header).ok()?.split_once('.')?.1.to_owned());
-        };
-        Some(json_text(get(source, "table")?).ok()??.into_owned())
+    /// Returns the schema of the captured table.
+    pub(crate) fn source_schema<'a>(&'a self, message: &'a Message) -> Option<Cow<'a, str>> {
+        match &self.source {
+            // MySQL has databases in place of schemas.
+            Some(source) => json_text(get(source, "schema").or(get(source, "db"))?).ok()?,
+            None => Some(table_of_header(message)?.0.into()),
+        }
+    }
+
+    fn source_table<'a>(&'a self, message: &'a Message) -> Option<Cow<'a, str>> {
+        match &self.source {
+            Some(source) => json_text(get(source, "table")?).ok()?,
+            None => Some(table_of_header(message)?.1.into()),
+        }
     }
 
     /// Returns the new row, if there is one.
@@ -162,6 +175,12 @@ impl<'m> Key<'m> {
             Err(_) => serde_json::to_string(text).ok().map(|json| Self::Value(json.into())),
         }
     }
+}
+
+/// Returns the schema and the table that capture has put into a header.
+fn table_of_header(message: &Message) -> Option<(&str, &str)> {
+    let header = message.headers().filter(|(key, _)| *key == TABLE_HEADER).last()?.1?;
+    str::from_utf8(header).ok()?.split_once('.')
 }
 
 /// Returns true for the values that Kafka Connect's JSON converter writes for a flattened delete.

@@ -18,7 +18,7 @@ const NAME_BYTES_MAX: usize = 63;
 pub(crate) struct Config {
     /// The address of the database, and the user.
     pub(crate) connection: Settings,
-    /// The table, as NAME or SCHEMA.NAME, without quotes. NAME may have {topic}, and {table}: the table that has changed.
+    /// The table, as NAME or SCHEMA.NAME, without quotes. NAME may have {topic}, and {schema} and {table} of the captured table.
     table: String,
     /// The schema of the table. With it, `table` may have dots.
     #[serde(default)]
@@ -154,9 +154,11 @@ impl<'de> Deserialize<'de> for Config {
 impl Config {
     fn check(&self) -> Result<(), String> {
         let (schema, name) = self.split_table();
-        let shortest = name.replace("{topic}", "x").replace("{table}", "x");
+        let shortest = name.replace("{topic}", "x").replace("{schema}", "x").replace("{table}", "x");
         if shortest.contains('{') || schema.is_some_and(|schema| schema.contains('{')) {
-            return Err("`table` may have only {topic} and {table}, and not in its schema".to_owned());
+            return Err(
+                "`table` may have only {topic}, {schema} and {table}, and only after its dot".to_owned()
+            );
         }
         let offsets = self.offsets_table.iter().flat_map(|table| table.splitn(2, '.'));
         let mut names = offsets.chain(schema).chain([&*shortest]).chain(self.key.iter().map(String::as_str));

@@ -3,12 +3,14 @@
 //!
 //! The row also lists the records that the last transaction has refused. If the sink dies before the group's offset is
 //! committed, the next one skips the records, and needs the list for their dead letters.
+//!
+//! A row with the partition -1 has the schema from which a table of `{table}` gets its rows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use millstream_sdk::run::{Partition, connector};
-use postgres_client::{Connection, Failure, Result, literal};
+use postgres_client::{Connection, Failure, Kind, Result, literal};
 
 use crate::catalog::{LOCK, not_a_row};
 
@@ -29,6 +31,8 @@ pub(crate) struct Offsets {
     /// The name for SQL.
     table: String,
     group: String,
+    /// The tables and the schemas of their sources that are known to be stored.
+    sources: BTreeSet<(String, String)>,
 }
 
 impl Offsets {
@@ -50,7 +54,33 @@ impl Offsets {
             );
             connection.execute(&create).map_err(|failure| not_a_row(failure).during(&step))?;
         }
-        Ok(Self { table, group: connector::identity().group.unwrap_or_default() })
+        Ok(Self { table, group: connector::identity().group.unwrap_or_default(), sources: BTreeSet::new() })
+    }
+
+    /// Stores the schema from which a table gets its rows. Tables of two schemas would overwrite each other's rows.
+    pub(crate) fn claim(&mut self, connection: &mut Connection, source: &(String, String)) -> Result {
+        if self.sources.contains(source) {
+            return Ok(());
+        }
+        let (table, schema) = source;
+        let [group, name, value] = [&self.group, table, schema].map(|text| literal(text));
+        let sql = format!(
+            "INSERT INTO {} AS stored (progress_key, topic, partition, consumer_group, next_offset, refused) \
+             VALUES ({group}, {name}, -1, {group}, 0, {value}) \
+             ON CONFLICT (progress_key, topic, partition) DO UPDATE SET next_offset = 0 RETURNING refused",
+            self.table
+        );
+        let rows = connection.query(&sql).map_err(not_a_row)?;
+        if let Some(first) = rows.first().map(|row| row.text(0)).filter(|first| first != schema) {
+            let reason = format!(
+                "the table {table} would get the rows of the schemas {first:?} and {schema:?}: use {{schema}} in \
+                 `table`. To allow the second one, DELETE FROM {} WHERE partition = -1",
+                self.table
+            );
+            return Err(Failure::new(Kind::Stop, reason));
+        }
+        self.sources.insert(source.clone());
+        Ok(())
     }
 
     /// Locks and reads the rows of these partitions, between two other statements.

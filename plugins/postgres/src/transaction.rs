@@ -107,6 +107,7 @@ impl Database {
         mut batch: Batch,
         mut progress: BTreeMap<Partition, Progress>,
     ) -> Result<Transaction> {
+        batch.sources.iter().try_for_each(|source| self.offsets.claim(&mut self.connection, source))?;
         self.offsets.lock(&mut self.connection, (&self.begin, "SAVEPOINT steps"), &mut progress)?;
         #[expect(clippy::disallowed_methods, reason = "in a plugin, this is the host's clock")]
         let begun = Instant::now();
