@@ -44,11 +44,16 @@ struct OwnTopic {
 impl TopicOwner for OwnTopic {
     fn find(&self) -> BoxFuture<'_, Result<(), LogError>> {
         Box::pin(async {
-            let mut image = self.broker.metadata().image();
-            if image.topic(SCHEMAS_TOPIC).is_none() {
-                image =
-                    self.broker.current_image().await.ok_or_else(|| unavailable("no controller answers"))?;
+            if self.broker.metadata().image().topic(SCHEMAS_TOPIC).is_none() {
+                self.broker.current_image().await.ok_or_else(|| unavailable("no controller answers"))?;
             }
+            Ok(())
+        })
+    }
+
+    fn keep_records(&self) -> BoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async {
+            let image = self.broker.metadata().image();
             let Some(topic) = image.topic(SCHEMAS_TOPIC) else { return Ok(()) };
             if topic.configs.get(CLEANUP_POLICY).is_some_and(|policy| policy == COMPACT) {
                 return Ok(());

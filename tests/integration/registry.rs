@@ -57,6 +57,8 @@ fn a_copied_topic_is_served_and_kept() {
     let node = Node::start();
     let mut client = WireClient::new(node.connect());
     client.create_topic("_schemas", &[]);
+    assert_eq!(RegistryClient::at(node.admin()).call("GET /subjects"), Ok(json!([])));
+    assert!(!node.stderr().contains("setting cleanup.policy=compact"), "the topic may be a user's own");
     let key = json!({ "keytype": "SCHEMA", "subject": "s", "version": 4, "magic": 1 });
     let value = json!({ "subject": "s", "version": 4, "id": 41, "schema": "\"int\"", "deleted": false });
     assert_eq!(client.produce("_schemas", keyed(&key, &value)).error_code, ErrorCode::NONE);

@@ -24,8 +24,12 @@ const CALL_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The broker whose cluster has the topic.
 pub trait TopicOwner: Send + Sync {
-    /// Returns when the broker knows the topic, if it exists, and no retention can delete its records.
+    /// Returns when the broker knows the topic, if it exists.
     fn find(&self) -> BoxFuture<'_, Result<(), LogError>>;
+
+    /// Returns when no retention can delete the topic's records. This is called only for a topic that has schemas or
+    /// gets a change: any other one may be a user's own.
+    fn keep_records(&self) -> BoxFuture<'_, Result<(), LogError>>;
 
     /// Returns when the topic exists, and all brokers support conditional appends.
     fn prepare_append<'a>(&'a self, records: &'a [Record]) -> BoxFuture<'a, Result<(), LogError>>;
@@ -107,6 +111,11 @@ impl Log for KafkaLog {
         self.limited(async move {
             let (batches, next) = self.open_existing().await?.fetch(0, from, FETCH_BYTES_MAX).await?;
             let records = records_of(&batches, from).map_err(|error| LogError::Refused(error.to_string()))?;
+            if let Some(owner) = &self.owner
+                && records.iter().any(|(_, record)| record.subject().is_some())
+            {
+                owner.keep_records().await?;
+            }
             Ok((records, next))
         })
     }
@@ -117,7 +126,9 @@ impl Log for KafkaLog {
             let owner = self.owner.as_ref().ok_or_else(read_only)?;
             owner.prepare_append(records).await?;
             let batch = batch_of(at, records, owner.now_ms()).ok_or(LogError::TooLarge)?;
-            let Err(failure) = self.open_existing().await?.append(0, batch.into()).await else {
+            let topic = self.open_existing().await?;
+            owner.keep_records().await?;
+            let Err(failure) = topic.append(0, batch.into()).await else {
                 return Ok(());
             };
             Err(match failure.error.code() {
