@@ -35,6 +35,9 @@ const COMPILING_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 const READY_TIME_MAX: Duration = Duration::from_secs(2);
 /// Largest answer that is read. The status of ten thousand stages is smaller.
 const ANSWER_BYTES_MAX: u64 = 64 * 1024 * 1024;
+/// The errors of a connection that the other side has closed.
+const CLOSED: [io::ErrorKind; 3] =
+    [io::ErrorKind::ConnectionReset, io::ErrorKind::BrokenPipe, io::ErrorKind::UnexpectedEof];
 
 pub(crate) const DEFAULT_ADMIN: &str = "127.0.0.1:9644";
 
@@ -171,7 +174,13 @@ impl AdminClient {
     }
 
     fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
-        self.answer(self.agent.get(self.url(path)?).call())
+        let url = self.url(path)?;
+        let sent = match self.agent.get(&url).call() {
+            // The node has closed a connection that was kept, for example while this process was suspended.
+            Err(ureq::Error::Io(error)) if CLOSED.contains(&error.kind()) => self.agent.get(&url).call(),
+            sent => sent,
+        };
+        self.answer(sent)
     }
 
     /// Returns the body of a response that does not end before the client stops reading.
