@@ -178,10 +178,6 @@ impl Plugin {
         }
     }
 
-    pub(crate) fn reads_schemas(&self) -> bool {
-        self.reads_schemas
-    }
-
     /// Returns the template for instances of a producer or consumer plugin, or `None` for a transform.
     pub(crate) fn runner(&self) -> Option<&bindings::RunnerPre<StoreData>> {
         match &self.pre {
