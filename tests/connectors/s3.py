@@ -25,6 +25,12 @@ def select(store: Store, prefix: str, query: str, extension: str = "parquet") ->
     return list(duckdb.connect().sql(query.replace("FILES", files)).fetchall())
 
 
+def dead_letters(piped: Piped, count: int) -> list[tuple[str, str]]:
+    """The end of a transaction may reach the group's offsets before the dead letter topic."""
+    eventually(lambda: len(piped.letters()) >= count, f"{count} dead letters")
+    return piped.letters()
+
+
 def test_declared_columns_keep_their_values(node: Node, store: Store) -> None:
     cases: list[tuple[Any, str, Any]] = [
         ("int64", "-9223372036854775808", -(2**63)),
@@ -61,7 +67,7 @@ def test_declared_columns_keep_their_values(node: Node, store: Store) -> None:
         names = ", ".join(f"c{at}" for at in range(len(cases)))
         rows = select(store, piped.name, f'SELECT epoch_us("at"), {names} FROM FILES ORDER BY id')
         equal([(1_000_000, *(value for _, _, value in cases)), (None,) * (len(cases) + 1)], rows)
-        letters = piped.letters()
+        letters = dead_letters(piped, len(bad))
         equal(bad, [value for value, _ in letters])
         assert '"c16.a.0.new" has no column' in letters[2][1], letters
 
@@ -122,7 +128,8 @@ def test_kills_between_two_objects_and_lost_answers_cause_no_duplicate(node: Nod
         store.fault = None
         expected = [(n, date(1970, 1, 1 + n % 2)) for n in range(count) if n % 50]
         equal(expected, select(store, piped.name, "SELECT id, day FROM FILES ORDER BY id", "jsonl.gz"))
-        equal(sorted(f"bad {n}" for n in range(0, count, 50)), sorted(letter for letter, _ in piped.letters()))
+        bad = [f"bad {n}" for n in range(0, count, 50)]
+        equal(sorted(bad), sorted(letter for letter, _ in dead_letters(piped, len(bad))))
 
 
 def test_the_status_names_a_failing_store_and_a_stop_writes_everything(node: Node, store: Store) -> None:
