@@ -27,7 +27,10 @@ impl Field {
         let split = path.strip_prefix('/').unwrap_or(path).split_once(['.', '/']);
         let (column, twin) = match split {
             Some(("after", column)) => (Some(column), Some(path.replacen("after", "before", 1))),
-            Some(("before", column)) => (Some(column), Some(path.replacen("before", "after", 1))),
+            // A configuration that names only the old value wants the new one as it is.
+            Some(("before", column)) if named.contains(&path.replacen("before", "after", 1)) => {
+                (Some(column), Some(path.replacen("before", "after", 1)))
+            }
             _ => (None, None),
         };
         let is_twin_named = twin.as_ref().is_some_and(|twin| named.contains(twin));

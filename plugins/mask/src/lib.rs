@@ -11,7 +11,7 @@
 //! don't exist are not added. A record whose value is null is unchanged. A record is rejected if its value is not a JSON
 //! object, or if a field to be rounded is not a number.
 //!
-//! In a captured change, a column is masked in both `after` and `before`. A column of its key stops the plugin.
+//! In a captured change, a column of `after` is also masked in `before`. A column of its key stops the plugin.
 
 use std::collections::BTreeMap;
 
@@ -213,6 +213,14 @@ mod tests {
         ] {
             assert!(run(in_key).unwrap_err().reason().contains("builtin:pseudonymize"));
         }
+    }
+
+    #[test]
+    fn a_path_in_before_leaves_the_new_row_alone() {
+        let mut harness = Harness::<Mask>::new(r#"{"remove": ["before.id"]}"#).unwrap();
+        let change = r#"{"before":{"id":1},"after":{"id":1},"source":{},"op":"u"}"#;
+        let outcome = harness.run([Input::value(change).key(r#"{"id":1}"#)]).unwrap();
+        assert_eq!(outcome.outputs[0].text(), r#"{"before":{},"after":{"id":1},"source":{},"op":"u"}"#);
     }
 
     #[test]

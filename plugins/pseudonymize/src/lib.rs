@@ -17,7 +17,7 @@
 //! Other fields keep their bytes and their order. Fields that don't exist or are null stay so. A record whose value is
 //! null is unchanged. One whose value is not a JSON object is rejected.
 //!
-//! In a captured change, a column gets the same pseudonym in `after`, in `before` and in the key, also in a tombstone.
+//! In a captured change, a column of `after` gets the same pseudonym in `before` and in the key, also in a tombstone.
 
 mod compact;
 
