@@ -162,5 +162,6 @@ def other_plugins_keep_all_digits(node: Node) -> None:
 
 
 if __name__ == "__main__":
-    with Node() as shared:
+    # The records are older than the default retention.
+    with Node({"log.retention.ms": "-1"}) as shared:
         run_tests([random_values_agree_with_fastavro, other_plugins_keep_all_digits], shared)

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 
 from checks import eventually
 from node import Node
@@ -91,11 +91,20 @@ class Piped:
     def letters(self) -> list[tuple[str, str]]:
         """Returns the value and the reason of each committed dead letter."""
         settings = {"bootstrap.servers": self.node.bootstrap, "group.id": "letters", "enable.partition.eof": True}
+        partition = TopicPartition(f"{self.name}.bad", 0, 0)
+        # A transaction may have ended for the group's offsets, and not yet for its dead letters.
+        uncommitted = Consumer(settings | {"isolation.level": "read_uncommitted"})
+        end = uncommitted.get_watermark_offsets(partition, 60)[1]
+        uncommitted.close()
         consumer = Consumer(settings | {"enable.auto.commit": False, "fetch.wait.max.ms": 10})
-        consumer.assign([TopicPartition(f"{self.name}.bad", 0, 0)])
+        consumer.assign([partition])
         letters = []
-        while (letter := consumer.poll(60)) is not None and not letter.error():
-            reason = dict(letter.headers())["millstream.error.reason"]
-            letters.append(((letter.value() or b"").decode(), reason.decode()))
+        while (letter := consumer.poll(60)) is not None:
+            error = letter.error()
+            if not error:
+                reason = dict(letter.headers())["millstream.error.reason"]
+                letters.append(((letter.value() or b"").decode(), reason.decode()))
+            elif error.code() == KafkaError._PARTITION_EOF and (letter.offset() or 0) >= end:
+                break
         consumer.close()
         return letters
