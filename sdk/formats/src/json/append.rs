@@ -5,8 +5,8 @@
 
 const TEXT_BLOCK: usize = 32;
 
-/// From this length on, the call of the host is faster.
-const SHORT_MAX: usize = 32;
+/// Beyond this length, the call of the host is faster.
+const SHORT_MAX: usize = 64;
 
 /// A text that is prepared to be appended often.
 pub(crate) struct Text {
@@ -48,13 +48,15 @@ pub(crate) fn append(bytes: &[u8], out: &mut Vec<u8>) {
         2..4 => append_ends::<2>(bytes, out),
         4..8 => append_ends::<4>(bytes, out),
         8..16 => append_ends::<8>(bytes, out),
-        16..=SHORT_MAX => append_ends::<16>(bytes, out),
+        16..32 => append_ends::<16>(bytes, out),
+        32..=SHORT_MAX => append_ends::<32>(bytes, out),
         _ => out.extend_from_slice(bytes),
     }
 }
 
-/// Appends N to 2 N bytes as two blocks that overlap.
-#[inline(always)]
+/// Appends N to 2 N bytes as two blocks that overlap. Inlined into a branch that it takes for rare, the compiler would
+/// copy them with the general function.
+#[inline(never)]
 fn append_ends<const N: usize>(bytes: &[u8], out: &mut Vec<u8>) {
     if let (Some(first), Some(last)) = (bytes.first_chunk::<N>(), bytes.last_chunk::<N>()) {
         append_front(first, bytes.len() - N, out);

@@ -43,36 +43,36 @@ fn escapes(word: u64) -> u64 {
     (below(word, b' ') | equal(b'"') | equal(b'\\')) & (ONES * 0x80)
 }
 
-/// Returns true if the bytes are ASCII, and none needs an escape.
+/// Returns a word in which a byte has bit 7 set if one of the bytes needs an escape, and bit 0 if one is not ASCII.
 #[inline(always)]
-fn is_plain_ascii(bytes: &[u8]) -> bool {
-    let special = |word: u64| escapes(word) | (word & (ONES * 0x80));
+fn special_bytes(bytes: &[u8]) -> u64 {
+    let special = |word: u64| escapes(word) | ((word >> 7) & ONES);
     let of_word = |word: &[u8; 8]| special(u64::from_le_bytes(*word));
     // The first and the last block may overlap the others.
     if let (Some(first), Some(last)) = (bytes.first_chunk(), bytes.last_chunk()) {
         let middle = bytes[8..bytes.len().max(9) - 1].as_chunks().0.iter();
-        return middle.fold(of_word(first) | of_word(last), |found, word| found | of_word(word)) == 0;
+        return middle.fold(of_word(first) | of_word(last), |found, word| found | of_word(word));
     }
     if let (Some(first), Some(last)) = (bytes.first_chunk(), bytes.last_chunk()) {
-        return special(u64::from(u32::from_le_bytes(*first)) << 32 | u64::from(u32::from_le_bytes(*last)))
-            == 0;
+        return special(u64::from(u32::from_le_bytes(*first)) << 32 | u64::from(u32::from_le_bytes(*last)));
     }
-    let (Some(&first), Some(&last)) = (bytes.first(), bytes.last()) else { return true };
-    of_word(&[first, bytes[bytes.len() / 2], last, b' ', b' ', b' ', b' ', b' ']) == 0
+    let (Some(&first), Some(&last)) = (bytes.first(), bytes.last()) else { return 0 };
+    of_word(&[first, bytes[bytes.len() / 2], last, b' ', b' ', b' ', b' ', b' '])
 }
 
 /// Writes bytes as a string, if they are UTF-8.
 pub(crate) fn write_utf8(bytes: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
-    if is_plain_ascii(bytes) {
-        out.push(b'"');
-        append(bytes, out);
-        out.push(b'"');
-    } else {
-        write_string(
-            std::str::from_utf8(bytes).map_err(|_| ValueError::new("the string is not UTF-8"))?,
-            out,
-        );
+    let special = special_bytes(bytes);
+    if special != 0 {
+        let text = std::str::from_utf8(bytes).map_err(|_| ValueError::new("the string is not UTF-8"))?;
+        if special & !ONES != 0 {
+            write_string(text, out);
+            return Ok(());
+        }
     }
+    out.push(b'"');
+    append(bytes, out);
+    out.push(b'"');
     Ok(())
 }
 
