@@ -1,6 +1,7 @@
 //! Decodes the keys or the values in the shape of one version of their subject, the reader.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use millstream_formats::{Decoder, Format, Frame, Mismatch, Resolution, SchemaError, SchemaId};
 use millstream_sdk::registry::{self, Version};
@@ -25,10 +26,14 @@ pub(crate) struct Reader {
     /// False if records are decoded as written while the subject has no schema.
     needs_subject: bool,
     resolver: Resolver,
-    /// By subject, and then by the ids of the writer and the reader.
-    resolutions: BTreeMap<String, BTreeMap<(SchemaId, Option<u32>), Prepared>>,
+    resolutions: BTreeMap<Choice, Rc<Prepared>>,
     text_bytes: usize,
+    /// Most records have the schemas of the record before.
+    last: Option<(Choice, Rc<Prepared>)>,
 }
+
+/// The ids of the writer and the reader, and the subject.
+type Choice = (SchemaId, Option<u32>, String);
 
 struct Prepared {
     resolution: Resolution,
@@ -62,6 +67,7 @@ impl Reader {
             resolver: Resolver { option, wanted, checked: BTreeMap::new() },
             resolutions: BTreeMap::new(),
             text_bytes: 0,
+            last: None,
         }
     }
 
@@ -86,22 +92,40 @@ impl Reader {
         if reader.is_none() && self.needs_subject {
             return Err(unregistered(record, subject, number));
         }
-        let ids = (frame.id, reader.map(|reader| reader.id));
-        if let Some(prepared) = self.resolutions.get(subject).and_then(|known| known.get(&ids)) {
-            return prepared.decode(frame, json);
+        match &self.last {
+            Some(((writer, id, last_subject), prepared))
+                if (*writer, *id) == (frame.id, reader.map(|reader| reader.id))
+                    && last_subject == subject =>
+            {
+                prepared.decode(frame, json)
+            }
+            _ => self.prepared(record, frame.id, reader, schemas)?.decode(frame, json),
         }
-        let (prepared, bytes) = self.resolver.prepare(record, subject, reader, frame.id, schemas)?;
-        self.text_bytes += bytes.max(TEXT_BYTES_MIN);
-        if self.text_bytes > TEXT_BYTES_MAX {
-            self.resolutions.clear();
-            self.text_bytes = bytes;
-        }
-        self.resolutions
-            .entry(subject.to_owned())
-            .or_default()
-            .entry(ids)
-            .or_insert(prepared)
-            .decode(frame, json)
+    }
+
+    #[inline(never)]
+    fn prepared(
+        &mut self,
+        record: &Record<'_>,
+        writer: SchemaId,
+        reader: Option<Version>,
+        schemas: &mut Schemas,
+    ) -> Result<&Prepared> {
+        let subject = self.subject.of(record.topic());
+        let choice = (writer, reader.map(|reader| reader.id), subject.to_owned());
+        let prepared = match self.resolutions.get(&choice) {
+            Some(prepared) => Rc::clone(prepared),
+            None => {
+                let (prepared, bytes) = self.resolver.prepare(record, subject, reader, writer, schemas)?;
+                self.text_bytes += bytes.max(TEXT_BYTES_MIN);
+                if self.text_bytes > TEXT_BYTES_MAX {
+                    self.resolutions.clear();
+                    self.text_bytes = bytes;
+                }
+                Rc::clone(self.resolutions.entry(choice.clone()).or_insert(prepared.into()))
+            }
+        };
+        Ok(&self.last.insert((choice, prepared)).1)
     }
 }
 
@@ -116,7 +140,6 @@ impl Prepared {
 
 impl Resolver {
     /// Also returns the bytes of the schemas' texts.
-    #[cold]
     fn prepare(
         &mut self,
         record: &Record<'_>,
