@@ -9,10 +9,11 @@ use millstream_api::plan::{ApplyParameters, PipelinePlan, PlanAction, PlanReques
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 use millstream_pipelines::to_api;
-use millstream_runtime::pipeline::PipelineSpec;
+use millstream_runtime::pipeline::{PipelineSpec, parse};
 
 use super::gate::Caller;
 use super::hidden_names::HiddenNames;
+use super::pipeline_access::subjects_declared_by;
 use super::route::{self, Routes};
 use super::team_access::permit_file;
 use super::typed::Encoded;
@@ -49,6 +50,7 @@ async fn plan(
         // As in `validate`, the check starts the plugins with their grants, and its problems tell about topics.
         if !caller.is_administrator(&node.broker) {
             permit_file(&node, &caller, &spec)?;
+            permit_earlier_schemas(&node, &caller, &spec, &request.after)?;
         }
         lacking = permit_apply(&node, &caller, &spec, parameters).err().map(|Refused(_, why)| why);
         refusal = spec.stdio_problem();
@@ -66,6 +68,23 @@ async fn plan(
         Json(plan)
     });
     Ok(HiddenNames::hide_in_answer(hidden, planned.map_err(pipeline_failed)).await)
+}
+
+/// A schema may refer to those of the earlier files, and messages about its compatibility show their fields.
+fn permit_earlier_schemas(
+    node: &AdminParts,
+    caller: &Caller,
+    spec: &PipelineSpec,
+    earlier: &[String],
+) -> Result<(), Refused> {
+    if spec.schemas.iter().all(|schema| schema.references.is_empty()) {
+        return Ok(());
+    }
+    earlier.iter().filter_map(|text| parse("an earlier file", text).ok()).try_for_each(|earlier| {
+        let mut needed = subjects_declared_by(&earlier);
+        needed.retain(|(operation, _)| *operation == Operation::Read);
+        caller.require_named(&node.broker, &needed)
+    })
 }
 
 /// Returns the refusal if the client may not apply a file with these parameters. Changes of existing topics need the
