@@ -10,7 +10,7 @@ use millstream_broker::metadata::{Command, ConfigResource, SCHEMAS_TOPIC};
 use millstream_broker::run::RunningBroker;
 use millstream_broker::security::REGISTRY_PRINCIPAL;
 use millstream_client::Connector;
-use millstream_registry::{KafkaLog, LogError, Record, Registry, TopicOwner};
+use millstream_registry::{KafkaLog, LogError, Registry, TopicOwner};
 use tokio_util::task::TaskTracker;
 
 use crate::ports::NodeConnector;
@@ -51,8 +51,9 @@ impl TopicOwner for OwnTopic {
         })
     }
 
-    fn keep_records(&self) -> BoxFuture<'_, Result<(), LogError>> {
-        Box::pin(async {
+    fn keep_records(&self, subjects: Vec<String>) -> BoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async move {
+            used_subjects::add(&self.broker, &subjects).await.map_err(unavailable)?;
             let image = self.broker.metadata().image();
             let Some(topic) = image.topic(SCHEMAS_TOPIC) else { return Ok(()) };
             if topic.configs.get(CLEANUP_POLICY).is_some_and(|policy| policy == COMPACT) {
@@ -67,8 +68,8 @@ impl TopicOwner for OwnTopic {
         })
     }
 
-    fn prepare_append<'a>(&'a self, records: &'a [Record]) -> BoxFuture<'a, Result<(), LogError>> {
-        Box::pin(async move {
+    fn prepare_append(&self) -> BoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async {
             let level = self.broker.metadata().image().cluster_level();
             if level.current < CONDITIONAL_LEVEL {
                 let remedy = level.remedy().unwrap_or_else(|| "try again in a moment".to_owned());
@@ -76,8 +77,6 @@ impl TopicOwner for OwnTopic {
                     "changes need cluster level {CONDITIONAL_LEVEL}: {remedy}"
                 )));
             }
-            let subjects: Vec<String> = records.iter().filter_map(Record::subject).collect();
-            used_subjects::add(&self.broker, &subjects).await.map_err(unavailable)?;
             self.broker.ensure_schemas_topic().await.map_err(unavailable)
         })
     }

@@ -28,11 +28,11 @@ pub trait TopicOwner: Send + Sync {
     fn find(&self) -> BoxFuture<'_, Result<(), LogError>>;
 
     /// Returns when no retention can delete the topic's records. This is called only for a topic that has schemas or
-    /// gets a change: any other one may be a user's own.
-    fn keep_records(&self) -> BoxFuture<'_, Result<(), LogError>>;
+    /// gets a change: any other one may be a user's own. `subjects` are those of the versions that are read or written.
+    fn keep_records(&self, subjects: Vec<String>) -> BoxFuture<'_, Result<(), LogError>>;
 
     /// Returns when the topic exists, and all brokers support conditional appends.
-    fn prepare_append<'a>(&'a self, records: &'a [Record]) -> BoxFuture<'a, Result<(), LogError>>;
+    fn prepare_append(&self) -> BoxFuture<'_, Result<(), LogError>>;
 
     fn now_ms(&self) -> i64;
 }
@@ -112,9 +112,10 @@ impl Log for KafkaLog {
             let (batches, next) = self.open_existing().await?.fetch(0, from, FETCH_BYTES_MAX).await?;
             let records = records_of(&batches, from).map_err(|error| LogError::Refused(error.to_string()))?;
             if let Some(owner) = &self.owner
-                && records.iter().any(|(_, record)| record.subject().is_some())
+                && let subjects = Vec::from_iter(records.iter().filter_map(|(_, record)| record.subject()))
+                && !subjects.is_empty()
             {
-                owner.keep_records().await?;
+                owner.keep_records(subjects).await?;
             }
             Ok((records, next))
         })
@@ -124,10 +125,10 @@ impl Log for KafkaLog {
         self.limited(async move {
             let read_only = || LogError::Refused("only the brokers of its cluster change it".to_owned());
             let owner = self.owner.as_ref().ok_or_else(read_only)?;
-            owner.prepare_append(records).await?;
+            owner.prepare_append().await?;
             let batch = batch_of(at, records, owner.now_ms()).ok_or(LogError::TooLarge)?;
             let topic = self.open_existing().await?;
-            owner.keep_records().await?;
+            owner.keep_records(records.iter().filter_map(Record::subject).collect()).await?;
             let Err(failure) = topic.append(0, batch.into()).await else {
                 return Ok(());
             };

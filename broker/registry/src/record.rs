@@ -16,7 +16,7 @@ pub struct Record {
 
 impl Record {
     /// Returns the subject, if the record is a version of one.
-    pub fn subject(&self) -> Option<String> {
+    pub(crate) fn subject(&self) -> Option<String> {
         match serde_json::from_slice(&self.key) {
             Ok(Key::Schema { subject, .. }) => Some(subject),
             _ => None,
