@@ -185,7 +185,9 @@ fn protobuf_fields_get_the_readers_names_by_their_numbers() {
     );
     assert!(matches!(read("null", renamed), Err(Error::Stop(_))));
 
-    let retyped = "message U { map<string, N> tags = 3; } message N { sint32 n = 1; }";
-    assert!(read(r#"{"version": 2}"#, retyped).unwrap().contains("field N.n can't read"));
-    assert_eq!(read("null", retyped).unwrap(), r#"{"mail":"a","secret":"s","tags":{"k":{"n":7}}}"#);
+    for other in ["sint32", "uint32", "bool"] {
+        let retyped = format!("message U {{ map<string, N> tags = 3; }} message N {{ {other} n = 1; }}");
+        assert!(read(r#"{"version": 2}"#, &retyped).unwrap().contains("field N.n can't read"));
+        assert_eq!(read("null", &retyped).unwrap(), r#"{"mail":"a","secret":"s","tags":{"k":{"n":7}}}"#);
+    }
 }

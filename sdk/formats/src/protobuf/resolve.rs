@@ -81,7 +81,7 @@ fn reads((reader, readers): (&Field, &Layout), (writer, writers): (&Field, &Layo
         (Type::Message(read), Type::Message(written)) | (Type::Group(read), Type::Group(written)) => {
             readers.messages[read].name == writers.messages[written].name
         }
-        _ => encoding(read) == encoding(written),
+        _ => holds(read, written),
     };
     let is_list = |field: &Field| matches!(field.shape, Shape::List | Shape::Packed);
     let keys_match = match (entry(reader, readers), entry(writer, writers)) {
@@ -106,14 +106,16 @@ fn value_kind(field: &Field, layout: &Layout) -> Type {
     entry(field, layout).map_or(field.kind, |entry| entry.fields[1].kind)
 }
 
-/// Returns one type for all that can replace each other.
-fn encoding(kind: Type) -> Type {
-    match kind {
-        Type::Int32 | Type::Uint32 | Type::Uint64 | Type::Bool | Type::Enum(_) => Type::Int64,
-        Type::Sint32 => Type::Sint64,
-        Type::String => Type::Bytes,
-        Type::Sfixed32 => Type::Fixed32,
-        Type::Sfixed64 => Type::Fixed64,
-        other => other,
-    }
+/// Returns true if one scalar type has the encoding and all values of another. Protobuf's own readers also accept a
+/// narrower type, and cut the number.
+fn holds(read: Type, written: Type) -> bool {
+    use Type::{Bool, Bytes, Enum, Int32, Int64, Sint32, Sint64, String, Uint32, Uint64};
+    read == written
+        || matches!(
+            (read, written),
+            (Int32 | Int64 | Enum(_), Int32 | Enum(_) | Bool)
+                | (Int64 | Uint32 | Uint64, Uint32 | Bool)
+                | (Sint64, Sint32)
+                | (String | Bytes, String | Bytes)
+        )
 }
