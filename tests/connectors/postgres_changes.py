@@ -1,5 +1,6 @@
 """builtin:postgres-changes with a real PostgreSQL. The records are compared with the content of the database."""
 
+import json
 import random
 import re
 import signal
@@ -9,6 +10,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from decimal import Decimal
 from pathlib import Path
+
+import yaml
 
 from captured import UNAVAILABLE, Captured, Row, parse
 from checks import IS_GATE, equal, eventually, run_tests
@@ -143,6 +146,44 @@ def test_masks_and_unchanged_values(node: Node, server: Postgres) -> None:
                 first, second = (value["after"]["body"] for value in shop.values(name))
                 equal(UNAVAILABLE if mode == "placeholder" else first, second)
                 assert first != UNAVAILABLE and "x" not in first, first
+
+
+def test_totals_and_look_ups(node: Node, server: Postgres) -> None:
+    """The stages of the manual give the totals of SQL. An aggregate of the changes themselves stops."""
+    manual = (Path(__file__).parents[2] / "docs/plugins/postgres.md").read_text()
+    stages = yaml.safe_load(manual.split("### Totals and look-ups")[1].split("```")[1].removeprefix("yaml"))["stages"]
+    schema = """CREATE TABLE users AS SELECT n AS id, 'user ' || n AS name FROM generate_series(0, 6) n;
+        ALTER TABLE users ADD PRIMARY KEY (id);
+        CREATE TABLE orders (id int PRIMARY KEY, user_id int, status text, total numeric(10, 2));
+        ALTER TABLE orders REPLICA IDENTITY FULL;"""
+    with Captured(node, server, schema) as shop:
+        shop.topic = {"partitions": 3}
+        pipeline, orders = shop.pipeline("users", "orders"), shop.topic_of("orders")
+        pipeline["topics"] |= dict.fromkeys(["differences", "totals", "counts", "enriched"], shop.topic)
+        stages["differences"]["from"] = orders
+        count = {"plugin": "builtin:aggregate", "config": {"by": ["after.status"], "values": {"n": "count"}}}
+        enrich = {"plugin": "builtin:enrich", "config": {"table": "user", "by": "after.user_id"}}
+        stages["count"] = count | {"from": orders, "to": "counts"}
+        stages["enrich"] = enrich | {"from": orders, "to": "enriched", "tables": {"user": shop.topic_of("users")}}
+        node.apply(pipeline | {"stages": stages})
+        shop.shows("streaming")
+        shop.sql("INSERT INTO orders SELECT n, n % 7, 'new', n * 1.01 FROM generate_series(1, 200) n")
+        shop.sql("UPDATE orders SET status = 'paid', total = total - 0.1 WHERE id % 2 = 0")
+        shop.sql("DELETE FROM orders WHERE id % 9 = 0")
+        expected = shop.sql("SELECT status, count(*), sum(total) FROM orders GROUP BY 1 ORDER BY 1").split("\n")
+
+        def totals() -> list[str]:
+            last = {key: parse(value) for key, value in node.records("totals")}
+            return [f"{key}|{row['orders']}|{row['total']:.2f}" for key, row in sorted(last.items())]
+
+        def enriched() -> list[Row]:
+            return [row for _, value in node.records("enriched") if (row := parse(value)) and row["after"]]
+
+        eventually(lambda: totals() == expected, "the totals are those of SQL")
+        eventually(lambda: "`changes: count`" in json.dumps(node.status()), "the count of changes stops")
+        eventually(lambda: len(enriched()) == 300, "each insert and update is enriched")
+        for row in enriched():
+            equal(f"user {row['after']['id'] % 7}", row["user"]["after"]["name"])
 
 
 def test_a_transaction_of_1_gb(_: Node, server: Postgres) -> None:
@@ -409,6 +450,7 @@ def main() -> None:
         test_plain_rows,
         test_names_with_quotes,
         test_masks_and_unchanged_values,
+        test_totals_and_look_ups,
         test_a_transaction_of_1_gb,
         test_a_table_with_heirs,
         test_two_sources_cant_share_a_slot,
