@@ -54,7 +54,7 @@ const SESSIONS_TOGETHER: usize = 8;
 /// The format of the stores. Format 0 had totals as one text, and no settings.
 const FORMAT: u32 = 1;
 
-/// The header of a record that updates or deletes a row of a captured table.
+/// The header of a captured record. It is `c` for a new row, and another letter for one that is updated or deleted.
 const CHANGE_HEADER: &str = "cdc.op";
 
 const WINDOWS: &str = "windows";
@@ -150,7 +150,8 @@ impl Transform for Aggregate {
             Some(Clock::Wall) => return self.sets.delete_some(),
             None => {}
         }
-        if self.changes == Changes::Stop && record.header(CHANGE_HEADER).is_some() {
+        let is_change = || record.header(CHANGE_HEADER).is_some_and(|header| header.value != Some(b"c"));
+        if self.changes == Changes::Stop && is_change() {
             return Err(Error::stop(
                 "the record updates or deletes a row of a captured table, but an aggregate can only add records, so its \
                  totals would not be those of the table: set `changes: count` to count each change as a record, or see \

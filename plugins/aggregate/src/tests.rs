@@ -36,6 +36,8 @@ fn an_update_of_a_captured_row_is_only_counted_on_purpose() {
         matches!(&error, millstream_sdk::Error::Stop(why) if why.contains("`changes: count`")),
         "{error:?}"
     );
+    let insert = record(0, "k", "{}").header("cdc.op", "c");
+    check(&mut harness(r#"{"values":{"n":"count"}}"#), [insert], &[r#"k {"n":1}"#]);
     check(&mut harness(r#"{"changes":"count","values":{"n":"count"}}"#), [update()], &[r#"k {"n":1}"#]);
     check(&mut harness(r#"{"by":"op","values":{"n":"count"}}"#), [update()], &[r#"u {"op":"u","n":1}"#]);
 }

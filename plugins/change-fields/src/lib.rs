@@ -7,8 +7,8 @@ use millstream_sdk::{JsonObject, Record};
 /// The JSON that stands for a large value that an UPDATE has left alone. Sinks must still recognize it after a mask.
 pub const UNCHANGED: &str = r#""__debezium_unavailable_value""#;
 
-/// The header of the plain rows and the tombstones of `builtin:postgres-changes`.
-const TABLE_HEADER: &str = "postgres.table";
+/// The header of all records of `builtin:postgres-changes`, also after a plugin has flattened their envelope.
+const OP_HEADER: &str = "cdc.op";
 
 /// A field that a configuration names.
 pub struct Field {
@@ -52,7 +52,7 @@ impl Field {
     pub fn in_key(&self, record: &Record<'_>, value: Option<&JsonObject<'_>>) -> Option<&str> {
         let path = match &self.column {
             Some(column) if value.is_none_or(is_envelope) => column,
-            _ => record.header(TABLE_HEADER).map(|_| &self.path)?,
+            _ => record.header(OP_HEADER).map(|_| &self.path)?,
         };
         let mut is_found = false;
         let found = key(record)?.change_path(path, |_, _| {

@@ -209,7 +209,7 @@ mod tests {
         for in_key in [
             Input::value(change).key(r#"{"email":"al"}"#),
             Input::null().key(r#"{"email":"al"}"#),
-            Input::value(r#"{"phone":1}"#).key(r#"{"phone":1}"#).header("postgres.table", "public.people"),
+            Input::value(r#"{"phone":1}"#).key(r#"{"phone":1}"#).header("cdc.op", "c"),
         ] {
             assert!(run(in_key).unwrap_err().reason().contains("builtin:pseudonymize"));
         }

@@ -12,7 +12,7 @@ use crate::table::{Attribute, Table};
 
 /// An upper bound for the bytes of a record in a batch, beside key, value and the table's name.
 const RECORD_OVERHEAD_BYTES: usize = 80;
-/// The header of a record that replaces or removes an earlier one. It has the letter of the operation.
+/// The header with the letter of the operation. It outlasts plugins that rewrite the value.
 const OP_HEADER: &str = "cdc.op";
 
 pub(crate) struct Layout {
@@ -161,12 +161,13 @@ impl Layout {
             write_number(origin.now_ms, out);
             out.push(b'}');
         }
-        let replaces = origin.is_again || !matches!(op, b'c' | b'r');
-        self.address(Some(value), after.or(before.map(|(row, _)| row)), replaces.then_some(op))
+        // A row of the first snapshot replaces no earlier record.
+        let op = if op == b'r' && !origin.is_again { b'c' } else { op };
+        self.address(Some(value), after.or(before.map(|(row, _)| row)), op)
     }
 
     pub(crate) fn tombstone(&self, row: &[Value<'_>]) -> Measured {
-        self.address(None, Some(row), Some(b'd'))
+        self.address(None, Some(row), b'd')
     }
 
     /// Names the row in the error of a record that its topic refuses.
@@ -193,7 +194,7 @@ impl Layout {
         Some(key)
     }
 
-    fn address(&self, value: Option<Vec<u8>>, row: Option<&[Value<'_>]>, op: Option<u8>) -> Measured {
+    fn address(&self, value: Option<Vec<u8>>, row: Option<&[Value<'_>]>, op: u8) -> Measured {
         let key = self.key_of(row);
         let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
         let bytes = length(&key) + length(&value) + self.label.len() + RECORD_OVERHEAD_BYTES;
@@ -207,9 +208,7 @@ impl Layout {
         if needs_header {
             record = record.header(TABLE_HEADER, self.label.as_bytes());
         }
-        if let Some(op) = op {
-            record = record.header(OP_HEADER, vec![op]);
-        }
+        record = record.header(OP_HEADER, vec![op]);
         if let Some(topic) = &self.topic {
             record = record.to(topic);
         }
