@@ -239,6 +239,9 @@ impl Misfit {
             Scalar::Timestamp { is_utc: false, .. } => {
                 ", which takes ISO 8601 without a zone, without rounding"
             }
+            Scalar::Int64 if json.contains('.') && kind(json) == "a number" => {
+                ": for fractions, give it the type double or decimal in `columns`"
+            }
             _ => "",
         };
         let is_float = matches!(column, Scalar::Float | Scalar::Double);
