@@ -108,7 +108,11 @@ class Store:
                 assert not {"", ".", ".."} & set(key.split("/")), key
                 path = directory / key.removeprefix(f"{prefix}/")
                 path.parent.mkdir(parents=True, exist_ok=True)
-                path.write_bytes(self.client.get_object(Bucket="lake", Key=key)["Body"].read())
+                try:
+                    path.write_bytes(self.client.get_object(Bucket="lake", Key=key)["Body"].read())
+                except self.client.exceptions.NoSuchKey:
+                    # A sink deletes its claim after the commit, and its probe at each start. It deletes no records.
+                    assert "_millstream" in key.split("/"), f"{key} was listed, and is gone"
         return directory
 
 
