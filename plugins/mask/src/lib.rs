@@ -216,6 +216,27 @@ mod tests {
     }
 
     #[test]
+    fn no_copy_of_a_column_stays_in_a_change_that_kafka_connect_has_wrapped() {
+        let run = |input: Input| {
+            let config = r#"{"hide": ["payload.after.email"]}"#;
+            Harness::<Mask>::new(config).unwrap().run([input]).map(|outcome| outcome.outputs[0].text())
+        };
+        let wrap = |json: &str| format!(r#"{{"schema":{{}},"payload":{json}}}"#);
+        let change = wrap(r#"{"before":{"email":"eve"},"after":{"email":"eve"},"source":{},"op":"u"}"#);
+        let masked = run(Input::value(change.clone()).key(wrap(r#"{"id":1}"#)));
+        assert_eq!(masked.unwrap(), change.replace("eve", "***"));
+        let key = r#"{"email":"eve"}"#;
+        for in_key in [
+            Input::value(change.clone()).key(key),
+            Input::value(change).key(wrap(key)),
+            Input::value(wrap("null")).key(wrap(key)),
+            Input::null().key(wrap(key)),
+        ] {
+            assert!(run(in_key).unwrap_err().reason().contains("builtin:pseudonymize"));
+        }
+    }
+
+    #[test]
     fn a_path_in_before_leaves_the_new_row_alone() {
         let mut harness = Harness::<Mask>::new(r#"{"remove": ["before.id"]}"#).unwrap();
         let change = r#"{"before":{"id":1},"after":{"id":1},"source":{},"op":"u"}"#;
