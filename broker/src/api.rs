@@ -493,6 +493,8 @@ dispatch! {
         DescribeProducers: transactions::describe_producers,
         DescribeTransactions: transactions::describe_transactions,
         ListTransactions: transactions::list_transactions,
+        ConsumerGroupHeartbeat: groups::consumer_group_heartbeat,
+        ConsumerGroupDescribe: groups::consumer_group_describe,
         ListConfigResources: configs::list_config_resources,
         DescribeTopicPartitions: topics::describe_topic_partitions,
     }

@@ -1,5 +1,7 @@
 //! Requests of consumer groups: membership, rebalances and committed offsets.
 
+pub(super) mod consumer_group_describe;
+pub(super) mod consumer_group_heartbeat;
 pub(super) mod delete_groups;
 pub(super) mod describe_groups;
 pub(super) mod find_coordinator;

@@ -203,7 +203,7 @@ impl Resolver<'_> {
             if table.tag.is_none() || tagged.intersect(self.flexible) != tagged {
                 return Err(format!("{label}: a tagged field needs a tag and flexible versions"));
             }
-            if matches!(kind, Kind::Records) || (matches!(kind, Kind::Struct(_)) && !nullable.is_empty()) {
+            if matches!(kind, Kind::Records) {
                 return Err(format!("{label}: this type can't be tagged"));
             }
         }

@@ -78,6 +78,9 @@ fn read_field(message: &Message, field: &Field, versions: &Versions) -> Result<S
     }
     let nullable = match (&field.kind, read_kind(message, field, &field.kind)?) {
         (Kind::Fixed(_), _) => return Err(format!("{}: this type can't be null", field.label)),
+        (Kind::Struct(_), read) if field.tag.is_some() => {
+            format!("if reader.read_i8(\"{}\")? > 0 {{ Some({read}) }} else {{ None }}", field.label)
+        }
         (Kind::Struct(_), read) => {
             format!("if reader.read_presence(\"{}\")? {{ Some({read}) }} else {{ None }}", field.label)
         }

@@ -109,9 +109,11 @@ fn write_field(message: &Message, field: &Field, versions: &Versions) -> String 
         reference: format!("self.{}.as_ref()", field.name),
     };
     let nullable = match &field.kind {
+        // In a tag, Kafka writes null as 0.
         Kind::Struct(_) => format!(
-            "match &self.{} {{ Some(value) => {{ writer.write_i8(1); {write} }} None => writer.write_i8(-1) }}",
-            field.name
+            "match &self.{} {{ Some(value) => {{ writer.write_i8(1); {write} }} None => writer.write_i8({}) }}",
+            field.name,
+            if field.tag.is_some() { 0 } else { -1 }
         ),
         kind => {
             write_kind(message, field, kind, &optional).replacen("writer.write_", "writer.write_nullable_", 1)
