@@ -18,6 +18,7 @@ mod conflicts;
 mod definition;
 mod describe;
 mod dynamic;
+mod group;
 mod kafka_keys;
 mod listener;
 mod listener_settings;
@@ -37,6 +38,9 @@ pub use describe::{ConfigSource, ConfigSynonym, DescribedConfig, describe_broker
 pub use dynamic::{
     DYNAMIC_BROKER_CONFIGS, DynamicBrokerConfig, describe_dynamic, dynamic_config, validate_dynamic_config,
 };
+pub use group::{
+    GROUP_CONFIGS, GroupConfig, GroupConfigs, describe_group, group_config, validate_group_configs,
+};
 pub use listener::{HostPort, Listener, ListenerProtocol};
 pub use load::{ENVIRONMENT_PREFIX, LoadError, Loaded, Origin, Sources};
 pub use millstream_auth::{
@@ -46,5 +50,6 @@ pub use millstream_auth::{
 pub use topic::{TOPIC_CONFIGS, TopicConfig, TopicConfigs, topic_config, validate_topic_config};
 pub use unhonoured::Unhonoured;
 pub use value::{
-    CleanupPolicy, CompressionType, ConfigValue, ReplicaSelector, SignaturePolicy, TimestampType,
+    CleanupPolicy, CompressionType, ConfigValue, MigrationPolicy, ReplicaSelector, SignaturePolicy,
+    TimestampType,
 };

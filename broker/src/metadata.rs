@@ -16,6 +16,7 @@
 mod apply;
 mod cluster;
 mod command;
+mod configs;
 mod controller;
 mod current_image;
 mod delta;

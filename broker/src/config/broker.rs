@@ -12,7 +12,8 @@ use super::listener_settings::ListenerSettings;
 use super::load::{Origin, Setting};
 use super::table::typed;
 use super::value::{
-    CleanupPolicy, CompressionType, ConfigValue, ReplicaSelector, SignaturePolicy, TimestampType,
+    CleanupPolicy, CompressionType, ConfigValue, MigrationPolicy, ReplicaSelector, SignaturePolicy,
+    TimestampType,
 };
 use crate::ids::BrokerId;
 
@@ -257,7 +258,33 @@ config_table! {
         "The longest session timeout that a member may request.";
     group_initial_rebalance_delay_ms: i32, "group.initial.rebalance.delay.ms" = "0", Valid::AtLeast(0), Served, [],
         "How long a new group waits for more members. 0 as in Kafka's shipped server.properties, not 3000 as in its code.";
-    group_max_size: i32, "group.max.size" = "10000", Valid::AtLeast(1), Served, [], "The most members of a group.";
+    group_max_size: i32, "group.max.size" = "10000", Valid::AtLeast(1), Served, [], "The most members of a group of the classic protocol.";
+    group_coordinator_rebalance_protocols: Vec<String>, "group.coordinator.rebalance.protocols" = "classic,consumer", Valid::EachOf(&["classic", "consumer", "share", "streams"]), Served, [],
+        "The protocols of groups. Without consumer, clients with group.protocol=consumer are refused. classic is required; share and streams are not served.";
+    group_consumer_session_timeout_ms: i32, "group.consumer.session.timeout.ms" = "45000", Valid::AtLeast(1), Served, [],
+        "Default of the groups' consumer.session.timeout.ms.";
+    group_consumer_min_session_timeout_ms: i32, "group.consumer.min.session.timeout.ms" = "5000", Valid::AtLeast(1), Served, [],
+        "The lowest consumer.session.timeout.ms that a group may set. Kafka's default is 45000.";
+    group_consumer_max_session_timeout_ms: i32, "group.consumer.max.session.timeout.ms" = "60000", Valid::AtLeast(1), Served, [],
+        "The highest consumer.session.timeout.ms that a group may set.";
+    group_consumer_heartbeat_interval_ms: i32, "group.consumer.heartbeat.interval.ms" = "1000", Valid::AtLeast(1), Served, [],
+        "Default of the groups' consumer.heartbeat.interval.ms. Kafka's default is 5000.";
+    group_consumer_min_heartbeat_interval_ms: i32, "group.consumer.min.heartbeat.interval.ms" = "50", Valid::AtLeast(1), Served, [],
+        "The lowest consumer.heartbeat.interval.ms that a group may set. Kafka's default is 5000.";
+    group_consumer_max_heartbeat_interval_ms: i32, "group.consumer.max.heartbeat.interval.ms" = "15000", Valid::AtLeast(1), Served, [],
+        "The highest consumer.heartbeat.interval.ms that a group may set.";
+    group_consumer_assignment_interval_ms: i32, "group.consumer.assignment.interval.ms" = "0", Valid::AtLeast(0), Served, [],
+        "Default of the groups' consumer.assignment.interval.ms. Kafka's default is 1000.";
+    group_consumer_min_assignment_interval_ms: i32, "group.consumer.min.assignment.interval.ms" = "0", Valid::AtLeast(0), Served, [],
+        "The lowest consumer.assignment.interval.ms that a group may set.";
+    group_consumer_max_assignment_interval_ms: i32, "group.consumer.max.assignment.interval.ms" = "15000", Valid::AtLeast(0), Served, [],
+        "The highest consumer.assignment.interval.ms that a group may set.";
+    group_consumer_max_size: i32, "group.consumer.max.size" = "10000", Valid::AtLeast(1), Served, [],
+        "The most members of a group of the consumer protocol.";
+    group_consumer_assignors: Vec<String>, "group.consumer.assignors" = "uniform,range", Valid::Any, Served, [],
+        "The assignors that members may choose with group.remote.assignor: uniform and range, or the names of Kafka's classes for them. The first one is the default.";
+    group_consumer_migration_policy: MigrationPolicy, "group.consumer.migration.policy" = "bidirectional", Valid::Any, Served, [],
+        "The directions in which a group with members may change its protocol: upgrade (from classic to consumer), downgrade, bidirectional or disabled.";
 
     // Transactions.
     transaction_state_log_num_partitions: i32, "transaction.state.log.num.partitions" = "50", Valid::AtLeast(1), Served, [],
@@ -364,6 +391,7 @@ impl BrokerConfig {
         let mut config = Self::from_explicit(explicit);
         config.listener_settings = listener_settings;
         config.keep_listeners_for_clients()?;
+        config.settle_group_keys()?;
         config.validate()?;
         Ok(config)
     }

@@ -114,6 +114,9 @@ pub enum ConfigError {
     /// A broker key that can't change while the broker runs.
     #[error("{name} can't be set while the broker runs")]
     ReadOnly { name: String },
+    /// A group's value that is outside the bounds in the broker's configuration.
+    #[error("{name} must be from {min} to {max}: the brokers' {min_key} and {max_key} set these bounds")]
+    OutOfBounds { name: &'static str, min: i32, max: i32, min_key: &'static str, max_key: &'static str },
     /// Each value is valid, but not together with the other one.
     #[error("{name} is {value:?}, which {conflict}")]
     Conflict { name: &'static str, value: String, conflict: &'static str },

@@ -12,6 +12,7 @@ pub enum ConfigSource {
     DynamicDefaultBroker = 3,
     StaticBroker = 4,
     Default = 5,
+    DynamicGroup = 8,
 }
 
 /// A value that a key could have, and its source. The first one of a list is in force.
@@ -34,6 +35,22 @@ pub struct DescribedConfig {
     pub is_read_only: bool,
     /// A value that must not be shown.
     pub is_sensitive: bool,
+}
+
+impl DescribedConfig {
+    /// Describes a key that can be changed. The first of the synonyms is in force.
+    pub(super) fn new(def: &ConfigDef, synonyms: Vec<ConfigSynonym>) -> Self {
+        Self {
+            name: def.name,
+            value: synonyms.first().and_then(|first| first.value.clone()),
+            source: synonyms.first().map_or(ConfigSource::Default, |first| first.source),
+            synonyms,
+            config_type: def.config_type,
+            documentation: def.doc,
+            is_read_only: false,
+            is_sensitive: false,
+        }
+    }
 }
 
 /// Describes every configuration of a topic. `own` has the values that the topic sets itself.

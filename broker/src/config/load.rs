@@ -345,6 +345,7 @@ impl Settings {
             warnings.push(format!("Millstream ignores these keys of Apache Kafka: {names}"));
         }
         warnings.extend(unserved_cipher_suites(config));
+        warnings.extend(config.unserved_assignors());
         warnings.extend(self.quoted_values());
         warnings.extend(self.joined_super_users(config));
         warnings.extend(self.advertised_elsewhere(config));

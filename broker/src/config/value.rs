@@ -185,3 +185,38 @@ impl ConfigValue for ReplicaSelector {
         }
     }
 }
+
+/// The directions in which a group with members may change between the classic and the consumer protocol.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MigrationPolicy {
+    Bidirectional,
+    Upgrade,
+    Downgrade,
+    Disabled,
+}
+
+impl MigrationPolicy {
+    /// Returns true if a classic group may become a consumer group.
+    pub fn allows_upgrade(self) -> bool {
+        matches!(self, Self::Bidirectional | Self::Upgrade)
+    }
+
+    /// Returns true if a consumer group may become a classic group.
+    pub fn allows_downgrade(self) -> bool {
+        matches!(self, Self::Bidirectional | Self::Downgrade)
+    }
+}
+
+impl ConfigValue for MigrationPolicy {
+    const TYPE: ConfigType = ConfigType::String;
+    fn parse(text: &str) -> Result<Self, InvalidValue> {
+        // Kafka ignores the case of this key's value.
+        match text.trim().to_ascii_lowercase().as_str() {
+            "bidirectional" => Ok(Self::Bidirectional),
+            "upgrade" => Ok(Self::Upgrade),
+            "downgrade" => Ok(Self::Downgrade),
+            "disabled" => Ok(Self::Disabled),
+            _ => Err(InvalidValue::NotOneOf(&["bidirectional", "upgrade", "downgrade", "disabled"])),
+        }
+    }
+}
