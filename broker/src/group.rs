@@ -20,7 +20,9 @@
 
 mod ids;
 
+mod cluster_view;
 mod config;
+mod consumer_messages;
 mod error;
 mod group_state;
 mod record;
@@ -52,9 +54,14 @@ mod record_codec;
 #[cfg(test)]
 mod testing;
 
+pub use cluster_view::{ClusterView, ConsumerTiming, Settings};
 pub(crate) use committed::CommittedTopics;
 pub use config::GroupConfig;
 pub(crate) use config::OFFSETS_TOPIC;
+pub use consumer_messages::{
+    Assignment, ConsumerDescription, ConsumerGroupDescription, ConsumerHeartbeat, ConsumerHeartbeatReply,
+    MemberEpoch, PatternMatch, TopicNames, UpdatePattern, by_topic,
+};
 pub use coordinator::GroupCoordinator;
 pub use error::GroupError;
 pub use group_state::GroupState;

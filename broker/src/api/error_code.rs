@@ -277,7 +277,7 @@ pub(super) fn of_group(error: GroupError) -> ErrorCode {
         GroupError::CoordinatorNotAvailable => ErrorCode::COORDINATOR_NOT_AVAILABLE,
         GroupError::UnstableOffsets => ErrorCode::UNSTABLE_OFFSET_COMMIT,
         GroupError::InvalidGroupId => ErrorCode::INVALID_GROUP_ID,
-        GroupError::GroupIdNotFound => ErrorCode::GROUP_ID_NOT_FOUND,
+        GroupError::GroupIdNotFound | GroupError::NotConvertible(_) => ErrorCode::GROUP_ID_NOT_FOUND,
         GroupError::NonEmptyGroup => ErrorCode::NON_EMPTY_GROUP,
         GroupError::GroupMaxSizeReached => ErrorCode::GROUP_MAX_SIZE_REACHED,
         GroupError::GroupSubscribedToTopic => ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC,
@@ -290,7 +290,12 @@ pub(super) fn of_group(error: GroupError) -> ErrorCode {
         GroupError::InvalidSessionTimeout => ErrorCode::INVALID_SESSION_TIMEOUT,
         GroupError::OffsetMetadataTooLarge => ErrorCode::OFFSET_METADATA_TOO_LARGE,
         GroupError::InvalidCommitOffsetSize => ErrorCode::INVALID_COMMIT_OFFSET_SIZE,
-        GroupError::InvalidRequest => ErrorCode::INVALID_REQUEST,
+        GroupError::InvalidRequest | GroupError::InvalidHeartbeat(_) => ErrorCode::INVALID_REQUEST,
+        GroupError::FencedMemberEpoch => ErrorCode::FENCED_MEMBER_EPOCH,
+        GroupError::StaleMemberEpoch => ErrorCode::STALE_MEMBER_EPOCH,
+        GroupError::UnreleasedInstanceId => ErrorCode::UNRELEASED_INSTANCE_ID,
+        GroupError::UnsupportedAssignor => ErrorCode::UNSUPPORTED_ASSIGNOR,
+        GroupError::OldCommitVersion => ErrorCode::UNSUPPORTED_VERSION,
         // As in Kafka: the group's metadata does not fit into a batch.
         GroupError::GroupMetadataTooLarge => ErrorCode::UNKNOWN_SERVER_ERROR,
         // All versions of TxnOffsetCommit know this code.

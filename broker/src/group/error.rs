@@ -55,6 +55,23 @@ pub enum GroupError {
     CoordinatorFenced,
     #[error("a later attempt to end the transaction has arrived first")]
     OldAttempt,
+    #[error("the member's epoch is not its current one: it must give up its partitions and join again")]
+    FencedMemberEpoch,
+    #[error("the member's epoch is not its current one, or is from before it got the partition")]
+    StaleMemberEpoch,
+    #[error("another member has this group.instance.id: stop it, or wait until its session has expired")]
+    UnreleasedInstanceId,
+    #[error("group.remote.assignor is not one of the broker's group.consumer.assignors")]
+    UnsupportedAssignor,
+    /// Kafka's UNSUPPORTED_VERSION.
+    #[error("a member with group.protocol=consumer must commit with OffsetCommit version 9 or later")]
+    OldCommitVersion,
+    /// Kafka's INVALID_REQUEST.
+    #[error("{0}")]
+    InvalidHeartbeat(&'static str),
+    /// Kafka's GROUP_ID_NOT_FOUND.
+    #[error("the group is a classic group, and can't be converted for group.protocol=consumer: {0}")]
+    NotConvertible(&'static str),
 }
 
 impl AppendError {
