@@ -14,6 +14,7 @@ mod dlq;
 mod group;
 mod limits;
 mod login;
+mod man;
 mod pipeline;
 mod plugin;
 mod produce;
@@ -131,6 +132,8 @@ enum Command {
     Storage(storage::StorageCommand),
     /// Print the completion script for a shell
     Completions(completions::CompletionsArgs),
+    /// Write the man pages of all commands to a directory
+    Man(man::ManArgs),
     /// Compile a plugin from standard input to standard output. Nodes run this command in a process of its own
     #[command(name = compile_plugin::COMMAND, hide = true)]
     CompilePlugin,
@@ -168,6 +171,7 @@ impl Command {
             | Self::Limits(_)
             | Self::Storage(_)
             | Self::Completions(_)
+            | Self::Man(_)
             | Self::CompilePlugin
             | Self::Demo(_) => "error,librdkafka=off",
             // The command reports a stage that has failed.
@@ -229,6 +233,7 @@ fn dispatch(command: Command, output: &mut Output) -> Result<(), Failure> {
         Command::Limits(command) => limits::run(command, output),
         Command::Storage(command) => storage::run(command, output),
         Command::Completions(args) => completions::run(&args, output),
+        Command::Man(args) => man::run(&args, output),
         Command::CompilePlugin => unreachable!("it was run before there was an output"),
     }
 }
