@@ -2,8 +2,10 @@
 //! of the file.
 
 use std::fmt;
+use std::path::PathBuf;
 
 use millstream_auth::SecurityProtocol;
+use millstream_node::https::system_authorities_file;
 use rdkafka::ClientConfig;
 
 use crate::terminal::failure::Failure;
@@ -134,7 +136,19 @@ impl ClientSettings {
             config.set(name, value);
         }
         config.set(BOOTSTRAP, &self.bootstrap).set("security.protocol", self.protocol.as_str());
+        // An OpenSSL that is compiled in looks for authorities in /usr/local/ssl, where no distribution has them.
+        if cfg!(feature = "vendored-openssl")
+            && let Some(path) = self.default_authorities()
+        {
+            config.set("ssl.ca.location", path.to_string_lossy());
+        }
         config
+    }
+
+    /// Returns the file of the system's authorities, if the client uses TLS and the user has named no others.
+    fn default_authorities(&self) -> Option<PathBuf> {
+        let are_named = self.get("ssl.ca.location").or(self.get("ssl.ca.pem")).is_some();
+        (self.protocol.has_tls() && !are_named).then(system_authorities_file).flatten()
     }
 }
 
@@ -199,6 +213,16 @@ mod tests {
             settings(&file, &[("ssl.ca.location", "d"), ("ssl.key.location", "e")]).unwrap().config(&[]);
         let names: Vec<_> = config.config_map().into_keys().filter(|name| name.starts_with("ssl")).collect();
         assert_eq!(names, ["ssl.ca.location", "ssl.key.location", "ssl.key.password"]);
+    }
+
+    #[test]
+    fn the_authorities_of_the_system_are_trusted_only_if_no_others_are_named() {
+        let authorities = |file: &[(&str, &str)]| settings(file, &[]).unwrap().default_authorities();
+        let tls = ("security.protocol", "SSL");
+        assert_eq!(authorities(&[tls]), system_authorities_file());
+        assert_eq!(authorities(&[tls, ("ssl.ca.location", "ours.pem")]), None);
+        assert_eq!(authorities(&[tls, ("ssl.ca.pem", "ours")]), None);
+        assert_eq!(authorities(&[]), None);
     }
 
     #[test]
