@@ -20,6 +20,7 @@
 
 mod ids;
 
+mod assignor;
 mod cluster_view;
 mod config;
 mod consumer_messages;
@@ -54,6 +55,7 @@ mod record_codec;
 #[cfg(test)]
 mod testing;
 
+pub use assignor::Assignor;
 pub use cluster_view::{ClusterView, ConsumerTiming, Settings};
 pub(crate) use committed::CommittedTopics;
 pub use config::GroupConfig;
