@@ -14,6 +14,7 @@
 //!   topics, scan         a topic's partitions and rules, all records of a partition
 //!   topic_ids      the ids that the topics had when the member joined
 //!   changelog      the state of stages, read with a fetcher
+//! groups         lists and describes groups of both protocols
 //! rights         finds the rights that a worker lacks in an external cluster
 //! topic_admin, single_partition   the topics of an external cluster, and the partitions that its workers share
 //! topic_client   reads and writes one topic at the request of a client of the admin listener
@@ -45,6 +46,7 @@ mod consumer_protocol;
 mod error;
 mod eviction;
 mod fetcher;
+mod groups;
 mod member;
 mod membership;
 mod offsets;
@@ -77,6 +79,7 @@ pub use self::consumer_protocol::{ConsumerProtocolError, decode_assignment};
 pub use self::error::{ClientError, with_causes};
 pub use self::eviction::Eviction;
 pub use self::fetcher::aborted::AbortedTransactions;
+pub use self::groups::{GroupDescription, GroupListing, MemberDescription};
 pub use self::membership::GroupClient;
 pub use self::offsets::{
     NotedOffsets, Offsets, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, high_watermarks, offsets_at,

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use millstream_port::TopicPartition;
-use millstream_wire::describe_groups_request::DescribeGroupsRequest;
 use millstream_wire::heartbeat_request::HeartbeatRequest;
 use millstream_wire::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use millstream_wire::leave_group_request::{LeaveGroupRequest, MemberIdentity};
@@ -87,16 +86,18 @@ impl GroupClient {
     /// True if a consumer with this client id is a member of the group.
     pub fn has_member<'a>(&'a self, client_id: &'a str) -> BoxFuture<'a, Result<bool, ClientError>> {
         Box::pin(async move {
-            let key = ApiKey::DescribeGroups;
-            let groups = vec![Cow::Borrowed(self.config.group_id.as_str())];
-            let request = DescribeGroupsRequest { groups, include_authorized_operations: false };
-            let answer = self.call(REQUEST_TIMEOUT, &request, |response, _| {
-                let missing = || ClientError::Incomplete { key, missing: "the group".to_owned() };
-                let group = response.groups.into_iter().next().ok_or_else(missing)?;
-                check(key, group.error_code)?;
-                Ok(group.members.iter().any(|member| member.client_id == client_id))
-            });
-            answer.await
+            let (key, name) = (ApiKey::DescribeGroups, &self.config.group_id);
+            let found = self.cluster.coordinator(&Coordinated::Group(name.clone())).await?;
+            let coordinator =
+                found.map_err(|code| ClientError::Refused { key: ApiKey::FindCoordinator, code })?;
+            let described =
+                self.cluster.describe_groups(coordinator, std::slice::from_ref(name)).await?.pop();
+            let group =
+                described.ok_or_else(|| ClientError::Incomplete { key, missing: "the group".to_owned() })?;
+            match group.refusal {
+                Some(code) => Err(ClientError::Refused { key, code }),
+                None => Ok(group.members.iter().any(|member| member.client_id == client_id)),
+            }
         })
     }
 

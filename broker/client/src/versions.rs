@@ -44,6 +44,8 @@ pub(crate) const fn spoken_versions(key: ApiKey) -> Option<RangeInclusive<i16>> 
         ApiKey::DescribeConfigs => 1..=4,
         // From version 6 on, a group that does not exist is an error.
         ApiKey::DescribeGroups => 0..=5,
+        ApiKey::ConsumerGroupDescribe => 0..=1,
+        ApiKey::ListGroups => 0..=5,
         ApiKey::ListTransactions => 0..=0,
         _ => return None,
     })
