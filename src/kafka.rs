@@ -2,5 +2,6 @@
 
 pub(crate) mod connection;
 pub(crate) mod delivery;
+pub(crate) mod groups;
 pub(crate) mod headers;
 pub(crate) mod queries;

@@ -7,7 +7,6 @@ mod reset;
 
 use clap::Subcommand;
 
-use crate::kafka::queries::{Cluster, Group};
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 
@@ -30,11 +29,4 @@ pub(crate) fn run(command: GroupCommand, output: &mut Output) -> Result<(), Fail
         GroupCommand::Delete(args) => delete::run(&args, output),
         GroupCommand::Reset(args) => reset::run(&args, output),
     }
-}
-
-/// Returns the group; none if it does not exist. For such a group, some brokers return nothing, others the state
-/// "Dead".
-fn find(cluster: &Cluster, group: &str) -> Result<Option<Group>, Failure> {
-    let groups = cluster.groups(Some(group))?;
-    Ok(groups.into_iter().find(|found| found.group_id == group && found.state != "Dead"))
 }

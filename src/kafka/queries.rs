@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use millstream_client::decode_assignment;
+use millstream_client::{GroupDescription, MemberDescription};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::error::{IsError, RDKafkaErrorCode};
 use rdkafka::groups::GroupInfo;
@@ -56,25 +56,6 @@ pub(crate) struct Partition {
     pub(crate) leader: i32,
     pub(crate) replicas: Vec<i32>,
     pub(crate) isr: Vec<i32>,
-}
-
-/// A consumer group as its coordinator describes it.
-#[derive(Debug)]
-pub(crate) struct Group {
-    pub(crate) group_id: String,
-    pub(crate) state: String,
-    pub(crate) protocol_type: String,
-    pub(crate) protocol: String,
-    pub(crate) members: Vec<Member>,
-}
-
-#[derive(Debug)]
-pub(crate) struct Member {
-    pub(crate) member_id: String,
-    pub(crate) client_id: String,
-    pub(crate) client_host: String,
-    /// None if this is not a group of consumers, or if the member has no readable assignment.
-    pub(crate) assignment: Option<Vec<TopicPartition>>,
 }
 
 /// The offset that a group has committed for a partition.
@@ -216,15 +197,13 @@ impl Cluster {
         Ok(offsets)
     }
 
-    /// Returns all groups, or only the one with this id.
-    pub(crate) fn groups(&self, group: Option<&str>) -> Result<Vec<Group>, Failure> {
+    /// Returns all groups, or only the one with this name. Those that are not classic are dead.
+    pub(super) fn classic_groups(&self, group: Option<&str>) -> Result<Vec<GroupDescription>, Failure> {
         let list = self
             .consumer
             .fetch_group_list(group, REQUEST_TIMEOUT)
             .map_err(|error| Failure::kafka("list the groups", &error))?;
-        let mut groups: Vec<Group> = list.groups().iter().map(group_of).collect();
-        groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
-        Ok(groups)
+        Ok(list.groups().iter().map(group_of).collect())
     }
 
     /// Returns the committed offsets of the group of [`Cluster::connect_for_group`]. Partitions without one are left
@@ -309,7 +288,7 @@ impl Cluster {
 }
 
 /// Repeats a query while leaders or coordinators move, such as after the creation of a topic.
-fn retrying<T>(mut query: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
+pub(super) fn retrying<T>(mut query: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
     let waited = Stopwatch::start();
     loop {
         match query() {
@@ -361,32 +340,17 @@ fn topic_of(topic: &MetadataTopic) -> Topic {
     Topic { name: topic.name().to_owned(), partitions }
 }
 
-/// Decodes a member's assignment; none if the bytes are not that of a consumer.
-fn assigned(bytes: &[u8]) -> Option<Vec<TopicPartition>> {
-    if bytes.is_empty() {
-        return None;
-    }
-    let partitions = decode_assignment(bytes).ok()?;
-    Some(partitions.iter().map(|of| (of.topic.to_string(), of.partition)).collect())
-}
-
-fn group_of(group: &GroupInfo) -> Group {
-    let is_consumer_group = group.protocol_type() == "consumer";
-    let members = group
-        .members()
-        .iter()
-        .map(|member| Member {
+fn group_of(info: &GroupInfo) -> GroupDescription {
+    let mut group =
+        GroupDescription::classic(info.name(), info.state(), info.protocol_type(), info.protocol());
+    for member in info.members() {
+        let named = MemberDescription {
             member_id: member.id().to_owned(),
             client_id: member.client_id().to_owned(),
             client_host: member.client_host().to_owned(),
-            assignment: member.assignment().filter(|_| is_consumer_group).and_then(assigned),
-        })
-        .collect();
-    Group {
-        group_id: group.name().to_owned(),
-        state: group.state().to_owned(),
-        protocol_type: group.protocol_type().to_owned(),
-        protocol: group.protocol().to_owned(),
-        members,
+            ..MemberDescription::default()
+        };
+        group.add_classic_member(named, member.assignment().unwrap_or_default());
     }
+    group
 }

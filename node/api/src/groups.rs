@@ -40,6 +40,8 @@ pub struct ListedGroup {
     /// Kafka's name of the state, such as `Stable` or `Empty`.
     pub state: String,
     pub protocol_type: String,
+    /// `classic`, or `consumer` for the protocol of KIP-848. Apache Kafka also has `share` and `streams`.
+    pub group_type: String,
     /// Null if the client may not describe the group, or if its coordinator has not answered.
     pub members: Option<usize>,
     /// The topics in which the group has offsets or assignments, if the client may describe them.
@@ -74,6 +76,12 @@ pub struct Group {
     pub protocol_type: String,
     /// For consumers, the name of the assignor.
     pub protocol: String,
+    /// `classic`, or `consumer` for the protocol of KIP-848.
+    pub group_type: String,
+    /// Grows when members, subscriptions or subscribed topics change. Null in a classic group.
+    pub group_epoch: Option<i32>,
+    /// The group epoch for which the target assignment was computed. Null in a classic group.
+    pub assignment_epoch: Option<i32>,
     /// The broker that coordinates the group.
     pub coordinator: i32,
     pub members: Vec<GroupMember>,
@@ -96,7 +104,13 @@ pub struct GroupMember {
     pub instance_id: Option<String>,
     pub client_id: String,
     pub client_host: String,
+    /// `classic` or `consumer`. A group that migrates has both. Null if the coordinator does not tell.
+    pub member_type: Option<String>,
+    /// The assignment epoch that the member has reached; -2 while a static member is away. Null in a classic group.
+    pub member_epoch: Option<i32>,
     pub assignment: Vec<AssignedPartition>,
+    /// The partitions that the member has when the rebalance has ended. Null in a classic group.
+    pub target_assignment: Option<Vec<AssignedPartition>>,
 }
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -11,17 +11,20 @@ use axum::{Extension, Json};
 use millstream_api::groups::{Group, GroupList, GroupListParameters, GroupParameters, ListedGroup};
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
+use millstream_client::GroupListing;
 
 use super::gate::Caller;
 use super::page::Page;
 use super::parts::Host;
 use super::route::{self, Routes};
 use super::stage_names::StageNames;
-use super::survey::{FoundGroup, Survey};
+use super::survey::Survey;
 use super::{Node, Refused, refused};
 
 /// Most groups that are examined to find those of a topic.
 const EXAMINED_MAX: usize = 2_000;
+/// The state of a group that its coordinator does not find.
+const DEAD: &str = "Dead";
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// Returns the routes that only read. A worker serves them too.
@@ -69,21 +72,23 @@ async fn list(
     Ok(Json(list))
 }
 
-fn rows(found: Vec<FoundGroup>, described: Vec<Group>, stages: &StageNames) -> Vec<ListedGroup> {
+fn rows(found: Vec<GroupListing>, described: Vec<Group>, stages: &StageNames) -> Vec<ListedGroup> {
     let described: BTreeMap<String, Group> = described.into_iter().map(|of| (of.name.clone(), of)).collect();
-    let row = |FoundGroup { name, state, protocol_type, .. }| {
+    let row = |GroupListing { name, group_type, state, protocol_type, .. }| {
         let group = described.get(&name);
         let partitions = group.into_iter().flat_map(|group| &group.partitions);
         let mut topics: Vec<&String> = partitions.map(|of| &of.topic).collect();
         topics.dedup();
         ListedGroup {
-            members: group.map(|group| group.members.len()),
+            // The members of share groups and of Streams groups are not described.
+            members: group.filter(|group| group.state != DEAD).map(|group| group.members.len()),
             topics: topics.into_iter().cloned().collect(),
             lag: group.and_then(|group| group.lag),
             stage: stages.of_group(&name),
             name,
             state,
             protocol_type,
+            group_type,
         }
     };
     found.into_iter().map(row).collect()

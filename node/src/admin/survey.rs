@@ -1,7 +1,7 @@
 //! Asks the brokers about partitions and groups, for one request of a caller.
 //!
 //! All brokers are asked at the same time. One that does not answer soon is not asked again, and its part of the result
-//! is unknown. The requests have fixed versions, which Apache Kafka 3.1 and all later releases know.
+//! is unknown. The requests work with Apache Kafka 3.1 and all later releases.
 
 mod groups;
 
@@ -19,8 +19,6 @@ use millstream_wire::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use super::Refused;
 use super::gate::Caller;
 use super::parts::Host;
-
-pub(super) use self::groups::FoundGroup;
 
 /// How long another broker of the cluster may take to answer.
 const PEER_WAIT_MAX: Duration = Duration::from_millis(1500);

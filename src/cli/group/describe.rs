@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use millstream_runtime::stage::consumer_lag;
+use millstream_client::{GroupDescription, MemberDescription};
+use millstream_runtime::stage::{self, consumer_lag};
 use serde::Serialize;
 
-use super::find;
 use crate::kafka::connection::Connection;
-use crate::kafka::queries::{Cluster, Group, Member, TopicPartition};
+use crate::kafka::groups::find_group;
+use crate::kafka::queries::{Cluster, TopicPartition};
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, Table};
 use millstream_api::position::Position;
@@ -29,6 +30,9 @@ struct Description {
     state: String,
     protocol_type: String,
     protocol: String,
+    group_type: String,
+    group_epoch: Option<i32>,
+    assignment_epoch: Option<i32>,
     members: Vec<MemberRow>,
     partitions: Vec<PartitionRow>,
     /// Number of offsets that the group has not read yet and still can, over all partitions with a committed offset.
@@ -40,10 +44,13 @@ struct MemberRow {
     member_id: String,
     client_id: String,
     client_host: String,
+    member_type: Option<&'static str>,
+    member_epoch: Option<i32>,
     assignment: Vec<Assigned>,
+    target_assignment: Option<Vec<Assigned>>,
 }
 
-#[derive(Serialize)]
+#[derive(PartialEq, Serialize)]
 struct Assigned {
     topic: String,
     partition: i32,
@@ -63,7 +70,8 @@ struct PartitionRow {
 pub(super) fn run(args: &DescribeArgs, output: &mut Output) -> Result<(), Failure> {
     let cluster = Cluster::connect(&args.connection)?;
     for name in &args.groups {
-        let group = find(&cluster, name)?.ok_or_else(|| Failure::UnknownGroup { group: name.clone() })?;
+        let group = find_group(&args.connection, &cluster, name)?
+            .ok_or_else(|| Failure::UnknownGroup { group: name.clone() })?;
         let of_group = Cluster::connect_for_group(&args.connection, name)?;
         let description = describe(&cluster, &of_group, group)?;
         if output.json() {
@@ -75,14 +83,14 @@ pub(super) fn run(args: &DescribeArgs, output: &mut Output) -> Result<(), Failur
     Ok(())
 }
 
-fn describe(cluster: &Cluster, of_group: &Cluster, group: Group) -> Result<Description, Failure> {
+fn describe(cluster: &Cluster, of_group: &Cluster, group: GroupDescription) -> Result<Description, Failure> {
     let known: Vec<TopicPartition> =
         cluster.topics()?.iter().flat_map(|topic| topic.topic_partitions().collect::<Vec<_>>()).collect();
     let mut committed = of_group.committed(&known)?;
-    let mut owners: BTreeMap<TopicPartition, &Member> = BTreeMap::new();
+    let mut owners: BTreeMap<TopicPartition, &MemberDescription> = BTreeMap::new();
     for member in &group.members {
-        for partition in member.assignment.iter().flatten() {
-            owners.insert(partition.clone(), member);
+        for of in &member.assignment {
+            owners.insert((of.topic.to_string(), of.partition), member);
         }
     }
     // A partition that is assigned is shown even if no offset is committed for it yet. A partition of a deleted topic
@@ -117,21 +125,34 @@ fn describe(cluster: &Cluster, of_group: &Cluster, group: Group) -> Result<Descr
             }
         })
         .collect();
+    let mut members: Vec<MemberRow> = group.members.into_iter().map(member_row).collect();
+    members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
     Ok(Description {
         lag: partitions.iter().filter_map(|row| row.lag).sum(),
         partitions,
-        members: group.members.into_iter().map(member_row).collect(),
-        group: group.group_id,
+        members,
+        group: group.name,
         state: group.state,
         protocol_type: group.protocol_type,
         protocol: group.protocol,
+        group_type: group.group_type,
+        group_epoch: group.group_epoch,
+        assignment_epoch: group.assignment_epoch,
     })
 }
 
-fn member_row(member: Member) -> MemberRow {
-    let assigned = |(topic, partition)| Assigned { topic, partition };
+fn member_row(member: MemberDescription) -> MemberRow {
+    let assigned = |partitions: Vec<stage::TopicPartition>| -> Vec<Assigned> {
+        partitions
+            .iter()
+            .map(|of| Assigned { topic: of.topic.to_string(), partition: of.partition })
+            .collect()
+    };
     MemberRow {
-        assignment: member.assignment.unwrap_or_default().into_iter().map(assigned).collect(),
+        assignment: assigned(member.assignment),
+        target_assignment: member.target_assignment.map(assigned),
+        member_type: member.member_type,
+        member_epoch: member.member_epoch,
         member_id: member.member_id,
         client_id: member.client_id,
         client_host: member.client_host,
@@ -146,19 +167,9 @@ fn print(description: &Description, output: &mut Output) -> Result<(), Failure> 
         description.members.len(),
         description.lag
     ))?;
+    output.line(format_args!("{}", protocol_line(description)))?;
     if !description.members.is_empty() {
-        let mut members = Table::new(["MEMBER", "CLIENT", "HOST", "PARTITIONS"]);
-        for member in &description.members {
-            let partitions: Vec<String> =
-                member.assignment.iter().map(|at| format!("{}-{}", at.topic, at.partition)).collect();
-            members.row([
-                member.member_id.clone(),
-                member.client_id.clone(),
-                member.client_host.clone(),
-                partitions.join(" "),
-            ]);
-        }
-        output.table(&members)?;
+        print_members(description, output)?;
     }
     if description.partitions.is_empty() {
         return Ok(());
@@ -176,4 +187,48 @@ fn print(description: &Description, output: &mut Output) -> Result<(), Failure> 
         ]);
     }
     output.table(&partitions)
+}
+
+fn protocol_line(description: &Description) -> String {
+    let mut parts = vec![format!("protocol {}", description.group_type)];
+    if description.protocol_type == "consumer" && !description.protocol.is_empty() {
+        parts.push(format!("assignor {}", description.protocol));
+    }
+    parts.extend(description.group_epoch.map(|epoch| format!("group epoch {epoch}")));
+    parts.extend(description.assignment_epoch.map(|epoch| format!("assignment epoch {epoch}")));
+    parts.join(", ")
+}
+
+fn print_members(description: &Description, output: &mut Output) -> Result<(), Failure> {
+    let listed = |partitions: &[Assigned]| {
+        partitions.iter().map(|at| format!("{}-{}", at.topic, at.partition)).collect::<Vec<_>>().join(" ")
+    };
+    if description.group_epoch.is_none() {
+        let mut table = Table::new(["MEMBER", "CLIENT", "HOST", "PARTITIONS"]);
+        for of in &description.members {
+            table.row([
+                of.member_id.clone(),
+                of.client_id.clone(),
+                of.client_host.clone(),
+                listed(&of.assignment),
+            ]);
+        }
+        return output.table(&table);
+    }
+    let mut table = Table::new(["MEMBER", "CLIENT", "HOST", "PROTOCOL", "EPOCH", "PARTITIONS", "TARGET"]);
+    let or_none =
+        |partitions: &[Assigned]| if partitions.is_empty() { "none".to_owned() } else { listed(partitions) };
+    for of in &description.members {
+        let differing = of.target_assignment.as_deref().filter(|target| **target != *of.assignment);
+        table.row([
+            of.member_id.clone(),
+            of.client_id.clone(),
+            of.client_host.clone(),
+            of.member_type.unwrap_or("-").to_owned(),
+            of.member_epoch.map_or_else(|| "-".to_owned(), |epoch| epoch.to_string()),
+            or_none(&of.assignment),
+            differing.map_or_else(|| "the same".to_owned(), or_none),
+        ]);
+    }
+    output.table(&table)
 }

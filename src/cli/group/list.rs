@@ -4,6 +4,7 @@ use clap::Args;
 use serde::Serialize;
 
 use crate::kafka::connection::Connection;
+use crate::kafka::groups::groups;
 use crate::kafka::queries::Cluster;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, Table};
@@ -19,23 +20,28 @@ struct Row {
     group: String,
     state: String,
     protocol_type: String,
-    members: usize,
+    /// `classic` or `consumer`.
+    group_type: String,
+    /// None if the coordinator does not describe the group.
+    members: Option<usize>,
 }
 
 pub(super) fn run(args: &ListArgs, output: &mut Output) -> Result<(), Failure> {
-    let groups = Cluster::connect(&args.connection)?.groups(None)?;
+    let groups = groups(&args.connection, &Cluster::connect(&args.connection)?, None)?;
     let rows = groups.into_iter().map(|group| Row {
-        members: group.members.len(),
-        group: group.group_id,
+        members: group.refusal.is_none().then_some(group.members.len()),
+        group: group.name,
+        group_type: group.group_type,
         state: group.state,
         protocol_type: group.protocol_type,
     });
     if output.json() {
         return output.document(&rows.collect::<Vec<_>>());
     }
-    let mut table = Table::new(["GROUP", "STATE", "TYPE", "MEMBERS"]);
+    let mut table = Table::new(["GROUP", "STATE", "TYPE", "MEMBERS", "PROTOCOL"]);
     for row in rows {
-        table.row([row.group, row.state, row.protocol_type, row.members.to_string()]);
+        let members = row.members.map_or_else(|| "-".to_owned(), |count| count.to_string());
+        table.row([row.group, row.state, row.protocol_type, members, row.group_type]);
     }
     output.table(&table)
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use clap::Args;
 use serde::Serialize;
 
-use super::find;
 use crate::kafka::connection::Connection;
+use crate::kafka::groups::groups;
 use crate::kafka::queries::{Cluster, Committed, TopicPartition};
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, Table, remark};
@@ -55,10 +55,10 @@ struct Move {
 
 pub(super) fn run(args: &ResetArgs, output: &mut Output) -> Result<(), Failure> {
     let cluster = Cluster::connect(&args.connection)?;
-    if let Some(group) = find(&cluster, &args.group)?
+    if let Some(group) = groups(&args.connection, &cluster, Some(&args.group))?.pop()
         && !group.members.is_empty()
     {
-        return Err(Failure::GroupInUse { group: group.group_id, members: group.members.len() });
+        return Err(Failure::GroupInUse { group: group.name, members: group.members.len() });
     }
     let partitions = partitions(args, &cluster)?;
     let of_group = Cluster::connect_for_group(&args.connection, &args.group)?;

@@ -5,11 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::http::StatusCode;
 use futures_util::future::join_all;
 use millstream_api::groups::{AssignedPartition, Group, GroupMember, GroupPartition};
-use millstream_client::{Coordinated, Target, decode_assignment};
-use millstream_runtime::stage::consumer_lag;
-use millstream_wire::describe_groups_request::DescribeGroupsRequest;
-use millstream_wire::describe_groups_response::DescribedGroup;
-use millstream_wire::list_groups_request::ListGroupsRequest;
+use millstream_client::{Coordinated, GroupDescription, GroupListing, Target};
+use millstream_runtime::stage::{TopicPartition, consumer_lag};
 use millstream_wire::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use millstream_wire::offset_fetch_response::OffsetFetchResponseGroup;
 
@@ -17,55 +14,31 @@ use super::{Partitions, Survey};
 use crate::admin::kafka::status_of;
 use crate::admin::{Refused, refused};
 
-const LIST_GROUPS_VERSION: i16 = 4;
-/// From the next version on, a group that does not exist is an error.
-const DESCRIBE_GROUPS_VERSION: i16 = 5;
 /// The first version that takes several groups.
 const OFFSET_FETCH_VERSION: i16 = 8;
 /// Most groups in one request, so that its answer comes in time.
 const GROUPS_PER_REQUEST_MAX: usize = 200;
-/// The state of a group that does not exist.
-const DEAD: &str = "Dead";
-
-/// A group as its coordinator lists it.
-#[derive(Debug, Clone, Default)]
-pub(in crate::admin) struct FoundGroup {
-    pub(in crate::admin) name: String,
-    pub(in crate::admin) state: String,
-    pub(in crate::admin) protocol_type: String,
-    pub(in crate::admin) coordinator: i32,
-}
 
 impl Survey {
     /// Returns the groups of all brokers that answer, sorted by name.
-    pub(in crate::admin) async fn list_groups(&self) -> Vec<FoundGroup> {
+    pub(in crate::admin) async fn list_groups(&self) -> Vec<GroupListing> {
         let mut calls = Vec::new();
         for &broker in &self.brokers {
             calls.push(self.groups_of(broker));
         }
-        let mut groups: Vec<FoundGroup> = join_all(calls).await.into_iter().flatten().collect();
+        let mut groups: Vec<GroupListing> = join_all(calls).await.into_iter().flatten().collect();
         groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         // A group that moves may be listed by two brokers.
         groups.dedup_by(|a, b| a.name == b.name);
         groups
     }
 
-    async fn groups_of(&self, coordinator: i32) -> Vec<FoundGroup> {
-        let request = ListGroupsRequest::default();
-        let to = Target::Broker(coordinator);
-        let call = self.cluster.call_in_version(to, LIST_GROUPS_VERSION, &request, |response, _| {
-            if response.error_code.is_error() {
-                self.silent().insert(coordinator);
-            }
-            let groups = response.groups.into_iter().map(|group| FoundGroup {
-                name: group.group_id.into_owned(),
-                state: group.group_state.into_owned(),
-                protocol_type: group.protocol_type.into_owned(),
-                coordinator,
-            });
-            groups.collect::<Vec<_>>()
-        });
-        self.ask(coordinator, call).await.unwrap_or_default()
+    async fn groups_of(&self, coordinator: i32) -> Vec<GroupListing> {
+        let listed = self.ask(coordinator, self.cluster.list_groups(coordinator)).await;
+        listed.and_then(Result::ok).unwrap_or_else(|| {
+            self.silent().insert(coordinator);
+            Vec::new()
+        })
     }
 
     /// Describes one group, without its lag. Returns none if it does not exist.
@@ -75,17 +48,26 @@ impl Survey {
             let why = format!("group {name} has no coordinator ({code}): see `millstream cluster status`");
             refused(status_of(code), why)
         })?;
-        let group = self.describe_at(coordinator, vec![name.to_owned()]).await.pop().ok_or_else(|| {
+        let silent = || {
             let why =
                 format!("broker {coordinator}, which coordinates group {name}, does not answer: try again");
             refused(StatusCode::SERVICE_UNAVAILABLE, why)
-        })?;
-        Ok(Some(group).filter(|group| group.state != DEAD))
+        };
+        let names = [name.to_owned()];
+        let group = self.members(coordinator, &names).await.pop().ok_or_else(silent)?;
+        if let Some(code) = group.refusal {
+            return Err(refused(status_of(code), format!("can't describe group {name}: {}", code.message())));
+        }
+        if group.is_dead() {
+            return Ok(None);
+        }
+        let partitions = self.committed(coordinator, &names).await.remove(name).ok_or_else(silent)?;
+        Ok(Some(with_assignments(Group { coordinator, partitions, ..group_of(group) })))
     }
 
     /// Describes groups, without their lag. Leaves out those that the caller may not describe, and those whose
     /// coordinators don't answer.
-    pub(in crate::admin) async fn describe_groups(&self, groups: &[FoundGroup]) -> Vec<Group> {
+    pub(in crate::admin) async fn describe_groups(&self, groups: &[GroupListing]) -> Vec<Group> {
         let mut names: BTreeMap<i32, Vec<String>> = BTreeMap::new();
         for group in groups {
             names.entry(group.coordinator).or_default().push(group.name.clone());
@@ -102,23 +84,16 @@ impl Survey {
         for names in names.chunks(GROUPS_PER_REQUEST_MAX) {
             let described = self.members(coordinator, names).await;
             let mut committed = self.committed(coordinator, names).await;
-            for group in described {
+            for group in described.into_iter().filter(|group| group.refusal.is_none()) {
                 let Some(partitions) = committed.remove(&group.name) else { continue };
-                groups.push(with_assignments(Group { coordinator, partitions, ..group }));
+                groups.push(with_assignments(Group { coordinator, partitions, ..group_of(group) }));
             }
         }
         groups
     }
 
-    async fn members(&self, coordinator: i32, names: &[String]) -> Vec<Group> {
-        let request =
-            DescribeGroupsRequest { groups: names.iter().map(Into::into).collect(), ..Default::default() };
-        let to = Target::Broker(coordinator);
-        let call = self.cluster.call_in_version(to, DESCRIBE_GROUPS_VERSION, &request, |response, _| {
-            let described = response.groups.into_iter().filter(|group| !group.error_code.is_error());
-            described.map(group_of).collect::<Vec<_>>()
-        });
-        self.ask(coordinator, call).await.unwrap_or_default()
+    async fn members(&self, coordinator: i32, names: &[String]) -> Vec<GroupDescription> {
+        self.ask(coordinator, self.cluster.describe_groups(coordinator, names)).await.unwrap_or_default()
     }
 
     async fn committed(&self, coordinator: i32, names: &[String]) -> BTreeMap<String, Vec<GroupPartition>> {
@@ -140,8 +115,11 @@ impl Survey {
 
     /// Sets the lag of groups. Removes the topics that don't exist, or that the caller may not describe.
     pub(in crate::admin) async fn add_lag(&self, groups: &mut [Group]) -> Result<(), Refused> {
-        let names: BTreeSet<String> =
+        let mut names: BTreeSet<String> =
             groups.iter().flat_map(|group| &group.partitions).map(|of| of.topic.clone()).collect();
+        let members = groups.iter().flat_map(|group| &group.members);
+        let targets = members.flat_map(|member| member.target_assignment.iter().flatten());
+        names.extend(targets.map(|of| of.topic.clone()));
         let mut topics = self.partitions(&Vec::from_iter(names)).await?;
         self.add_offsets(&mut topics).await;
         for group in groups {
@@ -151,28 +129,32 @@ impl Survey {
     }
 }
 
-fn group_of(group: DescribedGroup<'_>) -> Group {
-    let has_consumers = group.protocol_type == "consumer";
-    let members = group.members.into_iter().map(|member| {
-        let assigned = has_consumers.then(|| decode_assignment(&member.member_assignment).ok()).flatten();
-        let assigned = assigned.unwrap_or_default().into_iter();
-        GroupMember {
-            assignment: assigned
-                .map(|of| AssignedPartition { topic: of.topic.to_string(), partition: of.partition })
-                .collect(),
-            member_id: member.member_id.into_owned(),
-            instance_id: member.group_instance_id.map(|id| id.into_owned()),
-            client_id: member.client_id.into_owned(),
-            client_host: member.client_host.into_owned(),
-        }
+fn group_of(group: GroupDescription) -> Group {
+    let assigned = |partitions: Vec<TopicPartition>| -> Vec<AssignedPartition> {
+        let named =
+            |of: &TopicPartition| AssignedPartition { topic: of.topic.to_string(), partition: of.partition };
+        partitions.iter().map(named).collect()
+    };
+    let members = group.members.into_iter().map(|member| GroupMember {
+        member_id: member.member_id,
+        instance_id: member.instance_id,
+        client_id: member.client_id,
+        client_host: member.client_host,
+        member_type: member.member_type.map(str::to_owned),
+        member_epoch: member.member_epoch,
+        assignment: assigned(member.assignment),
+        target_assignment: member.target_assignment.map(assigned),
     });
     let mut members: Vec<GroupMember> = members.collect();
     members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
     Group {
-        name: group.group_id.into_owned(),
-        state: group.group_state.into_owned(),
-        protocol_type: group.protocol_type.into_owned(),
-        protocol: group.protocol_data.into_owned(),
+        name: group.name,
+        state: group.state,
+        protocol_type: group.protocol_type,
+        protocol: group.protocol,
+        group_type: group.group_type,
+        group_epoch: group.group_epoch,
+        assignment_epoch: group.assignment_epoch,
         members,
         ..Group::default()
     }
@@ -211,6 +193,9 @@ fn with_assignments(mut group: Group) -> Group {
 fn set_lag(group: &mut Group, topics: &Partitions) {
     for member in &mut group.members {
         member.assignment.retain(|of| topics.contains_key(&of.topic));
+        if let Some(target) = &mut member.target_assignment {
+            target.retain(|of| topics.contains_key(&of.topic));
+        }
     }
     group.partitions.retain_mut(|row| {
         let index = usize::try_from(row.partition).ok();
