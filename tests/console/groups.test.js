@@ -4,7 +4,7 @@ import { spawn } from 'node:child_process';
 import { readFileSync, readdirSync } from 'node:fs';
 import { after, before, test } from 'node:test';
 
-import { checkAccessibility, eventually, openConsole, screenshots, startNode } from './harness.js';
+import { BINARY, checkAccessibility, eventually, openConsole, screenshots, startNode } from './harness.js';
 import { rowsOf } from './harness/tables.js';
 
 const ODD_NAMES = ['..', 'a/b?c#d %2F+', '<img src=x onerror=alert(1)>'];
@@ -87,6 +87,37 @@ test('a group is reset as its preview says, once its member has left', async (t)
   const expected = [earlier[0], earlier[1], 120];
   assert.deepEqual(await committed('billing'), expected);
   await shows(page, 'Offsets', 'Committed', expected.map(String));
+});
+
+test('a group that migrates shows the protocol and the epoch of each member', async (t) => {
+  const join = (protocol) => {
+    const settings = ['-X', `group.protocol=${protocol}`, '-X', `client.id=${protocol}`];
+    const member = spawn(BINARY, ['consume', '-b', node.kafka, '-t', 'orders', '-g', 'mixed', ...settings], {
+      stdio: 'ignore',
+    });
+    t.after(() => member.kill('SIGKILL'));
+  };
+  join('classic');
+  await eventually(async () => assert.equal((await describe('mixed')).members[0].assignment.length, 3));
+  join('consumer');
+  const page = await openConsole(t, node, '#/groups/mixed');
+  await eventually(async () => {
+    const group = await describe('mixed');
+    assert.deepEqual([group.group_type, group.state], ['consumer', 'Stable']);
+    const rows = await rowsOf(page, 'Members');
+    assert.deepEqual(
+      rows.map((row) => [row.Protocol, row.Epoch]),
+      group.members.map((member) => [member.client_id, String(group.assignment_epoch)]),
+    );
+    assert.deepEqual(
+      await column(page, 'Offsets', 'Member').then((names) => names.map((name) => name.split(' · ')[1])),
+      group.partitions.map((of) => group.members.find((member) => member.member_id === of.member_id).client_id),
+    );
+  });
+  await screenshots(page, 'group-migrating');
+  await page.show('#/groups?search=mixed');
+  await shows(page, 'Groups', 'Protocol', ['consumer']);
+  await shows(page, 'Groups', 'Members', ['2']);
 });
 
 test('all brokers are asked, and one that hangs makes only its part unknown', async (t) => {

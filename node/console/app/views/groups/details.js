@@ -41,8 +41,8 @@ function ranges(numbers) {
   return parts.join('');
 }
 
-/** @param {Api<'GroupMember'>} member */
-function assignmentOf({ assignment }) {
+/** @param {Api<'AssignedPartition'>[]} assignment */
+function partitionsOf(assignment) {
   /** @type {Map<string, number[]>} */
   const topics = new Map(assignment.map(({ topic }) => [topic, []]));
   assignment.forEach(({ topic, partition }) => topics.get(topic)?.push(partition));
@@ -50,16 +50,30 @@ function assignmentOf({ assignment }) {
   return [...topics].map(([topic, numbers]) => html`<div>${topic} <span class="muted">${ranges(numbers)}</span></div>`);
 }
 
+/** @param {Api<'GroupMember'>} member */
+function isAtTarget({ assignment, target_assignment }) {
+  return !target_assignment || JSON.stringify(assignment) === JSON.stringify(target_assignment);
+}
+
 /** @param {{group: Api<'Group'>}} props */
-export function Members({ group: { members } }) {
-  /** @type {import('../../ui/table.js').Column<Api<'GroupMember'>>[]} */
+export function Members({ group: { members, group_epoch } }) {
+  const hasEpochs = group_epoch != null;
+  /** @type {(import('../../ui/table.js').Column<Api<'GroupMember'>> | false)[]} */
   const columns = [
     {
       label: 'Member',
       cell: (of) => html`${members.indexOf(of) + 1} · ${of.client_id}<div class="mono muted">${of.member_id}</div>`,
     },
     { label: 'Host', cell: (of) => of.client_host.replace(/^\//, '') },
-    { label: 'Assignment', class: 'full', cell: assignmentOf },
+    hasEpochs && { label: 'Protocol', cell: (of) => of.member_type ?? NONE },
+    // A static member that has left keeps its partitions, in the epoch -2.
+    hasEpochs && { label: 'Epoch', cell: (of) => (of.member_epoch === -2 ? 'Away' : number(of.member_epoch)) },
+    { label: 'Assignment', class: 'full', cell: (of) => partitionsOf(of.assignment) },
+    !members.every(isAtTarget) && {
+      label: 'Target',
+      class: 'full',
+      cell: (of) => partitionsOf(of.target_assignment ?? []),
+    },
   ];
   const empty = html`<p class="groups-none muted">No consumer is in the group now.</p>`;
   return html`<${Card} title="Members" flush>

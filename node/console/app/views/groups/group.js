@@ -48,7 +48,9 @@ function StageNotice({ pipeline, stage }) {
 }
 
 /** @param {{group: Api<'Group'>}} props */
-function Figures({ group: { lag, members, partitions, protocol, coordinator } }) {
+function Figures({ group }) {
+  const { lag, members, partitions, protocol, coordinator, group_type, group_epoch, assignment_epoch } = group;
+  const epochs = group_epoch != null && `Group epoch ${group_epoch}, assignment epoch ${assignment_epoch}`;
   const topics = new Set(partitions.map((of) => of.topic)).size;
   const uncommitted = partitions.filter((of) => of.committed_offset == null).length;
   const hint = uncommitted > 0 ? `Without ${count(uncommitted, 'partition')} with no offset` : 'Offsets not read yet';
@@ -56,6 +58,7 @@ function Figures({ group: { lag, members, partitions, protocol, coordinator } })
     <${Stat} label="Lag" value=${lag == null ? 'Unknown' : number(lag)} hint=${hint} />
     <${Stat} label="Members" value=${number(members.length)} hint=${protocol && `Assigned by ${protocol}`} />
     <${Stat} label="Partitions" value=${number(partitions.length)} hint="In ${count(topics, 'topic')}" />
+    <${Stat} label="Protocol" value=${group_type} hint=${epochs} />
     <${Stat} label="Coordinator" value="Broker ${coordinator}" />
   <//>`;
 }

@@ -10,6 +10,8 @@ const STATES = {
   Stable: ['ok', 'Stable'],
   PreparingRebalance: ['warning', 'Rebalancing'],
   CompletingRebalance: ['warning', 'Rebalancing'],
+  Assigning: ['warning', 'Rebalancing'],
+  Reconciling: ['warning', 'Rebalancing'],
 };
 
 /** Kafka allows a group whose name is empty. */
@@ -36,6 +38,7 @@ export function GroupTable({ groups, brief }) {
   const columns = [
     { label: 'Group', cell: (group) => group.name || NO_NAME },
     { label: 'State', cell: (group) => html`<${GroupState} state=${group.state} />` },
+    !brief && { label: 'Protocol', optional: true, cell: (group) => group.group_type },
     !brief && {
       label: 'Topics',
       optional: true,
