@@ -24,9 +24,10 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 INTRODUCTION = """# Conformance
 
-These are the test suites that other projects wrote for their own clients, run against Millstream. `kafka-tools` and
-`kafka-connect` are exceptions: Millstream's scripts drive Apache Kafka's programs there. confluent-kafka-python is
-missing, because no package registry has its integration tests; [our own tests](tests/clients/README.md) use it.
+These are the test suites that other projects wrote for their own clients, run against Millstream. `java-consumer`,
+`kafka-tools` and `kafka-connect` are exceptions: Millstream's scripts drive Apache Kafka's programs there.
+confluent-kafka-python is missing, because no package registry has its integration tests;
+[our own tests](tests/clients/README.md) use it.
 
 [tests/clients/conformance/run.sh](tests/clients/conformance/run.sh) writes this page. A run of one suite changes only
 its part.

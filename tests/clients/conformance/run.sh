@@ -5,9 +5,9 @@
 #
 # The broker needs num.partitions=4: librdkafka's tests count on it.
 #
-# Suites: franz-go librdkafka kafka-python kafka-tools kafka-streams kafka-connect; without
-# arguments, all of them. A run of some suites changes only their part of the page. With --gate, each suite runs a fixed
-# part that takes little time, and the page stays as it is.
+# Suites: franz-go librdkafka librdkafka-consumer java-consumer kafka-python kafka-tools kafka-streams kafka-connect;
+# without arguments, all of them. A run of some suites changes only their part of the page. With --gate, each suite runs
+# a fixed part that takes little time, and the page stays as it is.
 #
 # expected.md has the failures that are known. The last line is "N passed, N failed" without them, and the exit code is 0
 # only if nothing else failed.
@@ -24,7 +24,7 @@ if [ "${1:-}" = --gate ]; then
   shift
 fi
 
-all=(franz-go librdkafka kafka-python kafka-tools kafka-streams kafka-connect)
+all=(franz-go librdkafka librdkafka-consumer java-consumer kafka-python kafka-tools kafka-streams kafka-connect)
 suites=("$@")
 [ ${#suites[@]} -gt 0 ] || suites=("${all[@]}")
 for suite in "${suites[@]}"; do
