@@ -3,13 +3,13 @@
 #
 #   BOOTSTRAP=127.0.0.1:9092 tests/clients/run.sh [--gate | SUITE ...]
 #
-# Suites: kcat cli python kafkajs java franz-go, and for Millstream alone plugins and registry, with a node whose admin
+# Suites: kcat cli python kafkajs java groups franz-go, and for Millstream alone plugins and registry, with a node whose admin
 # listener is $MILLSTREAM_ADMIN, and secure, kafka-tools, access, workers and differential, which start brokers of their own; without
 # arguments, all of them but differential. What a suite needs is fetched with the client's own package manager into
 # $CLIENTS_CACHE. The last line is "N passed, N failed"; the exit code is 0 only if nothing failed.
 #
 # --gate runs the fixed part that .ci/run has time for: all of kcat, cli, python, kafkajs, plugins and registry, and some tests of
-# java, secure and workers.
+# java, groups, secure and workers.
 set -uo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -22,14 +22,14 @@ starts_brokers() { [[ $1 == kafka-tools || $1 == access || $1 == workers || $1 =
 is_gate=
 if [ "${1:-}" = --gate ]; then
   is_gate=1
-  set -- kcat cli java python kafkajs secure plugins registry workers
+  set -- kcat cli java groups python kafkajs secure plugins registry workers
 fi
 suites=("$@")
-[ ${#suites[@]} -gt 0 ] || suites=(kcat cli python kafkajs java franz-go ${MILLSTREAM_ADMIN:+plugins registry secure kafka-tools access workers})
+[ ${#suites[@]} -gt 0 ] || suites=(kcat cli python kafkajs java groups franz-go ${MILLSTREAM_ADMIN:+plugins registry secure kafka-tools access workers})
 others=()
 for suite in "${suites[@]}"; do
   if [ ! -x "$here/$suite/run.sh" ]; then
-    echo "no suite named $suite; there are: kcat cli python kafkajs java franz-go plugins registry secure kafka-tools access workers differential" >&2
+    echo "no suite named $suite; there are: kcat cli python kafkajs java groups franz-go plugins registry secure kafka-tools access workers differential" >&2
     exit 2
   fi
   starts_brokers "$suite" || others+=("$suite")
@@ -77,6 +77,8 @@ if [ -n "$is_gate" ]; then
   wait
   run_suite workers --gate > "$work/workers-output" 2>&1 &
   run_suite plugins
+  run_suite groups cooperative_members_migrate_and_go_back transactions_copy_each_record_once \
+    a_static_member_keeps_its_partitions test_commands_show_and_guard_a_group test_an_empty_group_is_reset_and_deleted
   wait
   cat "$work/workers-output"
 else

@@ -33,7 +33,8 @@ public final class Differential {
         }
         Explained explained = new Explained(Path.of(arguments[2]));
         List<String> wanted = Arrays.asList(arguments).subList(3, arguments.length);
-        List<Case> cases = Stream.of(new RecordCases(), new TopicCases(), new ConfigCases(), new GroupCases(), new TransactionCases())
+        List<Case> cases = Stream.of(new RecordCases(), new TopicCases(), new ConfigCases(), new GroupCases(), new ConsumerGroupCases(),
+                new TransactionCases())
             .flatMap(list -> list.all.stream()).filter(one -> wanted.isEmpty() || wanted.stream().anyMatch(one.name::contains)).toList();
         List<Runner.Run> runs = runs(cases, Server.common(kafka, millstream));
         CompletableFuture<List<Runner.Result>> expected = CompletableFuture.supplyAsync(() -> results(kafka, runs));

@@ -4,8 +4,8 @@
 set -uo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 version=v1.22.2
-# Tests of what is not served: share groups, SCRAM, and the regular expressions of KIP-848.
-skip='^(TestShareGroup.*|TestSCRAM.*|Test848.*)$'
+# Tests of what is not served: share groups and SCRAM.
+skip='^(TestShareGroup.*|TestSCRAM.*)$'
 
 work=${CLIENTS_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/millstream-clients}/franz-go-$version
 if [ ! -x "$work/kgo.test" ]; then
@@ -17,11 +17,12 @@ if [ ! -x "$work/kgo.test" ]; then
   cp -r "$module" "$work.part" && chmod -R u+w "$work.part" || exit 1
   (cd "$work.part" && go test -c -o kgo.test ./pkg/kgo) && mv "$work.part" "$work" || exit 1
 fi
-transactions=$work-transactions
-if ! cmp -s "$here/transactions.go" "$transactions.go"; then
-  (cd "$work" && go build -o "$transactions" "$here/transactions.go") || exit 1
-  cp "$here/transactions.go" "$transactions.go"
-fi
+programs=(transactions groups)
+for program in "${programs[@]}"; do
+  cmp -s "$here/$program.go" "$work-$program.go" && continue
+  (cd "$work" && go build -o "$work-$program" "$here/$program.go") || exit 1
+  cp "$here/$program.go" "$work-$program.go"
+done
 cd "$work/pkg/kgo" || exit 1
 # A built test knows the options of `go test` by longer names: -test.run for -run.
 options=("${@/#-/-test.}")
@@ -35,7 +36,9 @@ KGO_SEEDS=$BOOTSTRAP KGO_TEST_RF=1 KGO_TEST_RECORDS=${KGO_TEST_RECORDS:-20000} \
   "$work/kgo.test" -test.timeout=10m -test.v -test.skip="$skip" "${options[@]}" > "$log" 2>&1
 code=$?
 # Options choose tests of the client's own suite.
-if [ $# -eq 0 ]; then "$transactions" "$BOOTSTRAP" "compat-franz-go-$RANDOM$RANDOM" >> "$log" 2>&1 || code=1; fi
+if [ $# -eq 0 ]; then
+  for program in "${programs[@]}"; do "$work-$program" "$BOOTSTRAP" "compat-franz-go-$RANDOM$RANDOM" >> "$log" 2>&1 || code=1; done
+fi
 count() { grep -c "^--- $1: " "$log"; }
 [ $code -eq 0 ] || grep -vE '^(=== (RUN|CONT|PAUSE|NAME)|\s*--- (PASS|SKIP))' "$log" | tail -80
 failed=$(count FAIL)

@@ -114,8 +114,10 @@ def make_consumer():
             "group.id": group or fresh("group"),
             "auto.offset.reset": "earliest",
             "enable.auto.commit": False,
-            "session.timeout.ms": 10_000,
         }
+        # With the consumer protocol, the broker sets it.
+        if config.get("group_protocol") != "consumer":
+            settings["session.timeout.ms"] = 10_000
         consumer = Consumer(settings | dotted(config))
         consumers.append(consumer)
         return consumer
