@@ -20,7 +20,9 @@ MEMBERS = 100
 PARTITIONS_PER_MEMBER = 10
 JOINS = 3
 TOPIC = "shared"
-SEND_SECONDS = 0.5
+SEND_SECONDS = 1
+# The partitions get their records in turn, in so many steps.
+SEND_STEPS = 50
 # The members start within Kafka's heartbeat interval, so that their heartbeats are spread evenly.
 START_SECONDS = 5
 QUIET_SECONDS = 3
@@ -62,13 +64,15 @@ class Group:
             outcome.result()
 
     def produce(self, _: str, stopping: threading.Event) -> None:
-        producer = Producer(self.broker.settings() | {"enable.idempotence": True})
-        while not stopping.wait(SEND_SECONDS):
-            value = str(time.monotonic())
-            for partition in range(self.partitions):
-                producer.produce(TOPIC, value, partition=partition)
+        producer = Producer(self.broker.settings())
+        while not stopping.is_set():
+            for step in range(SEND_STEPS):
+                value = str(time.monotonic())
+                for partition in range(step, self.partitions, SEND_STEPS):
+                    producer.produce(TOPIC, value, partition=partition)
+                producer.poll(0)
+                time.sleep(SEND_SECONDS / SEND_STEPS)
             self.sent += 1
-            producer.poll(0)
         require(producer.flush(PATIENCE_SECONDS) == 0, "records were not delivered")
 
     def consume(self, name: str, stopping: threading.Event) -> None:
@@ -147,7 +151,7 @@ def join(group: Group, members: int) -> Figures:
     stable = time.monotonic()
 
     # A pause may outlast the rebalance.
-    time.sleep(2 * SEND_SECONDS)
+    time.sleep(SEND_SECONDS)
     end = time.monotonic()
     group.catch_up()
     kept = {partition for partition, owner in before.items() if group.owners[partition] == owner}
@@ -180,7 +184,7 @@ BENCHMARK = Benchmark(
     "A member joins a group",
     f"""
 {MEMBERS} consumers of librdkafka with `group.protocol=consumer` share {MEMBERS * PARTITIONS_PER_MEMBER:,}
-partitions, and each partition gets a record every {SEND_SECONDS} s. One more member joins, {JOINS} times in each run.
+partitions, and each partition gets a record each second. One more member joins, {JOINS} times in each run.
 The group is stable when that member has its partitions and the coordinator lists the group as `Stable`. The time counts
 from the start of its client, and is the median of the joins. The delay runs from the producer to the consumer, in the
 partitions that don't move. Both brokers have their default settings. Members learn of a rebalance by their heartbeats,
@@ -207,7 +211,7 @@ move, and each record is read once.
             "a member joins a group of 100: longest delay in the partitions that don't move",
             (OURS, DELAY),
             unit="ms",
-            at_most=1000,
+            at_most=500,
         ),
     ),
 )
