@@ -15,9 +15,11 @@ const TABLE: &[(&str, &str, &str)] = &[
     (
         ".",
         "node node/pipelines node/api broker broker/client broker/auth broker/log broker/base broker/wire \
-         broker/registry runtime plugins/builtin sdk/templates sdk/csv sdk/formats sdk/record sdk/units",
+         broker/registry oci runtime plugins/builtin sdk/templates sdk/csv sdk/formats sdk/record sdk/units",
         "axum clap openraft openssl rdkafka redb tokio wasmtime",
     ),
+    // Only the command line reaches OCI registries.
+    ("oci", "sdk/units", ""),
     // The only crate that composes broker, runtime and pipelines.
     (
         "node",
