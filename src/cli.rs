@@ -108,7 +108,7 @@ enum Command {
     /// Create, list, pause, resume, reset, flush and delete pipelines
     #[command(subcommand)]
     Pipeline(pipeline::PipelineCommand),
-    /// Create, build, test and deploy plugins
+    /// Create, build, test, push, pull and deploy plugins
     #[command(subcommand)]
     Plugin(plugin::PluginCommand),
     /// List, show and replay dead letters: records that a stage could not process

@@ -1,7 +1,9 @@
-//! Reads the arguments, passwords and text files that users give to commands.
+//! Reads the arguments, passwords, text files and plugins that users give to commands.
 
+pub(crate) mod component;
 pub(crate) mod escapes;
 pub(crate) mod lines;
+pub(crate) mod oci;
 pub(crate) mod password;
 pub(crate) mod pipeline_file;
 pub(crate) mod pipeline_files;

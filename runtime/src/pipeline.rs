@@ -34,7 +34,7 @@ pub use enrich::unknown_tables;
 pub use flow::flow_to;
 pub use granted_paths::replace_granted_paths;
 pub use level::needs_of_level_2;
-pub use load::{DirPlugins, PluginSource, PluginVersion, Versions};
+pub use load::{DirPlugins, OCI, PluginSource, PluginVersion, Versions};
 pub use node::file_values;
 pub use passwords::{PASSWORD_REMEDY, refuse_passwords};
 pub use problem::{Place, Problem, Severity, did_you_mean};

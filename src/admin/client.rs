@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::io::{self, Read};
-use std::path::Path;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -14,13 +13,13 @@ use millstream_api::request::{Empty, Lines, Request};
 use millstream_api::route::{self, Endpoint as _, Method};
 use millstream_api::users::{LoginRequest, NewLogin};
 use millstream_node::https;
-use millstream_pipelines::signature::{read_beside, signature_path};
 use serde::de::DeserializeOwned;
 use ureq::http::StatusCode;
 use ureq::http::header::AUTHORIZATION;
 use zeroize::Zeroizing;
 
 use crate::admin::credentials::{NodeAccess, authority_of_environment, header, url_of};
+use crate::input::component::Component;
 use crate::kafka::connection::first_reachable;
 use crate::terminal::failure::Failure;
 use crate::terminal::output;
@@ -206,15 +205,15 @@ impl AdminClient {
         self.answer(sent)
     }
 
-    /// Uploads a plugin under the hash of its bytes, with the signature from the file beside it.
-    pub(crate) fn put_plugin(&self, sha256: &str, bytes: &[u8], file: &Path) -> Result<(), Failure> {
-        let unreadable = |source| Failure::Input { path: signature_path(file), source };
+    /// Uploads a plugin under the hash of its bytes, with its signature.
+    pub(crate) fn put_plugin(&self, component: &Component) -> Result<(), Failure> {
+        let Component { path, sha256, bytes, .. } = component;
         let mut request = self.agent.put(self.url(&route::Upload::request(sha256).path)?);
-        if let Some(signature) = read_beside(file).map_err(unreadable)? {
+        if let Some(signature) = component.signature()? {
             request = request.header(SIGNATURE_HEADER, BASE64_STANDARD.encode(signature));
         }
-        let bar = progress::bytes(format!("uploading {}", file.display()), bytes.len() as u64);
-        let mut body = bar.wrap_read(bytes);
+        let bar = progress::bytes(format!("uploading {}", path.display()), bytes.len() as u64);
+        let mut body = bar.wrap_read(bytes.as_slice());
         // The bar hides the length from the HTTP client. With a length, a node refuses a plugin that is too large
         // before it is sent.
         request = request.header("content-length", bytes.len());

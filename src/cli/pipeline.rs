@@ -7,6 +7,7 @@ mod graph;
 mod new;
 mod pauses;
 mod plan;
+mod pulled;
 mod schema;
 mod status;
 
@@ -16,6 +17,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use millstream_api::route;
 
+use self::pulled::{Pulled, WithPulled};
 use crate::admin::client::{
     AdminClient, AdminConnection, NodeAddressArgs, refuse_errors, report_problems, report_warnings,
 };
@@ -23,9 +25,9 @@ use crate::input::pipeline_file::PipelineFile;
 use crate::input::pipeline_files::load_all;
 use crate::input::variables::VariableArgs;
 use crate::terminal::failure::Failure;
-use crate::terminal::output::Output;
+use crate::terminal::output::{Output, safe};
 
-pub(super) use self::components::{Upload, all_problems, each_component, upload};
+pub(super) use self::components::{Upload, all_problems, each_component, pull, upload};
 pub(super) use self::pauses::StageName;
 pub(super) use self::plan::{ApplyArgs, PlanArgs, plan};
 pub(super) use self::status::{event_time, places, silent, status};
@@ -106,15 +108,17 @@ fn apply_file(
         ));
     }
     report_warnings(&file.warnings);
+    let pulled = Pulled::all(client, file);
     let outcome = client.send(&route::Apply::request().query(&args.parameters()).with_json(), &request);
     let outcome = outcome.map_err(|failure| file.located(failure))?;
     let mut warnings = outcome.warnings.clone();
     file.locate(&mut warnings);
     report_warnings(&warnings);
     if output.json() {
-        return output.document(&outcome);
+        return output.document(&WithPulled { document: &outcome, pulled });
     }
     output.line(format_args!("applied {}", outcome.pipeline))?;
+    pulled.iter().flat_map(Pulled::lines).try_for_each(|line| output.line(safe(line)))?;
     let stages = &outcome.stages;
     let done = [
         (&outcome.created_topics, "created topics"),

@@ -1,4 +1,4 @@
-//! `millstream plugin`: creates, builds and tests plugins, and manages their versions on a node.
+//! `millstream plugin`: creates, builds, tests and distributes plugins, and manages their versions on a node.
 
 mod approve;
 mod build;
@@ -10,6 +10,7 @@ mod limits;
 mod logs;
 mod new;
 mod project;
+mod registry;
 mod templates;
 pub(super) mod test;
 mod versions;
@@ -57,6 +58,11 @@ pub(crate) enum PluginCommand {
     Keygen(keys::PluginKeygenArgs),
     /// Sign a plugin, for nodes that require signatures. Commands that upload the plugin send the signature with it
     Sign(keys::PluginSignArgs),
+    /// Push a plugin and its signature to an OCI registry
+    Push(registry::PluginPushArgs),
+    /// Pull a plugin and its signature from an OCI registry into a file. Pipelines and other commands also take
+    /// oci://HOST/NAME:TAG in the place of a file
+    Pull(registry::PluginPullArgs),
 }
 
 pub(super) fn run(command: PluginCommand, output: &mut Output) -> Result<(), Failure> {
@@ -77,5 +83,7 @@ pub(super) fn run(command: PluginCommand, output: &mut Output) -> Result<(), Fai
         PluginCommand::Limits(args) => limits::run(&args, output),
         PluginCommand::Keygen(args) => keys::keygen(&args, output),
         PluginCommand::Sign(args) => keys::sign(&args, output),
+        PluginCommand::Push(args) => registry::push(&args, output),
+        PluginCommand::Pull(args) => registry::pull(&args, output),
     }
 }

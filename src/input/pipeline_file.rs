@@ -5,8 +5,12 @@ use std::path::{Path, PathBuf};
 
 use millstream_api::error::{FileProblem, Severity};
 use millstream_pipelines::to_api;
-use millstream_runtime::pipeline::{PipelineSpec, Place, Problem, parse, refuse_passwords};
+use millstream_runtime::pipeline::{
+    BUILTIN, DirPlugins, OCI, PipelineSpec, Place, PluginSource as _, Problem, parse, refuse_passwords,
+};
 
+use crate::input::component::Component;
+use crate::input::oci::Puller;
 use crate::input::schema_files::with_schema_files;
 use crate::input::text::read_text;
 use crate::input::variables::{Expanded, Rewritten, VariableArgs, expand};
@@ -21,6 +25,8 @@ pub(crate) struct PipelineFile {
     pub(crate) spec: PipelineSpec,
     /// The directory to which the paths of plugins are relative.
     pub(crate) dir: PathBuf,
+    /// Pulls the plugins that the file names with `oci://`. The files of a command share it.
+    pub(crate) puller: Puller,
     pub(crate) warnings: Vec<FileProblem>,
     /// The variables that the file declares or uses.
     pub(crate) variables: BTreeSet<String>,
@@ -57,7 +63,33 @@ impl PipelineFile {
         let (text, rewritten) = (whole.text.clone(), [rewritten, whole]);
         let spec = refuse_passwords(&name, &text).and_then(|()| parse(&name, &text));
         let spec = spec.map_err(|problems| located(&rewritten, problems))?;
-        Ok(Self { name, text, spec, dir, warnings: to_api::problems(warnings), variables: names, rewritten })
+        let warnings = to_api::problems(warnings);
+        Ok(Self { name, text, spec, dir, puller: Puller::default(), warnings, variables: names, rewritten })
+    }
+
+    /// Lets the file use the tags that others have looked up.
+    pub(crate) fn with_puller(self, puller: &Puller) -> Self {
+        Self { puller: puller.clone(), ..self }
+    }
+
+    /// Reads or pulls a plugin that is not built in. `file` is the text by which the pipeline names it.
+    pub(crate) fn component(&self, file: &str) -> Result<Component, Failure> {
+        if file.starts_with(OCI) {
+            return Ok(Component::of_artifact(file, self.puller.pull(file)?));
+        }
+        let path = self.dir.join(file);
+        match (DirPlugins { dir: self.dir.clone() }).read(file) {
+            Ok(bytes) => Ok(Component::of_file(&path, bytes)),
+            Err(source) => Err(Failure::Input { path, source }),
+        }
+    }
+
+    /// Returns the paths of the plugins that are files.
+    pub(crate) fn plugin_paths(&self) -> impl Iterator<Item = PathBuf> {
+        let files = self.spec.plugins.iter().map(|plugin| &plugin.file);
+        files
+            .filter(|file| !file.starts_with(BUILTIN) && !file.starts_with(OCI))
+            .map(|file| self.dir.join(file))
     }
 
     /// Returns the place in the file that a place in `text` comes from.

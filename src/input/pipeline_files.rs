@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use millstream_runtime::batch::Position;
 use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec, file_values};
 
+use crate::input::oci::Puller;
 use crate::input::pipeline_file::{PipelineFile, warn_of_unused};
 use crate::input::text::read_text;
 use crate::input::variables::VariableArgs;
@@ -33,9 +34,10 @@ pub(crate) fn load_all(paths: &[PathBuf], variables: &VariableArgs) -> Result<Ve
         return Err(Failure::Client { action: "find a pipeline file".to_owned(), reason });
     }
     let (mut files, mut failures) = (Vec::new(), Vec::new());
+    let puller = Puller::default();
     for path in &found {
         match PipelineFile::load_one_of_many(path, variables) {
-            Ok(file) => files.push(file),
+            Ok(file) => files.push(file.with_puller(&puller)),
             Err(failure) => failures.push(failure.to_string()),
         }
     }

@@ -16,6 +16,9 @@ use crate::loader::PluginEngine;
 use crate::plugin::Plugin;
 use crate::stage::StagePlugin;
 
+/// Prefix of a plugin in an OCI registry. Only the command line pulls it: for a node, it is the name of an upload.
+pub const OCI: &str = "oci://";
+
 /// The source of a plugin's bytes.
 pub trait PluginSource {
     /// Reads a file that a pipeline names.
@@ -186,7 +189,12 @@ impl Loader<'_> {
             return None;
         }
         let what = format!("{:?} of plugin {:?}", plugin.file, plugin.name);
-        let remedy = "build the plugin, or correct the path: it is relative to the pipeline's file";
+        let remedy = match plugin.file.starts_with(OCI) {
+            true => {
+                "a node does not pull from registries: use `millstream apply`, or upload the file of `millstream plugin pull`"
+            }
+            false => "build the plugin, or correct the path: it is relative to the pipeline's file",
+        };
         self.load(plugin, &what, self.source.read(&plugin.file), remedy, problems)
     }
 

@@ -11,7 +11,7 @@ use crate::schemas::SchemaFormat;
 use crate::stage::{Delivery, PLUGINS_MAX, RetryPolicy, TOPICS_MAX};
 use crate::time::IDLE;
 
-const COMPONENT: &str = "Path of the component, relative to this file; or builtin:NAME";
+const COMPONENT: &str = "Path of the component, relative to this file; oci://HOST/NAME:TAG or oci://HOST/NAME@sha256:DIGEST; or builtin:NAME";
 /// The pattern of a time like `30s`, and that of a size like `50MiB`.
 const TIME: &str = r"^\+?[0-9.]+ *(ms|s|m|h|d|w)$";
 const SIZE: &str = r"^\+?[0-9.]+ *([kKmMgGtT][iI]?)?[bB]$";

@@ -86,7 +86,8 @@ pub struct TopicSpec {
 pub struct PluginSpec {
     pub name: String,
     pub place: Place,
-    /// Relative to the pipeline's file, or [`BUILTIN`] followed by the name of a plugin that is part of the binary.
+    /// Relative to the pipeline's file; a reference to an OCI registry; or [`BUILTIN`] followed by the name of a plugin
+    /// that is part of the binary.
     pub file: String,
     pub file_place: Place,
     pub config: serde_json::Value,

@@ -1,17 +1,15 @@
-//! Reads the plugins that a pipeline's file names, and uploads them.
+//! Reads or pulls the plugins that a pipeline's file names, and uploads them.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 
 use millstream_api::error::{FileProblem, Severity};
 use millstream_api::pipelines::ApplyRequest;
-use millstream_api::plugins::plugin_hash;
-use millstream_pipelines::signature::{read_beside, signature_path};
 use millstream_runtime::engine::LoadError;
 use millstream_runtime::loader::PluginEngine;
-use millstream_runtime::pipeline::{BUILTIN, DirPlugins, PipelineSpec, PluginSource as _, PluginSpec};
+use millstream_runtime::pipeline::{BUILTIN, OCI, PluginSpec};
 
-use crate::admin::client::AdminClient;
+use crate::admin::client::{AdminClient, refuse_errors};
+use crate::input::component::Component;
 use crate::input::pipeline_file::PipelineFile;
 use crate::terminal::failure::Failure;
 
@@ -22,45 +20,41 @@ pub(crate) struct Upload {
     pub(crate) refused: Vec<FileProblem>,
 }
 
-/// The file of a plugin.
-pub(crate) struct Component {
-    pub(crate) path: PathBuf,
-    pub(crate) sha256: String,
-    pub(crate) bytes: Vec<u8>,
-}
-
-impl Component {
-    /// Returns the text of the signature beside it, if there is one.
-    pub(crate) fn signature(&self) -> Result<Option<Vec<u8>>, Failure> {
-        read_beside(&self.path).map_err(|source| Failure::Input { path: signature_path(&self.path), source })
-    }
-}
-
 /// Uploads the plugins that the pipeline's file names.
 pub(crate) fn upload(client: &AdminClient, file: &PipelineFile) -> Result<Upload, Failure> {
-    each_component(file, |Component { path, sha256, bytes }| client.put_plugin(&sha256, &bytes, &path))
+    each_component(file, BTreeMap::new(), |component| client.put_plugin(&component))
 }
 
-/// Calls `take` with each plugin that the file names and that is not built in.
+/// Pulls those of a file's plugins that are in a registry. Fails with the problems of all of them.
+pub(crate) fn pull<'a>(
+    file: &PipelineFile,
+    plugins: impl IntoIterator<Item = &'a PluginSpec>,
+) -> Result<(), Failure> {
+    let remote = plugins.into_iter().filter(|plugin| plugin.file.starts_with(OCI));
+    let mut refused: Vec<FileProblem> = remote.filter_map(|plugin| read_plugin(file, plugin).err()).collect();
+    file.locate(&mut refused);
+    refuse_errors(&refused)
+}
+
+/// Calls `take` with each plugin that the file names and that the node may lack. `plugins` are the hashes of those that
+/// it has, by their names in the file.
 pub(crate) fn each_component(
     file: &PipelineFile,
+    mut plugins: BTreeMap<String, String>,
     mut take: impl FnMut(Component) -> Result<(), Failure>,
 ) -> Result<Upload, Failure> {
-    let (spec, source) = (&file.spec, DirPlugins { dir: file.dir.clone() });
-    let mut plugins = BTreeMap::new();
     let mut refused = Vec::new();
-    for plugin in &spec.plugins {
+    for plugin in &file.spec.plugins {
         // The node already has the plugins that ship with its binary.
         if plugins.contains_key(&plugin.file) || plugin.file.starts_with(BUILTIN) {
             continue;
         }
-        match read_plugin(&source, plugin) {
-            Ok(bytes) => {
-                let sha256 = plugin_hash(&bytes);
-                plugins.insert(plugin.file.clone(), sha256.clone());
-                take(Component { path: source.dir.join(&plugin.file), sha256, bytes })?;
+        match read_plugin(file, plugin) {
+            Ok(component) => {
+                plugins.insert(plugin.file.clone(), component.sha256.clone());
+                take(component)?;
             }
-            Err((message, remedy)) => refused.push(problem(spec, plugin, message, remedy)),
+            Err(problem) => refused.push(problem),
         }
     }
     Ok(Upload {
@@ -85,33 +79,31 @@ pub(crate) fn all_problems(
     found
 }
 
-/// Reads and checks a plugin. The error is a message and a remedy. The node would refuse a bad plugin, too, but it does
-/// not know which line of which file names the plugin.
-fn read_plugin(source: &DirPlugins, plugin: &PluginSpec) -> Result<Vec<u8>, (String, &'static str)> {
-    let PluginSpec { name, file, .. } = plugin;
-    let bytes = source.read(file).map_err(|error| {
-        let remedy = "build the plugin, or correct the path: it is relative to the pipeline's file";
-        (format!("cannot read {file:?} of plugin {name:?}: {error}"), remedy)
-    })?;
-    match PluginEngine::check(&bytes) {
-        Ok(()) => Ok(bytes),
-        Err(error) => {
-            let remedy = match error {
-                LoadError::Redpanda(_) => "build the module with redpanda-transform-sdk, for wasm32-wasip1",
-                _ => "name the .wasm file that building the plugin for wasm32-wasip2 makes",
-            };
-            Err((format!("{file:?} of plugin {name:?}: {error}"), remedy))
-        }
-    }
-}
-
-fn problem(spec: &PipelineSpec, plugin: &PluginSpec, message: String, remedy: &str) -> FileProblem {
-    FileProblem {
+/// Reads and checks a plugin. The node would refuse a bad plugin, too, but it does not know which line of which file
+/// names the plugin.
+fn read_plugin(pipeline: &PipelineFile, plugin: &PluginSpec) -> Result<Component, FileProblem> {
+    let PluginSpec { name, file, file_place, .. } = plugin;
+    let problem = |message: String, remedy: Option<&str>| FileProblem {
         severity: Severity::Error,
-        file: spec.file.clone(),
-        line: plugin.file_place.line,
-        column: plugin.file_place.column,
+        file: pipeline.spec.file.clone(),
+        line: file_place.line,
+        column: file_place.column,
         message,
-        remedy: Some(remedy.to_owned()),
-    }
+        remedy: remedy.map(str::to_owned),
+    };
+    let component = pipeline.component(file).map_err(|failure| match failure {
+        Failure::Input { source, .. } if !file.starts_with(OCI) => {
+            let remedy = "build the plugin, or correct the path: it is relative to the pipeline's file";
+            problem(format!("cannot read {file:?} of plugin {name:?}: {source}"), Some(remedy))
+        }
+        failure => problem(format!("plugin {name:?}: {failure}"), None),
+    })?;
+    PluginEngine::check(&component.bytes).map_err(|error| {
+        let remedy = match error {
+            LoadError::Redpanda(_) => "build the module with redpanda-transform-sdk, for wasm32-wasip1",
+            _ => "name the .wasm file that building the plugin for wasm32-wasip2 makes",
+        };
+        problem(format!("{file:?} of plugin {name:?}: {error}"), Some(remedy))
+    })?;
+    Ok(component)
 }

@@ -14,6 +14,7 @@ use millstream_runtime::pipeline::TopicSpec;
 use serde::Serialize;
 
 use super::components::{Upload, all_problems, each_component};
+use super::pulled::{Pulled, WithPulled};
 use crate::admin::client::{AdminClient, AdminConnection, refuse_errors};
 use crate::input::pipeline_file::PipelineFile;
 use crate::input::pipeline_files::load_all;
@@ -60,18 +61,22 @@ pub(crate) struct PlanArgs {
 struct PlanDocument<'a> {
     has_changes: bool,
     has_drift: bool,
-    pipelines: &'a [PipelinePlan],
+    pipelines: Vec<WithPulled<&'a PipelinePlan>>,
 }
 
 pub(crate) fn plan(args: &PlanArgs, output: &mut Output) -> Result<(), Failure> {
     let files = load_all(&args.apply.files, &args.apply.variables)?;
-    let plans = plan_all(&AdminClient::new(&args.apply.connection), &files, args.apply.parameters())?;
+    let client = AdminClient::new(&args.apply.connection);
+    let plans = plan_all(&client, &files, args.apply.parameters())?;
+    let with_pulled = |(plan, file)| WithPulled { document: plan, pulled: Pulled::all(&client, file) };
+    let pipelines: Vec<_> = plans.iter().zip(&files).map(with_pulled).collect();
     let has_changes = plans.iter().any(|plan| plan.action != PlanAction::Unchanged);
     let has_drift = plans.iter().any(|plan| !plan.drift.is_empty());
     if output.json() {
-        output.document(&PlanDocument { has_changes, has_drift, pipelines: &plans })?;
+        output.document(&PlanDocument { has_changes, has_drift, pipelines })?;
     } else {
-        plans.iter().flat_map(text::lines).try_for_each(|line| output.line(safe(line)))?;
+        let mut lines = pipelines.iter().flat_map(|plan| text::lines(plan.document, &plan.pulled));
+        lines.try_for_each(|line| output.line(safe(line)))?;
     }
     refuse_errors(&errors_of(&plans))?;
     match args.exit_code && (has_changes || has_drift) {
@@ -90,7 +95,7 @@ pub(super) fn plan_all(
     for (at, loaded) in files.iter().enumerate() {
         let mut components = BTreeMap::new();
         let Upload { request: ApplyRequest { file, text, plugins }, refused } =
-            each_component(loaded, |component| {
+            each_component(loaded, BTreeMap::new(), |component| {
                 let signature =
                     component.signature()?.map(|text| String::from_utf8_lossy(&text).into_owned());
                 components.insert(component.sha256, PlanComponent { bytes: component.bytes, signature });

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use millstream_pipelines::{PluginSchemas, config_schema};
-use millstream_runtime::pipeline::{BUILTIN, DirPlugins, PluginSource as _};
+use millstream_runtime::pipeline::BUILTIN;
 
 use crate::input::pipeline_file::PipelineFile;
 use crate::input::variables::VariableArgs;
@@ -29,12 +29,10 @@ pub(super) fn run(args: &PipelineSchemaArgs, output: &mut Output) -> Result<(), 
 }
 
 fn add_plugins_of(schemas: &mut PluginSchemas, file: &Path, variables: &VariableArgs) -> Result<(), Failure> {
-    let PipelineFile { spec, dir, .. } = PipelineFile::load(file, variables)?;
-    let plugins = DirPlugins { dir };
-    for plugin in spec.plugins {
+    let file = PipelineFile::load(file, variables)?;
+    for plugin in &file.spec.plugins {
         if !plugin.file.starts_with(BUILTIN) {
-            let unreadable = |source| Failure::Input { path: plugins.dir.join(&plugin.file), source };
-            match config_schema::read(&plugins.read(&plugin.file).map_err(unreadable)?) {
+            match config_schema::read(&file.component(&plugin.file)?.bytes) {
                 Some(schema) => drop(schemas.schemas.insert(plugin.file.clone(), schema)),
                 None => output::remark(format_args!(
                     "{} has no schema of its config: derive ConfigSchema in Rust, or put config.schema.json beside plugin.toml",
@@ -42,7 +40,7 @@ fn add_plugins_of(schemas: &mut PluginSchemas, file: &Path, variables: &Variable
                 )),
             }
         }
-        schemas.files.insert(plugin.name, plugin.file);
+        schemas.files.insert(plugin.name.clone(), plugin.file.clone());
     }
     Ok(())
 }

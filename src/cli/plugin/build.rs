@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::io::{self, Write as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -142,11 +143,13 @@ fn add_schema(project: &Project, component: &mut Vec<u8>) -> Result<(), Failure>
 }
 
 /// Writes the file atomically, because a node may be watching the directory for new plugins.
-fn write(path: &Path, component: &[u8]) -> Result<(), Failure> {
+pub(super) fn write(path: &Path, component: &[u8]) -> Result<(), Failure> {
     let failed = |source| Failure::File { path: path.to_owned(), source };
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     fs::create_dir_all(dir).map_err(failed)?;
-    let mut file = tempfile::NamedTempFile::new_in(dir).map_err(failed)?;
+    // The user's umask decides who may read the file: a node may run as another user.
+    let file = tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o666)).tempfile_in(dir);
+    let mut file = file.map_err(failed)?;
     file.write_all(component).map_err(failed)?;
     file.persist(path).map(drop).map_err(|error| failed(error.error))
 }

@@ -8,6 +8,8 @@ use millstream_pipelines::config_schema::{self, Setting};
 use millstream_runtime::pipeline::{BUILTIN, unknown_builtin};
 use serde::Serialize;
 
+use crate::input::component::Component;
+use crate::input::oci::{Puller, as_reference};
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, Table};
 
@@ -54,12 +56,16 @@ fn find(name: &str) -> Result<&'static Builtin, String> {
     })
 }
 
-/// Reads the component in a file, or of a plugin that ships with this binary.
-pub(super) fn read(path: &Path) -> Result<Vec<u8>, Failure> {
-    match named(path)? {
-        Some(builtin) => Ok(builtin.component()),
-        None => fs::read(path).map_err(|source| Failure::Input { path: path.to_owned(), source }),
+/// Reads the component that an argument names: a file, a plugin that ships with this binary, or one in a registry.
+pub(super) fn read(path: &Path) -> Result<Component, Failure> {
+    if let Some(reference) = as_reference(path) {
+        return Ok(Component::of_artifact(reference, Puller::default().pull(reference)?));
     }
+    let bytes = match named(path)? {
+        Some(builtin) => builtin.component(),
+        None => fs::read(path).map_err(|source| Failure::Input { path: path.to_owned(), source })?,
+    };
+    Ok(Component::of_file(path, bytes))
 }
 
 #[cfg(test)]

@@ -4,14 +4,16 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use millstream_api::plugins::InspectedPlugin;
+use millstream_oci::Digest;
 use millstream_pipelines::config_schema::{self, Setting};
 use millstream_pipelines::describe_plugin;
-use millstream_pipelines::signature::{Signature, SignatureError, TrustedKeys, read_beside, signature_path};
+use millstream_pipelines::signature::{Signature, SignatureError, TrustedKeys};
 use serde::Serialize;
 
 use super::builtin::Described;
 use super::{builtin, compile};
 use crate::admin::client::AdminConnection;
+use crate::input::component::Component;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, human_bytes};
 
@@ -21,7 +23,7 @@ pub(crate) struct PluginInspectArgs {
     #[command(flatten)]
     pub(crate) connection: AdminConnection,
 
-    /// A WebAssembly component, or builtin:NAME. If the file FILE.sig exists, it is read as the signature
+    /// A WebAssembly component, builtin:NAME or oci://HOST/NAME:TAG. If the file FILE.sig exists, it is read as the signature
     pub(crate) file: PathBuf,
 
     /// Check the signature against this list of trusted keys, which has the format of plugin.signature.keys
@@ -35,7 +37,10 @@ pub(super) struct Findings {
     file: PathBuf,
     #[serde(flatten)]
     plugin: InspectedPlugin,
-    /// The signature in the file beside the plugin.
+    /// Set if the plugin is from a registry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    digest: Option<Digest>,
+    /// The signature that came with the plugin, or lies beside its file.
     #[serde(skip_serializing_if = "Option::is_none")]
     signature: Option<SignatureFindings>,
     /// Set if the plugin ships with this binary.
@@ -61,34 +66,11 @@ impl Findings {
         Ok(Self {
             file: file.to_owned(),
             plugin: describe_plugin(&plugin, bytes),
+            digest: None,
             signature: None,
             builtin: None,
             settings: config_schema::settings(bytes),
         })
-    }
-
-    /// Checks the signature beside the file. If `keys` names a list of trusted keys, the plugin must be signed with one
-    /// of them.
-    fn with_signature(mut self, keys: Option<&Path>) -> Result<Self, Failure> {
-        let failed =
-            |error: SignatureError| Failure::Plugin { path: self.file.clone(), reason: error.to_string() };
-        let trusted = keys.map(TrustedKeys::read).transpose().map_err(|error| failed(error.into()))?;
-        let text = read_beside(&self.file)
-            .map_err(|source| Failure::Input { path: signature_path(&self.file), source })?;
-        let signature = text.map(|text| Signature::parse(&text)).transpose().map_err(failed)?;
-        let trusted_as = match (&signature, &trusted) {
-            (None, None) => None,
-            (Some(signature), None) => {
-                signature.check_file(&self.plugin.sha256).map(|()| None).map_err(failed)?
-            }
-            (None, Some(_)) => return Err(failed(SignatureError::Missing)),
-            (Some(signature), Some(trusted)) => {
-                Some(signature.verify(&self.plugin.sha256, trusted).map_err(failed)?.to_owned())
-            }
-        };
-        self.signature =
-            signature.map(|signature| SignatureFindings { key: signature.key().to_string(), trusted_as });
-        Ok(self)
     }
 
     /// Prints the findings. `what` is the name of the plugin in the text output.
@@ -96,7 +78,7 @@ impl Findings {
         if output.json() {
             return output.document(self);
         }
-        let Self { file, plugin, signature, builtin, settings } = self;
+        let Self { file, plugin, digest, signature, builtin, settings } = self;
         let InspectedPlugin { bytes, sha256, form, contract, needs, config_schema: _ } = plugin;
         let contract = contract.as_ref().map(|version| format!(" of contract {version}")).unwrap_or_default();
         let (role, user) = match form.as_str() {
@@ -106,6 +88,9 @@ impl Findings {
         output.line(format_args!("{what}: {role}, in the form {form}{contract}"))?;
         let size = human_bytes(*bytes);
         output.line(format_args!("  {}: {size} ({bytes} bytes), sha-256 {sha256}", file.display()))?;
+        if let Some(digest) = digest {
+            output.line(format_args!("  its digest in the registry: {digest}"))?;
+        }
         match signature {
             Some(SignatureFindings { key, trusted_as: Some(name) }) => {
                 output.line(format_args!("  signed by {name}, with the key {key}"))?;
@@ -130,6 +115,26 @@ impl Findings {
     }
 }
 
+/// Returns the signature of a component, if it has one. If `keys` names a list of trusted keys, the plugin must be signed
+/// with one of them, whose name is returned, too.
+pub(super) fn checked_signature(
+    component: &Component,
+    keys: Option<&Path>,
+) -> Result<Option<(Signature, Option<String>)>, Failure> {
+    let failed =
+        |error: SignatureError| Failure::Plugin { path: component.path.clone(), reason: error.to_string() };
+    let trusted = keys.map(TrustedKeys::read).transpose().map_err(|error| failed(error.into()))?;
+    let Some(text) = component.signature()? else {
+        return if trusted.is_some() { Err(failed(SignatureError::Missing)) } else { Ok(None) };
+    };
+    let signature = Signature::parse(&text).map_err(failed)?;
+    let trusted_as = match &trusted {
+        None => signature.check_file(&component.sha256).map(|()| None),
+        Some(trusted) => signature.verify(&component.sha256, trusted).map(|name| Some(name.to_owned())),
+    };
+    Ok(Some((signature, trusted_as.map_err(failed)?)))
+}
+
 /// Prints the keys of a plugin's `config`. Their texts come from the plugin, and must not steer the terminal.
 fn describe(settings: &[Setting], output: &mut Output) -> Result<(), Failure> {
     let width = settings.iter().map(|setting| setting.name.len()).max().unwrap_or_default().min(40);
@@ -141,11 +146,17 @@ fn describe(settings: &[Setting], output: &mut Output) -> Result<(), Failure> {
 pub(super) fn run(args: &PluginInspectArgs, output: &mut Output) -> Result<(), Failure> {
     // Every `plugin` command accepts a node's address, but this one needs no node.
     let PluginInspectArgs { connection: _, file, keys } = args;
-    let findings = Findings::of(file, &builtin::read(file)?)?;
+    let component = builtin::read(file)?;
+    let findings = Findings::of(file, &component.bytes)?;
     let findings = match builtin::named(file)? {
         // It is part of the binary, and so needs no signature.
         Some(builtin) => Findings { builtin: Some(Described::of(builtin)), ..findings },
-        None => findings.with_signature(keys.as_deref())?,
+        None => {
+            let signature = checked_signature(&component, keys.as_deref())?.map(|(signature, trusted_as)| {
+                SignatureFindings { key: signature.key().to_string(), trusted_as }
+            });
+            Findings { digest: component.digest, signature, ..findings }
+        }
     };
     findings.show(&file.display().to_string(), output)
 }

@@ -10,6 +10,8 @@ use millstream_pipelines::signature::{PrivateKey, is_key_name, signature_path};
 use millstream_runtime::limits::COMPONENT_BYTES_MAX;
 use serde_json::json;
 
+use super::registry::parse_tag;
+use crate::input::oci::{RegistryArgs, as_reference};
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 
@@ -27,12 +29,16 @@ pub(crate) struct PluginKeygenArgs {
 /// `millstream plugin sign`.
 #[derive(Debug, Args)]
 pub(crate) struct PluginSignArgs {
-    /// A WebAssembly component. Its signature is written to FILE.sig
+    /// A WebAssembly component. Its signature is written to FILE.sig. With oci://HOST/NAME:TAG, it is stored in the
+    /// registry, and the tag gets a new digest
     file: PathBuf,
 
     /// The private key, as `millstream plugin keygen` has written it
     #[arg(long, value_name = "KEYFILE")]
     key: PathBuf,
+
+    #[command(flatten)]
+    registry: RegistryArgs,
 }
 
 pub(super) fn keygen(args: &PluginKeygenArgs, output: &mut Output) -> Result<(), Failure> {
@@ -67,6 +73,9 @@ pub(super) fn keygen(args: &PluginKeygenArgs, output: &mut Output) -> Result<(),
 pub(super) fn sign(args: &PluginSignArgs, output: &mut Output) -> Result<(), Failure> {
     let key = PrivateKey::read(&args.key);
     let key = key.map_err(|error| Failure::Plugin { path: args.key.clone(), reason: error.to_string() })?;
+    if let Some(reference) = as_reference(&args.file) {
+        return sign_in_registry(reference, &args.registry, &key, output);
+    }
     let bytes = fs::read(&args.file).map_err(|source| Failure::Input { path: args.file.clone(), source })?;
     if bytes.len() > COMPONENT_BYTES_MAX {
         let reason = format!("it has more than {COMPONENT_BYTES_MAX} bytes: no node takes it");
@@ -79,6 +88,29 @@ pub(super) fn sign(args: &PluginSignArgs, output: &mut Output) -> Result<(), Fai
         return output.document(&json!({"signature": path, "key": key.id().to_string(), "sha256": sha256}));
     }
     output.line(format_args!("{}: signed with the key {}", path.display(), key.id()))
+}
+
+fn sign_in_registry(
+    reference: &str,
+    registry: &RegistryArgs,
+    key: &PrivateKey,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let reference = parse_tag(reference)?;
+    let mut sha256 = String::new();
+    let sign = |of_plugin: &str| {
+        of_plugin.clone_into(&mut sha256);
+        key.sign(of_plugin).to_text()
+    };
+    let digest = registry.call("sign", &reference, |client| client.sign(&reference, sign))?;
+    let id = key.id().to_string();
+    if output.json() {
+        let reference = reference.to_string();
+        return output
+            .document(&json!({"reference": reference, "digest": digest, "key": id, "sha256": sha256}));
+    }
+    output.line(format_args!("{reference}: signed the sha-256 {sha256} with the key {id}"))?;
+    output.line(format_args!("  by digest: {}", reference.pinned(&digest)))
 }
 
 fn write(path: &Path, text: &str) -> Result<(), Failure> {

@@ -27,6 +27,7 @@ use self::runs::RunCase;
 use self::transforms::TransformCase;
 use super::project::Project;
 use super::{builtin, compile};
+use crate::input::oci::as_reference;
 use crate::input::text::read_text;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, human_bytes};
@@ -36,7 +37,7 @@ const CASES_DIR: &str = "cases";
 
 #[derive(Debug, Args)]
 pub(crate) struct PluginTestArgs {
-    /// A WebAssembly component or builtin:NAME [default: the component of the project in this directory], and files of
+    /// A WebAssembly component, builtin:NAME or oci://HOST/NAME:TAG [default: the component of the project in this directory], and files of
     /// test cases in YAML or JSON [default: those in the directory `cases`]
     #[arg(value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
@@ -70,7 +71,7 @@ pub(super) fn run(args: &PluginTestArgs, output: &mut Output) -> Result<(), Fail
     let (component, cases) = component_and_cases(&args.files)?;
     let is_from_project = cases.len() == args.files.len();
     let files = case_files(cases)?;
-    let bytes = builtin::read(&component).map_err(|failure| match failure {
+    let read = builtin::read(&component).map_err(|failure| match failure {
         Failure::Input { path, source } if is_from_project && source.kind() == ErrorKind::NotFound => {
             Failure::Plugin {
                 path,
@@ -79,7 +80,7 @@ pub(super) fn run(args: &PluginTestArgs, output: &mut Output) -> Result<(), Fail
         }
         failure => failure,
     })?;
-    let plugin = Arc::new(compile::load(&component, &bytes)?);
+    let plugin = Arc::new(compile::load(&component, &read.bytes)?);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     let runtime = runtime.map_err(|error| Failure::Node(format!("can't start timers: {error}")))?;
     let mut reports = Vec::new();
@@ -118,7 +119,9 @@ pub(super) fn run(args: &PluginTestArgs, output: &mut Output) -> Result<(), Fail
 /// project in this directory.
 fn component_and_cases(files: &[PathBuf]) -> Result<(PathBuf, &[PathBuf]), Failure> {
     match files {
-        [component, cases @ ..] if !is_case_file(component) => Ok((component.clone(), cases)),
+        [component, cases @ ..] if as_reference(component).is_some() || !is_case_file(component) => {
+            Ok((component.clone(), cases))
+        }
         cases => Ok((Project::here()?.component(), cases)),
     }
 }

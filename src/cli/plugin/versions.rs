@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use millstream_api::plugins::{
-    DeployOutcome, DeployRequest, Grants, ListedPlugin, RollbackRequest, Version, Waiting, plugin_hash,
+    DeployOutcome, DeployRequest, Grants, ListedPlugin, RollbackRequest, Version, Waiting,
 };
 use millstream_api::request::WithJson;
 use millstream_api::route;
@@ -19,7 +19,7 @@ use crate::input::text::read_text;
 use crate::input::units;
 use crate::input::variables::VariableArgs;
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{Output, Table};
+use crate::terminal::output::{Output, Table, remark};
 use millstream_api::timestamp;
 
 /// Number of characters of a hash in the text output.
@@ -74,7 +74,7 @@ pub(crate) struct PluginDeployArgs {
     #[arg(value_name = "PIPELINE/PLUGIN")]
     pub(crate) name: Option<PluginName>,
 
-    /// A WebAssembly component, or builtin:NAME [default: the component of the project in this directory; without a
+    /// A WebAssembly component, builtin:NAME or oci://HOST/NAME:TAG [default: the component of the project in this directory; without a
     /// project, --config keeps the component of the active version]
     pub(crate) file: Option<PathBuf>,
 
@@ -217,10 +217,12 @@ pub(super) fn deploy(args: &PluginDeployArgs, output: &mut Output) -> Result<(),
 /// Uploads the component that the command names, or that of the project, and returns its hash.
 fn upload(args: &PluginDeployArgs, client: &AdminClient) -> Result<String, Failure> {
     let path = args.file.clone().map_or_else(|| Project::here().map(|project| project.component()), Ok)?;
-    let bytes = builtin::read(&path)?;
-    let sha256 = plugin_hash(&bytes);
-    client.put_plugin(&sha256, &bytes, &path)?;
-    Ok(sha256)
+    let component = builtin::read(&path)?;
+    if let Some(digest) = &component.digest {
+        remark(format_args!("{} has the digest {digest}", path.display()));
+    }
+    client.put_plugin(&component)?;
+    Ok(component.sha256)
 }
 
 pub(super) fn promote(args: &PluginVersionsArgs, output: &mut Output) -> Result<(), Failure> {

@@ -7,13 +7,14 @@ use millstream_api::pipelines::ApplyOutcome;
 use millstream_api::route;
 use millstream_api::stage::StageState;
 use millstream_runtime::grants::Grants;
-use millstream_runtime::pipeline::{BUILTIN, StdioPart};
+use millstream_runtime::pipeline::StdioPart;
 
 use super::access;
 use super::node::Settings;
 use super::parts::Part;
 use crate::admin::client::{AdminClient, refuse_errors, report_warnings};
-use crate::cli::pipeline::upload;
+use crate::cli::pipeline::{pull, upload};
+use crate::input::oci::Puller;
 use crate::input::pipeline_file::{PipelineFile, warn_of_unused};
 use crate::input::variables::VariableArgs;
 use crate::terminal::failure::Failure;
@@ -28,6 +29,8 @@ const SHARED_ATTEMPTS: usize = 5;
 pub(super) struct Files {
     entries: Vec<Entry>,
     variables: VariableArgs,
+    /// A change of a file does not look its tags up again.
+    puller: Puller,
 }
 
 struct Entry {
@@ -43,12 +46,15 @@ struct Entry {
 impl Files {
     pub(super) fn load(paths: &[PathBuf], variables: &VariableArgs) -> Result<Self, Failure> {
         let stamps: Vec<Stamp> = paths.iter().map(|path| stamp(path)).collect();
+        let puller = Puller::default();
         let loaded = paths.iter().map(|path| PipelineFile::load_one_of_many(path, variables));
+        let loaded = loaded.map(|file| file.map(|file| file.with_puller(&puller)));
         let mut loaded = loaded.collect::<Result<Vec<_>, _>>()?;
         warn_of_unused(&mut loaded, variables);
-        let mut files = Self { entries: Vec::new(), variables: variables.clone() };
+        let mut files = Self { entries: Vec::new(), variables: variables.clone(), puller };
         for ((path, stamp), file) in paths.iter().zip(stamps).zip(loaded) {
             files.check_beside_others(&file, None)?;
+            pull(&file, &file.spec.plugins)?;
             let watched = [(path.clone(), stamp)].into_iter().chain(plugins_of(&file)).collect();
             files.entries.push(Entry { path: path.clone(), file, watched, seen: Vec::new() });
         }
@@ -84,10 +90,11 @@ impl Files {
     pub(super) fn reload(&mut self, at: usize) -> Result<PipelineFile, Failure> {
         let entry = &mut self.entries[at];
         entry.watched.iter_mut().for_each(|(path, known)| *known = stamp(path));
-        let file = PipelineFile::load_one_of_many(&entry.path, &self.variables)?;
+        let file = PipelineFile::load_one_of_many(&entry.path, &self.variables)?.with_puller(&self.puller);
         entry.watched.truncate(1);
         entry.watched.extend(plugins_of(&file));
         self.check_beside_others(&file, Some(at))?;
+        pull(&file, &file.spec.plugins)?;
         Ok(file)
     }
 
@@ -120,8 +127,7 @@ pub(super) fn stdin_of(file: &PipelineFile) -> Option<&StdioPart> {
 }
 
 fn plugins_of(file: &PipelineFile) -> impl Iterator<Item = (PathBuf, Stamp)> {
-    let own = file.spec.plugins.iter().filter(|plugin| !plugin.file.starts_with(BUILTIN));
-    own.map(|plugin| file.dir.join(&plugin.file)).map(|path| (path.clone(), stamp(&path)))
+    file.plugin_paths().map(|path| (path.clone(), stamp(&path)))
 }
 
 fn stamp(path: &Path) -> Stamp {

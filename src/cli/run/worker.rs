@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use clap::Args;
 use millstream_api::pipelines::ApplyRequest;
-use millstream_api::plugins::plugin_hash;
 use millstream_broker::config::BrokerConfig;
 use millstream_node::{Worker, WorkerError, WorkerRequest};
 use millstream_pipelines::JoinError;
-use millstream_runtime::pipeline::{BUILTIN, DirPlugins, PluginSource as _};
+use millstream_runtime::pipeline::BUILTIN;
 use tokio::runtime::Runtime;
 use tokio_util::task::TaskTracker;
 
@@ -107,12 +106,9 @@ pub(super) fn start(
 
 /// Returns the request that applies a file, without uploading its plugins.
 fn request_of(file: &PipelineFile) -> Result<ApplyRequest, Failure> {
-    let source = DirPlugins { dir: file.dir.clone() };
     let own = file.spec.plugins.iter().filter(|plugin| !plugin.file.starts_with(BUILTIN));
-    let hashes = own.map(|plugin| match source.read(&plugin.file) {
-        Ok(bytes) => Ok((plugin.file.clone(), plugin_hash(&bytes))),
-        Err(source) => Err(Failure::Input { path: file.dir.join(&plugin.file), source }),
-    });
+    let hashes =
+        own.map(|plugin| file.component(&plugin.file).map(|read| (plugin.file.clone(), read.sha256)));
     Ok(ApplyRequest {
         file: file.name.clone(),
         text: file.text.clone(),

@@ -17,8 +17,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::case::Case;
 use crate::admin::client::report_warnings;
+use crate::cli::pipeline::pull;
 use crate::cli::plugin::compile;
 use crate::cli::plugin::test::grants::GrantsDir;
+use crate::input::oci::Puller;
 use crate::input::pipeline_file::PipelineFile;
 use crate::input::variables::VariableArgs;
 use crate::terminal::failure::Failure;
@@ -30,6 +32,7 @@ type Settings = (PathBuf, BTreeMap<String, String>, BTreeMap<String, String>, BT
 pub(super) struct Preparer {
     engine: PluginEngine,
     variables: VariableArgs,
+    puller: Puller,
     prepared: BTreeMap<Settings, Result<Rc<Prepared>, String>>,
     /// The warnings that were printed.
     warned: BTreeSet<String>,
@@ -51,8 +54,8 @@ pub(super) struct Prepared {
 
 impl Preparer {
     pub(super) fn new(variables: &VariableArgs) -> Self {
-        let (prepared, warned, known) = Default::default();
-        Self { engine: compile::engine(), variables: variables.clone(), prepared, warned, known }
+        let (puller, prepared, warned, known) = Default::default();
+        Self { engine: compile::engine(), variables: variables.clone(), puller, prepared, warned, known }
     }
 
     pub(super) fn prepare(&mut self, pipeline: &Path, case: &Case) -> Result<Rc<Prepared>, String> {
@@ -79,10 +82,12 @@ impl Preparer {
     fn load(&mut self, path: &Path, case: &Case) -> Result<Prepared, String> {
         let variables =
             case.set.iter().fold(self.variables.clone(), |all, (name, value)| all.with(name, value));
-        let file = PipelineFile::load_one_of_many(path, &variables).map_err(|failure| match failure {
+        let text_of = |failure: Failure| match failure {
             Failure::Problems(problems) => problems.join("\n"),
             failure => failure.to_string(),
-        })?;
+        };
+        let file =
+            PipelineFile::load_one_of_many(path, &variables).map_err(text_of)?.with_puller(&self.puller);
         self.warn(&file);
         self.known.extend(file.variables.iter().cloned());
         case.set.keys().try_for_each(|name| check_name("variable", name, file.variables.iter()))?;
@@ -100,6 +105,7 @@ impl Preparer {
                 "the pipeline needs the secret {name:?}: add `secrets: {{{name}: TEXT}}` to the case"
             ));
         }
+        pull(&file, &spec.plugins).map_err(text_of)?;
         let grants = GrantsDir::new(&case.secrets, &BTreeMap::new())?;
         let pipeline = self.validate(&file, &spec, &grants)?;
         Ok(Prepared { file, spec, pipeline, sunk, grants })
@@ -119,7 +125,7 @@ impl Preparer {
     ) -> Result<Pipeline, String> {
         let (environment, formats) = (grants.environment(), |_: &str, _: &str| Default::default());
         let world = World { topics: &NoTopics, others: &[], environment: &environment, formats: &formats };
-        let plugins = LocalPlugins(DirPlugins { dir: file.dir.clone() });
+        let plugins = LocalPlugins(DirPlugins { dir: file.dir.clone() }, file.puller.clone());
         let validated =
             validate(spec, &self.engine, &plugins, &world, &SystemClock::shared(), &CancellationToken::new());
         let mut errors = Vec::new();
@@ -229,14 +235,14 @@ impl TopicCatalogue for NoTopics {
     }
 }
 
-/// The built-in plugins, and the files beside the pipeline.
-struct LocalPlugins(DirPlugins);
+/// The built-in plugins, the files beside the pipeline, and the plugins that were pulled.
+struct LocalPlugins(DirPlugins, Puller);
 
 impl PluginSource for LocalPlugins {
     fn read(&self, file: &str) -> io::Result<Vec<u8>> {
         match file.strip_prefix(BUILTIN).and_then(millstream_builtin::find) {
             Some(builtin) => Ok(builtin.component()),
-            None => self.0.read(file),
+            None => self.1.pulled(file).map_or_else(|| self.0.read(file), |artifact| Ok(artifact.wasm)),
         }
     }
 

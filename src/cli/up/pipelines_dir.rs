@@ -2,6 +2,9 @@
 //!
 //! It looks at the files twice a second, through all links, and applies them when two looks agree. So it follows
 //! renames, swapped links and network file systems alike, and does not apply a file while that is being written.
+//!
+//! A reference to a registry is pulled only if the applied pipeline does not have it yet. So neither a tag that has
+//! moved nor a registry that is down changes a pipeline when the node restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -20,11 +23,11 @@ use millstream_base::own_problems::Problem;
 use millstream_node::Parts;
 use millstream_pipelines::signature::signature_path;
 use millstream_pipelines::{PipelineError, to_api};
-use millstream_runtime::pipeline::BUILTIN;
+use millstream_runtime::pipeline::OCI;
 use tokio::time::Instant;
 
 use crate::admin::client::refuse_errors;
-use crate::cli::pipeline::{Upload, all_problems, each_component};
+use crate::cli::pipeline::{Upload, all_problems, each_component, pull};
 use crate::input::pipeline_file::{PipelineFile, warn_of_unused};
 use crate::input::pipeline_files::{duplicate_of, has_cases, in_order, list};
 use crate::input::variables::VariableArgs;
@@ -95,7 +98,7 @@ type Stamps = BTreeMap<PathBuf, Option<(u64, u64, i64, i64)>>;
 struct Follower<'a> {
     node: &'a Parts,
     args: &'a PipelinesDirArgs,
-    /// The request that was applied last, by pipeline.
+    /// The request that was applied last, without its plugins from registries, by pipeline.
     applied: BTreeMap<String, ApplyRequest>,
     /// The errors that were reported, by file.
     refused: BTreeMap<String, String>,
@@ -168,9 +171,7 @@ impl Follower<'_> {
         let (files, mut errors) = blocking(move || load(&of_dir, &variables)).await;
         self.plugin_files.clear();
         for file in &files {
-            let own = file.spec.plugins.iter().filter(|plugin| !plugin.file.starts_with(BUILTIN));
-            let paths = own.map(|plugin| file.dir.join(&plugin.file));
-            self.plugin_files.extend(paths.flat_map(|path| [signature_path(&path), path]));
+            self.plugin_files.extend(file.plugin_paths().flat_map(|path| [signature_path(&path), path]));
             if let Err(failure) = self.apply(file).await {
                 errors.insert(file.name.clone(), failure.to_string());
             }
@@ -195,9 +196,11 @@ impl Follower<'_> {
         if let Some(refusal) = file.spec.stdio_refusal() {
             return Err(Failure::Usage(refusal));
         }
+        let (pinned, if_version) = self.pinned(file);
+        pull_unpinned(file, &pinned).await?;
         let (uploads, of_thread) = (Arc::clone(&self.node.uploads), file.clone());
         let upload = move || {
-            each_component(&of_thread, |component| {
+            each_component(&of_thread, pinned, |component| {
                 let stored =
                     uploads.put(&component.sha256, &component.bytes, component.signature()?.as_deref());
                 stored.map_err(|error| Failure::Plugin { path: component.path, reason: error.to_string() })
@@ -206,10 +209,13 @@ impl Follower<'_> {
         let Upload { request, mut refused } = blocking(upload).await?;
         file.locate(&mut refused);
         refuse_errors(&refused)?;
-        if self.applied.get(&file.spec.name) == Some(&request) {
+        // `millstream apply` may have pinned other plugins since, which is no change of the file.
+        let mut of_files = request.clone();
+        of_files.plugins.retain(|name, _| !name.starts_with(OCI));
+        if self.applied.get(&file.spec.name) == Some(&of_files) {
             return Ok(());
         }
-        let parameters = ApplyParameters { update_topics: self.args.update_topics, if_version: None };
+        let parameters = ApplyParameters { update_topics: self.args.update_topics, if_version };
         let problems = |found: Vec<FileProblem>| all_problems(file, found, Vec::new());
         match self.node.pipelines.apply_if(&request, parameters, Box::new(|| Ok(()))).await {
             Ok(ApplyOutcome {
@@ -231,12 +237,21 @@ impl Follower<'_> {
                     "applied a pipeline file"
                 );
                 problems(warnings).iter().for_each(|warning| tracing::warn!("{warning}"));
-                self.applied.insert(pipeline, request);
+                self.applied.insert(pipeline, of_files);
                 Ok(())
             }
             Err(PipelineError::Problems(found)) => refuse_errors(&problems(to_api::problems(found))),
             Err(error) => Err(Failure::Node(error.to_string())),
         }
+    }
+
+    /// Returns the hashes that the applied pipeline has for the references of a file, and that pipeline's version.
+    fn pinned(&self, file: &PipelineFile) -> (BTreeMap<String, String>, Option<u64>) {
+        let applied = self.node.pipelines.applied_file(&file.spec.name).unwrap_or_default();
+        let mut pinned = applied.plugins;
+        pinned.retain(|name, _| name.starts_with(OCI) && file.spec.plugins.iter().any(|of| of.file == *name));
+        let version = (!pinned.is_empty()).then_some(applied.pipeline_version);
+        (pinned, version)
     }
 
     /// Logs the errors that are new, and lets `status` show the files that have one.
@@ -257,6 +272,19 @@ impl Follower<'_> {
         }
         self.refused = errors;
     }
+}
+
+/// Pulls on a thread of its own. The process would wait for a blocking task, and so for a registry that hangs.
+async fn pull_unpinned(file: &PipelineFile, pinned: &BTreeMap<String, String>) -> Result<(), Failure> {
+    let mut plugins = file.spec.plugins.clone();
+    plugins.retain(|plugin| plugin.file.starts_with(OCI) && !pinned.contains_key(&plugin.file));
+    if plugins.is_empty() {
+        return Ok(());
+    }
+    let file = file.clone();
+    let (sender, receiver) = tokio::sync::oneshot::channel();
+    std::thread::spawn(move || drop(sender.send(pull(&file, &plugins))));
+    receiver.await.expect("a pull does not panic")
 }
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {

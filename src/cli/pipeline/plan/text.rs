@@ -4,10 +4,12 @@ use millstream_api::error::Severity;
 use millstream_api::plan::{InputPlan, NamedPlan, PartPlan, PipelinePlan, PlanAction, ValueChange};
 use serde_json::Value;
 
+use super::super::pulled::Pulled;
+
 /// Most partitions of a topic whose offsets are listed.
 const PARTITIONS_MAX: usize = 12;
 
-pub(super) fn lines(plan: &PipelinePlan) -> Vec<String> {
+pub(super) fn lines(plan: &PipelinePlan, pulled: &[Pulled]) -> Vec<String> {
     let has_errors = plan.problems.iter().any(|problem| problem.severity == Severity::Error);
     let summary = match plan.action {
         _ if has_errors => "can't be applied",
@@ -17,6 +19,7 @@ pub(super) fn lines(plan: &PipelinePlan) -> Vec<String> {
         _ => "will be changed",
     };
     let mut lines = vec![format!("pipeline {} ({}): {summary}", plan.pipeline, plan.file)];
+    lines.extend(pulled.iter().flat_map(Pulled::lines));
     for (kind, all) in [("topic", &plan.topics), ("schema", &plan.schemas), ("plugin", &plan.plugins)] {
         for NamedPlan { name, action, changes } in all {
             // A built-in plugin without settings comes with the parts that name it.
