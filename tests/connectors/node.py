@@ -6,6 +6,7 @@ import re
 import shutil
 import subprocess
 import tempfile
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -14,9 +15,10 @@ from servers import free_port
 
 
 class Node:
-    """Use it with `with`. `settings` are keys of the node's configuration, like `plugin.http.ca.file`."""
+    """Use it with `with`. `settings` are keys of the node's configuration, and `flags` those of `up`."""
 
-    def __init__(self, settings: dict[str, str] | None = None) -> None:
+    def __init__(self, settings: dict[str, str] | None = None, flags: Sequence[str] = ()) -> None:
+        self.flags = flags
         self.program = os.environ["MILLSTREAM"]
         self.directory = Path(tempfile.mkdtemp(prefix="node-"))
         (self.directory / "secrets").mkdir(mode=0o700)
@@ -44,7 +46,7 @@ class Node:
     def start(self) -> None:
         """Starts the node, on the same ports each time, and waits until it is ready."""
         listeners = ["--listen", self.bootstrap, "--admin", self.admin, "--inter-broker", "127.0.0.1:0"]
-        command = [self.program, "up", "--data-dir", str(self.directory / "data"), *listeners]
+        command = [self.program, "up", "--data-dir", str(self.directory / "data"), *listeners, *self.flags]
         names = {f"MILLSTREAM_CONFIG_{key.upper().replace('.', '_')}": value for key, value in self.settings.items()}
         output = self.directory / "output"
         with output.open("wb") as out, (self.directory / "log").open("ab") as log:
