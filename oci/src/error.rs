@@ -74,6 +74,9 @@ pub enum RegistryError {
     #[error("it is {0}, not a WebAssembly plugin: name one that `millstream plugin push` has pushed")]
     NotAPlugin(String),
 
+    #[error("this is the sha-256 of a plugin's file: name the digest that `plugin push` or `plan` prints")]
+    DigestOfLayer,
+
     #[error("a digest follows from the content, and can't be written to: name only a tag")]
     NeedsTag,
 

@@ -47,6 +47,9 @@ impl Manifest {
     }
 
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, RegistryError> {
+        if Parser::is_component(bytes) || Parser::is_core_wasm(bytes) {
+            return Err(RegistryError::DigestOfLayer);
+        }
         let value = serde_json::from_slice(bytes).ok().filter(Value::is_object);
         value.map(Self).ok_or(RegistryError::Malformed("the manifest is not a JSON object"))
     }

@@ -18,6 +18,7 @@ fn a_wrong_digest_is_refused_and_not_cached() {
     world.refuses(":1", "the layer has the digest");
     world.mock.put(&layer, WASM);
     assert_eq!(world.pull(":1").unwrap().wasm, WASM);
+    world.refuses(&format!("@{layer}"), "this is the sha-256 of a plugin's file");
 
     let other = Digest::of(b"other").to_string();
     world.refuses(&format!("@{other}"), "the registry has no such manifest (unknown)");
