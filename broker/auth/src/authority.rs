@@ -7,6 +7,13 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use openssl::bn::{BigNum, BigNumContext};
+use openssl::ec::{EcGroup, EcKey, EcPoint};
+use openssl::error::ErrorStack;
+use openssl::hash::MessageDigest;
+use openssl::nid::Nid;
+use openssl::pkcs5::pbkdf2_hmac;
+use openssl::pkey::PKey;
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, CertificateSigningRequestParams, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, PublicKeyData, SanType, date_time_ymd,
@@ -29,6 +36,9 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// Most names in the request of a new broker.
 const REQUESTED_NAMES_MAX: usize = 64;
 const PEM_LINE_BYTES: usize = 64;
+/// The parameters of PBKDF2 for the key of a secret. They never change, because all releases must derive the same key.
+const SECRET_SALT: &[u8] = b"millstream cluster authority 1";
+const SECRET_ITERATIONS: usize = 50_000;
 
 /// Signs certificates. Its key is cleared from memory when it is dropped.
 pub struct Authority {
@@ -69,13 +79,39 @@ pub enum AuthorityError {
     Request,
     #[error("the certificate can't be made")]
     Make(#[from] rcgen::Error),
+    #[error("no key can be derived from the secret")]
+    Derive(#[from] ErrorStack),
 }
 
 impl Authority {
     /// Makes a new authority, which is valid for 10 years.
     pub fn create(name: &str) -> Self {
         let key = new_key().expect("the system has random numbers");
-        let mut parameters = parameters(name, AUTHORITY_DAYS);
+        Self::self_signed(parameters(name, AUTHORITY_DAYS), key)
+    }
+
+    /// Derives an authority from a secret. The same secret always gives the same key, name and dates. Only the
+    /// signature in the certificate is random, so each copy of it is trusted in place of any other.
+    pub fn from_secret(secret: &[u8]) -> Result<Self, AuthorityError> {
+        let key = Zeroizing::new(KeyPair::try_from(derived_key(secret)?.as_slice())?);
+        // Clients that trust an old and a new authority tell them apart by their names.
+        let hash = digest::digest(&digest::SHA256, key.der_bytes());
+        let suffix = hash.as_ref()[..4].iter().fold(0, |all, byte| (all << 8) | u32::from(*byte));
+        let mut parameters = parameters(&format!("Millstream {suffix:08x}"), 0);
+        parameters.not_before = date_time_ymd(2020, 1, 1);
+        parameters.not_after = date_time_ymd(2120, 1, 1);
+        Ok(Self::self_signed(parameters, key))
+    }
+
+    /// Continues with a certificate of this authority's key, if the text has one. Returns false if it has none.
+    pub fn keep_certificate_of(&mut self, text: &str) -> bool {
+        let mut certificates = CertificateDer::pem_slice_iter(text.as_bytes()).flatten();
+        let Some(found) = certificates.find(|found| is_key_of(&self.key, found)) else { return false };
+        self.certificate = found;
+        true
+    }
+
+    fn self_signed(mut parameters: CertificateParams, key: Zeroizing<KeyPair>) -> Self {
         // It signs certificates of brokers and clients, and no further authorities.
         parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -211,6 +247,25 @@ pub fn new_key() -> Result<Zeroizing<KeyPair>, rcgen::Error> {
     KeyPair::generate().map(Zeroizing::new)
 }
 
+/// Returns the key (P-256) of a secret, in PKCS #8.
+fn derived_key(secret: &[u8]) -> Result<Zeroizing<Vec<u8>>, ErrorStack> {
+    // With 128 more bits than the order of the curve has, the remainder has no bias that matters.
+    let mut bytes = Zeroizing::new([0; 48]);
+    pbkdf2_hmac(secret, SECRET_SALT, SECRET_ITERATIONS, MessageDigest::sha512(), &mut bytes[..])?;
+    let curve = EcGroup::from_curve_name(Nid::X9_62_PRIME256V1)?;
+    let mut context = BigNumContext::new_secure()?;
+    let mut order = BigNum::new()?;
+    curve.order(&mut order, &mut context)?;
+    let mut number = BigNum::new_secure()?;
+    number.copy_from_slice(&bytes[..])?;
+    let mut private = BigNum::new_secure()?;
+    private.nnmod(&number, &order, &mut context)?;
+    let mut public = EcPoint::new(&curve)?;
+    public.mul_generator2(&curve, &private, &mut context)?;
+    let key = EcKey::from_private_components(&curve, &private, &public)?;
+    PKey::from_ec_key(key)?.private_key_to_pkcs8().map(Zeroizing::new)
+}
+
 /// Writes DER in PEM.
 pub fn pem(label: &str, der: &[u8]) -> String {
     let body = Zeroizing::new(BASE64.encode(der));
@@ -289,6 +344,20 @@ mod tests {
     use tokio_rustls::rustls::server::ParsedCertificate;
 
     use super::*;
+
+    /// Brokers of all releases must derive the same key.
+    #[test]
+    fn a_secret_always_gives_the_same_authority() {
+        let [one, same, other] =
+            [b"one", b"one", b"two"].map(|secret| Authority::from_secret(secret).unwrap());
+        assert_eq!(
+            BASE64.encode(one.key.der_bytes()),
+            "BNHOx2aA/6NYStLSZahkf8essCCqnM7Hz7XdZMmsG/rYiP3LBY/+C2DSl3Xu1S6trZAPENLJMf+0TOprC8xEkuU="
+        );
+        let identity = one.issue(BROKER_NAME, &[], CertificateUsage::Broker).unwrap();
+        assert!(is_server(&same, &identity, BROKER_NAME));
+        assert!(!is_server(&other, &identity, BROKER_NAME));
+    }
 
     /// Returns true if a server with this identity is trusted under a name.
     fn is_server(authority: &Authority, identity: &str, name: &str) -> bool {
