@@ -40,6 +40,7 @@ mod producer_ids;
 mod proposer;
 mod raft;
 mod reassignment;
+mod recovery;
 mod registration;
 mod retry;
 mod rows;

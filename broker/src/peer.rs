@@ -3,8 +3,8 @@
 //! The framing is Kafka's: a length of 4 bytes, then a request with its API key, version and correlation id, or a
 //! response with that id and a status. The API keys are private, and the bodies are values of the
 //! [codec](crate::codec). A connection begins with a `Hello`, by which both sides check that they belong to the same
-//! cluster and that each is the broker that the other expects. Before it, a broker reads no other request, and at most
-//! 4 KiB.
+//! cluster and that each is the broker that the other expects. Before it, a broker reads at most 4 KiB, and answers
+//! only the question for its cluster (`run/seeds.rs`).
 //!
 //! With TLS, the connection is made through other implementations of `Connect` and `Accept`: see
 //! `security/peer_tls.rs`.
@@ -24,9 +24,9 @@ mod serve;
 mod tests;
 mod transport;
 
-pub(crate) use self::connection::{Connection, PeerError};
+pub(crate) use self::connection::{Connection, PeerError, call_without_hello};
 pub(crate) use self::listen::listen;
-pub(crate) use self::message::{Accepted, Call, Hello, Member, Welcome, calls, unknown_request};
+pub(crate) use self::message::{Accepted, Call, Hello, Member, NO_CLUSTER, Welcome, calls, unknown_request};
 pub(crate) use self::pool::ConnectionPool;
 #[cfg(test)]
 pub(crate) use self::serve::serve;

@@ -18,7 +18,9 @@ mod maintenance;
 mod operation;
 mod peers;
 mod queries;
+mod readiness;
 mod readings;
+mod seeds;
 mod starting;
 #[cfg(test)]
 mod tests;
@@ -26,6 +28,7 @@ mod token_keys;
 mod topics;
 
 use std::net::SocketAddr;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -45,7 +48,7 @@ pub use self::local_connection::{LocalConnection, LocalError};
 use self::peers::Peers;
 pub use self::readings::Readings;
 pub use self::starting::Starting;
-use crate::admin::OwnProblems;
+use crate::admin::{AccessError, OwnProblems};
 pub use crate::api::HttpCaller;
 use crate::api::Peer;
 use crate::blocking::blocking;
@@ -100,6 +103,10 @@ pub enum StartError {
     Join(#[source] metadata::ProposeError),
     #[error("{0}")]
     Level(String),
+    #[error("{0}")]
+    Seeds(String),
+    #[error("can't create the first user")]
+    FirstUser(#[source] AccessError),
     #[error(
         "the listener binds every interface: set advertised.listeners to the address that clients can reach"
     )]
@@ -124,6 +131,8 @@ pub struct RunningBroker {
     certificates: Arc<Certificates>,
     /// Time of the last update of the gauges that are set on demand.
     gauges_set: tokio::sync::Mutex<Option<Instant>>,
+    /// True once all replicas have been in sync since the start.
+    has_caught_up: AtomicBool,
 }
 
 /// The sockets on which a broker accepts connections.
@@ -199,7 +208,7 @@ impl RunningBroker {
                 access: Access::new(&config),
                 quotas: ClientQuotas::new(&config),
                 endpoints: Endpoints::new(),
-                problems: OwnProblems::default(),
+                problems: peers.problems.clone(),
                 config,
                 clock,
                 metadata,
@@ -226,7 +235,15 @@ impl RunningBroker {
             tasks.spawn(task);
         }
         certificates.add(INTER_BROKER, peers.certificate.clone());
-        Self { broker, peers, tasks, address, certificates, gauges_set: tokio::sync::Mutex::default() }
+        Self {
+            broker,
+            peers,
+            tasks,
+            address,
+            certificates,
+            gauges_set: tokio::sync::Mutex::default(),
+            has_caught_up: AtomicBool::new(false),
+        }
     }
 
     /// Adds the certificate of the admin listener to the metric and to the problems.

@@ -67,7 +67,7 @@ use millstream_api::connections::ConnectionChecks;
 use millstream_api::error::{ErrorBody, FileProblem};
 use millstream_api::pipelines::{ApplyOutcome, ApplyRequest, Growth, RemoveOutcome};
 use millstream_api::plan::ApplyParameters;
-use millstream_api::status::Status;
+use millstream_api::status::{ReadyParameters, Status};
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 use millstream_pipelines::{CheckError, PipelineError, VersionError, to_api};
@@ -171,8 +171,19 @@ async fn is_alive() -> &'static str {
 
 /// Reports an error if all log dirs are full or have failed, because the node then accepts no records. If only some
 /// have, the node is ready, and the answer names them. Clients that are not logged in don't get the names.
-async fn is_ready(State(node): Node, Extension(caller): Extension<Caller>) -> Response {
+async fn is_ready(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+    parameters: Result<Query<ReadyParameters>, QueryRejection>,
+) -> Response {
+    let in_sync = match parameters {
+        Ok(Query(parameters)) => parameters.in_sync,
+        Err(error) => return failed(error.status(), error.body_text()),
+    };
     let Some(broker) = node.broker.own() else { return "ready\n".into_response() };
+    if in_sync && let Some(why) = broker.catches_up() {
+        return failed(StatusCode::SERVICE_UNAVAILABLE, format!("the broker has not caught up: it {why}"));
+    }
     let unwritable = broker.unwritable_log_dirs();
     let named = match caller.login {
         Login::Nobody => "some log dirs are full or have failed".to_owned(),

@@ -61,6 +61,9 @@ impl NodeConfig {
             plugin_write_dirs: config.value::<Option<_>>("plugin.write.dirs").unwrap_or_default(),
             private_paths: private
                 .chain(keystores.into_iter().flatten().cloned())
+                .chain(
+                    config.cluster_secret_file.iter().flatten().chain(&config.admin_password_file).cloned(),
+                )
                 .chain([config.data_dir.clone()])
                 .chain(config.log_dir_paths())
                 .collect(),

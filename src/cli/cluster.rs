@@ -5,6 +5,7 @@ mod moves;
 mod partitions;
 mod status;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -14,6 +15,7 @@ use millstream_api::route;
 
 use self::partitions::PartitionsOf;
 pub(super) use self::status::print_problems;
+use super::up::authorities_of;
 use crate::admin::client::{AdminClient, AdminConnection, NodeAddressArgs};
 use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::Failure;
@@ -35,6 +37,8 @@ pub(crate) enum ClusterCommand {
     Elect(ElectArgs),
     /// Print a token with which one new broker joins a secured cluster within an hour
     Invite(NodeAddressArgs),
+    /// Print the certificate that clients need to trust a cluster with a shared secret. No broker has to run
+    Authority(AuthorityArgs),
     /// Remove a stopped broker from the cluster
     Remove(RemoveArgs),
     /// Show the brokers that vote on the metadata, or choose 1, 3 or 5 of them
@@ -53,6 +57,14 @@ pub(crate) struct ElectArgs {
     /// If no in-sync replica is alive, elect any other one: RECORDS THAT IT LACKS ARE LOST
     #[arg(long, requires = "partitions")]
     unclean: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct AuthorityArgs {
+    /// The file with the cluster's secret; may be repeated
+    #[arg(long, value_name = "FILE", required = true, value_delimiter = ',')]
+    #[arg(env = "MILLSTREAM_CONFIG_CLUSTER_SECRET_FILE")]
+    secret_file: Vec<PathBuf>,
 }
 
 #[derive(Debug, Args)]
@@ -89,6 +101,7 @@ pub(crate) fn run(command: ClusterCommand, output: &mut Output) -> Result<(), Fa
         ClusterCommand::Move(args) => moves::run(&args, output),
         ClusterCommand::Elect(args) => elect(args, output),
         ClusterCommand::Invite(args) => invite(&args, output),
+        ClusterCommand::Authority(args) => authority(&args, output),
         ClusterCommand::Remove(args) => remove(&args, output),
         ClusterCommand::Controllers(args) => controllers(&args, output),
     }
@@ -141,6 +154,15 @@ fn invite(args: &NodeAddressArgs, output: &mut Output) -> Result<(), Failure> {
          --join TOKEN`",
     );
     Ok(())
+}
+
+fn authority(args: &AuthorityArgs, output: &mut Output) -> Result<(), Failure> {
+    let authorities = authorities_of(&args.secret_file)?;
+    let certificate: String = authorities.iter().map(|authority| authority.certificate_pem()).collect();
+    match output.json() {
+        true => output.document(&serde_json::json!({ "certificate": certificate })),
+        false => output.line(certificate.trim_end()),
+    }
 }
 
 fn remove(args: &RemoveArgs, output: &mut Output) -> Result<(), Failure> {

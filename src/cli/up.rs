@@ -20,6 +20,7 @@ use tokio::sync::oneshot;
 
 pub(super) use self::local_cluster::is_cluster_dir;
 use self::pipelines_dir::PipelinesDirArgs;
+pub(super) use self::secure::secret::authorities_of;
 use self::secure::{FirstLogin, LoginDocument, Security};
 
 use crate::admin::console::console_url;
@@ -32,6 +33,8 @@ const WORKER_THREADS_MAX: usize = 8;
 const BLOCKING_THREADS_MAX: usize = 32;
 /// If a node is told to stop while it starts, it may first finish starting for this long, so that it can stop cleanly.
 const START_GRACE: Duration = Duration::from_secs(5);
+/// The same for a broker with seeds, whose start is mostly a wait for other brokers.
+const START_GRACE_WITH_SEEDS: Duration = Duration::from_millis(200);
 
 /// `millstream up`. The flags have no defaults here, because a configuration file takes precedence over the defaults.
 #[derive(Debug, Args)]
@@ -56,8 +59,9 @@ pub(crate) struct UpArgs {
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) inter_broker: Option<String>,
 
-    /// Number of this broker in its cluster [default: 1]
-    #[arg(long, value_name = "N")]
+    /// Number of this broker in its cluster, or a name that ends with it, such as the pod's name millstream-2
+    /// [default: 1]
+    #[arg(long, value_name = "N", value_parser = configuration::node_id)]
     pub(crate) node_id: Option<u32>,
 
     /// Run a cluster of N brokers on this machine. Broker n uses the directory broker-n, and its ports are n - 1 higher
@@ -73,6 +77,9 @@ pub(crate) struct UpArgs {
     /// too, if that port is 100 lower. With --secure, this is the token that `millstream cluster invite` prints
     #[arg(long, value_name = "HOST:PORT|TOKEN")]
     pub(crate) join: Vec<String>,
+
+    #[command(flatten)]
+    pub(crate) seeds: SeedArgs,
 
     /// Secure the node: the first start creates certificates, a user with a password, and files for clients. Later
     /// starts need no flag
@@ -95,6 +102,28 @@ pub(crate) struct UpArgs {
     pub(crate) files: PipelinesDirArgs,
 }
 
+/// The flags by which brokers with the same configuration form a cluster.
+#[derive(Debug, Default, Args)]
+pub(crate) struct SeedArgs {
+    /// Form a cluster with the brokers at these --inter-broker addresses, in any order of starting. All brokers get
+    /// the same list
+    #[arg(long, value_name = "HOST:PORT,...", conflicts_with = "brokers")]
+    seeds: Vec<String>,
+
+    /// Secure the node with the secret in this file, which all brokers share. Implies --secure
+    #[arg(long, value_name = "FILE", conflicts_with = "brokers")]
+    secret_file: Vec<String>,
+
+    /// Create the user admin with the password in this file, if there is no such user
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["brokers", "password_file"])]
+    admin_password_file: Option<String>,
+
+    /// If all other voters have lost their data, continue the cluster with that of this broker: THE NEWEST RECORDS MAY
+    /// BE LOST
+    #[arg(long, conflicts_with = "brokers")]
+    recover: bool,
+}
+
 /// The line of JSON that says that a node serves.
 #[derive(Serialize)]
 struct ReadyDocument<'a> {
@@ -115,7 +144,9 @@ pub(crate) fn run(args: &UpArgs, output: &mut Output) -> Result<(), Failure> {
     let (config, security, tolerated) = runtime.block_on(configuration::read(args, output))?;
     args.files
         .check_write_dirs(&config.value::<Option<Vec<PathBuf>>>("plugin.write.dirs").unwrap_or_default())?;
-    runtime.block_on(async {
+    let grace = if config.cluster_seeds.is_some() { START_GRACE_WITH_SEEDS } else { START_GRACE };
+    let mut is_abandoned = false;
+    let ended = runtime.block_on(async {
         // The signal handlers are set before the node reports that it is ready: the reader of that line may stop it at
         // once.
         let mut signals = StopSignals::new(args.while_stdin_is_open).map_err(Failure::Signals)?;
@@ -131,7 +162,8 @@ pub(crate) fn run(args: &UpArgs, output: &mut Output) -> Result<(), Failure> {
         }
         tolerated.before_start();
         let started =
-            signals.unless_stopped(Node::start_with_file(config.clone(), args.config.clone())).await;
+            signals.unless_stopped(Node::start_with_file(config.clone(), args.config.clone()), grace).await;
+        is_abandoned = started.is_none();
         let Some(started) = started else { return Ok(()) };
         let node = started.map_err(|error| start_failure(&error, &config))?;
         tolerated.after_start(node.parts.broker.problems());
@@ -139,12 +171,18 @@ pub(crate) fn run(args: &UpArgs, output: &mut Output) -> Result<(), Failure> {
             Ok(()) => tokio::select! {
                 stopped = signals.wait(&node) => stopped,
                 never = pipelines_dir::follow(&node.parts, &args.files) => match never {},
+                never = secure::renew_certificate(security.as_ref(), &config) => match never {},
             },
             Err(failure) => Err(failure),
         };
         node.stop().await;
         stopped
-    })
+    });
+    if is_abandoned {
+        // A thread may still wait for a DNS server, and that can't be cancelled.
+        runtime.shutdown_timeout(grace);
+    }
+    ended
 }
 
 /// Returns the failure of a start. Its exit code tells systemd whether another start may succeed.
@@ -168,7 +206,13 @@ async fn report(
     output: &mut Output,
 ) -> Result<(), Failure> {
     let login = match security.filter(|security| security.wants_password()) {
-        Some(security) => Some(FirstLogin::create(security, node, args.password_file.as_deref()).await?),
+        Some(security) => match config.first_user() {
+            Some((_, password)) => {
+                security.reset_password(node, password).await?;
+                None
+            }
+            None => Some(FirstLogin::create(security, node, args.password_file.as_deref()).await?),
+        },
         None => None,
     };
     let kafka = node.kafka_address();
@@ -261,16 +305,16 @@ impl StopSignals {
         self.has_ended = true;
     }
 
-    /// Runs `start` to its end. If a signal arrives, it gives up after [`START_GRACE`], because a broker may wait
+    /// Runs `start` to its end. If a signal arrives, it gives up after `grace`, because a broker may wait
     /// forever for the others of its cluster.
-    async fn unless_stopped<T>(&mut self, start: impl Future<Output = T>) -> Option<T> {
+    async fn unless_stopped<T>(&mut self, start: impl Future<Output = T>, grace: Duration) -> Option<T> {
         let mut start = std::pin::pin!(start);
         tokio::select! {
             biased;
             started = &mut start => return Some(started),
             () = self.signalled() => {}
         }
-        tokio::time::timeout(START_GRACE, start).await.ok()
+        tokio::time::timeout(grace, start).await.ok()
     }
 
     /// Waits for a signal, which is a clean end, or until the node fails.

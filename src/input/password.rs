@@ -3,13 +3,14 @@
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, IsTerminal as _, Read};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use crossterm::event::{self, Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use crossterm::terminal::{disable_raw_mode, enable_raw_mode};
 use zeroize::Zeroizing;
 
+use super::text::Utf8Reader;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::prompt;
 
@@ -46,17 +47,22 @@ impl PasswordArgs {
 
     fn read_file(&self) -> Result<Zeroizing<String>, Failure> {
         let path = self.password_file.clone().unwrap_or_default();
-        let (read, path) = match path.as_os_str() == "-" {
-            true => (first_line(io::stdin().lock()), PathBuf::from("standard input")),
-            false => (File::open(&path).and_then(first_line), path),
-        };
-        read.map_err(|source| Failure::Input { path, source })
+        if path.as_os_str() != "-" {
+            return read_password_file(&path);
+        }
+        first_line(io::stdin().lock())
+            .map_err(|source| Failure::Input { path: "standard input".into(), source })
     }
+}
+
+/// Returns the password in the first line of a file.
+pub(crate) fn read_password_file(path: &Path) -> Result<Zeroizing<String>, Failure> {
+    File::open(path).and_then(first_line).map_err(|source| Failure::Input { path: path.to_owned(), source })
 }
 
 fn first_line(source: impl Read) -> io::Result<Zeroizing<String>> {
     let mut line = Zeroizing::new(String::with_capacity(PASSWORD_BYTES_MAX + 2));
-    BufReader::new(source).take(PASSWORD_BYTES_MAX as u64 + 2).read_line(&mut line)?;
+    BufReader::new(Utf8Reader::new(source)).take(PASSWORD_BYTES_MAX as u64 + 2).read_line(&mut line)?;
     let length = line.trim_end_matches(['\r', '\n']).len();
     line.truncate(length);
     match length {

@@ -47,6 +47,8 @@ pub(crate) enum PeerApiKey {
     PreVote = 10_020,
     /// Uses the connection for the Kafka requests of a client of the admin listener.
     ServeHttpCaller = 10_021,
+    /// Asks a seed for its cluster, in place of a hello.
+    AskSeed = 10_022,
 }
 
 /// The kinds of encoded values: on disk, in requests between brokers, and in their responses. A kind without a comment
@@ -129,4 +131,7 @@ pub(crate) enum Kind {
     /// The response to `PreVote`.
     PreVoteAnswer = 47,
     ServeHttpCaller = 48,
+    AskSeed = 49,
+    /// The response to `AskSeed`.
+    SeedAnswer = 50,
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
+use zeroize::Zeroizing;
+
 use super::SecurityProtocol;
 use super::definition::{ConfigDef, ConfigError, Valid, nearest};
 use super::kafka_keys::kafka_keys;
@@ -19,7 +21,7 @@ use crate::ids::BrokerId;
 
 config_table! {
     /// A broker's configuration. Fixed while the broker runs.
-    pub struct BrokerConfig, BROKER_CONFIGS, { explicit: BTreeMap<&'static str, Setting>, listener_settings: ListenerSettings };
+    pub struct BrokerConfig, BROKER_CONFIGS, { explicit: BTreeMap<&'static str, Setting>, listener_settings: ListenerSettings, first_user: Option<(&'static str, Zeroizing<String>)> };
 
     // Identity and addresses.
     node_id: i32, "node.id" = "1", Valid::AtLeast(0), Served, ["broker.id" Same],
@@ -41,10 +43,18 @@ config_table! {
         "If true, this broker uses TLS with the brokers that have it, and plain text with the others. So a running cluster can switch to INTER_BROKER:SSL, as SECURITY.md describes.";
     cluster_join: Option<Vec<HostPort>>, "cluster.join" = null, Valid::Any, Served, [],
         "Addresses (host:port) of brokers whose cluster a new broker joins. If unset, a new broker starts a new cluster. A broker that is in a cluster already stays in it.";
+    cluster_seeds: Option<Vec<HostPort>>, "cluster.seeds" = null, Valid::Any, Served, [],
+        "Inter-broker addresses (host:port) of the brokers that form the cluster, the same list on all brokers. A new broker joins their cluster. They found one only when all of them answer and have no data. With this key, cluster.join is not used.";
+    cluster_secret_file: Option<Vec<PathBuf>>, "cluster.secret.file" = null, Valid::Any, Served, [],
+        "A file with the secret that all brokers share: at least 32 random characters. It secures the node as --secure does, with an authority that is derived from the secret. The secrets in further files are trusted too, so that the secret can be changed.";
+    cluster_recover_enable: bool, "cluster.recover.enable" = "false", Valid::Any, Served, [],
+        "If true, and all other voters answer that they have lost their data, this broker continues the cluster alone until they have joined again. The newest records and changes may be lost. It needs cluster.seeds.";
     cluster_level_max: Option<i32>, "cluster.level.max" = null, Valid::AtLeast(1), Served, [],
         "The highest cluster level that this broker allows. Set it to the current level before an upgrade, to keep a way back. If unset, the level is raised as soon as all brokers support it. It is never lowered.";
     admin_listener: HostPort, "admin.listener" = "127.0.0.1:9644", Valid::Any, Served, [],
         "Address of the HTTP listener for pipelines, plugins, health and metrics.";
+    admin_password_file: Option<PathBuf>, "admin.password.file" = null, Valid::Any, Served, [],
+        "A file whose first line is the password with which a secured node creates the user admin, if there is no such user.";
     admin_allowed_hosts: Option<Vec<String>>, "admin.allowed.hosts" = null, Valid::Any, Served, [],
         "Host names under which browsers may use admin.listener, such as that of a proxy; *.example.org stands for a whole domain. The names of the machine, of its listeners and in its certificate are always allowed.";
     registry_listener: Option<HostPort>, "registry.listener" = null, Valid::Any, Served, [],
@@ -137,6 +147,8 @@ config_table! {
         "The same authorities in PEM, in place of ssl.truststore.location.";
     ssl_authority_location: Option<PathBuf>, "ssl.authority.location" = null, Valid::Any, Served, [],
         "A PEM file with the certificate and the private key of the cluster's authority, which only this user may read. A broker that has it signs the certificates of brokers that join with a token. Give it to two brokers, so that it is not lost with one.";
+    ssl_certificate_extra_names: Option<Vec<String>>, "ssl.certificate.extra.names" = null, Valid::Any, Served, [],
+        "Further DNS names and IP addresses in the certificate that a secured node gets, such as that of a load balancer. It always has the hosts of the listeners and their advertised hosts.";
     inter_broker_certificate_names: Vec<String>, "inter.broker.certificate.names" = "millstream-broker", Valid::Any, Served, [],
         "A trusted certificate is a broker's if it has one of these names: a subject alternative name (DNS name, `*.DOMAIN`, IP address or URI), or `CN=NAME` or `OU=NAME` of its subject. A broker may do everything, so no client's certificate may have such a name.";
     ssl_client_auth: String, "ssl.client.auth" = "none", Valid::Any, Served, [],
@@ -471,6 +483,15 @@ impl BrokerConfig {
             controllers: self.controller_listener_names.as_deref().unwrap_or_default(),
             protocols: self.listener_security_protocol_map.as_deref().unwrap_or_default(),
         }
+    }
+
+    /// Returns the name and the password of the user that the broker creates, unless it exists.
+    pub fn first_user(&self) -> Option<(&str, &str)> {
+        self.first_user.as_ref().map(|(name, password)| (*name, password.as_str()))
+    }
+
+    pub fn set_first_user(&mut self, name: &'static str, password: Zeroizing<String>) {
+        self.first_user = Some((name, password));
     }
 
     pub fn id(&self) -> BrokerId {

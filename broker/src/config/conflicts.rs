@@ -30,6 +30,27 @@ impl BrokerConfig {
         Ok(())
     }
 
+    /// Checks the keys by which a broker finds its cluster. The error has a key and its conflict.
+    fn validate_cluster(&self) -> Result<(), (&'static str, &'static str)> {
+        for (name, brokers) in [("cluster.join", &self.cluster_join), ("cluster.seeds", &self.cluster_seeds)]
+        {
+            // An empty list would start a new cluster, which is hard to tell from the one that was to be joined.
+            if brokers.as_ref().is_some_and(Vec::is_empty) {
+                return Err((name, "names no broker: leave it out to begin a cluster"));
+            }
+            if brokers.iter().flatten().any(|broker| broker.host.is_empty() || broker.port == 0) {
+                return Err((name, "needs the host and the port of each broker"));
+            }
+        }
+        if self.cluster_secret_file.as_ref().is_some_and(Vec::is_empty) {
+            return Err(("cluster.secret.file", "names no file"));
+        }
+        if self.cluster_recover_enable && self.cluster_seeds.is_none() {
+            return Err(("cluster.recover.enable", "needs cluster.seeds"));
+        }
+        Ok(())
+    }
+
     /// Checks the rules that the range of a single key can't express.
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
         let conflict = |name, conflict| {
@@ -68,13 +89,7 @@ impl BrokerConfig {
         if self.advertised_listeners.as_ref().is_some_and(Vec::is_empty) {
             return conflict("advertised.listeners", "leaves clients without an address");
         }
-        // An empty list would start a new cluster, which is hard to tell from the one that was to be joined.
-        if self.cluster_join.as_ref().is_some_and(Vec::is_empty) {
-            return conflict("cluster.join", "names no broker: leave it out to begin a cluster");
-        }
-        if self.cluster_join.iter().flatten().any(|member| member.host.is_empty() || member.port == 0) {
-            return conflict("cluster.join", "needs the host and the port of each broker");
-        }
+        self.validate_cluster().or_else(|(name, why)| conflict(name, why))?;
         if self.log_dirs.as_ref().is_some_and(Vec::is_empty) {
             return conflict("log.dirs", "leaves the broker without a log dir");
         }

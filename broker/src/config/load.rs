@@ -134,6 +134,11 @@ impl BrokerConfig {
         let set = settings.explicit.get("data.dir").map(|setting| PathBuf::from(setting.value.trim()));
         Ok(set.unwrap_or_else(|| Self::default().data_dir))
     }
+
+    /// Returns true if one of the sources sets this key.
+    pub fn is_set_in(sources: &Sources<'_>, key: &str) -> Result<bool, LoadError> {
+        Ok(Settings::read(sources)?.explicit.contains_key(key))
+    }
 }
 
 /// The settings of the sources that were read so far.
@@ -325,7 +330,8 @@ impl Settings {
         let mut names: Vec<&str> = Vec::new();
         let values: Vec<(&str, &str)> =
             self.ignored.iter().map(|(name, setting)| (name.as_str(), setting.value.as_str())).collect();
-        let other_nodes = names_other_nodes(&values).filter(|_| config.cluster_join.is_none());
+        let other_nodes = names_other_nodes(&values)
+            .filter(|_| config.cluster_join.is_none() && config.cluster_seeds.is_none());
         for (name, setting) in &self.ignored {
             if let Some(Unhonoured { what, remedy, .. }) =
                 unhonoured::inter_broker_security(name, setting, config)

@@ -77,11 +77,13 @@ pub(super) struct MemberAddresses {
     /// For each member that has moved, the address in the image at that time and the new address. The lock is never
     /// held across an await.
     moved: Mutex<BTreeMap<BrokerId, (String, String)>>,
+    /// The seeds that have last answered as other members of this cluster.
+    seeds: Mutex<Vec<String>>,
 }
 
 impl MemberAddresses {
     pub(super) fn new(published: watch::Receiver<Published>) -> Self {
-        Self { published, moved: Mutex::default() }
+        Self { published, moved: Mutex::default(), seeds: Mutex::default() }
     }
 
     /// Records the address that a member has sent.
@@ -93,6 +95,10 @@ impl MemberAddresses {
     /// Returns the member's address in the image.
     fn committed_address(&self, id: BrokerId) -> Option<String> {
         Some(self.published.borrow().image.member(id)?.address.clone())
+    }
+
+    fn seeds(&self) -> MutexGuard<'_, Vec<String>> {
+        self.seeds.lock().expect("no code panics while it holds this lock")
     }
 
     fn moved(&self) -> MutexGuard<'_, BTreeMap<BrokerId, (String, String)>> {
@@ -306,10 +312,16 @@ impl Metadata {
 
     /// Returns all addresses at which brokers of the cluster may be.
     fn join_candidates(&self) -> Vec<String> {
-        let Peers { join, join_beside, .. } = self.peers();
+        let Peers { join, join_beside, addresses, .. } = self.peers();
+        let seeds = addresses.seeds().clone();
         let all: BTreeSet<String> =
-            self.other_members().chain(join.iter().chain(join_beside).cloned()).collect();
+            self.other_members().chain(join.iter().chain(join_beside).cloned()).chain(seeds).collect();
         all.into_iter().collect()
+    }
+
+    /// Sets further addresses at which this broker looks for its cluster.
+    pub(crate) fn set_seeds(&self, addresses: Vec<String>) {
+        *self.peers().addresses.seeds() = addresses;
     }
 
     /// Returns true if a broker of the cluster may be at an address that has not answered.

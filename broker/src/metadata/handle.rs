@@ -158,7 +158,7 @@ impl Metadata {
         let incarnation = clock.random_uuid();
         let is_new = !is_member_dir(&dir);
         let is_founder = config.join.is_empty();
-        let cluster_id = if is_new && !is_founder {
+        let cluster_id = if is_new && !is_founder && config.cluster_id.is_none() {
             let member = Member { id: config.node_id, incarnation };
             cluster_of(&connector, &config.join_addresses(), member).await?
         } else {
@@ -469,10 +469,6 @@ impl Metadata {
     ) -> Result<(), ProposeError> {
         let resource = ConfigResource::Topic(topic_id);
         self.propose(Command::ConfigChange { resource, changes }).await.map(drop)
-    }
-
-    pub(super) fn last_log_index(&self) -> u64 {
-        self.inner.raft.metrics().borrow().last_log_index.unwrap_or_default()
     }
 
     pub(super) async fn wait_for_purge(&self, index: u64) {

@@ -90,8 +90,8 @@ impl Metadata {
         let last = metrics.last_log_index.unwrap_or_default();
         // A fenced broker may have nearly all entries too, but as a voter it would not answer.
         let is_ready = |id: &u64| {
-            let matched = replication.get(id).copied().flatten().map_or(0, |log_id| log_id.index);
-            image.is_alive(BrokerId(*id as i32)) && last.saturating_sub(matched) <= PROMOTED_LAG_MAX
+            let lag = replication.get(id).copied().flatten().map(|log_id| last.saturating_sub(log_id.index));
+            image.is_alive(BrokerId(*id as i32)) && lag.is_some_and(|lag| lag <= PROMOTED_LAG_MAX)
         };
         let ready: BTreeSet<u64> = membership.learner_ids().filter(is_ready).collect();
         let chosen = image.chosen_voters();
@@ -109,10 +109,7 @@ impl Metadata {
     /// cluster.
     pub(crate) async fn wait_for_quorum(&self) {
         let enough = |metrics: &openraft::RaftMetrics<u64, BasicNode>| {
-            let (image, membership) = (self.image(), metrics.membership_config.membership());
-            image.alive_brokers().count() < VOTERS
-                || image.chosen_voters().is_some()
-                || (pending_voters(membership).is_none() && membership.voter_ids().count() >= VOTERS)
+            are_enough(&self.image(), metrics.membership_config.membership())
         };
         let mut metrics = self.raft().metrics();
         if tokio::time::timeout(QUORUM_WAIT_MAX, metrics.wait_for(enough)).await.is_err() {
@@ -120,6 +117,18 @@ impl Metadata {
                 "fewer than {VOTERS} brokers are voters so far: the cluster may not survive the loss of one"
             );
         }
+    }
+
+    /// Returns false while the controller has yet to make more brokers voters.
+    pub(crate) fn has_enough_voters(&self) -> bool {
+        let stored = self.raft().metrics().borrow().membership_config.clone();
+        are_enough(&self.image(), stored.membership())
+    }
+
+    /// Returns true if a change to more than one voter is complete.
+    pub(crate) fn has_several_voters(&self) -> bool {
+        let stored = self.raft().metrics().borrow().membership_config.clone();
+        pending_voters(stored.membership()).is_none() && stored.membership().voter_ids().count() > 1
     }
 
     /// Stops heartbeats for a while, so that a voter starts an election. Raft lets a leader that is no longer a voter
@@ -147,6 +156,13 @@ impl Metadata {
             Err(_) => tracing::warn!("the change of the quorum's voters is still pending"),
         }
     }
+}
+
+/// Returns true if there are as many voters as the brokers that are alive allow.
+fn are_enough(image: &MetadataImage, membership: &Membership<u64, BasicNode>) -> bool {
+    image.alive_brokers().count() < VOTERS
+        || image.chosen_voters().is_some()
+        || (pending_voters(membership).is_none() && membership.voter_ids().count() >= VOTERS)
 }
 
 /// Returns the new voters if a membership change is incomplete. Until it is finished, both the old and the new voters

@@ -11,8 +11,8 @@ use tokio::time::timeout;
 use tokio_rustls::rustls;
 
 use super::message::{
-    Accepted, Call, FRAME_BYTES_MAX, HELLO_BYTES_MAX, Hello, MessageError, Request, Welcome, read_frame,
-    split_response, unknown_request, write_frame,
+    Accepted, Call, FRAME_BYTES_MAX, HELLO_BYTES_MAX, Hello, MessageError, NO_CLUSTER, Request, Welcome,
+    read_frame, split_response, unknown_request, write_frame,
 };
 use super::transport::{BoxedStream, Connect};
 use crate::codec;
@@ -67,18 +67,7 @@ impl Connection {
         address: &str,
         hello: &Hello,
     ) -> Result<Self, PeerError> {
-        let unreachable = |source| PeerError::Unreachable { address: address.to_owned(), source };
-        let late = |_| unreachable(io::ErrorKind::TimedOut.into());
-        let stream = timeout(CONNECT_TIME_MAX, connector.connect(address)).await.map_err(late)?;
-        let mut stream = stream.map_err(unreachable)?;
-        let greeting = exchange(&mut stream, encode(hello, address)?, 0, HELLO_BYTES_MAX);
-        let greeted = timeout(CONNECT_TIME_MAX, greeting).await;
-        let welcome = greeted.map_err(late)?.map_err(|failure| match failure {
-            Failure::Message(MessageError::Io(error)) if is_tls_alert(&error) => {
-                unreachable(io::Error::new(error.kind(), CertificateRefused(error)))
-            }
-            failure => failure.of(address),
-        })?;
+        let (stream, welcome) = begin(connector, address, encode(hello, address)?, HELLO_BYTES_MAX).await?;
         let peer = decode::<Hello>(&welcome, address)?;
         Ok(Self { stream, address: address.to_owned(), next_correlation: 1, is_busy: false, peer })
     }
@@ -141,6 +130,39 @@ impl Connection {
             }
         }
     }
+}
+
+/// Sends one request that needs no hello, on a connection of its own.
+pub(crate) async fn call_without_hello<C: Call>(
+    connector: &Arc<dyn Connect>,
+    address: &str,
+    call: &C,
+) -> Result<C::Response, PeerError> {
+    let (_, answer) = begin(connector, address, encode(call, address)?, FRAME_BYTES_MAX).await?;
+    decode::<C>(&answer, address)
+}
+
+/// Connects, and sends the first request. Returns the stream and the response's body.
+async fn begin(
+    connector: &Arc<dyn Connect>,
+    address: &str,
+    request: Request,
+    response_bytes_max: usize,
+) -> Result<(BoxedStream, Bytes), PeerError> {
+    let unreachable = |source| PeerError::Unreachable { address: address.to_owned(), source };
+    let late = |_| unreachable(io::ErrorKind::TimedOut.into());
+    let stream = timeout(CONNECT_TIME_MAX, connector.connect(address)).await.map_err(late)?;
+    let mut stream = stream.map_err(unreachable)?;
+    let answered = timeout(CONNECT_TIME_MAX, exchange(&mut stream, request, 0, response_bytes_max)).await;
+    let answer = answered.map_err(late)?.map_err(|failure| match failure {
+        Failure::Message(MessageError::Io(error)) if is_tls_alert(&error) => {
+            unreachable(io::Error::new(error.kind(), CertificateRefused(error)))
+        }
+        // A refusal is final, but this broker is only like one that has not started yet.
+        Failure::Refused(reason) if reason == NO_CLUSTER => unreachable(io::Error::other(reason)),
+        failure => failure.of(address),
+    })?;
+    Ok((stream, answer))
 }
 
 pub(super) fn encode<C: Call>(call: &C, address: &str) -> Result<Request, PeerError> {

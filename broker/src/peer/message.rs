@@ -22,6 +22,9 @@ pub(super) const HELLO_BYTES_MAX: usize = 4 * 1024;
 /// Longest text of an error.
 const REASON_BYTES_MAX: usize = 4 * 1024;
 
+/// The refusal of a hello by a broker that has no metadata yet. Other brokers recognize it, so it never changes.
+pub(crate) const NO_CLUSTER: &str = "it has no data, and waits for its cluster";
+
 /// A type of request.
 pub(crate) trait Call: Encoded + Send + Sync {
     /// At least `PRIVATE_API_KEY_MIN`, which Kafka's own keys will not reach.

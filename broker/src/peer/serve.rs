@@ -43,6 +43,15 @@ pub(crate) trait Service: Send + Sync + 'static {
         body: &[u8],
     ) -> impl Future<Output = Result<Answer, String>> + Send;
 
+    /// Answers a first request that needs no hello, after which the connection ends. Returns `None` for all others.
+    fn answer_without_hello(
+        &self,
+        _api_key: i16,
+        _body: &[u8],
+    ) -> impl Future<Output = Option<Result<Vec<u8>, String>>> + Send {
+        std::future::ready(None)
+    }
+
     /// Called when a connection of this peer has ended. The peer may have crashed.
     fn lost(&self, peer: &Hello);
 }
@@ -60,6 +69,11 @@ pub(crate) async fn serve(mut stream: BoxedStream, service: Arc<impl Service>) -
         _ => return Ok(()),
     };
     let (header, body) = split_request(&frame)?;
+    if check(header).is_ok()
+        && let Some(answer) = service.answer_without_hello(header.api_key, body).await
+    {
+        return write_frame(&mut stream, &response(header.correlation_id, &answer)).await;
+    }
     let greeted = match check(header).and_then(|()| hello(header, body)) {
         Ok(hello) => service.greet(&hello).map(|welcome| (hello, welcome)),
         Err(reason) => Err(reason),
@@ -89,7 +103,7 @@ pub(super) async fn refuse(
     let Ok(Ok(Some(frame))) = first else { return Ok(()) };
     let (header, _) = split_request(&frame)?;
     match header.api_key {
-        Hello::API_KEY => {
+        PRIVATE_API_KEY_MIN.. => {
             let refusal = response(header.correlation_id, &Err(reason.to_owned()));
             write_frame(&mut stream, &refusal).await
         }

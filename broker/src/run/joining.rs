@@ -1,5 +1,6 @@
 //! Makes a broker that starts a part of its cluster.
 
+use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,21 +11,29 @@ use tokio::net::{TcpListener, lookup_host};
 use super::StartError;
 use super::log_dirs::LogDirs;
 use super::peers::Peers;
+use super::seeds::{self, Found, Seeds};
 use super::starting::Starting;
+use crate::admin::AccessError;
 use crate::clock::SharedClock;
 use crate::config::{BrokerConfig, HostPort};
 use crate::hooks::Hooks;
 use crate::log::dir::LogDir;
 use crate::metadata::{
-    ControllerLimits, Endpoint, ManagedTopics, Metadata, MetadataConfig, OpenError, ProposeError,
+    ControllerLimits, Endpoint, ManagedTopics, Metadata, MetadataConfig, OpenError, ProposeError, Rejection,
     is_member_dir,
 };
-use crate::peer::{Connect, TcpConnector};
-use crate::security::{ListenerError, PeerTls, own_authority, publish_authority};
+use crate::peer::{Accept, Connect, TcpAcceptor, TcpConnector};
+use crate::security::{
+    ITERATIONS_MIN, ListenerError, PeerTls, ScramCredential, ScramMechanism, USER, User, own_authority,
+    publish_authority,
+};
 
 /// Longest time that a new broker tries to find its cluster.
 const JOIN_TIME_MAX: Duration = Duration::from_secs(30);
 const JOIN_INTERVAL: Duration = Duration::from_millis(500);
+/// The time between two checks whether all seeds have joined a new cluster.
+const FORMED_INTERVAL: Duration = Duration::from_millis(50);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Opens the metadata and the log dirs, and returns when this broker is registered in its cluster.
 pub(super) async fn join_cluster(
@@ -43,12 +52,32 @@ pub(super) async fn join_cluster(
         Some(tls) => tls.clone(),
         None => Arc::new(TcpConnector),
     };
+    let seeds = Seeds::new(config, Arc::clone(&connector));
+    let mut metadata_config = metadata_config(config, &endpoint, hooks.topics.managed_topics(), bound);
+    if !is_member_dir(&config.data_dir) {
+        let others = config.cluster_seeds.as_ref().or(config.cluster_join.as_ref());
+        let others = others.map_or(&[][..], Vec::as_slice);
+        if is_out_of_reach(bound.ip(), others).await {
+            return Err(StartError::OutOfReach { bound, join: others[0].clone() });
+        }
+        if config.cluster_seeds.is_some() {
+            let acceptor: Arc<dyn Accept> = match &tls {
+                Some(tls) => tls.clone(),
+                None => Arc::new(TcpAcceptor),
+            };
+            let own = &metadata_config.address;
+            let found = seeds::find_cluster(config, clock, &seeds, own, &listener, acceptor, starting);
+            if let Found::Existing { cluster_id, address } = Box::pin(found).await? {
+                metadata_config.cluster_id = Some(cluster_id);
+                metadata_config.join = vec![address];
+            }
+        }
+    }
     let open_metadata = async {
-        let managed = hooks.topics.managed_topics();
-        let metadata = open_metadata(config, clock, &endpoint, managed, bound, &connector, starting).await?;
+        let metadata = open_metadata(&metadata_config, clock, &connector, starting).await?;
         // The metadata takes part in elections from now on, and a controller that does not answer other brokers would
         // fence them all. Opening the logs may take long, so the broker answers before they are open.
-        let peers = Peers::listen(metadata.clone(), listener, tls, config, clock);
+        let peers = Peers::listen(metadata.clone(), listener, tls, seeds.clone(), config, clock);
         Ok::<_, StartError>((metadata, peers))
     };
     let (opened, dirs) = tokio::join!(open_metadata, LogDirs::open(config, clock, registry));
@@ -56,7 +85,13 @@ pub(super) async fn join_cluster(
     let joined = async {
         let dirs = dirs?;
         starting.joins(&metadata);
-        let dirs = join(&metadata, dirs, endpoint).await?;
+        seeds::ensure_one_cluster(&metadata, &seeds).await?;
+        let dirs = tokio::select! {
+            biased;
+            dirs = join(&metadata, dirs, endpoint, &seeds, starting) => dirs?,
+            never = log_waits(starting), if config.cluster_seeds.is_some() => match never {},
+        };
+        create_first_user(&metadata, config, clock).await.map_err(StartError::FirstUser)?;
         metadata.follow_level(config.cluster_level_max).await;
         let publish = || publish_authority(&metadata, authority);
         until_confirmed(publish).await.map_err(StartError::Join)?;
@@ -72,34 +107,32 @@ pub(super) async fn join_cluster(
     }
 }
 
-async fn open_metadata(
+fn metadata_config(
     config: &BrokerConfig,
-    clock: &SharedClock,
     endpoint: &Endpoint,
     managed: ManagedTopics,
     bound: SocketAddr,
-    connector: &Arc<dyn Connect>,
-    starting: &Starting,
-) -> Result<Metadata, StartError> {
+) -> MetadataConfig {
     // If the broker serves other brokers on every interface, they reach it at the host for clients.
     let host = match bound.ip().is_unspecified() {
         true => endpoint.host.clone(),
         false => config.inter_broker().host,
     };
     let address = HostPort { host, port: bound.port() };
-    let join = config.cluster_join.clone().unwrap_or_default();
-    if !is_member_dir(&config.data_dir) && is_out_of_reach(bound.ip(), &join).await {
-        return Err(StartError::OutOfReach { bound, join: join[0].clone() });
-    }
+    // Seeds take the place of `cluster.join`.
+    let (join, join_beside) = match (&config.cluster_seeds, &config.cluster_join) {
+        (None, Some(join)) => (join.iter().map(HostPort::to_string).collect(), config.join_beside()),
+        _ => (Vec::new(), Vec::new()),
+    };
     let seconds = config.leader_imbalance_check_interval_seconds.unsigned_abs();
     let millis = |ms: i32| Duration::from_millis(ms.unsigned_abs().into());
-    let metadata_config = MetadataConfig {
+    MetadataConfig {
         dir: config.data_dir.clone(),
         node_id: config.id(),
         address: address.to_string(),
         cluster_id: None,
-        join: join.iter().map(HostPort::to_string).collect(),
-        join_beside: config.join_beside(),
+        join,
+        join_beside,
         limits: ControllerLimits {
             broker_session_timeout: millis(config.broker_session_timeout_ms),
             broker_heartbeat_interval: millis(config.broker_heartbeat_interval_ms),
@@ -111,7 +144,15 @@ async fn open_metadata(
             grow_internal_topics: config.offsets_topic_replication_factor < 1,
             managed_topics: managed,
         },
-    };
+    }
+}
+
+async fn open_metadata(
+    metadata_config: &MetadataConfig,
+    clock: &SharedClock,
+    connector: &Arc<dyn Connect>,
+    starting: &Starting,
+) -> Result<Metadata, StartError> {
     let began = clock.monotonic();
     loop {
         match Metadata::open(metadata_config.clone(), Arc::clone(clock), Arc::clone(connector)).await {
@@ -163,15 +204,58 @@ pub(super) async fn until_confirmed<T, F: Future<Output = Result<T, ProposeError
 }
 
 /// Makes this broker a part of its cluster.
-async fn join(metadata: &Metadata, mut dirs: LogDirs, endpoint: Endpoint) -> Result<Vec<LogDir>, StartError> {
+async fn join(
+    metadata: &Metadata,
+    mut dirs: LogDirs,
+    endpoint: Endpoint,
+    seeds: &Seeds,
+    starting: &Starting,
+) -> Result<Vec<LogDir>, StartError> {
     metadata.image().check_level().map_err(StartError::Level)?;
     until_confirmed(|| metadata.become_member()).await.map_err(StartError::Join)?;
     dirs.claim(metadata)?;
     let dirs = dirs.report_losses(metadata).await?;
     let register = || metadata.register_broker(endpoint.clone());
     until_confirmed(register).await.map_err(StartError::Join)?;
+    while !seeds::is_formed(metadata, seeds) {
+        starting.forms(metadata, &seeds.addresses);
+        if let Ok(why) = tokio::time::timeout(FORMED_INTERVAL, metadata.failed()).await {
+            return Err(StartError::Seeds(why));
+        }
+    }
     metadata.wait_for_quorum().await;
     Ok(dirs)
+}
+
+/// Logs the brokers that a start waits for.
+async fn log_waits(starting: &Starting) -> Infallible {
+    loop {
+        tokio::time::sleep(LOG_INTERVAL).await;
+        let waits_for = starting.waits_for().await;
+        tracing::warn!("this broker {waits_for}");
+    }
+}
+
+/// Creates the user of `admin.password.file`, unless it exists. One command stores all its credentials, so several
+/// brokers may try at once.
+async fn create_first_user(
+    metadata: &Metadata,
+    config: &BrokerConfig,
+    clock: &SharedClock,
+) -> Result<(), AccessError> {
+    let is_missing = |(name, _): &(&str, &str)| metadata.image().document(USER, name).is_none();
+    let Some((name, password)) = config.first_user().filter(is_missing) else { return Ok(()) };
+    let mut user = User::default();
+    for mechanism in ScramMechanism::ALL {
+        let salt = clock.random_uuid();
+        let made =
+            ScramCredential::from_password(mechanism, password, salt.as_bytes(), ITERATIONS_MIN.into());
+        user.scram.insert(mechanism, made?);
+    }
+    match until_confirmed(|| metadata.put_document(USER, name, user.to_bytes(), Some(0))).await {
+        Ok(_) | Err(ProposeError::Rejected(Rejection::DocumentVersion { .. })) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
 }
 
 #[cfg(test)]

@@ -15,6 +15,8 @@ use zeroize::Zeroizing;
 use super::RunningBroker;
 use super::listeners::CERTIFICATES_INTERVAL;
 use super::queries::{BrokersWithoutQueries, Query};
+use super::seeds::{self, AskSeed, Seeds};
+use crate::admin::OwnProblems;
 use crate::api::{HttpCaller, Peer};
 use crate::blocking::blocking;
 use crate::broker::Broker;
@@ -73,6 +75,8 @@ pub(super) struct Peers {
     pub(super) without_queries: BrokersWithoutQueries,
     /// `None` if brokers connect without TLS.
     pub(super) certificate: Option<WatchedCertificate>,
+    /// The problems of this broker. Those with its seeds are found before it serves.
+    pub(super) problems: OwnProblems,
 }
 
 impl Peers {
@@ -80,6 +84,7 @@ impl Peers {
         metadata: Metadata,
         listener: TcpListener,
         tls: Option<Arc<PeerTls>>,
+        seeds: Seeds,
         config: &BrokerConfig,
         clock: &SharedClock,
     ) -> Self {
@@ -92,9 +97,26 @@ impl Peers {
             }
             None => Arc::new(TcpAcceptor),
         };
-        let service = Arc::new(PeerService { metadata, broker: OnceLock::new() });
+        let problems = OwnProblems::default();
+        if !seeds.addresses.is_empty() {
+            let watch = seeds::watch(
+                metadata.clone(),
+                seeds.clone(),
+                problems.clone(),
+                config.cluster_recover_enable,
+            );
+            tasks.spawn(stop.clone().run_until_cancelled_owned(Box::pin(watch)));
+        }
+        let service = Arc::new(PeerService { metadata, seeds, broker: OnceLock::new() });
         tasks.spawn(listen(listener, acceptor, Arc::clone(&service), stop.clone()));
-        Self { service, tasks, stop, without_queries: BrokersWithoutQueries::default(), certificate }
+        Self {
+            service,
+            tasks,
+            stop,
+            without_queries: BrokersWithoutQueries::default(),
+            certificate,
+            problems,
+        }
     }
 
     /// Called when the broker runs. From then on, others can replicate from it, and send it the requests of clients.
@@ -121,6 +143,7 @@ async fn refresh_certificates(tls: Arc<PeerTls>, stop: CancellationToken) {
 
 pub(super) struct PeerService {
     metadata: Metadata,
+    seeds: Seeds,
     broker: OnceLock<Weak<Broker>>,
 }
 
@@ -183,6 +206,17 @@ impl Service for PeerService {
             }
             other => Err(unknown_request(other)),
         }
+    }
+
+    async fn answer_without_hello(&self, api_key: i16, body: &[u8]) -> Option<Result<Vec<u8>, String>> {
+        if api_key != AskSeed::API_KEY {
+            return None;
+        }
+        let answered = async {
+            let answer = Box::pin(seeds::answer(&self.metadata, &self.seeds, read(body)?)).await;
+            codec::encode(&answer).map_err(|error| error.to_string())
+        };
+        Some(answered.await)
     }
 
     fn lost(&self, peer: &Hello) {

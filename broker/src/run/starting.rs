@@ -18,15 +18,21 @@ enum Phase {
     /// The broker looks for the cluster that it is to join. The text has the reason why it has not found it.
     Looking(String),
     Joining(Metadata),
+    /// The broker is in a new cluster that lacks some of its seeds.
+    Forming(Metadata, Vec<String>),
 }
 
 impl Starting {
-    pub(super) fn retries_after(&self, why: &dyn std::error::Error) {
+    pub(super) fn retries_after(&self, why: &dyn std::fmt::Display) {
         *self.phase() = Phase::Looking(why.to_string());
     }
 
     pub(super) fn joins(&self, metadata: &Metadata) {
         *self.phase() = Phase::Joining(metadata.clone());
+    }
+
+    pub(super) fn forms(&self, metadata: &Metadata, seeds: &[String]) {
+        *self.phase() = Phase::Forming(metadata.clone(), seeds.to_vec());
     }
 
     /// Returns what the broker does or waits for, in words that follow "it". Takes a second if other brokers can't be
@@ -38,6 +44,12 @@ impl Starting {
                 Phase::Opening => return "opens its data directory".to_owned(),
                 Phase::Looking(why) => return format!("waits for the cluster: {why}"),
                 Phase::Joining(metadata) => metadata,
+                Phase::Forming(metadata, seeds) => {
+                    let alive: Vec<_> = metadata.image().alive_brokers().map(|broker| broker.id).collect();
+                    let alive = list("broker", "brokers", &alive);
+                    let seeds = seeds.join(", ");
+                    return format!("waits until the seeds {seeds} have joined: the new cluster has {alive}");
+                }
             };
             if metadata.awaits_metadata() {
                 return metadata.awaits_metadata_reason();

@@ -114,6 +114,18 @@ impl Accept for PeerAcceptor {
     }
 }
 
+/// A broker without metadata knows no tokens.
+impl Accept for PeerTls {
+    fn accept(&self, stream: TcpStream, from: IpAddr) -> BoxFuture<'_, Result<Incoming, (Refusal, String)>> {
+        Box::pin(async move {
+            match PeerTls::accept(self, stream, from).await? {
+                Opened::Incoming(incoming) => Ok(incoming),
+                Opened::Joining(_) => Ok(Incoming::Ended),
+            }
+        })
+    }
+}
+
 impl Attempts {
     fn new() -> Self {
         Self { began: Instant::now(), of: HashMap::new() }

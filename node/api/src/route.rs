@@ -41,7 +41,7 @@ pub use crate::request::Method;
 use crate::request::{Component, Empty, Lines, Request, Text, path_segment};
 use crate::session::Session;
 use crate::state::{StateParameters, StatePlaces, StorePage, StoreParameters};
-use crate::status::Status;
+use crate::status::{ReadyParameters, Status};
 use crate::tap::{TapLine, TapParameters};
 use crate::topics::{
     AddPartitionsRequest, ChangeSettingsRequest, CreateTopicRequest, CreatedTopic, DryRunParameters, Topic,
@@ -117,7 +117,7 @@ routes! {
 
     "Answers while the node accepts records"
     Readyz(): Get "/readyz",
-        Empty, Empty => Text, [200];
+        ReadyParameters, Empty => Text, [200];
 
     "Returns the metrics of this node for Prometheus"
     Metrics(): Get "/metrics",

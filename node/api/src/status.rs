@@ -9,6 +9,14 @@ use crate::error::{ClusterProblem, FileProblem};
 use crate::plugins::Waiting;
 use crate::stage::Stage;
 
+/// The query of `GET /readyz`.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ReadyParameters {
+    /// Also requires that the broker's replicas have caught up since its start, as a rolling restart needs it.
+    pub in_sync: bool,
+}
+
 /// The response to `GET /v1/status`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]

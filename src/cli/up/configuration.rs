@@ -9,9 +9,10 @@ use millstream_broker::config::{BrokerConfig, LoadError, Loaded, Sources};
 use millstream_broker::security::unfit_cipher_suites;
 
 use super::local_cluster::first_broker_dir;
-use super::secure::{Security, SecuritySettings, with_protocol};
+use super::secure::{ADMIN, Security, SecuritySettings, with_protocol};
 use super::tolerated::Tolerated;
-use super::{UpArgs, chain};
+use super::{SeedArgs, UpArgs, chain};
+use crate::input::password::read_password_file;
 use crate::input::text::read_settings;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, remark};
@@ -27,7 +28,8 @@ pub(super) async fn read(
     let inputs = Inputs::read(args)?;
     let wrong = |error: LoadError| Failure::Usage(chain(&error));
     let data_dir = BrokerConfig::data_dir_of(&inputs.sources(None)).map_err(wrong)?;
-    let settings = SecuritySettings::find(&data_dir, args.secure)?;
+    let has_secret = BrokerConfig::is_set_in(&inputs.sources(None), "cluster.secret.file").map_err(wrong)?;
+    let settings = SecuritySettings::find(&data_dir, args.secure || has_secret)?;
     let token = args.join.iter().find(|member| is_token(member));
     if token.is_some() && settings.is_none() {
         // Otherwise the token would be taken for a malformed address, and the error would show it.
@@ -38,6 +40,11 @@ pub(super) async fn read(
     let own_dir = if args.brokers.is_some() { first_broker_dir(&data_dir) } else { data_dir };
     // A node that can't start gets no certificate.
     Tolerated::check(&own_dir, loaded.unhonoured.clone())?;
+    let password = loaded.config.admin_password_file.as_deref().map(read_password_file).transpose()?;
+    if password.is_some() && settings.is_none() {
+        let why = "admin.password.file needs a secured node: add --secret-file FILE, or --secure";
+        return Err(Failure::Usage(why.to_owned()));
+    }
     let mut security = None;
     if let Some(mut settings) = settings {
         // The certificate needs host names from the configuration. Afterwards the configuration is read again, because
@@ -45,7 +52,10 @@ pub(super) async fn read(
         security = Some(settings.complete(&loaded.config, args, output.json()).await?);
         loaded = BrokerConfig::load(&inputs.sources(Some(&settings))).map_err(wrong)?;
     }
-    let Loaded { config, warnings, mut unhonoured } = loaded;
+    let Loaded { mut config, warnings, mut unhonoured } = loaded;
+    if let Some(password) = password {
+        config.set_first_user(ADMIN, password);
+    }
     unhonoured.extend(unfit_cipher_suites(&config));
     let tolerated = Tolerated::check(&own_dir, unhonoured)?;
     // The brokers of a local cluster read the same file. The command that starts them has already printed the warnings.
@@ -58,6 +68,13 @@ pub(super) async fn read(
 /// Returns true if a value of `--join` is a token of `millstream cluster invite`.
 pub(super) fn is_token(member: &str) -> bool {
     member.len() >= TOKEN_BYTES_MIN && !member.contains(':')
+}
+
+/// Parses `--node-id`: a number, or a name like that of a StatefulSet's pod.
+pub(super) fn node_id(text: &str) -> Result<u32, &'static str> {
+    let number =
+        text.rsplit_once('-').filter(|(name, _)| !name.is_empty()).map_or(text, |(_, number)| number);
+    number.parse().map_err(|_| "it is neither a number, nor a name that ends with one, like millstream-2")
 }
 
 /// The sources of settings that the user controls.
@@ -121,6 +138,12 @@ fn flags(args: &UpArgs) -> Vec<(&'static str, String)> {
     if !members.is_empty() {
         flags.push(("cluster.join", members.join(",")));
     }
+    let SeedArgs { seeds, secret_file, admin_password_file, recover } = &args.seeds;
+    for (key, values) in [("cluster.seeds", seeds), ("cluster.secret.file", secret_file)] {
+        flags.extend((!values.is_empty()).then(|| (key, values.join(","))));
+    }
+    flags.extend(admin_password_file.clone().map(|path| ("admin.password.file", path)));
+    flags.extend(recover.then(|| ("cluster.recover.enable", "true".to_owned())));
     flags
 }
 
@@ -153,6 +176,14 @@ mod tests {
             [variable(b"A", b"1"), variable(b"B", b"caf\xe9"), variable(b"\xff", b""), variable(b"C", b"")];
         let found = text_variables(variables.into_iter());
         assert_eq!(found, [("A", "1"), ("C", "")].map(|(name, value)| (name.to_owned(), value.to_owned())));
+    }
+
+    #[test]
+    fn a_node_id_may_be_the_name_of_a_pod() {
+        assert_eq!(["7", "kafka-0", "my-2-kafka-12"].map(node_id), [Ok(7), Ok(0), Ok(12)]);
+        for wrong in ["", "-1", "kafka", "kafka-", "$(POD_NAME)"] {
+            assert!(node_id(wrong).is_err(), "{wrong}");
+        }
     }
 
     #[test]

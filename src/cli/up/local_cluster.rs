@@ -18,17 +18,20 @@ use zeroize::Zeroizing;
 
 use self::processes::{Event, Processes};
 use super::secure::{FirstLogin, Security};
-use super::{ReadyDocument, StopSignals, UpArgs, chain};
+use super::{ReadyDocument, START_GRACE, StopSignals, UpArgs, chain};
 use crate::admin::console::console_url;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, remark};
 
 /// Settings that need a different value for each broker, and a text that says what the brokers use instead.
-const SETTINGS_OF_ONE: [(&str, &str); 4] = [
+const SETTINGS_OF_ONE: [(&str, &str); 7] = [
     ("log.dir", "each broker has log dirs of its own below --data-dir"),
     ("log.dirs", "each broker has log dirs of its own below --data-dir"),
     ("broker.id", "the brokers are numbered from 1"),
     ("cluster.join", "the brokers join each other"),
+    ("cluster.seeds", "the brokers join each other"),
+    ("cluster.secret.file", "--secure gives the brokers an authority"),
+    ("admin.password.file", "--secure makes the password"),
 ];
 const WHILE_STDIN_IS_OPEN: &str = "--while-stdin-is-open";
 const JSON: &str = "--json";
@@ -218,7 +221,7 @@ impl LocalCluster<'_> {
         output: &mut Output,
         signals: &mut StopSignals,
     ) -> Result<(), Failure> {
-        let started = signals.unless_stopped(self.start(processes)).await;
+        let started = signals.unless_stopped(self.start(processes), START_GRACE).await;
         let started = match started {
             Some(Ok(started)) => started,
             failed => {
@@ -367,6 +370,7 @@ mod tests {
             brokers: Some(3),
             while_stdin_is_open: false,
             join: Vec::new(),
+            seeds: Default::default(),
             secure: false,
             password_file: None,
             insecure: false,

@@ -4,7 +4,7 @@
 //!
 //! | file | content |
 //! | --- | --- |
-//! | `authority.pem` | the authority of the cluster with its key; only on the broker that began the cluster |
+//! | `authority.pem` | the authority of the cluster with its key; on the broker that began the cluster, or on all that share a secret |
 //! | `authorities.pem` | the certificates that clients and brokers trust |
 //! | `truststore.pem` | a copy for clients of the operator's own truststore, if that is not a PEM file |
 //! | `broker.pem` | the certificate of this broker with its key |
@@ -14,11 +14,14 @@
 
 mod first_login;
 pub(super) mod private_files;
+pub(super) mod secret;
 
+use std::convert::Infallible;
 use std::fs;
 use std::io::{self, IsTerminal as _};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use millstream_broker::clock::SystemClock;
 use millstream_broker::config::{BrokerConfig, HostPort, Listener, SecurityProtocol};
@@ -28,18 +31,17 @@ use millstream_broker::security::{
     Authority, AuthorityError, CertificateUsage, JoinError, StoreFormat, authorities, days_left,
     join_with_names,
 };
-use millstream_node::SECURITY_DIR;
+use millstream_node::{Node, SECURITY_DIR};
 use millstream_pipelines::regular_file;
 use zeroize::Zeroizing;
 
-use self::first_login::ADMIN;
 use super::configuration::is_token;
 use super::local_cluster::is_cluster_dir;
 use super::{UpArgs, chain};
 use crate::input::text::read_text;
 use crate::terminal::failure::Failure;
 
-pub(super) use self::first_login::{FirstLogin, LoginDocument};
+pub(super) use self::first_login::{ADMIN, FirstLogin, LoginDocument};
 
 const AUTHORITY: &str = "authority.pem";
 const AUTHORITIES: &str = "authorities.pem";
@@ -52,8 +54,9 @@ const AUTHORITY_NAME: &str = "Millstream";
 const LISTENER_DEFAULT: &str = "SASL_SSL://127.0.0.1:9092";
 /// The first line of a certificate that was signed here. The names follow.
 const SIGNED_FOR: &str = "# signed for ";
-/// A start replaces a certificate that expires within this time. The log warns only when even less time is left.
+/// A broker replaces a certificate that expires within this time. The log warns only when even less time is left.
 const RENEWAL_DAYS: i64 = 60;
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
 /// The security of a node, whose files are complete.
 pub(crate) struct Security {
@@ -74,6 +77,12 @@ impl Security {
     /// Called when the user has the new password.
     fn password_is_known(&self) -> Result<(), Failure> {
         private_files::remove(&self.dir.join(NEW_PASSWORD))
+    }
+
+    /// Gives the user admin the password of `admin.password.file` again.
+    pub(super) async fn reset_password(&self, node: &Node, password: &str) -> Result<(), Failure> {
+        first_login::set_password(node, password).await?;
+        self.password_is_known()
     }
 
     /// Secures a broker of a local cluster with the authority of this directory. If `sets_password` is true, the
@@ -153,17 +162,23 @@ impl SecuritySettings {
         if self.is_new {
             check_new(config, token, is_own)?;
         }
+        let of_secrets = secret::read(config, &dir, is_own)?;
         let sets_password =
-            if self.is_new { !is_joining(config, token) } else { dir.join(NEW_PASSWORD).exists() };
-        if sets_password {
+            if self.is_new { makes_password(config, token) } else { dir.join(NEW_PASSWORD).exists() };
+        if sets_password && config.admin_password_file.is_none() {
             check_place_of_password(args, is_json)?;
         }
         if self.is_new {
             self.create(&dir, config, token, is_own).await?;
         }
+        secret::install(&of_secrets, &dir)?;
         // Each broker of a local cluster has its own certificate.
         if is_own && args.brokers.is_none() {
-            certify(&certificate, config, token).await?;
+            match of_secrets.first() {
+                // The secret may have changed since the last start.
+                Some(_) => sign(&certificate, &dir.join(AUTHORITY), &names(config))?,
+                None => certify(&certificate, config, token).await?,
+            }
         }
         Ok(Security {
             authorities: authorities_in_pem(config, &dir)?,
@@ -187,6 +202,7 @@ impl SecuritySettings {
                 Certificates::Invited { by: &inviting }
             }
             None if !is_own => Certificates::Configured,
+            None if config.cluster_secret_file.is_some() => Certificates::Signed { dir: "" },
             None => {
                 let path = dir.join(AUTHORITY);
                 let authority = match private_files::read(&path)? {
@@ -199,7 +215,7 @@ impl SecuritySettings {
                 Certificates::Signed { dir: "" }
             }
         };
-        if !is_joining(config, token) {
+        if makes_password(config, token) {
             private_files::write(&dir.join(NEW_PASSWORD), "")?;
         }
         let listener =
@@ -263,9 +279,11 @@ fn settings_text(listener: &str, certificates: &Certificates<'_>) -> String {
     text
 }
 
-/// Returns true if a new broker joins a cluster, which has the user admin already.
-fn is_joining(config: &BrokerConfig, token: Option<&str>) -> bool {
-    token.is_some() || config.cluster_join.is_some() && !is_member_dir(&config.data_dir)
+/// Returns true if a node that is being secured makes a password of the user admin. A cluster that it joins has that
+/// user already.
+fn makes_password(config: &BrokerConfig, token: Option<&str>) -> bool {
+    let is_joining = token.is_some() || config.cluster_join.is_some() && !is_member_dir(&config.data_dir);
+    !is_joining && config.admin_password_file.is_none()
 }
 
 /// Refuses to secure a node if its clients or other brokers could not connect any more.
@@ -283,7 +301,23 @@ fn check_new(config: &BrokerConfig, token: Option<&str>, is_own: bool) -> Result
             ))),
         };
     }
-    if is_own && token.is_none() && config.cluster_join.is_some() {
+    if token.is_some() {
+        return match config.cluster_secret_file {
+            Some(_) => Err(Failure::Usage("a broker with the cluster's secret needs no token".to_owned())),
+            None => Ok(()),
+        };
+    }
+    let needs_certificate = is_own && config.cluster_secret_file.is_none();
+    if config.cluster_seeds.is_some() && (needs_certificate || config.admin_password_file.is_none()) {
+        let why = match needs_certificate {
+            true => "secured seeds need the secret that they share: --secret-file FILE (cluster.secret.file)",
+            false => {
+                "secured seeds need the password of the first user: --admin-password-file FILE (admin.password.file)"
+            }
+        };
+        return Err(Failure::Usage(why.to_owned()));
+    }
+    if needs_certificate && config.cluster_join.is_some() {
         let why = "a secured cluster lets a new broker in only with a token: `millstream cluster invite` prints one for \
                    --join";
         return Err(Failure::Usage(why.to_owned()));
@@ -327,10 +361,30 @@ async fn certify(path: &Path, config: &BrokerConfig, token: Option<&str>) -> Res
     if known.is_some_and(|known| is_current(&known, &names, now_ms)) {
         return Ok(());
     }
-    let missing = || Failure::Input { path: authority.clone(), source: io::ErrorKind::NotFound.into() };
+    sign(path, authority, &names)
+}
+
+/// Replaces this broker's certificate before it expires, if the broker has the authority's key. The listeners read
+/// the file again by themselves.
+pub(super) async fn renew_certificate(security: Option<&Security>, config: &BrokerConfig) -> Infallible {
+    let path = security.map(|security| security.dir.join(CERTIFICATE));
+    let path = path.filter(|path| config.ssl_keystore_location.as_ref() == Some(path));
+    loop {
+        tokio::time::sleep(RENEWAL_INTERVAL).await;
+        if let Some(path) = path.as_ref().filter(|_| config.ssl_authority_location.is_some())
+            && let Err(error) = certify(path, config, None).await
+        {
+            tracing::error!("can't renew the certificate: {}", chain(&error));
+        }
+    }
+}
+
+/// Writes a new certificate for these names to `path`.
+fn sign(path: &Path, authority: &Path, names: &[String]) -> Result<(), Failure> {
+    let missing = || Failure::Input { path: authority.to_owned(), source: io::ErrorKind::NotFound.into() };
     let text = private_files::read(authority)?.ok_or_else(missing)?;
     let signed = Authority::from_pem(&text)
-        .and_then(|authority| authority.issue(BROKER_NAME, &names, CertificateUsage::Broker));
+        .and_then(|authority| authority.issue(BROKER_NAME, names, CertificateUsage::Broker));
     let signed = signed.map_err(|error| unusable(authority, &error))?;
     let first_line = format!("{SIGNED_FOR}{}\n", names.join(" "));
     private_files::write(path, &Zeroizing::new([first_line.as_str(), signed.as_str()].concat()))
@@ -367,7 +421,8 @@ fn names(config: &BrokerConfig) -> Vec<String> {
         .flat_map(|listener| [&listener.address, config.advertised_address(listener)])
         .chain([&config.admin_listener])
         .chain(&config.registry_listener)
-        .map(|address| address.host.clone());
+        .map(|address| address.host.clone())
+        .chain(config.ssl_certificate_extra_names.iter().flatten().cloned());
     let of_machine = ["localhost", "127.0.0.1", "::1"].map(str::to_owned).into_iter().chain(machine_name());
     let is_any = |host: &str| host.is_empty() || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified());
     let mut names: Vec<String> = of_machine.chain(of_listeners).filter(|host| !is_any(host)).collect();

@@ -15,7 +15,7 @@ use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 
 /// The user who may do everything in a new cluster.
-pub(super) const ADMIN: &str = "admin";
+pub(in crate::cli::up) const ADMIN: &str = "admin";
 const JAVA_SETTINGS: &str = "client.properties";
 const KCAT_SETTINGS: &str = "kcat.conf";
 /// Stands for the password in the second line of these files.
@@ -60,10 +60,7 @@ impl<'a> FirstLogin<'a> {
         password_file: Option<&'a Path>,
     ) -> Result<Self, Failure> {
         let password = new_password()?;
-        let set = node.parts.broker.set_password(ADMIN, &password).await;
-        set.map_err(|error| {
-            Failure::Node(format!("can't set the password of the user {ADMIN}: {}", chain(&error)))
-        })?;
+        set_password(node, &password).await?;
         let mut address = security.address.clone();
         if address.port == 0 {
             address.port = node.kafka_address().port();
@@ -146,6 +143,13 @@ Python          from confluent_kafka import Producer
 docs/SECURITY.md says how to create users and to give them permissions."
         )
     }
+}
+
+pub(super) async fn set_password(node: &Node, password: &str) -> Result<(), Failure> {
+    let set = node.parts.broker.set_password(ADMIN, password).await;
+    set.map_err(|error| {
+        Failure::Node(format!("can't set the password of the user {ADMIN}: {}", chain(&error)))
+    })
 }
 
 fn new_password() -> Result<Zeroizing<String>, Failure> {
