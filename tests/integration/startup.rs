@@ -7,6 +7,7 @@ mod console;
 mod history;
 mod local_cluster;
 mod secured;
+mod seeds;
 mod settings;
 mod teams;
 
