@@ -49,6 +49,7 @@ use crate::run::stalled::StalledLag;
 use crate::run::{OnRun, Runner};
 use crate::run_state::RunState;
 use crate::stage_topics::StageTopics;
+use crate::stage_topics::input_limits::InputLimits;
 use crate::stored::applied_file::applied_file;
 use crate::stored::document::PIPELINE;
 use crate::stored::lineage::Lineage;
@@ -107,13 +108,15 @@ impl Pipelines {
         }
     }
 
-    pub(crate) fn spawn_tasks(&self, Dependencies { tasks, stop, .. }: &Dependencies) {
+    pub(crate) fn spawn_tasks(&self, dependencies: &Dependencies) {
+        let Dependencies { tasks, stop, .. } = dependencies;
         tasks.spawn(Arc::clone(&self.runner).resume_all());
         tasks.spawn(Arc::clone(&self.runner).follow_documents());
         tasks.spawn(Arc::clone(&self.runner).follow_stops());
         tasks.spawn(Arc::clone(&self.flows).follow_flushes(stop.clone()));
         tasks.spawn(Arc::clone(&self.stalled).watch(stop.clone()));
         tasks.spawn(self.stage_topics.growth.clone().grow_changelogs(stop.clone()));
+        tasks.spawn(InputLimits::new(dependencies).follow(stop.clone()));
     }
 
     /// Checks a pipeline without any change to it. Returns its errors and warnings.

@@ -2,6 +2,7 @@
 
 use millstream_api::pipelines::ResetRequest;
 use millstream_api::position::Position;
+use millstream_broker::metadata::{Command, ConfigResource};
 use millstream_runtime::stage::StageSpec;
 
 use super::test_node::{STAGE, TOPICS, TestNode, stage_with_state, until};
@@ -93,5 +94,19 @@ async fn a_repartition_topic_is_like_the_input() {
     // Without `by`, the stage needs no such topic.
     node.apply(node.request("p", &[input, STAGE])).await.unwrap();
     until(|| topic().is_none()).await;
+    node.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repartition_topic_follows_only_higher_defaults() {
+    let node = TestNode::start(&[]).await;
+    node.apply(node.request("p", &[TOPICS, "stages: {s: {from: in, by: a, to: out}}"])).await.unwrap();
+    let defaults = [("log.retention.ms", "1000"), ("message.max.bytes", "3000000")];
+    let changes = defaults.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).into();
+    let command = Command::ConfigChange { resource: ConfigResource::Broker(None), changes };
+    node.broker.metadata().propose(command).await.unwrap();
+    let config = |topic: &str, key: &str| node.broker.topic_config(topic, key).unwrap();
+    until(|| config("__by.p.s", "max.message.bytes") == "3000000").await;
+    assert_eq!([config("in", "retention.ms"), config("__by.p.s", "retention.ms")], ["1000", "604800000"]);
     node.node.stop().await;
 }

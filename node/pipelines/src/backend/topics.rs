@@ -33,6 +33,11 @@ pub trait Topics: Send + Sync {
         true
     }
 
+    /// True if the node deletes the old records of its topics itself, so that their retention must stay unlimited.
+    fn trims_topics(&self) -> bool {
+        false
+    }
+
     /// Checks whether a new topic could be created. Changes nothing, and may block.
     fn check_new(
         &self,

@@ -257,6 +257,10 @@ impl Topics for KafkaBackend {
         false
     }
 
+    fn trims_topics(&self) -> bool {
+        true
+    }
+
     /// Accepts every topic: `check_pipeline` asks the cluster.
     fn check_new(
         &self,

@@ -29,6 +29,11 @@ const TIMESTAMP_AFTER_MAX: &str = "message.timestamp.after.max.ms";
 /// The retention that keeps everything.
 const UNLIMITED: i64 = -1;
 
+/// Returns a number by which limits can be compared.
+pub(super) fn rank(limit: &i64) -> i64 {
+    if *limit == UNLIMITED { i64::MAX } else { *limit }
+}
+
 /// Checks, creates and empties the topics of stages with `by`.
 pub(crate) struct RepartitionTopics {
     documents: Arc<dyn Documents>,
@@ -60,7 +65,7 @@ impl RepartitionTopics {
 
     /// Returns the definition of a repartition topic. It has the partitions of the writer's first input, and keeps the
     /// records as long as the inputs do, because their timestamps are the same.
-    fn definition(&self, topic: &str, inputs: &[&str], defined: &[TopicSpec]) -> TopicSpec {
+    pub(super) fn definition(&self, topic: &str, inputs: &[&str], defined: &[TopicSpec]) -> TopicSpec {
         let snapshot = self.documents.snapshot();
         let count = |input: &str| {
             let new = || defined.iter().find(|definition| definition.name == input)?.partitions;
@@ -79,7 +84,6 @@ impl RepartitionTopics {
             ("cleanup.policy".to_owned(), "delete".to_owned()),
             ("message.timestamp.type".to_owned(), "CreateTime".to_owned()),
         ]);
-        let rank = |limit: &i64| if *limit == UNLIMITED { i64::MAX } else { *limit };
         let greatest_of = |key: &str| inputs.iter().filter_map(|input| limit(input, key)).max_by_key(rank);
         for key in ["retention.ms", "retention.bytes", "max.message.bytes", TIMESTAMP_AFTER_MAX] {
             let Some(mut greatest) = greatest_of(key) else { continue };
