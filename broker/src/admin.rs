@@ -6,6 +6,7 @@ mod views;
 
 mod access;
 mod brokers;
+mod configs;
 mod features;
 mod partitions;
 mod quotas;
@@ -19,6 +20,7 @@ mod taken_names;
 
 pub use self::access::AccessError;
 pub(crate) use self::brokers::{Quorum, QuorumMember};
+pub(crate) use self::configs::{ConfigChanges, ConfigEdit};
 pub(crate) use self::features::{FEATURES, FeatureError, LevelChange, features_epoch};
 pub use self::health::{Affected, BrokerHealth, BrokerState, ClusterHealth, PartitionHealth};
 pub(crate) use self::health::{Observations, list};

@@ -4,7 +4,8 @@
 //! `broker.rs` and `topic.rs` hold the two halves of the table. An entry has Kafka's name, the type, default, range and
 //! documentation; a topic key also has the broker keys that it falls back to. A macro (`table.rs`) makes the typed view
 //! (`BrokerConfig`, `TopicConfig`) and the list of definitions from each half, so a key can't be missing in one of
-//! them. `dynamic.rs` has the few broker keys that can change while brokers run.
+//! them. `group.rs` has the keys of groups. Of the broker keys, the defaults of topics (`defaults.rs`) and those in
+//! `dynamic.rs` can change while brokers run.
 //!
 //! Flags override the environment, the environment overrides the file, and the file overrides the defaults. An unknown
 //! key is an error that names the nearest known one. A key that only Kafka's brokers know (`kafka_keys.rs`) is a
@@ -15,6 +16,7 @@ mod table;
 mod broker;
 mod cipher_suites;
 mod conflicts;
+mod defaults;
 mod definition;
 mod describe;
 mod dynamic;
@@ -33,8 +35,11 @@ mod unhonoured;
 mod value;
 
 pub use broker::{BROKER_CONFIGS, BrokerConfig, INTER_BROKER};
+pub use defaults::{TopicDefaults, coarser_keys, default_config, default_configs};
 pub use definition::{ConfigDef, ConfigError, ConfigType, Effect, InvalidValue, Synonym, Unit, Valid};
-pub use describe::{ConfigSource, ConfigSynonym, DescribedConfig, describe_broker, describe_topic};
+pub use describe::{
+    ConfigSource, ConfigSynonym, DescribedConfig, describe_broker, describe_defaults, describe_topic,
+};
 pub use dynamic::{
     DYNAMIC_BROKER_CONFIGS, DynamicBrokerConfig, describe_dynamic, dynamic_config, validate_dynamic_config,
 };

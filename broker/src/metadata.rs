@@ -63,6 +63,7 @@ pub use command::{
     PARTITIONS_MAX, PARTITIONS_PER_COMMAND_MAX, PRODUCER_IDS_PER_BLOCK_MAX, PartitionChange, Rejection,
     Response, VIEWS_MAX,
 };
+pub(crate) use configs::GroupDocument;
 pub use controller::{Quorum, QuorumMember};
 pub(crate) use current_image::Unconfirmed;
 pub use delta::TopicsDelta;

@@ -163,7 +163,12 @@ impl RunningBroker {
                 join_cluster(&config, &clock, registry, endpoint, &hooks, listeners.brokers, starting);
             let (metadata, peers, dirs) = joining.await?;
             listeners::publish(&metadata, &clients).await?;
-            let topics = Arc::new(LocalTopics::new(dirs, Arc::clone(&config), Arc::clone(&clock)));
+            let topics = Arc::new(LocalTopics::new(
+                dirs,
+                Arc::clone(&config),
+                metadata.managed_topics(),
+                Arc::clone(&clock),
+            ));
             let (tasks, stopping) = (TaskTracker::new(), CancellationToken::new());
             let (decompression, metrics) = (Decompression::default(), Arc::new(BrokerMetrics::new(registry)));
             let response_bytes = usize::try_from(config.queued_max_response_bytes).unwrap_or(usize::MAX);

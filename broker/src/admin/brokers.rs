@@ -1,14 +1,11 @@
-//! Operations on brokers: list them, remove one, configure them.
-
-use std::collections::BTreeMap;
+//! Operations on brokers: list them, and remove one.
 
 use uuid::Uuid;
 
-use super::{AdminError, TopicError};
+use super::AdminError;
 use crate::broker::Broker;
-use crate::config::validate_dynamic_config;
 use crate::ids::BrokerId;
-use crate::metadata::{self, Command, ConfigResource, MetadataImage};
+use crate::metadata::{self, MetadataImage};
 
 pub(crate) struct Quorum {
     pub(crate) leader: BrokerId,
@@ -72,24 +69,5 @@ impl Broker {
     /// Removes a broker that is not running from the cluster. A new broker can take its id, and then gets its replicas.
     pub(crate) async fn unregister_broker(&self, id: BrokerId) -> Result<(), AdminError> {
         Ok(self.metadata.forget_member(id).await?)
-    }
-
-    /// Changes the configuration of a broker, or of all brokers if `broker` is `None`. A `None` value resets a key to
-    /// its inherited value.
-    pub(crate) async fn alter_broker_configs(
-        &self,
-        broker: Option<BrokerId>,
-        changes: BTreeMap<String, Option<String>>,
-        validate_only: bool,
-    ) -> Result<(), TopicError> {
-        for (key, value) in &changes {
-            validate_dynamic_config(key, value.as_deref())?;
-        }
-        self.check_voters_config(broker, &changes)?;
-        if !validate_only {
-            let resource = ConfigResource::Broker(broker);
-            self.metadata.propose(Command::ConfigChange { resource, changes }).await?;
-        }
-        Ok(())
     }
 }

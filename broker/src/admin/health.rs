@@ -129,7 +129,7 @@ impl Affected {
 
 impl FewReplicas {
     fn of_new_topics(image: &MetadataImage, config: &BrokerConfig) -> Self {
-        let wanted = replication_factor(image, config.default_replication_factor);
+        let wanted = replication_factor(image, image.defaults(config).replication_factor());
         let wanted = usize::try_from(wanted).unwrap_or(1).min(image.brokers().count());
         Self { wanted, ..Self::default() }
     }
@@ -216,7 +216,8 @@ impl ClusterHealth {
         let mut topics: Vec<_> = image.topics().collect();
         topics.sort_unstable_by_key(|topic| &topic.name);
         for topic in topics {
-            let min_in_sync = TopicConfig::effective(&topic.configs, config).min_insync_replicas;
+            let defaults = image.defaults_of(topic.name.as_str(), config, managed);
+            let min_in_sync = TopicConfig::effective(&topic.configs, defaults).min_insync_replicas;
             let min_in_sync = usize::try_from(min_in_sync).unwrap_or(0);
             let mut least = usize::MAX;
             for (index, partition) in topic.partitions() {

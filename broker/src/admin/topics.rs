@@ -1,19 +1,18 @@
 //! Operations on topics, for the admin APIs and auto-creation: checks each request and proposes the change to the
 //! metadata.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::taken_names::TakenNames;
 use super::voters::ControllersError;
 use crate::broker::Broker;
-use crate::config::{ConfigError, TopicConfigs, topic_config, validate_topic_config};
+use crate::config::{ConfigError, TopicConfigs, TopicDefaults, validate_topic_config};
 use crate::group::OFFSETS_TOPIC;
 use crate::ids::{BrokerId, TopicId, TopicName, TopicNameError};
 use crate::metadata::{
-    Command, ConfigResource, MetadataImage, PlacementError, ProposeError, Rejection, SCHEMAS_TOPIC,
-    TopicImage, replication_factor,
+    Command, MetadataImage, PlacementError, ProposeError, Rejection, SCHEMAS_TOPIC, TopicImage,
+    replication_factor,
 };
 use crate::transaction::TRANSACTIONS_TOPIC;
 
@@ -112,6 +111,11 @@ impl From<Rejection> for TopicError {
 }
 
 impl Broker {
+    /// Returns the values that the topic with this name inherits.
+    pub(crate) fn defaults_of<'a>(&'a self, image: &'a MetadataImage, topic: &str) -> TopicDefaults<'a> {
+        image.defaults_of(topic, &self.config, self.metadata.managed_topics())
+    }
+
     /// Creates the topic. It accepts records when this returns.
     pub(crate) async fn create_topic(
         &self,
@@ -298,33 +302,6 @@ impl Broker {
         Ok(())
     }
 
-    /// Changes a topic's own configuration. A `None` value resets a key to its default.
-    pub(crate) async fn alter_topic_configs(
-        &self,
-        name: &str,
-        mut changes: BTreeMap<String, Option<String>>,
-        validate_only: bool,
-    ) -> Result<(), TopicError> {
-        let image = self.metadata.image();
-        let topic = stored_topic(&image, name)?;
-        // As in Kafka, a key that does not exist can be reset: it has no value either way.
-        changes.retain(|key, value| {
-            value.is_some() || topic.configs.contains_key(key) || topic_config(key).is_some()
-        });
-        for (key, value) in &changes {
-            if let Some(value) = value {
-                validate_topic_config(key, value)?;
-            }
-        }
-        if validate_only {
-            return Ok(());
-        }
-        let resource = ConfigResource::Topic(topic.id);
-        self.metadata.propose(Command::ConfigChange { resource, changes }).await?;
-        self.reconcile();
-        Ok(())
-    }
-
     fn create_topic_command(
         &self,
         image: &MetadataImage,
@@ -343,12 +320,13 @@ impl Broker {
             let topic_id = TopicId(self.clock.random_uuid());
             return Ok(Command::CreateTopic { name, topic_id, replicas, configs: new.configs });
         }
+        let defaults = self.defaults_of(image, name.as_str());
         let partitions = match new.partitions {
-            DEFAULT => self.config.num_partitions,
+            DEFAULT => defaults.partitions(),
             partitions => partitions,
         };
         let factor = match i32::from(new.replication_factor) {
-            DEFAULT => replication_factor(image, self.config.default_replication_factor),
+            DEFAULT => replication_factor(image, defaults.replication_factor()),
             _ => new.replication_factor,
         };
         Ok(self.metadata.create_topic_command(name, partitions, factor, new.configs)?)

@@ -1,4 +1,4 @@
-//! Requests that describe and change the configuration of topics and brokers.
+//! Requests that describe and change the configuration of topics, groups and brokers.
 
 pub(super) mod alter_configs;
 pub(super) mod config_target;

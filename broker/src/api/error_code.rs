@@ -321,6 +321,8 @@ fn of_rejection(rejection: &Rejection) -> ErrorCode {
             ErrorCode::INVALID_REPLICA_ASSIGNMENT
         }
         Rejection::ConfigsTooLarge => ErrorCode::INVALID_CONFIG,
+        // Clients try again after this code.
+        Rejection::ConfigsChanged => ErrorCode::REQUEST_TIMED_OUT,
         Rejection::ElectionNotNeeded => ErrorCode::ELECTION_NOT_NEEDED,
         Rejection::PreferredLeaderNotAvailable => ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE,
         Rejection::NoReplicaAlive => ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE,

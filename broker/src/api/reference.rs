@@ -151,9 +151,9 @@ const NOTES: &str = "\n## Notes\n\n\
       its voters, and their endpoints are those for clients.\n\
     - **AlterReplicaLogDirs** chooses the log dir of a replica that does not exist yet. An existing replica stays in \
       its log dir, and a request to move it to another one gets POLICY_VIOLATION.\n\
-    - **IncrementalAlterConfigs** and **AlterConfigs** change the configuration of topics. Of brokers, they change the \
-      throttles of replication and `cluster.controllers`; other keys are fixed while a broker runs. There are no \
-      loggers to change.\n\
+    - **IncrementalAlterConfigs** and **AlterConfigs** change the configuration of topics and groups. Of brokers, they \
+      change the throttles of replication, `cluster.controllers`, and the defaults of topics, which are only set for \
+      all brokers together. Other keys are fixed while a broker runs. There are no loggers to change.\n\
     - **AddRaftVoter** takes no endpoints, because a broker is a member of the cluster, with a known address, before \
       it can vote.\n\
     - **AlterClientQuotas** sets quotas of users and client ids. Addresses have none: `max.connections.per.ip` limits \

@@ -20,7 +20,8 @@ use super::value::{
 use crate::ids::BrokerId;
 
 config_table! {
-    /// A broker's configuration. Fixed while the broker runs.
+    /// A broker's configuration. Fixed while the broker runs, but the cluster's values outrank its defaults of topics:
+    /// read those through `TopicDefaults`.
     pub struct BrokerConfig, BROKER_CONFIGS, { explicit: BTreeMap<&'static str, Setting>, listener_settings: ListenerSettings, first_user: Option<(&'static str, Zeroizing<String>)> };
 
     // Identity and addresses.

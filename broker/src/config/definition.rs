@@ -90,7 +90,7 @@ pub enum Unit {
 
 impl Unit {
     /// Converts the synonym's text to the topic key's unit. A negative number means no limit in both.
-    pub(super) fn convert(self, text: &str) -> String {
+    pub fn convert(self, text: &str) -> String {
         let factor = match self {
             Self::Same => return text.to_owned(),
             Self::Minutes => 60_000,
@@ -112,8 +112,24 @@ pub enum ConfigError {
     #[error("invalid value {value:?} for configuration {name}: {reason}")]
     Invalid { name: &'static str, value: String, reason: InvalidValue },
     /// A broker key that can't change while the broker runs.
-    #[error("{name} can't be set while the broker runs")]
+    #[error(
+        "{name} can't be set while the broker runs: set it in the broker's configuration, and restart the broker"
+    )]
     ReadOnly { name: String },
+    /// A key of topics, or a key in minutes or hours, among the defaults of topics.
+    #[error("{name} can't be set for all brokers while they run: set {instead} instead")]
+    OtherKey { name: String, instead: &'static str },
+    #[error("{name} is a key of Apache Kafka that Millstream does not use")]
+    Unused { name: String },
+    #[error(
+        "{name} can't be set for one broker, because a topic must follow the same rules on all of them: set it for all \
+         brokers (--entity-default), or for the topic"
+    )]
+    OfOneBroker { name: String },
+    #[error("{what} need cluster level {level}: {remedy}")]
+    Level { what: &'static str, level: i32, remedy: String },
+    #[error("{0} groups have a configuration already: delete the keys of groups that are no longer used")]
+    TooManyGroups(usize),
     /// A group's value that is outside the bounds in the broker's configuration.
     #[error("{name} must be from {min} to {max}: the brokers' {min_key} and {max_key} set these bounds")]
     OutOfBounds { name: &'static str, min: i32, max: i32, min_key: &'static str, max_key: &'static str },

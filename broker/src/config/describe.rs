@@ -1,7 +1,8 @@
 //! Describes every key for DescribeConfigs: its value, where that comes from, and the values that it overrides.
 
 use super::broker::{BROKER_CONFIGS, BrokerConfig, broker_config};
-use super::definition::{ConfigDef, ConfigType, Synonym};
+use super::defaults::{TopicDefaults, coarser_keys, default_config, default_configs};
+use super::definition::{ConfigDef, ConfigType, Synonym, Unit};
 use super::topic::{TOPIC_CONFIGS, TopicConfigs, own_value};
 
 /// Kafka's `DescribeConfigsResponse.ConfigSource`, with its numbers.
@@ -21,6 +22,12 @@ pub struct ConfigSynonym {
     pub name: &'static str,
     pub value: Option<String>,
     pub source: ConfigSource,
+}
+
+impl ConfigSynonym {
+    pub(super) fn new(name: &'static str, value: &str, source: ConfigSource) -> Self {
+        Self { name, value: Some(value.to_owned()), source }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,53 +61,35 @@ impl DescribedConfig {
 }
 
 /// Describes every configuration of a topic. `own` has the values that the topic sets itself.
-pub fn describe_topic(own: &TopicConfigs, broker: &BrokerConfig) -> Vec<DescribedConfig> {
+pub fn describe_topic(own: &TopicConfigs, defaults: TopicDefaults<'_>) -> Vec<DescribedConfig> {
     let describe = |def: &ConfigDef| {
-        let mut synonyms = Vec::new();
-        if let Some(value) = own_value(def, own) {
-            synonyms.push(ConfigSynonym {
-                name: def.name,
-                value: Some(value.to_owned()),
-                source: ConfigSource::DynamicTopic,
-            });
-        }
-        let mut value = synonyms.first().and_then(|own| own.value.clone());
-        let mut source = synonyms.first().map(|own| own.source);
-        for synonym in def.synonyms {
-            if let Some(set) = broker.explicit_value(synonym.name) {
-                value.get_or_insert_with(|| synonym.unit.convert(set));
-                source.get_or_insert(ConfigSource::StaticBroker);
-                synonyms.push(ConfigSynonym {
-                    name: synonym.name,
-                    value: Some(set.to_owned()),
-                    source: ConfigSource::StaticBroker,
-                });
-            }
-        }
-        synonyms.extend(default_of(def));
-        DescribedConfig {
-            name: def.name,
-            value: value.or_else(|| def.default.map(str::to_owned)),
-            source: source.unwrap_or(ConfigSource::Default),
-            synonyms,
-            config_type: def.config_type,
-            documentation: def.doc,
-            is_read_only: false,
-            is_sensitive: false,
-        }
+        let own = own_value(def, own);
+        let set = own.map(|value| ConfigSynonym::new(def.name, value, ConfigSource::DynamicTopic));
+        let inherited = set_values(defaults, def.synonyms.iter().copied());
+        let synonyms = set.into_iter().chain(inherited).chain(default_of(def)).collect();
+        let value = own.map(str::to_owned).or_else(|| defaults.inherited(def));
+        let value = value.or_else(|| def.default.map(str::to_owned));
+        DescribedConfig { value, ..DescribedConfig::new(def, synonyms) }
     };
     TOPIC_CONFIGS.iter().map(describe).collect()
 }
 
+/// Returns the values that the cluster and the broker set for these keys, the strongest first.
+fn set_values(defaults: TopicDefaults<'_>, keys: impl IntoIterator<Item = Synonym>) -> Vec<ConfigSynonym> {
+    defaults.values(keys).map(|(key, value, source)| ConfigSynonym::new(key.name, value, source)).collect()
+}
+
 /// Returns the default, under the name of the broker key that has it, as in Kafka.
 fn default_of(def: &ConfigDef) -> Option<ConfigSynonym> {
-    let carries = |synonym: &Synonym| {
-        let default = broker_config(synonym.name).ok()?.default?;
-        Some((synonym.name, default))
-    };
-    let (name, value) =
-        def.synonyms.iter().find_map(carries).or(def.default.map(|value| (def.name, value)))?;
-    Some(ConfigSynonym { name, value: Some(value.to_owned()), source: ConfigSource::Default })
+    def.synonyms.iter().find_map(default_of_broker_key).or_else(|| own_default(def))
+}
+
+fn default_of_broker_key(key: &Synonym) -> Option<ConfigSynonym> {
+    own_default(broker_config(key.name).ok()?)
+}
+
+fn own_default(def: &ConfigDef) -> Option<ConfigSynonym> {
+    Some(ConfigSynonym::new(def.name, def.default?, ConfigSource::Default))
 }
 
 /// Keys whose values are secret: they are reported without.
@@ -117,31 +106,35 @@ fn is_provided_text(def: &ConfigDef, broker: &BrokerConfig) -> bool {
 }
 
 /// Describes every configuration of this broker.
-pub fn describe_broker(broker: &BrokerConfig) -> Vec<DescribedConfig> {
+pub fn describe_broker(defaults: TopicDefaults<'_>) -> Vec<DescribedConfig> {
     let describe = |def: &ConfigDef| {
-        let set = std::iter::once(def.name)
-            .chain(def.synonyms.iter().map(|synonym| synonym.name))
-            .filter_map(|name| Some((name, broker.explicit_value(name)?)))
-            .map(|(name, value)| (name, value, ConfigSource::StaticBroker));
-        let default = def.default.map(|value| (def.name, value, ConfigSource::Default));
-        let is_sensitive = SECRET.contains(&def.name) || is_provided_text(def, broker);
-        let synonyms: Vec<_> = set
-            .chain(default)
-            .map(|(name, value, source)| {
-                let value = (!is_sensitive).then(|| value.to_owned());
-                ConfigSynonym { name, value, source }
-            })
-            .collect();
-        DescribedConfig {
-            name: def.name,
-            value: synonyms.first().and_then(|first| first.value.clone()),
-            source: synonyms.first().map_or(ConfigSource::Default, |first| first.source),
-            synonyms,
-            config_type: def.config_type,
-            documentation: def.doc,
-            is_read_only: true,
-            is_sensitive,
+        let own = Synonym { name: def.name, unit: Unit::Same };
+        let mut synonyms = set_values(defaults, std::iter::once(own).chain(def.synonyms.iter().copied()));
+        synonyms.extend(own_default(def));
+        let is_sensitive = SECRET.contains(&def.name) || is_provided_text(def, defaults.broker);
+        for synonym in synonyms.iter_mut().filter(|_| is_sensitive) {
+            synonym.value = None;
         }
+        // As in Kafka, a key in milliseconds lists the keys in minutes and hours, but does not show their value.
+        let value = synonyms.first().and_then(|first| first.value.clone());
+        let coarser = coarser_keys(def.name);
+        synonyms.extend(set_values(defaults, coarser.iter().copied()));
+        synonyms.extend(coarser.iter().find_map(default_of_broker_key));
+        let is_read_only = default_config(def.name).is_none();
+        DescribedConfig { value, is_read_only, is_sensitive, ..DescribedConfig::new(def, synonyms) }
     };
     BROKER_CONFIGS.iter().map(describe).collect()
+}
+
+/// Describes the defaults of topics that are set for the whole cluster.
+pub fn describe_defaults(defaults: TopicDefaults<'_>) -> Vec<DescribedConfig> {
+    let describe = |def: &ConfigDef| {
+        let set = ConfigSynonym::new(
+            def.name,
+            defaults.cluster_value(def.name)?,
+            ConfigSource::DynamicDefaultBroker,
+        );
+        Some(DescribedConfig::new(def, vec![set]))
+    };
+    default_configs().filter_map(describe).collect()
 }

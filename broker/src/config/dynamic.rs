@@ -1,11 +1,13 @@
 //! The broker keys that can change while brokers run, for one broker or for all: the throttles of replication, and the
-//! voters.
+//! voters. `defaults.rs` has those that can only change for all.
 
 use std::collections::BTreeMap;
 
 use super::broker::BROKER_CONFIGS;
+use super::defaults::{default_config, default_in_place_of, validate_default};
 use super::definition::{ConfigDef, ConfigError, Valid, nearest};
 use super::describe::{ConfigSource, ConfigSynonym, DescribedConfig};
+use super::kafka_keys::is_kafka_key;
 
 config_table! {
     /// A broker's effective value: its own, else the one for all brokers, else the default.
@@ -45,19 +47,24 @@ pub fn dynamic_config(name: &str) -> Option<&'static ConfigDef> {
     DYNAMIC_BROKER_CONFIGS.iter().find(|def| def.name == name)
 }
 
-/// Checks a value that AlterConfigs sets for a broker. `None` resets the key.
+/// Checks a value that AlterConfigs sets for brokers. `None` resets the key.
 pub fn validate_dynamic_config(name: &str, value: Option<&str>) -> Result<(), ConfigError> {
-    match (dynamic_config(name), value) {
-        (Some(def), Some(value)) => def.validate(value),
-        (Some(_), None) => Ok(()),
-        (None, _) if BROKER_CONFIGS.iter().any(|def| def.name == name) => {
-            Err(ConfigError::ReadOnly { name: name.to_owned() })
-        }
-        (None, _) => {
-            let known = DYNAMIC_BROKER_CONFIGS.iter().chain(BROKER_CONFIGS).map(|def| def.name);
-            Err(ConfigError::Unknown { name: name.to_owned(), nearest: nearest(name, known) })
-        }
+    if let Some(def) = dynamic_config(name) {
+        return value.map_or(Ok(()), |value| def.validate(value));
     }
+    if let Some(def) = default_config(name) {
+        return value.map_or(Ok(()), |value| validate_default(def, value));
+    }
+    let name = name.to_owned();
+    Err(match default_in_place_of(&name) {
+        Some(instead) => ConfigError::OtherKey { name, instead },
+        None if BROKER_CONFIGS.iter().any(|def| def.name == name) => ConfigError::ReadOnly { name },
+        None if is_kafka_key(&name) => ConfigError::Unused { name },
+        None => {
+            let known = DYNAMIC_BROKER_CONFIGS.iter().chain(BROKER_CONFIGS).map(|def| def.name);
+            ConfigError::Unknown { nearest: nearest(&name, known), name }
+        }
+    })
 }
 
 /// Describes these keys for one broker, as DescribeConfigs returns them.
@@ -66,22 +73,8 @@ pub fn describe_dynamic(own: Option<&Set>, all: Option<&Set>) -> Vec<DescribedCo
         let set = [(own, ConfigSource::DynamicBroker), (all, ConfigSource::DynamicDefaultBroker)];
         let set = set.into_iter().filter_map(|(set, source)| Some((valid(def, set)?, source)));
         let default = def.default.map(|value| (value, ConfigSource::Default));
-        let synonym = |(value, source): (&str, _)| ConfigSynonym {
-            name: def.name,
-            value: Some(value.to_owned()),
-            source,
-        };
-        let synonyms: Vec<_> = set.chain(default).map(synonym).collect();
-        DescribedConfig {
-            name: def.name,
-            value: synonyms.first().and_then(|first| first.value.clone()),
-            source: synonyms.first().map_or(ConfigSource::Default, |first| first.source),
-            synonyms,
-            config_type: def.config_type,
-            documentation: def.doc,
-            is_read_only: false,
-            is_sensitive: false,
-        }
+        let synonym = |(value, source): (&str, _)| ConfigSynonym::new(def.name, value, source);
+        DescribedConfig::new(def, set.chain(default).map(synonym).collect())
     };
     DYNAMIC_BROKER_CONFIGS.iter().map(describe).collect()
 }
@@ -120,7 +113,20 @@ mod tests {
         };
         check("follower.replication.throttled.rate", Some("0"), "");
         check("follower.replication.throttled.rate", None, "");
-        check("num.partitions", Some("2"), "num.partitions can't be set while the broker runs");
+        check("num.partitions", Some("2"), "");
+        let restart = "node.id can't be set while the broker runs: set it in the broker's configuration, and restart the broker";
+        check("node.id", Some("2"), restart);
+        let hours =
+            "log.retention.hours can't be set for all brokers while they run: set log.retention.ms instead";
+        check("log.retention.hours", Some("2"), hours);
+        let zero =
+            "log.retention.ms is \"0\", which would delete the records of all topics: -1 keeps them for ever";
+        check("log.retention.ms", Some("0"), zero);
+        check(
+            "num.io.threads",
+            Some("2"),
+            "num.io.threads is a key of Apache Kafka that Millstream does not use",
+        );
         check(
             "leader.replication.throttled.rat",
             Some("2"),

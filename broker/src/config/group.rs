@@ -74,6 +74,9 @@ const ASSIGNMENT: Bounded = Bounded {
     },
 };
 
+/// In the order of the table.
+const KEYS: [Bounded; 3] = [SESSION, HEARTBEAT, ASSIGNMENT];
+
 impl Bounded {
     fn own(&self, own: &GroupConfigs) -> Option<i32> {
         i32::parse(own.get(self.name)?).ok()
@@ -112,18 +115,15 @@ impl GroupConfig {
 
     /// Returns the effective configuration. Invalid values, which another version accepted, fall back to the broker's.
     pub fn effective(own: &GroupConfigs, broker: &BrokerConfig) -> Self {
-        let session = SESSION.effective(own, broker);
-        let heartbeat = HEARTBEAT.effective(own, broker);
-        Self {
-            consumer_session_timeout_ms: session,
-            // A group may set only one of both, and the broker's value of the other one may have changed since.
-            consumer_heartbeat_interval_ms: if heartbeat < session {
-                heartbeat
-            } else {
-                (session / 3).max(1)
-            },
-            consumer_assignment_interval_ms: ASSIGNMENT.effective(own, broker),
+        let mut config = Self::from_texts(&|name| {
+            let key = KEYS.iter().find(|key| key.name == name)?;
+            Some(key.effective(own, broker).to_string())
+        });
+        // A group may set only one of both, and the broker's value of the other one may have changed since.
+        if config.consumer_heartbeat_interval_ms >= config.consumer_session_timeout_ms {
+            config.consumer_heartbeat_interval_ms = (config.consumer_session_timeout_ms / 3).max(1);
         }
+        config
     }
 }
 
@@ -139,8 +139,7 @@ pub fn validate_group_configs<'a>(
     broker: &BrokerConfig,
 ) -> Result<(), ConfigError> {
     for (name, value) in changed.into_iter().filter_map(|name| own.get_key_value(name)) {
-        let known =
-            GROUP_CONFIGS.iter().zip([SESSION, HEARTBEAT, ASSIGNMENT]).find(|(def, _)| def.name == name);
+        let known = GROUP_CONFIGS.iter().zip(KEYS).find(|(def, _)| def.name == name);
         let Some((def, key)) = known else {
             let nearest = nearest(name, GROUP_CONFIGS.iter().map(|def| def.name));
             return Err(ConfigError::Unknown { name: name.clone(), nearest });
@@ -173,9 +172,9 @@ pub fn describe_group(own: &GroupConfigs, broker: &BrokerConfig) -> Vec<Describe
             (key.default_key, broker.explicit_value(key.default_key), ConfigSource::StaticBroker),
             (key.default_key, default, ConfigSource::Default),
         ];
-        let synonyms = layers.into_iter().filter_map(|(name, value, source)| {
-            Some(ConfigSynonym { name, value: Some(value?.to_owned()), source })
-        });
+        let synonyms = layers
+            .into_iter()
+            .filter_map(|(name, value, source)| Some(ConfigSynonym::new(name, value?, source)));
         DescribedConfig { value: Some(value.to_string()), ..DescribedConfig::new(def, synonyms.collect()) }
     };
     GROUP_CONFIGS.iter().zip(keys).map(describe).collect()
@@ -278,7 +277,7 @@ mod tests {
     #[test]
     fn the_table_has_the_defaults_of_the_broker() {
         assert_eq!(GroupConfig::of_broker(&BrokerConfig::default()), GroupConfig::from_texts(&|_| None));
-        for (def, key) in GROUP_CONFIGS.iter().zip([SESSION, HEARTBEAT, ASSIGNMENT]) {
+        for (def, key) in GROUP_CONFIGS.iter().zip(KEYS) {
             assert_eq!((def.name, def.synonyms[0].name), (key.name, key.default_key));
         }
     }

@@ -4,8 +4,10 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use super::broker::BROKER_CONFIGS;
+use super::defaults::default_configs;
 use super::definition::{ConfigDef, Effect, Unit, Valid};
 use super::dynamic::DYNAMIC_BROKER_CONFIGS;
+use super::group::GROUP_CONFIGS;
 use super::load::ENVIRONMENT_PREFIX;
 use super::topic::TOPIC_CONFIGS;
 
@@ -55,12 +57,7 @@ fn reference() -> String {
          `insecure.listeners=true`. `log.dirs` holds the partitions, and the metadata stays in `data.dir`. A new \
          broker joins the cluster that `cluster.join` names, whatever controllers or ZooKeeper the file names.\n",
     );
-    page.push_str("\n## Broker\n\nFixed while the broker runs.\n\n");
-    table(&mut page, BROKER_CONFIGS);
-    page.push_str("\n## Broker, while it runs\n\nSet through AlterConfigs (`kafka-configs.sh --entity-type brokers`) for one broker or for all, and kept in the cluster's metadata.\n\n");
-    table(&mut page, DYNAMIC_BROKER_CONFIGS);
-    page.push_str("\n## Topic\n\nSet when a topic is created or altered. Where a topic sets nothing, the broker's key in the last column holds.\n\n");
-    table(&mut page, TOPIC_CONFIGS);
+    tables(&mut page);
     page.push_str(
         "\n## Keys that change nothing\n\n\
          A broker stores, checks and reports these keys of Kafka, so that Kafka's tools and files work. It does not use \
@@ -76,6 +73,21 @@ fn reference() -> String {
         }
     }
     page
+}
+
+fn tables(page: &mut String) {
+    page.push_str("\n## Broker\n\nFixed while the broker runs, except for the [defaults of topics](#defaults-of-topics).\n\n");
+    table(page, BROKER_CONFIGS);
+    page.push_str("\n## Broker, while it runs\n\nSet through AlterConfigs (`kafka-configs.sh --entity-type brokers`) for one broker or for all, and kept in the cluster's metadata.\n\n");
+    table(page, DYNAMIC_BROKER_CONFIGS);
+    page.push_str("\n## Defaults of topics\n\nThese keys of brokers can be [set for the whole cluster while it runs](OPERATING.md#defaults-of-topics). The cluster's value outranks each broker's configuration.\n\n");
+    for def in default_configs().filter(|def| def.effect == Effect::Served) {
+        writeln!(page, "- `{}`", def.name).unwrap();
+    }
+    page.push_str("\n## Topic\n\nSet when a topic is created or altered. Where a topic sets nothing, the broker's key in the last column holds.\n\n");
+    table(page, TOPIC_CONFIGS);
+    page.push_str("\n## Group\n\nSet with `kafka-configs.sh --entity-type groups --entity-name GROUP`, also before the group exists, and kept when it is deleted. They apply to members with `group.protocol=consumer`, from their next heartbeat on. The brokers' `group.consumer.min.…` and `group.consumer.max.…` are their bounds.\n\n");
+    table(page, GROUP_CONFIGS);
 }
 
 /// Adds a table of the keys that have an effect.

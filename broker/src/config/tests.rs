@@ -7,7 +7,7 @@ use super::*;
 
 #[test]
 fn the_table_is_sound() {
-    for table in [TOPIC_CONFIGS, BROKER_CONFIGS, DYNAMIC_BROKER_CONFIGS] {
+    for table in [TOPIC_CONFIGS, BROKER_CONFIGS, DYNAMIC_BROKER_CONFIGS, GROUP_CONFIGS] {
         let names: BTreeSet<_> = table.iter().map(|def| def.name).collect();
         assert_eq!(names.len(), table.len(), "a key is defined twice");
         for def in table {
@@ -331,7 +331,10 @@ fn configurations_are_described_with_sources_and_synonyms() {
     let broker = load("log.retention.hours=2", &[], &[]).unwrap();
     let topic = |own: &[(&str, &str)]| {
         let own = own.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
-        describe_topic(&own, &broker).into_iter().find(|config| config.name == "retention.ms").unwrap()
+        describe_topic(&own, TopicDefaults::new(&broker, None))
+            .into_iter()
+            .find(|config| config.name == "retention.ms")
+            .unwrap()
     };
     let text = |config: DescribedConfig| {
         let synonyms: Vec<_> = config
@@ -348,7 +351,7 @@ fn configurations_are_described_with_sources_and_synonyms() {
         ("5".to_owned(), ConfigSource::DynamicTopic, format!("retention.ms=5 DynamicTopic; {default}"))
     );
 
-    let described = describe_broker(&load("broker.id=4", &[], &[]).unwrap());
+    let described = describe_broker(TopicDefaults::new(&load("broker.id=4", &[], &[]).unwrap(), None));
     assert_eq!(described.len(), BROKER_CONFIGS.len());
     let node_id = described.into_iter().find(|config| config.name == "node.id").unwrap();
     assert_eq!(

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use super::broker::BrokerConfig;
-use super::definition::{ConfigDef, ConfigError, Synonym, Valid, nearest};
+use super::defaults::TopicDefaults;
+use super::definition::{ConfigDef, ConfigError, Valid, nearest};
 use super::value::{CleanupPolicy, CompressionType, TimestampType};
 
 /// The values that a topic sets itself, by key, as clients wrote them.
 pub type TopicConfigs = BTreeMap<String, String>;
 
 config_table! {
-    /// A topic's effective configuration: its own value, else the broker's, else the default.
+    /// A topic's effective configuration: its own value, else the cluster's, else the broker's, else the default.
     #[derive(Debug)]
     pub struct TopicConfig, TOPIC_CONFIGS;
 
@@ -113,11 +113,11 @@ pub fn validate_topic_config(name: &str, value: &str) -> Result<(), ConfigError>
 
 impl TopicConfig {
     /// Returns the effective configuration. The topic's invalid values, which another version accepted, fall back to
-    /// the broker's.
-    pub fn effective(own: &TopicConfigs, broker: &BrokerConfig) -> Self {
+    /// the defaults.
+    pub fn effective(own: &TopicConfigs, defaults: TopicDefaults<'_>) -> Self {
         Self::from_texts(&|key| {
             let def = topic_config(key)?;
-            own_value(def, own).map(str::to_owned).or_else(|| inherited(def, broker).map(|(_, value)| value))
+            own_value(def, own).map(str::to_owned).or_else(|| defaults.inherited(def))
         })
     }
 }
@@ -134,23 +134,16 @@ pub(super) fn own_value<'a>(def: &ConfigDef, own: &'a TopicConfigs) -> Option<&'
     }
 }
 
-/// Returns the first synonym that the broker's configuration sets, and its value in the topic key's unit.
-pub(super) fn inherited(def: &ConfigDef, broker: &BrokerConfig) -> Option<(Synonym, String)> {
-    def.synonyms.iter().find_map(|synonym| {
-        let value = synonym.unit.convert(broker.explicit_value(synonym.name)?);
-        Some((*synonym, value))
-    })
-}
-
 #[cfg(test)]
 mod tests {
+    use super::super::BrokerConfig;
     use super::*;
 
     /// Checks the retention and roll times that result from the broker keys `set` and the topic keys `own`.
     fn check(set: &[(&str, &str)], own: &[(&str, &str)], retention_ms: i64, segment_ms: i64) {
         let broker = BrokerConfig::from_flags(set).unwrap();
         let own = own.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
-        let config = TopicConfig::effective(&own, &broker);
+        let config = TopicConfig::effective(&own, TopicDefaults::new(&broker, None));
         assert_eq!((config.retention_ms, config.segment_ms), (retention_ms, segment_ms));
     }
 

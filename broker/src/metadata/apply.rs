@@ -39,6 +39,10 @@ impl MetadataImage {
             }
             Command::PartitionChange(change) => self.change_partition(change, delta),
             Command::ConfigChange { resource, changes } => self.change_configs(resource, changes, delta),
+            Command::ComparedConfigChange { resource, changes, expected } => {
+                self.compare_configs(resource, expected)?;
+                self.change_configs(resource, changes, delta)
+            }
             Command::AllocateProducerIds { broker_id, broker_epoch, count } => {
                 self.allocate_producer_ids(*broker_id, *broker_epoch, *count, delta)
             }
@@ -252,6 +256,18 @@ impl MetadataImage {
         };
         self.put_partition(topic_id, index, partition, delta);
         Ok(response)
+    }
+
+    fn compare_configs(
+        &self,
+        resource: &ConfigResource,
+        expected: &BTreeMap<String, String>,
+    ) -> Result<(), Rejection> {
+        let found = match resource {
+            ConfigResource::Topic(topic_id) => Some(&*self.existing_topic(*topic_id)?.configs),
+            ConfigResource::Broker(broker) => self.broker_configs.get(broker),
+        };
+        if found.into_iter().flatten().eq(expected) { Ok(()) } else { Err(Rejection::ConfigsChanged) }
     }
 
     fn change_configs(

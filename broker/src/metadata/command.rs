@@ -144,6 +144,14 @@ pub enum Command {
         /// The highest version among the documents that the writer has seen.
         newest_version: u64,
     },
+    /// Changes a configuration from which the new values were computed, as for an item that is added to a list. Fails
+    /// if it has changed since. Needs cluster level 3.
+    ComparedConfigChange {
+        resource: ConfigResource,
+        changes: BTreeMap<String, Option<String>>,
+        /// All values that the resource sets before the command.
+        expected: BTreeMap<String, String>,
+    },
 }
 
 /// The rule by which a leader is elected.
@@ -293,6 +301,8 @@ pub enum Rejection {
     NoReplicaAlive,
     #[error("the partition is not being moved")]
     NoReassignment,
+    #[error("the configuration was changed concurrently: try again")]
+    ConfigsChanged,
 }
 
 /// Returns a number with its noun, like "1 broker" or "2 brokers".

@@ -498,8 +498,11 @@ impl Metadata {
         let image = self.image();
         let mut commands = Vec::new();
         for topic in image.topics() {
-            let is_allowed = match topic.configs.get(UNCLEAN) {
-                Some(value) => value.eq_ignore_ascii_case("true"),
+            // The cluster's default must not cost offsets, state or schemas.
+            let cluster = image.broker_configs(None).and_then(|all| all.get(UNCLEAN));
+            let cluster = cluster.filter(|_| !self.managed_topics().contains(topic));
+            let is_allowed = match topic.configs.get(UNCLEAN).or(cluster) {
+                Some(value) => value.trim().eq_ignore_ascii_case("true"),
                 None => self.limits().unclean_leader_election,
             };
             for (partition, state) in topic.partitions().filter(|_| is_allowed) {

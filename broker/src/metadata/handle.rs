@@ -12,7 +12,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::cluster::{Commands, MemberAddresses, Peers, cluster_of};
-use super::command::{Command, ConfigResource, Outcome, Rejection, Response};
+use super::command::{Command, Outcome, Rejection, Response};
+use super::configs::validate;
 use super::controller::Sessions;
 use super::election::Elections;
 use super::failover::Failovers;
@@ -34,7 +35,7 @@ use super::store::{
 };
 use crate::clock::SharedClock;
 use crate::codec;
-use crate::config::{ConfigError, TopicConfigs, validate_dynamic_config, validate_topic_config};
+use crate::config::{ConfigError, TopicConfigs};
 use crate::ids::{BrokerId, ClusterId, ProducerId, TopicId, TopicName};
 use crate::log::error::with_causes;
 use crate::peer::{Connect, ConnectionPool, Hello, Member};
@@ -467,7 +468,7 @@ impl Metadata {
         topic_id: TopicId,
         changes: BTreeMap<String, Option<String>>,
     ) -> Result<(), ProposeError> {
-        let resource = ConfigResource::Topic(topic_id);
+        let resource = super::ConfigResource::Topic(topic_id);
         self.propose(Command::ConfigChange { resource, changes }).await.map(drop)
     }
 
@@ -509,28 +510,6 @@ impl ImageWatch {
             self.published.changed().await.ok()?;
             Some(self.image())
         })
-    }
-}
-
-/// Validates configurations. `apply` must not do this, because the known keys and values depend on the program's
-/// version.
-fn validate(command: &Command) -> Result<(), ConfigError> {
-    match command {
-        Command::CreateTopic { configs, .. } => {
-            configs.iter().try_for_each(|(key, value)| validate_topic_config(key, value))
-        }
-        Command::ConfigChange { resource: ConfigResource::Topic(_), changes } => {
-            let set = |(key, value): (&String, &Option<String>)| match value {
-                Some(value) => validate_topic_config(key, value),
-                // A key that another version has set can be reset.
-                None => Ok(()),
-            };
-            changes.iter().try_for_each(set)
-        }
-        Command::ConfigChange { resource: ConfigResource::Broker(_), changes } => {
-            changes.iter().try_for_each(|(key, value)| validate_dynamic_config(key, value.as_deref()))
-        }
-        _ => Ok(()),
     }
 }
 

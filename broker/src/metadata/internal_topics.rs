@@ -3,7 +3,7 @@
 
 use super::command::Command;
 use super::handle::Metadata;
-use super::image::{MetadataImage, TopicImage};
+use super::image::{MetadataImage, TopicImage, is_internal_topic};
 use super::placement::{DEFAULT_REPLICATION_FACTOR, place};
 use crate::ids::TopicIdPartition;
 
@@ -23,7 +23,11 @@ impl Default for ManagedTopics {
 
 impl ManagedTopics {
     pub fn contains(self, topic: &TopicImage) -> bool {
-        topic.is_internal() || topic.name.as_str() == SCHEMAS_TOPIC || (self.0)(topic.name.as_str())
+        self.has_name(topic.name.as_str())
+    }
+
+    pub(super) fn has_name(self, name: &str) -> bool {
+        is_internal_topic(name) || name == SCHEMAS_TOPIC || (self.0)(name)
     }
 }
 

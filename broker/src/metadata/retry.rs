@@ -46,6 +46,8 @@ fn is_retryable(command: &Command) -> bool {
         | Command::DeleteTopic { .. }
         | Command::CreatePartitions { .. }
         | Command::ConfigChange { .. }
+        // After a rejection, the proposer computes the change again from the newer values.
+        | Command::ComparedConfigChange { .. }
         | Command::ElectLeader { election: Election::Preferred, .. }
         | Command::ReassignPartition { .. }
         | Command::FenceBrokers { .. }

@@ -16,7 +16,7 @@ use crate::ids::{
 use crate::log::batch::ProducerBatch;
 use crate::log::dir::LogDir;
 use crate::log::error::StorageError;
-use crate::metadata::{MetadataImage, PartitionImage, TopicImage, TopicsDelta};
+use crate::metadata::{ManagedTopics, MetadataImage, PartitionImage, TopicImage, TopicsDelta};
 
 /// Why a partition can't be served here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -104,6 +104,7 @@ struct Tables {
 pub struct LocalTopics {
     clock: SharedClock,
     config: Arc<BrokerConfig>,
+    managed: ManagedTopics,
     dirs: Vec<LogDir>,
     preferred_dirs: PreferredLogDirs,
     applied: Mutex<Arc<MetadataImage>>,
@@ -113,11 +114,16 @@ pub struct LocalTopics {
 impl LocalTopics {
     /// Creates an empty table over the log dirs, which it owns from here on. Logs without a partition in the metadata
     /// are deleted by [`delete_strays`](Self::delete_strays).
-    pub fn new(dirs: Vec<LogDir>, config: Arc<BrokerConfig>, clock: SharedClock) -> Self {
+    pub fn new(
+        dirs: Vec<LogDir>,
+        config: Arc<BrokerConfig>,
+        managed: ManagedTopics,
+        clock: SharedClock,
+    ) -> Self {
         assert!(!dirs.is_empty(), "a broker has a log dir");
         let preferred_dirs = PreferredLogDirs::default();
         let (applied, tables) = (Mutex::default(), RwLock::default());
-        Self { clock, config, dirs, preferred_dirs, applied, tables }
+        Self { clock, config, managed, dirs, preferred_dirs, applied, tables }
     }
 
     pub fn by_name(&self, name: &str) -> Option<Arc<LocalTopic>> {
@@ -170,9 +176,28 @@ impl LocalTopics {
         // Read under the lock: a newer image may have been applied while this call waited for it, and must not be
         // undone.
         let image = latest();
-        let delta = image.topics_delta(&applied);
+        let mut delta = image.topics_delta(&applied);
+        let has_new_defaults = image.broker_configs(None) != applied.broker_configs(None);
+        if has_new_defaults {
+            let with_old = |topic: &Arc<TopicImage>| {
+                Some((Arc::clone(applied.topic_by_id(topic.id)?), Arc::clone(topic)))
+            };
+            delta.changed = image.topics().filter_map(with_old).collect();
+        }
+        // Returns a topic's configuration. It is the same `Arc` as before if no value has changed.
+        let config_of = |topic: &TopicImage, before: Option<&LocalTopic>| {
+            if let Some(before) =
+                before.filter(|before| !has_new_defaults && before.image.configs == topic.configs)
+            {
+                return Arc::clone(&before.config);
+            }
+            let defaults = image.defaults_of(topic.name.as_str(), &self.config, self.managed);
+            let config = TopicConfig::effective(&topic.configs, defaults);
+            let same = before.map(|before| &before.config).filter(|before| ***before == config);
+            same.map_or_else(|| Arc::new(config), Arc::clone)
+        };
         if !delta.is_empty() {
-            self.apply(&delta, &mut follow);
+            self.apply(&delta, config_of, &mut follow);
         }
         *applied = image;
     }
@@ -239,13 +264,24 @@ impl LocalTopics {
         self.dirs.iter().filter_map(failed).collect()
     }
 
-    fn apply(&self, delta: &TopicsDelta, follow: &mut impl FnMut(&Arc<Partition>, Option<Source>)) {
+    fn apply(
+        &self,
+        delta: &TopicsDelta,
+        config_of: impl Fn(&TopicImage, Option<&LocalTopic>) -> Arc<TopicConfig>,
+        follow: &mut impl FnMut(&Arc<Partition>, Option<Source>),
+    ) {
         let mut updated = Vec::with_capacity(delta.created.len() + delta.changed.len());
         for topic in &delta.created {
-            updated.push(self.update_topic(topic, None, follow));
+            updated.push(self.update_topic(topic, config_of(topic, None), None, follow));
         }
         for (_, topic) in &delta.changed {
-            updated.push(self.update_topic(topic, self.by_id(topic.id).as_deref(), follow));
+            let before = self.by_id(topic.id);
+            updated.push(self.update_topic(
+                topic,
+                config_of(topic, before.as_deref()),
+                before.as_deref(),
+                follow,
+            ));
         }
         let mut tables = self.tables_mut();
         let mut deleted = Vec::with_capacity(delta.deleted.len());
@@ -298,14 +334,11 @@ impl LocalTopics {
     fn update_topic(
         &self,
         topic: &Arc<TopicImage>,
+        config: Arc<TopicConfig>,
         before: Option<&LocalTopic>,
         follow: &mut impl FnMut(&Arc<Partition>, Option<Source>),
     ) -> Arc<LocalTopic> {
-        let configured = before.filter(|before| before.image.configs == topic.configs);
-        let config = match configured {
-            Some(before) => Arc::clone(&before.config),
-            None => Arc::new(TopicConfig::effective(&topic.configs, &self.config)),
-        };
+        let configured = before.filter(|before| Arc::ptr_eq(&before.config, &config));
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for (index, image) in topic.partitions() {
             let running = before.and_then(|before| before.replica(index.0).ok());
@@ -412,6 +445,22 @@ mod tests {
         cluster.command(&Command::ConfigChange { resource: ConfigResource::Topic(TOPIC), changes });
         assert_eq!(node.learn(&cluster).len(), 2);
         assert!(!node.partition(0).has_enough_replicas());
+    }
+
+    #[test]
+    fn a_default_of_the_cluster_reaches_running_partitions() {
+        let mut cluster = Cluster::new(&[&[1, 2]], &[]);
+        cluster.change(0, None, Some(&[1]));
+        let node = Node::start(1);
+        node.learn(&cluster);
+        let mut set = |key: &str, value: Option<&str>| {
+            let changes = [(key.to_owned(), value.map(str::to_owned))].into();
+            cluster.command(&Command::ConfigChange { resource: ConfigResource::Broker(None), changes });
+            (node.learn(&cluster).len(), node.partition(0).has_enough_replicas())
+        };
+        assert_eq!(set("min.insync.replicas", Some("2")), (1, false));
+        assert_eq!(set("leader.replication.throttled.rate", Some("2")), (0, false));
+        assert_eq!(set("min.insync.replicas", None), (1, true));
     }
 
     /// Regression: a replica that was alone in the ISR when its disk failed kept leading after others had joined, and

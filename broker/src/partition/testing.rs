@@ -17,7 +17,7 @@ use crate::log::config::LogDirConfig;
 use crate::log::dir::{LogDir, LogDirContext};
 use crate::log::metrics::NoMetrics;
 use crate::log::testing::{Faults, FaultyDisk};
-use crate::metadata::{Command, MetadataImage, PartitionChange, PartitionImage};
+use crate::metadata::{Command, ManagedTopics, MetadataImage, PartitionChange, PartitionImage};
 
 pub(crate) const TOPIC: TopicId = TopicId(Uuid::from_u128(7));
 
@@ -82,7 +82,7 @@ impl Node {
         let (dir, writer) =
             LogDir::open_without_thread(Path::new("/logs"), LogDirConfig::default(), context).unwrap();
         let config = Arc::new(BrokerConfig::from_flags(&[("node.id", &id.to_string())]).unwrap());
-        let topics = LocalTopics::new(vec![dir], config, clock.clone());
+        let topics = LocalTopics::new(vec![dir], config, ManagedTopics::default(), clock.clone());
         Self { clock, topics, disk, writer }
     }
 

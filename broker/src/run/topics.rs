@@ -79,7 +79,7 @@ impl RunningBroker {
     /// Returns the effective value of a topic's configuration, or `None` if there is no such topic or key.
     pub fn topic_config(&self, name: &str, key: &str) -> Option<String> {
         let image = self.broker.metadata.image();
-        let described = describe_topic(&image.topic(name)?.configs, &self.broker.config);
+        let described = describe_topic(&image.topic(name)?.configs, self.broker.defaults_of(&image, name));
         described.into_iter().find(|config| config.name == key)?.value
     }
 

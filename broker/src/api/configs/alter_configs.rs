@@ -1,14 +1,16 @@
-//! AlterConfigs: replaces the whole configuration of a topic, of a broker, or of all brokers. Keys that the request
-//! leaves out are reset to their defaults.
+//! AlterConfigs: replaces the whole configuration of a topic, of a group, of a broker, or of all brokers. Keys that the
+//! request leaves out are reset to their defaults.
 
 use millstream_wire::ErrorCode;
 use millstream_wire::alter_configs_request::{AlterConfigsRequest, AlterableConfig};
 use millstream_wire::alter_configs_response::{AlterConfigsResourceResponse, AlterConfigsResponse};
 
-use super::config_target::{ALTER_NEEDS, Changes, ConfigTarget, RequestedResource, alter_each};
+use super::config_target::{ALTER_NEEDS, ConfigTarget, RequestedResource, alter_each};
+use crate::admin::{ConfigChanges, ConfigEdit};
 use crate::api::repeated::repeated;
 use crate::api::{Needs, Refused, RequestContext};
 use crate::broker::Broker;
+use crate::metadata::MetadataImage;
 
 pub(in crate::api) const NEEDS: Needs = ALTER_NEEDS;
 
@@ -22,7 +24,7 @@ pub(in crate::api) async fn handle(
         resource_name: resource.resource_name,
         configs: resource.configs,
     });
-    let altered = alter_each(broker, context, resources.collect(), to_changes, request.validate_only).await;
+    let altered = alter_each(broker, context, resources.collect(), to_edit, request.validate_only).await;
     let responses = altered.into_iter().map(|altered| AlterConfigsResourceResponse {
         error_code: altered.error_code,
         error_message: altered.error_message,
@@ -32,12 +34,14 @@ pub(in crate::api) async fn handle(
     AlterConfigsResponse { responses: responses.collect(), ..Default::default() }
 }
 
-fn to_changes(
-    broker: &Broker,
+fn to_edit(
+    _: &Broker,
+    image: &MetadataImage,
     target: &ConfigTarget<'_>,
     configs: &[AlterableConfig<'_>],
-) -> Result<Changes, Refused> {
-    let mut changes: Changes = target.own(broker).into_keys().map(|key| (key, None)).collect();
+) -> Result<ConfigEdit, Refused> {
+    let own = target.own(image);
+    let mut changes: ConfigChanges = own.keys().map(|key| (key.clone(), None)).collect();
     let repeated = repeated(configs.iter().map(|config| &*config.name));
     for config in configs {
         let refused = |what: &str| (ErrorCode::INVALID_REQUEST, format!("{} {what}", config.name));
@@ -47,5 +51,5 @@ fn to_changes(
         }
         changes.insert(config.name.to_string(), Some(value.to_owned()));
     }
-    Ok(changes)
+    Ok(ConfigEdit { changes, based_on: Some(own) })
 }

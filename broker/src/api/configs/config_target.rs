@@ -1,5 +1,5 @@
-//! The common part of AlterConfigs and IncrementalAlterConfigs. Both change the configuration of a topic, of a broker,
-//! or of all brokers, if the client has permission for it.
+//! The common part of AlterConfigs and IncrementalAlterConfigs. Both change the configuration of a topic, of a group,
+//! of a broker, or of all brokers, if the client has permission for it.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -7,20 +7,25 @@ use std::collections::BTreeMap;
 use millstream_wire::ErrorCode;
 
 use super::describe_configs::{BROKER, GROUP, TOPIC};
+use crate::admin::{ConfigEdit, TopicError};
 use crate::api::error_code::of_topic;
 use crate::api::repeated::repeated;
 use crate::api::{Needs, Refused, RequestContext};
 use crate::broker::Broker;
-use crate::config::{ConfigDef, describe_dynamic, describe_topic, dynamic_config, topic_config};
+use crate::config::{
+    ConfigDef, default_config, describe_broker, describe_dynamic, describe_group, describe_topic,
+    dynamic_config, group_config, topic_config,
+};
 use crate::ids::{BrokerId, TopicName};
+use crate::metadata::{MetadataImage, Rejection};
 use crate::security::Resource;
 use crate::security::acl::{Operation, ResourceType};
 
-/// New values of keys. `None` resets a key to its default.
-pub(in crate::api) type Changes = BTreeMap<String, Option<String>>;
+/// The most attempts at a change that depends on the old values. An attempt fails if another change comes first.
+const ATTEMPTS_MAX: usize = 100;
 
-/// Returns the changes that a request asks for. `C` is the type of one key's change in that request.
-type ToChanges<C> = fn(&Broker, &ConfigTarget<'_>, &[C]) -> Result<Changes, Refused>;
+/// Returns the change that a request asks for. `C` is the type of one key's change in that request.
+type ToEdit<C> = fn(&Broker, &MetadataImage, &ConfigTarget<'_>, &[C]) -> Result<ConfigEdit, Refused>;
 
 /// A resource of a request, with the keys to change.
 pub(in crate::api) struct RequestedResource<'a, C> {
@@ -42,7 +47,7 @@ pub(in crate::api) async fn alter_each<C>(
     broker: &Broker,
     context: &RequestContext,
     resources: Vec<RequestedResource<'_, C>>,
-    to_changes: ToChanges<C>,
+    to_edit: ToEdit<C>,
     validate_only: bool,
 ) -> Vec<AlteredResource> {
     let key =
@@ -52,7 +57,7 @@ pub(in crate::api) async fn alter_each<C>(
     for resource in resources {
         let altered = match repeated.contains(&key(&resource)) {
             true => Err((ErrorCode::INVALID_REQUEST, "the request names the resource twice".to_owned())),
-            false => alter(broker, context, &resource, to_changes, validate_only).await,
+            false => alter(broker, context, &resource, to_edit, validate_only).await,
         };
         let (error_code, error_message) = match altered {
             Ok(()) => (ErrorCode::NONE, None),
@@ -75,12 +80,19 @@ async fn alter<C>(
     broker: &Broker,
     context: &RequestContext,
     resource: &RequestedResource<'_, C>,
-    to_changes: ToChanges<C>,
+    to_edit: ToEdit<C>,
     validate_only: bool,
 ) -> Result<(), Refused> {
     let target = ConfigTarget::new(broker, context, resource.resource_type, &resource.resource_name)?;
-    let changes = to_changes(broker, &target, &resource.configs)?;
-    target.alter(broker, changes, validate_only).await
+    let mut attempts = 0;
+    loop {
+        attempts += 1;
+        let edit = to_edit(broker, &broker.metadata.image(), &target, &resource.configs)?;
+        match target.alter(broker, edit, validate_only).await {
+            Err(TopicError::Rejected(Rejection::ConfigsChanged)) if attempts < ATTEMPTS_MAX => {}
+            altered => return altered.map_err(|error| (of_topic(&error), error.to_string())),
+        }
+    }
 }
 
 /// The permissions for changes of configurations.
@@ -111,8 +123,19 @@ pub(in crate::api) fn check_config(
     }
 }
 
+pub(in crate::api) fn check_group_name(name: &str) -> Result<(), Refused> {
+    match name.is_empty() {
+        true => Err((
+            ErrorCode::INVALID_REQUEST,
+            "the group has no name: the brokers' group.consumer.* keys are the defaults of groups".to_owned(),
+        )),
+        false => Ok(()),
+    }
+}
+
 pub(in crate::api) enum ConfigTarget<'a> {
     Topic(&'a str),
+    Group(&'a str),
     /// `None` is every broker.
     Broker(Option<BrokerId>),
 }
@@ -131,6 +154,7 @@ impl<'a> ConfigTarget<'a> {
                 Ok(_) => Ok(Self::Topic(name)),
                 Err(error) => Err((ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string())),
             },
+            GROUP => check_group_name(name).map(|()| Self::Group(name)),
             BROKER if name.is_empty() => Ok(Self::Broker(None)),
             BROKER => {
                 let id = name.parse().ok().map(BrokerId);
@@ -146,10 +170,10 @@ impl<'a> ConfigTarget<'a> {
     }
 
     /// Returns the values that are set for the target itself, without inherited ones.
-    pub(in crate::api) fn own(&self, broker: &Broker) -> BTreeMap<String, String> {
-        let image = broker.metadata.image();
+    pub(in crate::api) fn own(&self, image: &MetadataImage) -> BTreeMap<String, String> {
         match self {
             Self::Topic(name) => image.topic(name).map(|topic| (*topic.configs).clone()),
+            Self::Group(name) => Some(image.group_configs(name)),
             Self::Broker(id) => image.broker_configs(*id).cloned(),
         }
         .unwrap_or_default()
@@ -158,27 +182,30 @@ impl<'a> ConfigTarget<'a> {
     pub(in crate::api) fn definition(&self, key: &str) -> Option<&'static ConfigDef> {
         match self {
             Self::Topic(_) => topic_config(key),
-            Self::Broker(_) => dynamic_config(key),
+            Self::Group(_) => group_config(key),
+            Self::Broker(_) => dynamic_config(key).or_else(|| default_config(key)),
         }
     }
 
-    /// Returns the value in force.
-    pub(in crate::api) fn value(&self, broker: &Broker, key: &str) -> Option<String> {
+    /// Returns the value in force, if the key can be changed.
+    pub(in crate::api) fn value(&self, broker: &Broker, image: &MetadataImage, key: &str) -> Option<String> {
+        self.definition(key)?;
         let described = match self {
-            Self::Topic(_) => describe_topic(&self.own(broker), &broker.config),
-            Self::Broker(id) => {
-                let image = broker.metadata.image();
-                describe_dynamic(image.broker_configs(*id), image.broker_configs(None))
+            Self::Topic(name) => describe_topic(&self.own(image), broker.defaults_of(image, name)),
+            Self::Group(_) => describe_group(&self.own(image), &broker.config),
+            Self::Broker(_) if default_config(key).is_some() => {
+                describe_broker(image.defaults(&broker.config))
             }
+            Self::Broker(id) => describe_dynamic(image.broker_configs(*id), image.broker_configs(None)),
         };
         described.into_iter().find(|known| known.name == key)?.value
     }
 
-    async fn alter(&self, broker: &Broker, changes: Changes, validate_only: bool) -> Result<(), Refused> {
-        let altered = match self {
-            Self::Topic(name) => broker.alter_topic_configs(name, changes, validate_only).await,
-            Self::Broker(id) => broker.alter_broker_configs(*id, changes, validate_only).await,
-        };
-        altered.map_err(|error| (of_topic(&error), error.to_string()))
+    async fn alter(&self, broker: &Broker, edit: ConfigEdit, validate_only: bool) -> Result<(), TopicError> {
+        match self {
+            Self::Topic(name) => broker.alter_topic_configs(name, edit, validate_only).await,
+            Self::Group(name) => broker.alter_group_configs(name, edit, validate_only).await,
+            Self::Broker(id) => broker.alter_broker_configs(*id, edit, validate_only).await,
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! DescribeConfigs: lists the configuration of a topic or a broker, and where each value comes from.
+//! DescribeConfigs: lists the configuration of a topic, a group or a broker, and where each value comes from.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -9,12 +9,15 @@ use millstream_wire::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 
-use super::config_target::check_config;
+use super::config_target::{check_config, check_group_name};
 use crate::admin::TopicError;
 use crate::api::error_code::of_topic;
 use crate::api::{Needs, Refused, RequestContext};
 use crate::broker::Broker;
-use crate::config::{ConfigSource, DescribedConfig, describe_broker, describe_dynamic, describe_topic};
+use crate::config::{
+    ConfigSource, DescribedConfig, describe_broker, describe_defaults, describe_dynamic, describe_group,
+    describe_topic,
+};
 use crate::hooks::QUERY_TOPIC;
 use crate::ids::TopicName;
 use crate::metadata::replication_factor;
@@ -29,10 +32,10 @@ pub(in crate::api) const NEEDS: Needs = &[
 /// `ConfigResource.Type` of Kafka.
 pub(in crate::api) const TOPIC: i8 = 2;
 pub(in crate::api) const BROKER: i8 = 4;
+pub(in crate::api) const GROUP: i8 = 32;
 /// The resources of these types have no keys here.
 pub(in crate::api) const BROKER_LOGGER: i8 = 8;
 pub(in crate::api) const CLIENT_METRICS: i8 = 16;
-pub(in crate::api) const GROUP: i8 = 32;
 
 /// Tools read these values as numbers of replicas. A configured value may mean that the number depends on the brokers,
 /// so the response has the number that a new topic gets.
@@ -127,10 +130,12 @@ fn described(
 ) -> Result<Vec<DescribedConfig>, Refused> {
     let name = &*resource.resource_name;
     check_config(broker, context, Operation::DescribeConfigs, resource.resource_type, name)?;
+    let image = broker.metadata.image();
     match resource.resource_type {
-        TOPIC => match (TopicName::new(name), broker.metadata.image().listed(name)) {
+        TOPIC => match (TopicName::new(name), image.listed(name)) {
             (_, Some(topic)) => {
-                let configs = describe_topic(&topic.stored().configs, &broker.config).into_iter();
+                let defaults = broker.defaults_of(&image, topic.stored().name.as_str());
+                let configs = describe_topic(&topic.stored().configs, defaults).into_iter();
                 // A view has the configuration of its source, and it can only be changed there.
                 let is_read_only = topic.view().is_some();
                 Ok(configs.map(|config| DescribedConfig { is_read_only, ..config }).collect())
@@ -141,15 +146,16 @@ fn described(
                 Err((of_topic(&error), error.to_string()))
             }
         },
+        GROUP => check_group_name(name).map(|()| describe_group(&image.group_configs(name), &broker.config)),
         BROKER if name.is_empty() => {
-            let image = broker.metadata.image();
             let mut configs = describe_dynamic(None, image.broker_configs(None));
             configs.retain(|config| config.source == ConfigSource::DynamicDefaultBroker);
+            configs.extend(describe_defaults(image.defaults(&broker.config)));
             Ok(configs)
         }
         BROKER if name.parse() == Ok(broker.config.id().0) => {
-            let (image, id) = (broker.metadata.image(), broker.config.id());
-            let mut configs = describe_broker(&broker.config);
+            let id = broker.config.id();
+            let mut configs = describe_broker(image.defaults(&broker.config));
             for config in configs.iter_mut().filter(|config| REPLICATION_FACTORS.contains(&config.name)) {
                 let configured = config.value.as_deref().and_then(|value| value.parse().ok());
                 config.value = configured.map(|factor| replication_factor(&image, factor).to_string());
@@ -162,8 +168,7 @@ fn described(
             let message = format!("this is broker {}, ask broker {name} itself", broker.config.id());
             Err((ErrorCode::INVALID_REQUEST, message))
         }
-        // Tools describe each group that they list, and fail if one of them is refused.
-        CLIENT_METRICS | GROUP => Ok(Vec::new()),
+        CLIENT_METRICS => Ok(Vec::new()),
         other => {
             Err((ErrorCode::INVALID_REQUEST, format!("resource type {other} has no configuration here")))
         }

@@ -1,5 +1,5 @@
-//! IncrementalAlterConfigs: sets and resets keys of a topic, of a broker, or of all brokers, and changes the items of
-//! lists (KIP-339).
+//! IncrementalAlterConfigs: sets and resets keys of a topic, of a group, of a broker, or of all brokers, and changes the
+//! items of lists (KIP-339).
 
 use std::collections::HashSet;
 
@@ -9,10 +9,12 @@ use millstream_wire::incremental_alter_configs_response::{
     AlterConfigsResourceResponse, IncrementalAlterConfigsResponse,
 };
 
-use super::config_target::{ALTER_NEEDS, Changes, ConfigTarget, RequestedResource, alter_each};
+use super::config_target::{ALTER_NEEDS, ConfigTarget, RequestedResource, alter_each};
+use crate::admin::{ConfigChanges, ConfigEdit};
 use crate::api::{Needs, Refused, RequestContext};
 use crate::broker::Broker;
 use crate::config::ConfigType;
+use crate::metadata::MetadataImage;
 
 pub(in crate::api) const NEEDS: Needs = ALTER_NEEDS;
 
@@ -31,7 +33,7 @@ pub(in crate::api) async fn handle(
         resource_name: resource.resource_name,
         configs: resource.configs,
     });
-    let altered = alter_each(broker, context, resources.collect(), to_changes, request.validate_only).await;
+    let altered = alter_each(broker, context, resources.collect(), to_edit, request.validate_only).await;
     let responses = altered.into_iter().map(|altered| AlterConfigsResourceResponse {
         error_code: altered.error_code,
         error_message: altered.error_message,
@@ -41,25 +43,28 @@ pub(in crate::api) async fn handle(
     IncrementalAlterConfigsResponse { responses: responses.collect(), ..Default::default() }
 }
 
-fn to_changes(
+fn to_edit(
     broker: &Broker,
+    image: &MetadataImage,
     target: &ConfigTarget<'_>,
     configs: &[AlterableConfig<'_>],
-) -> Result<Changes, Refused> {
-    let mut changes = Changes::new();
+) -> Result<ConfigEdit, Refused> {
+    let mut changes = ConfigChanges::new();
     for config in configs {
-        let value = new_value(broker, target, config)?;
+        let value = new_value(broker, image, target, config)?;
         if changes.insert(config.name.to_string(), value).is_some() {
             let message = format!("the request names {} twice", config.name);
             return Err((ErrorCode::INVALID_REQUEST, message));
         }
     }
-    Ok(changes)
+    let changes_list = configs.iter().any(|config| matches!(config.config_operation, APPEND | SUBTRACT));
+    Ok(ConfigEdit { changes, based_on: changes_list.then(|| target.own(image)) })
 }
 
 /// Returns the key's new value. `None` resets it to the default.
 fn new_value(
     broker: &Broker,
+    image: &MetadataImage,
     target: &ConfigTarget<'_>,
     config: &AlterableConfig<'_>,
 ) -> Result<Option<String>, Refused> {
@@ -76,8 +81,9 @@ fn new_value(
                     format!("{} is not a list, so nothing can be appended or subtracted", config.name);
                 return Err((ErrorCode::INVALID_CONFIG, message));
             }
-            let now = target.value(broker, &config.name).unwrap_or_default();
-            let mut items: Vec<&str> = now.split(',').filter(|item| !item.is_empty()).collect();
+            let now = target.value(broker, image, &config.name).unwrap_or_default();
+            let mut items: Vec<&str> =
+                now.split(',').map(str::trim).filter(|item| !item.is_empty()).collect();
             let changed: Vec<&str> = value()?.split(',').map(str::trim).collect();
             let known: HashSet<&str> = changed.iter().copied().collect();
             items.retain(|item| !known.contains(item));

@@ -1,4 +1,4 @@
-//! ListConfigResources: lists the topics and the brokers, whose configurations clients can then ask for (KIP-1142).
+//! ListConfigResources: lists the topics, the brokers, and the groups that have a configuration (KIP-1142).
 
 use millstream_wire::ErrorCode;
 use millstream_wire::list_config_resources_request::ListConfigResourcesRequest;
@@ -12,7 +12,7 @@ use crate::security::acl::{Operation, ResourceType};
 /// As in Kafka, a client with this permission sees all topics.
 pub(in crate::api) const NEEDS: Needs = &[(Operation::DescribeConfigs, ResourceType::Cluster)];
 
-/// The types that Kafka knows. Only topics and brokers are listed.
+/// The types that Kafka knows. Only topics, brokers and groups are listed.
 const KNOWN: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
 
 /// The first version that lists more than metrics of clients.
@@ -42,6 +42,9 @@ pub(in crate::api) async fn handle(
     }
     if lists(TOPIC) {
         config_resources.extend(image.all_listed().map(|topic| resource(TOPIC, topic.name().to_string())));
+    }
+    if lists(GROUP) {
+        config_resources.extend(image.configured_groups().map(|group| resource(GROUP, group)));
     }
     ListConfigResourcesResponse { config_resources, ..Default::default() }
 }

@@ -139,13 +139,16 @@ fn result(broker: &Broker, context: &RequestContext, topic: &TopicImage) -> Crea
         let topic_config_error_code = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
         return CreatableTopicResult { topic_config_error_code, ..created };
     }
+    let image = broker.metadata.image();
     let configs =
-        describe_topic(&topic.configs, &broker.config).into_iter().map(|config| CreatableTopicConfigs {
-            name: config.name.into(),
-            value: config.value.map(Into::into),
-            read_only: config.is_read_only,
-            config_source: config.source as i8,
-            is_sensitive: config.is_sensitive,
+        describe_topic(&topic.configs, broker.defaults_of(&image, name)).into_iter().map(|config| {
+            CreatableTopicConfigs {
+                name: config.name.into(),
+                value: config.value.map(Into::into),
+                read_only: config.is_read_only,
+                config_source: config.source as i8,
+                is_sensitive: config.is_sensitive,
+            }
         });
     CreatableTopicResult {
         num_partitions: topic.partition_count(),

@@ -37,7 +37,8 @@ pub(in crate::api) async fn handle(
     request: MetadataRequest<'_>,
 ) -> MetadataResponse<'static> {
     broker.metadata.wait_for_failover().await;
-    let may_create = request.allow_auto_topic_creation && broker.config.auto_create_topics_enable;
+    let may_create = request.allow_auto_topic_creation
+        && broker.metadata.image().defaults(&broker.config).auto_creates_topics();
     // Version 0 has no null: an empty list requests all topics.
     let asked = request.topics.filter(|topics| context.version > 0 || !topics.is_empty()).map(distinct);
     let refused = match &asked {
@@ -104,7 +105,7 @@ async fn create_missing(
     let (missing, denied): (Vec<_>, Vec<_>) = missing.into_iter().partition(|name| {
         may_create_all || context.check_topic(broker, Operation::Create, name.as_str()).is_ok()
     });
-    let partitions = broker.config.num_partitions;
+    let partitions = image.defaults(&broker.config).partitions();
     let (missing, throttled): (Vec<_>, Vec<_>) =
         missing.into_iter().partition(|_| context.take_partitions(broker, partitions, 0).is_ok());
     let code = |error: &TopicError| match error {

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::*;
-use crate::config::{Loaded, Sources, describe_broker};
+use crate::config::{Loaded, Sources, TopicDefaults, describe_broker};
 
 const TOKENS: &str = "listeners=SASL_SSL://localhost:9092\nsasl.enabled.mechanisms=OAUTHBEARER,PLAIN\n\
     listener.name.sasl_ssl.oauthbearer.sasl.oauthbearer.jwks.endpoint.url=file:/keys\n";
@@ -140,7 +140,8 @@ fn the_values_of_providers_are_not_shown() {
     let loaded = load(&format!("{ENV_PROVIDER}sasl.oauthbearer.jwks.endpoint.url=https://a/${{env:SECRET}}"));
     assert_eq!(loaded.config.sasl_oauthbearer_jwks_endpoint_url.as_deref(), Some("https://a/s3cret"));
     assert!(
-        loaded.warnings.is_empty() && !format!("{:?}", describe_broker(&loaded.config)).contains("s3cret")
+        loaded.warnings.is_empty()
+            && !format!("{:?}", describe_broker(TopicDefaults::new(&loaded.config, None))).contains("s3cret")
     );
     let config =
         load(&format!("{ENV_PROVIDER}listener.name.ssl.ssl.keystore.location=${{env:SECRET}}")).config;

@@ -82,6 +82,11 @@ fn every_command() -> Vec<Command> {
             replicas: Some(vec![BrokerId(2)]),
         },
         put_compared("r", b"yaml", 0, 2),
+        Command::ComparedConfigChange {
+            resource: ConfigResource::Broker(None),
+            changes: [("k".to_owned(), Some("v".to_owned()))].into(),
+            expected: [("k".to_owned(), "v".to_owned())].into(),
+        },
     ]
 }
 

@@ -85,7 +85,10 @@ async fn changes_are_visible_at_once_and_after_a_restart() {
     let resource = ConfigResource::Broker(None);
     let fixed = metadata.propose(Command::ConfigChange { resource, changes: changes("7") }).await;
     let fixed = fixed.unwrap_err().to_string();
-    assert_eq!(fixed, "unknown key \"retention.ms\"");
+    assert_eq!(
+        fixed,
+        "retention.ms can't be set for all brokers while they run: set log.retention.ms instead"
+    );
     let before = bytes(&metadata.image());
     metadata.shutdown().await;
     assert!(matches!(create(&metadata, "b").await, Err(ProposeError::Stopped(_))));

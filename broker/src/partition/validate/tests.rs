@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use millstream_record::{BatchBuilder, HEADER_BYTES, RecordBatchMut, compress, crc32c};
 
 use super::*;
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, TopicDefaults};
 
 const NOW: i64 = 1_700_000_000_000;
 
 fn config(settings: &[(&str, &str)]) -> TopicConfig {
     let settings: BTreeMap<_, _> = settings.iter().map(|&(key, value)| (key.into(), value.into())).collect();
-    TopicConfig::effective(&settings, &BrokerConfig::default())
+    TopicConfig::effective(&settings, TopicDefaults::new(&BrokerConfig::default(), None))
 }
 
 /// Builds a batch of records with these keys.

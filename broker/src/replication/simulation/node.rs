@@ -22,7 +22,7 @@ use crate::log::metrics::NoMetrics;
 use crate::log::read::ReadRequest;
 use crate::log::testing::{Faults, FaultyDisk, SeededRandom};
 use crate::log::{PendingCommit, Writer};
-use crate::metadata::{BrokerEpoch, Command, Rejection, Response};
+use crate::metadata::{BrokerEpoch, Command, ManagedTopics, Rejection, Response};
 use crate::partition::{IsrProposal, LocalTopics, Partition, Source, Truncation};
 
 const ISR_INTERVAL_US: u64 = 100_000;
@@ -248,7 +248,7 @@ impl World {
         let Some(process) = self.process(boot) else { return };
         let dir = process.dir.take().expect("it serves once");
         let config = Arc::clone(&CONFIGS[boot.node]);
-        process.topics = Some(LocalTopics::new(vec![dir], config, clock));
+        process.topics = Some(LocalTopics::new(vec![dir], config, ManagedTopics::default(), clock));
         note!(self, "{} serves", boot.node);
         self.reconcile(boot, learned);
         let process = self.process(boot).expect("it has learned");

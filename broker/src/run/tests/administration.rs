@@ -32,7 +32,7 @@ async fn an_empty_list_of_keys_requests_all() {
 }
 
 #[tokio::test]
-async fn a_group_has_an_empty_configuration() {
+async fn loggers_and_metrics_of_clients_have_no_keys() {
     let node = Node::start().await;
     let described = async |resource_type, name: &'static str| {
         let resource =
@@ -43,7 +43,7 @@ async fn a_group_has_an_empty_configuration() {
         result.error_code
     };
     let (broker_logger, client_metrics, group, unknown) = (8, 16, 32, 99);
-    assert_eq!(described(group, "readers").await, ErrorCode::NONE);
+    assert_eq!(described(group, "").await, ErrorCode::INVALID_REQUEST);
     assert_eq!(described(client_metrics, "all").await, ErrorCode::NONE);
     assert_eq!(described(broker_logger, "1").await, ErrorCode::NONE);
     assert_eq!(described(broker_logger, "9").await, ErrorCode::INVALID_REQUEST);
