@@ -1,8 +1,10 @@
-//! `millstream topic`: creates, lists, describes, enlarges and deletes topics of any Kafka-compatible cluster.
+//! `millstream topic`: creates, lists, describes, enlarges and deletes topics of any Kafka-compatible cluster, and
+//! changes their defaults.
 
 mod alter;
 mod count;
 mod create;
+mod defaults;
 mod delete;
 mod describe;
 mod list;
@@ -28,6 +30,8 @@ pub(crate) enum TopicCommand {
     Describe(describe::DescribeArgs),
     /// Add partitions to topics, and warn about the stages that this stops
     Alter(alter::AlterArgs),
+    /// Show or change the defaults of topics for the whole cluster, such as the retention
+    Defaults(defaults::DefaultsArgs),
     /// Delete topics and their records
     Delete(delete::DeleteArgs),
 }
@@ -38,6 +42,7 @@ pub(crate) fn run(command: TopicCommand, output: &mut Output) -> Result<(), Fail
         TopicCommand::List(args) => list::run(&args, output),
         TopicCommand::Describe(args) => describe::run(&args, output),
         TopicCommand::Alter(args) => alter::run(&args, output),
+        TopicCommand::Defaults(args) => defaults::run(&args, output),
         TopicCommand::Delete(args) => delete::run(&args, output),
     }
 }

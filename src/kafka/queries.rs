@@ -96,6 +96,17 @@ impl Cluster {
         Ok(topics)
     }
 
+    /// Returns the id of a broker that runs.
+    pub(crate) fn any_broker(&self) -> Result<i32, Failure> {
+        let metadata = self
+            .consumer
+            .fetch_metadata(None, REQUEST_TIMEOUT)
+            .map_err(|error| Failure::kafka("list the brokers", &error))?;
+        // librdkafka knows no id for a bootstrap address.
+        let first = metadata.brokers().first().map_or(-1, |broker| broker.id());
+        Ok(Some(metadata.orig_broker_id()).filter(|id| *id >= 0).unwrap_or(first))
+    }
+
     /// Returns the topic; none if it does not exist. The query does not create it.
     pub(crate) fn find_topic(&self, name: &str) -> Result<Option<Topic>, Failure> {
         let action = || format!("look up topic {name}");

@@ -1,6 +1,7 @@
 //! Tests of the Kafka listener, message by message: every API in every version, the order of responses, and errors.
 
 mod access;
+mod configs;
 mod edges;
 mod quotas;
 mod samples;

@@ -123,7 +123,7 @@ fn configs(admin: &AdminClient<LogToTracing>, topic: &str) -> Result<Vec<ConfigE
     Ok(entries)
 }
 
-fn source_name(source: &ConfigSource) -> &'static str {
+pub(super) fn source_name(source: &ConfigSource) -> &'static str {
     match source {
         ConfigSource::Unknown => "unknown",
         ConfigSource::DynamicTopic => "topic",

@@ -155,7 +155,7 @@ test_settings_of_brokers_that_run() {
   configs --alter --entity-type brokers --entity-name 2 --delete-config leader.replication.throttled.rate
   configs --alter --entity-type brokers --entity-default --delete-config leader.replication.throttled.rate
   matches "can't be set while the broker runs" \
-    "$(fails configs --alter --entity-type brokers --entity-name 2 --add-config num.partitions=5)"
+    "$(fails configs --alter --entity-type brokers --entity-name 2 --add-config max.connections=5)"
 }
 
 test_settings_of_a_topic_are_the_same_everywhere() {
@@ -168,6 +168,29 @@ test_settings_of_a_topic_are_the_same_everywhere() {
   head -c 3000 /dev/zero | tr '\0' x | fails m produce -t "$topic"
   configs --alter --entity-type topics --entity-name "$topic" --delete-config max.message.bytes
   head -c 3000 /dev/zero | tr '\0' x | m produce -t "$topic"
+}
+
+test_defaults_of_topics_change_on_all_brokers() {
+  local topic id; topic=$(fresh)
+  topics --create --topic "$topic" --replica-assignment 1:2,2:3,3:1 > /dev/null
+  trap 'm topic defaults --unset message.max.bytes --unset log.retention.ms > /dev/null' EXIT
+  configs --alter --entity-type brokers --entity-default --add-config message.max.bytes=2000,log.retention.ms=86400002
+  matches 'message.max.bytes=2000 .*DYNAMIC_DEFAULT_BROKER_CONFIG' "$(configs --describe --entity-type brokers --entity-default)"
+  is_refused() { ! head -c 3000 /dev/zero | tr '\0' x | m produce -t "$topic" --partition "$1" 2> /dev/null; }
+  for id in 0 1 2; do eventually is_refused $id; done
+  matches 'retention.ms=86400002 .*DYNAMIC_DEFAULT_BROKER_CONFIG:log.retention.ms=86400002, DEFAULT_CONFIG:log.retention.hours=168' \
+    "$(configs --describe --all --entity-type topics --entity-name "$topic" | grep ' retention.ms=')"
+  matches 'log.retention.ms +86400002 +cluster' "$(m topic defaults)"
+  configs --alter --entity-type brokers --entity-default --delete-config message.max.bytes
+  is_accepted() { ! is_refused "$1"; }
+  for id in 0 1 2; do eventually is_accepted $id; done
+}
+
+test_settings_of_a_group() {
+  local group; group=$(fresh)
+  configs --alter --entity-type groups --entity-name "$group" --add-config consumer.session.timeout.ms=50000
+  is_listed() { [[ $(configs --describe --entity-type groups) == *consumer.session.timeout.ms=50000* ]]; }
+  eventually is_listed
 }
 
 test_offsets_are_found_and_records_deleted_at_each_leader() {
