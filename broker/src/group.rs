@@ -1,4 +1,4 @@
-//! The group coordinator: classic consumer groups and their committed offsets.
+//! The group coordinator: classic groups, consumer groups (KIP-848), and their committed offsets.
 //!
 //! ```text
 //!   api -> GroupCoordinator (handle) -> one actor per partition of __consumer_offsets
@@ -13,7 +13,7 @@
 //! The core is split by task: `join`, `static_member`, `sync`, `membership` (heartbeat and leave) and `commit` handle
 //! requests; `rebalance` moves a group from one generation to the next; `classic_group` holds the members and their
 //! invariants; `writes` defines what happens when records are durable. Only `record_codec` knows the binary format of
-//! records.
+//! records. Consumer groups are in `consumer`.
 //!
 //! A producer may commit offsets in a transaction. They are stored as pending offsets, and `shard/transactions` turns
 //! them into normal commits when the transaction commits.
@@ -24,6 +24,7 @@ mod assignor;
 mod cluster_view;
 mod config;
 mod consumer_messages;
+mod consumer_record;
 mod error;
 mod group_state;
 mod record;
@@ -41,6 +42,7 @@ mod step;
 mod writes;
 
 mod commit;
+mod consumer;
 mod join;
 mod membership;
 mod rebalance;
@@ -64,9 +66,12 @@ pub use consumer_messages::{
     Assignment, ConsumerDescription, ConsumerGroupDescription, ConsumerHeartbeat, ConsumerHeartbeatReply,
     MemberEpoch, PatternMatch, TopicNames, UpdatePattern, by_topic,
 };
+pub use consumer_record::{
+    ClassicProfile, ConsumerRecord, CurrentAssignment, GroupEpoch, MemberProfile, TargetEpoch,
+};
 pub use coordinator::GroupCoordinator;
 pub use error::GroupError;
-pub use group_state::GroupState;
+pub use group_state::{GroupState, GroupType};
 pub use ids::{GenerationId, GroupId, GroupInstanceId, MemberId};
 pub use record::{CommittedOffset, GroupMetadata, GroupRecord, MemberMetadata, OffsetKey, PendingOffset};
 pub use reply::{

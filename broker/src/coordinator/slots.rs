@@ -149,8 +149,8 @@ impl<C: Core> Slots<C> {
     }
 
     /// Sends new settings to the cores of all partitions, including those that are loaded later.
-    pub(crate) fn set(&self, settings: C::Settings) {
-        self.0.settings.send_replace(settings);
+    pub(crate) fn change_settings(&self, change: impl FnOnce(&mut C::Settings)) {
+        self.0.settings.send_modify(change);
     }
 
     /// Tells all loaded partitions that topics were deleted.

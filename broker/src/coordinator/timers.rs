@@ -27,6 +27,10 @@ impl<K: Clone + Eq + Hash> Timers<K> {
         self.by_deadline.insert(slot, key);
     }
 
+    pub(crate) fn is_set(&self, key: &K) -> bool {
+        self.by_key.contains_key(key)
+    }
+
     pub(crate) fn cancel(&mut self, key: &K) {
         if let Some(slot) = self.by_key.remove(key) {
             self.by_deadline.remove(&slot);

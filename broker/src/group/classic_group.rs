@@ -30,6 +30,8 @@ pub(super) struct ClassicGroup {
     pub(super) offsets: Offsets,
     /// The first rebalance of an empty group, while it waits for more members.
     pub(super) initial_rebalance: Option<InitialRebalance>,
+    /// True if the group was restored from a record without a leader: its assignment is that of a consumer group.
+    pub(super) was_converted: bool,
     state: GroupState,
     state_timestamp_ms: Option<i64>,
     generation_id: GenerationId,
@@ -65,6 +67,7 @@ impl ClassicGroup {
             id,
             offsets: Offsets::default(),
             initial_rebalance: None,
+            was_converted: false,
             state: GroupState::Empty,
             state_timestamp_ms: Some(now_ms),
             generation_id: GenerationId(0),
@@ -86,6 +89,7 @@ impl ClassicGroup {
     pub(super) fn restore(id: GroupId, metadata: GroupMetadata, offsets: Offsets) -> Self {
         let mut group = Self::new(id, 0);
         group.offsets = offsets;
+        group.was_converted = metadata.leader.is_none() && !metadata.members.is_empty();
         group.state_timestamp_ms = metadata.state_timestamp_ms;
         group.generation_id = metadata.generation_id;
         group.protocol_type = metadata.protocol_type;
@@ -482,13 +486,29 @@ impl ClassicGroup {
     /// True if the group has never had any content, so that it can be dropped without a tombstone.
     pub(super) fn is_blank(&self) -> bool {
         self.state == GroupState::Empty
-            && self.generation_id == GenerationId(0)
-            && self.protocol_type.is_none()
+            && !self.has_had_members()
             && self.pending_members.is_empty()
             && self.offsets.is_empty()
     }
 
-    /// Answers all parked requests, because another broker coordinates the group now.
+    pub(super) fn has_had_members(&self) -> bool {
+        self.generation_id != GenerationId(0) || self.protocol_type.is_some()
+    }
+
+    /// Leaves only the offsets, because a consumer group takes the members. Those with parked requests join again.
+    pub(super) fn dissolve(&mut self, step: &mut Step<'_>) {
+        self.clear_pending(step);
+        for member_id in self.member_ids() {
+            step.timers.cancel(&TimerKey::Session(self.id.clone(), member_id));
+        }
+        step.timers.cancel(&TimerKey::Join(self.id.clone()));
+        step.timers.cancel(&TimerKey::Sync(self.id.clone()));
+        let offsets = std::mem::take(&mut self.offsets);
+        let empty = Self { offsets, ..Self::new(self.id.clone(), step.now.wall_ms) };
+        std::mem::replace(self, empty).dismiss(GroupError::RebalanceInProgress, step.commands);
+    }
+
+    /// Answers all parked requests, because this group ends here.
     pub(super) fn dismiss(self, error: GroupError, commands: &mut Vec<Command>) {
         for member in self.members.into_values() {
             let refused = JoinRefused { error, member_id: member.id };

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::classic_group::ClassicGroup;
 use super::config::NAME_BYTES_MAX;
+use super::consumer::ConsumerGroup;
 use super::pending_offsets::Pending;
 use super::step::Step;
 use super::writes::Completion;
@@ -22,9 +23,14 @@ impl ClassicGroup {
         token: Token,
         request: &CommitOffsets,
         producer: Option<Producer>,
+        consumer: Option<&ConsumerGroup>,
         step: &mut Step<'_>,
     ) {
-        if let Err(error) = self.validate_commit(request, producer.is_some()) {
+        let validated = match consumer {
+            Some(consumer) => consumer.validate_commit(request, producer.is_some(), step),
+            None => self.validate_commit(request, producer.is_some()),
+        };
+        if let Err(error) = validated {
             return step.reply(token, Reply::CommitOffsets(Err(error)));
         }
         // A commit also counts as a heartbeat, unless it is part of a transaction.
@@ -121,7 +127,13 @@ impl ClassicGroup {
         }
     }
 
-    pub(super) fn delete_offsets(&self, token: Token, request: &DeleteOffsets, step: &mut Step<'_>) {
+    pub(super) fn delete_offsets(
+        &self,
+        token: Token,
+        request: &DeleteOffsets,
+        consumer: Option<&ConsumerGroup>,
+        step: &mut Step<'_>,
+    ) {
         let refusal = match self.state() {
             GroupState::Dead => Some(GroupError::GroupIdNotFound),
             GroupState::Empty => None,
@@ -135,7 +147,7 @@ impl ClassicGroup {
         let mut records = Vec::new();
         let mut results = Vec::with_capacity(request.partitions.len());
         for at in &request.partitions {
-            if self.is_subscribed_to(at.topic.as_str()) {
+            if self.is_read(&at.topic, consumer) {
                 results.push(Err(GroupError::GroupSubscribedToTopic));
                 continue;
             }
@@ -172,17 +184,36 @@ impl ClassicGroup {
     }
 
     /// Returns tombstones for expired offsets. Must not be called while a commit of the group is pending.
-    pub(super) fn expired_offsets(&self, step: &Step<'_>) -> Vec<GroupRecord> {
+    pub(super) fn expired_offsets(
+        &self,
+        consumer: Option<&ConsumerGroup>,
+        step: &Step<'_>,
+    ) -> Vec<GroupRecord> {
+        // As in a classic group, the retention starts when the last member leaves.
+        if consumer
+            .and_then(ConsumerGroup::empty_since_ms)
+            .is_some_and(|since_ms| is_retained(since_ms, step))
+        {
+            return Vec::new();
+        }
         self.offsets
             .iter()
             .filter(|(topic, partition, offset)| {
                 // An open transaction may replace the offset.
-                !self.is_subscribed_to(topic.as_str())
+                !self.is_read(topic, consumer)
                     && self.has_expired(offset, step)
                     && self.offsets.pending.at(topic, *partition).is_empty()
             })
             .map(|(topic, partition, _)| self.offset_tombstone(topic, partition))
             .collect()
+    }
+
+    /// True if the members subscribe to the topic: those of `consumer`, if this group only has its offsets.
+    fn is_read(&self, topic: &TopicName, consumer: Option<&ConsumerGroup>) -> bool {
+        match consumer {
+            Some(consumer) => consumer.is_subscribed_to(topic.as_str()),
+            None => self.is_subscribed_to(topic.as_str()),
+        }
     }
 
     fn has_expired(&self, offset: &CommittedOffset, step: &Step<'_>) -> bool {
@@ -195,10 +226,9 @@ impl ClassicGroup {
             GroupState::Stable if self.knows_subscribed_topics() => offset.commit_timestamp_ms,
             _ => return false,
         };
-        let retention_ms = i64::try_from(step.config.offsets_retention.as_millis()).unwrap_or(i64::MAX);
         match offset.expire_timestamp_ms {
             Some(expire_ms) => step.now.wall_ms >= expire_ms,
-            None => step.now.wall_ms.saturating_sub(since_ms) >= retention_ms,
+            None => !is_retained(since_ms, step),
         }
     }
 
@@ -220,4 +250,10 @@ impl ClassicGroup {
     fn offset_key(&self, topic: &TopicName, partition: PartitionIndex) -> OffsetKey {
         OffsetKey { group_id: self.id.clone(), topic: topic.clone(), partition }
     }
+}
+
+/// True if a retention that began at that time has not ended.
+fn is_retained(since_ms: i64, step: &Step<'_>) -> bool {
+    let retention_ms = i64::try_from(step.config.offsets_retention.as_millis()).unwrap_or(i64::MAX);
+    step.now.wall_ms.saturating_sub(since_ms) < retention_ms
 }

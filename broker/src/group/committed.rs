@@ -24,18 +24,25 @@ pub(crate) struct CommittedTopics {
 
 impl CommittedTopics {
     /// Collects the topics of `groups`, `topics_max` at most.
-    pub(super) fn of<'a>(groups: impl Iterator<Item = &'a ClassicGroup>, topics_max: usize) -> Self {
+    pub(super) fn of<'a>(
+        groups: impl Iterator<Item = &'a ClassicGroup>,
+        has_members: impl Fn(&ClassicGroup) -> bool,
+        topics_max: usize,
+    ) -> Self {
         let has_topics = |group: &&ClassicGroup| group.offsets.topics().next().is_some();
         let mut groups: Vec<&ClassicGroup> = groups.filter(has_topics).collect();
         let count: usize = groups.iter().map(|group| group.offsets.topics().count()).sum();
         // Each group has at least one topic, so no more groups are needed.
         if groups.len() > topics_max {
-            groups.select_nth_unstable_by(topics_max, |a, b| rank(a).cmp(&rank(b)));
+            groups.select_nth_unstable_by(topics_max, |a, b| {
+                (!has_members(a), &a.id).cmp(&(!has_members(b), &b.id))
+            });
             groups.truncate(topics_max);
         }
         let topics = groups.into_iter().flat_map(|group| {
+            let has_members = has_members(group);
             group.offsets.topics().map(move |(topic, offsets)| CommittedTopic {
-                has_members: group.members().next().is_some(),
+                has_members,
                 group_id: group.id.clone(),
                 topic: topic.clone(),
                 offsets: offsets.iter().map(|(partition, offset)| (*partition, offset.offset)).collect(),
@@ -61,10 +68,6 @@ impl CommittedTopics {
         self.left_out += self.topics.len().saturating_sub(topics_max);
         self.topics.truncate(topics_max);
     }
-}
-
-fn rank(group: &ClassicGroup) -> (bool, &GroupId) {
-    (group.members().next().is_none(), &group.id)
 }
 
 #[cfg(test)]
@@ -95,12 +98,12 @@ mod tests {
     #[test]
     fn topics_beyond_the_limit_are_counted() {
         let groups = [group("b", &["y", "x"]), group("none", &[]), group("a", &["x"]), group("c", &["x"])];
-        let mut committed = CommittedTopics::of(groups.iter(), 2);
+        let mut committed = CommittedTopics::of(groups.iter(), |_| false, 2);
         assert_eq!((names(&committed), committed.left_out), (vec!["a/x".into(), "b/x".into()], 2));
         assert_eq!(committed.topics[0].offsets, [(PartitionIndex(0), Offset(5))]);
-        committed.add(CommittedTopics::of([group("aa", &["z"])].iter(), 2), 2);
+        committed.add(CommittedTopics::of([group("aa", &["z"])].iter(), |_| false, 2), 2);
         assert_eq!((names(&committed), committed.left_out), (vec!["a/x".into(), "aa/z".into()], 3));
-        let all = CommittedTopics::of(groups.iter(), 100);
+        let all = CommittedTopics::of(groups.iter(), |_| false, 100);
         assert_eq!((names(&all).len(), all.left_out), (4, 0));
     }
 }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::config::BrokerConfig;
+use super::assignor::Assignor;
+use crate::config::{BrokerConfig, MigrationPolicy};
 
 /// The topic that stores groups and their offsets.
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -18,6 +19,14 @@ pub struct GroupConfig {
     pub initial_rebalance_delay: Duration,
     /// `group.max.size`. Kafka has no limit by default. A limit keeps one group from using all memory.
     pub max_size: usize,
+    /// `group.consumer.max.size`
+    pub consumer_max_size: usize,
+    /// `group.consumer.session.timeout.ms`. Used only until the configurations of groups are known.
+    pub consumer_session_timeout: Duration,
+    /// `group.consumer.assignors`. The first is the default.
+    pub assignors: Vec<Assignor>,
+    /// `group.consumer.migration.policy`
+    pub migration_policy: MigrationPolicy,
     /// `offset.metadata.max.bytes`
     pub offset_metadata_max_bytes: usize,
     /// `offsets.retention.minutes`
@@ -45,6 +54,9 @@ pub(super) const MEMBER_PROTOCOLS_BYTES_MAX: usize = 1 << 20;
 /// Limit for the protocols of all members of a group, which the leader receives in one response.
 pub(super) const GROUP_PROTOCOLS_BYTES_MAX: usize = 64 << 20;
 
+/// Limit for the subscription of a member of a consumer group, whose record must fit into one append.
+pub(super) const PROFILE_BYTES_MAX: usize = 800_000;
+
 /// Limit for names that clients choose. Records can store names of up to 32,767 bytes.
 pub(super) const NAME_BYTES_MAX: usize = 32_000;
 
@@ -68,6 +80,14 @@ impl GroupConfig {
             max_session_timeout_ms: config.group_max_session_timeout_ms,
             initial_rebalance_delay: millis(config.group_initial_rebalance_delay_ms.into()),
             max_size: config.group_max_size.unsigned_abs() as usize,
+            consumer_max_size: config.group_consumer_max_size.unsigned_abs() as usize,
+            consumer_session_timeout: millis(config.group_consumer_session_timeout_ms.into()),
+            assignors: config
+                .group_consumer_assignors
+                .iter()
+                .filter_map(|name| Assignor::from_name(name))
+                .collect(),
+            migration_policy: config.group_consumer_migration_policy,
             offset_metadata_max_bytes: config.offset_metadata_max_bytes.unsigned_abs() as usize,
             offsets_retention: millis(i64::from(config.offsets_retention_minutes) * 60_000),
             offsets_retention_check_interval: millis(config.offsets_retention_check_interval_ms),
@@ -82,6 +102,10 @@ impl Default for GroupConfig {
             max_session_timeout_ms: 1_800_000,
             initial_rebalance_delay: Duration::ZERO,
             max_size: 10_000,
+            consumer_max_size: 10_000,
+            consumer_session_timeout: Duration::from_secs(45),
+            assignors: Assignor::ALL.to_vec(),
+            migration_policy: MigrationPolicy::Bidirectional,
             offset_metadata_max_bytes: 4_096,
             offsets_retention: Duration::from_secs(7 * 24 * 60 * 60),
             offsets_retention_check_interval: Duration::from_secs(10 * 60),

@@ -7,9 +7,11 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use super::{
-    CommitOffsets, CommittedTopics, DeleteOffsets, EndTransaction, FetchOffsets, FetchedTopic, GroupConfig,
+    ClusterView, CommitOffsets, CommittedTopics, ConsumerGroupDescription, ConsumerHeartbeat,
+    ConsumerHeartbeatReply, DeleteOffsets, EndTransaction, FetchOffsets, FetchedTopic, GroupConfig,
     GroupDescription, GroupError, GroupId, Heartbeat, JoinGroup, JoinRefused, Joined, LeaveGroup, ListGroups,
-    ListedGroup, MemberLeft, Reply, Request, Shard, SyncGroup, Synced, VerifiedProducer,
+    ListedGroup, MemberEpoch, MemberId, MemberLeft, Reply, Request, Shard, SyncGroup, Synced, UpdatePattern,
+    VerifiedProducer,
 };
 use crate::clock::SharedClock;
 use crate::coordinator::{Inbox, Slots, TopicLog, partition_for};
@@ -75,9 +77,14 @@ impl GroupCoordinator {
     }
 
     /// Exempts these groups from offset expiry while they have no members. The offsets of other groups expire after
-    /// `offsets.retention.minutes`.
+    /// `offsets.retention.minutes`. They are the groups of stages, and never become consumer groups.
     pub(crate) fn keep_offsets(&self, groups: HashSet<GroupId>) {
-        self.slots.set(Arc::new(groups));
+        self.slots.change_settings(|settings| settings.stage_groups = Arc::new(groups));
+    }
+
+    /// Gives consumer groups the topics and their configurations. Each group reads them with its next heartbeat.
+    pub(crate) fn set_cluster(&self, cluster: Arc<dyn ClusterView>) {
+        self.slots.change_settings(|settings| settings.cluster = Some(cluster));
     }
 
     /// Deletes the offsets committed for deleted topics.
@@ -116,6 +123,29 @@ impl GroupCoordinator {
         // The reply promises nothing durable, so a slow disk must not delay it.
         let inbox = self.inbox_of(&request.group_id);
         expect_reply!(call_at(inbox, Confirm::Queued, Request::Heartbeat(request)).await, Heartbeat)
+    }
+
+    /// Gives a member that joins an id, if it has none (ConsumerGroupHeartbeat v0).
+    pub(crate) async fn consumer_heartbeat(
+        &self,
+        mut request: ConsumerHeartbeat,
+    ) -> Result<ConsumerHeartbeatReply, GroupError> {
+        if request.member_id.is_empty() && request.member_epoch == MemberEpoch::JOIN {
+            request.member_id = MemberId::new(&self.clock.random_uuid().to_string());
+        }
+        expect_reply!(self.call(Request::ConsumerHeartbeat(request)).await, ConsumerHeartbeat)
+    }
+
+    pub(crate) async fn update_pattern(&self, request: UpdatePattern) -> Result<(), GroupError> {
+        expect_reply!(self.call(Request::UpdatePattern(request)).await, UpdatePattern)
+    }
+
+    /// Fails with [`GroupError::GroupIdNotFound`] for a classic group.
+    pub(crate) async fn describe_consumer_group(
+        &self,
+        group_id: GroupId,
+    ) -> Result<ConsumerGroupDescription, GroupError> {
+        expect_reply!(self.call(Request::DescribeConsumerGroup(group_id)).await, DescribeConsumerGroup)
     }
 
     pub(crate) async fn leave_group(&self, request: LeaveGroup) -> Result<Vec<MemberLeft>, GroupError> {
@@ -186,6 +216,7 @@ impl GroupCoordinator {
         expect_reply!(self.call(Request::DeleteGroup(group_id)).await, DeleteGroup)
     }
 
+    /// Fails with [`GroupError::GroupIdNotFound`] for a consumer group.
     pub(crate) async fn describe_group(&self, group_id: GroupId) -> Result<GroupDescription, GroupError> {
         expect_reply!(self.call(Request::DescribeGroup(group_id)).await, DescribeGroup)
     }

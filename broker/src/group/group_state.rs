@@ -1,6 +1,23 @@
-//! The states of a classic group and the transitions between them.
+//! The kinds of groups, their states, and the transitions of a classic group.
 
 use std::fmt;
+
+/// The protocol with which a group assigns its partitions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum GroupType {
+    Classic,
+    Consumer,
+}
+
+impl GroupType {
+    /// Returns Kafka's name for the type.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Classic => "classic",
+            Self::Consumer => "consumer",
+        }
+    }
+}
 
 /// ```text
 /// Empty -> PreparingRebalance -> CompletingRebalance -> Stable
@@ -21,11 +38,22 @@ pub enum GroupState {
     Stable,
     /// The group is being deleted.
     Dead,
+    /// Consumer groups only: the target assignment is out of date.
+    Assigning,
+    /// Consumer groups only: not all members have reached their target.
+    Reconciling,
 }
 
 impl GroupState {
-    pub const ALL: [Self; 5] =
-        [Self::Empty, Self::PreparingRebalance, Self::CompletingRebalance, Self::Stable, Self::Dead];
+    pub const ALL: [Self; 7] = [
+        Self::Empty,
+        Self::PreparingRebalance,
+        Self::CompletingRebalance,
+        Self::Stable,
+        Self::Dead,
+        Self::Assigning,
+        Self::Reconciling,
+    ];
 
     /// Returns Kafka's name for the state, as clients and tools print it.
     pub fn as_str(self) -> &'static str {
@@ -35,6 +63,8 @@ impl GroupState {
             Self::CompletingRebalance => "CompletingRebalance",
             Self::Stable => "Stable",
             Self::Dead => "Dead",
+            Self::Assigning => "Assigning",
+            Self::Reconciling => "Reconciling",
         }
     }
 
@@ -53,6 +83,7 @@ impl GroupState {
             // Dead -> Empty: the group's deletion could not be written.
             Empty => matches!(self, PreparingRebalance | Dead),
             Dead => matches!(self, Empty),
+            Self::Assigning | Self::Reconciling => false,
         }
     }
 }

@@ -12,7 +12,13 @@ impl JoinGroup {
         MemberTimeouts { session_ms: self.session_timeout_ms, rebalance_ms: self.rebalance_timeout_ms }
     }
 
-    fn new_member_id(&self) -> MemberId {
+    /// Only the first of several protocols with the same name counts.
+    pub(super) fn drop_repeated_protocols(&mut self) {
+        let mut seen = std::collections::HashSet::new();
+        self.protocols.retain(|protocol| seen.insert(protocol.name.clone()));
+    }
+
+    pub(super) fn new_member_id(&self) -> MemberId {
         let prefix = self.group_instance_id.as_ref().map_or(&*self.client_id, GroupInstanceId::as_str);
         let cut = prefix.floor_char_boundary(MEMBER_ID_PREFIX_BYTES_MAX);
         MemberId::new(&format!("{}-{}", &prefix[..cut], self.random))
@@ -21,9 +27,7 @@ impl JoinGroup {
 
 impl ClassicGroup {
     pub(super) fn join(&mut self, token: Token, mut request: JoinGroup, step: &mut Step<'_>) {
-        // Only the first of several protocols with the same name counts.
-        let mut seen = std::collections::HashSet::new();
-        request.protocols.retain(|protocol| seen.insert(protocol.name.clone()));
+        request.drop_repeated_protocols();
         if self.state() == GroupState::Dead {
             refuse(token, GroupError::CoordinatorNotAvailable, request.member_id, step);
         } else if !self.has_room_for(&request, step) {
@@ -63,9 +67,7 @@ impl ClassicGroup {
                 member.is_some_and(|member| member.awaiting_join.is_some())
                     || self.awaiting_join_count() < step.config.max_size
             }
-            GroupState::CompletingRebalance | GroupState::Stable => {
-                member.is_some() || self.members().len() < step.config.max_size
-            }
+            _ => member.is_some() || self.members().len() < step.config.max_size,
         }
     }
 
@@ -113,7 +115,7 @@ impl ClassicGroup {
                 let emptied = self.rebalance_or_complete_join(reason, step);
                 self.write_if_emptied(emptied, step);
             }
-            GroupState::Empty | GroupState::Dead => {
+            _ => {
                 refuse(token, GroupError::UnknownMemberId, member_id, step);
             }
         }

@@ -17,10 +17,10 @@ impl ClassicGroup {
         }
         self.reset_session(&request.member_id, step);
         match self.state() {
-            GroupState::Empty | GroupState::Dead => Err(GroupError::UnknownMemberId),
             GroupState::PreparingRebalance => Err(GroupError::RebalanceInProgress),
             // Members send heartbeats before they have their assignment.
             GroupState::CompletingRebalance | GroupState::Stable => Ok(()),
+            _ => Err(GroupError::UnknownMemberId),
         }
     }
 

@@ -17,6 +17,22 @@ use super::{GroupError, GroupRecord, GroupState, MemberId, Reply, Synced};
 const REJOIN_WAIT_MIN: Duration = Duration::from_secs(1);
 
 impl ClassicGroup {
+    /// Starts the sessions of a restored group, and a rebalance if it needs one.
+    pub(super) fn resume(&mut self, step: &mut Step<'_>) {
+        for member_id in self.member_ids() {
+            self.reset_session(&member_id, step);
+        }
+        let reason = if std::mem::take(&mut self.was_converted) {
+            "the group was a consumer group"
+        } else if self.members().len() > step.config.max_size {
+            "the group is larger than group.max.size"
+        } else {
+            return;
+        };
+        let emptied = self.prepare_rebalance(reason, step);
+        self.write_if_emptied(emptied, step);
+    }
+
     /// Starts a rebalance. If one is already preparing, completes its join phase if all members have joined.
     #[must_use]
     pub(super) fn rebalance_or_complete_join(

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId, TopicName};
 
-use super::{GenerationId, GroupId, GroupInstanceId, MemberId};
+use super::{ConsumerRecord, GenerationId, GroupId, GroupInstanceId, MemberId};
 
 /// One record: a key with its value, or a tombstone without one.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,6 +14,7 @@ pub enum GroupRecord {
     GroupMetadata { group_id: GroupId, value: Option<GroupMetadata> },
     OffsetCommit { key: OffsetKey, value: Option<CommittedOffset> },
     PendingOffset { producer_id: ProducerId, key: OffsetKey, value: Option<PendingOffset> },
+    Consumer { group_id: GroupId, record: ConsumerRecord },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -70,7 +71,7 @@ pub struct MemberMetadata {
 impl GroupRecord {
     pub fn group_id(&self) -> &GroupId {
         match self {
-            Self::GroupMetadata { group_id, .. } => group_id,
+            Self::GroupMetadata { group_id, .. } | Self::Consumer { group_id, .. } => group_id,
             Self::OffsetCommit { key, .. } | Self::PendingOffset { key, .. } => &key.group_id,
         }
     }
@@ -87,6 +88,7 @@ impl GroupRecord {
             Self::PendingOffset { key, value, .. } => {
                 key.size_bound() + value.as_ref().map_or(0, |value| metadata_bytes(&value.offset))
             }
+            Self::Consumer { group_id, record } => group_id.as_str().len() + record.size_bound(),
         };
         FIXED + variable
     }

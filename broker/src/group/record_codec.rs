@@ -9,6 +9,8 @@
 //! ```
 //! The first field of the value is the version of this format.
 
+mod consumer;
+
 #[cfg(test)]
 mod tests;
 
@@ -64,6 +66,7 @@ pub(super) enum RecordError {
 pub(super) fn encode(record: &GroupRecord) -> LogRecord {
     const BOUNDED: &str = "what a record holds came in through the protocol's own limits";
     match record {
+        GroupRecord::Consumer { group_id, record } => consumer::encode(group_id, record).expect(BOUNDED),
         GroupRecord::GroupMetadata { group_id, value } => {
             let key = encode_coordinator_key(&GroupMetadataKey { group: group_id.as_str().into() });
             let value = value.as_ref().map(|value| encode_group(value).expect(BOUNDED));
@@ -146,7 +149,7 @@ pub(super) fn decode(record: &LogRecord) -> Result<Option<GroupRecord>, RecordEr
             Ok(Some(GroupRecord::OffsetCommit { key, value }))
         }
         PENDING_OFFSET_RECORD_TYPE => decode_pending_offset(record).map(Some),
-        _ => Ok(None),
+        _ => consumer::decode(record_type, record),
     }
 }
 

@@ -7,7 +7,10 @@ use bytes::Bytes;
 use crate::coordinator::AppendError;
 use crate::ids::{PartitionIndex, TopicName};
 
-use super::{CommittedOffset, GenerationId, GroupError, GroupId, GroupInstanceId, GroupState, MemberId};
+use super::{
+    CommittedOffset, ConsumerGroupDescription, ConsumerHeartbeatReply, GenerationId, GroupError, GroupId,
+    GroupInstanceId, GroupState, GroupType, MemberId,
+};
 
 /// The reply to the [`Request`](super::Request) of the same name.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,6 +29,9 @@ pub enum Reply {
     DeleteGroup(Result<(), GroupError>),
     DescribeGroup(Result<GroupDescription, GroupError>),
     ListGroups(Result<Vec<ListedGroup>, GroupError>),
+    ConsumerHeartbeat(Result<ConsumerHeartbeatReply, GroupError>),
+    UpdatePattern(Result<(), GroupError>),
+    DescribeConsumerGroup(Result<ConsumerGroupDescription, GroupError>),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -100,6 +106,7 @@ pub struct MemberDescription {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedGroup {
     pub group_id: GroupId,
+    pub group_type: GroupType,
     pub protocol_type: Option<Arc<str>>,
     pub state: GroupState,
 }
@@ -122,6 +129,9 @@ impl Reply {
             Self::DeleteGroup(_) => Self::DeleteGroup(Err(error.for_group())),
             Self::DescribeGroup(_) => Self::DescribeGroup(Err(error.for_group())),
             Self::ListGroups(_) => Self::ListGroups(Err(error.for_group())),
+            Self::ConsumerHeartbeat(_) => Self::ConsumerHeartbeat(Err(error.for_group())),
+            Self::UpdatePattern(_) => Self::UpdatePattern(Err(error.for_group())),
+            Self::DescribeConsumerGroup(_) => Self::DescribeConsumerGroup(Err(error.for_group())),
         }
     }
 }

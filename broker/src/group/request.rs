@@ -9,7 +9,10 @@ use crate::ids::{
     LeaderEpoch, Offset, PartitionIndex, Producer, ProducerEpoch, TopicId, TopicName, TopicPartition,
 };
 
-use super::{GenerationId, GroupError, GroupId, GroupInstanceId, GroupState, JoinRefused, MemberId, Reply};
+use super::{
+    ConsumerHeartbeat, GenerationId, GroupError, GroupId, GroupInstanceId, GroupState, JoinRefused,
+    MemberEpoch, MemberId, Reply, UpdatePattern,
+};
 
 #[derive(Debug, Clone)]
 pub enum Request {
@@ -26,6 +29,9 @@ pub enum Request {
     DeleteGroup(GroupId),
     DescribeGroup(GroupId),
     ListGroups(ListGroups),
+    ConsumerHeartbeat(ConsumerHeartbeat),
+    UpdatePattern(UpdatePattern),
+    DescribeConsumerGroup(GroupId),
 }
 
 #[derive(Debug, Clone)]
@@ -98,7 +104,7 @@ pub struct LeavingMember {
 #[derive(Debug, Clone)]
 pub struct CommitOffsets {
     pub group_id: GroupId,
-    /// Negative for a client that takes no part in the group's rebalances.
+    /// In a consumer group, the member's epoch. Negative for a client that takes no part in the group's rebalances.
     pub generation_id: GenerationId,
     pub member_id: MemberId,
     pub group_instance_id: Option<GroupInstanceId>,
@@ -151,6 +157,8 @@ impl EndTransaction {
 #[derive(Debug, Clone)]
 pub struct FetchOffsets {
     pub group_id: GroupId,
+    /// The sender, if it is a member of a consumer group (OffsetFetch v9).
+    pub member: Option<(MemberId, MemberEpoch)>,
     /// `None` requests all offsets of the group.
     pub topics: Option<Vec<FetchOffsetsTopic>>,
     /// True if the answer must wait until all earlier commits are durable or have failed. Partitions whose offset an
@@ -197,7 +205,11 @@ impl Request {
             }
             Self::FetchOffsets(request) => Some(&request.group_id),
             Self::DeleteOffsets(request) => Some(&request.group_id),
-            Self::DeleteGroup(group_id) | Self::DescribeGroup(group_id) => Some(group_id),
+            Self::DeleteGroup(group_id)
+            | Self::DescribeGroup(group_id)
+            | Self::DescribeConsumerGroup(group_id) => Some(group_id),
+            Self::ConsumerHeartbeat(request) => Some(&request.group_id),
+            Self::UpdatePattern(request) => Some(&request.group_id),
             Self::EndTransaction(_) | Self::ListGroups(_) => None,
         }
     }
@@ -211,6 +223,7 @@ impl Request {
             | Self::Heartbeat(_)
             | Self::Leave(_)
             | Self::CommitTransactionOffsets(..)
+            | Self::DescribeConsumerGroup(_)
             | Self::DeleteOffsets(_) => true,
             Self::CommitOffsets(_)
             | Self::EndTransaction(_)
@@ -218,6 +231,8 @@ impl Request {
             | Self::DeleteGroup(_)
             | Self::DescribeGroup(_)
             | Self::ListGroups(_) => false,
+            // An empty id is an invalid request here, as in Kafka.
+            Self::ConsumerHeartbeat(_) | Self::UpdatePattern(_) => false,
         }
     }
 
@@ -239,6 +254,9 @@ impl Request {
             Self::DeleteGroup(_) => Reply::DeleteGroup(Err(error)),
             Self::DescribeGroup(_) => Reply::DescribeGroup(Err(error)),
             Self::ListGroups(_) => Reply::ListGroups(Err(error)),
+            Self::ConsumerHeartbeat(_) => Reply::ConsumerHeartbeat(Err(error)),
+            Self::UpdatePattern(_) => Reply::UpdatePattern(Err(error)),
+            Self::DescribeConsumerGroup(_) => Reply::DescribeConsumerGroup(Err(error)),
         }
     }
 }

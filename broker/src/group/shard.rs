@@ -1,5 +1,21 @@
 //! The pure core that manages the groups of one partition of `__consumer_offsets`.
 
+/// Borrows all of the shard's fields that a [`Step`] needs, but not its groups.
+macro_rules! step {
+    ($shard:ident, $now:ident, $commands:ident) => {
+        Step {
+            now: $now,
+            config: &$shard.config,
+            settings: &$shard.settings,
+            timers: &mut $shard.timers,
+            writes: &mut $shard.writes,
+            commands: $commands,
+        }
+    };
+}
+
+mod consumers;
+mod deletion;
 mod replay;
 mod transactions;
 
@@ -9,25 +25,26 @@ mod model_test;
 mod tests;
 
 use std::collections::hash_map::Entry;
-use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use super::classic_group::ClassicGroup;
 use super::config::{APPEND_TIME_MAX, GROUPS_MAX, MEMBER_PROTOCOLS_BYTES_MAX, NAME_BYTES_MAX};
+use super::consumer::{ConsumerGroup, StoredGroup};
+use super::consumer_protocol::PROTOCOL_TYPE;
 use super::producers::Producers;
 use super::step::{Command, Step, TimerKey};
 use super::writes::{Completion, Write, Writes};
 use super::{
     CommitOffsets, CommittedTopics, EndTransaction, FetchOffsets, FetchedTopic, GroupConfig,
-    GroupDescription, GroupError, GroupId, GroupRecord, GroupState, JoinGroup, ListGroups, ListedGroup,
-    MemberLeft, Protocol, Reply, Request, record_codec,
+    GroupDescription, GroupError, GroupId, GroupRecord, GroupState, GroupType, JoinGroup, ListGroups,
+    ListedGroup, MemberLeft, Protocol, Reply, Request, Settings, record_codec,
 };
 use crate::coordinator::{self, AppendError, Core, LogRecord, Now, Timers, Token};
 use crate::ids::{Producer, TopicId, TopicName};
 
-/// An event for a shard. Its settings are the groups whose offsets don't expire while they have no members.
-pub type Event = coordinator::Event<Request, GroupRecord, Arc<HashSet<GroupId>>>;
+/// An event for a shard.
+pub type Event = coordinator::Event<Request, GroupRecord, Settings>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
@@ -41,6 +58,10 @@ pub struct Shard {
     config: GroupConfig,
     phase: Phase,
     groups: HashMap<GroupId, ClassicGroup>,
+    /// The consumer groups, and retired ones that have tombstones to write.
+    consumers: HashMap<GroupId, ConsumerGroup>,
+    /// The records of consumer groups, while the shard is loading.
+    stored_consumers: BTreeMap<GroupId, StoredGroup>,
     producers: Producers,
     /// Transactions whose offsets are all known. Empty between two steps.
     ready_to_end: Vec<(Token, EndTransaction)>,
@@ -48,28 +69,14 @@ pub struct Shard {
     writes: Writes,
     /// Topics that were deleted while the shard was loading.
     deleted_topics: Vec<(TopicName, TopicId)>,
-    /// Groups whose offsets don't expire while they have no members.
-    kept_groups: Arc<HashSet<GroupId>>,
-}
-
-/// Borrows all of the shard's fields that a [`Step`] needs, but not its groups.
-macro_rules! step {
-    ($shard:ident, $now:ident, $commands:ident) => {
-        Step {
-            now: $now,
-            config: &$shard.config,
-            timers: &mut $shard.timers,
-            writes: &mut $shard.writes,
-            commands: $commands,
-        }
-    };
+    settings: Settings,
 }
 
 impl Core for Shard {
     type Request = Request;
     type Reply = Reply;
     type Record = GroupRecord;
-    type Settings = Arc<HashSet<GroupId>>;
+    type Settings = Settings;
 
     const STATE: &'static str = "groups";
     const TOPIC: &'static str = "offsets";
@@ -83,8 +90,8 @@ impl Core for Shard {
             Event::Appended(result) => self.appended(now, result, &mut commands),
             Event::Tick => self.tick(now, &mut commands),
             Event::TopicsDeleted(topics) => self.topics_deleted(now, topics, &mut commands),
-            Event::Settings(groups) => self.kept_groups = groups,
-            Event::Unload => self.unload(&mut commands),
+            Event::Settings(settings) => self.settings = settings,
+            Event::Unload => self.unload(now, &mut commands),
         }
         self.append_next(now, &mut commands);
         commands
@@ -110,19 +117,24 @@ impl Shard {
             config,
             phase: Phase::Loading,
             groups: HashMap::new(),
+            consumers: HashMap::new(),
+            stored_consumers: BTreeMap::new(),
             producers: Producers::new(),
             ready_to_end: Vec::new(),
             timers: Timers::new(),
             writes: Writes::default(),
             deleted_topics: Vec::new(),
-            kept_groups: Arc::default(),
+            settings: Settings::default(),
         }
     }
 
     /// Returns the groups' committed offsets; empty until the groups are loaded.
     pub(super) fn committed_topics(&self, topics_max: usize) -> CommittedTopics {
+        let has_members = |group: &ClassicGroup| {
+            group.members().len() > 0 || self.consumer(&group.id).is_some_and(|group| !group.is_empty())
+        };
         match self.phase {
-            Phase::Active => CommittedTopics::of(self.groups.values(), topics_max),
+            Phase::Active => CommittedTopics::of(self.groups.values(), has_members, topics_max),
             Phase::Loading | Phase::Unloaded => CommittedTopics::default(),
         }
     }
@@ -142,7 +154,22 @@ impl Shard {
         if let Some(error) = refusal.or((!is_valid).then_some(GroupError::InvalidGroupId)) {
             return commands.push(Command::Reply(token, request.refuse(error)));
         }
+        if let Request::Join(join) = &request
+            && let Err(error) = self.validate_join(join)
+        {
+            return commands.push(Command::Reply(token, request.refuse(error)));
+        }
+        if let Some((token, request)) = self.consumer_request(now, token, request, commands) {
+            self.dispatch(now, token, request, commands);
+        }
+    }
+
+    fn dispatch(&mut self, now: Now, token: Token, request: Request, commands: &mut Vec<Command>) {
         match request {
+            Request::ConsumerHeartbeat(request) => self.consumer_heartbeat(now, token, &request, commands),
+            Request::UpdatePattern(_) | Request::DescribeConsumerGroup(_) => {
+                commands.push(Command::Reply(token, request.refuse(GroupError::GroupIdNotFound)));
+            }
             Request::Join(request) => self.join(now, token, request, commands),
             Request::CommitOffsets(request) => self.commit_offsets(now, token, &request, None, commands),
             Request::CommitTransactionOffsets(request, verified) => {
@@ -179,16 +206,16 @@ impl Shard {
                 None => refuse_unknown(token, &request, commands),
             },
             Request::DeleteOffsets(ref delete) => match self.groups.get_mut(&delete.group_id) {
-                Some(group) => group.delete_offsets(token, delete, &mut step!(self, now, commands)),
+                Some(group) => {
+                    let consumer = self.consumers.get(&group.id).filter(|group| group.is_live());
+                    group.delete_offsets(token, delete, consumer, &mut step!(self, now, commands));
+                }
                 None => refuse_unknown(token, &request, commands),
             },
         }
     }
 
     fn join(&mut self, now: Now, token: Token, request: JoinGroup, commands: &mut Vec<Command>) {
-        if let Err(error) = self.validate_join(&request) {
-            return commands.push(Command::Reply(token, Request::Join(request).refuse(error)));
-        }
         let group_id = request.group_id.clone();
         let group = match self.groups.entry(group_id.clone()) {
             Entry::Occupied(entry) => entry.into_mut(),
@@ -206,7 +233,8 @@ impl Shard {
         let bytes: usize = request.protocols.iter().map(Protocol::bytes).sum();
         let instance_id = request.group_instance_id.as_ref().map_or("", |id| id.as_str());
         let names = [&*request.client_id, &*request.client_host, instance_id, &*request.protocol_type];
-        let names = names.into_iter().chain(request.protocols.iter().map(|protocol| &*protocol.name));
+        let names = names.into_iter().chain([request.member_id.as_str()]);
+        let names = names.chain(request.protocols.iter().map(|protocol| &*protocol.name));
         if bytes > MEMBER_PROTOCOLS_BYTES_MAX || names.into_iter().any(|name| name.len() > NAME_BYTES_MAX) {
             return Err(GroupError::InvalidRequest);
         }
@@ -235,7 +263,8 @@ impl Shard {
         // A group that is used only for offsets has no members and no protocol type.
         let new_group = || ClassicGroup::new(request.group_id.clone(), now.wall_ms);
         let group = self.groups.entry(request.group_id.clone()).or_insert_with(new_group);
-        group.commit_offsets(token, request, producer, &mut step!(self, now, commands));
+        let consumer = self.consumers.get(&group.id).filter(|group| group.is_live());
+        group.commit_offsets(token, request, producer, consumer, &mut step!(self, now, commands));
         self.drop_if_blank(&request.group_id);
     }
 
@@ -264,6 +293,10 @@ impl Shard {
     }
 
     fn fetch_offsets(&mut self, token: Token, request: FetchOffsets, commands: &mut Vec<Command>) {
+        if let Some(Err(error)) = self.consumer(&request.group_id).map(|group| group.validate_fetch(&request))
+        {
+            return commands.push(Command::Reply(token, Reply::FetchOffsets(Err(error))));
+        }
         if request.require_stable && self.writes.has_pending(&request.group_id) {
             let group_id = request.group_id.clone();
             let completion = Completion::Fetch(token, request);
@@ -279,34 +312,15 @@ impl Shard {
         }
     }
 
-    fn delete_group(&mut self, now: Now, token: Token, group_id: &GroupId, commands: &mut Vec<Command>) {
-        let refusal = match self.groups.get(group_id).map(ClassicGroup::state) {
-            None | Some(GroupState::Dead) => GroupError::GroupIdNotFound,
-            Some(GroupState::Empty) => return self.begin_deletion(now, group_id, Some(token)),
-            Some(_) => GroupError::NonEmptyGroup,
-        };
-        commands.push(Command::Reply(token, Reply::DeleteGroup(Err(refusal))));
-    }
-
-    /// Marks an empty group as dead, so that nothing can be added to it. Its tombstones are written once the results
-    /// of all earlier commits are known.
-    fn begin_deletion(&mut self, now: Now, group_id: &GroupId, token: Option<Token>) {
-        let group = self.groups.get_mut(group_id).expect("the deleted group exists");
-        group.transition_to(GroupState::Dead, now.wall_ms);
-        let completion = Completion::Delete(token);
-        self.writes.push(Write { group_id: group_id.clone(), records: Vec::new(), completion });
-    }
-
     fn list_groups(&self, request: &ListGroups) -> Vec<ListedGroup> {
-        self.groups
-            .values()
-            .filter(|group| request.states.contains(&group.state()))
-            .map(|group| ListedGroup {
-                group_id: group.id.clone(),
-                protocol_type: group.protocol_type().cloned(),
-                state: group.state(),
-            })
-            .collect()
+        let listed = |group: &ClassicGroup| {
+            let (group_type, protocol_type, state) = match self.consumer(&group.id) {
+                Some(consumer) => (GroupType::Consumer, Some(PROTOCOL_TYPE.into()), consumer.state()),
+                None => (GroupType::Classic, group.protocol_type().cloned(), group.state()),
+            };
+            ListedGroup { group_id: group.id.clone(), group_type, protocol_type, state }
+        };
+        self.groups.values().map(listed).filter(|group| request.states.contains(&group.state)).collect()
     }
 
     fn loaded(&mut self, now: Now, commands: &mut Vec<Command>) {
@@ -315,14 +329,9 @@ impl Shard {
         let step = &mut step!(self, now, commands);
         step.set_timer(TimerKey::ExpireOffsets, step.config.offsets_retention_check_interval);
         for group in self.groups.values_mut() {
-            for member_id in group.member_ids() {
-                group.reset_session(&member_id, step);
-            }
-            if group.members().len() > step.config.max_size {
-                let emptied = group.prepare_rebalance("the group is larger than group.max.size", step);
-                group.write_if_emptied(emptied, step);
-            }
+            group.resume(step);
         }
+        self.load_consumers(now, commands);
         let deleted = std::mem::take(&mut self.deleted_topics);
         self.topics_deleted(now, deleted, commands);
     }
@@ -367,6 +376,7 @@ impl Shard {
         for write in self.writes.time_out() {
             self.complete(now, write, Err(AppendError::TimedOut), commands);
         }
+        self.abandon_consumer_requests(now, AppendError::TimedOut, commands);
     }
 
     fn complete(
@@ -377,6 +387,9 @@ impl Shard {
         commands: &mut Vec<Command>,
     ) {
         let Write { group_id, records, completion } = write;
+        if matches!(completion, Completion::ConsumerGroup) {
+            return self.consumer_written(now, &group_id, records, result, commands);
+        }
         // As in Kafka, a group without offsets exists until the next check, so that a client can delete it, too.
         let deletes_offsets = matches!(completion, Completion::Reply(_, Reply::DeleteOffsets(_)));
         if result.is_ok() {
@@ -394,7 +407,7 @@ impl Shard {
                     group.static_member_written(*replaced, result, &mut step!(self, now, commands));
                 }
             }
-            (Completion::Nothing | Completion::Ended, _) => {}
+            (Completion::Nothing | Completion::Ended | Completion::ConsumerGroup, _) => {}
             (Completion::EndTransaction(token, end), Ok(())) => self.ready_to_end.push((token, end)),
             (Completion::Reply(token, reply), Ok(())) => commands.push(Command::Reply(token, reply)),
             (Completion::Fetch(token, request), Ok(())) => {
@@ -424,29 +437,11 @@ impl Shard {
         }
     }
 
-    /// Writes a dead group's tombstones, one append after the other. So the group's own tombstone is written only
-    /// after those of all its offsets.
-    fn write_tombstones(&mut self, group_id: &GroupId, token: Option<Token>) {
-        let group = self.groups.get(group_id).expect("a dead group stays until it is deleted");
-        let mut tombstones = group.tombstones();
-        let records = Writes::split_off_append(&mut tombstones);
-        let completion = match tombstones.is_empty() {
-            true => Completion::Deleted(token),
-            false => Completion::Delete(token),
-        };
-        self.writes.push(Write { group_id: group_id.clone(), records, completion });
-    }
-
-    fn remove_group(&mut self, now: Now, group_id: &GroupId, commands: &mut Vec<Command>) {
-        if let Some(mut group) = self.groups.remove(group_id) {
-            assert_eq!(group.state(), GroupState::Dead, "only a dead group is removed");
-            group.clear_pending(&mut step!(self, now, commands));
-        }
-    }
-
     /// Removes a group without any content, after a refused join or a failed commit.
     fn drop_if_blank(&mut self, group_id: &GroupId) {
-        if self.groups.get(group_id).is_some_and(ClassicGroup::is_blank) && !self.writes.has_pending(group_id)
+        if self.groups.get(group_id).is_some_and(ClassicGroup::is_blank)
+            && self.consumer(group_id).is_none()
+            && !self.writes.has_pending(group_id)
         {
             self.groups.remove(group_id);
         }
@@ -466,6 +461,19 @@ impl Shard {
                 }
                 TimerKey::Sync(group_id) => {
                     self.fire(now, commands, &group_id, ClassicGroup::sync_timer_fired);
+                }
+                TimerKey::ConsumerSession(group_id, id) => {
+                    self.with_consumer(now, commands, &group_id, |group, step| {
+                        group.session_expired(&id, step)
+                    });
+                }
+                TimerKey::ConsumerProgress(group_id, id) => {
+                    self.with_consumer(now, commands, &group_id, |group, step| {
+                        group.rebalance_timed_out(&id, step)
+                    });
+                }
+                TimerKey::ConsumerRetry(group_id) => {
+                    self.with_consumer(now, commands, &group_id, |group, _| group.end_pause());
                 }
                 TimerKey::ExpireOffsets => self.expire_offsets(now, commands),
                 TimerKey::Append => self.append_is_late(now, commands),
@@ -487,49 +495,10 @@ impl Shard {
         group.write_if_emptied(emptied, step);
     }
 
-    /// Deletes expired offsets, and groups that have no offsets and no members left.
-    fn expire_offsets(&mut self, now: Now, commands: &mut Vec<Command>) {
-        let mut emptied = Vec::new();
-        let step = &mut step!(self, now, commands);
-        step.set_timer(TimerKey::ExpireOffsets, step.config.offsets_retention_check_interval);
-        for group in self.groups.values() {
-            // A pending commit may replace an offset that looks expired. The next check handles the group.
-            if group.state() == GroupState::Dead || step.writes.has_pending(&group.id) {
-                continue;
-            }
-            if group.state() == GroupState::Empty && self.kept_groups.contains(&group.id) {
-                continue;
-            }
-            let tombstones = group.expired_offsets(step);
-            let empties =
-                tombstones.len() == group.offsets.iter().count() && group.offsets.pending.is_empty();
-            if empties && group.state() == GroupState::Empty && group.pending_member_count() == 0 {
-                emptied.push(group.id.clone());
-            } else if !tombstones.is_empty() {
-                tracing::debug!(group = %group.id, count = tombstones.len(), "offsets have expired");
-                step.write_tombstones(&group.id, tombstones);
-            }
-        }
-        for group_id in emptied {
-            self.begin_deletion(now, &group_id, None);
-        }
-    }
-
-    fn topics_deleted(&mut self, now: Now, topics: Vec<(TopicName, TopicId)>, commands: &mut Vec<Command>) {
-        if self.phase == Phase::Loading {
-            // Commits for these topics may still be replayed.
-            return self.deleted_topics.extend(topics);
-        }
-        let step = &mut step!(self, now, commands);
-        for group in self.groups.values().filter(|group| group.state() != GroupState::Dead) {
-            let tombstones: Vec<_> =
-                topics.iter().flat_map(|(topic, topic_id)| group.forget_topic(topic, *topic_id)).collect();
-            step.write_tombstones(&group.id, tombstones);
-        }
-    }
-
-    fn unload(&mut self, commands: &mut Vec<Command>) {
+    fn unload(&mut self, now: Now, commands: &mut Vec<Command>) {
         self.phase = Phase::Unloaded;
+        self.abandon_consumer_requests(now, AppendError::NotLeader, commands);
+        self.consumers.clear();
         for write in self.writes.drain() {
             let refusal = write.completion.into_refusal(AppendError::NotLeader);
             commands.extend(refusal.map(|(token, reply)| Command::Reply(token, reply)));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::writes::{Completion, Write, Writes};
-use super::{GroupConfig, GroupId, GroupRecord, MemberId, Reply};
+use super::{GroupConfig, GroupId, GroupRecord, MemberId, Reply, Settings};
 use crate::coordinator::{self, Now, Timers, Token};
 
 /// A command of the core to its actor.
@@ -17,6 +17,12 @@ pub(super) enum TimerKey {
     Join(GroupId),
     /// Members that have not synced are removed.
     Sync(GroupId),
+    /// The session of a member of a consumer group expires.
+    ConsumerSession(GroupId, MemberId),
+    /// The rebalance timeout of a member of a consumer group ends.
+    ConsumerProgress(GroupId, MemberId),
+    /// A consumer group repeats a write that has failed.
+    ConsumerRetry(GroupId),
     /// Expired offsets are deleted.
     ExpireOffsets,
     /// The append in flight takes too long.
@@ -26,6 +32,7 @@ pub(super) enum TimerKey {
 pub(super) struct Step<'a> {
     pub(super) now: Now,
     pub(super) config: &'a GroupConfig,
+    pub(super) settings: &'a Settings,
     pub(super) timers: &'a mut Timers<TimerKey>,
     pub(super) writes: &'a mut Writes,
     pub(super) commands: &'a mut Vec<Command>,

@@ -49,9 +49,9 @@ impl ClassicGroup {
             return Err(GroupError::InconsistentGroupProtocol);
         }
         match self.state() {
-            GroupState::Empty | GroupState::Dead => Err(GroupError::UnknownMemberId),
             GroupState::PreparingRebalance => Err(GroupError::RebalanceInProgress),
             GroupState::CompletingRebalance | GroupState::Stable => Ok(()),
+            _ => Err(GroupError::UnknownMemberId),
         }
     }
 

@@ -355,6 +355,7 @@ pub(super) fn fetch(group: &str, require_stable: bool) -> Request {
     let asked = FetchOffsetsTopic { topic: topic("t"), topic_id: None, partitions: vec![PartitionIndex(0)] };
     Request::FetchOffsets(FetchOffsets {
         group_id: GroupId::new(group),
+        member: None,
         topics: Some(vec![asked]),
         require_stable,
     })

@@ -27,6 +27,8 @@ pub(super) enum Completion {
     },
     /// Answer a static member that has returned.
     StaticMember(Box<ReplacedMember>),
+    /// Tell the consumer group, which has the requests that wait for its records.
+    ConsumerGroup,
     /// Answer an offset fetch. The results of all earlier commits are known.
     Fetch(Token, FetchOffsets),
     /// End the transaction, or answer the request if no offsets are left to end. The results of all earlier commits are
@@ -60,7 +62,7 @@ impl coordinator::Write for Write {
     }
 
     fn is_awaited(&self) -> bool {
-        !matches!(self.completion, Completion::Nothing)
+        !matches!(self.completion, Completion::Nothing | Completion::ConsumerGroup)
     }
 
     fn split_off_waiting(&mut self) -> Self {
@@ -78,6 +80,7 @@ impl Completion {
                 Some(token) => Self::Reply(token, Reply::DeleteGroup(Ok(()))),
                 None => Self::Nothing,
             },
+            Self::ConsumerGroup => Self::Nothing,
             _ => std::mem::replace(self, Self::Nothing),
         }
     }
@@ -98,7 +101,11 @@ impl Completion {
                 token.map(|token| (token, Reply::DeleteGroup(Err(error.for_group()))))
             }
             // These requests are parked in their group, which answers them.
-            Self::Nothing | Self::Ended | Self::Assignment { .. } | Self::StaticMember(_) => None,
+            Self::Nothing
+            | Self::Ended
+            | Self::Assignment { .. }
+            | Self::StaticMember(_)
+            | Self::ConsumerGroup => None,
         }
     }
 }

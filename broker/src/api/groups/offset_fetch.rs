@@ -154,7 +154,8 @@ async fn asked_topics(
     }
     let topic_ids: Vec<_> = known.iter().map(|topic| topic.topic_id).collect();
     let asked = if require_stable { known.clone() } else { Vec::new() };
-    let request = FetchOffsets { group_id: group_id.clone(), topics: Some(known), require_stable };
+    let request =
+        FetchOffsets { group_id: group_id.clone(), member: None, topics: Some(known), require_stable };
     let fetched = match broker.groups.fetch_offsets(request).await {
         // An earlier commit takes long. Consumers retry after this error of a partition, but not after that of the
         // group (librdkafka, Java).
@@ -179,7 +180,7 @@ async fn all_topics(
     group_id: &GroupId,
     require_stable: bool,
 ) -> Result<Vec<OffsetFetchResponseTopics<'static>>, GroupError> {
-    let request = FetchOffsets { group_id: group_id.clone(), topics: None, require_stable };
+    let request = FetchOffsets { group_id: group_id.clone(), member: None, topics: None, require_stable };
     let fetched = broker.groups.fetch_offsets(request).await.map_err(|error| match error {
         // Admin clients retry after this error.
         GroupError::UnstableOffsets => GroupError::CoordinatorLoadInProgress,

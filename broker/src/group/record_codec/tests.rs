@@ -140,8 +140,8 @@ fn records_of_older_versions_are_decoded() {
 
 #[test]
 fn records_of_other_group_types_are_ignored() {
-    // A member of a group with the new consumer protocol.
-    assert_eq!(decode(&record("0005000167000161", Some("0000"))).unwrap(), None);
+    // A member of a share group.
+    assert_eq!(decode(&record("000a000167000161", Some("0000"))).unwrap(), None);
 }
 
 #[test]

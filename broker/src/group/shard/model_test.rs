@@ -465,7 +465,12 @@ impl Model {
             assert_eq!(replayed.call(end), Reply::EndTransaction(Ok(())));
         }
         for group in GROUPS {
-            let all = FetchOffsets { group_id: GroupId::new(group), topics: None, require_stable: true };
+            let all = FetchOffsets {
+                group_id: GroupId::new(group),
+                member: None,
+                topics: None,
+                require_stable: true,
+            };
             let ours = self.bench.call(Request::FetchOffsets(all.clone()));
             assert_eq!(replayed.call(Request::FetchOffsets(all)), ours, "{group}");
         }

@@ -14,6 +14,9 @@ impl Shard {
         for record in records {
             match record {
                 GroupRecord::GroupMetadata { group_id, value } => self.replay_group(now, group_id, value),
+                GroupRecord::Consumer { group_id, record } => {
+                    self.stored_consumers.entry(group_id).or_default().apply(record);
+                }
                 offset => self.apply_offset(now, offset),
             }
         }
@@ -36,7 +39,7 @@ impl Shard {
     /// Applies the record of an offset. Ignores those of groups.
     pub(super) fn apply_offset(&mut self, now: Now, record: GroupRecord) {
         match record {
-            GroupRecord::GroupMetadata { .. } => {}
+            GroupRecord::GroupMetadata { .. } | GroupRecord::Consumer { .. } => {}
             GroupRecord::OffsetCommit { key, value: Some(offset) } => {
                 self.offsets_of(now, &key.group_id).put(key.topic, key.partition, offset);
             }

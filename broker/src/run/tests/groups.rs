@@ -28,7 +28,12 @@ async fn groups_are_loaded_after_a_truncation_has_delayed_the_leader() {
     broker.lead_coordinators();
     let fetch = || {
         let group_id = GroupId::new("g");
-        broker.groups.fetch_offsets(FetchOffsets { group_id, topics: None, require_stable: false })
+        broker.groups.fetch_offsets(FetchOffsets {
+            group_id,
+            member: None,
+            topics: None,
+            require_stable: false,
+        })
     };
     assert_eq!(fetch().await, Err(GroupError::NotCoordinator));
     let cuts = broker.fetchers.truncations().clone();

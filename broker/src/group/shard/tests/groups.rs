@@ -120,6 +120,7 @@ fn offsets_expire() {
     }
     let all = Request::FetchOffsets(FetchOffsets {
         group_id: GroupId::new("g"),
+        member: None,
         topics: None,
         require_stable: false,
     });
@@ -144,8 +145,10 @@ fn offsets_of_an_exempted_group_do_not_expire() {
         ..GroupConfig::default()
     };
     let mut bench = Bench::new(config);
-    let keep =
-        |groups: &[&str]| Event::Settings(Arc::new(groups.iter().map(|group| GroupId::new(group)).collect()));
+    let keep = |groups: &[&str]| {
+        let stage_groups = Arc::new(groups.iter().map(|group| GroupId::new(group)).collect());
+        Event::Settings(crate::group::Settings { stage_groups, cluster: None })
+    };
     bench.event(keep(&["g"]));
     bench.call(Request::CommitOffsets(commit("g", 5)));
     bench.call(Request::CommitOffsets(commit("other", 5)));

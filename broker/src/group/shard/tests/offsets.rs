@@ -226,8 +226,12 @@ fn offsets_of_another_topic_of_the_same_name_are_not_found() {
     bench.call(Request::CommitOffsets(request));
     let mut check = |topic_id, expected| {
         let asked = FetchOffsetsTopic { topic: topic("t"), topic_id, partitions: vec![PartitionIndex(0)] };
-        let request =
-            FetchOffsets { group_id: GroupId::new("g"), topics: Some(vec![asked]), require_stable: false };
+        let request = FetchOffsets {
+            group_id: GroupId::new("g"),
+            member: None,
+            topics: Some(vec![asked]),
+            require_stable: false,
+        };
         assert_eq!(fetched(bench.call(Request::FetchOffsets(request))), expected, "{topic_id:?}");
     };
     check(None, Some(5));

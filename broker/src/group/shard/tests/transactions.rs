@@ -246,7 +246,7 @@ fn stable(bench: &mut Bench, partitions: Option<&[i32]>) -> Vec<(i32, Result<Opt
         vec![FetchOffsetsTopic { topic: topic("t"), topic_id: None, partitions }]
     };
     let (group_id, topics) = (GroupId::new("g"), partitions.map(asked));
-    let request = FetchOffsets { group_id, topics, require_stable: true };
+    let request = FetchOffsets { group_id, member: None, topics, require_stable: true };
     let Reply::FetchOffsets(Ok(topics)) = bench.call(Request::FetchOffsets(request)) else { panic!() };
     let found = topics.into_iter().flat_map(|topic| topic.partitions);
     let offset = |offset: CommittedOffset| offset.offset.0;
@@ -282,7 +282,8 @@ fn offsets_that_an_open_transaction_may_change_are_unstable() {
 
 /// Returns how many partitions of the group have the committed offset.
 fn count(bench: &mut Bench, group: &str, expected: i64) -> usize {
-    let all = FetchOffsets { group_id: GroupId::new(group), topics: None, require_stable: false };
+    let all =
+        FetchOffsets { group_id: GroupId::new(group), member: None, topics: None, require_stable: false };
     let Reply::FetchOffsets(Ok(topics)) = bench.call(Request::FetchOffsets(all)) else { panic!() };
     let offsets = topics
         .iter()
