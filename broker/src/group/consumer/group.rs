@@ -80,8 +80,9 @@ impl ConsumerGroup {
         !matches!(self.phase, Phase::Retired)
     }
 
+    /// True if the group has no members, and is not about to have those of a classic group's record.
     pub(in crate::group) fn is_empty(&self) -> bool {
-        self.members.is_empty()
+        self.members.is_empty() && !matches!(self.phase, Phase::Downgrading(_))
     }
 
     pub(in crate::group) fn state(&self) -> GroupState {

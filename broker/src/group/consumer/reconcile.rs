@@ -70,7 +70,7 @@ impl ConsumerGroup {
     }
 
     fn assign(&mut self, assignor: Assignor) {
-        if self.is_empty() {
+        if self.members().is_empty() {
             return;
         }
         // Most groups have one subscription, which is looked up once.

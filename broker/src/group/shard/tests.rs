@@ -1,6 +1,11 @@
 //! The rules of the group protocol, tested with events as input and replies and records as output.
 
+mod consumer_bench;
+mod consumer_offsets;
+mod consumer_storage;
+mod consumers;
 mod groups;
+mod migration;
 mod offsets;
 mod static_members;
 mod transactions;
