@@ -102,9 +102,9 @@ fn the_first_seed_takes_its_place_again_with_an_empty_disk() {
     all[1].start();
     all[2].start();
     assert_eq!(cluster_of(&all), cluster);
-    let health = all[0].health();
-    assert_eq!(health["under_replicated"]["count"], 0, "{health}");
-    all[0].succeeds("cluster move kept --to 0");
+    assert!(until(|| all[0].health()["under_replicated"]["count"] == 0), "{}", all[0].health());
+    // Only the copy on the new disk is left.
+    all[0].succeeds("cluster move kept --to 0 --replicas 1");
     assert_records(&all[0]);
 }
 
