@@ -103,8 +103,13 @@ fn the_first_seed_takes_its_place_again_with_an_empty_disk() {
     all[2].start();
     assert_eq!(cluster_of(&all), cluster);
     assert!(until(|| all[0].health()["under_replicated"]["count"] == 0), "{}", all[0].health());
-    // Only the copy on the new disk is left.
-    all[0].succeeds("cluster move kept --to 0 --replicas 1");
+    // After the other disks are replaced too, only copies are left.
+    for id in [1, 2] {
+        all[id].lose_disk();
+        assert!(until(|| !all[0].brokers_with("state", "alive").contains(&(id as u64))));
+        all[id].start();
+        assert_eq!(cluster_of(&all), cluster);
+    }
     assert_records(&all[0]);
 }
 
