@@ -8,7 +8,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
 
-#[path = "../fuzz/bodies.rs"]
+#[path = "hostile/bodies.rs"]
 mod bodies;
 
 const HEADER_BYTES: usize = millstream_record::HEADER_BYTES;

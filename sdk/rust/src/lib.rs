@@ -1,36 +1,151 @@
-//! Write Millstream plugins in Rust.
+//! Write plugins for Millstream in Rust.
 //!
-//! A transform gets one record after the other, and decides what happens to each:
+//! Millstream is a Kafka-compatible broker that runs WebAssembly plugins beside the data. A *pipeline* file says which
+//! topics a plugin reads and writes. A crate is one plugin, of one of these kinds:
 //!
+//! | kind | what it does | attribute |
+//! | --- | --- | --- |
+//! | transform | gets one record after the other, and keeps, changes, drops or rejects it | [`#[transform]`](macro@transform) |
+//! | source | brings records from elsewhere into topics | [`#[source]`](macro@source), see [`run`] |
+//! | sink | takes the records of topics elsewhere | [`#[sink]`](macro@sink), see [`run`] |
+//!
+//! # A complete plugin
+//!
+//! This transform adds up the orders of each customer, and writes the totals from a threshold on. It has three files.
+//!
+//! `Cargo.toml`:
+//!
+//! ```toml
+//! [package]
+//! name = "totals"
+//! version = "0.1.0"
+//! edition = "2024"
+//!
+//! [lib]
+//! crate-type = ["cdylib"]
+//!
+//! [dependencies]
+//! millstream-sdk = "0.3"
+//! serde = { version = "1", features = ["derive"] }
 //! ```
+//!
+//! `src/lib.rs`:
+//!
+//! ```no_run
 //! use millstream_sdk::prelude::*;
+//! use serde::Deserialize;
+//!
+//! /// The `config:` of the pipeline file.
+//! #[derive(Deserialize, ConfigSchema)]
+//! #[serde(deny_unknown_fields)]
+//! struct Config {
+//!     /// The lowest total that is written.
+//!     min_cents: u64,
+//! }
+//!
+//! #[derive(Deserialize)]
+//! struct Order {
+//!     cents: u32,
+//! }
 //!
 //! #[transform]
-//! fn hello(record: Record, out: &mut Output) -> Result<()> {
-//!     out.record(&record).value(format!("hello, {}", record.text()?)).emit()
+//! fn totals(record: Record, out: &mut Output, config: &Config, sums: &mut State<u64>) -> Result<()> {
+//!     // `?` rejects a record that is not an order.
+//!     let order: Order = record.json()?;
+//!     // The state is committed together with the outputs, so a crash neither loses nor repeats an order.
+//!     let total = sums.update(record.key(), |sum| sum.unwrap_or(0) + u64::from(order.cents))?;
+//!     if total < config.min_cents {
+//!         return Ok(());
+//!     }
+//!     out.record(&record).value(total.to_string()).emit()
+//! }
+//!
+//! #[cfg(test)]
+//! mod tests {
+//!     use millstream_sdk::testing::{Harness, Input};
+//!
+//!     #[test]
+//!     fn adds_up_orders() {
+//!         let mut harness = Harness::<super::totals>::new(r#"{"min_cents": 100}"#).unwrap();
+//!         let orders = [r#"{"cents": 60}"#, "not JSON", r#"{"cents": 70}"#];
+//!         let outcome = harness.run(orders.map(|order| Input::value(order).key("ada"))).unwrap();
+//!         assert_eq!(outcome.outputs[0].text(), "130");
+//!         assert_eq!(outcome.rejected.len(), 1);
+//!     }
 //! }
 //! ```
 //!
+//! `pipeline.yaml`:
+//!
+//! ```yaml
+//! pipeline: totals
+//! topics:
+//!   orders: {partitions: 3}
+//!   orders.rejected: {partitions: 1}
+//!   totals: {partitions: 3}
+//! plugins:
+//!   totals:
+//!     file: target/wasm32-wasip2/release/totals.wasm
+//!     config: {min_cents: 100}
+//! stages:
+//!   add:
+//!     from: orders
+//!     plugin: totals
+//!     to: totals
+//!     on_error: {dead_letter: orders.rejected}
+//! ```
+//!
+//! Test it, and build it. The compiler needs its target for WebAssembly: `rustup target add wasm32-wasip2`.
+//!
+//! ```sh
+//! cargo test
+//! cargo build --release --target wasm32-wasip2
+//! ```
+//!
+//! Start a node with `millstream up`, and run the plugin there. The last command prints `ada 130`.
+//!
+//! ```sh
+//! millstream apply pipeline.yaml
+//! printf 'ada={"cents": 60}\nada={"cents": 70}\n' | millstream produce --topic orders --key-separator =
+//! millstream consume --topic totals --from beginning --max 1 --format '%k %v\n'
+//! ```
+//!
+//! `millstream plugin new` writes a project like this one.
+//!
+//! # Records and errors
+//!
 //! - A record without an output is dropped. [`Output::keep`] passes it on as it is, at almost no cost.
 //!   [`Output::record`] makes a new record from it.
-//! - To change some fields of a JSON value and leave the others as they are, use [`Record::json_object`].
-//!   [`JsonFields`] finds fields that the configuration names, and [`Expected`] reports one that no record has.
-//! - [`JsonWriter`] and [`find_byte`] make parsers of text fast.
 //! - An `Err` rejects this record, with its reason, and discards its outputs. `?` converts any error and any text to a
 //!   rejection. [`Error::retry`] and [`Error::stop`] affect the whole batch.
-//! - With `counts: &mut State<u64>` as a further parameter, the transform remembers values by key, and with `timers:
-//!   &mut Timers`, it is called again at a later time: see [`state`]. [`window`] groups records by their time.
-//! - With configuration, take it as `config: &Config`, or write `#[transform] impl Transform for …`: see [`Transform`].
-//! - [`log`], [`metrics`] and, if it is granted, [`secret`] call the host.
-//! - Plugins that produce or consume by themselves are functions with `#[source]` or `#[sink]`: see [`run`].
-//! - [`registry`] reads Avro, Protobuf and JSON schemas from the cluster's schema registry.
-//! - [`schema`] derives a JSON Schema of the configuration, for editors.
-//! - [`units`] reads times like `30s` and sizes like `50MiB` from the configuration.
-//! - [`testing`] runs a transform with plain `cargo test`, without WebAssembly.
+//! - A plugin runs in a sandbox. It reaches only the files, hosts and secrets that its pipeline grants.
 //!
-//! `cargo build --release --target wasm32-wasip2` builds the plugin from a crate with `crate-type = ["cdylib"]`. It
-//! exports the contract's form `transform-batch`. With `#[transform(typed)]`, it exports `transform` instead. That form
-//! copies every record on its own, and exists for measurements and tests.
+//! # Where to look
+//!
+//! | to | use |
+//! | --- | --- |
+//! | check the configuration, or keep fields between records | `#[transform] impl Transform for …`: see [`Transform`] |
+//! | change some fields of a JSON value, and leave the others as they are | [`Record::json_object`] |
+//! | find fields that the configuration names, and report one that no record has | [`JsonFields`], [`Expected`] |
+//! | parse text fast | [`JsonWriter`], [`find_byte`] |
+//! | remember values by key, or be called again at a later time | [`state`] |
+//! | group records by their time | [`window`] |
+//! | write a source or a sink, with HTTP, TCP and files | [`run`] |
+//! | read Avro, Protobuf and JSON schemas from the cluster's schema registry | [`registry`] |
+//! | describe the configuration for editors, and read `30s` and `50MiB` in it | [`schema`], [`units`] |
+//! | write log lines, count things, read a password | [`log`], [`metrics`], [`secret`] |
+//! | test with plain `cargo test`, without WebAssembly | [`testing`] |
+//!
+//! # Features
+//!
+//! `calendar` adds windows of days, weeks and months, in any time zone. Its database of zones makes a plugin larger.
+//!
+//! # The contract
+//!
+//! A plugin is a WebAssembly component. The WIT files in this package's folder `wit` define how it talks to the broker.
+//! The crate contains their bindings, so a build needs no generator. A transform exports the interface
+//! `transform-batch`. With `#[transform(typed)]`, it exports `transform` instead. That form copies every record on its
+//! own, and exists for measurements and tests.
 
 #![warn(missing_docs)]
 

@@ -27,7 +27,7 @@ fn the_bindings_are_those_of_the_contract() {
     let sdk = Path::new(env!("CARGO_MANIFEST_DIR"));
     for (version, world, export_macro, module) in WORLDS {
         let path = sdk.join("src/guest/bindings").join(world.replace('-', "_")).with_extension("rs");
-        let made = generate(&sdk.join("../wit").join(version), world, export_macro, module);
+        let made = generate(&sdk.join("wit").join(version), world, export_macro, module);
         if std::env::var_os("MILLSTREAM_UPDATE").is_some() {
             fs::write(&path, &made).expect("it can be written");
         }

@@ -2,7 +2,7 @@
 #![no_main]
 
 #[expect(dead_code, reason = "each target runs one of the bodies")]
-#[path = "../bodies.rs"]
+#[path = "../../tests/hostile/bodies.rs"]
 mod bodies;
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| bodies::records_iter(input));

@@ -1,4 +1,4 @@
-//! Outputs of the contract's fast form, packed as `sdk/wit/0.2/transform-batch.wit` defines.
+//! Outputs of the contract's fast form, packed as `wit/0.2/transform-batch.wit` defines.
 
 use millstream_record::Header;
 use millstream_record::varint::{put_varint, put_varlong, varint_bytes};

@@ -1,5 +1,5 @@
-//! The bodies of the fuzz targets. They have their own file, so that `tests/hostile.rs` can run them on a stable
-//! toolchain.
+//! The bodies of the fuzz targets in `fuzz`. They have their own file, so that `tests/hostile.rs` can run them on a
+//! stable toolchain.
 
 use millstream_record::{
     BatchBuilder, Compression, ControlRecordType, EndTransactionMarker, HEADER_BYTES, RecordBatch,
