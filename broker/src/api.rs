@@ -39,6 +39,7 @@ use tokio::sync::oneshot;
 
 use self::audit::AuditedChange;
 use self::cluster::api_versions;
+use self::groups::consumer_group_heartbeat::VisibleTopics;
 use self::records::fetch::ConnectionSession;
 use self::records::produce;
 pub(crate) use self::throttle::Mute;
@@ -140,6 +141,7 @@ pub(crate) struct Peer {
     /// Set while the client is over a quota.
     pub(crate) mute: Arc<Mute>,
     pub(crate) fetch_session: ConnectionSession,
+    pub(crate) visible_topics: VisibleTopics,
     /// True if a response may have parts of segment files.
     pub(crate) takes_files: bool,
     /// The moment at which records and offsets in a transaction are confirmed.
@@ -185,6 +187,7 @@ impl Peer {
             listener,
             mute: Arc::default(),
             fetch_session: ConnectionSession::default(),
+            visible_topics: VisibleTopics::default(),
             takes_files: false,
             in_transactions: Confirm::Committed,
         }

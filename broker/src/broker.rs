@@ -8,11 +8,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock::SharedClock;
 use crate::config::BrokerConfig;
-use crate::group::{GroupCoordinator, OFFSETS_TOPIC};
+use crate::group::{GroupCoordinator, ImageView, OFFSETS_TOPIC, PatternMatcher};
 use crate::hooks::{Hooks, Lanes, ViewReader};
 use crate::ids::{LeaderEpoch, PartitionIndex, TopicId};
 use crate::memory::{Decompression, FetchSessions, RequestBudget, ResponseBudget};
-use crate::metadata::{Metadata, ViewImage};
+use crate::metadata::{Metadata, MetadataImage, ViewImage};
 use crate::metrics::BrokerMetrics;
 use crate::own_problems::OwnProblems;
 use crate::partition::{LocalTopic, LocalTopics, Partition};
@@ -38,6 +38,8 @@ pub(crate) struct Broker {
     pub(crate) topics: Arc<LocalTopics>,
     pub(crate) write_order: Arc<WriteOrder>,
     pub(crate) groups: GroupCoordinator,
+    /// Finds the topics of members that subscribe with a pattern.
+    pub(crate) patterns: PatternMatcher<MetadataImage>,
     pub(crate) transactions: TransactionCoordinator,
     pub(crate) transaction_peers: TransactionPeers,
     pub(crate) coordinators_lock: Mutex<()>,
@@ -101,6 +103,10 @@ impl Broker {
     pub(crate) fn lead_coordinators(&self) {
         let Self { groups, transactions, coordinators_lock, .. } = self;
         let _one_at_a_time = coordinators_lock.lock().expect("no code panics while it holds this lock");
+        groups.set_cluster(Arc::new(ImageView {
+            image: self.metadata.image(),
+            config: Arc::clone(&self.config),
+        }));
         let lead_groups = |partition, led: Option<_>| match led {
             Some(leader_epoch) => groups.load(partition, leader_epoch),
             None => groups.unload(partition),

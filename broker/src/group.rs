@@ -27,6 +27,9 @@ mod consumer_messages;
 mod consumer_record;
 mod error;
 mod group_state;
+mod image_view;
+mod pattern;
+mod pattern_matcher;
 mod record;
 mod reply;
 mod request;
@@ -73,6 +76,8 @@ pub use coordinator::GroupCoordinator;
 pub use error::GroupError;
 pub use group_state::{GroupState, GroupType};
 pub use ids::{GenerationId, GroupId, GroupInstanceId, MemberId};
+pub(crate) use image_view::ImageView;
+pub(crate) use pattern_matcher::PatternMatcher;
 pub use record::{CommittedOffset, GroupMetadata, GroupRecord, MemberMetadata, OffsetKey, PendingOffset};
 pub use reply::{
     FetchedTopic, GroupDescription, JoinRefused, Joined, JoinedMember, ListedGroup, MemberDescription,

@@ -56,7 +56,7 @@ use crate::broker::Broker;
 use crate::clock::SharedClock;
 use crate::config::{BrokerConfig, HostPort, INTER_BROKER};
 use crate::coordinator::LocalLog;
-use crate::group::{GroupConfig, GroupCoordinator, OFFSETS_TOPIC};
+use crate::group::{GroupConfig, GroupCoordinator, OFFSETS_TOPIC, PatternMatcher};
 use crate::hooks::{Hooks, Lanes, ViewReader};
 use crate::ids::Principal;
 use crate::log;
@@ -189,6 +189,7 @@ impl RunningBroker {
                 metrics,
                 write_order,
                 groups,
+                patterns: PatternMatcher::new(Arc::clone(&clock)),
                 transaction_peers: TransactionPeers::new(metadata.clone(), transactions.clone(), markers),
                 transactions,
                 coordinators_lock: Mutex::default(),

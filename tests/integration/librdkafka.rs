@@ -172,6 +172,38 @@ fn two_members_share_the_partitions_of_a_topic() {
 }
 
 #[test]
+fn members_of_the_consumer_protocol_share_the_topics_of_a_pattern() {
+    let (node, runtime) = (Node::start(), runtime());
+    create_topic(&node, &runtime, "eu-a", 4);
+    create_topic(&node, &runtime, "us-a", 1);
+    let join = || {
+        let settings =
+            [("group.id", "modern"), ("group.protocol", "consumer"), ("auto.offset.reset", "earliest")];
+        let member: BaseConsumer = config(&node, &settings).remove("message.timeout.ms").create().unwrap();
+        member.subscribe(&["^eu-.*"]).unwrap();
+        member
+    };
+    let partitions = |member: &BaseConsumer| -> BTreeSet<(String, i32)> {
+        assert!(polling::poll(member).is_none());
+        let assignment = member.assignment().unwrap();
+        assignment.elements().iter().map(|of| (of.topic().to_owned(), of.partition())).collect()
+    };
+    let first = join();
+    assert!(until(|| partitions(&first).len() == 4), "{:?}", first.assignment());
+    let second = join();
+    create_topic(&node, &runtime, "eu-b", 2);
+    let balanced = until(|| {
+        let owned = [&first, &second].map(partitions);
+        owned.iter().all(|owned| owned.len() == 3) && owned[0].is_disjoint(&owned[1])
+    });
+    assert!(balanced, "{:?}", [first.assignment(), second.assignment()]);
+    drop(first);
+    assert!(until(|| partitions(&second).len() == 6), "{:?}", second.assignment());
+    send(&producer(&node, &[]), FutureRecord::to("eu-b").payload(&b"new"[..])).unwrap();
+    assert_eq!(read(&second, 1)[0].payload(), Some(&b"new"[..]));
+}
+
+#[test]
 fn committed_offsets_survive_a_restart() {
     let mut node = Node::start();
     let producer = producer(&node, &[]);

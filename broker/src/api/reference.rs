@@ -96,6 +96,10 @@ fn case(api: ApiKey, operation: Operation, resource_type: ResourceType) -> &'sta
         (ApiKey::WriteTxnMarkers, Alter, Cluster) => "by an administrator",
         (ApiKey::WriteTxnMarkers, ClusterAction, Cluster) => "without ALTER on the cluster",
         (ApiKey::DescribeTransactions, Describe, Topic) => "to see the partitions of the topic",
+        (ApiKey::ConsumerGroupHeartbeat, Describe, Topic) => {
+            "for each subscribed name; a pattern leaves other topics out"
+        }
+        (ApiKey::ConsumerGroupDescribe, Describe, Topic) => "for each topic that is assigned in the group",
         (ApiKey::ListGroups, Describe, Cluster) => "to list all groups",
         (ApiKey::ListGroups, Describe, Group) => "to list a group without DESCRIBE on the cluster",
         (ApiKey::OffsetForLeaderEpoch, ClusterAction, Cluster) => "for any topic",
@@ -143,8 +147,17 @@ const NOTES: &str = "\n## Notes\n\n\
       requests behind it on the connection wait in the meantime.\n\
     - A transactional producer may begin its next transaction at once. If the last one is not complete, the request \
       waits for that, up to 5 s. Kafka returns CONCURRENT_TRANSACTIONS at once, and clients try again.\n\
-    - **UpdateFeatures** changes `transaction.version`, the only feature, which has the levels 0 to 2. At level 2, the \
-      default, clients that know version 2 of transactions use it (KIP-890).\n\
+    - **UpdateFeatures** changes two features. At `transaction.version` 2, the default, clients that know version 2 of \
+      transactions use it (KIP-890). `group.version` is 1 from [cluster level](UPGRADING.md#the-cluster-level) 3 on, and \
+      0 before.\n\
+    - **ConsumerGroupHeartbeat** and **ConsumerGroupDescribe** are listed in ApiVersions only at `group.version` 1, and \
+      if `group.coordinator.rebalance.protocols` has `consumer`. Otherwise they get UNSUPPORTED_VERSION with the remedy. \
+      [Consumer groups](GROUPS.md) describes the protocol.\n\
+    - **ConsumerGroupHeartbeat** takes a pattern in RE2's syntax, which must match a whole name. Of Unicode's classes, it \
+      knows `L`, `Ll`, `Lu`, `Latin`, `N` and `Nd`. Each member gets the matching topics that its own user may describe; \
+      Kafka uses the permissions of one member for all. A request gets COORDINATOR_LOAD_IN_PROGRESS while its pattern is \
+      being matched, and INVALID_REGULAR_EXPRESSION if the pattern exceeds [a limit](internals/limits.md).\n\
+    - **ConsumerGroupDescribe** leaves out the subscribed names that the client may not describe. Kafka shows them.\n\
     - **ListTransactions** reads a pattern as Rust's regex crate does, which has RE2's syntax. Classes such as \
       `\\w` and `\\d` match ASCII characters only.\n\
     - **DescribeQuorum** shows the metadata's Raft log under Kafka's name for it, `__cluster_metadata`. Brokers are \

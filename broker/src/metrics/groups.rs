@@ -1,4 +1,4 @@
-//! The lag of the consumer groups that this broker coordinates, by topic.
+//! The groups that this broker coordinates: their states, and their lag by topic.
 
 use std::collections::HashSet;
 use std::sync::{Mutex, PoisonError};
@@ -12,6 +12,12 @@ use prometheus_client::registry::{Registry, Unit};
 struct GroupLabels {
     group: String,
     topic: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct StateLabels {
+    protocol: &'static str,
+    state: &'static str,
 }
 
 /// The lag of a group at one topic.
@@ -32,6 +38,7 @@ pub(crate) struct LagTotals {
 }
 
 pub(crate) struct GroupMetrics {
+    states: Family<StateLabels, Gauge>,
     lag: Family<GroupLabels, Gauge>,
     left_out: Gauge,
     unknown_partitions: Gauge,
@@ -41,11 +48,17 @@ pub(crate) struct GroupMetrics {
 impl GroupMetrics {
     pub(super) fn new(registry: &mut Registry) -> Self {
         let metrics = Self {
+            states: Family::default(),
             lag: Family::default(),
             left_out: Gauge::default(),
             unknown_partitions: Gauge::default(),
             shown: Mutex::default(),
         };
+        registry.register(
+            "groups",
+            "Groups that this broker coordinates, by protocol and state",
+            metrics.states.clone(),
+        );
         let groups = registry.sub_registry_with_prefix("group");
         groups.register_with_unit(
             "lag",
@@ -64,6 +77,14 @@ impl GroupMetrics {
             metrics.unknown_partitions.clone(),
         );
         metrics
+    }
+
+    /// Sets the number of groups of a protocol that are in a state. States that no group has had are not shown.
+    pub(crate) fn set_state(&self, protocol: &'static str, state: &'static str, groups: usize) {
+        let labels = StateLabels { protocol, state };
+        if groups > 0 || self.states.get(&labels).is_some() {
+            self.states.get_or_create(&labels).set(i64::try_from(groups).unwrap_or(i64::MAX));
+        }
     }
 
     /// Shows these lags, and removes all others.

@@ -1,5 +1,5 @@
-//! Sets the gauges that are computed only when the metrics are requested: the lag of groups, partitions with problems,
-//! and fetch sessions.
+//! Sets the gauges that are computed only when the metrics are requested: the states and the lag of groups, partitions
+//! with problems, and fetch sessions.
 //!
 //! All data is in memory. The gauges are computed every few seconds at most, however many requests there are.
 
@@ -13,7 +13,7 @@ use super::RunningBroker;
 use crate::admin::{ClusterHealth, Observations};
 use crate::blocking::blocking;
 use crate::broker::Broker;
-use crate::group::CommittedTopics;
+use crate::group::{CommittedTopics, GroupState, GroupType, ListGroups};
 use crate::metrics::{GroupLag, LagTotals};
 
 /// Most topics of groups whose lag is shown.
@@ -32,7 +32,7 @@ impl RunningBroker {
         })
     }
 
-    async fn refresh_gauges(&self) {
+    pub(super) async fn refresh_gauges(&self) {
         let mut set = self.gauges_set.lock().await;
         if set.is_some_and(|at: Instant| at.elapsed() < INTERVAL) {
             return;
@@ -41,6 +41,19 @@ impl RunningBroker {
         let broker = Arc::clone(&self.broker);
         blocking(move || measure(&broker, committed)).await;
         *set = Some(Instant::now());
+        count_groups(&self.broker).await;
+    }
+}
+
+/// Counts the groups in each state. While a partition of groups is loading, the old numbers stay.
+async fn count_groups(broker: &Broker) {
+    let Ok(groups) = broker.groups.list_groups(ListGroups::default()).await else { return };
+    for kind in [GroupType::Classic, GroupType::Consumer] {
+        for state in GroupState::ALL {
+            let count =
+                groups.iter().filter(|group| group.group_type == kind && group.state == state).count();
+            broker.metrics.groups.set_state(kind.as_str(), state.as_str(), count);
+        }
     }
 }
 

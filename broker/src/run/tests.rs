@@ -2,6 +2,7 @@
 
 mod access;
 mod administration;
+mod consumer_groups;
 mod disks;
 mod fakes;
 mod features;

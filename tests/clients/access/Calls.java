@@ -142,9 +142,15 @@ final class Calls {
             call(HEARTBEAT, 0, member + "}", read);
             call(LEAVE_GROUP, 0, member + ", members: [{memberId: 'm', groupInstanceId: null, reason: null}]}", read);
             call(DESCRIBE_GROUPS, 0, "{groups: ['" + name + "'], includeAuthorizedOperations: true}", describe);
+            call(CONSUMER_GROUP_DESCRIBE, 0, "{groupIds: ['" + name + "'], includeAuthorizedOperations: true}", describe);
             call(DELETE_GROUPS, 0, "{groupsNames: ['absent-" + name + "']}", "DELETE GROUP absent-" + name);
         }
         call(FIND_COORDINATOR, 1, "{key: 'pay', keyType: 1, coordinatorKeys: ['pay']}", "DESCRIBE TRANSACTIONAL_ID pay");
+        // The epoch is invalid, so that nobody joins. Permissions are checked first.
+        eachTopic(CONSUMER_GROUP_HEARTBEAT, 0, """
+            {groupId: 'billing', memberId: 'm', memberEpoch: -3, instanceId: null, rackId: null, rebalanceTimeoutMs: 9000,
+            subscribedTopicNames: ['TOPIC'], subscribedTopicRegex: null, serverAssignor: null, topicPartitions: []}
+            """, "READ GROUP billing, DESCRIBE TOPIC");
         call(LIST_GROUPS, 0, "{}", "DESCRIBE GROUP billing", "DESCRIBE CLUSTER");
         call(DELETE_GROUPS, 0, "{groupsNames: ['" + GROUP + "#']}", "DELETE GROUP " + GROUP + "#");
         eachTopic(OFFSET_DELETE, 0, "{groupId: 'billing', topics: [{name: 'TOPIC', partitions: [{partitionIndex: 1}]}]}",

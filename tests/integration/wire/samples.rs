@@ -1,5 +1,6 @@
 //! Sends a request that succeeds, for every API in every version.
 
+mod consumer_groups;
 mod transactions;
 
 use std::borrow::Cow;
@@ -98,6 +99,7 @@ pub(crate) fn every_api_in_every_version(client: &mut WireClient) -> Vec<i16> {
     called.extend(about_members(client));
     called.extend(about_offsets(client));
     called.extend(about_groups(client));
+    called.extend(consumer_groups::about_consumer_groups(client));
     called.extend(transactions::about_transactions(client));
     called
 }

@@ -35,8 +35,15 @@ pub(in crate::api) async fn handle(
     if let Err(error_code) = check(broker, context, &request) {
         return ApiVersionsResponse { error_code, ..Default::default() };
     }
+    // Some clients choose the protocol of their group by these keys alone.
+    let is_served = |api: &&ApiKey| match api {
+        ApiKey::ConsumerGroupHeartbeat | ApiKey::ConsumerGroupDescribe => {
+            broker.check_consumer_protocol().is_ok()
+        }
+        _ => true,
+    };
     let response = ApiVersionsResponse {
-        api_keys: ApiKey::ALL.iter().map(|&api| served(api)).collect(),
+        api_keys: ApiKey::ALL.iter().filter(is_served).map(|&api| served(api)).collect(),
         ..Default::default()
     };
     match context.version {

@@ -1,4 +1,4 @@
-//! DescribeGroups: describes the state and the members of groups.
+//! DescribeGroups: describes the state and the members of classic groups.
 
 use std::collections::HashSet;
 

@@ -8,23 +8,20 @@ use millstream_wire::list_groups_response::{ListGroupsResponse, ListedGroup};
 
 use crate::api::{Needs, RequestContext};
 use crate::broker::Broker;
-use crate::group::{GroupId, GroupState, ListGroups};
+use crate::group::{GroupId, GroupState, GroupType, ListGroups};
 use crate::security::Resource;
 use crate::security::acl::{Operation, ResourceType};
 
 pub(in crate::api) const NEEDS: Needs =
     &[(Operation::Describe, ResourceType::Cluster), (Operation::Describe, ResourceType::Group)];
 
-const CLASSIC: &str = "classic";
-
 pub(in crate::api) async fn handle(
     broker: &Broker,
     context: &RequestContext,
     request: ListGroupsRequest<'_>,
 ) -> ListGroupsResponse<'static> {
-    if !names(&request.types_filter, CLASSIC) {
-        return ListGroupsResponse::default();
-    }
+    let [lists_classic, lists_consumer] =
+        [GroupType::Classic, GroupType::Consumer].map(|kind| names(&request.types_filter, kind.as_str()));
     let listed = broker.groups.list_groups(ListGroups { states: wanted_states(&request) }).await;
     // As in Kafka, a client that may describe the cluster sees all groups.
     let sees_all = context.may(broker, Operation::Describe, Resource::Cluster);
@@ -36,12 +33,16 @@ pub(in crate::api) async fn handle(
             error_code: ErrorCode::NONE,
             groups: groups
                 .into_iter()
+                .filter(|group| match group.group_type {
+                    GroupType::Classic => lists_classic,
+                    GroupType::Consumer => lists_consumer,
+                })
                 .filter(|group| is_visible(&group.group_id))
                 .map(|group| ListedGroup {
                     group_id: group.group_id.to_string().into(),
                     protocol_type: group.protocol_type.as_deref().unwrap_or_default().to_owned().into(),
                     group_state: group.state.as_str().into(),
-                    group_type: CLASSIC.into(),
+                    group_type: group.group_type.as_str().into(),
                 })
                 .collect(),
             ..Default::default()

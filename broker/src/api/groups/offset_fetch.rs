@@ -14,7 +14,9 @@ use millstream_wire::offset_fetch_response::{
 use crate::api::error_code::of_group;
 use crate::api::{Needs, RequestContext};
 use crate::broker::Broker;
-use crate::group::{CommittedOffset, FetchOffsets, FetchOffsetsTopic, GroupError, GroupId};
+use crate::group::{
+    CommittedOffset, FetchOffsets, FetchOffsetsTopic, GroupError, GroupId, MemberEpoch, MemberId,
+};
 use crate::ids::{PartitionIndex, TopicId, TopicName};
 use crate::metadata::MetadataImage;
 use crate::security::acl::{Operation, ResourceType};
@@ -104,13 +106,18 @@ async fn fetch(
     group: OffsetFetchRequestGroup<'_>,
     require_stable: bool,
 ) -> OffsetFetchResponseGroup<'static> {
-    let group_id = GroupId::new(&group.group_id);
+    // As in Kafka, a request without both fields is from an administrator, or from a member of a classic group.
+    let is_member = group.member_id.is_some() || group.member_epoch >= 0;
+    let member_id = MemberId::new(group.member_id.as_deref().unwrap_or_default());
+    let member = is_member.then_some((member_id, MemberEpoch(group.member_epoch)));
+    let request =
+        FetchOffsets { group_id: GroupId::new(&group.group_id), member, topics: None, require_stable };
     let fetched = match context.check_group(broker, Operation::Describe, &group.group_id) {
         Err(denied) => Err(denied),
         Ok(()) => {
             let fetched = match group.topics {
-                Some(topics) => asked_topics(broker, context, &group_id, topics, require_stable).await,
-                None => all_topics(broker, context, &group_id, require_stable).await,
+                Some(topics) => asked_topics(broker, context, request, topics).await,
+                None => all_topics(broker, context, request).await,
             };
             fetched.map_err(of_group)
         }
@@ -128,9 +135,8 @@ async fn fetch(
 async fn asked_topics(
     broker: &Broker,
     context: &RequestContext,
-    group_id: &GroupId,
+    request: FetchOffsets,
     topics: Vec<OffsetFetchRequestTopics<'_>>,
-    require_stable: bool,
 ) -> Result<Vec<OffsetFetchResponseTopics<'static>>, GroupError> {
     let by_id = context.version >= TOPIC_ID_VERSION;
     let image = broker.metadata.image();
@@ -153,9 +159,8 @@ async fn asked_topics(
         }
     }
     let topic_ids: Vec<_> = known.iter().map(|topic| topic.topic_id).collect();
-    let asked = if require_stable { known.clone() } else { Vec::new() };
-    let request =
-        FetchOffsets { group_id: group_id.clone(), member: None, topics: Some(known), require_stable };
+    let asked = if request.require_stable { known.clone() } else { Vec::new() };
+    let request = FetchOffsets { topics: Some(known), ..request };
     let fetched = match broker.groups.fetch_offsets(request).await {
         // An earlier commit takes long. Consumers retry after this error of a partition, but not after that of the
         // group (librdkafka, Java).
@@ -177,10 +182,8 @@ async fn asked_topics(
 async fn all_topics(
     broker: &Broker,
     context: &RequestContext,
-    group_id: &GroupId,
-    require_stable: bool,
+    request: FetchOffsets,
 ) -> Result<Vec<OffsetFetchResponseTopics<'static>>, GroupError> {
-    let request = FetchOffsets { group_id: group_id.clone(), member: None, topics: None, require_stable };
     let fetched = broker.groups.fetch_offsets(request).await.map_err(|error| match error {
         // Admin clients retry after this error.
         GroupError::UnstableOffsets => GroupError::CoordinatorLoadInProgress,

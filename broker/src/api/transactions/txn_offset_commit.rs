@@ -28,7 +28,7 @@ pub(in crate::api) const NEEDS: Needs = &[
 const LOADING_VERSION: i16 = 2;
 /// From this version on, topics have ids instead of names (KIP-1319).
 const TOPIC_ID_VERSION: i16 = 6;
-/// From this version on, clients know that a group may not exist.
+/// From this version on, clients know that a group may not exist, and that a member's epoch may be stale.
 const NOT_FOUND_VERSION: i16 = 6;
 
 pub(in crate::api) async fn handle(
@@ -49,6 +49,9 @@ pub(in crate::api) async fn handle(
         let is_loading = failed.error_code == ErrorCode::COORDINATOR_LOAD_IN_PROGRESS;
         if is_loading && context.version < LOADING_VERSION {
             failed.error_code = ErrorCode::COORDINATOR_NOT_AVAILABLE;
+        }
+        if failed.error_code == ErrorCode::STALE_MEMBER_EPOCH && context.version < NOT_FOUND_VERSION {
+            failed.error_code = ErrorCode::ILLEGAL_GENERATION;
         }
         broker.metrics.error(context.api, failed.error_code);
     }

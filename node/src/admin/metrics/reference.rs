@@ -19,6 +19,7 @@ This page is written from the metrics of a new node by a test: `MILLSTREAM_UPDAT
 | `millstream_request…` | `api`; errors also have `error`, Kafka's name of the error |
 | `millstream_topic_…`, `millstream_ingest_…`, `millstream_view_…` | `topic`, which is `(others)` for topics beyond the first 1,000; batches and records of ingests and views also have `outcome` |
 | `millstream_group_lag_records` | `group`, `topic`; the 1,000 first |
+| `millstream_groups` | `protocol`, which is `classic` or `consumer`; `state`, as in `millstream group list` |
 | `millstream_log_dir_…` | `dir`, the path of the log dir |
 | `millstream_certificate_valid_seconds` | `listener`, a name of `listener.security.protocol.map` |
 | `millstream_stage_…` | `pipeline`, `stage`, which is also the name of a source, sink, ingest or view; errors also have `kind`, and what a plugin takes has `plugin` |
@@ -71,6 +72,7 @@ const WITHOUT_SERIES: [(&str, &[&str]); 3] = [
         &[
             "millstream_certificate_valid_seconds",
             "millstream_group_lag_records",
+            "millstream_groups",
             "millstream_log_dir_disk_free_bytes",
             "millstream_log_dir_disk_size_bytes",
             "millstream_log_dir_writable",
