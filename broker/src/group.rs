@@ -58,6 +58,8 @@ mod coordinator;
 mod record_codec;
 
 #[cfg(test)]
+mod simulation;
+#[cfg(test)]
 mod testing;
 
 pub use assignor::Assignor;

@@ -1,0 +1,131 @@
+//! A consumer with `group.protocol=consumer`. It sends only changed fields, and all of them after an error.
+
+use std::sync::Arc;
+
+use super::super::{Assignment, ConsumerHeartbeat, GroupError, GroupId, MemberEpoch, Reply, Request};
+use super::client::{Answer, Client, Observed};
+use super::server::Topics;
+use super::{FAULTS_END, GROUP, Ms, REBALANCE_TIMEOUT, SESSION_TIMEOUT, is_transient};
+use crate::coordinator::model_tests::Random;
+
+pub(super) struct Consumer {
+    assignor: Option<Arc<str>>,
+    sends_all: bool,
+    /// The partitions that were reported last.
+    reported: Assignment,
+    /// The partitions to keep, and the time at which the others are given up.
+    revoking: Option<(Assignment, Ms)>,
+    /// The time of the last heartbeat that succeeded.
+    confirmed_at: Ms,
+    /// The earliest time at which the coordinator may have asked for the revocation that it waits for.
+    asked_at: Option<Ms>,
+}
+
+impl Consumer {
+    pub(super) fn new(random: &mut Random) -> Self {
+        Self {
+            assignor: [None, None, Some("uniform"), Some("range")][random.below(4)].map(Arc::from),
+            sends_all: true,
+            reported: Assignment::new(),
+            revoking: None,
+            confirmed_at: 0,
+            asked_at: None,
+        }
+    }
+
+    pub(super) fn leave(client: &Client, random: &mut Random) -> Request {
+        let returns = client.instance_id.is_some() && random.chance(80);
+        let member_epoch = if returns { MemberEpoch::LEAVE_STATIC } else { MemberEpoch::LEAVE };
+        Request::ConsumerHeartbeat(ConsumerHeartbeat { member_epoch, ..unchanged(client) })
+    }
+
+    /// Ends a revocation whose time has come, and reports it at once.
+    pub(super) fn revoke(&mut self, client: &mut Client, now: Ms) {
+        if let Some((kept, _)) = self.revoking.take_if(|(_, at)| now >= FAULTS_END.min(*at)) {
+            client.keep_only(&kept);
+            client.next_request_at = now;
+        }
+    }
+
+    pub(super) fn request(&mut self, client: &mut Client, topics: &Topics) -> Request {
+        let mut heartbeat = unchanged(client);
+        if std::mem::take(&mut client.has_changed) || self.sends_all {
+            let names = if client.has_pattern { Default::default() } else { client.topics.clone() };
+            heartbeat.topics = Some(Arc::new(names));
+            heartbeat.pattern = Some(topics.matching(if client.has_pattern { ".*" } else { "" }));
+        }
+        if self.sends_all {
+            heartbeat.rebalance_timeout_ms = Some(REBALANCE_TIMEOUT as i32);
+            heartbeat.assignor.clone_from(&self.assignor);
+        }
+        if self.sends_all || !self.reported.iter().eq(client.owned.keys()) {
+            self.reported = client.owned.keys().copied().collect();
+            heartbeat.owned = Some(self.reported.clone());
+        }
+        Request::ConsumerHeartbeat(heartbeat)
+    }
+
+    pub(super) fn answer(&mut self, client: &mut Client, answer: Answer, random: &mut Random) -> Observed {
+        let Answer { sent_at, now, reply } = answer;
+        self.sends_all = true;
+        let reply = match reply {
+            None => return Ok(None),
+            Some(Reply::ConsumerHeartbeat(Ok(reply))) => reply,
+            Some(Reply::ConsumerHeartbeat(Err(error))) => return self.refused(client, now, error),
+            Some(other) => unreachable!("{other:?} answers a heartbeat"),
+        };
+        self.sends_all = false;
+        client.epoch = reply.member_epoch.0;
+        client.next_request_at = now + reply.heartbeat_interval.as_millis() as Ms;
+        if self.revoking.is_none() && self.reported.iter().eq(client.owned.keys()) {
+            self.asked_at = None;
+        }
+        if let Some(assignment) = reply.assignment {
+            client.take(&assignment, now);
+            let delay = [0, 0, 300, 2_000, 2 * REBALANCE_TIMEOUT][random.below(5)];
+            let at = self.revoking.take().map_or(now + delay, |(_, at)| at);
+            if client.owned.len() > assignment.len() {
+                self.asked_at.get_or_insert(self.confirmed_at);
+                self.revoking = Some((assignment, at));
+            }
+        }
+        self.confirmed_at = sent_at;
+        client.lease_end =
+            (sent_at + SESSION_TIMEOUT).min(self.asked_at.map_or(Ms::MAX, |at| at + REBALANCE_TIMEOUT));
+        Ok(None)
+    }
+
+    fn refused(&mut self, client: &mut Client, now: Ms, error: GroupError) -> Observed {
+        let observed = match error {
+            _ if is_transient(error) => return Ok(None),
+            GroupError::UnknownMemberId => {
+                client.was_removed(now)?;
+                if self.revoking.is_some() { "removed while revoking" } else { "removed" }
+            }
+            GroupError::FencedMemberEpoch => "fenced",
+            // Its supervisor starts it again, until the session of its predecessor has expired.
+            GroupError::UnreleasedInstanceId if client.epoch == 0 => "instance id in use",
+            _ => return Err(format!("{:?} gets {error:?}", client.caller())),
+        };
+        client.owned.clear();
+        (client.epoch, self.revoking, self.asked_at) = (0, None, None);
+        Ok(Some(observed))
+    }
+}
+
+fn unchanged(client: &Client) -> ConsumerHeartbeat {
+    ConsumerHeartbeat {
+        group_id: GroupId::new(GROUP),
+        member_id: client.member_id.clone(),
+        member_epoch: MemberEpoch(client.epoch),
+        instance_id: client.instance_id.clone(),
+        rack_id: None,
+        client_id: "client".into(),
+        client_host: "/127.0.0.1".into(),
+        rebalance_timeout_ms: None,
+        topics: None,
+        pattern: None,
+        assignor: None,
+        owned: None,
+    }
+}
