@@ -23,14 +23,21 @@ impl ConsumerGroup {
         if !member.is_classic() && !in_transaction && !request.knows_group_id_not_found {
             return Err(GroupError::OldCommitVersion);
         }
-        let was_held = |offset: &OffsetToCommit| {
+        // The epoch alone does not fence a member that gives up partitions twice in one epoch, or a cooperative classic
+        // member that was removed and has joined again with its old partitions.
+        let may_be_behind = member.is_classic() || !member.current.revoking.is_empty();
+        let may_commit = |offset: &OffsetToCommit| {
             let by_name = || Some(step.settings.cluster.as_ref()?.topic(offset.topic.as_str())?.0);
-            let topic_id = offset.topic_id.or_else(by_name);
-            let since = topic_id.and_then(|id| member.current.held_since(&(id, offset.partition)));
-            since.is_some_and(|since| since <= epoch)
+            let partition = offset.topic_id.or_else(by_name).map(|id| (id, offset.partition));
+            match partition.and_then(|partition| member.current.held_since(&partition)) {
+                Some(since) => since <= epoch || epoch == member.current.epoch,
+                None if epoch != member.current.epoch => false,
+                None => {
+                    !may_be_behind || partition.is_none_or(|partition| self.is_free_for(member, &partition))
+                }
+            }
         };
-        let is_valid = epoch == member.current.epoch
-            || (epoch < member.current.epoch && request.offsets.iter().all(was_held));
+        let is_valid = epoch <= member.current.epoch && request.offsets.iter().all(may_commit);
         if is_valid && !member.is_away() {
             Ok(())
         } else if member.is_classic() {
