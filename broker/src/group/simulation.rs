@@ -50,8 +50,8 @@ enum Defect {
     NeedsNewestEpoch,
     /// The epoch of a commit is not checked.
     IgnoresEpoch,
-    /// Nobody matches patterns with new topics.
-    ForgetsPatterns,
+    /// The coordinator does not learn that topics have changed.
+    MissesTopics,
 }
 
 /// The client process that waits for an answer.
@@ -103,7 +103,7 @@ impl World {
             defect,
             loss: [0, 5, 25][random.below(3)],
             classic_share: [0, 50, 80][random.below(3)],
-            server: Server::new(&mut random),
+            server: Server::new(&mut random, defect),
             clients,
             network: BTreeMap::new(),
             sent: 0,
@@ -117,7 +117,7 @@ impl World {
     fn run(&mut self) -> Result<(), String> {
         self.run_until(SETTLED)?;
         let settled = self.check_complete()?;
-        self.server.fail_over(self.now, &mut self.random, None);
+        self.server.fail_over(self.now, &mut self.random);
         self.run_until(SETTLED + 3_000)?;
         match self.check_complete()? == settled {
             true => Ok(()),
@@ -163,7 +163,7 @@ impl World {
             80..88 => client.subscribe(random),
             // Classic clients know only names, so they can't tell a topic from an earlier one.
             88..96 => self.server.change_topic(now, random, self.classic_share == 0),
-            96..102 => self.server.fail_over(now, random, self.defect),
+            96..102 => self.server.fail_over(now, random),
             _ => {}
         }
     }
@@ -299,10 +299,10 @@ impl World {
     fn update_pattern(&mut self, reply: &Reply) {
         if let Reply::ConsumerHeartbeat(Ok(reply)) = reply
             && let Some(known) = &reply.pattern
-            && self.defect != Some(Defect::ForgetsPatterns)
         {
             let matched = self.server.topics.matching(&known.pattern);
             if matched != *known {
+                self.seen.insert("pattern updated");
                 let member_id = reply.member_id.clone();
                 let update = UpdatePattern { group_id: GroupId::new(GROUP), member_id, matched };
                 self.server.request(self.now, Request::UpdatePattern(update));

@@ -35,6 +35,8 @@ pub(super) struct Classic {
     topics_version: Option<u64>,
     /// The generation of the last assignment.
     synced_generation: i32,
+    /// The last time at which the member is sure that it owed no partitions. Its rebalance timeout begins later.
+    owed_nothing_at: Ms,
     /// True if the last join was answered by a consumer group, in which no client is the leader.
     was_translated: bool,
 }
@@ -111,11 +113,14 @@ impl Classic {
             }
             Some(Reply::Sync(Ok(synced))) => {
                 let assignment = assigned(&synced.assignment, topics);
+                if client.owned.is_empty() {
+                    self.owed_nothing_at = sent_at;
+                }
                 client.take(&assignment, now);
                 self.phase = if client.keep_only(&assignment) { Phase::Join } else { Phase::Stable };
                 self.synced_generation = client.epoch;
             }
-            Some(Reply::Heartbeat(Ok(()))) => {}
+            Some(Reply::Heartbeat(Ok(()))) => self.owed_nothing_at = sent_at,
             Some(Reply::Join(Err(refused))) if refused.error == GroupError::MemberIdRequired => {
                 client.member_id = refused.member_id;
                 return Ok(None);
@@ -127,7 +132,7 @@ impl Classic {
             None => return self.refused(client, now, GroupError::NotCoordinator),
             Some(other) => unreachable!("{other:?} answers a classic member"),
         }
-        client.lease_end = sent_at + SESSION_TIMEOUT;
+        client.lease_end = (sent_at + SESSION_TIMEOUT).min(self.owed_nothing_at + REBALANCE_TIMEOUT);
         client.next_request_at = now + HEARTBEAT_INTERVAL;
         Ok(None)
     }

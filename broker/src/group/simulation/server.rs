@@ -63,6 +63,7 @@ impl ClusterView for Topics {
 
 pub(super) struct Server {
     config: GroupConfig,
+    defect: Option<Defect>,
     shard: Shard,
     pub(super) topics: Topics,
     log: Vec<LogRecord>,
@@ -78,7 +79,7 @@ pub(super) struct Server {
 }
 
 impl Server {
-    pub(super) fn new(random: &mut Random) -> Self {
+    pub(super) fn new(random: &mut Random, defect: Option<Defect>) -> Self {
         let config = GroupConfig {
             initial_rebalance_delay: Duration::from_millis([0, 500][random.below(2)]),
             migration_policy: if random.chance(85) {
@@ -92,6 +93,7 @@ impl Server {
         let mut server = Self {
             shard: Shard::new(config.clone()),
             config,
+            defect,
             topics: Topics { assignment_interval, ..Topics::default() },
             log: Vec::new(),
             append: None,
@@ -152,19 +154,21 @@ impl Server {
             }
         }
         tracing::debug!("{now} ms: topics {:?}", topics.existing);
-        self.send_settings(now);
+        if now == 0 || self.defect != Some(Defect::MissesTopics) {
+            self.send_settings(now);
+        }
         if let Some(deleted) = deleted {
             self.step(now, Event::TopicsDeleted(vec![deleted]));
         }
     }
 
     /// Replaces the shard by one that loads the log. That may or may not have the append in flight.
-    pub(super) fn fail_over(&mut self, now: Ms, random: &mut Random, defect: Option<Defect>) {
+    pub(super) fn fail_over(&mut self, now: Ms, random: &mut Random) {
         self.step(now, Event::Unload);
         let has_append = random.chance(50);
         tracing::debug!(has_append, "{now} ms: failover");
         self.log.extend(self.append.take().filter(|_| has_append).into_iter().flatten());
-        if defect == Some(Defect::LosesRecords) {
+        if self.defect == Some(Defect::LosesRecords) {
             self.log.truncate(self.log.len().saturating_sub(20));
         }
         self.compact(random);

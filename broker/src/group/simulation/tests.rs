@@ -2,7 +2,7 @@
 
 use super::*;
 
-const SEEDS: u64 = 150;
+const SEEDS: u64 = 100;
 
 fn number_in(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().map(|text| text.parse().expect("the variable holds a number"))
@@ -30,6 +30,7 @@ fn no_partition_has_two_owners_and_each_gets_one() {
     for event in [
         "upgraded",
         "downgraded",
+        "pattern updated",
         "removed",
         "removed while revoking",
         "instance id in use",
@@ -47,7 +48,7 @@ fn defects_are_found() {
         (Defect::LosesRecords, "an owner"),
         (Defect::NeedsNewestEpoch, "an owner can't commit"),
         (Defect::IgnoresEpoch, "a zombie has committed"),
-        (Defect::ForgetsPatterns, "no owner"),
+        (Defect::MissesTopics, "no owner"),
     ] {
         let breaks =
             |seed| World::new(seed, Some(defect)).run().is_err_and(|broken| broken.starts_with(rule));

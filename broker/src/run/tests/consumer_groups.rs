@@ -156,6 +156,8 @@ async fn a_pattern_follows_the_topics_and_the_permissions_of_its_member() {
     until_assigned(&node, &bob, &mut of_bob, &["eu-1", "eu-2"]).await;
     reserve(&node, TOPIC, "eu-1").await;
     until_assigned(&node, &bob, &mut of_bob, &["eu-2"]).await;
+    // This heartbeat confirms that bob has given up the other topic.
+    assert_eq!(send(&node, &bob, &of_bob).await.error_code, ErrorCode::NONE);
     until_assigned(&node, &alice, &mut join("alice", &[], "eu-.*"), &["eu-1", "eu-secret"]).await;
 
     assert_eq!(describe(&node, &alice).await.members.len(), 2);
