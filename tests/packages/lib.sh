@@ -1,0 +1,89 @@
+# shellcheck shell=bash
+# shellcheck disable=SC2034 # the tests use these variables
+# The checks that the tests of packages share. run.sh sets RELEASE, and WORK, which has the unpacked tarball.
+set -Eeuo pipefail
+trap 'echo "FAILED: line $LINENO of ${BASH_SOURCE[0]##*/}: $BASH_COMMAND" >&2' ERR
+
+repository=$(realpath "${BASH_SOURCE[0]%/*}/../..")
+tarball=$WORK/tarball
+millstream=$tarball/bin/millstream
+version=$("$millstream" --version | cut -d ' ' -f 2)
+access_log=$repository/examples/access-log/access.log
+dir=$(mktemp -d -p "$WORK")
+chmod 755 "$dir"
+cd "$dir"
+
+# same NAME EXPECTED FOUND
+same() {
+    [ "$2" = "$3" ] || { printf 'FAILED: %s\nexpected: %.500s\nfound: %.500s\n' "$1" "$2" "$3" >&2; exit 1; }
+    echo "ok: $1"
+}
+
+# has NAME TEXT PART
+has() {
+    [[ $2 == *"$3"* ]] || { printf 'FAILED: %s\nexpected a part: %s\nfound: %.2000s\n' "$1" "$3" "$2" >&2; exit 1; }
+    echo "ok: $1"
+}
+
+# wait_for COMMAND...
+wait_for() {
+    local deadline=$((SECONDS + 300))
+    until "$@"; do
+        [ $SECONDS -lt $deadline ] || { echo "FAILED: after 300 s, this still fails: $*" >&2; exit 1; }
+        sleep 0.1
+    done
+}
+
+# mount_system ROOT: gives it /proc and the devices that a container has.
+mount_system() {
+    mount -t proc proc "$1/proc"
+    mount -t tmpfs -o mode=755 dev "$1/dev"
+    cp -a /dev/{null,zero,random,urandom} "$1/dev"
+}
+
+# start_node COMMAND...: the command must replace itself with the node.
+start_node() {
+    : >node.log
+    "$@" >node.log 2>&1 &
+    node=$!
+    wait_for is_ready
+}
+is_ready() {
+    grep -q '^ready' node.log && return
+    kill -0 "$node" 2>/dev/null || { cat node.log; echo "FAILED: the node has ended" >&2; exit 1; }
+    return 1
+}
+stop_node() {
+    kill "$node"
+    wait "$node"
+}
+
+# check_demo MILLSTREAM...: compares the demo's counts with those of awk.
+check_demo() {
+    local expected
+    expected=$(awk '/" [45][0-9][0-9] [0-9-]/ { errors++ } END { print NR, errors }' "$access_log")
+    same "the demo counts lines and errors" "$expected" \
+        "$("$@" demo --json --listen 127.0.0.1:0 --admin 127.0.0.1:0 | tail -1 | jq -r '"\(.read) \(.kept)"')"
+}
+
+# produce MILLSTREAM...; check_records NAME MILLSTREAM...: both use the node at the default port.
+produce() {
+    "$@" topic create numbers --bootstrap 127.0.0.1:9092 >/dev/null
+    seq 1000 | "$@" produce --topic numbers --bootstrap 127.0.0.1:9092 >/dev/null
+}
+check_records() {
+    same "$1" "$(seq 1000 | xargs)" \
+        "$("${@:2}" consume --topic numbers --from beginning --max 1000 --timeout 300 --bootstrap 127.0.0.1:9092 | xargs)"
+}
+
+# check_authorities FILE MILLSTREAM...: librdkafka trusts a node if, and only if, FILE has the node's authority.
+check_authorities() {
+    start_node "$millstream" up --secure --data-dir secured --password-file password
+    local list=("${@:2}" topic list --bootstrap 127.0.0.1:9092 -X security.protocol=SASL_SSL -X sasl.mechanism=SCRAM-SHA-512
+        -X sasl.username=admin -X "sasl.password=$(cat password)")
+    has "an unknown authority is refused" "$("${list[@]}" 2>&1 || true)" "can't be verified"
+    cat secured/security/authorities.pem >>"$1"
+    "${list[@]}" >/dev/null
+    echo "ok: the system's authorities are trusted"
+    stop_node
+}
