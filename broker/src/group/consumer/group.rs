@@ -253,15 +253,22 @@ impl ConsumerGroup {
         }
         old.held().for_each(|partition| count_down(&mut self.holders, partition));
         next.held().for_each(|partition| count_up(&mut self.holders, partition));
-        member.is_told &= old.assigned == next.assigned;
+        if old.assigned != next.assigned {
+            (member.is_told, member.has_confirmed) = (false, false);
+        }
         member.current = next;
         member.changed_at = step.now.monotonic;
         member.snapshot = self.outbox.mark(Key::Current(id.clone()));
     }
 
-    /// Notes that the member is told its partitions now; returns true if it knew them.
-    pub(super) fn tell(&mut self, id: &MemberId) -> bool {
-        self.members.get_mut(id).is_some_and(|member| std::mem::replace(&mut member.is_told, true))
+    /// Notes that the member is told its partitions now; returns true if it knew them. Only its report of `owned`
+    /// partitions proves that: after an answer is lost, librdkafka sends a heartbeat like any other.
+    pub(super) fn tell(&mut self, id: &MemberId, owned: Option<&Assignment>) -> bool {
+        let member = self.members.get_mut(id).expect("only members have partitions");
+        if let Some(owned) = owned {
+            member.has_confirmed = owned.iter().eq(member.current.assigned.keys());
+        }
+        std::mem::replace(&mut member.is_told, true) && member.has_confirmed
     }
 
     /// Lets the next answer to each member carry its partitions, because answers were replaced by errors.

@@ -167,7 +167,7 @@ impl ConsumerGroup {
             && request
                 .owned
                 .as_ref()
-                .is_some_and(|owned| owned.iter().all(|partition| current.held_since(partition).is_some()));
+                .is_none_or(|owned| owned.iter().all(|partition| current.held_since(partition).is_some()));
         if request.member_epoch != current.epoch && !has_missed_answer {
             return Err(GroupError::FencedMemberEpoch);
         }
@@ -186,7 +186,7 @@ impl ConsumerGroup {
         self.update_target(step);
         self.reconcile(id, request.member_epoch, request.owned.as_ref(), step);
         self.reset_session(id, step);
-        let knows_assignment = self.tell(id) && !was_behind && !request.is_full();
+        let knows_assignment = self.tell(id, request.owned.as_ref()) && !was_behind && !request.is_full();
         let member = &self.members()[id];
         let pattern = member.profile.pattern.clone();
         ConsumerHeartbeatReply {

@@ -15,6 +15,8 @@ pub(super) struct Consumer {
     pub(super) current: CurrentAssignment,
     /// True if an answer has carried its assigned partitions since they changed.
     pub(super) is_told: bool,
+    /// True if the member has reported just its assigned partitions since they changed.
+    pub(super) has_confirmed: bool,
     /// The snapshot that has its last change.
     pub(super) snapshot: u64,
     /// The time of the last change of `current`, on the monotonic clock.

@@ -11,6 +11,9 @@ use crate::coordinator::model_tests::Random;
 pub(super) struct Consumer {
     assignor: Option<Arc<str>>,
     sends_all: bool,
+    /// Like librdkafka, it sends only what has changed after a lost answer.
+    ignores_losses: bool,
+    has_sent_change: bool,
     /// The partitions that were reported last.
     reported: Assignment,
     /// The partitions to keep, and the time at which the others are given up.
@@ -26,6 +29,8 @@ impl Consumer {
         Self {
             assignor: [None, None, Some("uniform"), Some("range")][random.below(4)].map(Arc::from),
             sends_all: true,
+            ignores_losses: random.below(2) == 0,
+            has_sent_change: false,
             reported: Assignment::new(),
             revoking: None,
             confirmed_at: 0,
@@ -62,14 +67,18 @@ impl Consumer {
             self.reported = client.owned.keys().copied().collect();
             heartbeat.owned = Some(self.reported.clone());
         }
+        self.has_sent_change = heartbeat.owned.is_some() || heartbeat.topics.is_some();
         Request::ConsumerHeartbeat(heartbeat)
     }
 
     pub(super) fn answer(&mut self, client: &mut Client, answer: Answer, random: &mut Random) -> Observed {
         let Answer { sent_at, now, reply } = answer;
-        self.sends_all = true;
+        let sent_all = std::mem::replace(&mut self.sends_all, true);
         let reply = match reply {
-            None => return Ok(None),
+            None => {
+                self.sends_all = sent_all || self.has_sent_change || !self.ignores_losses;
+                return Ok(None);
+            }
             Some(Reply::ConsumerHeartbeat(Ok(reply))) => reply,
             Some(Reply::ConsumerHeartbeat(Err(error))) => return self.refused(client, now, error),
             Some(other) => unreachable!("{other:?} answers a heartbeat"),
