@@ -6,7 +6,7 @@
 //! - each change marks its record in the outbox
 //! - a member's timers end with it
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::Hash;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -21,6 +21,9 @@ use crate::group::{
     MemberEpoch, MemberId, MemberProfile, Request, TargetEpoch, TopicNames,
 };
 use crate::ids::{PartitionIndex, TopicId};
+
+/// Most different patterns in a group. Each keeps the names of all topics that it matches.
+const PATTERNS_MAX: usize = 100;
 
 #[derive(Debug)]
 pub(super) enum Phase {
@@ -158,6 +161,15 @@ impl ConsumerGroup {
             return Err(GroupError::InvalidHeartbeat(
                 "the member's subscription is larger than 800,000 bytes: subscribe to fewer topics, or by a pattern",
             ));
+        }
+        if profile.pattern.is_some() && old.is_none_or(|old| old.profile.pattern != profile.pattern) {
+            let patterns = self.members.values().map(|member| &member.profile).chain([profile]);
+            let patterns: BTreeSet<_> = patterns.filter_map(|profile| profile.pattern.as_ref()).collect();
+            if patterns.len() > PATTERNS_MAX {
+                return Err(GroupError::InvalidHeartbeat(
+                    "the group has 100 different patterns: subscribe with one of them, or use another group",
+                ));
+            }
         }
         let others = self.profiles_bytes - old.map_or(0, |old| old.profile.size_bound());
         let is_full = old.is_none() && self.members.len() >= step.config.consumer_max_size;
