@@ -68,7 +68,7 @@ pub(super) fn read_subscription(protocols: &[Protocol], view: &dyn ClusterView) 
 }
 
 /// Reads the partitions of an assignment. `None` if it can't be parsed, or has data that only its assignor knows.
-pub(super) fn read_assignment(bytes: &[u8], view: &dyn ClusterView) -> Option<Assignment> {
+pub(super) fn read_assignment(bytes: &[u8], assignor: &str, view: &dyn ClusterView) -> Option<Assignment> {
     let mut assignment = Assignment::new();
     if bytes.is_empty() {
         return Some(assignment);
@@ -77,7 +77,9 @@ pub(super) fn read_assignment(bytes: &[u8], view: &dyn ClusterView) -> Option<As
     for topic in &decoded.assigned_partitions {
         add_partitions(&mut assignment, &topic.topic, &topic.partitions, view);
     }
-    decoded.user_data.is_none_or(|data| data.is_empty()).then_some(assignment)
+    // librdkafka's leader copies each member's former partitions there, and no member reads them.
+    let is_unused = assignor == "cooperative-sticky";
+    (is_unused || decoded.user_data.is_none_or(|data| data.is_empty())).then_some(assignment)
 }
 
 /// Adds the partitions that exist.

@@ -131,15 +131,21 @@ fn converted_members(
     let epoch = MemberEpoch(classic.generation_id().0);
     // A member that has been in no generation has no partitions. It joins again.
     let members = classic.members().filter(|member| !member.is_new);
-    let members = members.map(|member| Some((member.id.clone(), converted(member, epoch, view)?)));
+    let assignor = classic.protocol_name().map_or("", |name| name);
+    let members = members.map(|member| Some((member.id.clone(), converted(member, epoch, assignor, view)?)));
     members.collect::<Option<_>>().ok_or(GroupError::NotConvertible(
         "its assignor has data of its own, or a subscription is too large; stop all classic members first",
     ))
 }
 
-fn converted(member: &Member, epoch: MemberEpoch, view: &dyn ClusterView) -> Option<Consumer> {
+fn converted(
+    member: &Member,
+    epoch: MemberEpoch,
+    assignor: &str,
+    view: &dyn ClusterView,
+) -> Option<Consumer> {
     let subscription = consumer_protocol::read_subscription(&member.protocols, view)?;
-    let target = consumer_protocol::read_assignment(&member.assignment, view)?;
+    let target = consumer_protocol::read_assignment(&member.assignment, assignor, view)?;
     let current = CurrentAssignment {
         epoch,
         previous_epoch: epoch,

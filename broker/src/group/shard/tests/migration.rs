@@ -61,7 +61,7 @@ fn join_again(bench: &mut Bench, member: &mut Joined, owned: &Assignment) -> Ass
     let token = bench.send(rejoin(owning(owned), &member.member_id));
     *member = bench.joined(token);
     let token = bench.send(sync("g", member, &[]));
-    read_assignment(&bench.synced(token).assignment, &view()).unwrap()
+    read_assignment(&bench.synced(token).assignment, "range", &view()).unwrap()
 }
 
 /// Creates a stable group with a member of each protocol.
