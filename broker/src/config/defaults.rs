@@ -59,6 +59,7 @@ impl<'a> TopicDefaults<'a> {
         let applies = match name {
             _ if !self.is_managed => true,
             "min.insync.replicas" => true,
+            "unclean.leader.election.enable" => value.trim().eq_ignore_ascii_case("false"),
             "message.max.bytes" => i32::parse(value).is_ok_and(|max| max > self.broker.message_max_bytes),
             _ => false,
         };

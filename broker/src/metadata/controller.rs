@@ -500,7 +500,9 @@ impl Metadata {
         for topic in image.topics() {
             // The cluster's default must not cost offsets, state or schemas.
             let cluster = image.broker_configs(None).and_then(|all| all.get(UNCLEAN));
-            let cluster = cluster.filter(|_| !self.managed_topics().contains(topic));
+            let cluster = cluster.filter(|value| {
+                value.trim().eq_ignore_ascii_case("false") || !self.managed_topics().contains(topic)
+            });
             let is_allowed = match topic.configs.get(UNCLEAN).or(cluster) {
                 Some(value) => value.trim().eq_ignore_ascii_case("true"),
                 None => self.limits().unclean_leader_election,
