@@ -341,7 +341,18 @@ impl Metadata {
 
     /// Sends a request to another broker.
     pub(crate) async fn ask<C: Call>(&self, address: &str, call: &C) -> Result<C::Response, PeerError> {
-        self.peers().pool.call(address, &self.hello(), call, CALL_TIME_MAX).await
+        self.ask_within(address, call, CALL_TIME_MAX).await
+    }
+
+    pub(super) async fn ask_within<C: Call>(
+        &self,
+        address: &str,
+        call: &C,
+        time_max: Duration,
+    ) -> Result<C::Response, PeerError> {
+        let is_at = |id: BrokerId| self.address_of(id).is_some_and(|known| known == address);
+        let is_stranger = |id: BrokerId| !is_at(id) && self.image().members().any(|member| is_at(member.id));
+        self.peers().pool.call(address, &self.hello(), call, time_max, is_stranger).await
     }
 
     /// Waits until the broker is not alive any more.

@@ -221,8 +221,7 @@ impl Metadata {
             return Ok(());
         }
         let unknown = |why: String| LevelRefusal::Unknown { id, why };
-        let supported = match self.peers().pool.call(address, &self.hello(), &AskLevel, ANSWER_TIME_MAX).await
-        {
+        let supported = match self.ask_within(address, &AskLevel, ANSWER_TIME_MAX).await {
             Ok(LevelAnswer(supported)) => supported,
             Err(error) if error.is_unknown_request(AskLevel::API_KEY) => LEVEL_MIN,
             Err(_) if self.image().level() == LEVEL_MIN => return Ok(()),

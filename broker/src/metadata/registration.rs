@@ -140,8 +140,7 @@ impl Metadata {
             false => {
                 let address = self.address_of(controller)?;
                 let time_max = self.limits().broker_session_timeout;
-                let hello = self.hello();
-                let asked = self.peers().pool.call(&address, &hello, &heartbeat, time_max);
+                let asked = self.ask_within(&address, &heartbeat, time_max);
                 let HeartbeatAnswer(answer) = asked.await.ok()?;
                 answer
             }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::connection::{Connection, PeerError, decode, encode};
 use super::message::{Call, Hello, Request};
 use super::transport::Connect;
+use crate::ids::BrokerId;
 
 /// Most idle connections to one address. A call needs a connection of its own, and the transactions of many producers
 /// begin and end at the same time. With fewer connections, each of these bursts would open new ones, with a TLS
@@ -30,16 +31,18 @@ impl ConnectionPool {
         &self.connector
     }
 
-    /// Sends a request and returns the response. `hello` is sent if a new connection is needed.
+    /// Sends a request and returns the response. `hello` is sent if a new connection is needed. That connection is
+    /// not kept if `is_stranger` is true of its broker: a name may still resolve to the address that another has taken.
     pub(crate) async fn call<C: Call>(
         &self,
         address: &str,
         hello: &Hello,
         call: &C,
         time_max: Duration,
+        is_stranger: impl FnOnce(BrokerId) -> bool,
     ) -> Result<C::Response, PeerError> {
         let request = encode(call, address)?;
-        let answer = self.exchange(address, hello, request, time_max).await?;
+        let answer = self.exchange(address, hello, request, time_max, is_stranger).await?;
         decode::<C>(&answer, address)
     }
 
@@ -49,14 +52,16 @@ impl ConnectionPool {
         hello: &Hello,
         request: Request,
         time_max: Duration,
+        is_stranger: impl FnOnce(BrokerId) -> bool,
     ) -> Result<Bytes, PeerError> {
         let idle = self.take(address);
+        let is_new = idle.is_none();
         let mut connection = match idle {
             Some(connection) => connection,
             None => Connection::open(&self.connector, address, hello).await?,
         };
         let answered = connection.exchange_within(request, time_max).await;
-        if connection.is_usable() {
+        if connection.is_usable() && !(is_new && is_stranger(connection.peer.member.id)) {
             let mut idle = self.idle();
             let idle = idle.entry(address.to_owned()).or_default();
             if idle.len() < IDLE_MAX {
@@ -96,7 +101,7 @@ mod tests {
 
     use super::*;
     use crate::codec;
-    use crate::ids::{BrokerId, ClusterId};
+    use crate::ids::ClusterId;
     use crate::peer::{Answer, BoxedStream, Member, Service, TcpAcceptor, TcpConnector, Welcome, listen};
 
     const TIME_MAX: Duration = Duration::from_secs(30);
@@ -144,13 +149,15 @@ mod tests {
         let served = listen(listener, Arc::new(TcpAcceptor), service, stop.clone());
         let hello = Hello { cluster_id: None, from: welcome().member, to: None };
         let called = async {
-            for _ in 0..2 {
-                let calls = (0..IDLE_MAX).map(|_| pool.call(&address, &hello, &hello, TIME_MAX));
+            // The connections of the first burst reach another broker than the address stands for.
+            for is_stranger in [true, false, false] {
+                let calls = (0..IDLE_MAX)
+                    .map(|_| pool.call(&address, &hello, &hello, TIME_MAX, move |_| is_stranger));
                 assert!(join_all(calls).await.iter().all(Result::is_ok));
             }
             stop.cancel();
         };
         tokio::join!(served, called);
-        assert_eq!(connector.0.load(Ordering::SeqCst), IDLE_MAX);
+        assert_eq!(connector.0.load(Ordering::SeqCst), 2 * IDLE_MAX);
     }
 }
