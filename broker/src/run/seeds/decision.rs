@@ -50,6 +50,9 @@ pub(super) fn decide(own: Member, seeds: &[String], replies: &[Reply]) -> Decisi
             reasons.join("; ")
         )));
     }
+    if let Some(why) = stranger(own, seeds, &answers) {
+        return Decision::Wait(Obstacle::Passing(why));
+    }
     // The founder is chosen by its id, because a name may still resolve to the address of another seed.
     match answers.iter().min_by_key(|(_, answer)| answer.member.id) {
         Some((address, founder)) if founder.member != own => {
@@ -57,6 +60,21 @@ pub(super) fn decide(own: Member, seeds: &[String], replies: &[Reply]) -> Decisi
         }
         _ => Decision::Found,
     }
+}
+
+/// Describes a seed whose name leads to a broker that is no seed, so the seed itself may have data. Only a list of the
+/// brokers' own addresses shows that.
+fn stranger(own: Member, seeds: &[String], answers: &[(&str, &SeedAnswer)]) -> Option<String> {
+    let addresses = answers.iter().filter_map(|(seed, answer)| match &answer.data {
+        Data::Empty { address, .. } => Some((seed, answer.member, address)),
+        Data::Cluster { .. } => None,
+    });
+    addresses.clone().find(|(_, member, address)| *member == own && seeds.contains(address))?;
+    let (seed, _, address) = addresses.clone().find(|(_, _, address)| !seeds.contains(address))?;
+    Some(format!(
+        "the seed {seed} leads to the broker {address}, which is no seed. If this lasts, write each seed in \
+         cluster.seeds with the name that it advertises"
+    ))
 }
 
 /// A list of seeds may change while the cluster runs, so it is enough that the lists have a seed in common. Without
@@ -83,7 +101,7 @@ fn mistake_of_empty_seeds(seeds: &[String], answers: &[(&str, &SeedAnswer)]) -> 
         if answer.seeds != seeds {
             return Some(other_list(seeds, address, answer));
         }
-        if let Data::Empty { older_cluster: Some(evidence) } = &answer.data {
+        if let Data::Empty { older_cluster: Some(evidence), .. } = &answer.data {
             return Some(format!("the seed {address} has no metadata, but {evidence}"));
         }
         let id = answer.member.id;
@@ -127,7 +145,7 @@ mod tests {
     }
 
     fn empty(id: i32) -> SeedAnswer {
-        let data = Data::Empty { older_cluster: None };
+        let data = Data::Empty { older_cluster: None, address: String::new() };
         SeedAnswer { member: member(id), seeds: seeds(), data, admission: None }
     }
 
@@ -160,6 +178,18 @@ mod tests {
     }
 
     #[test]
+    fn a_broker_that_is_no_seed_does_not_answer_for_one() {
+        let at = |id: i32, address: &str| {
+            Ok(SeedAnswer {
+                data: Data::Empty { older_cluster: None, address: address.to_owned() },
+                ..empty(id)
+            })
+        };
+        check(1, [at(3, "d:1"), at(1, "b:1"), at(2, "c:1")], "a:1 leads to the broker d:1");
+        check(1, [at(3, "a:1"), at(1, "b:1"), at(2, "c:1")], "Found");
+    }
+
+    #[test]
     fn mistakes_are_named() {
         let with = |last: SeedAnswer| [Ok(empty(1)), Ok(empty(2)), Ok(last)];
         let elsewhere = vec!["d:1".to_owned()];
@@ -168,7 +198,7 @@ mod tests {
         check(1, with(empty(2)), "are the same broker");
         let twin = Member { incarnation: Uuid::nil(), ..member(2) };
         check(1, with(SeedAnswer { member: twin, ..empty(2) }), "both have node.id 2");
-        let data = Data::Empty { older_cluster: Some("it has records".to_owned()) };
+        let data = Data::Empty { older_cluster: Some("it has records".to_owned()), address: String::new() };
         check(1, with(SeedAnswer { data, ..empty(3) }), "c:1 has no metadata, but it has records");
         check(1, [Ok(empty(1)), Ok(of_cluster(2, 7)), Ok(of_cluster(3, 8))], "Refuse");
     }

@@ -149,11 +149,13 @@ async fn recover(metadata: &Metadata, seeds: &Seeds, may_recover: bool) -> Optio
     let is_other = |id: &BrokerId| *id != metadata.node_id();
     let lost: Vec<BrokerId> = voters.iter().copied().filter(is_other).collect();
     let answers = join_all(lost.iter().map(|id| data_of(metadata, seeds, *id))).await;
-    let is_last = !lost.is_empty() && lost.len() < voters.len();
-    if !is_last || !answers.iter().all(|data| matches!(data, Some(Data::Empty { .. }))) {
+    if lost.is_empty() || !answers.iter().all(|data| matches!(data, Some(Data::Empty { .. }))) {
         return None;
     }
     let loss = format!("the other voters have lost their data ({})", list("broker", "brokers", &lost));
+    if lost.len() == voters.len() {
+        return Some(format!("{loss}, and this broker has no vote, so it can't recover: restore a backup"));
+    }
     if !may_recover {
         return Some(format!("{loss}, so the cluster has no controller. {RECOVER}"));
     }

@@ -46,6 +46,8 @@ pub(super) enum Data {
     /// The broker has none. `older_cluster` describes its evidence that a cluster has existed.
     Empty {
         older_cluster: Option<String>,
+        /// The address at which other brokers reach it.
+        address: String,
     },
     Cluster {
         id: ClusterId,

@@ -1,5 +1,6 @@
 //! A broker without data waits until it may found a cluster or join one. It writes no metadata until then.
 
+use std::net::SocketAddr;
 use std::os::fd::AsFd as _;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -24,6 +25,8 @@ const SURVEY_INTERVAL: Duration = Duration::from_millis(250);
 /// The founder listens for this time first, so that brokers of an older cluster can call it. Their controller calls
 /// twice a second.
 const LISTEN_TIME_MIN: Duration = Duration::from_secs(1);
+/// The same if the seeds have names, which other brokers may resolve to old addresses for a while.
+const LISTEN_TIME_WITH_NAMES: Duration = Duration::from_secs(10);
 /// A broker that has not called for this time is taken to have stopped.
 const CALLER_TIME_MAX: Duration = Duration::from_secs(15);
 /// The log repeats an unchanged reason after this time.
@@ -83,11 +86,17 @@ pub(in crate::run) async fn find_cluster(
 
 impl Waiting {
     async fn ask_until_found(&self, starting: &Starting) -> Result<Found, StartError> {
-        let began = Instant::now();
+        let is_name = |seed: &String| seed.parse::<SocketAddr>().is_err() && !seed.starts_with("localhost:");
+        let listen_time =
+            if self.seeds.addresses.iter().any(is_name) { LISTEN_TIME_WITH_NAMES } else { LISTEN_TIME_MIN };
+        // Nobody can call this broker before its own name resolves.
+        let mut reachable_since: Option<Instant> = None;
         let mut logged = None;
         loop {
-            let has_listened = began.elapsed() >= LISTEN_TIME_MIN;
+            let has_listened = reachable_since.is_some_and(|since| since.elapsed() >= listen_time);
             let replies = self.seeds.survey().await;
+            let is_reachable = replies.iter().any(|reply| reply.is_from(self.member));
+            reachable_since = is_reachable.then(|| reachable_since.unwrap_or_else(Instant::now));
             let obstacle = match decide(self.member, &self.seeds.addresses, &replies) {
                 Decision::Found if has_listened => {
                     tracing::info!("all seeds answer and have no data: founding a new cluster");
@@ -189,7 +198,8 @@ impl Service for Waiting {
 
     async fn answer_without_hello(&self, api_key: i16, _body: &[u8]) -> Option<Result<Vec<u8>, String>> {
         (api_key == AskSeed::API_KEY).then(|| {
-            let data = Data::Empty { older_cluster: self.older_cluster() };
+            let data =
+                Data::Empty { older_cluster: self.older_cluster(), address: self.address.to_lowercase() };
             let answer = SeedAnswer {
                 member: self.member,
                 seeds: self.seeds.addresses.clone(),
