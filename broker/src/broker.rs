@@ -1,14 +1,17 @@
 //! The state that request handlers share, and the code that keeps it in line with the metadata. Nothing here starts a
 //! task.
 
+mod image_view;
+
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use self::image_view::ImageView;
 use crate::clock::SharedClock;
 use crate::config::BrokerConfig;
-use crate::group::{GroupCoordinator, ImageView, OFFSETS_TOPIC, PatternMatcher};
+use crate::group::{GroupCoordinator, OFFSETS_TOPIC, PatternMatcher};
 use crate::hooks::{Hooks, Lanes, ViewReader};
 use crate::ids::{LeaderEpoch, PartitionIndex, TopicId};
 use crate::memory::{Decompression, FetchSessions, RequestBudget, ResponseBudget};

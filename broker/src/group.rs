@@ -27,7 +27,6 @@ mod consumer_messages;
 mod consumer_record;
 mod error;
 mod group_state;
-mod image_view;
 mod pattern;
 mod pattern_matcher;
 mod record;
@@ -78,8 +77,7 @@ pub use coordinator::GroupCoordinator;
 pub use error::GroupError;
 pub use group_state::{GroupState, GroupType};
 pub use ids::{GenerationId, GroupId, GroupInstanceId, MemberId};
-pub(crate) use image_view::ImageView;
-pub(crate) use pattern_matcher::PatternMatcher;
+pub(crate) use pattern_matcher::{PatternMatcher, TopicList};
 pub use record::{CommittedOffset, GroupMetadata, GroupRecord, MemberMetadata, OffsetKey, PendingOffset};
 pub use reply::{
     FetchedTopic, GroupDescription, JoinRefused, Joined, JoinedMember, ListedGroup, MemberDescription,

@@ -32,7 +32,7 @@ pub(crate) const BROKER: &[(&str, &str)] = &[
     ("hooks", "partition metadata metrics log memory config ids"),
     ("replication", "partition metadata log peer gathered_writes config codec blocking ids"),
     // Groups and transactions use the common part of coordinators.
-    ("group", "coordinator write_order config clock ids"),
+    ("group", "coordinator write_order config clock blocking ids"),
     ("transaction", "coordinator write_order config clock ids"),
     ("coordinator", "write_order partition log blocking clock ids"),
     ("write_order", "partition metadata blocking"),

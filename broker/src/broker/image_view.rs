@@ -3,15 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::pattern_matcher::TopicList;
-use super::{ClusterView, ConsumerTiming, GroupId};
 use crate::config::BrokerConfig;
+use crate::group::{ClusterView, ConsumerTiming, GroupId, TopicList};
 use crate::ids::{TopicId, TopicName};
 use crate::metadata::MetadataImage;
 
-pub(crate) struct ImageView {
-    pub(crate) image: Arc<MetadataImage>,
-    pub(crate) config: Arc<BrokerConfig>,
+pub(super) struct ImageView {
+    pub(super) image: Arc<MetadataImage>,
+    pub(super) config: Arc<BrokerConfig>,
 }
 
 impl ClusterView for ImageView {
