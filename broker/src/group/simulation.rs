@@ -208,6 +208,10 @@ impl World {
     fn deliver(&mut self, message: Message) -> Result<(), String> {
         self.note(format_args!("{message:?}"));
         match message {
+            // As in Kafka, a coordinator that loads accepts every classic heartbeat. That proves no membership.
+            Message::Request(caller, Request::Heartbeat(_)) if self.server.is_loading() => {
+                self.send(Message::Answer(caller, None), 0);
+            }
             Message::Request(caller, mut request) => {
                 if let Request::ConsumerHeartbeat(heartbeat) = &mut request
                     && self.defect == Some(Defect::NullConfirmsRevocation)

@@ -20,6 +20,9 @@ use crate::ids::TopicId;
 /// An assignment takes time for each member, so a large group pauses between two: this long for each thousand members.
 const PAUSE_FOR_A_THOUSAND: Duration = Duration::from_millis(100);
 
+/// The longest time for which a revocation waits until the member has reported its last assignment.
+const CONFIRMATION_WAIT_MAX: Duration = Duration::from_secs(15);
+
 impl ConsumerGroup {
     /// Notices changes of the subscribed topics, and computes the target if the group epoch is ahead of it.
     pub(super) fn update_target(&mut self, step: &Step<'_>) {
@@ -119,6 +122,12 @@ impl ConsumerGroup {
             .iter()
             .map(|(partition, epoch)| (*partition, *epoch))
             .partition(|(partition, _)| member.target.contains(partition));
+        // If the answer with a partition was lost, the member has nothing to give up, and would never report that.
+        let may_have_missed = owned.is_none() && !member.has_confirmed && !member.is_classic();
+        let waited = step.now.monotonic.saturating_sub(member.changed_at);
+        if !revoking.is_empty() && may_have_missed && waited < CONFIRMATION_WAIT_MAX {
+            return;
+        }
         let next = if may_own(&revoking) {
             CurrentAssignment { assigned, revoking, is_waiting: false, ..*current }
         } else {

@@ -192,6 +192,10 @@ impl Server {
         });
     }
 
+    pub(super) fn is_loading(&self) -> bool {
+        self.loaded_at.is_some()
+    }
+
     fn send_settings(&mut self, now: Ms) {
         let settings = Settings { cluster: Some(Arc::new(self.topics.clone())), ..Settings::default() };
         self.step(now, Event::Settings(settings));

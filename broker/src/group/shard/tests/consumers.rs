@@ -88,7 +88,6 @@ fn only_a_member_that_has_missed_answers_may_use_an_old_epoch() {
     Client::joined(&mut bench, "c").leave(&mut bench, MemberEpoch::LEAVE);
     answer(&mut bench, a.request()).unwrap();
     let fenced = [
-        a.bare(),
         ConsumerHeartbeat { owned: Some(of_t(&[5])), ..a.bare() },
         ConsumerHeartbeat { member_epoch: MemberEpoch(1), ..a.request() },
         ConsumerHeartbeat { member_epoch: MemberEpoch(99), ..a.request() },
@@ -96,6 +95,8 @@ fn only_a_member_that_has_missed_answers_may_use_an_old_epoch() {
     for request in fenced {
         assert_eq!(answer(&mut bench, request), Err(GroupError::FencedMemberEpoch));
     }
+    // librdkafka lists no partitions after a timeout.
+    assert_eq!(answer(&mut bench, a.bare()).unwrap().assignment, Some(of_t(&[0, 1])));
     a.beat(&mut bench);
     assert_eq!((a.epoch, a.owned), (MemberEpoch(5), of_t(&[0, 1])));
 }
@@ -108,7 +109,7 @@ fn a_partition_may_return_to_the_member_that_is_revoking_it() {
     let b = Client::joined(&mut bench, "b");
     a.beat(&mut bench);
     b.leave(&mut bench, MemberEpoch::LEAVE);
-    assert_eq!(answer(&mut bench, a.bare()).unwrap().assignment, None);
+    assert_eq!(answer(&mut bench, a.bare()).unwrap().assignment, Some(of_t(&[0])));
     a.beat(&mut bench);
     assert_eq!(a.owned, of_t(&[0, 1]));
     let mut c = Client::joined(&mut bench, "c");
