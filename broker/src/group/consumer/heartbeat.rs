@@ -127,6 +127,9 @@ impl ConsumerGroup {
         }
         // A member that joins says everything. Nothing is left of an earlier subscription.
         let (profile, matched) = request.applied_to(&Consumer::default());
+        // As in Kafka, a new member gets the topics that it names before those of its pattern, which follow as an update.
+        let names_come_first = !profile.topics.is_empty() && profile.instance_id.is_none();
+        let matched = if names_come_first { TopicNames::default() } else { matched };
         self.admit(id, profile, matched, step)
     }
 
