@@ -42,6 +42,8 @@ pub(in crate::group) struct ConsumerGroup {
     pub(super) target_epoch: TargetEpoch,
     /// The earliest time of the next target assignment, on the monotonic clock.
     pub(super) assign_after: Duration,
+    /// Until this time, the target waits for members whose pattern has not matched a new topic yet.
+    pub(super) patterns_due_at: Duration,
     /// The subscribed topics that exist, with their partition counts.
     pub(super) topics: BTreeMap<String, (TopicId, i32)>,
     /// The source of `topics`; `None` if the subscribed names have changed since.
@@ -66,6 +68,7 @@ impl ConsumerGroup {
             epoch: GroupEpoch::default(),
             target_epoch: TargetEpoch::default(),
             assign_after: Duration::ZERO,
+            patterns_due_at: Duration::ZERO,
             topics: BTreeMap::new(),
             seen_view: None,
             outbox: Outbox::default(),
@@ -234,7 +237,7 @@ impl ConsumerGroup {
         if pattern_differs || old.topics != profile.topics || old.assignor != profile.assignor {
             self.next_epoch();
             // The old target may have topics that the member no longer wants.
-            self.assign_after = Duration::ZERO;
+            (self.assign_after, self.patterns_due_at) = (Duration::ZERO, Duration::ZERO);
         }
         if *old != profile {
             member.snapshot = self.outbox.mark(Key::Member(id.clone()));

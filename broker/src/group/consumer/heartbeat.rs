@@ -247,7 +247,19 @@ impl ConsumerGroup {
         if let Some(member) = self.members().get(&member_id)
             && member.profile.pattern.as_ref() == Some(&matched.pattern)
         {
+            let lags = |(id, other): (&MemberId, &Consumer)| {
+                *id != member_id
+                    && other.profile.pattern == member.profile.pattern
+                    && other.matched != matched.topics
+            };
+            // Each member learns of a new topic at its next heartbeat. The first one would get all partitions.
+            let waits = member.matched.is_subset(&matched.topics) && self.members().iter().any(lags);
+            let (now, due_at) = (step.now.monotonic, self.patterns_due_at);
             self.set_profile(&member_id, member.profile.clone(), matched.topics);
+            if let Some(cluster) = step.settings.cluster.as_ref().filter(|_| waits) {
+                let wait = cluster.timing(&self.id).heartbeat_interval * 3 / 2;
+                self.patterns_due_at = if due_at > now { due_at } else { now + wait };
+            }
             self.update_target(step);
         }
     }

@@ -31,7 +31,7 @@ impl ConsumerGroup {
         if !seen.is_some_and(|seen| std::ptr::addr_eq(seen.as_ptr(), Arc::as_ptr(view))) {
             self.look_up_topics(view);
         }
-        let is_due = step.now.monotonic >= self.assign_after || self.is_empty();
+        let is_due = step.now.monotonic >= self.assign_after.max(self.patterns_due_at) || self.is_empty();
         if self.epoch.epoch == self.target_epoch.epoch || !is_due {
             return;
         }

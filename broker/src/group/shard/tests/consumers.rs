@@ -194,6 +194,23 @@ fn a_member_follows_the_topics_of_its_pattern_until_it_drops_it() {
 }
 
 #[test]
+fn a_new_topic_of_a_pattern_waits_for_the_other_members() {
+    let mut bench = bench(1);
+    bench.event(Event::Settings(settings(&[("t", T, 2)])));
+    let [mut a, mut b] = ["a", "b"].map(Client::new);
+    for client in [&mut a, &mut b] {
+        let join = ConsumerHeartbeat { topics: None, pattern: Some(matching(".", &[])), ..client.request() };
+        client.send(&mut bench, join).unwrap();
+    }
+    for (client, expected) in [(&mut a, 0), (&mut b, 1)] {
+        let (group_id, member_id, matched) = (GroupId::new("g"), client.id.clone(), matching(".", &["t"]));
+        bench.call(Request::UpdatePattern(UpdatePattern { group_id, member_id, matched }));
+        client.beat(&mut bench);
+        assert_eq!(client.owned.len(), expected);
+    }
+}
+
+#[test]
 fn a_group_follows_a_topic_that_is_created_grown_recreated_and_deleted() {
     let mut bench = bench(1);
     let mut a = Client::new("a");
