@@ -74,8 +74,16 @@ fn describe(
     all_configs: bool,
 ) -> Result<Description, Failure> {
     let topic = cluster.topic(name)?;
-    let partitions: Vec<TopicPartition> = topic.topic_partitions().collect();
-    let starts = cluster.offsets(&partitions, Position::Beginning)?;
+    let mut partitions: Vec<TopicPartition> = topic.topic_partitions().collect();
+    let starts = match cluster.offsets(&partitions, Position::Beginning) {
+        // A partition that has not got a leader meanwhile is shown without offsets.
+        Err(_) if topic.partitions.iter().any(|partition| partition.leader < 0) => {
+            let led = topic.partitions.iter().filter(|partition| partition.leader >= 0);
+            partitions = led.map(|partition| (name.to_owned(), partition.index)).collect();
+            cluster.offsets(&partitions, Position::Beginning)?
+        }
+        starts => starts?,
+    };
     let ends = cluster.offsets(&partitions, Position::End)?;
     let offset = |offsets: &BTreeMap<TopicPartition, i64>, index| {
         offsets.get(&(name.to_owned(), index)).copied().unwrap_or(-1)
@@ -136,8 +144,13 @@ pub(super) fn source_name(source: &ConfigSource) -> &'static str {
 fn print(description: &Description, output: &mut Output) -> Result<(), Failure> {
     let offsets: i64 =
         description.partitions.iter().map(|row| row.log_end_offset - row.log_start_offset).sum();
-    let records =
-        description.records.map_or_else(|| format!("at most {offsets}"), |records| records.to_string());
+    let records = match description.records {
+        Some(records) => records.to_string(),
+        None if description.partitions.iter().any(|row| row.log_end_offset < 0) => {
+            "an unknown number of".to_owned()
+        }
+        None => format!("at most {offsets}"),
+    };
     output.line(format_args!(
         "topic {}: {} partition(s), {records} record(s)",
         description.topic,
