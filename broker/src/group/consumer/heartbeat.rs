@@ -17,6 +17,10 @@ use crate::group::{
 /// timeout of its next heartbeat, which may have to wait for the disk, so it can't be much shorter.
 const SHORT_INTERVAL: Duration = Duration::from_millis(250);
 
+/// The same for a member that has partitions, and waits for more. librdkafka takes up to 600 ms to find the start of a
+/// partition without a committed offset. If its assignment changes meanwhile, it starts that partition twice.
+const INTERVAL_WITH_PARTITIONS: Duration = Duration::from_millis(750);
+
 /// In a long wait, the interval grows to this part of the time so far.
 const BACK_OFF_DIVISOR: u32 = 8;
 
@@ -209,7 +213,9 @@ impl ConsumerGroup {
             return configured;
         }
         let waited = step.now.monotonic.saturating_sub(member.changed_at);
-        (waited / BACK_OFF_DIVISOR).max(SHORT_INTERVAL).min(configured)
+        let may_be_starting = member.current.revoking.is_empty() && !member.current.assigned.is_empty();
+        let shortest = if may_be_starting { INTERVAL_WITH_PARTITIONS } else { SHORT_INTERVAL };
+        (waited / BACK_OFF_DIVISOR).max(shortest).min(configured)
     }
 
     fn leave(
