@@ -122,10 +122,14 @@ impl ConsumerGroup {
             .iter()
             .map(|(partition, epoch)| (*partition, *epoch))
             .partition(|(partition, _)| member.target.contains(partition));
-        // If the answer with a partition was lost, the member has nothing to give up, and would never report that.
-        let may_have_missed = owned.is_none() && !member.has_confirmed && !member.is_classic();
+        // A member that has not reported a partition may be about to take it. Or it has missed the answer with it, has
+        // nothing to give up, and would never report that.
+        let reports_all =
+            owned.is_some_and(|owned| current.assigned.keys().all(|partition| owned.contains(partition)));
+        let is_certain =
+            member.has_confirmed || reports_all || member.is_classic() || known_epoch == MemberEpoch::JOIN;
         let waited = step.now.monotonic.saturating_sub(member.changed_at);
-        if !revoking.is_empty() && may_have_missed && waited < CONFIRMATION_WAIT_MAX {
+        if !revoking.is_empty() && !is_certain && waited < CONFIRMATION_WAIT_MAX {
             return;
         }
         let next = if may_own(&revoking) {
