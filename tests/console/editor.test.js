@@ -28,7 +28,12 @@ async function complete(page, start, option) {
   await eventually(async () => {
     const found = page.getByRole('option').filter({ has: page.getByText(option, { exact: true }) });
     await found.click({ timeout: 1000 }).catch(() => {});
-    assert.match(await editorOf(page).innerText(), new RegExp(`${option}:?\\s*$`));
+    const [text, completed] = [await editorOf(page).innerText(), new RegExp(`${option}:?\\s*$`)];
+    // No list opens for what is typed before the schema has loaded.
+    if (!completed.test(text) && (await page.getByRole('option').count()) === 0) {
+      await page.keyboard.press('Control+Space');
+    }
+    assert.match(text, completed);
   });
 }
 
