@@ -60,7 +60,9 @@ fn rejected_records_of_an_ingest_can_go_to_a_dead_letter_topic() {
     let sent = send_lines(&node, "good\nreject\nalso good\npanic\nstill good\n");
     assert!(sent.status.success(), "{}", sent.stderr);
     assert_eq!(read(&node, "orders"), ["good", "also good", "still good"]);
-    assert_eq!(read(&node, "dead"), ["reject", "panic"]);
+    // The lines may arrive in several batches, whose dead letters are written side by side.
+    let rejected = read(&node, "dead");
+    assert!(rejected == ["reject", "panic"] || rejected == ["panic", "reject"], "{rejected:?}");
     let check = stage_of(&status(&node), "check").clone();
     assert_eq!((&check["records_rejected"], &check["dead_letter"]), (&json!(2), &json!("dead")), "{check}");
     let bootstrap = node.bootstrap();
@@ -69,14 +71,17 @@ fn rejected_records_of_an_ingest_can_go_to_a_dead_letter_topic() {
     let letters: Vec<Value> =
         shown.lines().map(|line| serde_json::from_str(line).expect("a letter")).collect();
     assert_eq!(letters.len(), 2, "{shown}");
-    let crashed = &letters[1]["error"];
+    let crashed = &letters[usize::from(rejected[1] == "panic")]["error"];
     assert!(crashed["reason"].as_str().is_some_and(|reason| reason.contains("panic")), "{shown}");
     assert_eq!((&crashed["topic"], &crashed["offset"]), (&json!("orders"), &json!(-1)), "{shown}");
 
     // With a corrected plugin, the rejected records pass the ingest when they are replayed.
     succeed(&admin(&node, &["plugin", "deploy", "guard/hostile", test_plugins::IDENTITY, "--json"]));
     succeed(&dlq(&["replay", "dead"]));
-    assert_eq!(read(&node, "orders"), ["good", "also good", "still good", "reject", "panic"]);
+    assert_eq!(
+        read(&node, "orders"),
+        ["good", "also good", "still good", rejected[0].as_str(), rejected[1].as_str()]
+    );
     assert_eq!(read(&node, "dead").len(), 2);
 
     // A dead letter topic can't have an ingest, because one ingest would wait for another.
