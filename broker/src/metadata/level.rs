@@ -5,6 +5,7 @@
 //! | 1 | what brokers without levels know |
 //! | 2 | event time across partitions: new keys of pipelines, and new state of built-in plugins; units like `30s` in pipelines |
 //! | 3 | access control entries for pipelines, secrets, files, hosts and subjects; grants of directories; conditional appends; defaults of topics; configurations of groups; consumer groups of KIP-848 |
+//! | 4 | the keys of pipelines and the positions of sources that release 0.4 adds |
 //!
 //! Each broker publishes its level in a document, because brokers without levels store documents of any kind. The
 //! cluster level is raised when all members allow it, also those that are away, and is never lowered. All of these
@@ -22,7 +23,7 @@ use crate::ids::BrokerId;
 use crate::peer::{Call as _, calls};
 
 /// The level of this release.
-pub const LEVEL_MAX: i32 = 3;
+pub const LEVEL_MAX: i32 = 4;
 /// The level of a cluster or of a broker without a document.
 const LEVEL_MIN: i32 = 1;
 
