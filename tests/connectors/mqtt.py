@@ -101,6 +101,29 @@ def records_are_published_and_refused_ones_are_dead_letters(node: Node, broker: 
     eventually(lambda: sorted(node.records("refused")) == [("closed", "2"), ("open/#", "1")], "two dead letters")
 
 
+def properties_become_headers_and_properties_again(node: Node, broker: Mosquitto) -> None:
+    session = ["-V", "5", "-c", "-i", "properties", "-t", "open/echo"]
+    broker.client("mosquitto_sub", *session, "-E")
+    users = [("unit", "°C"), ("unit", "x" * 200), ("empty", ""), ("mqtt.content_type", "own")]
+    standard = {"content-type": "text/plain", "response-topic": "open/reply", "correlation-data": "c7"}
+    standard |= {"payload-format-indicator": "1", "message-expiry-interval": "90000"}
+    properties = [*(("user-property", *pair) for pair in users), *standard.items()]
+    options = [word for words in properties for word in ("-D", "publish", *words)]
+    broker.client("mosquitto_pub", "-V", "5", "-t", "open/asked", "-r", "-m", "21", *options)
+    pipeline = source("asked", broker.plugin({"subscribe": ["open/asked"]}))
+    pipeline["plugins"]["echo"] = broker.plugin({"publish": "open/echo"})
+    node.apply(pipeline | {"sinks": {"out": {"plugin": "echo", "from": "asked"}}})
+    *echoed, expiry = broker.client("mosquitto_sub", *session, "-C", "1", "-F", "%P|%C|%R|%D|%F|%p|%E")[0].split("|")
+    equal([" ".join(map(":".join, users)), "text/plain", "open/reply", "c7", "1", "21"], echoed)
+    stored = subprocess.check_output(["kcat", "-C", "-b", node.bootstrap, "-t", "asked", "-c", "1", "-f", "%h"])
+    headers = [tuple(header.split("=")) for header in stored.decode().split(",")]
+    equal([*users[:3], ("mqtt.user.mqtt.content_type", "own")], headers[:4])
+    named = {name.removeprefix("mqtt."): value for name, value in headers[4:]}
+    assert 0 < int(expiry) <= int(named.pop("message_expiry")) <= 90000
+    expected = {"content_type": "text/plain", "response_topic": "open/reply", "correlation_data": "c7"}
+    equal(expected | {"payload_format": "1", "retained": "true"}, named)
+
+
 def a_wrong_password_is_named_and_not_shown(node: Node, broker: Mosquitto) -> None:
     node.secret("wrong", "not the password")
     file = node.write(source("wrong", broker.plugin({"subscribe": ["open/x"]}, secret="wrong")))
@@ -123,6 +146,7 @@ with Node() as the_node, Mosquitto() as the_broker:
     tests = [
         no_message_is_lost_when_the_node_is_killed,
         records_are_published_and_refused_ones_are_dead_letters,
+        properties_become_headers_and_properties_again,
         a_wrong_password_is_named_and_not_shown,
         a_lost_session_shows_in_the_status,
     ]

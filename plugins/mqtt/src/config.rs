@@ -26,6 +26,9 @@ pub(crate) struct Config {
     /// For a sink: makes the broker keep the last message of each topic.
     #[serde(default)]
     pub(crate) retain: bool,
+    /// Turns the properties of MQTT 5 into headers, and headers into properties; true by default.
+    #[serde(default)]
+    headers: Option<bool>,
 }
 
 #[derive(Debug, Deserialize, ConfigSchema)]
@@ -81,8 +84,12 @@ impl<'de> Deserialize<'de> for Config {
 }
 
 impl Config {
+    pub(crate) fn carries_headers(&self) -> bool {
+        self.headers != Some(false) && !self.connection.legacy
+    }
+
     fn validate(&self) -> Result<(), String> {
-        let Self { connection, subscribe, client_id, publish, retain } = self;
+        let Self { connection, subscribe, client_id, publish, retain, .. } = self;
         if connection.legacy && connection.password.is_some() && connection.user.is_none() {
             return Err("MQTT 3.1.1 has no password without a user: add `user`".into());
         }
@@ -109,7 +116,7 @@ impl Config {
 }
 
 /// Brokers close the connection on these characters, so one record would stop all others.
-fn check_text(text: &str) -> Result<(), &'static str> {
+pub(crate) fn check_text(text: &str) -> Result<(), &'static str> {
     let is_forbidden =
         |c: char| c.is_control() || matches!(c as u32, 0xfdd0..=0xfdef) || c as u32 & 0xfffe == 0xfffe;
     match text.len() {

@@ -4,6 +4,7 @@
 
 mod config;
 mod filters;
+mod headers;
 mod packet;
 mod publish;
 mod session;

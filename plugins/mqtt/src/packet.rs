@@ -1,5 +1,7 @@
 //! The packets of MQTT 5 and 3.1.1 that a client with QoS 1 needs.
 
+use crate::headers::{self, Headers};
+
 /// The largest packet that is read.
 pub(crate) const PACKET_BYTES_MAX: usize = 8 << 20;
 
@@ -34,6 +36,7 @@ pub(crate) enum Packet {
         id: Option<u16>,
         topic: String,
         payload: Vec<u8>,
+        headers: Headers,
         is_retained: bool,
     },
     PubAck {
@@ -59,13 +62,16 @@ pub(crate) enum Unreadable {
 /// Appends a packet whose body is `parts`.
 pub(crate) fn write(out: &mut Vec<u8>, first_byte: u8, parts: &[&[u8]]) {
     out.push(first_byte);
-    let mut length: usize = parts.iter().map(|part| part.len()).sum();
+    write_length(out, parts.iter().map(|part| part.len()).sum());
+    parts.iter().for_each(|part| out.extend_from_slice(part));
+}
+
+pub(crate) fn write_length(out: &mut Vec<u8>, mut length: usize) {
     while length >= 0x80 {
         out.push(length as u8 | 0x80);
         length >>= 7;
     }
     out.push(length as u8);
-    parts.iter().for_each(|part| out.extend_from_slice(part));
 }
 
 /// Returns bytes with their length in front. The caller has checked that they are at most 65,535.
@@ -87,14 +93,14 @@ pub(crate) fn read(bytes: &[u8], is_legacy: bool) -> Result<Option<(Packet, usiz
     Ok(Some((packet, bytes.len() - reader.0.len())))
 }
 
-struct Reader<'a>(&'a [u8]);
+pub(crate) struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
     fn take(&mut self, count: usize) -> Option<&'a [u8]> {
         self.0.split_off(..count)
     }
 
-    fn byte(&mut self) -> Option<u8> {
+    pub(crate) fn byte(&mut self) -> Option<u8> {
         self.0.split_off_first().copied()
     }
 
@@ -102,11 +108,15 @@ impl<'a> Reader<'a> {
         self.take(2)?.try_into().ok().map(u16::from_be_bytes)
     }
 
-    fn sized(&mut self) -> Option<&'a [u8]> {
+    pub(crate) fn long(&mut self) -> Option<u32> {
+        self.take(4)?.try_into().ok().map(u32::from_be_bytes)
+    }
+
+    pub(crate) fn sized(&mut self) -> Option<&'a [u8]> {
         self.short().and_then(|length| self.take(length.into()))
     }
 
-    fn length(&mut self) -> Option<usize> {
+    pub(crate) fn length(&mut self) -> Option<usize> {
         let mut length = 0;
         for shift in [0, 7, 14, 21] {
             let byte = self.byte()?;
@@ -129,7 +139,7 @@ impl<'a> Reader<'a> {
             match property {
                 0x13 => limits.keep_alive_seconds = Some(self.short()?),
                 0x21 => limits.in_flight = Some(self.short()?),
-                0x27 => limits.packet_bytes = Some(u32::from_be_bytes(self.take(4)?.try_into().ok()?)),
+                0x27 => limits.packet_bytes = Some(self.long()?),
                 0x24 | 0x25 | 0x28..=0x2a => _ = self.byte()?,
                 0x22 => _ = self.short()?,
                 0x11 => _ = self.take(4)?,
@@ -153,8 +163,14 @@ impl<'a> Reader<'a> {
             0x30..=0x33 | 0x38..=0x3b => {
                 let topic = String::from_utf8(self.sized()?.to_vec()).ok()?;
                 let id = if first_byte & 2 == 0 { None } else { Some(self.short()?) };
-                self.properties(is_legacy)?;
-                Packet::Publish { id, topic, payload: self.0.to_vec(), is_retained: first_byte & 1 == 1 }
+                let headers = headers::read(self.properties(is_legacy)?)?;
+                Packet::Publish {
+                    id,
+                    topic,
+                    headers,
+                    payload: self.0.to_vec(),
+                    is_retained: first_byte & 1 == 1,
+                }
             }
             PUBACK => Packet::PubAck { id: self.short()?, code: self.byte().unwrap_or(0) },
             0x90 => {
@@ -202,7 +218,9 @@ mod tests {
             for end in 0..bytes.len() {
                 assert_eq!(read(&bytes[..end], false), Ok(None));
             }
-            let message = Packet::Publish { id: Some(258), topic: "a/b".into(), payload, is_retained: false };
+            let headers = vec![("mqtt.payload_format".to_owned(), b"1".to_vec())];
+            let message =
+                Packet::Publish { id: Some(258), headers, topic: "a/b".into(), payload, is_retained: false };
             assert_eq!(read(&bytes, false), Ok(Some((message, bytes.len()))));
         }
     }

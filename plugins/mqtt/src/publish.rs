@@ -7,6 +7,7 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::run::connector;
 
 use crate::config::{Config, check_topic};
+use crate::headers::{self, Properties};
 use crate::packet::{self, FAILURE, PUBLISH_QOS_1, Packet, sized};
 use crate::session::{Lifetime, Session};
 
@@ -19,12 +20,16 @@ pub(crate) fn run(sink: &mut Sink, config: &Config) -> Result<()> {
     let mut session = Session::open(config, Lifetime::Connection)?;
     let in_flight_max = usize::from(session.limits.in_flight.unwrap_or(IN_FLIGHT).max(1));
     connector::set_status("connected", &[]);
+    let mut has_warned = false;
     loop {
         let messages = sink.poll(POLLED_MAX, Duration::from_secs(1))?;
         let mut in_flight = BTreeMap::new();
         for (id, message) in (1_u16..).zip(&messages) {
             match write(&mut session, config, id, message) {
-                Ok(()) => _ = in_flight.insert(id, message),
+                Ok(skipped) => {
+                    in_flight.insert(id, message);
+                    report_skipped(&skipped, &mut has_warned)?;
+                }
                 Err(reason) => {
                     // With `on_error: stop`, a rejection commits the records before it.
                     settle(sink, &mut session, &mut in_flight, 0)?;
@@ -39,9 +44,30 @@ pub(crate) fn run(sink: &mut Sink, config: &Config) -> Result<()> {
     }
 }
 
-fn write(session: &mut Session<'_>, config: &Config, id: u16, message: &Message) -> Result<(), String> {
+fn report_skipped(headers: &[&str], has_warned: &mut bool) -> Result<()> {
+    let Some(name) = headers.first() else { return Ok(()) };
+    if !std::mem::replace(has_warned, true) {
+        log::warn(format!(
+            "the header {name:?} is left out: MQTT takes only text of up to 65,535 bytes without control \
+             characters. `headers_skipped` counts such headers"
+        ));
+    }
+    metrics::counter("headers_skipped", headers.len() as u64)
+}
+
+/// Queues a message. Returns the names of the headers that it lacks.
+fn write<'m>(
+    session: &mut Session<'_>,
+    config: &Config,
+    id: u16,
+    message: &'m Message,
+) -> Result<Vec<&'m str>, String> {
     let topic = topic(config.publish.as_deref().unwrap_or_default(), &message.topic, message.key())?;
-    let parts = [&sized(topic.as_bytes()), &id.to_be_bytes()[..], session.no_properties(), message.value()];
+    let properties = match config.carries_headers() {
+        true => headers::write(message.headers(), message.value())?,
+        false => Properties { bytes: session.no_properties().to_vec(), skipped: Vec::new() },
+    };
+    let parts = [&sized(topic.as_bytes()), &id.to_be_bytes()[..], &properties.bytes, message.value()];
     let start = session.output.len();
     packet::write(&mut session.output, PUBLISH_QOS_1 | u8::from(config.retain), &parts);
     let size = session.output.len() - start;
@@ -49,7 +75,7 @@ fn write(session: &mut Session<'_>, config: &Config, id: u16, message: &Message)
         session.output.truncate(start);
         return Err(format!("the message has {size} bytes, and the MQTT broker takes at most {max}"));
     }
-    Ok(())
+    Ok(properties.skipped)
 }
 
 /// Waits until at most `left` messages are unacknowledged.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::Config;
 use crate::filters;
+use crate::headers::RETAINED;
 use crate::packet::{self, FAILURE, PUBACK, Packet, SUBSCRIBE, UNSUBSCRIBE, sized};
 use crate::session::{Lifetime, Session};
 
@@ -55,13 +56,12 @@ pub(crate) fn run(source: &mut Source, config: &Config) -> Result<()> {
         let has_packets = !packets.is_empty();
         for packet in packets {
             match packet {
-                Packet::Publish { id, topic, payload, is_retained } => {
-                    let message = Outgoing::new(payload).key(topic);
-                    source.send(if is_retained {
-                        message.header("mqtt.retained", "true")
-                    } else {
-                        message
-                    })?;
+                Packet::Publish { id, topic, payload, headers, is_retained } => {
+                    let mut message = Outgoing::new(payload).key(topic);
+                    for (name, value) in headers.into_iter().filter(|_| config.carries_headers()) {
+                        message = message.header(name, value);
+                    }
+                    source.send(if is_retained { message.header(RETAINED, "true") } else { message })?;
                     id.into_iter()
                         .for_each(|id| packet::write(&mut acknowledgements, PUBACK, &[&id.to_be_bytes()]));
                 }
