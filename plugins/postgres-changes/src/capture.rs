@@ -30,10 +30,8 @@ impl<'a> Capture<'a> {
         let saved = source.load_position()?.map(|bytes| Position::parse(&bytes)).transpose()?;
         let mut sql = Connection::open(&config.connection)?;
         // With `row_security` off, a policy causes an error and hides no row.
-        sql.execute(
-            "SET row_security = off; \
-             SELECT set_config(name, '0', false) FROM pg_settings WHERE name = 'idle_session_timeout'",
-        )?;
+        sql.set(&[("row_security", "off")])?;
+        sql.keep_open()?;
         sql.limit_messages(config.max_row_bytes.max(64 << 10));
         let problems = server_problems(&mut sql)?;
         if !problems.is_empty() {

@@ -56,13 +56,16 @@ pub(crate) fn last_key(bounds: &[Bound]) -> String {
     constants(bounds, bounds.iter().map(|bound| bound.value.as_str()))
 }
 
-/// Returns the statement that lets a session find the operators by which the table's index orders its key. Without them,
+/// Lets a session find the operators by which the table's index orders its key. Without them,
 /// it would compare a type of an extension as text.
-pub(crate) fn find_operators(table: &Table) -> String {
-    let schemas: String = table.key.iter().map(|column| format!(", {}", column.operators)).collect();
-    let path = "coalesce(nullif(current_setting('search_path'), ''), 'pg_catalog')";
-    let more = if table.key.iter().all(|column| column.operators == "pg_catalog") { "" } else { &schemas };
-    format!("SELECT set_config('search_path', {path} || {}, false)", literal(more))
+pub(crate) fn find_operators(sql: &mut Connection, table: &Table) -> Result<()> {
+    if table.key.iter().all(|column| column.operators == "pg_catalog") {
+        return Ok(());
+    }
+    let current = sql.query("SELECT quote_ident(unnest(current_schemas(false)))")?;
+    let more = table.key.iter().map(|column| column.operators.as_str());
+    let path: Vec<&str> = current.iter().map(|row| row.text(0)).chain(more).collect();
+    Ok(sql.set(&[("search_path", &path.join(", "))])?)
 }
 
 /// Reads the current values of the columns at these places of a row. Returns `None` if the row is gone, or has another

@@ -31,7 +31,7 @@ pub(crate) fn read(capture: &mut Capture<'_>) -> Result<()> {
         let progress = progress_of(&mut capture.outbox.position, table)?;
         if progress.read != Read::All {
             check_progress(table, progress)?;
-            capture.sql.execute(&lookup::find_operators(table))?;
+            lookup::find_operators(&mut capture.sql, table)?;
             unread.push(at);
         }
     }
@@ -119,7 +119,7 @@ impl Snapshot {
         let columns: Vec<_> =
             table.columns.iter().filter(|column| !table.exclude.contains(&column.name)).cloned().collect();
         let replication = &mut self.replication;
-        replication.connection.execute(&lookup::find_operators(table))?;
+        lookup::find_operators(&mut replication.connection, table)?;
         let known = progress_of(&mut capture.outbox.position, table)?;
         let mut origin = Origin::default();
         origin.now_ms = self.time_ms;

@@ -1,15 +1,26 @@
 //! A session with the server: queries, COPY, and streams of rows or of WAL.
+//!
+//! **Invariant:** no setting outlasts its transaction, because a pooler may give the server's session to another
+//! application next. Only a replication session, which no pooler shares, keeps its settings.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::login::log_in;
 use crate::wire::Wire;
-use crate::{Failure, Kind, Result, Row, Settings};
+use crate::{Failure, Kind, Reader, Result, Row, Settings};
 
 /// The settings that decide how values look as text. They are not in the startup message, which poolers restrict.
-const SESSION: &str = "SET DateStyle = 'ISO, YMD'; SET TimeZone = 'UTC'; SET IntervalStyle = 'iso_8601'; \
-    SET extra_float_digits = 3; SET bytea_output = 'hex'; SET lc_monetary = 'C'; \
-    SET standard_conforming_strings = on; SET client_min_messages = 'error'";
+const TEXT_SETTINGS: [(&str, &str); 8] = [
+    ("DateStyle", "'ISO, YMD'"),
+    ("TimeZone", "'UTC'"),
+    ("IntervalStyle", "iso_8601"),
+    ("extra_float_digits", "3"),
+    ("bytea_output", "hex"),
+    ("lc_monetary", "'C'"),
+    ("standard_conforming_strings", "on"),
+    ("client_min_messages", "error"),
+];
 
 /// The largest message of the server, unless the plugin sets another limit.
 const MESSAGE_BYTES_MAX: usize = 8 << 20;
@@ -23,6 +34,12 @@ pub struct Connection {
     wire: Wire,
     /// The number of rows in the last CommandComplete.
     count: u64,
+    is_for_replication: bool,
+    is_in_transaction: bool,
+    /// The SET LOCAL statements with which each transaction begins, by the name of their setting.
+    local_settings: BTreeMap<&'static str, String>,
+    /// The process id that the login has named. A pooler makes one up.
+    process: u32,
 }
 
 /// The next part of an answer that is read piece by piece.
@@ -41,20 +58,33 @@ pub enum Data<'a> {
 impl Connection {
     /// Connects and logs in.
     pub fn open(settings: &Settings) -> Result<Self> {
-        Self::start(settings, &[])
+        Self::start(settings, false)
     }
 
-    /// Opens a session that also takes the commands of logical replication. It takes no queries with parameters.
+    /// Opens a session that also takes the commands of logical replication.
     pub fn open_for_replication(settings: &Settings) -> Result<Self> {
-        Self::start(settings, &[("replication", "database")])
+        Self::start(settings, true)
     }
 
-    fn start(settings: &Settings, parameters: &[(&str, &str)]) -> Result<Self> {
+    fn start(settings: &Settings, is_for_replication: bool) -> Result<Self> {
+        let parameters: &[_] = if is_for_replication { &[("replication", "database")] } else { &[] };
         let start = || {
-            let mut connection = Self { wire: log_in(settings, parameters)?, count: 0 };
+            let mut connection = Self {
+                wire: log_in(settings, parameters)?,
+                count: 0,
+                is_for_replication,
+                is_in_transaction: false,
+                local_settings: BTreeMap::new(),
+                process: 0,
+            };
             connection.limit_messages(MESSAGE_BYTES_MAX);
             connection.rows()?;
-            connection.execute(SESSION)?;
+            if is_for_replication {
+                // This fails if a pooler has dropped the parameter, and has handed out a shared session.
+                let step = "the server refuses replication commands: connect without a pooler";
+                connection.execute("IDENTIFY_SYSTEM").map_err(|failure| failure.during(step))?;
+            }
+            connection.set(&TEXT_SETTINGS)?;
             Ok(connection)
         };
         start().map_err(|failure: Failure| {
@@ -62,6 +92,30 @@ impl Connection {
             Failure { kind, ..failure }
                 .during(&format!("can't connect to PostgreSQL at {}", settings.address()))
         })
+    }
+
+    /// Changes settings for all later statements. The values are SQL.
+    pub fn set(&mut self, settings: &[(&'static str, &str)]) -> Result {
+        let scope = if self.is_for_replication { "SESSION" } else { "LOCAL" };
+        let statements =
+            settings.iter().map(|(name, value)| (*name, format!("SET {scope} {name} = {value}; ")));
+        if !self.is_for_replication {
+            self.local_settings.extend(statements.clone());
+        }
+        if self.is_for_replication || self.is_in_transaction {
+            self.execute(&statements.map(|(_, sql)| sql).collect::<String>())?;
+        }
+        Ok(())
+    }
+
+    /// Keeps the server from closing the session while it is idle, unless the session belongs to a pooler.
+    pub fn keep_open(&mut self) -> Result {
+        let sql = format!(
+            "SELECT pg_catalog.set_config(name, '0', false) FROM pg_catalog.pg_settings \
+             WHERE name = 'idle_session_timeout' AND pg_catalog.pg_backend_pid() = {}",
+            self.process
+        );
+        self.execute(&sql).map(drop)
     }
 
     /// Sets the size of the largest message that is read. A larger one is a failure with the code [`Self::TOO_LARGE`].
@@ -81,32 +135,6 @@ impl Connection {
     /// Runs one or more statements, and returns the number of rows that the last one has changed.
     pub fn execute(&mut self, sql: &str) -> Result<u64> {
         self.query(sql).map(|_| self.count)
-    }
-
-    /// Runs one statement with texts or NULLs for `$1`, `$2` and so on, and returns its rows.
-    pub fn query_with(&mut self, sql: &str, parameters: &[Option<&[u8]>]) -> Result<Vec<Row>> {
-        let count = u16::try_from(parameters.len())
-            .map_err(|_| Failure::new(Kind::Stop, "a statement can have at most 65535 parameters"))?
-            .to_be_bytes();
-        let length = |value: &Option<&[u8]>| value.map_or(u32::MAX, |value| value.len() as u32).to_be_bytes();
-        let lengths: Vec<_> = parameters.iter().map(length).collect();
-        // The portal and the statement have no names, and all values are text.
-        let mut bind: Vec<&[u8]> = vec![&[0; 4], &count];
-        for (length, value) in lengths.iter().zip(parameters) {
-            bind.extend([&length[..], value.unwrap_or_default()]);
-        }
-        bind.push(&[0; 2]);
-        self.wire.put(b'P', &[b"\0", statement(sql)?, &[0; 3]])?;
-        self.wire.put(b'B', &bind)?;
-        self.wire.put(b'E', &[&[0; 5]])?;
-        self.wire.put(b'S', &[])?;
-        self.wire.flush()?;
-        self.rows()
-    }
-
-    /// Runs one statement with parameters, and returns the number of rows that it has changed.
-    pub fn execute_with(&mut self, sql: &str, parameters: &[Option<&[u8]>]) -> Result<u64> {
-        self.query_with(sql, parameters).map(|_| self.count)
     }
 
     /// Runs statements of which one is `COPY … FROM STDIN`. Returns the number of rows of the last statement.
@@ -141,9 +169,12 @@ impl Connection {
         self.each(take).map(|()| self.count)
     }
 
-    /// Sends statements. [`Self::read`] or [`Self::rows`] reads the answer.
+    /// Sends statements. [`Self::read`] or [`Self::rows`] reads the answer. Only the last one may end a transaction.
     pub fn send(&mut self, sql: &str) -> Result {
-        self.wire.put(b'Q', &[statement(sql)?, b"\0"])?;
+        // The statements of one message are one transaction, which a BEGIN among them continues.
+        let settings = self.local_settings.values().filter(|_| !self.is_in_transaction);
+        let parts: Vec<&[u8]> = settings.map(String::as_bytes).chain([statement(sql)?, b"\0"]).collect();
+        self.wire.put(b'Q', &parts)?;
         self.wire.flush()
     }
 
@@ -161,7 +192,11 @@ impl Connection {
                 None => return Ok(Data::Pending),
                 Some(b'D' | b'd') => return Ok(Data::Bytes(self.wire.body())),
                 Some(b'W') => return Ok(Data::Started),
-                Some(b'Z') => return Ok(Data::End),
+                Some(b'K') => self.process = Reader(self.wire.body()).u32()?,
+                Some(b'Z') => {
+                    self.note_ready();
+                    return Ok(Data::End);
+                }
                 Some(b'E') => return Err(self.recover()),
                 Some(b'C') => {
                     let tag = String::from_utf8_lossy(self.wire.body());
@@ -209,7 +244,13 @@ impl Connection {
         let failure = Failure::of_server(self.wire.body());
         // After a fatal error, the server closes the connection. The next call reports that.
         while self.wire.receive().is_ok_and(|tag| tag != b'Z') {}
+        self.note_ready();
         failure
+    }
+
+    /// Reads a ReadyForQuery.
+    fn note_ready(&mut self) {
+        self.is_in_transaction = self.wire.body() != b"I";
     }
 }
 

@@ -1,6 +1,6 @@
 //! The connection to PostgreSQL that its source and its sink share.
 //!
-//! All values travel as text. Each session has the same settings, so the text of a value does not depend on the
+//! All values travel as text. Each transaction has the same settings, so the text of a value does not depend on the
 //! settings of the server, the database or the user.
 
 mod connection;

@@ -78,7 +78,7 @@ impl Database {
         connection.limit_messages(MESSAGE_BYTES_MAX);
         // The server then names a lock as the reason, before the sink gives up on it.
         let lock_ms = (config.connection.timeout().as_millis() * 4 / 5).clamp(1, i32::MAX as u128);
-        connection.execute(&format!("SET lock_timeout = {lock_ms}"))?;
+        connection.set(&[("lock_timeout", &lock_ms.to_string())])?;
         // Deferred constraints are checked for each row, or their error would name none. The group's offset is committed
         // next, so the rows must be on disk.
         let begin = format!(
