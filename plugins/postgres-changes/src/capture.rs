@@ -4,7 +4,7 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::run::connector::{self, Figure};
 use postgres_client::{Connection, Failure, Types, literal};
 
-use crate::config::Config;
+use crate::config::{Config, Format};
 use crate::outbox::Outbox;
 use crate::position::{Lsn, Position, Progress, READ_AGAIN, RESET, Read};
 use crate::publication::Publication;
@@ -135,7 +135,14 @@ impl<'a> Capture<'a> {
         let mut shapeless = Vec::new();
         for ((table, wanted), entry) in self.tables.iter().zip(&self.config.tables).zip(entries) {
             let entry = entry.ok_or_else(|| self.publication.lacks(table))?;
-            let new = Progress { name: String::new(), entry, read: Read::Nothing, again: None, shape: None };
+            let new = Progress {
+                name: String::new(),
+                entry,
+                read: Read::Nothing,
+                epoch: None,
+                again: None,
+                shape: None,
+            };
             let progress = self.outbox.position.tables.entry(table.oid).or_insert(new);
             progress.name.clone_from(&wanted.name);
             let is_wanted =
@@ -151,6 +158,9 @@ impl<'a> Capture<'a> {
             }
         }
         self.outbox.position.set_shapes(first_shapes(&mut self.sql, &shapeless, self.config.snapshot)?);
+        if self.config.format == Format::Debezium {
+            self.outbox.begin_epochs(&mut self.sql)?;
+        }
         self.outbox.save()
     }
 }

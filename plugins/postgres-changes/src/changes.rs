@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use millstream_sdk::prelude::*;
-use postgres_client::{Failure, GONE_HEADER};
+use postgres_client::{Failure, GONE_HEADER, MOVED_HEADER};
 
 use crate::capture::Capture;
 use crate::config::{Format, OnTruncate};
@@ -31,6 +31,8 @@ struct Transaction {
     is_visible: bool,
     /// The number of records of the current change so far.
     records: u32,
+    /// True if the current change gives a row another key.
+    is_move: bool,
 }
 
 impl Changes {
@@ -106,6 +108,7 @@ impl Changes {
         if index <= capture.outbox.position.changes {
             return Ok(());
         }
+        self.transaction.is_move = false;
         if let Err(error) = produce(self, capture) {
             // The records before a change that stops the source are valid.
             if matches!(error, Error::Stop(_)) && capture.outbox.has_records() {
@@ -146,6 +149,7 @@ impl Changes {
             return Err(capture.tables[*at].refused(reason));
         }
         let removed = before.filter(|(old, _)| new.as_ref().is_none_or(|new| !layout.has_same_key(old, new)));
+        self.transaction.is_move = removed.is_some() && new.is_some();
         if let Some((row, _)) = removed
             && is_reached(capture, row)?
         {
@@ -226,9 +230,7 @@ impl Transaction {
         }
         let current = lookup::current_values(&mut capture.sql, &capture.tables[table], layout, row, &places)?;
         let Some(current) = current else {
-            let Measured { record, bytes } = layout.record(change, &self.origin);
-            let record =
-                Measured { record: record.header(GONE_HEADER, "true"), bytes: bytes + GONE_HEADER.len() };
+            let record = layout.record(change, &self.origin).header(GONE_HEADER, "true");
             return self.send(&mut capture.outbox, record).map_err(|error| layout.refusal(error, Some(row)));
         };
         let mut row = row.to_vec();
@@ -243,13 +245,16 @@ impl Transaction {
         sent.map_err(|error| layout.refusal(error, change.after.or(change.before.map(|(row, _)| row))))
     }
 
-    fn send(&mut self, outbox: &mut Outbox<'_>, record: Measured) -> Result<()> {
+    fn send(&mut self, outbox: &mut Outbox<'_>, mut record: Measured) -> Result<()> {
         self.records += 1;
         if self.records <= outbox.position.records {
             return Ok(());
         }
         if outbox.is_full() {
             outbox.save()?;
+        }
+        if self.is_move {
+            record = record.header(MOVED_HEADER, &format!("{}:{}", self.id, self.origin.index));
         }
         outbox.send(record)?;
         outbox.position.records = self.records;

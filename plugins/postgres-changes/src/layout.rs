@@ -23,6 +23,7 @@ pub(crate) struct Layout {
     /// The columns that are not excluded.
     pub(crate) fields: Vec<Field>,
     pub(crate) key: Vec<Field>,
+    oid: u32,
     topic: Option<String>,
     format: Format,
     /// The envelope from the end of `after` to the end of the table's name.
@@ -126,7 +127,7 @@ impl Layout {
         let frame_bytes =
             192 + source.len() + fields.iter().map(|field| field.prefix.len() + 4).sum::<usize>();
         let (label, topic, format) = (table.label(), table.topic.clone(), config.format);
-        Ok(Self { label, columns, fields, key, topic, format, source, frame_bytes })
+        Ok(Self { label, columns, fields, key, oid: table.oid, topic, format, source, frame_bytes })
     }
 
     /// Returns an error if a row does not have these columns. The other functions rely on that.
@@ -212,7 +213,7 @@ impl Layout {
         if let Some(topic) = &self.topic {
             record = record.to(topic);
         }
-        Measured { record, bytes }
+        Measured { record, bytes, table: self.oid, is_truncate: op == b't' }
     }
 }
 

@@ -1,7 +1,9 @@
 //! The records that were sent and the position after them, which are saved together.
 
 use millstream_sdk::prelude::*;
+use postgres_client::{Connection, Epoch, Failure};
 
+use crate::hash::hash;
 use crate::position::{Lsn, Position};
 
 /// A commit is due at this size, between two transactions or rows.
@@ -15,6 +17,16 @@ const POSITION_BYTES_MAX: usize = 64 << 10;
 pub(crate) struct Measured {
     pub(crate) record: Outgoing,
     pub(crate) bytes: usize,
+    /// The OID of its table.
+    pub(crate) table: u32,
+    pub(crate) is_truncate: bool,
+}
+
+impl Measured {
+    pub(crate) fn header(self, name: &str, value: &str) -> Self {
+        let bytes = self.bytes + name.len() + value.len() + 2;
+        Self { record: self.record.header(name, value), bytes, ..self }
+    }
 }
 
 pub(crate) struct Outbox<'a> {
@@ -30,9 +42,30 @@ impl<'a> Outbox<'a> {
         Self { source, saved: position.lsn, position, unsaved_bytes: 0 }
     }
 
-    pub(crate) fn send(&mut self, Measured { record, bytes }: Measured) -> Result<()> {
-        self.source.send(record)?;
-        self.unsaved_bytes += bytes;
+    /// Begins a series of epochs for each table that has none.
+    pub(crate) fn begin_epochs(&mut self, sql: &mut Connection) -> Result<()> {
+        let seed = sql.query("SELECT gen_random_uuid()")?.pop().ok_or_else(Failure::malformed)?;
+        for (oid, progress) in &mut self.position.tables {
+            let series = hash(seed.text(0).bytes().chain(oid.to_le_bytes()));
+            progress.epoch.get_or_insert_with(|| Epoch { series, ..Epoch::default() }.to_string());
+        }
+        Ok(())
+    }
+
+    pub(crate) fn send(&mut self, mut measured: Measured) -> Result<()> {
+        let Position { tables, lsn, .. } = &mut self.position;
+        let epoch = tables.get_mut(&measured.table).and_then(|progress| progress.epoch.as_mut());
+        let ended = epoch.as_deref().filter(|_| measured.is_truncate).and_then(|text| Epoch::parse(text));
+        let next =
+            ended.map(|last| Epoch { number: last.number.saturating_add(1), lsn: lsn.0, ..last }.to_string());
+        if let Some(text) = next.as_ref().or(epoch.as_deref()) {
+            measured = measured.header(Epoch::HEADER, text);
+        }
+        self.source.send(measured.record)?;
+        if let Some((epoch, next)) = epoch.zip(next) {
+            *epoch = next;
+        }
+        self.unsaved_bytes += measured.bytes;
         Ok(())
     }
 

@@ -43,6 +43,9 @@ pub(crate) struct Progress {
     /// The OID of the table's entry in the publication. It changes if the table leaves the publication for a while.
     pub(crate) entry: u32,
     pub(crate) read: Read,
+    /// The text of the table's [`postgres_client::Epoch`]. Plain rows have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) epoch: Option<String>,
     /// Set while rows are read again, with the partitions to read; none stands for all. `read` is the progress of that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) again: Option<Vec<u32>>,

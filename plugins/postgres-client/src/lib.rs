@@ -4,6 +4,7 @@
 //! settings of the server, the database or the user.
 
 mod connection;
+mod epoch;
 mod failure;
 mod form;
 mod login;
@@ -12,6 +13,7 @@ mod settings;
 mod wire;
 
 pub use connection::{Connection, Data};
+pub use epoch::Epoch;
 pub use failure::{Failure, Kind, Result};
 pub use form::{Form, Types};
 pub use postgres_protocol::escape::escape_identifier as identifier;
@@ -27,6 +29,9 @@ pub const TABLE_HEADER: &str = "postgres.table";
 
 /// The header of a record that has [`UNAVAILABLE`] because its row no longer exists. The row's delete follows.
 pub const GONE_HEADER: &str = "postgres.gone";
+
+/// The header of the records of an UPDATE that has changed the key. They have the same value in it.
+pub const MOVED_HEADER: &str = "postgres.moved";
 
 /// Quotes a text as a constant of SQL. A statement with a zero byte is refused when it is sent.
 pub fn literal(text: &str) -> String {
