@@ -115,7 +115,7 @@ def properties_become_headers_and_properties_again(node: Node, broker: Mosquitto
     node.apply(pipeline | {"sinks": {"out": {"plugin": "echo", "from": "asked"}}})
     *echoed, expiry = broker.client("mosquitto_sub", *session, "-C", "1", "-F", "%P|%C|%R|%D|%F|%p|%E")[0].split("|")
     equal([" ".join(map(":".join, users)), "text/plain", "open/reply", "c7", "1", "21"], echoed)
-    stored = subprocess.check_output(["kcat", "-C", "-b", node.bootstrap, "-t", "asked", "-c", "1", "-f", "%h"])
+    stored = subprocess.check_output(["kcat", "-Cq", "-b", node.bootstrap, "-t", "asked", "-c", "1", "-f", "%h"])
     headers = [tuple(header.split("=")) for header in stored.decode().split(",")]
     equal([*users[:3], ("mqtt.user.mqtt.content_type", "own")], headers[:4])
     named = {name.removeprefix("mqtt."): value for name, value in headers[4:]}

@@ -6,11 +6,13 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use millstream_sdk::prelude::*;
+use postgres_client::Epoch;
 
 use crate::catalog::Tables;
-use crate::change::{Action, Change, Fields, Key, Origin};
+use crate::change::{Action, Change, Fields, Key, Origin, header};
 use crate::config::{Config, Mode, OtherFields, Truncate};
 use crate::connect_schema::{self, Meaning};
+use crate::epochs::Journal;
 use crate::table::Table;
 use crate::value::{self, Converter};
 
@@ -34,13 +36,24 @@ pub(crate) enum Verb {
 }
 
 /// The statement of a step, without its values.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Shape {
     pub(crate) table: Rc<Table>,
     pub(crate) verb: Verb,
     /// The indexes of the columns that have values, in the table's order.
     pub(crate) columns: Vec<usize>,
+    pub(crate) is_captured: bool,
+    pub(crate) epoch: Option<Epoch>,
+    /// Set for a TRUNCATE with an epoch, and for rows that come before the TRUNCATE of their epoch.
+    pub(crate) journal: Option<Journal>,
+    /// True if foreign keys and triggers are off.
+    pub(crate) is_replica: bool,
+    /// True if the statement must turn them off.
+    pub(crate) sets_role: bool,
 }
+
+/// Values, each with the index of its column.
+pub(crate) type Pairs<'l> = Vec<(usize, &'l str)>;
 
 pub(crate) struct Step {
     /// The index of its record.
@@ -68,6 +81,8 @@ pub(crate) struct Batch {
     pub(crate) lacks_names: bool,
     /// The counters of the records that lose something on purpose.
     pub(crate) counted: Vec<(usize, &'static str)>,
+    /// The records that share one step, which belongs to the first of them.
+    pub(crate) joined: Vec<Range<usize>>,
 }
 
 pub(crate) struct Encoder<'a, 'm> {
@@ -81,6 +96,9 @@ pub(crate) struct Encoder<'a, 'm> {
     table: Option<&'a Rc<Table>>,
     schema: Option<&'m str>,
     meanings: Vec<Meaning>,
+    /// The last header with an epoch, and its meaning.
+    epoch_header: Option<&'m [u8]>,
+    epoch: Option<Epoch>,
     /// The state of the record that is encoded: its index, the JSON of each column, and the columns of its step.
     record: usize,
     is_update: bool,
@@ -89,7 +107,45 @@ pub(crate) struct Encoder<'a, 'm> {
     columns: Vec<usize>,
 }
 
+impl Step {
+    /// Returns the values, and the row's key before and after it.
+    pub(crate) fn parts<'l>(&self, lines: &'l str) -> [Pairs<'l>; 3] {
+        let Shape { table, columns, .. } = &*self.shape;
+        let mut values = self.values(lines);
+        let row: Pairs<'l> = columns.iter().copied().zip(&mut values).collect();
+        let old_key: Pairs<'l> = table.key.iter().copied().zip(values).collect();
+        let find = |place: &usize| row.iter().chain(&old_key).find(|(found, _)| found == place).copied();
+        let key: Pairs<'l> = table.key.iter().filter_map(find).collect();
+        [row, if old_key.is_empty() { key.clone() } else { old_key }, key]
+    }
+
+    pub(crate) fn has_shape_of(&self, other: &Self) -> bool {
+        Rc::ptr_eq(&self.shape, &other.shape)
+    }
+
+    pub(crate) fn values<'l>(&self, lines: &'l str) -> impl Iterator<Item = &'l str> + use<'l> {
+        lines[self.line.start..self.line.end - 1].split('\t')
+    }
+}
+
+/// Changes the shape that some steps share.
+pub(crate) fn reshape(run: &mut [Step], change: impl FnOnce(&mut Shape)) {
+    let mut shape = Shape::clone(&run[0].shape);
+    change(&mut shape);
+    let shape = Rc::new(shape);
+    run.iter_mut().for_each(|step| step.shape = Rc::clone(&shape));
+}
+
 impl Batch {
+    /// Refuses all records of each refused step.
+    pub(crate) fn refuse_joined(&mut self) {
+        for records in &self.joined {
+            if let Some(reason) = self.refused.get(&records.start).cloned() {
+                self.refused.extend(records.clone().map(|record| (record, reason.clone())));
+            }
+        }
+    }
+
     /// Forgets the other records.
     pub(crate) fn retain(&mut self, is_kept: impl Fn(usize) -> bool) {
         self.steps.retain(|step| is_kept(step.record));
@@ -109,6 +165,8 @@ impl<'a, 'm> Encoder<'a, 'm> {
             table: None,
             schema: None,
             meanings: Vec::new(),
+            epoch_header: None,
+            epoch: None,
             record: 0,
             is_update: false,
             converter: Converter { config, origin: Origin::Other, has_rounded: false },
@@ -144,6 +202,7 @@ impl<'a, 'm> Encoder<'a, 'm> {
         let change = Change::read(message, config)?;
         (self.converter.origin, self.is_update) =
             (change.origin, matches!(change.action, Action::Update { .. }));
+        self.read_epoch(message);
         let name = match change.table(message, config.table_name()) {
             // Debezium's tombstone names no table. It follows a delete, which does.
             Err(_) if message.is_tombstone() && change.origin == Origin::Debezium => return Ok(()),
@@ -154,6 +213,10 @@ impl<'a, 'm> Encoder<'a, 'm> {
             return match change.row() {
                 Some(_) => {
                     Err(Error::reject("the table can't be created from this row: it lacks fields or its key"))
+                }
+                // Other partitions may still have rows from before it, so its epoch is stored.
+                None if matches!(change.action, Action::Truncate) && self.epoch.is_some() => {
+                    self.truncate(&Rc::new(Table::new(config.qualified(&name), Vec::new())), message)
                 }
                 None => Ok(()),
             };
@@ -199,6 +262,13 @@ impl<'a, 'm> Encoder<'a, 'm> {
         }
     }
 
+    fn read_epoch(&mut self, message: &'m Message) {
+        let found = header(message, Epoch::HEADER).filter(|_| self.config.truncates());
+        if std::mem::replace(&mut self.epoch_header, found) != found {
+            self.epoch = found.and_then(|bytes| Epoch::parse(str::from_utf8(bytes).ok()?));
+        }
+    }
+
     fn insert(&mut self, table: &Rc<Table>, row: &Fields<'m>) -> Result<()> {
         if let Some(column) = self.match_fields(table, row)? {
             let name = &table.columns[column].name;
@@ -230,12 +300,15 @@ impl<'a, 'm> Encoder<'a, 'm> {
         }
         let key: Vec<&str> = table.key.iter().filter_map(|place| self.values[*place]).collect();
         let old_key = key_of(table, before).filter(|old| *old != key);
+        let has_generated_key = table.key.iter().any(|place| table.columns[*place].is_generated);
         let lacks_required =
             self.values.iter().zip(&table.columns).any(|(json, column)| json.is_none() && column.is_required);
         let verb = match has_unavailable {
             true => Verb::Update,
             // ON CONFLICT checks the new row before it looks for the old one.
-            false if lacks_required || old_key.is_some() || table.is_row_by_row => Verb::Merge,
+            false if lacks_required || old_key.is_some() || has_generated_key || table.is_row_by_row => {
+                Verb::Merge
+            }
             false => Verb::Upsert,
         };
         let start = self.push_values(table)?;
@@ -268,7 +341,7 @@ impl<'a, 'm> Encoder<'a, 'm> {
     fn truncate(&mut self, table: &Rc<Table>, message: &Message) -> Result<()> {
         match self.config.truncate {
             Some(Truncate::Skip) => self.batch.counted.push((self.record, "truncates_skipped")),
-            None if self.spread_topics.contains(&message.topic) => {
+            None if self.epoch.is_none() && self.spread_topics.contains(&message.topic) => {
                 return Err(Error::reject(
                     "the record is a TRUNCATE, which has no order with the rows in other partitions: use a topic with \
                      one partition, or set `truncate` to apply or skip",
@@ -312,7 +385,9 @@ impl<'a, 'm> Encoder<'a, 'm> {
             };
             let json = if self.config.empty_as_null && *json == "\"\"" { "null" } else { *json };
             let place = table.place(name, likely);
-            match place.filter(|place| !table.columns[*place].is_generated) {
+            // The copy computes a generated column as its source does. The value serves only to find the row.
+            let is_captured = self.converter.origin != Origin::Other;
+            match place.filter(|place| is_captured || !table.columns[*place].is_generated) {
                 Some(place) if self.values[place].is_some() => return Err(refused("occurs twice")),
                 Some(place) if value::is_unavailable(json) => unavailable = Some(place),
                 Some(place) => (self.values[place], likely) = (Some(json), place + 1),
@@ -346,7 +421,9 @@ impl<'a, 'm> Encoder<'a, 'm> {
         let start = self.batch.lines.len();
         self.columns.clear();
         for place in 0..self.values.len() {
-            let Some(json) = self.values[place] else { continue };
+            let Some(json) = self.values[place].filter(|_| !table.columns[place].is_generated) else {
+                continue;
+            };
             self.push_value(table, place, json)?;
             self.columns.push(place);
         }
@@ -370,12 +447,26 @@ impl<'a, 'm> Encoder<'a, 'm> {
             lines.pop();
         }
         lines.push('\n');
+        let is_captured = self.converter.origin != Origin::Other;
         let is_same = |shape: &&Rc<Shape>| {
-            shape.verb == verb && Rc::ptr_eq(&shape.table, table) && shape.columns == self.columns
+            shape.verb == verb
+                && Rc::ptr_eq(&shape.table, table)
+                && shape.columns == self.columns
+                && shape.is_captured == is_captured
+                && shape.epoch == self.epoch
         };
         let shape = steps.last().map(|step| &step.shape).filter(is_same).cloned();
         let shape = shape.unwrap_or_else(|| {
-            Rc::new(Shape { table: Rc::clone(table), verb, columns: self.columns.clone() })
+            Rc::new(Shape {
+                table: Rc::clone(table),
+                verb,
+                columns: self.columns.clone(),
+                is_captured,
+                epoch: self.epoch,
+                journal: None,
+                is_replica: false,
+                sets_role: false,
+            })
         });
         steps.push(Step { record: self.record, shape, line: start..lines.len(), is_update: self.is_update });
     }

@@ -7,9 +7,13 @@ use millstream_sdk::{json_members, json_text};
 use postgres_client::TABLE_HEADER;
 
 use crate::config::{Config, Format, is_name};
+use crate::table::is_equal;
 
 /// The start of the names of the headers that Debezium adds to each record, also to flattened rows and tombstones.
 const DEBEZIUM_HEADERS: &str = "__debezium.";
+
+/// The header of all records of `builtin:postgres-changes`.
+pub(crate) const OP_HEADER: &str = "cdc.op";
 
 /// The names and the JSON of the fields of an object.
 pub(crate) type Fields<'m> = Vec<(Cow<'m, str>, &'m str)>;
@@ -54,6 +58,20 @@ pub(crate) enum Key<'m> {
     Fields(Fields<'m>, Option<&'m str>),
     /// JSON, for a key of one column.
     Value(Cow<'m, str>),
+}
+
+/// The place of a change of `builtin:postgres-changes` in the WAL.
+pub(crate) struct Place {
+    /// The same for all changes of a transaction.
+    pub(crate) lsn: u64,
+    pub(crate) index: u64,
+}
+
+impl Place {
+    pub(crate) fn of(message: &Message) -> Option<Self> {
+        let source = members(get(&members(message.text().ok()?).ok()?, "source")?).ok()?;
+        Some(Self { lsn: get(&source, "lsn")?.parse().ok()?, index: get(&source, "index")?.parse().ok()? })
+    }
 }
 
 impl Origin {
@@ -179,8 +197,11 @@ impl<'m> Key<'m> {
 
 /// Returns the schema and the table that capture has put into a header.
 fn table_of_header(message: &Message) -> Option<(&str, &str)> {
-    let header = message.headers().filter(|(key, _)| *key == TABLE_HEADER).last()?.1?;
-    str::from_utf8(header).ok()?.split_once('.')
+    str::from_utf8(header(message, TABLE_HEADER)?).ok()?.split_once('.')
+}
+
+pub(crate) fn header<'m>(message: &'m Message, name: &str) -> Option<&'m [u8]> {
+    message.headers().filter(|(key, _)| is_equal(key, name)).last()?.1
 }
 
 /// Returns true for the values that Kafka Connect's JSON converter writes for a flattened delete.

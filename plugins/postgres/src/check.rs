@@ -8,6 +8,7 @@ use crate::catalog;
 use crate::config::{Config, Format, Mode};
 use crate::progress::Offsets;
 use crate::table::Table;
+use crate::ties::{GRANT, Right, Ties};
 use crate::transaction::ORDER;
 
 pub(crate) fn check(check: &mut Check, config: &Config) -> Result<()> {
@@ -19,6 +20,9 @@ pub(crate) fn check(check: &mut Check, config: &Config) -> Result<()> {
     ));
     if is_true(connection, "pg_catalog.current_setting('transaction_read_only')::boolean")? {
         check.error("the database is read-only: connect to the primary");
+    }
+    if config.replica == Some(true) && Right::find(connection)? == Right::Denied {
+        check.error(format!("`replica` needs a right: {GRANT}"));
     }
     let offsets = config.offsets_table();
     match Offsets::exists(connection, &offsets)? {
@@ -33,7 +37,7 @@ pub(crate) fn check(check: &mut Check, config: &Config) -> Result<()> {
              FROM pg_catalog.pg_class WHERE oid = indrelid AND relnamespace <> 'pg_catalog'::regnamespace))",
             literal(config.qualified("x").trim_end_matches("\"x\""))
         );
-        return check_order(check, connection, &same_schema);
+        return check_order(check, connection, config, &same_schema);
     }
     match Table::load(connection, config, name)? {
         Some(table) => check_table(check, connection, config, &table),
@@ -56,7 +60,7 @@ fn check_table(check: &mut Check, connection: &mut Connection, config: &Config, 
     let privileges: &[&str] = if updates { &["SELECT", "INSERT", "UPDATE", "DELETE"] } else { &["INSERT"] };
     check_privileges(check, connection, name, privileges)?;
     if !table.key.is_empty() && (must_update || (may_update && config.format != Some(Format::Plain))) {
-        check_order(check, connection, &format!("indrelid = {}::regclass", literal(name)))?;
+        check_order(check, connection, config, &format!("indrelid = {}::regclass", literal(name)))?;
     }
     let owner = format!("(SELECT relowner FROM pg_catalog.pg_class WHERE oid = {}::regclass)", literal(name));
     if config.add_columns == Some(true)
@@ -70,17 +74,26 @@ fn check_table(check: &mut Check, connection: &mut Connection, config: &Config, 
 }
 
 /// Warns about a constraint that ties rows with different keys together. `tables` is a condition on `pg_index`.
-fn check_order(check: &mut Check, connection: &mut Connection, tables: &str) -> Result<()> {
+fn check_order(check: &mut Check, connection: &mut Connection, config: &Config, tables: &str) -> Result<()> {
     let found = connection.query(&format!(
-        "SELECT indrelid::regclass FROM pg_catalog.pg_index WHERE indisunique AND {tables} GROUP BY indrelid \
-         HAVING count(*) > 1 OR pg_catalog.current_setting('session_replication_role') <> 'replica' AND EXISTS \
-           (SELECT FROM pg_catalog.pg_constraint WHERE contype = 'f' AND indrelid IN (conrelid, confrelid)) LIMIT 1"
+        "SELECT indrelid::regclass, indrelid, count(*) > 1, \
+           EXISTS (SELECT FROM pg_catalog.pg_constraint WHERE contype = 'f' AND indrelid IN (conrelid, confrelid)) \
+         FROM pg_catalog.pg_index WHERE indisunique AND {tables} GROUP BY indrelid"
     ))?;
-    if let Some(row) = found.first() {
-        check.warning(format!(
-            "the table {} has a foreign key or a second unique index. {ORDER}",
-            row.text(0)
-        ));
+    if let Some(row) = found.iter().find(|row| row.flag(2)) {
+        check.warning(format!("the table {} has a second unique index. {ORDER}", row.text(0)));
+    }
+    for row in found.iter().filter(|row| row.flag(3)) {
+        if let Some(remedy) =
+            Right::find(connection)?.obstacle(config, &Ties::load(connection, row.number(1)?)?)
+        {
+            check.warning(format!(
+                "the table {} has a foreign key, which needs captured changes in order. Capture all tables to one \
+                 topic with one partition, or {remedy}",
+                row.text(0)
+            ));
+            break;
+        }
     }
     Ok(())
 }

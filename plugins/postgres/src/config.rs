@@ -55,9 +55,12 @@ pub(crate) struct Config {
     /// The form of decimals that are strings, in records without a schema.
     #[serde(default)]
     pub(crate) decimals: Option<Decimals>,
-    /// The handling of a TRUNCATE. By default, it is applied if the topic has one partition, and otherwise rejected.
+    /// The handling of a TRUNCATE. By default, it is applied, but rejected if its order with the rows is unknown.
     #[serde(default)]
     pub(crate) truncate: Option<Truncate>,
+    /// Writes captured changes without foreign keys and triggers. By default, only where all related tables are copies and no trigger is affected.
+    #[serde(default)]
+    pub(crate) replica: Option<bool>,
     /// The table in which the sink stores its offsets. By default, millstream_offsets in the schema of `table`.
     #[serde(default)]
     offsets_table: Option<String>,
@@ -213,6 +216,11 @@ impl Config {
     /// Returns true if a new field gets a column.
     pub(crate) fn adds_columns(&self) -> bool {
         self.add_columns.unwrap_or(self.create_table && self.other_fields == OtherFields::Reject)
+    }
+
+    /// Returns true if a record may truncate the table.
+    pub(crate) fn truncates(&self) -> bool {
+        self.truncate != Some(Truncate::Skip) && self.mode != Some(Mode::Insert)
     }
 
     /// Returns true if plain rows update those with their key.

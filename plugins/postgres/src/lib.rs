@@ -9,10 +9,13 @@ mod change;
 mod check;
 mod config;
 mod connect_schema;
+mod epochs;
+mod moves;
 mod number;
 mod progress;
 mod statements;
 mod table;
+mod ties;
 mod time;
 mod transaction;
 mod value;
@@ -26,11 +29,12 @@ use millstream_sdk::run::connector::{self, Figure};
 
 use batch::{Batch, Encoder, Verb};
 use catalog::Tables;
+use change::Place;
 use check::check;
 use config::Config;
 use progress::Progress;
 use table::Table;
-use transaction::{Database, Transaction, Written, is_same_partition, partition_of};
+use transaction::{Begun, Database, Transaction, Written, is_same_partition, partition_of};
 
 const POLL_TIME: Duration = Duration::from_secs(1);
 /// The time to finish a transaction after the sink is told to stop.
@@ -47,6 +51,12 @@ const LETTERS_BYTES_MAX: usize = 768 * 1024;
 const LETTER_HEADERS_BYTES: usize = 1024;
 /// For a TRUNCATE, the group is asked whether one of this many further partitions has an offset.
 const PARTITIONS_ASKED: u32 = 16;
+/// The wait for records that complete a transaction of the source.
+const GATHER_TIME: Duration = Duration::from_secs(5);
+/// No more records are gathered beyond this size, this number, or this many polls.
+const GATHERED_BYTES_MAX: usize = 8 * 1024 * 1024;
+const GATHERED_RECORDS_MAX: usize = 25_000;
+const GATHER_POLLS_MAX: u32 = 16;
 
 #[sink(check = check)]
 fn postgres(sink: &mut Sink, config: &Config) -> Result<()> {
@@ -59,6 +69,7 @@ fn postgres(sink: &mut Sink, config: &Config) -> Result<()> {
         tables,
         records: RECORDS_MIN,
         open: None,
+        held: Vec::new(),
         spread_topics: BTreeSet::new(),
         rows: [0; 2],
     };
@@ -73,12 +84,14 @@ fn postgres(sink: &mut Sink, config: &Config) -> Result<()> {
 
 struct Writer<'c> {
     config: &'c Config,
-    database: Database,
+    database: Database<'c>,
     tables: Tables,
     /// The most records of the next transaction.
     records: u32,
     /// The transaction of the last poll.
     open: Option<Transaction>,
+    /// Records that were polled and belong to the next transaction.
+    held: Vec<Message>,
     /// The topics that are known to have several partitions.
     spread_topics: BTreeSet<String>,
     /// The numbers of the rows that this instance has written and deleted.
@@ -90,17 +103,55 @@ impl Writer<'_> {
         let figures = [Figure::count("written", self.rows[0]), Figure::count("deleted", self.rows[1])];
         connector::set_status(&format!("writing to {}", self.config.connection.address()), &figures);
         let timeout = if self.open.is_some() { Duration::ZERO } else { POLL_TIME };
-        let messages = sink.poll(self.records.min(self.config.max_records.get().into()), timeout)?;
+        let messages = match self.held.is_empty() {
+            true => sink.poll(self.records.min(self.config.max_records.get().into()), timeout)?,
+            false => std::mem::take(&mut self.held),
+        };
         if messages.is_empty() {
             self.finish(sink)?;
             // This moves the offsets past the markers of transactions.
             return sink.commit().map(drop);
         }
+        match self.write(sink, messages, true)? {
+            Some(incomplete) => self.gather(sink, incomplete),
+            None => Ok(()),
+        }
+    }
+
+    /// Adds records to incomplete ones until they satisfy the constraints. If none do, the bad rows are rejected.
+    fn gather(&mut self, sink: &mut Sink, mut messages: Vec<Message>) -> Result<()> {
+        for _ in 0..GATHER_POLLS_MAX {
+            if let Some(start) = start_of_last_transaction(&messages) {
+                self.held = messages.split_off(start);
+                let Some(incomplete) = self.write(sink, messages, true)? else { return Ok(()) };
+                messages = incomplete;
+                messages.append(&mut self.held);
+            }
+            let bytes: usize = messages.iter().map(size_of_record).sum();
+            if bytes > GATHERED_BYTES_MAX
+                || messages.len() > GATHERED_RECORDS_MAX
+                || !poll_more(sink, &mut messages)?
+            {
+                break;
+            }
+            let Some(incomplete) = self.write(sink, messages, true)? else { return Ok(()) };
+            messages = incomplete;
+        }
+        self.write(sink, messages, false).map(drop)
+    }
+
+    /// Commits the open transaction, and begins one for these records. Returns them if they are incomplete.
+    fn write(
+        &mut self,
+        sink: &mut Sink,
+        messages: Vec<Message>,
+        may_wait: bool,
+    ) -> Result<Option<Vec<Message>>> {
         let progress = self.partitions(sink, &messages)?;
         let batch = self.encode(&messages);
         let mut written = self.open.take().map(|open| self.database.finish(sink, open)).transpose()?;
         if written.as_ref().is_some_and(|written| written.stop.is_some()) {
-            return self.commit(sink, written);
+            return self.commit(sink, written).map(|()| None);
         }
         let mut batch = match batch {
             Ok(batch) if self.is_current(&batch)? => batch,
@@ -113,10 +164,13 @@ impl Writer<'_> {
         if self.config.truncate.is_none() && self.find_spread_topics(sink, &messages, &batch)? {
             batch = self.encode(&messages)?;
         }
-        let begun = self.database.begin(messages, batch, progress);
+        let begun = self.database.begin(messages, batch, progress, may_wait);
         self.commit(sink, written)?;
-        self.open = Some(begun?);
-        Ok(())
+        match begun? {
+            Begun::Open(transaction) => self.open = Some(*transaction),
+            Begun::Incomplete(messages) => return Ok(Some(messages)),
+        }
+        Ok(None)
     }
 
     /// Returns the partitions of the records, each with its progress key.
@@ -151,7 +205,8 @@ impl Writer<'_> {
 
     /// Looks for other members' partitions of the topics that truncate a table. Returns true if it finds one.
     fn find_spread_topics(&mut self, sink: &Sink, messages: &[Message], batch: &Batch) -> Result<bool> {
-        let truncates = batch.steps.iter().filter(|step| step.shape.verb == Verb::Truncate);
+        let truncates =
+            batch.steps.iter().filter(|step| step.shape.verb == Verb::Truncate && step.shape.epoch.is_none());
         let mut has_found = false;
         for topic in truncates.map(|step| &messages[step.record].topic).collect::<BTreeSet<_>>() {
             for partition in 1..=PARTITIONS_ASKED {
@@ -196,6 +251,35 @@ impl Writer<'_> {
         commit_offsets(sink, &messages[start..])?;
         stop.map_or(Ok(()), Err)
     }
+}
+
+/// Appends at most as many records as there are. Returns false if none arrive.
+fn poll_more(sink: &mut Sink, messages: &mut Vec<Message>) -> Result<bool> {
+    let more = sink.poll(messages.len() as u32, GATHER_TIME)?;
+    let owned = sink.assignment();
+    for last in messages.chunk_by(is_same_partition).filter_map(<[Message]>::last) {
+        let next = more.iter().find(|next| is_same_partition(last, next));
+        if !owned.contains(&partition_of(last)) || next.is_some_and(|next| next.offset <= last.offset) {
+            return Err(taken_over());
+        }
+    }
+    let has_more = !more.is_empty();
+    messages.extend(more);
+    Ok(has_more)
+}
+
+/// Returns the index at which the source's last transaction begins, unless all records belong to it.
+fn start_of_last_transaction(messages: &[Message]) -> Option<usize> {
+    let mut places =
+        messages.iter().enumerate().rev().filter_map(|(at, message)| Some((at, Place::of(message)?)));
+    let (mut start, last) = places.next()?;
+    for (at, place) in places {
+        if place.lsn != last.lsn {
+            return Some(start);
+        }
+        start = at;
+    }
+    None
 }
 
 /// Commits the group's offsets after these records.

@@ -4,7 +4,8 @@
 //! The row also lists the records that the last transaction has refused. If the sink dies before the group's offset is
 //! committed, the next one skips the records, and needs the list for their dead letters.
 //!
-//! A row with the partition -1 has the schema from which a table of `{table}` gets its rows.
+//! A row with the partition -1 has the schema from which a table of `{table}` gets its rows. The other
+//! negative partitions are listed below.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -13,6 +14,15 @@ use millstream_sdk::run::{Partition, connector};
 use postgres_client::{Connection, Failure, Kind, Result, literal};
 
 use crate::catalog::{LOCK, not_a_row};
+
+/// Names a table that gets captured changes: see `ties`.
+pub(crate) const COPY_ROW: i32 = -2;
+/// Has the last TRUNCATE of a table: see `epochs`.
+pub(crate) const EPOCH_ROW: i32 = -3;
+/// Has the key of a row that was written before the TRUNCATE that it follows.
+pub(crate) const EARLY_KEY_ROW: i32 = -4;
+/// Says that there are such rows without a key.
+pub(crate) const EARLY_INSERT_ROW: i32 = -5;
 
 /// The size of all stored reasons of a transaction. Each is cut to its share.
 const REASONS_BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -29,8 +39,8 @@ pub(crate) struct Progress {
 
 pub(crate) struct Offsets {
     /// The name for SQL.
-    table: String,
-    group: String,
+    pub(crate) table: String,
+    pub(crate) group: String,
     /// The tables and the schemas of their sources that are known to be stored.
     sources: BTreeSet<(String, String)>,
 }
@@ -83,15 +93,15 @@ impl Offsets {
         Ok(())
     }
 
-    /// Locks and reads the rows of these partitions, between two other statements.
+    /// Locks and reads the rows of these partitions, after the statements that begin the transaction.
     pub(crate) fn lock(
         &self,
         connection: &mut Connection,
-        (before, after): (&str, &str),
+        begin: &str,
         all: &mut BTreeMap<Partition, Progress>,
     ) -> Result {
         let sql = format!(
-            "{before}; {} next_offset = stored.next_offset RETURNING topic, partition, next_offset, refused; {after}",
+            "{begin}; {} next_offset = stored.next_offset RETURNING topic, partition, next_offset, refused",
             self.upsert(all)
         );
         let step = format!("can't lock the offsets in {}", self.table);

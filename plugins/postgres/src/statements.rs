@@ -5,7 +5,9 @@ use std::collections::HashSet;
 use std::fmt::Write as _;
 use std::rc::Rc;
 
-use crate::batch::{Shape, Step, Verb};
+use crate::batch::{Pairs, Shape, Step, Verb};
+use crate::table::Table;
+use crate::ties::{AS_REPLICA, AS_USUAL};
 use crate::value::push_literal;
 
 /// Fewer rows are inserted without COPY, which needs two round trips.
@@ -19,7 +21,8 @@ const CONDITIONS_MAX: usize = 50;
 /// A message ends after the statement that reaches this size.
 const SQL_BYTES: usize = 128 * 1024;
 
-/// One message to the server. Its answer has the index of each record whose row is missing for an update.
+/// One message to the server. Its answer has the index of each record whose row is missing for an update. With a
+/// second column, the row exists, but its identity column can't be changed.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Request<'b> {
     pub(crate) sql: String,
@@ -48,14 +51,17 @@ impl<'b> Iterator for Requests<'b> {
             let copied = self.copied_steps(&first.shape);
             let (steps, rest) =
                 self.steps.split_at(copied.unwrap_or_else(|| self.shared_steps(&first.shape)));
-            let Shape { table, verb, columns } = &*first.shape;
+            let Shape { table, verb, columns, sets_role, .. } = &*first.shape;
             let sql = &mut request.sql;
+            // The client reads no rows before a COPY, so that gets a request of its own.
+            if copied.is_some() && !sql.is_empty() {
+                break;
+            }
+            if *sets_role {
+                sql.push_str(AS_REPLICA);
+            }
             match verb {
                 _ if copied.is_some() => {
-                    // The client reads no rows before a COPY, so that gets a request of its own.
-                    if !sql.is_empty() {
-                        break;
-                    }
                     _ = write!(sql, "COPY {} ({}) FROM STDIN", table.quoted, table.names(columns));
                     request.copied = Some(&self.lines[first.line.start..steps[steps.len() - 1].line.end]);
                     request.is_attempt = *verb == Verb::Upsert;
@@ -63,6 +69,7 @@ impl<'b> Iterator for Requests<'b> {
                 Verb::Insert if columns.is_empty() => {
                     _ = write!(sql, "INSERT INTO {} DEFAULT VALUES", table.quoted)
                 }
+                Verb::Upsert if sets_fixed_column(&first.shape) => self.update(sql, first),
                 Verb::Insert | Verb::Upsert => self.insert(sql, steps),
                 Verb::Merge | Verb::Update => self.update(sql, first),
                 Verb::Delete => {
@@ -70,12 +77,13 @@ impl<'b> Iterator for Requests<'b> {
                     self.rows(sql, steps);
                     sql.push(')');
                 }
-                Verb::Truncate if table.is_referenced || !table.takes_copy => {
-                    _ = write!(sql, "DELETE FROM {}", table.quoted)
-                }
-                Verb::Truncate => _ = write!(sql, "TRUNCATE {}", table.quoted),
+                Verb::Truncate => truncate(sql, steps),
             }
             sql.push(';');
+            if *sets_role {
+                sql.push_str(AS_USUAL);
+            }
+            self.keep_journal(sql, steps);
             self.steps = rest;
         }
         (!request.sql.is_empty()).then_some(request)
@@ -103,11 +111,22 @@ impl<'b> Requests<'b> {
 
     /// Returns the number of steps in any other statement.
     fn shared_steps(&self, shape: &Rc<Shape>) -> usize {
-        let Shape { table, verb, columns } = &**shape;
+        let Shape { table, verb, columns, .. } = &**shape;
         let alike = self.steps.iter().take_while(|step| Rc::ptr_eq(&step.shape, shape));
         match verb {
+            // Foreign keys are checked at the end of a statement, so their tables are emptied together.
+            Verb::Truncate => {
+                let is_tied = |shape: &Shape| {
+                    shape.verb == Verb::Truncate
+                        && shape.table.ties.exist
+                        && shape.table.takes_copy
+                        && !shape.is_replica
+                };
+                self.steps.iter().take(ROWS_MAX).take_while(|step| is_tied(&step.shape)).count().max(1)
+            }
             _ if table.is_row_by_row || columns.is_empty() => 1,
-            Verb::Merge | Verb::Update | Verb::Truncate => 1,
+            Verb::Merge | Verb::Update => 1,
+            Verb::Upsert if sets_fixed_column(shape) => 1,
             Verb::Insert => alike.take(ROWS_MAX).count(),
             Verb::Delete => alike.take(if columns.len() == 1 { ROWS_MAX } else { CONDITIONS_MAX }).count(),
             // A statement can update a row only once.
@@ -125,7 +144,7 @@ impl<'b> Requests<'b> {
     }
 
     fn values(&self, step: &Step) -> impl Iterator<Item = &'b str> + use<'b> {
-        self.lines[step.line.start..step.line.end - 1].split('\t')
+        step.values(self.lines)
     }
 
     /// Appends `(VALUE,…),(VALUE,…)`.
@@ -138,7 +157,7 @@ impl<'b> Requests<'b> {
     }
 
     fn insert(&self, sql: &mut String, steps: &[Step]) {
-        let Shape { table, verb, columns } = &*steps[0].shape;
+        let Shape { table, verb, columns, .. } = &*steps[0].shape;
         _ = write!(
             sql,
             "INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE VALUES ",
@@ -156,43 +175,113 @@ impl<'b> Requests<'b> {
     }
 
     fn update(&self, sql: &mut String, step: &Step) {
-        let Shape { table, verb, columns } = &*step.shape;
-        let values: Vec<&str> = self.values(step).collect();
-        let (row, old_key) = values.split_at(columns.len());
-        let pairs = || columns.iter().copied().zip(row.iter().copied());
-        let old_key: Vec<_> = table.key.iter().copied().zip(old_key.iter().copied()).collect();
-        let equations = |pairs: &mut dyn Iterator<Item = (usize, &str)>, separator| {
-            let equation = |(place, value): (usize, &str)| {
-                let mut equation = format!("{} = ", table.columns[place].quoted);
-                push_literal(&mut equation, value);
-                equation
-            };
-            pairs.map(equation).collect::<Vec<_>>().join(separator)
-        };
-        let set = equations(&mut pairs().filter(|pair| !old_key.contains(pair)), ", ");
-        if !set.is_empty() {
-            _ = write!(
-                sql,
-                "UPDATE {} SET {set} WHERE {};",
-                table.quoted,
-                equations(&mut old_key.into_iter(), " AND ")
-            );
-        }
-        match verb {
-            Verb::Merge => {
-                _ = write!(
-                    sql,
-                    "INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE SELECT ",
-                    table.quoted,
-                    table.names(columns)
-                );
-                push_list(sql, row.iter().copied());
+        let Shape { table, verb, columns, is_replica, .. } = &*step.shape;
+        let name = &table.quoted;
+        let [row, old_key, key] = step.parts(self.lines);
+        let changed = row.iter().copied().filter(|pair| !old_key.contains(pair));
+        let (fixed, others): (Pairs<'_>, Pairs<'_>) =
+            changed.partition(|(place, _)| table.columns[*place].is_fixed);
+        let mut updated = equations(table, &old_key, " AND ");
+        let mut existing = equations(table, &key, " AND ");
+        if !fixed.is_empty() {
+            let is_same = equations(table, &fixed, " AND ");
+            let differing = format!("{updated} AND NOT ({is_same})");
+            if *is_replica || !table.ties.cascade {
+                replace(sql, table, &row, &differing);
+            } else {
+                _ = write!(sql, "SELECT {}, true FROM {name} WHERE {differing};", step.record);
+                existing = format!("{existing} OR {updated}");
+                updated = format!("{updated} AND {is_same}");
             }
-            _ => _ = write!(sql, "SELECT {}", step.record),
         }
-        let key = equations(&mut pairs().filter(|(place, _)| table.key.contains(place)), " AND ");
-        _ = write!(sql, " WHERE NOT EXISTS (SELECT FROM {} WHERE {key})", table.quoted);
+        if !others.is_empty() {
+            _ = write!(sql, "UPDATE {name} SET {} WHERE {updated};", equations(table, &others, ", "));
+        }
+        if *verb == Verb::Update {
+            _ = write!(sql, "SELECT {}", step.record);
+        } else {
+            _ = write!(sql, "INSERT INTO {name} ({}) OVERRIDING SYSTEM VALUE SELECT ", table.names(columns));
+            push_list(sql, row.iter().map(|(_, value)| *value));
+        }
+        _ = write!(sql, " WHERE NOT EXISTS (SELECT FROM {name} WHERE {existing})");
     }
+
+    /// Appends the statements that note the steps of one statement in their journal.
+    fn keep_journal(&self, sql: &mut String, steps: &[Step]) {
+        let Shape { table, verb, journal, .. } = &*steps[0].shape;
+        match (verb, journal) {
+            (Verb::Truncate, _) => {
+                sql.extend(steps.iter().filter_map(|step| Some(step.shape.journal.as_ref()?.note_truncate())))
+            }
+            (_, None) => {}
+            (Verb::Insert, Some(journal)) => sql.push_str(&journal.note_inserts()),
+            (_, Some(journal)) => {
+                let key = |step: &Step| {
+                    let [.., key] = step.parts(self.lines);
+                    let mut list = String::from("(");
+                    push_list(&mut list, key.into_iter().map(|(_, value)| value));
+                    list + ")"
+                };
+                for part in steps.chunks(if table.key.len() == 1 { ROWS_MAX } else { CONDITIONS_MAX }) {
+                    sql.push_str(
+                        &journal.note_keys(table, &part.iter().map(key).collect::<Vec<_>>().join(",")),
+                    );
+                }
+            }
+        }
+    }
+}
+
+/// Returns true if ON CONFLICT would have to update a column that no UPDATE can set.
+fn sets_fixed_column(Shape { table, columns, .. }: &Shape) -> bool {
+    columns.iter().any(|place| table.columns[*place].is_fixed && !table.key.contains(place))
+}
+
+/// Deletes a row and inserts it with new values. Columns without a value keep theirs.
+fn replace(sql: &mut String, table: &Table, row: &[(usize, &str)], condition: &str) {
+    let mut places: Vec<usize> = row.iter().map(|(place, _)| *place).collect();
+    let is_kept = |place: &usize| !places.contains(place) && !table.columns[*place].is_generated;
+    let kept: Vec<usize> = (0..table.columns.len()).filter(is_kept).collect();
+    places.extend(&kept);
+    _ = write!(
+        sql,
+        "WITH replaced AS (DELETE FROM {0} WHERE {condition} RETURNING *) \
+         INSERT INTO {0} ({1}) OVERRIDING SYSTEM VALUE SELECT ",
+        table.quoted,
+        table.names(&places)
+    );
+    push_list(sql, row.iter().map(|(_, value)| *value));
+    _ = write!(sql, "{}{} FROM replaced;", if kept.is_empty() { "" } else { "," }, table.names(&kept));
+}
+
+/// Empties the tables of these steps with one statement. A table without columns does not exist yet.
+fn truncate(sql: &mut String, steps: &[Step]) {
+    for (index, step) in steps.iter().enumerate() {
+        let Shape { table, journal, .. } = &*step.shape;
+        let name = &table.quoted;
+        let statement = match journal {
+            _ if table.columns.is_empty() => continue,
+            Some(journal) if journal.has_entries => {
+                format!("DELETE FROM {name} target WHERE {}", journal.is_older(table))
+            }
+            _ if table.ties.exist || !table.takes_copy => format!("DELETE FROM {name}"),
+            _ => format!("TRUNCATE {name}"),
+        };
+        if index + 1 == steps.len() {
+            sql.push_str(&statement);
+        } else {
+            _ = write!(sql, "{} emptied_{index} AS ({statement}) ", if index == 0 { "WITH" } else { "," });
+        }
+    }
+}
+
+fn equations(table: &Table, pairs: &[(usize, &str)], separator: &str) -> String {
+    let equation = |(place, value): &(usize, &str)| {
+        let mut equation = format!("{} = ", table.columns[*place].quoted);
+        push_literal(&mut equation, value);
+        equation
+    };
+    pairs.iter().map(equation).collect::<Vec<_>>().join(separator)
 }
 
 fn push_list<'v>(sql: &mut String, values: impl Iterator<Item = &'v str>) {

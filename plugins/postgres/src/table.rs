@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use postgres_client::{Connection, Failure, Form, Kind, Result, Row, Types, identifier, literal};
 
 use crate::config::Config;
+use crate::ties::Ties;
 
 /// Changes whenever the table `c` is replaced, or its columns, indexes, triggers or foreign keys are altered.
 const VERSION: &str = "pg_catalog.concat_ws(' ', c.oid, c.xmin, \
@@ -64,6 +65,8 @@ pub(crate) struct Column {
     /// True if an INSERT without the column fails.
     pub(crate) is_required: bool,
     pub(crate) is_generated: bool,
+    /// True for GENERATED ALWAYS AS IDENTITY: an INSERT can set the column, and an UPDATE can't.
+    pub(crate) is_fixed: bool,
 }
 
 #[derive(Debug, Default)]
@@ -83,8 +86,7 @@ pub(crate) struct Table {
     /// True if a constraint is checked at the end of a statement, against other rows of the table. The result of a
     /// statement with many rows would then depend on where a batch ends.
     pub(crate) is_row_by_row: bool,
-    /// True if a foreign key refers to the table, which rules out TRUNCATE.
-    pub(crate) is_referenced: bool,
+    pub(crate) ties: Ties,
 }
 
 impl Table {
@@ -95,7 +97,7 @@ impl Table {
             "SELECT oid, relkind IN ('r', 'p') AND NOT relrowsecurity AND NOT relhasrules, \
                EXISTS (SELECT FROM pg_catalog.pg_constraint WHERE conrelid = c.oid \
                  AND (confrelid = conrelid OR condeferrable AND contype IN ('p', 'u', 'x'))), \
-               EXISTS (SELECT FROM pg_catalog.pg_constraint WHERE confrelid = c.oid), {VERSION} \
+               {VERSION} \
              FROM pg_catalog.pg_class c WHERE oid = pg_catalog.to_regclass({})",
             literal(&quoted)
         ))?;
@@ -104,18 +106,19 @@ impl Table {
         let rows = connection.query(&format!(
             "SELECT attname, atttypid, base, modifier, \
                atthasdef OR attidentity <> '' OR typdefault IS NOT NULL, attnotnull OR typnotnull, \
-               attgenerated <> '', attnum \
+               attgenerated <> '', attnum, attidentity = 'a' \
              FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = atttypid, \
                LATERAL ({BASE_TYPE}) resolved \
              WHERE attrelid = {oid} AND attnum > 0 AND NOT attisdropped ORDER BY attnum"
         ))?;
+        let ties = Ties::load(connection, oid)?;
         let mut types = Types::default();
         let columns = rows.iter().map(|row| Column::new(row, types.form(connection, row.number(1)?)?));
         let mut table = Self {
-            version: found.text(4).to_owned(),
+            version: found.text(3).to_owned(),
             takes_copy: found.flag(1),
             is_row_by_row: found.flag(2),
-            is_referenced: found.flag(3),
+            ties,
             ..Self::new(quoted, columns.collect::<Result<_>>()?)
         };
         let numbers: Vec<&str> = rows.iter().map(|row| row.text(7)).collect();
@@ -225,6 +228,7 @@ impl Column {
             has_default,
             is_required: row.flag(5) && !has_default,
             is_generated: row.flag(6),
+            is_fixed: row.flag(8),
         })
     }
 }

@@ -22,7 +22,16 @@ fn parse(more: Value) -> serde_json::Result<Config> {
 
 fn column(name: &str, form: Form, class: Class) -> Column {
     let (name, quoted) = (name.to_owned(), name.to_owned());
-    Column { name, quoted, form, class, has_default: false, is_required: false, is_generated: false }
+    Column {
+        name,
+        quoted,
+        form,
+        class,
+        has_default: false,
+        is_required: false,
+        is_generated: false,
+        is_fixed: false,
+    }
 }
 
 /// Returns the SQL and the data of COPY for these records, and the reasons for the rejected ones.

@@ -1,0 +1,274 @@
+//! Decides how captured changes are written to a table whose constraints tie its rows to other rows.
+//!
+//! The source has checked those constraints, and the effects of their actions are captured, too. So the sink writes as
+//! PostgreSQL's own replication does, with `session_replication_role = replica`, and needs no order between rows. It
+//! doesn't if the user lacks the right, if that would silence a trigger, or if a related table has rows that no sink has
+//! copied. The constraints are then enforced, and the sink stops before an action of theirs could destroy rows.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millstream_sdk::prelude::*;
+use postgres_client::{Connection, Failure, literal};
+
+use crate::batch::{Batch, Step, Verb, reshape};
+use crate::config::Config;
+use crate::progress::{COPY_ROW, Offsets};
+use crate::table::Table;
+
+pub(crate) const AS_REPLICA: &str = "SET LOCAL session_replication_role = replica;";
+pub(crate) const AS_USUAL: &str = "SET LOCAL session_replication_role TO DEFAULT;";
+pub(crate) const GRANT: &str = "GRANT SET ON PARAMETER session_replication_role TO the user";
+const INSUFFICIENT_PRIVILEGE: &str = "42501";
+/// A condition on `pg_constraint`: ON DELETE CASCADE, SET NULL or SET DEFAULT.
+const CASCADES: &str = "confdeltype IN ('c', 'n', 'd')";
+
+/// The constraints of a table and its partitions.
+#[derive(Debug, Default)]
+pub(crate) struct Ties {
+    oid: u32,
+    /// The name with the schema, which is the same for all sinks.
+    name: String,
+    /// True if the table has a deferrable constraint, or is at either end of a foreign key.
+    pub(crate) exist: bool,
+    /// True if a foreign key refers to the table.
+    pub(crate) is_referenced: bool,
+    /// True if a DELETE changes the rows that refer to the deleted one.
+    pub(crate) cascade: bool,
+    /// True if other triggers or rules would fire for a replica.
+    has_triggers: bool,
+    pub(crate) is_partitioned: bool,
+}
+
+/// Whether the user can write as a replica.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Right {
+    Denied,
+    Granted,
+    /// All sessions of the user are replicas.
+    Always,
+}
+
+/// The reason why the constraints of a table are enforced.
+pub(crate) struct Enforced {
+    /// The way to write as a replica.
+    remedy: String,
+    /// True if a related table has rows that no sink has copied.
+    pub(crate) has_local_rows: bool,
+    /// True if a DELETE cascades to rows whose changes are in other partitions.
+    is_unordered: bool,
+}
+
+#[derive(Default)]
+pub(crate) struct Copies {
+    right: Option<Right>,
+    /// The tables, topics and partitions that this instance has registered.
+    registered: BTreeSet<(String, String, u32)>,
+}
+
+impl Ties {
+    pub(crate) fn load(connection: &mut Connection, oid: u32) -> Result<Self, Failure> {
+        let family = with_partitions(&oid.to_string());
+        let rows = connection.query(&format!(
+            "SELECT {}, count(*) > 0, bool_or(confrelid = {family}), bool_or(confrelid = {family} AND {CASCADES}), \
+               EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = {family} AND NOT tgisinternal \
+                 AND tgenabled IN ('O', 'R')) OR EXISTS (SELECT FROM pg_catalog.pg_rewrite WHERE ev_class = {oid}), \
+               EXISTS (SELECT FROM pg_catalog.pg_partitioned_table WHERE partrelid = {oid}) \
+             FROM pg_catalog.pg_constraint \
+             WHERE confrelid = {family} OR conrelid = {family} AND (contype = 'f' OR condeferrable)",
+            root_name(&oid.to_string())
+        ))?;
+        let row = rows.first().ok_or_else(Failure::malformed)?;
+        Ok(Self {
+            oid,
+            name: row.text(0).to_owned(),
+            exist: row.flag(1),
+            is_referenced: row.flag(2),
+            cascade: row.flag(3),
+            has_triggers: row.flag(4),
+            is_partitioned: row.flag(5),
+        })
+    }
+}
+
+impl Right {
+    /// Tries the setting, outside a transaction. Hosted databases grant it in ways that the catalog does not show.
+    pub(crate) fn find(connection: &mut Connection) -> Result<Self> {
+        if connection.query("SHOW session_replication_role")?.iter().any(|row| row.text(0) == "replica") {
+            return Ok(Self::Always);
+        }
+        match connection.execute(AS_REPLICA) {
+            Ok(_) => Ok(Self::Granted),
+            Err(failure) if failure.code == INSUFFICIENT_PRIVILEGE => Ok(Self::Denied),
+            Err(failure) => Err(failure.into()),
+        }
+    }
+
+    /// Returns the way to write a table as a replica, if the user or the table itself rules that out.
+    pub(crate) fn obstacle(self, config: &Config, ties: &Ties) -> Option<&'static str> {
+        match (self, config.replica) {
+            (Self::Always, _) => None,
+            (Self::Denied, _) => Some(GRANT),
+            (_, Some(false)) => Some("remove `replica: false`"),
+            (_, None) if ties.has_triggers => {
+                Some("set `replica: true`, which turns off the table's triggers")
+            }
+            _ => None,
+        }
+    }
+}
+
+impl Enforced {
+    /// Returns the error for a DELETE whose actions may not be those at the source.
+    pub(crate) fn refusal(&self, table: &Table, cause: &str) -> Error {
+        Error::stop(format!(
+            "ON DELETE of a foreign key to {} could destroy other rows, because {cause}. Capture all tables to one \
+             topic with one partition, or {}",
+            table.quoted, self.remedy
+        ))
+    }
+}
+
+impl Copies {
+    /// Marks the steps that are written as a replica. Returns the other tables with captured changes and ties.
+    pub(crate) fn plan(
+        &mut self,
+        connection: &mut Connection,
+        offsets: &Offsets,
+        config: &Config,
+        batch: &mut Batch,
+        messages: &[Message],
+    ) -> Result<BTreeMap<String, Enforced>> {
+        let is_concerned = |step: &Step| {
+            step.shape.is_captured && (step.shape.table.ties.exist || config.replica == Some(true))
+        };
+        let mut tables = BTreeMap::new();
+        let mut origins = BTreeSet::new();
+        for step in batch.steps.iter().filter(|step| is_concerned(step)) {
+            let table = &*step.shape.table;
+            tables.insert(&table.quoted, table);
+            origins.insert((&table.ties.name, &messages[step.record].topic, messages[step.record].partition));
+        }
+        let mut enforced = BTreeMap::new();
+        if tables.is_empty() {
+            return Ok(enforced);
+        }
+        for (table, topic, partition) in origins {
+            if self.registered.insert((table.clone(), topic.clone(), partition)) {
+                register(connection, offsets, table, topic, partition)?;
+            }
+        }
+        let right = self.right.map_or_else(|| Right::find(connection), Ok)?;
+        self.right = Some(right);
+        match (right, config.replica) {
+            (Right::Denied, Some(true)) => {
+                return Err(Error::stop(format!("`replica` needs a right: {GRANT}")));
+            }
+            (Right::Always, _) | (_, Some(true)) => tables.clear(),
+            _ => {}
+        }
+        for (name, Table { ties, .. }) in tables {
+            let found = judge(connection, offsets, ties, right.obstacle(config, ties))?;
+            enforced.extend(found.map(|found| (name.clone(), found)));
+        }
+        for run in batch.steps.chunk_by_mut(Step::has_shape_of).filter(|run| is_concerned(&run[0])) {
+            let shape = &run[0].shape;
+            let found = enforced.get(&shape.table.quoted);
+            if let Some(found) = found
+                && found.is_unordered
+                && matches!(shape.verb, Verb::Delete | Verb::Truncate)
+            {
+                return Err(found.refusal(&shape.table, "their changes are in other partitions"));
+            }
+            reshape(run, |shape| {
+                shape.is_replica = found.is_none();
+                shape.sets_role = shape.is_replica && right == Right::Granted;
+            });
+        }
+        Ok(enforced)
+    }
+}
+
+/// Returns the updates whose rows a later step deletes or overwrites. A row with two foreign keys is captured after the
+/// first has acted and before the second, so it may refer to a row that is gone. In the copy, both have acted by then.
+pub(crate) fn interim_updates(batch: &Batch) -> BTreeSet<usize> {
+    let mut later = BTreeMap::new();
+    let mut interim = BTreeSet::new();
+    for step in batch.steps.iter().rev().filter(|step| step.shape.table.ties.exist) {
+        let [_, old_key, key] = step.parts(&batch.lines);
+        let keeps_key = old_key == key;
+        let next = later.insert((&step.shape.table.quoted, old_key), &step.shape);
+        let is_replaced =
+            next.is_some_and(|next| next.verb == Verb::Delete || next.columns == step.shape.columns);
+        if step.is_update && keeps_key && is_replaced {
+            interim.insert(step.record);
+        }
+    }
+    interim
+}
+
+/// Stores that a table is a copy, with its topic and the highest partition so far. This precedes its first row.
+fn register(
+    connection: &mut Connection,
+    offsets: &Offsets,
+    table: &str,
+    topic: &str,
+    partition: u32,
+) -> Result<()> {
+    connection.execute(&format!(
+        "INSERT INTO {} AS stored (progress_key, topic, partition, next_offset, refused) \
+         VALUES ('copy', {}, {COPY_ROW}, {partition}, {}) ON CONFLICT (progress_key, topic, partition) DO UPDATE \
+         SET refused = excluded.refused, \
+           next_offset = GREATEST({partition}, CASE stored.refused WHEN excluded.refused THEN stored.next_offset END)",
+        offsets.table, literal(table), literal(topic)
+    ))?;
+    Ok(())
+}
+
+/// Looks at the related tables. Returns `None` if the table is written as a replica.
+fn judge(
+    connection: &mut Connection,
+    offsets: &Offsets,
+    ties: &Ties,
+    obstacle: Option<&str>,
+) -> Result<Option<Enforced>> {
+    let family = with_partitions(&ties.oid.to_string());
+    let related = connection.query(&format!(
+        "SELECT {}, bool_or(cascades), bool_or(EXISTS (SELECT FROM pg_catalog.pg_class c \
+           WHERE c.oid = {} AND pg_catalog.pg_relation_size(c.oid) > 0)) \
+         FROM (SELECT conrelid, {CASCADES} FROM pg_catalog.pg_constraint WHERE confrelid = {family} UNION \
+           SELECT confrelid, false FROM pg_catalog.pg_constraint WHERE conrelid = {family} AND contype = 'f' \
+         ) related (other, cascades) GROUP BY 1",
+        root_name("other"),
+        with_partitions("other")
+    ))?;
+    // This comes second, so it has each copy in which the first query has seen rows.
+    let copies = connection.query(&format!(
+        "SELECT topic, refused, next_offset > 0 FROM {} WHERE progress_key = 'copy' AND partition = {COPY_ROW}",
+        offsets.table
+    ))?;
+    let copy = |name: &str| copies.iter().find(|row| row.text(0) == name);
+    let local = related.iter().find(|row| row.flag(2) && copy(row.text(0)).is_none());
+    let remedy = match (obstacle, local) {
+        (Some(remedy), _) => remedy.to_owned(),
+        (None, Some(local)) => format!("set `replica: true` if {} is a copy, too", local.text(0)),
+        (None, None) => return Ok(None),
+    };
+    let own = copy(&ties.name);
+    let mut children = related.iter().filter(|row| row.flag(1)).filter_map(|row| copy(row.text(0)));
+    let is_unordered = children
+        .any(|child| child.flag(2) || own.is_none_or(|own| own.flag(2) || own.text(1) != child.text(1)));
+    Ok(Some(Enforced { remedy, has_local_rows: local.is_some(), is_unordered }))
+}
+
+/// Returns the right side of a comparison with the OIDs of a table and its partitions.
+fn with_partitions(oid: &str) -> String {
+    format!("ANY (ARRAY(SELECT relid::oid FROM pg_catalog.pg_partition_tree({oid}::oid)) || {oid}::oid)")
+}
+
+/// Returns the SQL for the name of a table, or of the table whose partition it is.
+fn root_name(oid: &str) -> String {
+    format!(
+        "(pg_catalog.pg_identify_object('pg_catalog.pg_class'::regclass, \
+         coalesce(pg_catalog.pg_partition_root({oid}::oid)::oid, {oid}::oid), 0)).identity"
+    )
+}
