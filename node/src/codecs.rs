@@ -233,7 +233,10 @@ fn decode(schema: &Schema, frame: &Frame<'_>) -> Result<(String, Option<String>)
     let mut json = Vec::new();
     let (message, payload) = frame.split(schema.format()).map_err(|error| error.to_string())?;
     schema.decode(&message, payload, &mut json).map_err(|error| error.to_string())?;
-    Ok((String::from_utf8(json).map_err(|error| error.to_string())?, schema.message_name(&message)))
+    Ok((
+        String::from_utf8(json).map_err(|error| error.to_string())?,
+        schema.decoded_message_name(&message, payload),
+    ))
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -35,6 +35,9 @@ struct Config {
     key_subject: Option<String>,
     /// The version whose fields and names all keys get.
     key_version: Option<Wanted>,
+    /// For nested Protobuf messages after a map: true if the producers count its entries in message indexes, as Python's
+    /// serializer does. Without it, a record that can be two messages is rejected.
+    count_map_entries: Option<bool>,
 }
 
 struct Decode {
@@ -53,13 +56,14 @@ impl Transform for Decode {
     type Config = Config;
 
     fn new(config: Config) -> Result<Self> {
+        let counting = config.count_map_entries.into();
         let reader = |part: Part, is_on: Option<bool>, subject: Option<String>, version: Option<Wanted>| {
             if is_on == Some(false) && (subject.is_some() || version.is_some()) {
                 return Err(Error::stop(format!(
                     "`{part}` is false, so it has no subject or version: remove them"
                 )));
             }
-            Ok((is_on != Some(false)).then(|| Reader::new(part, subject, version)))
+            Ok((is_on != Some(false)).then(|| Reader::new(part, subject, version, counting)))
         };
         Ok(Self {
             schemas: Cache::new(reader::parse),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use millstream_formats::{Decoder, Format, Frame, Mismatch, Resolution, SchemaError, SchemaId};
+use millstream_formats::{Counting, Decoder, Format, Frame, Mismatch, Resolution, SchemaError, SchemaId};
 use millstream_sdk::registry::{self, Version};
 use millstream_sdk::{Error, Record, Result};
 use record_schemas::{Cache, Part, Subject, halt, unregistered};
@@ -25,6 +25,7 @@ pub(crate) struct Reader {
     subject: Subject,
     /// False if records are decoded as written while the subject has no schema.
     needs_subject: bool,
+    counting: Counting,
     resolver: Resolver,
     resolutions: BTreeMap<Choice, Rc<Prepared>>,
     text_bytes: usize,
@@ -59,11 +60,17 @@ pub(crate) fn parse(
 }
 
 impl Reader {
-    pub(crate) fn new(part: Part, subject: Option<String>, wanted: Option<Wanted>) -> Self {
+    pub(crate) fn new(
+        part: Part,
+        subject: Option<String>,
+        wanted: Option<Wanted>,
+        counting: Counting,
+    ) -> Self {
         let option = if part == Part::Key { "key_version" } else { "version" };
         Self {
             needs_subject: wanted.map_or(subject.is_some(), |wanted| wanted != Wanted::Writer),
             subject: Subject::new(part, subject),
+            counting,
             resolver: Resolver { option, wanted, checked: BTreeMap::new() },
             resolutions: BTreeMap::new(),
             text_bytes: 0,
@@ -92,14 +99,15 @@ impl Reader {
         if reader.is_none() && self.needs_subject {
             return Err(unregistered(record, subject, number));
         }
+        let counting = self.counting;
         match &self.last {
             Some(((writer, id, last_subject), prepared))
                 if (*writer, *id) == (frame.id, reader.map(|reader| reader.id))
                     && last_subject == subject =>
             {
-                prepared.decode(frame, json)
+                prepared.decode(frame, counting, json)
             }
-            _ => self.prepared(record, frame.id, reader, schemas)?.decode(frame, json),
+            _ => self.prepared(record, frame.id, reader, schemas)?.decode(frame, counting, json),
         }
     }
 
@@ -130,10 +138,11 @@ impl Reader {
 }
 
 impl Prepared {
-    fn decode(&self, frame: Frame<'_>, json: &mut Vec<u8>) -> Result {
+    fn decode(&self, frame: Frame<'_>, counting: Counting, json: &mut Vec<u8>) -> Result {
         json.clear();
         let parts = frame.split(self.resolution.format());
-        let decoded = parts.and_then(|(message, payload)| self.resolution.decode(&message, payload, json));
+        let decoded = parts
+            .and_then(|(message, payload)| self.resolution.decode_counted(&message, counting, payload, json));
         decoded.map_err(|error| format!("{error} ({})", self.named).into())
     }
 }

@@ -10,7 +10,7 @@
 //! Keys have the same options, with `key_` in front. Nulls pass, and so does a record that is encoded with a schema of the
 //! subject already. A record is rejected if a field does not fit, is missing, or is not in the schema.
 
-use millstream_formats::{Frame, Schema, SchemaId, write_prefix};
+use millstream_formats::{Counting, Frame, Schema, SchemaId, write_prefix};
 use millstream_sdk::prelude::*;
 use millstream_sdk::registry;
 use record_schemas::{Cache, Part, Subject, unregistered};
@@ -35,10 +35,14 @@ struct Config {
     key_version: Option<u32>,
     /// The name of the keys' Protobuf message.
     key_message: Option<String>,
+    /// For a nested Protobuf message after a map: true if the consumers count its entries in message indexes. Without it,
+    /// the plugin stops if a consumer could read another message.
+    count_map_entries: Option<bool>,
 }
 
 struct Encode {
     schemas: Cache<Schema>,
+    counting: Counting,
     key: Option<Encoder>,
     value: Option<Encoder>,
 }
@@ -64,7 +68,7 @@ impl Transform for Encode {
         let key =
             Encoder::new(Part::Key, config.key, config.key_subject, config.key_version, config.key_message)?;
         let value = Encoder::new(Part::Value, config.value, config.subject, config.version, config.message)?;
-        Ok(Self { schemas: Cache::new(Schema::parse), key, value })
+        Ok(Self { schemas: Cache::new(Schema::parse), counting: config.count_map_entries.into(), key, value })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
@@ -72,7 +76,10 @@ impl Transform for Encode {
         for (encoder, bytes) in [(&mut self.key, record.key()), (&mut self.value, record.value())] {
             let (Some(encoder), Some(bytes)) = (encoder, bytes) else { continue };
             let part = encoder.part;
-            if encoder.encode(&record, bytes, &mut self.schemas).map_err(|error| part.blame(error))? {
+            if encoder
+                .encode(&record, bytes, self.counting, &mut self.schemas)
+                .map_err(|error| part.blame(error))?
+            {
                 output = part.set(output, &encoder.bytes);
             }
         }
@@ -110,6 +117,7 @@ impl Encoder {
         &mut self,
         record: &Record<'r>,
         input: &'r [u8],
+        counting: Counting,
         schemas: &mut Cache<Schema>,
     ) -> Result<bool> {
         let subject = self.subject.of(registry::output_topic(record));
@@ -130,7 +138,7 @@ impl Encoder {
         let path = match &mut self.path {
             Some((last, path)) if *last == id => path,
             last => {
-                let path = schema.message_path(self.message.as_deref());
+                let path = schema.counted_message_path(self.message.as_deref(), counting);
                 &mut last
                     .insert((id, path.map_err(|error| Error::stop(format!("subject {subject}: {error}")))?))
                     .1
@@ -138,7 +146,9 @@ impl Encoder {
         };
         self.bytes.clear();
         write_prefix(schema.format(), id, path, &mut self.bytes);
-        let Err(error) = schema.encode(path, input, &mut self.bytes) else { return Ok(true) };
+        let Err(error) = schema.encode_counted(path, counting, input, &mut self.bytes) else {
+            return Ok(true);
+        };
 
         let frame = self.part.frame(record, input)?;
         if let Some(frame) = frame.filter(|frame| !frame.is_in_header() || !looks_like_json(input)) {
@@ -146,7 +156,8 @@ impl Encoder {
         }
         // Producers, builtin:rekey and builtin:decode write a key that is a text without quotes.
         let text = std::str::from_utf8(input).ok().filter(|_| self.part == Part::Key);
-        match text.map(|text| schema.encode(path, quoted(text).as_bytes(), &mut self.bytes)) {
+        match text.map(|text| schema.encode_counted(path, counting, quoted(text).as_bytes(), &mut self.bytes))
+        {
             Some(Ok(())) => Ok(true),
             _ => Err(format!("{error} (schema {id} of subject {subject})").into()),
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::error::{SchemaError, ValueError};
 use crate::format::Format;
 use crate::mismatch::Mismatch;
+use crate::protobuf::Counting;
 use crate::schema::{all_or_nothing, checked, copy_json};
 use crate::{avro, protobuf};
 
@@ -52,9 +53,20 @@ impl Decoder {
 
     /// Does the same as [`Schema::decode`](crate::Schema::decode).
     pub fn decode(&self, message: &[u32], payload: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
+        self.decode_counted(message, Counting::Unknown, payload, out)
+    }
+
+    /// Does the same as [`decode`](Self::decode), for a writer that counts in this way.
+    pub fn decode_counted(
+        &self,
+        message: &[u32],
+        counting: Counting,
+        payload: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(), ValueError> {
         all_or_nothing(out, |out| match &self.0 {
             Decoding::Avro(schema) => schema.decode(payload, out),
-            Decoding::Protobuf(schema) => schema.decode(message, payload, out),
+            Decoding::Protobuf(schema) => schema.decode(message, counting, payload, out),
             Decoding::Json => copy_json(payload, out),
         })
     }
@@ -104,10 +116,21 @@ impl Resolution {
 
     /// Does the same as [`Schema::decode`](crate::Schema::decode). `message` is a path in the writer's schema.
     pub fn decode(&self, message: &[u32], payload: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
+        self.decode_counted(message, Counting::Unknown, payload, out)
+    }
+
+    /// Does the same as [`decode`](Self::decode), for a writer that counts in this way.
+    pub fn decode_counted(
+        &self,
+        message: &[u32],
+        counting: Counting,
+        payload: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(), ValueError> {
         all_or_nothing(out, |out| match &self.0 {
             Resolving::Avro(plan) => avro::decode(plan, payload, out),
-            Resolving::Protobuf(resolution) => resolution.decode(message, payload, out),
-            Resolving::AsWritten(decoder) => decoder.decode(message, payload, out),
+            Resolving::Protobuf(resolution) => resolution.decode(message, counting, payload, out),
+            Resolving::AsWritten(decoder) => decoder.decode_counted(message, counting, payload, out),
         })
     }
 }

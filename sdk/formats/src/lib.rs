@@ -44,4 +44,5 @@ pub use format::Format;
 pub use frame::{Frame, KEY_SCHEMA_HEADER, SchemaId, VALUE_SCHEMA_HEADER, write_header, write_prefix};
 pub use limits::{LEVELS_MAX, SCHEMA_BYTES_MAX};
 pub use mismatch::Mismatch;
+pub use protobuf::Counting;
 pub use schema::Schema;

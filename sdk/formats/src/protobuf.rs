@@ -6,6 +6,7 @@ mod compile;
 mod decode;
 mod encode;
 mod guard;
+mod indexes;
 mod layout;
 mod print;
 mod resolve;
@@ -22,6 +23,8 @@ use prost_reflect::FileDescriptor;
 use crate::error::{SchemaError, ValueError, shortened};
 use crate::json::Document;
 use crate::limits::SCHEMA_BYTES_MAX;
+use indexes::Candidates;
+pub use indexes::Counting;
 use layout::Layout;
 pub(crate) use resolve::Resolution;
 
@@ -38,7 +41,7 @@ impl Schema {
         let (mut text, mut file) = (text.to_owned(), compile(text)?);
         // The text is stored in place of a descriptor. So it has to compile, which checks more than a descriptor does.
         if compile::binary(&text).is_some() {
-            text = print::print(&file);
+            text = print::print_descriptor(&file);
             if text.len() > SCHEMA_BYTES_MAX {
                 return Err(SchemaError::new(format!(
                     "the schema has more than {SCHEMA_BYTES_MAX} bytes as text: move some types to referenced schemas"
@@ -66,10 +69,15 @@ impl Schema {
     }
 
     /// Finds a message by its full name, or by its name in the package.
-    pub(crate) fn message_path(&self, name: Option<&str>) -> Result<Vec<u32>, SchemaError> {
+    pub(crate) fn message_path(
+        &self,
+        name: Option<&str>,
+        counting: Counting,
+    ) -> Result<Vec<u32>, SchemaError> {
         let Some(name) = name else {
             return self
-                .message(&[])
+                .layout
+                .at(&[], counting)
                 .map(|_| vec![0])
                 .map_err(|_| SchemaError::new("the schema has no message"));
         };
@@ -78,7 +86,11 @@ impl Schema {
         match found.find(|message| message.parent_file() == self.file && !message.is_map_entry()) {
             // The path of a descriptor has a field number before each position.
             Some(message) => {
-                Ok(message.path().iter().skip(1).step_by(2).map(|index| *index as u32).collect())
+                let path: Vec<_> =
+                    message.path().iter().skip(1).step_by(2).map(|index| *index as u32).collect();
+                let path = self.layout.recounted(&path, counting);
+                self.message_at(&path, counting).map_err(|error| SchemaError::new(error.to_string()))?;
+                Ok(path)
             }
             None => {
                 let names: Vec<_> =
@@ -89,28 +101,47 @@ impl Schema {
         }
     }
 
-    pub(crate) fn message_name(&self, path: &[u32]) -> Option<String> {
-        self.message(path).ok().map(|message| self.layout.messages[message].name.clone())
+    pub(crate) fn message_name(&self, path: &[u32], payload: Option<&[u8]>) -> Option<String> {
+        let message = match payload {
+            Some(payload) => self.message(path, Counting::Unknown, payload),
+            None => self.message_at(path, Counting::Unknown),
+        };
+        message.ok().map(|message| self.layout.messages[message].name.clone())
     }
 
-    pub(crate) fn decode(&self, path: &[u32], payload: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
-        decode::decode(&self.layout, self.message(path)?, payload, out)
+    pub(crate) fn decode(
+        &self,
+        path: &[u32],
+        counting: Counting,
+        payload: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(), ValueError> {
+        decode::decode(&self.layout, self.message(path, counting, payload)?, payload, out)
     }
 
-    pub(crate) fn encode(&self, path: &[u32], json: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
-        encode::encode(&self.layout, self.message(path)?, Document::read(json)?.root(), out)
+    pub(crate) fn encode(
+        &self,
+        path: &[u32],
+        counting: Counting,
+        json: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(), ValueError> {
+        encode::encode(&self.layout, self.message_at(path, counting)?, Document::read(json)?.root(), out)
     }
 
     pub(crate) fn validate(&self, path: &[u32], payload: &[u8]) -> Result<(), ValueError> {
-        self.decode(path, payload, &mut Vec::new())
+        match self.layout.fitting(path, Counting::Unknown, payload)? {
+            Candidates::One(message) => decode::declares_all(&self.layout, message, payload).map(drop),
+            // The payload is valid as either message.
+            Candidates::Two(_) => Ok(()),
+        }
     }
 
-    fn message(&self, path: &[u32]) -> Result<usize, ValueError> {
-        self.layout.at(if path.is_empty() { &[0] } else { path }).ok_or_else(|| {
-            ValueError::new(format!(
-                "the schema has no message at the position {}",
-                shortened(&format!("{path:?}"))
-            ))
-        })
+    fn message_at(&self, path: &[u32], counting: Counting) -> Result<usize, ValueError> {
+        self.layout.only(self.layout.at(path, counting)?)
+    }
+
+    fn message(&self, path: &[u32], counting: Counting, payload: &[u8]) -> Result<usize, ValueError> {
+        self.layout.only(self.layout.fitting(path, counting, payload)?)
     }
 }

@@ -3,6 +3,7 @@
 use crate::error::{SchemaError, ValueError};
 use crate::format::Format;
 use crate::limits::{SCHEMA_BYTES_MAX, SCHEMAS_BYTES_MAX};
+use crate::protobuf::Counting;
 use crate::{avro, json, json_schema, protobuf};
 
 /// A valid schema, prepared to convert and to check records. Parse it once, and keep it by its id.
@@ -42,8 +43,17 @@ impl Schema {
 
     /// Returns the path of the Protobuf message with this name, or of the first message without a name.
     pub fn message_path(&self, name: Option<&str>) -> Result<Vec<u32>, SchemaError> {
+        self.counted_message_path(name, Counting::Unknown)
+    }
+
+    /// Does the same as [`message_path`](Self::message_path), for readers that count in this way.
+    pub fn counted_message_path(
+        &self,
+        name: Option<&str>,
+        counting: Counting,
+    ) -> Result<Vec<u32>, SchemaError> {
         match (&self.0, name) {
-            (Parsed::Protobuf(schema), name) => schema.message_path(name),
+            (Parsed::Protobuf(schema), name) => schema.message_path(name, counting),
             (_, None) => Ok(Vec::new()),
             (_, Some(name)) => Err(SchemaError::new(format!(
                 "the schema is {}, so it has no message {name}: only Protobuf has messages",
@@ -52,11 +62,20 @@ impl Schema {
         }
     }
 
-    /// Returns the full name of the Protobuf message at a path.
+    /// Returns the full name of the Protobuf message at a path, unless the path can name two.
     #[must_use]
     pub fn message_name(&self, message: &[u32]) -> Option<String> {
         match &self.0 {
-            Parsed::Protobuf(schema) => schema.message_name(message),
+            Parsed::Protobuf(schema) => schema.message_name(message, None),
+            Parsed::Avro(_) | Parsed::Json(_) => None,
+        }
+    }
+
+    /// Returns the full name of the Protobuf message as which a payload is decoded.
+    #[must_use]
+    pub fn decoded_message_name(&self, message: &[u32], payload: &[u8]) -> Option<String> {
+        match &self.0 {
+            Parsed::Protobuf(schema) => schema.message_name(message, Some(payload)),
             Parsed::Avro(_) | Parsed::Json(_) => None,
         }
     }
@@ -65,17 +84,28 @@ impl Schema {
     pub fn decode(&self, message: &[u32], payload: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
         all_or_nothing(out, |out| match &self.0 {
             Parsed::Avro(schema) => schema.decode(payload, out),
-            Parsed::Protobuf(schema) => schema.decode(message, payload, out),
+            Parsed::Protobuf(schema) => schema.decode(message, Counting::Unknown, payload, out),
             Parsed::Json(_) => copy_json(payload, out),
         })
     }
 
     /// Converts JSON to a payload, without its prefix. It refuses a value that it would have to round or to drop.
     pub fn encode(&self, message: &[u32], json: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
+        self.encode_counted(message, Counting::Unknown, json, out)
+    }
+
+    /// Does the same as [`encode`](Self::encode), for a path that is counted in this way.
+    pub fn encode_counted(
+        &self,
+        message: &[u32],
+        counting: Counting,
+        json: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(), ValueError> {
         let json = json::without_bom(json);
         all_or_nothing(out, |out| match &self.0 {
             Parsed::Avro(schema) => schema.encode(json, out),
-            Parsed::Protobuf(schema) => schema.encode(message, json, out),
+            Parsed::Protobuf(schema) => schema.encode(message, counting, json, out),
             Parsed::Json(schema) => schema.validate(json).map(|()| out.extend_from_slice(json)),
         })
     }

@@ -23,7 +23,12 @@ pub(super) fn decode(
     payload: &[u8],
     out: &mut Vec<u8>,
 ) -> Result<(), ValueError> {
-    run(layout, message, payload, out, true)
+    run(layout, message, payload, out, true).map(drop)
+}
+
+/// Checks a payload. Returns false if it has a field that the schema does not declare.
+pub(super) fn declares_all(layout: &Layout, message: usize, payload: &[u8]) -> Result<bool, ValueError> {
+    run(layout, message, payload, &mut Vec::new(), true)
 }
 
 /// Leaves out the fields that the schema does not declare.
@@ -33,20 +38,23 @@ pub(super) fn decode_known(
     payload: &[u8],
     out: &mut Vec<u8>,
 ) -> Result<(), ValueError> {
-    run(layout, message, payload, out, false)
+    run(layout, message, payload, out, false).map(drop)
 }
 
+/// Returns true if the schema declares all fields of the payload.
 fn run(
     layout: &Layout,
     message: usize,
     payload: &[u8],
     out: &mut Vec<u8>,
     keeps_unknown: bool,
-) -> Result<(), ValueError> {
+) -> Result<bool, ValueError> {
     let end_max = out.len() + output_bytes_max(payload.len());
     let mut items = Vec::with_capacity(32);
     items.push(Item { field: 0, is_packed: false, raw: Raw { number: 0, bytes: payload } });
-    Decoder { layout, items, out, end_max, keeps_unknown }.write_message(message, 0..1, 1)
+    let mut decoder = Decoder { layout, items, out, end_max, keeps_unknown, has_unknown: false };
+    decoder.write_message(message, 0..1, 1)?;
+    Ok(!decoder.has_unknown)
 }
 
 #[derive(Clone, Copy)]
@@ -68,6 +76,7 @@ struct Decoder<'a, 'o> {
     /// The limit of `out`. A field without a member lowers it by one, so it also bounds the work.
     end_max: usize,
     keeps_unknown: bool,
+    has_unknown: bool,
 }
 
 impl<'a> Decoder<'a, '_> {
@@ -103,6 +112,7 @@ impl<'a> Decoder<'a, '_> {
                 let raw = wire::read_value(number, wire, &mut bytes);
                 let Some(position) = message.position(number) else {
                     let raw = raw.map(|_| Raw { number: 0, bytes: &before[..before.len() - bytes.len()] })?;
+                    self.has_unknown = true;
                     self.items.extend(self.keeps_unknown.then_some(Item {
                         field: UNKNOWN,
                         is_packed: false,

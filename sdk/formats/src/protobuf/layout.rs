@@ -20,7 +20,7 @@ pub(super) struct Layout {
     pub(super) enums: Vec<Enum>,
     by_name: HashMap<String, usize>,
     /// The messages at the top of the schema's own file.
-    top: Vec<usize>,
+    pub(super) top: Vec<usize>,
 }
 
 pub(super) struct Message {
@@ -32,7 +32,7 @@ pub(super) struct Message {
     pub(super) by_name: HashMap<String, usize>,
     /// The positions of the required fields.
     pub(super) required: Vec<usize>,
-    nested: Vec<usize>,
+    pub(super) nested: Vec<usize>,
 }
 
 /// The JSON form of a message.
@@ -121,20 +121,6 @@ impl Layout {
             top: file.messages().map(|message| names.messages[message.full_name()]).collect(),
             by_name: names.messages,
         }
-    }
-
-    /// Returns the message at a path. The entries of maps count as positions, as they do in a descriptor.
-    /// A path that then names no message is from a writer that counts the messages of the text.
-    pub(super) fn at(&self, path: &[u32]) -> Option<usize> {
-        let (first, rest) = path.split_first()?;
-        let is_declared = |message: &usize| self.messages[*message].form != Form::MapEntry;
-        let find = |counts_entries: bool| {
-            rest.iter().try_fold(*self.top.get(*first as usize)?, |outer, index| {
-                let nested = self.messages[outer].nested.iter().copied();
-                nested.filter(|message| counts_entries || is_declared(message)).nth(*index as usize)
-            })
-        };
-        find(true).filter(is_declared).or_else(|| find(false).filter(is_declared))
     }
 
     /// Returns the message that the type URL of an `Any` names.

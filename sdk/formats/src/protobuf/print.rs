@@ -15,7 +15,22 @@ use prost_reflect::{
 const FIELD_NUMBER_MAX: i64 = (1 << 29) - 1;
 
 pub(super) fn print(file: &FileDescriptor) -> String {
-    let mut printer = Printer { file, text: String::new(), depth: 0, groups: HashSet::new() };
+    print_with(file, false)
+}
+
+/// Returns the text to store for a descriptor. Its sender counts the entries of maps among the nested messages, and Java's
+/// deserializer counts the messages of the text. If that could give another message, the text declares the entries.
+pub(super) fn print_descriptor(file: &FileDescriptor) -> String {
+    let is_shifted = |message: MessageDescriptor| {
+        let after_map = message.child_messages().skip_while(|nested| !nested.is_map_entry());
+        message.parent_file() == *file && after_map.filter(|nested| !nested.is_map_entry()).count() > 1
+    };
+    print_with(file, file.parent_pool().all_messages().any(is_shifted))
+}
+
+fn print_with(file: &FileDescriptor, declares_entries: bool) -> String {
+    let mut printer =
+        Printer { file, text: String::new(), depth: 0, groups: HashSet::new(), declares_entries };
     let pool = file.parent_pool();
     let fields = pool.all_messages().flat_map(|message| message.fields().collect::<Vec<_>>());
     let groups = fields.filter(FieldDescriptor::is_group).map(|field| field.kind());
@@ -50,6 +65,8 @@ struct Printer<'a> {
     depth: usize,
     /// The messages that are declared by a `group` field.
     groups: HashSet<String>,
+    /// True if a map is printed as a repeated message with `option map_entry`.
+    declares_entries: bool,
 }
 
 impl Printer<'_> {
@@ -101,7 +118,8 @@ impl Printer<'_> {
 
     fn declared(&self, messages: impl Iterator<Item = MessageDescriptor>) -> Declared {
         let is_declared = |message: &MessageDescriptor| {
-            !message.is_map_entry() && !self.groups.contains(&format!(".{}", message.full_name()))
+            (self.declares_entries || !message.is_map_entry())
+                && !self.groups.contains(&format!(".{}", message.full_name()))
         };
         Declared(
             messages.map(|message| is_declared(&message).then_some(message)).collect::<Vec<_>>().into_iter(),
@@ -117,7 +135,7 @@ impl Printer<'_> {
         for field in fields {
             match field.containing_oneof().filter(|_| !field.field_descriptor_proto().proto3_optional()) {
                 None => {
-                    if field.is_map() || field.is_group() {
+                    if (field.is_map() && !self.declares_entries) || field.is_group() {
                         nested.print_to_next_gap(self);
                     }
                     self.print_own_field(&field);
@@ -204,7 +222,7 @@ impl Printer<'_> {
                     printer.print_body(group)
                 });
             }
-            Some(entry) if entry.is_map_entry() => {
+            Some(entry) if entry.is_map_entry() && !self.declares_entries => {
                 let (key, value) = (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
                 self.line(&format!("map<{}, {}> {name} {end};", type_name(&key), type_name(&value)));
             }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::layout::{Field, Layout, Message, Shape, Type};
-use super::{Schema, decode};
+use super::{Counting, Schema, decode};
 use crate::error::{ValueError, shortened};
 use crate::mismatch::Mismatch;
 
@@ -61,10 +61,17 @@ impl Resolution {
         Self { reader, writer, mismatch, messages, renamed }
     }
 
-    pub(crate) fn decode(&self, path: &[u32], payload: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
-        match (&self.messages[self.writer.message(path)?], self.mismatch) {
+    pub(crate) fn decode(
+        &self,
+        path: &[u32],
+        counting: Counting,
+        payload: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(), ValueError> {
+        let written = self.writer.message(path, counting, payload)?;
+        match (&self.messages[written], self.mismatch) {
             (Ok(message), _) => decode::decode_known(&self.reader.layout, *message, payload, out),
-            (Err(_), Mismatch::AsWritten) => self.writer.decode(path, payload, out),
+            (Err(_), Mismatch::AsWritten) => decode::decode(&self.writer.layout, written, payload, out),
             (Err(reason), Mismatch::Refuse) => Err(ValueError::new(reason)),
         }
     }

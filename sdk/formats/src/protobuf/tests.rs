@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use super::{Schema, builtin};
+use super::{Counting, Schema, builtin};
 
 const ORDER: &str = r#"
     syntax = "proto3";
@@ -56,13 +56,15 @@ fn refusal(text: &str) -> String {
 
 fn decode(schema: &Schema, payload: &[u8]) -> Result<String, String> {
     let mut json = Vec::new();
-    schema.decode(&[], payload, &mut json).map_err(|error| error.to_string())?;
+    schema.decode(&[], Counting::Unknown, payload, &mut json).map_err(|error| error.to_string())?;
     Ok(String::from_utf8(json).unwrap())
 }
 
 fn encode(schema: &Schema, json: &str) -> Result<Vec<u8>, String> {
     let mut payload = Vec::new();
-    schema.encode(&[], json.as_bytes(), &mut payload).map_err(|error| error.to_string())?;
+    schema
+        .encode(&[], Counting::Unknown, json.as_bytes(), &mut payload)
+        .map_err(|error| error.to_string())?;
     Ok(payload)
 }
 
@@ -142,13 +144,49 @@ fn messages_keep_their_positions() {
     let text = "syntax = 'proto3'; package p; message A {}
         message B { message C {} map<string, C> late = 9; message D {} map<string, D> early = 1; message E {} }";
     for schema in [parse(text), parse(&parse(text).normal_form())] {
-        for (name, path) in [("A", vec![0]), ("B.C", vec![1, 0]), ("B.D", vec![1, 2]), ("B.E", vec![1, 4])] {
-            assert_eq!(schema.message_path(Some(name)).unwrap(), path);
-            assert_eq!(schema.message_name(&path).unwrap(), format!("p.{name}"));
+        for (name, with, without) in [("B.C", 0, 0), ("B.D", 2, 1), ("B.E", 4, 2)] {
+            assert_eq!(schema.message_path(Some(name), Counting::WithMapEntries).unwrap(), [1, with]);
+            assert_eq!(schema.message_path(Some(name), Counting::WithoutMapEntries).unwrap(), [1, without]);
         }
-        // Position 1 is the entry of a map, so this writer has counted only the messages of the text.
-        assert_eq!(schema.message_name(&[1, 1]).unwrap(), "p.B.D");
-        assert_eq!([schema.message_name(&[1, 3]), schema.message_name(&[2])], [None, None]);
+        let names = [0, 1, 2, 3, 4].map(|index| schema.message_name(&[1, index], None).unwrap_or_default());
+        assert_eq!(names, ["p.B.C", "p.B.D", "", "", "p.B.E"]);
+        assert_eq!(schema.message_name(&[2], None), None);
+    }
+}
+
+const EVENT: &str = "syntax = 'proto3'; message Event { map<string, string> labels = 1;
+    message Paid { int64 paid = 1; string card = 2; } message Refund { int64 refunded = 1; bool full = 2; int32 days = 3; } }";
+
+#[test]
+fn indexes_that_name_two_messages_are_decided_by_the_payload_or_refused() {
+    let schema = parse(EVENT);
+    let read = |counting, payload: &[u8]| {
+        let mut json = Vec::new();
+        schema.decode(&[0, 1], counting, payload, &mut json).map(|()| String::from_utf8(json).unwrap())
+    };
+    assert_eq!(read(Counting::Unknown, b"\x12\x01x").unwrap(), r#"{"paid":0,"card":"x"}"#);
+    assert_eq!(read(Counting::Unknown, b"\x10\x01").unwrap(), r#"{"refunded":0,"full":true,"days":0}"#);
+    assert_eq!(schema.message_name(&[0, 1], Some(b"\x18\x02")).unwrap(), "Event.Refund");
+
+    let either = b"\x08\x05";
+    assert!(read(Counting::Unknown, either).unwrap_err().reason().contains("mean Event.Paid to clients"));
+    assert_eq!(read(Counting::WithMapEntries, either).unwrap(), r#"{"paid":5,"card":""}"#);
+    assert_eq!(read(Counting::WithoutMapEntries, either).unwrap(), r#"{"refunded":5,"full":false,"days":0}"#);
+    assert!(schema.validate(&[0, 1], either).is_ok());
+    assert!(schema.validate(&[0, 1], b"\x0a\x00").is_err());
+
+    assert!(schema.message_path(Some("Event.Paid"), Counting::Unknown).is_err());
+    assert_eq!(schema.message_path(Some("Event.Refund"), Counting::Unknown).unwrap(), [0, 2]);
+}
+
+#[test]
+fn the_text_of_a_descriptor_declares_the_entries_that_shift_messages() {
+    let proto2 = "message Event { map<int32, Paid> labels = 1; message Paid {} message Refund {} }";
+    for original in [parse(EVENT), parse(proto2)] {
+        let text = parse(&original.serialized()).text();
+        let messages: Vec<_> = text.lines().filter_map(|line| line.strip_prefix("  message ")).collect();
+        assert_eq!(messages, ["LabelsEntry {", "Paid {", "Refund {"]);
+        assert_eq!(parse(&text).normal_form(), original.normal_form());
     }
 }
 
