@@ -13,9 +13,11 @@ from typing import Any
 
 import duckdb
 
+from captured import Captured
 from checks import IS_GATE, equal, eventually, run_tests
 from node import Node
-from object_store import Answer, Store
+from object_store import Answer, Fault, Store
+from servers import Postgres
 from sinks import Piped
 
 
@@ -23,6 +25,9 @@ def select(store: Store, prefix: str, query: str, extension: str = "parquet") ->
     """Runs a query in which FILES is a plain glob."""
     files = f"'{store.download(prefix)}/**/*.{extension}'"
     return list(duckdb.connect().sql(query.replace("FILES", files)).fetchall())
+
+
+MERGED = "read_parquet(FILES, union_by_name = true)"
 
 
 def dead_letters(piped: Piped, count: int) -> list[tuple[str, str]]:
@@ -89,6 +94,85 @@ def test_inferred_columns_outlive_a_restart_and_values_stay_data_in_folders(node
         equal(expected, select(store, piped.name, query))
         from_folders = select(store, piped.name, "SELECT place FROM FILES WHERE id > 0 ORDER BY id")
         equal([(place,) for place in places], from_folders)
+
+
+def test_inferred_columns_widen_and_kills_cause_no_duplicate(node: Node, store: Store) -> None:
+    shapes: list[dict[str, Any]] = [
+        {"note": None, "heat": 20, "tags": [], "at": None, "code": 7},
+        {"note": 'a "b"', "heat": 19.5, "tags": ["t"], "at": {"x": 1}, "code": 8},
+        {"note": None, "heat": 3, "tags": None, "at": {"x": 0.5}, "code": "E1", "new": True},
+    ]
+    killed = threading.Event()
+
+    def kill_after(part_of_path: str) -> Fault:
+        def fault(method: str, path: str, ask: Callable[[], Answer]) -> Answer:
+            answer = ask()
+            if method == "PUT" and part_of_path in path and not killed.is_set():
+                node.kill()
+                killed.set()
+            return answer
+
+        return fault
+
+    with Piped(node, "s3", store.grants(), 2) as piped:
+        piped.sink = {"parallelism": 2}
+        node.apply(piped.pipeline(**store.config(piped.name), format="parquet", folder="{value.f}", roll_ms=200))
+        rows: list[dict[str, Any]] = []
+        for shape, fatal in zip(shapes, [None, ".parquet", None if IS_GATE else "/columns/"], strict=True):
+            part = [shape | {"id": n, "f": n % 3} for n in range(len(rows), len(rows) + 30)]
+            rows += part
+            node.run("pipeline", "pause", piped.name)
+            piped.produce((str(row["id"]), row) for row in part)
+            killed.clear()
+            store.fault = kill_after(fatal) if fatal else None
+            node.attempt("pipeline", "resume", piped.name)
+            if fatal:
+                assert killed.wait(120)
+                node.start()
+            piped.catch_up()
+        store.fault = None
+        expected = [(*map(row.get, ["id", "note", "heat", "tags", "at", "new"]), str(row["code"])) for row in rows]
+        query = f'SELECT id, note, heat, tags, "at", new, code FROM {MERGED} ORDER BY id'
+        equal(expected, select(store, piped.name, query))
+
+
+def test_only_the_tombstones_of_captured_deletes_pass_by_default(node: Node, store: Store) -> None:
+    with Piped(node, "s3", store.grants()) as piped:
+        piped.produce([({"id": 1}, None)], {"cdc.op": "d", "cdc.format": "rows"})
+        piped.produce([({"id": 2}, None)], {"cdc.op": "d"})
+        piped.produce([({"id": 3}, None), ({"id": 4}, {"id": 4, "op": "d"}), ({"id": 4}, None)])
+        node.apply(piped.pipeline(**store.config(piped.name), format="parquet", roll_ms=100))
+        piped.catch_up()
+        equal([(1, True), (4, None)], select(store, piped.name, f"SELECT id, __deleted FROM {MERGED} ORDER BY id"))
+        equal([True], ["tombstone" in reason for _, reason in dead_letters(piped, 1)])
+
+
+def long_test_a_captured_table_needs_no_settings(node: Node, store: Store) -> None:
+    def archive(changes: list[str], columns: str, **capture: Any) -> list[tuple[Any, ...]]:
+        with Captured(node, server, "CREATE TABLE t (id int PRIMARY KEY, heat float8, note text)") as shop:
+            pipeline = shop.pipeline("t", **capture)
+            config = store.config(shop.name) | {"format": "parquet", "roll_ms": 100}
+            pipeline["plugins"]["lake"] = {"file": "builtin:s3", "config": config, "grants": store.grants()}
+            pipeline["sinks"] = {"lake": {"from": shop.topic_of("t"), "plugin": "lake"}}
+            node.apply(pipeline)
+            shop.shows("streaming")
+            for count, change in enumerate(changes, 1):
+
+                def has_object(count: int = count) -> bool:
+                    folder = f"{shop.name}/{shop.topic_of('t')}/"
+                    return bool(store.client.list_objects_v2(Bucket="lake", Prefix=folder)["KeyCount"] == count)
+
+                shop.sql(change)
+                eventually(has_object, f"the sink writes {change}")
+            return select(store, shop.name, f"SELECT {columns} FROM {MERGED} ORDER BY filename")
+
+    changes = ["INSERT INTO t VALUES (1, 20)", "UPDATE t SET heat = 19.5, note = 'a'", "DELETE FROM t"]
+    with Postgres() as server:
+        node.secret("postgres", server.PASSWORD)
+        envelopes = [("c", None, 20, None), ("u", None, 19.5, "a"), ("d", 1, None, None), ("t", None, None, None)]
+        equal(envelopes, archive([*changes, "TRUNCATE t"], "op, before.id, after.heat, after.note"))
+        rows = [(1, 20, None), (1, 19.5, None), (1, None, True)]
+        equal(rows, archive(changes, "id, heat, __deleted", format="rows"))
 
 
 def test_kills_between_two_objects_and_lost_answers_cause_no_duplicate(node: Node, store: Store) -> None:

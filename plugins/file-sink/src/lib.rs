@@ -195,7 +195,13 @@ fn encode(
 ) -> (BTreeMap<Partition, Batch>, Result<()>) {
     let mut batches = BTreeMap::new();
     for message in messages {
-        let row = encoder.row(&message);
+        // The tombstone after a captured DELETE only serves compaction. With `cdc.format`, it is the DELETE.
+        let has_header = |wanted: &str| message.headers().any(|(name, _)| name == wanted);
+        let is_skipped = message.is_tombstone() && has_header("cdc.op") && !has_header("cdc.format");
+        if is_skipped && let Err(stop) = metrics::counter("tombstones_skipped", 1) {
+            return (batches, Err(stop));
+        }
+        let row = (!is_skipped).then(|| encoder.row(&message)).transpose();
         if let Err(error) = &row
             && let Err(stop) = sink.reject(&message, error.reason())
         {
@@ -205,7 +211,7 @@ fn encode(
         let empty = || Batch { first: offset, next: offset, rows: Vec::new() };
         let batch = batches.entry(Partition { topic, partition }).or_insert_with(empty);
         batch.next = offset + 1;
-        batch.rows.extend(row);
+        batch.rows.extend(row.ok().flatten());
     }
     (batches, Ok(()))
 }

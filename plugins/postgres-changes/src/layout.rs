@@ -14,6 +14,8 @@ use crate::table::{Attribute, Table};
 const RECORD_OVERHEAD_BYTES: usize = 80;
 /// The header with the letter of the operation. It outlasts plugins that rewrite the value.
 const OP_HEADER: &str = "cdc.op";
+/// Marks a tombstone that is the only record of its DELETE, so that no sink skips it.
+const FORMAT_HEADER: &str = "cdc.format";
 
 pub(crate) struct Layout {
     /// `SCHEMA.TABLE`.
@@ -210,6 +212,9 @@ impl Layout {
             record = record.header(TABLE_HEADER, self.label.as_bytes());
         }
         record = record.header(OP_HEADER, vec![op]);
+        if op == b'd' && self.format == Format::Rows {
+            record = record.header(FORMAT_HEADER, "rows");
+        }
         if let Some(topic) = &self.topic {
             record = record.to(topic);
         }

@@ -37,7 +37,7 @@ pub(crate) enum Cell<'a> {
 
 /// Returns `None` if the value does not fit. `json` is valid, and not null. Numbers may be in strings.
 pub(crate) fn convert(json: &str, to: Scalar) -> Option<Cell<'_>> {
-    if to == Scalar::Json {
+    if matches!(to, Scalar::Json | Scalar::EmptyObject) || (to == Scalar::AnyText && !json.starts_with('"')) {
         return Some(Cell::Bytes(json.as_bytes().into()));
     }
     let text = json_text(json).ok()?;
@@ -53,7 +53,8 @@ pub(crate) fn convert(json: &str, to: Scalar) -> Option<Cell<'_>> {
             let fits = |digits: &i128| digits.unsigned_abs() < 10_u128.pow(precision.into());
             Cell::Int128(scaled(number, scale).filter(fits)?)
         }
-        Scalar::String | Scalar::Json => Cell::Bytes(match text? {
+        Scalar::Null | Scalar::Json | Scalar::EmptyObject => return None,
+        Scalar::String | Scalar::AnyText => Cell::Bytes(match text? {
             Cow::Borrowed(text) => text.as_bytes().into(),
             Cow::Owned(text) => text.into_bytes().into(),
         }),

@@ -33,6 +33,10 @@ const NAMES: [(&str, Scalar); 15] = [
     ("float", Scalar::Float),
 ];
 
+/// The types that only inferred columns need.
+const INFERRED_NAMES: [(&str, Scalar); 3] =
+    [("null", Scalar::Null), ("empty-object", Scalar::EmptyObject), ("any-text", Scalar::AnyText)];
+
 /// The type of a column that has no columns inside.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scalar {
@@ -42,13 +46,25 @@ pub(crate) enum Scalar {
     Uint64,
     Float,
     Double,
-    Decimal { precision: u8, scale: u8 },
+    Decimal {
+        precision: u8,
+        scale: u8,
+    },
     String,
     Bytes,
     Json,
     Date,
     Time,
-    Timestamp { is_utc: bool, has_nanos: bool },
+    Timestamp {
+        is_utc: bool,
+        has_nanos: bool,
+    },
+    /// A field that has had no value. Readers merge this type with any other.
+    Null,
+    /// A field that has had only `{}`. It is written as JSON, because Parquet has no group without fields.
+    EmptyObject,
+    /// A string that also takes other values, as their JSON.
+    AnyText,
 }
 
 /// The type of a column. Every value may be null.
@@ -98,7 +114,7 @@ impl Columns {
 }
 
 impl Type {
-    fn leaves(&self) -> Vec<Scalar> {
+    pub(crate) fn leaves(&self) -> Vec<Scalar> {
         match self {
             Self::Scalar(scalar) => vec![*scalar],
             Self::List(element) => element.leaves(),
@@ -121,7 +137,11 @@ impl Scalar {
             "bool" => Some(Self::Boolean),
             "long" | "bigint" => Some(Self::Int64),
             "text" => Some(Self::String),
-            name => NAMES.into_iter().find(|(known, _)| *known == name).map(|(_, scalar)| scalar),
+            name => NAMES
+                .into_iter()
+                .chain(INFERRED_NAMES)
+                .find(|(known, _)| *known == name)
+                .map(|(_, scalar)| scalar),
         }
     }
 }
@@ -130,7 +150,13 @@ impl fmt::Display for Scalar {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Decimal { precision, scale } => write!(f, "decimal({precision},{scale})"),
-            _ => f.write_str(NAMES.iter().find(|(_, scalar)| scalar == self).map_or("", |(name, _)| name)),
+            _ => f.write_str(
+                NAMES
+                    .iter()
+                    .chain(&INFERRED_NAMES)
+                    .find(|(_, scalar)| scalar == self)
+                    .map_or("", |(name, _)| name),
+            ),
         }
     }
 }

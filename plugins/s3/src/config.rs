@@ -54,16 +54,16 @@ pub(crate) struct Config {
     /// The compression of the objects. By default, none for JSON lines, and snappy for Parquet.
     #[serde(default)]
     compression: Option<Compression>,
-    /// {FIELD: TYPE}: the columns of Parquet. By default, they are inferred once, from the first records.
+    /// {FIELD: TYPE}: the columns of Parquet. By default, they are inferred, and widen with the records.
     #[serde(default)]
     #[schema(Any)]
     pub(crate) columns: Option<Columns>,
-    /// The handling of a field that has no column.
+    /// The handling of a field that has no column. By default, reject with `columns`; otherwise it gets a column.
     #[serde(default)]
-    pub(crate) other_fields: OtherFields,
-    /// The handling of a record without a value.
+    pub(crate) other_fields: Option<OtherFields>,
+    /// The handling of a record without a value. By default, reject, except for the deletes of a captured table.
     #[serde(default)]
-    pub(crate) tombstones: Tombstones,
+    pub(crate) tombstones: Option<Tombstones>,
     /// The size of a partition's records, as JSON, at which they are written; 8MiB by default, and at most 15MiB.
     #[serde(default = "default_roll_bytes", deserialize_with = "millstream_sdk::units::bytes")]
     pub(crate) roll_bytes: usize,
@@ -128,11 +128,10 @@ pub(crate) enum OtherFields {
 }
 
 /// The handling of a record without a value.
-#[derive(Clone, Copy, Default, Deserialize, PartialEq, Eq, ConfigSchema)]
+#[derive(Clone, Copy, Deserialize, PartialEq, Eq, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Tombstones {
     /// The record goes to the sink's `on_error`.
-    #[default]
     Reject,
     /// The record is left out, and counted.
     Skip,
@@ -260,8 +259,9 @@ impl Config {
                 "`roll_bytes` must be between 1 and 15MiB, because an object is one request".to_owned()
             );
         }
-        let has_columns = self.columns.is_some() || self.other_fields != OtherFields::Reject;
-        if self.other_fields == OtherFields::Keep
+        let has_columns =
+            self.columns.is_some() || self.other_fields.unwrap_or_default() != OtherFields::Reject;
+        if self.other_fields == Some(OtherFields::Keep)
             && self.columns.as_ref().is_some_and(|columns| columns.has(OTHER))
         {
             return Err(format!("`other_fields: keep` adds the column {OTHER}: delete it from `columns`"));

@@ -1,170 +1,250 @@
-//! Infers the columns of Parquet files from records. A field gets the first type that all its values fit.
+//! Infers the columns of Parquet files from records. Every value that was seen fits the result.
+//!
+//! A column only widens, and only in ways that readers can merge with its earlier types.
+
+mod scalars;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 
 use millstream_sdk::json_members;
 use serde_json::value::RawValue;
 
-use crate::cell;
-use crate::columns::{Columns, DIGITS_MAX, LEAVES_MAX, Scalar, Type};
+use self::scalars::Scalars;
+use crate::columns::{Columns, LEAVES_MAX, OTHER, Scalar, Type};
+use crate::config::OtherFields;
+use crate::shred::{CELLS_MAX, Table};
 
-/// An inner object with more fields has names that are data. It gets the type json.
+/// An inner object with more fields, or with a longer name, has names that are data. It gets the type json.
 const FIELDS_MAX: usize = 200;
+const NAME_BYTES_MAX: usize = 256;
+/// The most fields of inner objects that are ever noted. An object with a further one gets the type json.
+const INNER_FIELDS_MAX: usize = 10 * LEAVES_MAX;
 /// Deeper values get the type json.
 const DEPTH_MAX: usize = 10;
-/// A decimal gets this many places if there is room, because later values may have more than the first ones.
-const PLACES_WANTED: usize = 18;
 
-const NUMBERS: [Scalar; 2] = [Scalar::Int64, Scalar::Double];
-const STRINGS: [Scalar; 4] = [
-    Scalar::Date,
-    Scalar::Timestamp { is_utc: true, has_nanos: false },
-    Scalar::Timestamp { is_utc: false, has_nanos: false },
-    Scalar::String,
-];
+/// The values that rows have had.
+#[derive(Default)]
+pub(crate) struct SeenRows {
+    fields: Fields,
+    inner_fields: usize,
+}
 
 /// The values that a field has had.
 #[derive(Default)]
 enum Seen {
     #[default]
     Null,
-    Booleans,
-    /// With the types that fit all of them, and the most digits before and after the point.
-    Numbers {
-        fitting: Vec<Scalar>,
-        whole: usize,
-        places: usize,
+    Scalars(Scalars),
+    Lists {
+        element: Box<Seen>,
+        items_max: usize,
     },
-    Strings {
-        fitting: Vec<Scalar>,
-    },
-    Lists(Box<Seen>),
-    /// Each field with its number in the order of appearance.
-    Objects(BTreeMap<String, (usize, Seen)>),
+    Objects(Fields),
     Mixed,
 }
 
-/// Returns the columns for these values, which are valid JSON, or `None` if no object among them has a field. The field
-/// `except` gets no column, and neither do fields beyond the limit of columns.
-pub(crate) fn columns<'a>(values: impl Iterator<Item = &'a str>, except: Option<&str>) -> Option<Columns> {
-    let mut fields = BTreeMap::new();
-    for json in values.filter(|json| json.starts_with('{')) {
-        add_members(&mut fields, json, 0, LEAVES_MAX);
-    }
-    except.and_then(|name| fields.remove(name));
-    // Each field needs one column. The others go to the objects that come first.
-    let mut spare = LEAVES_MAX - fields.len();
-    let within_limit = |(name, column): (String, Type)| {
-        let more = Columns::new(vec![(String::new(), column.clone())]).leaves().len() - 1;
-        let Some(left) = spare.checked_sub(more) else { return (name, Type::Scalar(Scalar::Json)) };
-        spare = left;
-        (name, column)
-    };
-    let list: Vec<_> = in_order(fields).map(within_limit).collect();
-    (!list.is_empty()).then(|| Columns::new(list))
+#[derive(Default)]
+struct Fields {
+    /// Each field with its number in the order of appearance.
+    by_name: BTreeMap<String, (usize, Seen)>,
+    /// True if further fields get no columns.
+    is_closed: bool,
+    /// True if a field had no room.
+    has_overflow: bool,
 }
 
-/// Returns false if there is no room for a field.
-fn add_members(
-    fields: &mut BTreeMap<String, (usize, Seen)>,
-    json: &str,
-    depth: usize,
-    fields_max: usize,
-) -> bool {
-    let Ok(members) = json_members(json) else { return false };
-    let mut has_room = true;
-    for (name, value) in members {
-        let count = fields.len();
-        match fields.get_mut(&*name) {
-            Some((_, seen)) => seen.add(value, depth + 1),
-            None if count == fields_max => has_room = false,
-            None => fields.entry(name.into_owned()).or_insert((count, Seen::Null)).1.add(value, depth + 1),
+impl SeenRows {
+    /// Returns rows whose objects never get more fields than they have in these columns.
+    pub(crate) fn closed(columns: &Columns) -> Self {
+        Self { fields: Fields::closed(columns), inner_fields: 0 }
+    }
+
+    /// Notes a row, which is valid JSON. Returns false if it is not an object.
+    pub(crate) fn add(&mut self, json: &str) -> bool {
+        self.fields.add(json, 0, &mut self.inner_fields)
+    }
+
+    /// Returns the first columns, or `None` if no row has had a field. The field `except` gets no column.
+    pub(crate) fn into_columns(mut self, except: Option<&str>) -> Option<Columns> {
+        except.and_then(|name| self.fields.by_name.remove(name));
+        (!self.fields.by_name.is_empty()).then(|| self.widen(&Columns::new(Vec::new())))
+    }
+
+    /// Returns columns that hold the earlier ones and these rows, apart from fields beyond the limit of columns.
+    pub(crate) fn widen(&self, earlier: &Columns) -> Columns {
+        let mut list = self.fields.widen(earlier);
+        list.truncate(LEAVES_MAX);
+        // Each field needs one column and one value. The others go to the objects and lists that come first.
+        let mut spare_leaves = LEAVES_MAX - list.len();
+        let mut spare_cells = CELLS_MAX - list.len();
+        for (name, column) in &mut list {
+            let leaves = column.leaves().len() - 1;
+            let cells = self.fields.get(name).cells_max(column) - 1;
+            if leaves <= spare_leaves && cells <= spare_cells {
+                spare_leaves -= leaves;
+                spare_cells -= cells;
+            } else {
+                *column = Type::Scalar(Scalar::Json);
+            }
         }
+        Columns::new(list)
     }
-    has_room
+
+    /// Returns the table for these rows. `widened` is a result of [`widen`](Self::widen).
+    pub(crate) fn table(&self, widened: &Columns, chosen: Option<OtherFields>) -> Table {
+        let lacks_columns =
+            self.fields.has_overflow || self.fields.by_name.keys().any(|name| !widened.has(name));
+        let other_fields =
+            chosen.unwrap_or(if lacks_columns { OtherFields::Keep } else { OtherFields::Reject });
+        let mut list = self.fields.watched(widened);
+        list.retain(|(name, _)| other_fields != OtherFields::Keep || name != OTHER);
+        Table::new(Columns::new(list), other_fields)
+    }
 }
 
-fn in_order(fields: BTreeMap<String, (usize, Seen)>) -> impl Iterator<Item = (String, Type)> {
-    let numbered = fields.into_iter().map(|(name, (number, seen))| (number, (name, seen.into_type())));
-    numbered.collect::<BTreeMap<_, _>>().into_values()
+impl Fields {
+    fn closed(columns: &Columns) -> Self {
+        let numbered = columns.list().iter().enumerate();
+        let by_name = numbered.map(|(number, (name, column))| (name.clone(), (number, Seen::closed(column))));
+        Self { by_name: by_name.collect(), is_closed: true, has_overflow: false }
+    }
+
+    fn get(&self, name: &str) -> &Seen {
+        self.by_name.get(name).map_or(&Seen::Null, |(_, seen)| seen)
+    }
+
+    /// Returns false if the value is not an object.
+    fn add(&mut self, json: &str, depth: usize, inner_fields: &mut usize) -> bool {
+        let Ok(members) = json_members(json) else { return false };
+        for (name, value) in members {
+            let count = self.by_name.len();
+            let has_room = match depth {
+                0 => count < LEAVES_MAX,
+                _ => count < FIELDS_MAX && *inner_fields < INNER_FIELDS_MAX,
+            };
+            match self.by_name.get_mut(&*name) {
+                Some((_, seen)) => seen.add(value, depth + 1, inner_fields),
+                None if self.is_closed => {}
+                None if !has_room || name.len() > NAME_BYTES_MAX => self.has_overflow = true,
+                None => {
+                    *inner_fields += usize::from(depth > 0);
+                    let (_, seen) = self.by_name.entry(name.into_owned()).or_insert((count, Seen::Null));
+                    seen.add(value, depth + 1, inner_fields);
+                }
+            }
+        }
+        true
+    }
+
+    fn widen(&self, earlier: &Columns) -> Vec<(String, Type)> {
+        let mut new: Vec<_> = self.by_name.iter().filter(|(name, _)| !earlier.has(name)).collect();
+        new.sort_by_key(|(_, (number, _))| *number);
+        let new =
+            new.into_iter().map(|(name, (_, seen))| (name.clone(), seen.widen(&Type::Scalar(Scalar::Null))));
+        let known = earlier.list().iter().map(|(name, column)| (name.clone(), self.get(name).widen(column)));
+        known.chain(new).collect()
+    }
+
+    /// Leaves out the columns that another writer has added for fields whose values were not noted here.
+    fn watched(&self, columns: &Columns) -> Vec<(String, Type)> {
+        let has_noted_all = !self.is_closed && !self.has_overflow;
+        let watched =
+            columns.list().iter().filter(|(name, _)| has_noted_all || self.by_name.contains_key(name));
+        watched.map(|(name, column)| (name.clone(), self.get(name).watched(column))).collect()
+    }
 }
 
 impl Seen {
-    fn add(&mut self, json: &str, depth: usize) {
+    fn closed(column: &Type) -> Self {
+        match column {
+            Type::Object(columns) => Self::Objects(Fields::closed(columns)),
+            Type::List(element) => Self::Lists { element: Box::new(Self::closed(element)), items_max: 1 },
+            Type::Scalar(_) | Type::Map(_) => Self::Null,
+        }
+    }
+
+    fn add(&mut self, json: &str, depth: usize, inner_fields: &mut usize) {
         let first = json.as_bytes().first().copied().unwrap_or(b'n');
         if matches!(self, Self::Null) {
             *self = match first {
                 b'n' => Self::Null,
-                b't' | b'f' => Self::Booleans,
-                b'"' => Self::Strings { fitting: STRINGS.to_vec() },
                 b'[' | b'{' if depth >= DEPTH_MAX => Self::Mixed,
-                b'[' => Self::Lists(Box::default()),
-                b'{' => Self::Objects(BTreeMap::new()),
-                _ => Self::Numbers { fitting: NUMBERS.to_vec(), whole: 0, places: 0 },
+                b'[' => Self::Lists { element: Box::default(), items_max: 1 },
+                b'{' => Self::Objects(Fields::default()),
+                _ => Self::Scalars(Scalars::default()),
             };
         }
-        let fits = |scalar: &Scalar| cell::convert(json, *scalar).is_some();
         match (&mut *self, first) {
-            (_, b'n') | (Self::Booleans, b't' | b'f') => {}
-            // A text is a time only in the usual form. The parser would also take "20261226T10" for one.
-            (Self::Strings { fitting }, b'"') => fitting.retain(|scalar| {
-                (*scalar == Scalar::String || json.as_bytes().get("\"YYYY".len()) == Some(&b'-'))
-                    && fits(scalar)
-            }),
-            (Self::Numbers { fitting, whole, places }, b'-' | b'0'..=b'9') => {
-                fitting.retain(|scalar| looks_like(json, *scalar) && fits(scalar));
-                let plain = cell::plain(json).filter(|plain| !plain.contains('e'));
-                let (before, after) = plain.as_ref().map_or((usize::MAX, 0), |plain| {
-                    let (before, after) = plain.split_once('.').unwrap_or((plain, ""));
-                    (before.trim_start_matches(['-', '0']).len(), after.len().max(json.contains('.').into()))
-                });
-                (*whole, *places) = (before.max(*whole), after.max(*places));
-            }
-            (Self::Lists(element), b'[') => {
-                let items: Vec<&RawValue> = serde_json::from_str(json).unwrap_or_default();
-                items.iter().for_each(|item| element.add(item.get(), depth + 1));
+            (_, b'n') => {}
+            (Self::Lists { element, items_max }, b'[') => {
+                match serde_json::from_str::<Vec<&RawValue>>(json) {
+                    Ok(items) => {
+                        *items_max = items.len().max(*items_max);
+                        items.iter().for_each(|item| element.add(item.get(), depth + 1, inner_fields));
+                    }
+                    Err(_) => *self = Self::Mixed,
+                }
             }
             (Self::Objects(fields), b'{') => {
-                if !add_members(fields, json, depth, FIELDS_MAX) {
+                if !fields.add(json, depth, inner_fields) || fields.has_overflow {
                     *self = Self::Mixed;
                 }
             }
+            (Self::Scalars(scalars), _) if !matches!(first, b'[' | b'{') => scalars.add(json),
             _ => *self = Self::Mixed,
         }
     }
 
-    fn into_type(self) -> Type {
-        Type::Scalar(match self {
-            Self::Booleans => Scalar::Boolean,
-            Self::Strings { fitting } => fitting.first().copied().unwrap_or(Scalar::Json),
-            Self::Numbers { fitting, whole, places } => {
-                fitting.first().copied().or_else(|| decimal(whole, places)).unwrap_or(Scalar::Json)
+    fn widen(&self, earlier: &Type) -> Type {
+        let object = |list: Vec<(String, Type)>| match list.len() {
+            0 => Type::Scalar(Scalar::EmptyObject),
+            1..=FIELDS_MAX => Type::Object(Columns::new(list)),
+            _ => Type::Scalar(Scalar::Json),
+        };
+        match (self, earlier) {
+            (Self::Null, _) => earlier.clone(),
+            (Self::Scalars(scalars), Type::Scalar(earlier)) => Type::Scalar(scalars.widen(*earlier)),
+            (Self::Lists { element, .. }, Type::List(earlier)) => {
+                Type::List(Box::new(element.widen(earlier)))
             }
-            Self::Lists(element) if !matches!(*element, Self::Null) => {
-                return Type::List(Box::new(element.into_type()));
+            (Self::Lists { element, .. }, Type::Scalar(Scalar::Null)) => {
+                Type::List(Box::new(element.widen(earlier)))
             }
-            Self::Objects(fields) if !fields.is_empty() => {
-                return Type::Object(Columns::new(in_order(fields).collect()));
+            (Self::Objects(fields), Type::Object(earlier)) => object(fields.widen(earlier)),
+            (Self::Objects(fields), Type::Scalar(Scalar::Null | Scalar::EmptyObject)) => {
+                object(fields.widen(&Columns::new(Vec::new())))
             }
-            Self::Null | Self::Mixed | Self::Lists(_) | Self::Objects(_) => Scalar::Json,
-        })
+            // A reader would take the earlier strings for JSON, and fail.
+            (_, Type::Scalar(Scalar::String | Scalar::AnyText)) => Type::Scalar(Scalar::AnyText),
+            _ => Type::Scalar(Scalar::Json),
+        }
     }
-}
 
-/// Returns false if the spelling of a number says that later ones won't fit the type: 10.0 is followed by 10.5, a long id
-/// by one that is no double, and only decimals are written like 10.50.
-fn looks_like(number: &str, scalar: Scalar) -> bool {
-    let has_exponent = number.contains(['e', 'E']);
-    match (scalar, number.split_once('.')) {
-        (Scalar::Int64, fraction) => fraction.is_none() && !has_exponent,
-        _ if has_exponent => true,
-        (_, None) => number.len() <= f64::DIGITS as usize,
-        (_, Some((_, places))) => places.len() == 1 || !places.ends_with('0'),
+    /// Returns the most values and nulls that one of these values makes in a column; at least 1.
+    fn cells_max(&self, column: &Type) -> usize {
+        match (self, column) {
+            (Self::Lists { element, items_max }, Type::List(column)) => {
+                element.cells_max(column).saturating_mul(*items_max)
+            }
+            (Self::Objects(fields), Type::Object(columns)) => {
+                let cells = columns.list().iter().map(|(name, column)| fields.get(name).cells_max(column));
+                cells.fold(0, usize::saturating_add)
+            }
+            _ => column.leaves().len(),
+        }
     }
-}
 
-fn decimal(whole: usize, places: usize) -> Option<Scalar> {
-    let room = usize::from(DIGITS_MAX).checked_sub(whole)?.checked_sub(places)?;
-    let scale = if places == 0 { 0 } else { places.max(PLACES_WANTED.min(places + room / 2)) };
-    Some(Scalar::Decimal { precision: DIGITS_MAX, scale: scale.try_into().ok()? })
+    fn watched(&self, column: &Type) -> Type {
+        match (self, column) {
+            (Self::Lists { element, .. }, Type::List(column)) => {
+                Type::List(Box::new(element.watched(column)))
+            }
+            (Self::Objects(fields), Type::Object(columns)) => {
+                Type::Object(Columns::new(fields.watched(columns)))
+            }
+            _ => column.clone(),
+        }
+    }
 }

@@ -16,6 +16,8 @@ mod range;
 mod shred;
 mod signature;
 mod store;
+mod stored_columns;
+mod tombstones;
 mod writer;
 
 use std::time::Duration;

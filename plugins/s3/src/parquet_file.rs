@@ -162,9 +162,10 @@ fn scalar_node(name: &str, scalar: Scalar) -> Result<Node, ParquetError> {
             let node = of(Physical::FIXED_LEN_BYTE_ARRAY, Some(LogicalType::decimal(scale, precision)));
             node.with_length(16).with_precision(precision).with_scale(scale)
         }
-        Scalar::String => of(Physical::BYTE_ARRAY, Some(LogicalType::String)),
+        Scalar::Null => of(Physical::INT32, Some(LogicalType::Unknown)),
+        Scalar::String | Scalar::AnyText => of(Physical::BYTE_ARRAY, Some(LogicalType::String)),
         Scalar::Bytes => of(Physical::BYTE_ARRAY, None),
-        Scalar::Json => of(Physical::BYTE_ARRAY, Some(LogicalType::Json)),
+        Scalar::Json | Scalar::EmptyObject => of(Physical::BYTE_ARRAY, Some(LogicalType::Json)),
         Scalar::Date => of(Physical::INT32, Some(LogicalType::Date)),
         Scalar::Time => of(Physical::INT64, Some(LogicalType::time(false, TimeUnit::MICROS))),
         Scalar::Timestamp { is_utc, has_nanos } => {

@@ -12,7 +12,7 @@ use crate::columns::{Columns, OTHER, Scalar, Type};
 use crate::config::OtherFields;
 
 /// The most values and nulls of a row. A short list of empty objects can stand for very many nulls.
-const CELLS_MAX: usize = 500_000;
+pub(crate) const CELLS_MAX: usize = 500_000;
 /// An error shows this much of a name.
 const NAME_CHARS_MAX: usize = 100;
 
@@ -59,6 +59,17 @@ impl Table {
         let other =
             (self.other_fields == OtherFields::Keep).then(|| (OTHER.to_owned(), Type::Scalar(Scalar::Json)));
         Columns::new(self.named.list().iter().cloned().chain(other).collect())
+    }
+
+    /// Checks only that the fields of a row have columns, whatever their types. Returns true if fields are dropped.
+    pub(crate) fn check_fields(&self, json: &str) -> Result<bool> {
+        match self.other_fields {
+            OtherFields::Keep => Ok(false),
+            OtherFields::Drop => Ok(other_field(&self.named, json).is_some()),
+            OtherFields::Reject => {
+                other_field(&self.named, json).map_or(Ok(false), |misfit| Err(misfit.into_error()))
+            }
+        }
     }
 
     /// Calls `put` with the values of a row, which is valid JSON. Returns true if fields were dropped. After an error,
@@ -164,9 +175,7 @@ impl<F: FnMut(usize, Levels, Option<Cell<'_>>)> Row<'_, F> {
                 match columns.place(&name, likely) {
                     Some(place) => values[place] = Some(value),
                     None if self.other_fields == OtherFields::Reject => {
-                        let remedy =
-                            "has no column: add it to `columns`, or set `other_fields` to keep or drop";
-                        return Err(Misfit::new(remedy.to_owned()).inside(&name));
+                        return Err(Misfit::without_column().inside(&name));
                     }
                     None => self.has_other_fields = true,
                 }
@@ -184,6 +193,31 @@ fn members(json: &str) -> Result<impl Iterator<Item = (Cow<'_, str>, &str)>, Mis
         true => Misfit::new(format!("can't be read: {}", error.reason())),
         false => Misfit::new(format!("is {}, not an object", kind(json))),
     })
+}
+
+/// Finds the first field of an object that has no column.
+fn other_field(columns: &Columns, json: &str) -> Option<Misfit> {
+    json_members(json).ok()?.enumerate().find_map(|(likely, (name, value))| {
+        let misfit = match columns.place(&name, likely) {
+            Some(place) => other_field_in(&columns.list()[place].1, value)?,
+            None => Misfit::without_column(),
+        };
+        Some(misfit.inside(&name))
+    })
+}
+
+fn other_field_in(column: &Type, json: &str) -> Option<Misfit> {
+    match column {
+        Type::Object(columns) => other_field(columns, json),
+        Type::List(element) => {
+            let items: Vec<&RawValue> = serde_json::from_str(json).ok()?;
+            let mut items = items.into_iter().enumerate();
+            items.find_map(|(index, item)| {
+                Some(other_field_in(element, item.get())?.inside(&index.to_string()))
+            })
+        }
+        Type::Scalar(_) | Type::Map(_) => None,
+    }
 }
 
 /// Returns the parts of a value that have no column, at their places, or `None` if there are none.
@@ -228,6 +262,10 @@ fn members_without_columns<'c>(
 impl Misfit {
     fn new(reason: String) -> Self {
         Self { path: Vec::new(), reason }
+    }
+
+    fn without_column() -> Self {
+        Self::new("has no column: add it to `columns`, or set `other_fields` to keep or drop".to_owned())
     }
 
     fn of_scalar(json: &str, column: Scalar) -> Self {

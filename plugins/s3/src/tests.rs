@@ -253,9 +253,11 @@ fn columns_are_inferred_from_all_values() {
         r#"{"id":1,"x":1,"price":10.50,"big":18446744073709551615,"at":"2026-01-02T03:04:05Z","o":{"l":[]},"m":1,"n":null}"#,
         r#"{"x":0.25,"day":"2026-01-02","o":{"l":[true]},"m":"a","s":"20260102"}"#,
     ];
+    let mut rows = infer::SeenRows::default();
+    assert!(values.iter().all(|json| rows.add(json)));
     assert_eq!(
-        serde_json::to_string(&infer::columns(values.into_iter(), None)).unwrap(),
-        r#"{"id":"int64","x":"double","price":"decimal(38,18)","big":"decimal(38,0)","at":"timestamp","o":{"l":["boolean"]},"m":"json","n":"json","day":"date","s":"string"}"#
+        serde_json::to_string(&rows.into_columns(None)).unwrap(),
+        r#"{"id":"int64","x":"double","price":"decimal(38,18)","big":"decimal(38,0)","at":"timestamp","o":{"l":["boolean"]},"m":"any-text","n":"null","day":"date","s":"string"}"#
     );
 }
 

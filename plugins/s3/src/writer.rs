@@ -10,12 +10,14 @@ use millstream_sdk::run::connector::{self, Figure};
 use millstream_sdk::run::{Partition, SeekTo};
 
 use crate::claim::{Claim, Claims, taken_over};
-use crate::columns::{Columns, OTHER};
-use crate::config::{Config, Format, OtherFields, Tombstones};
-use crate::infer;
+use crate::columns::OTHER;
+use crate::config::{Config, Format, OtherFields};
+use crate::infer::SeenRows;
 use crate::layout::{self, Layout};
 use crate::range::Range;
 use crate::store::Store;
+use crate::stored_columns::{self, StoredColumns};
+use crate::tombstones::TombstoneFilter;
 
 const POLL_RECORDS_MAX: u32 = 5000;
 /// Ranges are ended by the clock at least this often.
@@ -35,6 +37,7 @@ pub(crate) struct Writer<'a> {
     /// By topic. It is `None` while the topic's records go to the sample.
     layouts: BTreeMap<String, Option<Rc<Layout<'a>>>>,
     sample: Sample,
+    tombstones: TombstoneFilter,
     progress_keys: BTreeMap<Partition, String>,
     /// The partitions whose claims were looked at since they were assigned.
     opened: BTreeSet<Partition>,
@@ -62,6 +65,7 @@ impl<'a> Writer<'a> {
             store,
             layouts: BTreeMap::new(),
             sample: Sample::default(),
+            tombstones: TombstoneFilter::default(),
             progress_keys: BTreeMap::new(),
             opened: BTreeSet::new(),
             paused: BTreeSet::new(),
@@ -134,8 +138,7 @@ impl<'a> Writer<'a> {
             return Ok(layout.clone());
         }
         let is_inferred = self.config.format() == Format::Parquet && self.config.columns.is_none();
-        let columns =
-            if is_inferred { self.stored_columns(sink, topic)? } else { self.config.columns.clone() };
+        let columns = if is_inferred { self.stored_columns(sink, topic)? } else { None };
         let layout = match columns {
             None if is_inferred => None,
             columns => Some(Rc::new(Layout::new(self.config, columns)?)),
@@ -144,18 +147,12 @@ impl<'a> Writer<'a> {
         Ok(layout)
     }
 
-    fn stored_columns(&self, sink: &mut Sink, topic: &str) -> Result<Option<Columns>> {
-        let key = layout::columns_key(self.config, topic);
-        let damaged =
-            |error| Error::stop(format!("the object {key} is damaged ({error}): declare `columns`"));
-        self.store
-            .get(Some(sink), &key)?
-            .map(|body| serde_json::from_slice(&body).map_err(damaged))
-            .transpose()
+    fn stored_columns(&self, sink: &mut Sink, topic: &str) -> Result<Option<StoredColumns>> {
+        StoredColumns::load(self.store, sink, layout::columns_key(self.config, topic))
     }
 
-    /// Infers the columns of the sample, and adds its records to their ranges. All writers use the columns that the first
-    /// one has stored, because readers expect the same ones in each file.
+    /// Infers the columns of the sample, and adds its records to their ranges. All writers begin with the columns that
+    /// the first one has stored.
     fn infer_columns(&mut self, sink: &mut Sink) -> Result<()> {
         let Sample { messages, begun, .. } = std::mem::take(&mut self.sample);
         let key_of = |topic: &str| layout::columns_key(self.config, topic);
@@ -168,14 +165,13 @@ impl<'a> Writer<'a> {
             let shared = messages.iter().filter(|message| sharing.contains(message.topic.as_str()));
             // The calls of the host keep a large sample within `call_timeout_ms`.
             let shared = shared.inspect(|_| _ = metrics::counter("sampled", 1));
-            let except = (self.config.other_fields == OtherFields::Keep).then_some(OTHER);
-            if let Some(columns) =
-                infer::columns(shared.filter_map(|message| layout::json(message).ok()), except)
-            {
-                let text = serde_json::to_string(&columns).map_err(Error::stop)?;
-                if self.store.create(Some(sink), (&key, "application/json"), text.as_bytes(), false)? {
-                    log::info(format!("inferred the columns of {topic}: {text}"));
-                }
+            let mut rows = SeenRows::default();
+            shared
+                .filter_map(|message| layout::json(self.config, message).ok())
+                .for_each(|json| _ = rows.add(&json));
+            let except = (self.config.other_fields == Some(OtherFields::Keep)).then_some(OTHER);
+            if let Some(columns) = rows.into_columns(except) {
+                stored_columns::create(self.store, sink, &key, &columns)?;
             }
             let columns = self.stored_columns(sink, topic)?;
             inferred.insert(*topic, (columns.is_some(), Rc::new(Layout::new(self.config, columns)?)));
@@ -198,7 +194,7 @@ impl<'a> Writer<'a> {
             return Ok(());
         }
         for message in messages {
-            let is_skipped = message.is_tombstone() && self.config.tombstones == Tombstones::Skip;
+            let is_skipped = self.tombstones.skips(self.config.tombstones, &partition, message);
             let row = (!is_skipped).then(|| layout.row(message)).transpose();
             self.end_before(sink, &partition, message)?;
             let is_rejected = row.is_err();
@@ -217,7 +213,7 @@ impl<'a> Writer<'a> {
             }
             if let Some(row) = row {
                 let objects = range.folders.len();
-                self.memory += range.push(row.folder, row.json, layout.row_bytes_min);
+                self.memory += range.push(row.folder, &row.json, layout.row_bytes_min.get());
                 self.objects += range.folders.len() - objects;
                 if row.has_dropped_fields {
                     metrics::counter("records_with_dropped_fields", 1)?;
@@ -318,8 +314,9 @@ impl<'a> Writer<'a> {
         let objects = range.folders.keys().map(|folder| format!("{folder}{name}")).collect();
         let claim = Claim { first, next: range.next, layout: layout.hash.clone(), objects };
         let may_exist = claims.take(sink, range.first, &claim)? || range.inherited.is_some();
+        let widened = layout.widen(self.store, sink)?;
         for (key, lines) in claim.objects.iter().zip(range.folders.into_values()) {
-            let body = layout.encode(lines)?;
+            let body = layout.encode(lines, widened.as_ref())?;
             self.store.create(Some(sink), (key, layout.kind().1), &body, may_exist)?;
             metrics::counter("objects", 1)?;
             metrics::counter("object_bytes", body.len() as u64)?;
