@@ -12,6 +12,7 @@ mod print;
 mod resolve;
 #[cfg(test)]
 mod tests;
+mod unresolved;
 mod wire;
 
 use std::collections::HashMap;
@@ -23,6 +24,7 @@ use prost_reflect::FileDescriptor;
 use crate::error::{SchemaError, ValueError, shortened};
 use crate::json::Document;
 use crate::limits::SCHEMA_BYTES_MAX;
+use compile::Compiled;
 use indexes::Candidates;
 pub use indexes::Counting;
 use layout::Layout;
@@ -32,13 +34,16 @@ pub(crate) struct Schema {
     text: String,
     file: FileDescriptor,
     layout: Layout,
+    /// A mistake that only an imported schema may have.
+    flaw: Option<SchemaError>,
 }
 
 impl Schema {
     pub(crate) fn parse(text: &str, references: &[(String, String)]) -> Result<Self, SchemaError> {
         let references: HashMap<_, _> = references.iter().map(|(name, text)| (&**name, &**text)).collect();
         let compile = |text: &str| compile::compile(text, &references).map_err(SchemaError::new);
-        let (mut text, mut file) = (text.to_owned(), compile(text)?);
+        let Compiled { mut file, flaw } = compile(text)?;
+        let mut text = text.to_owned();
         // The text is stored in place of a descriptor. So it has to compile, which checks more than a descriptor does.
         if compile::binary(&text).is_some() {
             text = print::print_descriptor(&file);
@@ -47,9 +52,16 @@ impl Schema {
                     "the schema has more than {SCHEMA_BYTES_MAX} bytes as text: move some types to referenced schemas"
                 )));
             }
-            file = compile(&text)?;
+            file = match compile(&text)? {
+                Compiled { flaw: Some(flaw), .. } => return Err(SchemaError::new(flaw)),
+                Compiled { file, flaw: None } => file,
+            };
         }
-        Ok(Self { layout: Layout::new(&file), text, file })
+        Ok(Self { layout: Layout::new(&file), text, file, flaw: flaw.map(SchemaError::new) })
+    }
+
+    pub(crate) fn check_new(&self) -> Result<(), SchemaError> {
+        self.flaw.clone().map_or(Ok(()), Err)
     }
 
     pub(crate) fn text(&self) -> String {
@@ -57,7 +69,8 @@ impl Schema {
     }
 
     pub(crate) fn normal_form(&self) -> String {
-        print::print(&self.file)
+        // Two schemas may differ only in the options that a flawed file lacks.
+        if self.flaw.is_some() { self.text() } else { print::print(&self.file) }
     }
 
     pub(crate) fn serialized(&self) -> String {

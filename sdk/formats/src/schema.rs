@@ -128,7 +128,7 @@ impl Schema {
     pub fn check_new(&self) -> Result<(), SchemaError> {
         match &self.0 {
             Parsed::Avro(schema) => schema.check_new(),
-            Parsed::Protobuf(_) => Ok(()),
+            Parsed::Protobuf(schema) => schema.check_new(),
             Parsed::Json(schema) => schema.check_new(),
         }
     }

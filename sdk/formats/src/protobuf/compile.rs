@@ -11,6 +11,7 @@ use prost_reflect::{DescriptorPool, FileDescriptor};
 use protox::file::File;
 
 use super::guard::{self, Guard};
+use super::unresolved::{self, META_FILE};
 use super::{builtin, wire};
 use crate::error::ValueError;
 
@@ -23,8 +24,14 @@ const PUBLIC_CHAINS_MAX: usize = 1000;
 /// Longest text whose errors of names and types get a line. Finding lines takes quadratic time.
 const LOCATED_BYTES_MAX: usize = 16 << 10;
 
+pub(super) struct Compiled {
+    pub(super) file: FileDescriptor,
+    /// The error for an import or an option that can't be resolved. `file` then lacks most options.
+    pub(super) flaw: Option<String>,
+}
+
 /// `references` has the text of each reference by its name.
-pub(super) fn compile(text: &str, references: &HashMap<&str, &str>) -> Result<FileDescriptor, String> {
+pub(super) fn compile(text: &str, references: &HashMap<&str, &str>) -> Result<Compiled, String> {
     let mut compiler = Compiler {
         references,
         pool: DescriptorPool::new(),
@@ -42,8 +49,9 @@ pub(super) fn compile(text: &str, references: &HashMap<&str, &str>) -> Result<Fi
     } else {
         compiler.guard.check(&source.file)?;
     }
-    compiler.add(ROOT, source)?;
-    compiler.pool.get_file_by_name(ROOT).ok_or_else(|| "the schema is empty".to_owned())
+    let flaw = compiler.add(ROOT, source)?;
+    let file = compiler.pool.get_file_by_name(ROOT).ok_or("the schema is empty")?;
+    Ok(Compiled { file, flaw })
 }
 
 /// Returns the bytes of a schema that is written in base64. Text with a declaration is never base64.
@@ -160,33 +168,64 @@ impl Compiler<'_> {
             (None, Some(text)) => Source::read(name, text)
                 .and_then(|source| self.guard.check(&source.file).map(|()| source))
                 .map_err(|error| format!("import {name:?}: {error}"))?,
-            (None, None) => {
-                return Err(format!("import {name:?} is not built in: add a reference with this name"));
-            }
+            (None, None) => return Err(missing_import(name)),
         };
-        self.add(name, source)
+        self.add(name, source).map(drop)
     }
 
-    fn add(&mut self, name: &str, Source { mut file, encoded, has_lines }: Source) -> Result<(), String> {
-        self.importers.push(name.to_owned());
-        file.dependency.iter().try_for_each(|import| self.import(import))?;
-        self.importers.pop();
-        let mut imports: Vec<_> = file.dependency.iter().collect();
+    /// Adds a file with its imports, and returns its flaw.
+    fn add(&mut self, name: &str, mut source: Source) -> Result<Option<String>, String> {
+        let mut imports: Vec<_> = source.file.dependency.iter().collect();
         imports.sort_unstable();
         if let Some(pair) = imports.windows(2).find(|pair| pair[0] == pair[1]) {
             return Err(format!("import {:?} is listed twice", pair[0]));
         }
+        if source.encoded.is_some() {
+            self.add_imports(name, &source.file)?;
+            return self.add_file(name, &mut source).map(|()| None);
+        }
+        let is_known = |import: &str| {
+            self.references.contains_key(import)
+                || self.public_chains.contains_key(import)
+                || builtin::file(import).is_some()
+        };
+        let missing = unresolved::remove_imports(&mut source.file, is_known).as_deref().map(missing_import);
+        self.add_imports(name, &source.file)?;
+        let Err(error) = self.add_file(name, &mut source) else { return Ok(missing) };
+        let flaw = missing.unwrap_or(error);
+        let file = &mut source.file;
+        if unresolved::remove_options(file) && !file.dependency.iter().any(|import| import == META_FILE) {
+            self.import(META_FILE)?;
+            file.dependency.push(META_FILE.to_owned());
+        }
+        match self.add_file(name, &mut source) {
+            Ok(()) => Ok(Some(flaw)),
+            Err(_) => Err(flaw),
+        }
+    }
+
+    fn add_imports(&mut self, name: &str, file: &FileDescriptorProto) -> Result<(), String> {
+        self.importers.push(name.to_owned());
+        file.dependency.iter().try_for_each(|import| self.import(import))?;
+        self.importers.pop();
         let public = file.public_dependency.iter().filter_map(|index| file.dependency.get(*index as usize));
         let chains = 1 + public.filter_map(|import| self.public_chains.get(import)).sum::<usize>();
         if chains > PUBLIC_CHAINS_MAX {
             return Err(format!("more than {PUBLIC_CHAINS_MAX} chains of `import public` begin at {name:?}"));
         }
         self.public_chains.insert(name.to_owned(), chains);
+        Ok(())
+    }
 
+    fn add_file(
+        &mut self,
+        name: &str,
+        Source { file, encoded, has_lines }: &mut Source,
+    ) -> Result<(), String> {
         file.name = Some(name.to_owned());
-        let lines = file.source_code_info.take().filter(|_| has_lines);
+        let lines = file.source_code_info.take().filter(|_| *has_lines);
         let added = match encoded {
-            Some(mut encoded) => {
+            Some(encoded) => {
                 // Protobuf keeps the last value of a field, so the appended name replaces the old one.
                 encoded.extend(
                     FileDescriptorProto { name: file.name.clone(), ..Default::default() }.encode_to_vec(),
@@ -197,12 +236,16 @@ impl Compiler<'_> {
         };
         added.map_err(|error| {
             let with_lines = lines.and_then(|lines| {
-                file.source_code_info = Some(lines);
+                let file = FileDescriptorProto { source_code_info: Some(lines), ..file.clone() };
                 self.pool.add_file_descriptor_proto(file).err()
             });
             located(name, &with_lines.unwrap_or(error))
         })
     }
+}
+
+fn missing_import(name: &str) -> String {
+    format!("import {name:?} is not built in: add a reference with this name")
 }
 
 /// Errors of protox and prost-reflect have their position only in their debug form, `FILE:LINE:COLUMN: TEXT`.

@@ -51,7 +51,10 @@ fn parse(text: &str) -> Schema {
 }
 
 fn refusal(text: &str) -> String {
-    Schema::parse(text, &[]).err().expect("the schema is valid").to_string()
+    Schema::parse(text, &[])
+        .and_then(|schema| schema.check_new())
+        .expect_err("the schema is valid")
+        .to_string()
 }
 
 fn decode(schema: &Schema, payload: &[u8]) -> Result<String, String> {
@@ -395,4 +398,25 @@ fn compatibility_goes_by_number() {
     assert!(empty.incompatibilities(&required)[0].contains("required"));
     assert!(required.incompatibilities(&empty)[0].contains("required"));
     assert!(parse("package p; message M {}").incompatibilities(&empty)[0].contains("package"));
+}
+
+#[test]
+fn a_schema_with_unknown_options_converts_records_and_keeps_its_tags() {
+    for import in ["", "import 'acme/options.proto';"] {
+        let text = format!(
+            "syntax = 'proto3'; {import} option (acme.owner) = 'shop'; option future = true;
+            message M {{ option (acme.table) = {{ name: 'm' }}; map<int32, E> m = 2;
+              repeated int32 n = 1 [(acme.rules).min = 1, (confluent.field_meta).tags = 'PII']; }}
+            enum E {{ Z = 0 [(acme.label) = 'z']; }}"
+        );
+        let schema = parse(&text);
+        assert!(refusal(&text).contains("acme"));
+        assert_eq!(encode(&schema, r#"{"n":[1,2]}"#).unwrap(), [10, 2, 1, 2]);
+        assert_eq!(decode(&schema, &[8, 1]).unwrap(), r#"{"n":[1],"m":{}}"#);
+        assert!(parse(&schema.serialized()).text().contains("PII"));
+        assert_ne!(schema.normal_form(), parse(&text.replace("shop", "bank")).normal_form());
+
+        let user = Schema::parse("import 'm'; message U { optional M m = 1; }", &[("m".into(), text)]);
+        assert_eq!(user.unwrap().check_new(), Ok(()));
+    }
 }
