@@ -14,6 +14,7 @@ use millstream_api::record_json::Decoded;
 use millstream_api::tap::TapRecord;
 use millstream_formats::{Frame, KEY_SCHEMA_HEADER, Schema, SchemaId, VALUE_SCHEMA_HEADER, write_prefix};
 use millstream_registry::{Guid, SchemaType, State};
+use millstream_runtime::schemas::rule_refusal;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -63,6 +64,8 @@ pub struct SchemaTexts {
     pub references: Vec<(String, String)>,
     /// The subjects that have it, also in soft-deleted versions.
     pub subjects: Vec<String>,
+    /// Describes a rule of it or of a reference that serializers run on each record. Older brokers send none.
+    pub write_rule: Option<String>,
 }
 
 impl SchemaTexts {
@@ -78,6 +81,7 @@ impl SchemaTexts {
             text: stored.schema.text.clone(),
             references: state.referenced(&stored.schema).map_err(|error| error.to_string())?,
             subjects: state.uses(stored.id).map(|version| version.subject.to_string()).collect(),
+            write_rule: state.write_rule(&stored.schema),
         }))
     }
 }
@@ -89,12 +93,16 @@ pub trait SchemaLookup: Send {
 
     /// Returns the id of a subject's latest version.
     fn latest(&mut self, subject: &str) -> Result<Option<u32>, String>;
+
+    /// Describes a rule for writes in the settings of a subject.
+    fn subject_rule(&mut self, subject: &str) -> Result<Option<String>, String>;
 }
 
 struct Codec {
     id: u32,
     schema: Result<Schema, String>,
     subjects: Vec<String>,
+    write_rule: Option<String>,
 }
 
 impl Codec {
@@ -167,13 +175,23 @@ impl Codecs {
         self.lookup.latest(&part.subject(topic))
     }
 
-    /// Returns the encoder of a schema, or the reason why there is none. `message` is for Protobuf.
-    pub fn encoder(&mut self, id: u32, message: Option<&str>) -> Result<Encoder, EncoderError> {
+    /// Returns the encoder of a schema, or the reason why there is none. `message` is for Protobuf. `subject` is that
+    /// of the topic to which the records go.
+    pub fn encoder(
+        &mut self,
+        id: u32,
+        message: Option<&str>,
+        subject: Option<&str>,
+    ) -> Result<Encoder, EncoderError> {
         let name = SchemaId::Number(id);
         let known = self.known.get(&name).cloned().or_else(|| self.load(name, false).ok()?);
         let codec = known.map_or_else(|| self.load(name, true), |codec| Ok(Some(codec)));
         let unknown = || EncoderError::Unusable(format!("there is no schema {id}, or you may not read it"));
         let codec = codec.map_err(EncoderError::Unavailable)?.ok_or_else(unknown)?;
+        let configured = subject.map_or(Ok(None), |subject| self.lookup.subject_rule(subject));
+        if let Some(rule) = codec.write_rule.clone().or(configured.map_err(EncoderError::Unavailable)?) {
+            return Err(EncoderError::Rule(rule_refusal(id, &rule)));
+        }
         let schema = codec.schema.as_ref().map_err(|why| EncoderError::Unusable(why.clone()))?;
         let message = schema.message_path(message).map_err(|why| EncoderError::Unusable(why.to_string()))?;
         Ok(Encoder { codec, message })
@@ -211,14 +229,14 @@ impl Codecs {
     }
 
     fn load(&mut self, name: SchemaId, fetches: bool) -> Result<Option<Arc<Codec>>, String> {
-        let Some(SchemaTexts { id, format, text, references, subjects }) =
+        let Some(SchemaTexts { id, format, text, references, subjects, write_rule }) =
             self.lookup.schema(name, fetches)?
         else {
             return Ok(None);
         };
         let schema = Schema::parse(format.into(), &text, &references)
             .map_err(|why| format!("schema {id} is not valid: {why}"));
-        let codec = Arc::new(Codec { id, schema, subjects });
+        let codec = Arc::new(Codec { id, schema, subjects, write_rule });
         if self.known.len() == KNOWN_MAX {
             self.known.clear();
         }
@@ -246,6 +264,9 @@ pub enum EncoderError {
     Unavailable(String),
     #[error("{0}")]
     Unusable(String),
+    /// The records must pass a rule, such as encryption.
+    #[error("{0}")]
+    Rule(String),
 }
 
 /// Converts JSON to the bytes that Confluent's serializers write.
@@ -293,11 +314,16 @@ mod tests {
                 text: "\"string\"".into(),
                 references: vec![],
                 subjects: vec!["names-key".into()],
+                write_rule: None,
             };
             match id {
                 SchemaId::Number(7) if fetches => Err("it is down".to_owned()),
                 id => Ok(Some(texts).filter(|_| fetches && id == SchemaId::Number(1))),
             }
+        }
+
+        fn subject_rule(&mut self, _: &str) -> Result<Option<String>, String> {
+            Ok(None)
         }
 
         fn latest(&mut self, _: &str) -> Result<Option<u32>, String> {
@@ -339,7 +365,7 @@ mod tests {
 
     #[test]
     fn only_a_key_needs_no_quotes() {
-        let encoder = codecs().0.encoder(1, None).unwrap();
+        let encoder = codecs().0.encoder(1, None, None).unwrap();
         assert_eq!(encoder.encode(Part::Key, b"c7").unwrap(), b"\0\0\0\0\x01\x04c7");
         assert_eq!(encoder.encode(Part::Key, b"\"c7\"").unwrap(), b"\0\0\0\0\x01\x04c7");
         assert!(encoder.encode(Part::Value, b"c7").is_err());

@@ -105,6 +105,7 @@ impl ClientQueries for NodeHooks {
             };
             match query? {
                 Query::Latest(subject) => json(&schemas.latest(&subject).await),
+                Query::Rule(subject) => json(&schemas.subject_rule(&subject).await),
                 Query::Id(id) => json(&schemas.schema(SchemaId::Number(id)).await),
                 Query::Guid(guid) => json(&schemas.schema(SchemaId::Guid(guid)).await),
                 Query::Refusal { topic, partition, timestamp } => {

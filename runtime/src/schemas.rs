@@ -40,6 +40,16 @@ pub struct Schema {
     pub text: String,
     /// The names and texts of all schemas that it needs, also indirectly.
     pub references: Vec<(String, String)>,
+    /// Describes a rule of it or of a reference that serializers run on each record, such as encryption.
+    pub write_rule: Option<String>,
+}
+
+/// Returns the reason why no record is encoded with a schema that has a rule for writes.
+pub fn rule_refusal(id: u32, rule: &str) -> String {
+    format!(
+        "records of schema {id} must pass {rule}, which Millstream can't run: write them with Confluent's \
+         serializer, or use a subject without the rule"
+    )
 }
 
 /// The way in which a record names its schema.
@@ -79,6 +89,11 @@ pub trait SchemaSource: Send + Sync {
 
     /// Returns the subjects that have a version with this id.
     fn subjects(&self, id: u32, with_deleted: bool) -> Asked<'_, Vec<String>>;
+
+    /// Describes a rule for writes in the settings of a subject.
+    fn subject_rule<'a>(&'a self, _subject: &'a str) -> Asked<'a, Option<String>> {
+        Box::pin(async { Ok(None) })
+    }
 
     /// Returns a number that changes with the registry's content. A source that can't tell returns a constant.
     fn revision(&self) -> u64 {
@@ -137,6 +152,7 @@ impl Schemas {
             Question::Version(subject, number) => {
                 self.source.version(subject, *number).await?.map_or(Answer::Nothing, Answer::Version)
             }
+            Question::Rule(subject) => Answer::Rule(self.source.subject_rule(subject).await?),
             Question::Subjects { id, with_deleted } => {
                 Answer::Subjects(self.source.subjects(*id, *with_deleted).await?.into())
             }

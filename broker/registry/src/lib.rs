@@ -6,6 +6,7 @@
 //!     rights       the permissions that each request needs
 //!   change       the rules: (state, request) -> (records, answer); pure
 //!     parsed       parses schemas and compares them
+//!   rules        Confluent's data rules and metadata; pure
 //!   state        subjects, versions, ids and settings, made from records; pure
 //!     record       the keys and values of `_schemas`
 //!   log          the trait of the log; `kafka_log` implements it with a Kafka client
@@ -24,6 +25,7 @@ mod log;
 mod parsed;
 mod record;
 mod registry;
+pub mod rules;
 mod state;
 #[cfg(test)]
 mod tests;

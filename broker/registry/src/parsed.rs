@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use md5::{Digest as _, Md5};
-use millstream_formats::{Format, Schema as Parsed};
+use millstream_formats::{Format, Schema as Parsed, SchemaError};
 
 use crate::error::RegistryError;
 use crate::json::{Level, Reference, Schema, SchemaType};
@@ -61,13 +61,19 @@ fn check_reference_names(state: &State, schema: &Schema) -> Result<(), RegistryE
     Ok(())
 }
 
+/// Returns true if a Protobuf schema is a descriptor in base64.
+pub(crate) fn is_descriptor(text: &str) -> bool {
+    !text.contains([';', '{'])
+}
+
 /// The schema of a request.
 pub(crate) struct Candidate {
     /// The schema as it would be stored.
     pub(crate) schema: Schema,
     sent_text: String,
-    parsed: Parsed,
-    hash: [u8; 16],
+    /// Another registry may have a schema that can't be parsed here. It can be imported, and is then found by its text.
+    parsed: Result<Parsed, SchemaError>,
+    hash: Option<[u8; 16]>,
 }
 
 impl Candidate {
@@ -78,17 +84,24 @@ impl Candidate {
         for to in schema.references.iter_mut().filter(|to| to.version == -1) {
             to.version = state.latest(&to.subject).map_or(to.version, |latest| latest.number);
         }
-        let parsed = state.parse(&schema)?;
-        let normal_form = parsed.normal_form();
-        let hash = Md5::digest(&normal_form).into();
-        let sent_text =
-            std::mem::replace(&mut schema.text, if normalize { normal_form } else { parsed.text() });
+        let parsed = Parsed::parse(schema.schema_type.into(), &schema.text, &state.referenced(&schema)?);
+        let sent_text = schema.text.clone();
+        let mut hash = None;
+        if let Ok(parsed) = &parsed {
+            let normal_form = parsed.normal_form();
+            hash = Some(Md5::digest(&normal_form).into());
+            schema.text = if normalize { normal_form } else { parsed.text() };
+        }
         Ok(Self { schema, sent_text, parsed, hash })
+    }
+
+    pub(crate) fn parsed(&self) -> Result<&Parsed, RegistryError> {
+        self.parsed.as_ref().map_err(|error| RegistryError::InvalidSchema(error.to_string()))
     }
 
     /// Refuses the mistakes that only an imported schema may have.
     pub(crate) fn check_new(&self, state: &State) -> Result<(), RegistryError> {
-        self.parsed.check_new().map_err(|error| RegistryError::InvalidSchema(error.to_string()))?;
+        self.parsed()?.check_new().map_err(|error| RegistryError::InvalidSchema(error.to_string()))?;
         match self.schema.schema_type {
             SchemaType::Json => check_reference_names(state, &self.schema),
             SchemaType::Avro | SchemaType::Protobuf => Ok(()),
@@ -114,9 +127,10 @@ impl Candidate {
 
     /// Anyone can make two texts with one MD5, so the hash only selects the schemas to compare.
     fn has_normal_form_of(&self, state: &State, stored: &Stored) -> bool {
+        let Ok(own) = &self.parsed else { return false };
         let normal_form = || state.parse(&stored.schema).ok().map(|parsed| parsed.normal_form());
         let hash = stored.hash.get_or_init(|| normal_form().map(|text| Md5::digest(text).into()));
-        *hash == Some(self.hash) && normal_form() == Some(self.parsed.normal_form())
+        *hash == self.hash && normal_form() == Some(own.normal_form())
     }
 
     /// Takes the metadata and the rules of the previous version, unless the request has its own.
@@ -128,7 +142,7 @@ impl Candidate {
 
     /// Takes the text as it was sent, unless that is a descriptor in base64.
     pub(crate) fn restore_text(&mut self) {
-        if self.schema.schema_type != SchemaType::Protobuf || self.sent_text.contains([';', '{']) {
+        if self.schema.schema_type != SchemaType::Protobuf || !is_descriptor(&self.sent_text) {
             self.schema.text = std::mem::take(&mut self.sent_text);
         }
     }
@@ -149,14 +163,18 @@ impl Candidate {
             Level::ForwardTransitive => (false, true, usize::MAX),
             Level::FullTransitive => (true, true, usize::MAX),
         };
+        let new = match &self.parsed {
+            Ok(new) => new,
+            Err(error) => return vec![error.to_string()],
+        };
         let with = |version: &Version| {
             let number = version.number;
             let old = match state.parse(&version.stored.schema) {
                 Ok(old) => old,
                 Err(error) => return vec![format!("version {number} can't be compared: {error}")],
             };
-            let backward = is_backward.then(|| self.parsed.incompatibilities(&old)).into_iter().flatten();
-            let forward = is_forward.then(|| old.incompatibilities(&self.parsed)).into_iter().flatten();
+            let backward = is_backward.then(|| new.incompatibilities(&old)).into_iter().flatten();
+            let forward = is_forward.then(|| old.incompatibilities(new)).into_iter().flatten();
             let backward =
                 backward.map(|why| format!("the new schema can't read data of version {number}: {why}"));
             let forward =

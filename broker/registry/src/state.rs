@@ -238,23 +238,32 @@ impl State {
     /// Returns the names and texts of all schemas that a schema refers to, also through others. If two versions have
     /// one name, the nearer reference counts.
     pub fn referenced(&self, schema: &Schema) -> Result<Vec<(String, String)>, RegistryError> {
-        let (mut texts, mut bytes) = (BTreeMap::new(), 0);
+        let schemas = self.referenced_schemas(schema)?.into_iter();
+        Ok(schemas.map(|(name, schema)| (name, schema.text.clone())).collect())
+    }
+
+    pub(crate) fn referenced_schemas(
+        &self,
+        schema: &Schema,
+    ) -> Result<BTreeMap<String, &Schema>, RegistryError> {
+        let mut schemas = BTreeMap::new();
+        let mut bytes = 0;
         let mut queue: VecDeque<&Reference> = schema.references.iter().collect();
         while let Some(Reference { name, subject, version }) = queue.pop_front() {
-            if texts.contains_key(name) {
+            if schemas.contains_key(name) {
                 continue;
             }
             let found =
                 self.any_version(subject, *version).ok_or_else(|| missing(name, subject, *version))?;
             let found = &found.stored.schema;
             bytes += found.text.len();
-            if texts.len() >= REFERENCED_MAX || bytes > REFERENCED_BYTES_MAX {
+            if schemas.len() >= REFERENCED_MAX || bytes > REFERENCED_BYTES_MAX {
                 return Err(too_many_references());
             }
-            texts.insert(name.clone(), found.text.clone());
+            schemas.insert(name.clone(), found);
             queue.extend(&found.references);
         }
-        Ok(texts.into_iter().collect())
+        Ok(schemas)
     }
 
     /// Returns the level that holds for a subject.

@@ -123,7 +123,7 @@ impl DeclaredSchemas {
     pub fn add_to(&self, registry: &mut MemorySchemas, first_id: u32) {
         for (id, declared) in (first_id..).zip(self.schemas.iter().filter(|declared| declared.is_new)) {
             let NewSchema { format, text, .. } = declared.schema.clone();
-            let schema = Schema { id, format, text, references: declared.texts.clone() };
+            let schema = Schema { id, format, text, references: declared.texts.clone(), write_rule: None };
             registry.add(&declared.spec.subject, declared.number, schema, None);
         }
     }
@@ -160,7 +160,7 @@ mod tests {
             registry.add(
                 "a-value",
                 id,
-                Schema { id, format: SchemaFormat::Avro, text, references: Vec::new() },
+                Schema { id, format: SchemaFormat::Avro, text, references: Vec::new(), write_rule: None },
                 None,
             );
         }

@@ -71,6 +71,11 @@ impl CallerSchemas {
         }
     }
 
+    /// Describes a rule for writes in the settings of a subject that the caller may know of.
+    pub(crate) async fn subject_rule(&self, subject: &str) -> Result<Option<String>, String> {
+        Ok(self.latest(subject).await?.and_then(|_| self.registry.state().subject_rule(subject)))
+    }
+
     fn find(&self, state: &State, id: SchemaId) -> Result<Option<SchemaTexts>, String> {
         let may_read =
             |subject: &String| self.caller.may(&self.host, Operation::Read, Resource::Subject(subject));
@@ -117,6 +122,10 @@ impl SchemaLookup for OwnLookup {
         }
     }
 
+    fn subject_rule(&mut self, subject: &str) -> Result<Option<String>, String> {
+        self.runtime.block_on(self.schemas.subject_rule(subject))
+    }
+
     fn latest(&mut self, subject: &str) -> Result<Option<u32>, String> {
         self.runtime.block_on(self.schemas.latest(subject))
     }
@@ -141,6 +150,7 @@ impl NamedLookup {
             text: schema.text,
             references: schema.references,
             subjects,
+            write_rule: schema.write_rule,
         }))
     }
 }
@@ -153,6 +163,10 @@ impl SchemaLookup for NamedLookup {
             SchemaId::Guid(guid) => SchemaKey::Guid(guid),
         };
         self.runtime.block_on(self.texts(key)).map_err(|Unavailable(why)| why)
+    }
+
+    fn subject_rule(&mut self, subject: &str) -> Result<Option<String>, String> {
+        self.runtime.block_on(self.source.subject_rule(subject)).map_err(|Unavailable(why)| why)
     }
 
     fn latest(&mut self, subject: &str) -> Result<Option<u32>, String> {

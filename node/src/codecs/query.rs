@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 pub enum Query {
     /// The id of a subject's latest version.
     Latest(String),
+    /// The description of a rule for writes in the settings of a subject.
+    Rule(String),
     /// The texts of the schema with this id.
     Id(u32),
     /// The same for a GUID.

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use futures_util::future::BoxFuture;
 use millstream_api::request::path_segment;
 use millstream_pipelines::backend::{NewSchema, Subjects};
-use millstream_registry::{Guid, Reference, Schema as Body, VersionBody};
+use millstream_registry::{Guid, Reference, Schema as Body, VersionBody, rules};
 use millstream_runtime::schemas::{Asked, Schema, SchemaKey, SchemaSource, SubjectVersion, Unavailable};
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
@@ -97,8 +97,12 @@ impl Remote {
             return Ok(None);
         };
         self.ids().known = Some(id);
-        let references = self.referenced(body.references)?;
-        Ok(Some(Schema { id, format: format_of(body.schema_type), text: body.text, references }))
+        let referenced = self.referenced(body.references.clone())?;
+        let write_rule = std::iter::once(&body)
+            .chain(referenced.values())
+            .find_map(|body| rules::write_rule(body.rule_set.as_ref()));
+        let references = referenced.into_iter().map(|(name, body)| (name, body.text)).collect();
+        Ok(Some(Schema { id, format: format_of(body.schema_type), text: body.text, references, write_rule }))
     }
 
     fn by_guid(&self, guid: Guid) -> Result<Option<Schema>, Failed> {
@@ -115,12 +119,14 @@ impl Remote {
         id.map_or(Ok(None), |id| self.by_id(id))
     }
 
-    /// Returns the names and texts of all schemas that these references lead to.
-    fn referenced(&self, references: Vec<Reference>) -> Result<Vec<(String, String)>, Failed> {
-        let (mut queue, mut texts, mut bytes) = (VecDeque::from(references), BTreeMap::new(), 0);
+    /// Returns all schemas that these references lead to, by name.
+    fn referenced(&self, references: Vec<Reference>) -> Result<BTreeMap<String, Body>, Failed> {
+        let mut queue = VecDeque::from(references);
+        let mut schemas = BTreeMap::new();
+        let mut bytes = 0;
         let failed = |reason: String| Failed { status: None, reason };
         while let Some(Reference { name, subject, version }) = queue.pop_front() {
-            if texts.contains_key(&name) {
+            if schemas.contains_key(&name) {
                 continue;
             }
             let path = format!("{}/versions/{version}?deleted=true", subject_path(&subject));
@@ -131,14 +137,14 @@ impl Remote {
             };
             let body: Body = self.client.get(&path)?.ok_or_else(missing)?;
             bytes += body.text.len() + body.references.len() * size_of::<Reference>();
-            if texts.len() >= REFERENCES_MAX || bytes > REFERENCED_BYTES_MAX {
+            if schemas.len() >= REFERENCES_MAX || bytes > REFERENCED_BYTES_MAX {
                 let limits = format!("{REFERENCES_MAX} schemas or {REFERENCED_BYTES_MAX} bytes");
                 return Err(failed(format!("a schema refers to more than {limits}")));
             }
-            texts.insert(name, body.text);
-            queue.extend(body.references);
+            queue.extend(body.references.iter().cloned());
+            schemas.insert(name, body);
         }
-        Ok(texts.into_iter().collect())
+        Ok(schemas)
     }
 
     fn look_up(&self, subject: &str, body: &Value) -> Result<Option<u32>, Failed> {
@@ -176,6 +182,15 @@ impl SchemaSource for HttpSchemas {
                 number: found.version.cast_unsigned(),
                 id: found.id.cast_unsigned(),
             }))
+        })
+    }
+
+    fn subject_rule<'a>(&'a self, subject: &'a str) -> Asked<'a, Option<String>> {
+        let path = format!("/config/{}?defaultToGlobal=true", path_segment(subject));
+        self.ask(move |remote| match remote.client.get::<Value>(&path) {
+            // Serializers need neither this route nor the right to it: new versions get the rules of the settings.
+            Err(Failed { status: Some(400..500), .. }) => Ok(None),
+            config => Ok(config?.and_then(|config| rules::configured_write_rule(|name| config.get(name)))),
         })
     }
 

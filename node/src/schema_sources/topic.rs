@@ -94,6 +94,7 @@ impl SchemaSource for TopicSchemas {
                 format: format_of(schema.schema_type),
                 text: schema.text.clone(),
                 references,
+                write_rule: state.write_rule(schema),
             })
         });
         Box::pin(ready(schema.transpose()))
@@ -117,6 +118,10 @@ impl SchemaSource for TopicSchemas {
         let uses = state.uses(id.cast_signed()).filter(|version| with_deleted || !version.is_deleted);
         let subjects: Vec<String> = uses.map(|version| version.subject.to_string()).collect();
         Box::pin(ready(Ok(subjects)))
+    }
+
+    fn subject_rule<'a>(&'a self, subject: &'a str) -> Asked<'a, Option<String>> {
+        Box::pin(ready(Ok(self.registry.state().subject_rule(subject))))
     }
 
     fn revision(&self) -> u64 {

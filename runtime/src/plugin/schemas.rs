@@ -19,6 +19,7 @@ use crate::clock::SharedClock;
 use crate::outputs::cut;
 use crate::schemas::{
     ANSWER_TIME_MAX, Answer, Moment, Question, SchemaFormat, SchemaKey, SubjectVersion, Unavailable,
+    rule_refusal,
 };
 
 mod bindings {
@@ -49,6 +50,8 @@ pub(crate) struct InstanceSchemas {
     clock: SharedClock,
     started: Duration,
     topics: Vec<Arc<str>>,
+    /// True once the plugin has asked where its outputs go. It then looks up versions in order to encode with them.
+    is_encoder: bool,
     /// None in a source, and in a sink that has not polled lately.
     call: Option<SchemaCall>,
 }
@@ -70,7 +73,7 @@ struct SchemaCall {
 impl InstanceSchemas {
     /// `topics` are those to which the instance's outputs go.
     pub(super) fn new(clock: &SharedClock, topics: Vec<Arc<str>>) -> Self {
-        Self { clock: Arc::clone(clock), started: clock.monotonic(), topics, call: None }
+        Self { clock: Arc::clone(clock), started: clock.monotonic(), topics, is_encoder: false, call: None }
     }
 
     pub(super) fn begin_batch(&mut self, input: &InputBatch) {
@@ -195,6 +198,21 @@ impl HostState {
         Ok(schemas::Schema { id: schema.id, format, text: schema.text.clone(), references })
     }
 
+    /// Refuses a version with a rule for writes. The interface has no rules, so every plugin would skip it.
+    async fn check_rules(&mut self, subject: String, id: u32) -> Result<(), Error> {
+        for question in [Question::Schema(SchemaKey::Id(id)), Question::Rule(subject)] {
+            let rule = match self.answer(question, |_| true).await? {
+                Answer::Schema(schema) => schema.write_rule.clone(),
+                Answer::Rule(rule) => rule,
+                _ => None,
+            };
+            if let Some(rule) = rule {
+                return Err(Error::NotGranted(rule_refusal(id, &rule)));
+            }
+        }
+        Ok(())
+    }
+
     fn check_subject(&self, subject: &str) -> Result<(), Error> {
         if subject.is_empty() || subject.len() > SUBJECT_BYTES_MAX {
             return Err(Error::NotFound(format!("the name of a subject has 1 to {SUBJECT_BYTES_MAX} bytes")));
@@ -224,7 +242,12 @@ impl schemas::Host for HostState {
     async fn get_version(&mut self, subject: String, number: Option<u32>) -> Result<schemas::Version, Error> {
         self.check_subject(&subject)?;
         match (self.answer(Question::Version(subject.clone(), number), |_| true).await?, number) {
-            (Answer::Version(SubjectVersion { number, id }), _) => Ok(schemas::Version { number, id }),
+            (Answer::Version(SubjectVersion { number, id }), _) => {
+                if self.schemas.is_encoder {
+                    self.check_rules(subject, id).await?;
+                }
+                Ok(schemas::Version { number, id })
+            }
             (_, Some(number)) => Err(Error::NotFound(format!("subject {subject:?} has no version {number}"))),
             (_, None) => Err(Error::NotFound(format!("the registry has no subject {subject:?}"))),
         }
@@ -236,6 +259,7 @@ impl schemas::Host for HostState {
     }
 
     async fn get_destinations(&mut self) -> schemas::Destinations {
+        self.schemas.is_encoder = true;
         let InstanceSchemas { topics, call, .. } = &self.schemas;
         schemas::Destinations {
             topics: topics.iter().map(ToString::to_string).collect(),

@@ -20,6 +20,8 @@ pub(crate) enum Question {
     Schema(SchemaKey),
     /// Without a number, the latest version of the subject.
     Version(String, Option<u32>),
+    /// The rule for writes in the settings of a subject.
+    Rule(String),
     Subjects {
         id: u32,
         with_deleted: bool,
@@ -31,6 +33,7 @@ pub(crate) enum Answer {
     Nothing,
     Schema(Arc<Schema>),
     Version(SubjectVersion),
+    Rule(Option<String>),
     Subjects(Arc<[String]>),
 }
 
@@ -93,15 +96,20 @@ impl Answer {
         match self {
             Self::Nothing => true,
             Self::Subjects(subjects) => subjects.is_empty(),
-            Self::Schema(_) | Self::Version(_) => false,
+            Self::Schema(_) | Self::Version(_) | Self::Rule(_) => false,
         }
     }
 }
 
 fn size(question: &Question, answer: &Answer) -> usize {
-    let subject = if let Question::Version(subject, _) = question { subject.len() } else { 0 };
+    let subject = if let Question::Version(subject, _) | Question::Rule(subject) = question {
+        subject.len()
+    } else {
+        0
+    };
     let texts = match answer {
         Answer::Nothing | Answer::Version(_) => 0,
+        Answer::Rule(rule) => rule.as_ref().map_or(0, String::len),
         Answer::Subjects(subjects) => {
             subjects.iter().map(|subject| size_of::<String>() + subject.len()).sum()
         }
@@ -150,7 +158,8 @@ mod tests {
         let has = |id| cache.get(&Question::Schema(SchemaKey::Id(id)), at(9000, 0), Duration::ZERO).is_some();
         for id in 1..=3 {
             let text = " ".repeat(BYTES_MAX / 3);
-            let schema = Schema { id, format: SchemaFormat::Avro, text, references: Vec::new() };
+            let schema =
+                Schema { id, format: SchemaFormat::Avro, text, references: Vec::new(), write_rule: None };
             cache.put(&Question::Schema(SchemaKey::Id(id)), &Answer::Schema(schema.into()), at(0, 0));
             assert_eq!((has(1), has(id)), (id < 3, true));
         }

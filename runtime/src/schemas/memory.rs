@@ -82,6 +82,13 @@ impl SchemaSource for MemorySchemas {
         })
     }
 
+    fn subject_rule<'a>(&'a self, subject: &'a str) -> Asked<'a, Option<String>> {
+        match &self.below {
+            Some(below) => below.subject_rule(subject),
+            None => Box::pin(async { Ok(None) }),
+        }
+    }
+
     fn is_restricted(&self) -> bool {
         self.below.as_ref().is_some_and(|below| below.is_restricted())
     }

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use millstream_node::codecs::{Codecs, Encoder, Part};
+use millstream_node::codecs::{Codecs, Encoder, EncoderError, Part};
 
 use crate::input::lines::Line;
 use crate::terminal::failure::Failure;
@@ -25,9 +25,9 @@ impl Encoding {
         message: Option<&str>,
     ) -> Result<Self, Failure> {
         let Some(mut codecs) = codecs else { return Ok(Self::default()) };
-        let mut encoder = |part, message| -> Result<_, String> {
-            let id = codecs.latest(topic, part)?;
-            id.map(|id| codecs.encoder(id, message).map_err(|error| error.to_string())).transpose()
+        let mut encoder = |part: Part, message| -> Result<_, EncoderError> {
+            let id = codecs.latest(topic, part).map_err(EncoderError::Unavailable)?;
+            id.map(|id| codecs.encoder(id, message, Some(&part.subject(topic)))).transpose()
         };
         let encoders = encoder(Part::Value, message)
             .and_then(|value| Ok((if has_keys { encoder(Part::Key, None)? } else { None }, value)));
@@ -36,6 +36,9 @@ impl Encoding {
                 "--message needs a schema, but there is no subject {topic}-value"
             ))),
             Ok((key, value)) => Ok(Self { key, value }),
+            Err(EncoderError::Rule(reason)) => {
+                Err(Failure::Client { action: format!("encode records for {topic}"), reason })
+            }
             Err(why) => Err(Failure::Client {
                 action: format!("get the schema of {topic}"),
                 reason: format!("{why}; nothing was sent: --raw sends the lines as they are"),

@@ -67,6 +67,14 @@ impl SchemaLookup for ClusterLookup {
         SchemaTexts::find(&self.topic.state, id)
     }
 
+    fn subject_rule(&mut self, subject: &str) -> Result<Option<String>, String> {
+        // A broker of an older release lacks only this query.
+        let has_queries = self.has_queries;
+        let answer = self.query(&Query::Rule(subject.to_owned()));
+        self.has_queries = has_queries;
+        answer.unwrap_or_else(|| Ok(self.topic.state.subject_rule(subject)))
+    }
+
     fn latest(&mut self, subject: &str) -> Result<Option<u32>, String> {
         if let Some(answer) = self.query(&Query::Latest(subject.to_owned())) {
             return answer;

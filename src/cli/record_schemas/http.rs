@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, VecDeque};
 
 use millstream_formats::{Format, SchemaId};
 use millstream_node::codecs::{SchemaLookup, SchemaTexts};
+use millstream_registry::rules;
 use serde::Deserialize;
+use serde_json::Value;
 
-use crate::admin::registry::{Definition, RegistryClient, found};
+use crate::admin::registry::{Definition, RegistryClient, found, path_of};
 use crate::terminal::failure::Failure;
 
 /// The limits for all schemas that one schema refers to.
@@ -38,6 +40,7 @@ impl HttpLookup {
         let format = Format::from_schema_type(&definition.format)
             .ok_or_else(|| unusable(format!("its format {} is not known", definition.format)))?;
         let mut references = BTreeMap::new();
+        let mut write_rule = rules::write_rule(definition.rules.as_ref());
         let mut bytes = 0;
         let mut queue = VecDeque::from(definition.references);
         while let Some(reference) = queue.pop_front() {
@@ -50,13 +53,21 @@ impl HttpLookup {
             if references.len() == REFERENCES_MAX || bytes > REFERENCES_BYTES_MAX {
                 return Err(unusable("it refers to too many schemas".to_owned()));
             }
+            write_rule = write_rule.or_else(|| rules::write_rule(referenced.rules.as_ref()));
             queue.extend(referenced.references);
             references.insert(reference.name, referenced.schema);
         }
         // Not every registry has this route, and the list only sharpens a guess.
         let subjects = self.0.get(&format!("/schemas/ids/{id}/subjects?deleted=true")).unwrap_or_default();
         let references = references.into_iter().collect();
-        Ok(Some(SchemaTexts { id, format: format.into(), text: definition.schema, references, subjects }))
+        Ok(Some(SchemaTexts {
+            id,
+            format: format.into(),
+            text: definition.schema,
+            references,
+            subjects,
+            write_rule,
+        }))
     }
 }
 
@@ -67,6 +78,13 @@ impl SchemaLookup for HttpLookup {
             None | Some(Err(Failure::Registry { code: 40300..=40399, .. })) => Ok(None),
             Some(texts) => texts.map_err(|failure| failure.to_string()),
         }
+    }
+
+    fn subject_rule(&mut self, subject: &str) -> Result<Option<String>, String> {
+        // Serializers need neither this route nor the right to it: new versions get the rules of the settings.
+        let config: Value =
+            self.0.get(&format!("{}?defaultToGlobal=true", path_of("/config", subject))).unwrap_or_default();
+        Ok(rules::configured_write_rule(|name| config.get(name)))
     }
 
     fn latest(&mut self, subject: &str) -> Result<Option<u32>, String> {

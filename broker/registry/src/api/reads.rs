@@ -11,6 +11,7 @@ use super::target::{Query, version_number};
 use crate::change::{find_version, settings};
 use crate::error::RegistryError;
 use crate::json::{Guid, SchemaType, SubjectVersion, VersionBody};
+use crate::parsed::is_descriptor;
 use crate::state::{State, Version};
 
 /// The size limit of the schemas in one list.
@@ -63,7 +64,8 @@ pub(super) fn answer(guard: Guard<'_>, path: &[&str], query: &Query) -> Answered
 pub(super) fn body(state: &State, version: &Version, query: &Query) -> Result<VersionBody, RegistryError> {
     let mut body = version.body();
     match (body.schema.schema_type, query.get("format")) {
-        (SchemaType::Protobuf, Some("serialized")) => {
+        // An imported descriptor that can't be parsed here is stored as it was sent.
+        (SchemaType::Protobuf, Some("serialized")) if !is_descriptor(&body.schema.text) => {
             body.schema.text = state.parse(&body.schema)?.serialized().unwrap_or_default();
         }
         (SchemaType::Avro, Some("resolved")) if !body.schema.references.is_empty() => {

@@ -51,7 +51,8 @@ pub(crate) fn look_up<'a>(
     find_version(state, subject, None, with_deleted)?;
     let candidate = candidate(state, subject, new, normalize)?;
     let mut versions = state.versions(subject, with_deleted).rev();
-    versions.find(|version| candidate.finds(state, &version.stored)).ok_or(RegistryError::NoSchema)
+    let found = versions.find(|version| candidate.finds(state, &version.stored));
+    found.ok_or_else(|| candidate.parsed().err().unwrap_or(RegistryError::NoSchema))
 }
 
 pub(crate) fn check(
@@ -67,7 +68,7 @@ pub(crate) fn check(
     }
     check_writable(state, Some(subject))?;
     candidate.check_new(state)?;
-    unsupported::check_version(state, subject, &candidate.schema)?;
+    unsupported::check_version(&candidate.schema)?;
     let level = level.unwrap_or_else(|| state.level(subject));
     let messages = candidate.conflicts(state, level, state.versions(subject, false).rev());
     Ok(if messages.is_empty() { Verdict::Compatible } else { Verdict::Incompatible(messages) })
@@ -93,6 +94,9 @@ pub(crate) fn register(
     if let Some(found) = state.versions(subject, false).rfind(is_it) {
         return Ok(Change::none(found.clone()));
     }
+    if !is_import || new.schema.text.trim().is_empty() {
+        candidate.parsed()?;
+    }
     check_writable(state, Some(subject))?;
     let last = state.versions(subject, true).next_back().map_or(0, |last| last.number);
     let next = || last.checked_add(1).ok_or_else(|| refused("the subject has used its last version number"));
@@ -111,6 +115,12 @@ pub(crate) fn register(
             }
             check_new_version(state, subject, &candidate)?;
             candidate.inherit(state.latest(subject));
+            state.add_settings(subject, &mut candidate.schema);
+            // The request lacks what the settings have added to its version.
+            let is_repeated = |one: &&Version| number.is_none() && candidate.equals(state, &one.stored);
+            if let Some(found) = state.versions(subject, false).rfind(is_repeated) {
+                return Ok(Change::none(found.clone()));
+            }
             (with_id(state, candidate)?, next)
         }
         (Some(_), false) => {
@@ -133,7 +143,7 @@ pub(crate) fn register(
 
 fn check_new_version(state: &State, subject: &str, candidate: &Candidate) -> Result<(), RegistryError> {
     candidate.check_new(state)?;
-    unsupported::check_version(state, subject, &candidate.schema)?;
+    unsupported::check_version(&candidate.schema)?;
     for to in &candidate.schema.references {
         if state.version(&to.subject, to.version).is_none() {
             return Err(missing(&to.name, &to.subject, to.version));

@@ -34,7 +34,7 @@ pub(crate) fn set_config(
     subject.map_or(Ok(()), check_subject)?;
     request.retain(|_, value| !value.is_null());
     let level = [LEVEL_FIELD, LEVEL_IN_REQUEST].into_iter().filter_map(|name| request.remove(name)).last();
-    unsupported::check_settings(&request)?;
+    unsupported::check_settings(&request, state.mode(subject) == Mode::Import)?;
     let mut config = state.own_config(subject).cloned().unwrap_or_default();
     config.extend(request.clone());
     match level {

@@ -226,3 +226,57 @@ async fn a_name_of_a_reference_stands_for_one_subject() {
     assert_eq!(client.register("s", both("flag")).await, Err(42201));
     assert_eq!(client.register("s", both("text")).await, Ok((4, 1)));
 }
+
+#[tokio::test]
+async fn an_import_stores_schemas_that_would_be_refused_as_new_ones() {
+    let client = Client::new();
+    client.check(r#"PUT /mode/s {"mode":"IMPORT"} -> {"mode":"IMPORT"}"#).await;
+    let schemas = [
+        ("PROTOBUF", "edition = \"2023\"; message M { int32 n = 1; }"),
+        ("PROTOBUF", "message M { optional int32 n = 1 [(acme.secret) = true]; }"),
+        ("PROTOBUF", "message M { optional int32 n = 1 [(acme.secret) = false]; }"),
+        ("AVRO", "/* Java allows comments. */ \"int\""),
+        ("JSON", r#"{"$ref": "https://example.com/order.json"}"#),
+    ];
+    for (id, (format, text)) in (1..).zip(schemas) {
+        let body = json!({ "schemaType": format, "schema": text, "metadata": { "tags": { "n": ["PII"] } } });
+        assert_eq!(client.register("new", body.clone()).await, Err(42201));
+        let mut imported = body.clone();
+        imported["id"] = json!(id);
+        for _ in 0..2 {
+            assert_eq!(client.register("s", imported.clone()).await, Ok((id, id)));
+        }
+        let found = client.send("POST /subjects/s", body).await.unwrap();
+        assert!(imported.as_object().unwrap().iter().all(|(name, value)| found[name] == *value), "{found}");
+    }
+}
+
+#[tokio::test]
+async fn imported_settings_reach_new_versions_and_their_rules_are_found() {
+    let client = Client::new();
+    let hide = json!({ "name": "hide", "kind": "TRANSFORM", "type": "ENCRYPT", "mode": "WRITEREAD" });
+    let settings = json!({ "defaultRuleSet": { "domainRules": [hide] }, "overrideMetadata": { "properties": { "a": "2" } } });
+    client.check(r#"PUT /mode/s {"mode":"IMPORT"} -> {"mode":"IMPORT"}"#).await;
+    client.send("PUT /config/s", settings).await.unwrap();
+    client.check(r#"DELETE /mode/s -> {"mode":"IMPORT"}"#).await;
+    let mut new = record(&[]);
+    new["metadata"] = json!({ "properties": { "a": "1", "b": "1" } });
+    for _ in 0..2 {
+        assert_eq!(client.register("s", new.clone()).await, Ok((1, 1)));
+    }
+    client.register("list", list_of("s", 1)).await.unwrap();
+    let mut harmless = record(&[]);
+    harmless["ruleSet"] = json!({
+        "domainRules": [{ "mode": "READ" }, { "disabled": true }, { "kind": "CONDITION", "onFailure": "NONE" }],
+        "migrationRules": [{ "kind": "TRANSFORM", "mode": "UPGRADE" }],
+    });
+    client.register("harmless", harmless).await.unwrap();
+
+    let state = client.registry.current().await.unwrap();
+    let schema = |subject| &state.latest(subject).unwrap().stored.schema;
+    assert_eq!(schema("s").metadata, Some(json!({ "properties": { "a": "2", "b": "1" } })));
+    let rules =
+        ["s", "list", "harmless"].map(|subject| state.write_rule(schema(subject)).unwrap_or_default());
+    assert_eq!(rules, ["the ENCRYPT rule \"hide\"", "the ENCRYPT rule \"hide\"", ""]);
+    assert_eq!(["s", "list"].map(|subject| state.subject_rule(subject).is_some()), [true, false]);
+}

@@ -98,7 +98,13 @@ impl<'a> Comparison<'a> {
             registry.catch_up().await?;
         }
         let Resolved { references, texts, has_new } = self.resolve(&spec.references, refused).await?;
-        let new = Schema { id: 0, format: spec.format, text: text.clone(), references: texts.clone() };
+        let new = Schema {
+            id: 0,
+            format: spec.format,
+            text: text.clone(),
+            references: texts.clone(),
+            write_rule: None,
+        };
         let invalid = |reason: String| {
             let file = spec.file.as_ref().map(|file| format!(" in {file}")).unwrap_or_default();
             let remedy = match reason.contains("add a reference") {

@@ -91,16 +91,21 @@ impl RecordSchemas {
         encoding: &Encoding,
     ) -> Result<Option<Encoder>, Refused> {
         let mut codecs = self.codecs();
+        let subject = topic.map(|topic| part.subject(topic));
         let encoder = match (encoding, topic) {
-            (Encoding::Schema { id, message }, _) => codecs.encoder(*id, message.as_deref()).map(Some),
+            (Encoding::Schema { id, message }, _) => {
+                codecs.encoder(*id, message.as_deref(), subject.as_deref()).map(Some)
+            }
             (Encoding::OfTopic, Some(topic)) => {
                 let latest = codecs.latest(topic, part).map_err(EncoderError::Unavailable);
-                latest.and_then(|id| id.map(|id| codecs.encoder(id, None)).transpose())
+                latest.and_then(|id| id.map(|id| codecs.encoder(id, None, subject.as_deref())).transpose())
             }
             _ => Ok(None),
         };
         encoder.map_err(|error| match error {
-            EncoderError::Unusable(why) => refused(StatusCode::UNPROCESSABLE_ENTITY, why),
+            EncoderError::Unusable(why) | EncoderError::Rule(why) => {
+                refused(StatusCode::UNPROCESSABLE_ENTITY, why)
+            }
             EncoderError::Unavailable(why) => refused(
                 StatusCode::SERVICE_UNAVAILABLE,
                 format!(

@@ -43,7 +43,7 @@ pub(in crate::cli) fn registry_of(schemas: &[CaseSchema]) -> Result<(MemorySchem
         registry.add(
             subject,
             number,
-            Schema { id: last, format: *format, text: text_of(text), references },
+            Schema { id: last, format: *format, text: text_of(text), references, write_rule: None },
             guid,
         );
     }

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use millstream_registry::rules::{is_added_to_versions, is_off};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::admin::registry::{RegistryClient, Version, path_of};
 use crate::terminal::failure::Failure;
@@ -16,6 +18,9 @@ pub(super) struct Settings {
     pub(super) compatibility: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) normalize: Option<bool>,
+    /// The metadata and the rules for new versions.
+    #[serde(flatten)]
+    pub(super) added: BTreeMap<String, Value>,
 }
 
 #[derive(Debug, Default)]
@@ -26,6 +31,8 @@ pub(super) struct Contents {
     pub(super) settings: BTreeMap<String, Settings>,
     /// Subjects in other contexts than the default one. Each context counts its ids by itself.
     pub(super) in_contexts: Vec<String>,
+    /// The names of settings that would have no effect here.
+    pub(super) unsupported: BTreeSet<String>,
 }
 
 impl Contents {
@@ -51,6 +58,13 @@ impl Contents {
             if let Some(settings) = registry.find(&path_of("/config", &subject))? {
                 contents.settings.insert(subject, settings);
             }
+        }
+        for settings in contents.settings.values_mut().chain([&mut contents.global]) {
+            settings.added.retain(|_, value| !is_off(value));
+            contents
+                .unsupported
+                .extend(settings.added.keys().filter(|name| !is_added_to_versions(name)).cloned());
+            settings.added.retain(|name, _| is_added_to_versions(name));
         }
         Ok(contents)
     }

@@ -72,6 +72,9 @@ impl<'a> Plan<'a> {
             let count = theirs.in_contexts.len();
             plan.remarks.push(format!("left out {count} subject(s) of other contexts, such as {first}"));
         }
+        for name in theirs.unsupported.difference(&ours.unsupported) {
+            plan.remarks.push(format!("left out the setting {name}, which is not supported"));
+        }
         plan
     }
 
@@ -150,6 +153,7 @@ impl Settings {
         Self {
             compatibility: self.compatibility.clone().or_else(|| fallback.compatibility.clone()),
             normalize: self.normalize.or(fallback.normalize),
+            added: fallback.added.clone().into_iter().chain(self.added.clone()).collect(),
         }
     }
 
@@ -157,6 +161,7 @@ impl Settings {
     fn has(&self, wanted: &Self) -> bool {
         let wanted = wanted.or(self);
         wanted.compatibility == self.compatibility
+            && wanted.added == self.added
             && wanted.normalize.unwrap_or(false) == self.normalize.unwrap_or(false)
     }
 }
