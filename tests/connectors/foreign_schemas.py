@@ -83,7 +83,9 @@ def a_nested_message_is_never_taken_for_another(node: Node) -> None:
     equal([b'{"refunded":5,"days":0}'], receive(node, "told", 1))
     equal([java(paid(paid=5))], receive(node, "for-java", 1))
     equal([python(paid(paid=5))], receive(node, "for-python", 1))
-    equal(paid(paid=5), ProtobufDeserializer(paid, None, registry)(python(paid(paid=5)), context))
+    # The first client has cached the text of the schema, and a deserializer needs its descriptor.
+    deserializer = ProtobufDeserializer(paid, None, SchemaRegistryClient({"url": f"http://{node.admin}/registry"}))
+    equal(paid(paid=5), deserializer(python(paid(paid=5)), context))
 
     both = "Event.Paid to clients that count map entries, and Event.Refund"
     assert both in str(call(node, "GET", "/v1/topics/unclear/records"))

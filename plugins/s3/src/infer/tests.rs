@@ -84,3 +84,10 @@ fn closed_objects_get_wider_types_but_no_fields() {
     assert_eq!(check(OtherFields::Drop), Ok(true));
     assert!(check(OtherFields::Reject).unwrap_err().reason().contains("\"v.0.b\" has no column"));
 }
+
+/// Release 0.3 has stored `json` for a null. Its files have JSON there, which readers can't merge with plain strings.
+#[test]
+fn the_columns_of_an_earlier_release_widen_but_json_stays() {
+    let widened = written(r#"{"heat":"int64","note":"json"}"#, &[r#"{"heat":19.5,"note":"a","new":true}"#]);
+    assert_eq!(widened, r#"{"heat":"double","note":"json","new":"boolean"}"#);
+}
