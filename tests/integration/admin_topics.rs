@@ -192,7 +192,7 @@ fn groups_of_any_name_have_the_figures_of_the_command_line() {
     let consumer: BaseConsumer = config.create().unwrap();
     consumer.subscribe(&["t"]).unwrap();
     assert!(until(|| {
-        consumer.poll(std::time::Duration::from_millis(50));
+        crate::polling::poll(&consumer).transpose().unwrap();
         consumer.assignment().unwrap().count() == 2
     }));
     let busy = http.get("/v1/group?name=busy");
