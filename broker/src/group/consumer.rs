@@ -13,6 +13,7 @@
 
 mod group;
 mod member;
+mod new_topics;
 mod outbox;
 
 mod classic_members;

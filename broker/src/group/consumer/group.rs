@@ -12,6 +12,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use super::member::{Consumer, millis};
+use super::new_topics::NewTopics;
 use super::outbox::{Key, Outbox};
 use crate::coordinator::Token;
 use crate::group::config::{GROUP_PROTOCOLS_BYTES_MAX, PROFILE_BYTES_MAX};
@@ -42,8 +43,7 @@ pub(in crate::group) struct ConsumerGroup {
     pub(super) target_epoch: TargetEpoch,
     /// The earliest time of the next target assignment, on the monotonic clock.
     pub(super) assign_after: Duration,
-    /// Until this time, the target waits for members whose pattern has not matched a new topic yet.
-    pub(super) patterns_due_at: Duration,
+    pub(super) new_topics: NewTopics,
     /// The subscribed topics that exist, with their partition counts.
     pub(super) topics: BTreeMap<String, (TopicId, i32)>,
     /// The source of `topics`; `None` if the subscribed names have changed since.
@@ -68,7 +68,7 @@ impl ConsumerGroup {
             epoch: GroupEpoch::default(),
             target_epoch: TargetEpoch::default(),
             assign_after: Duration::ZERO,
-            patterns_due_at: Duration::ZERO,
+            new_topics: NewTopics::default(),
             topics: BTreeMap::new(),
             seen_view: None,
             outbox: Outbox::default(),
@@ -120,8 +120,9 @@ impl ConsumerGroup {
         self.static_members.get(instance_id)
     }
 
+    /// Returns the names of the topics to assign.
     pub(super) fn subscribed_names(&self) -> impl Iterator<Item = &String> {
-        self.subscribers.keys()
+        self.subscribers.keys().filter(|name| !self.new_topics.contains(name))
     }
 
     pub(super) fn classic_count(&self) -> usize {
@@ -228,16 +229,17 @@ impl ConsumerGroup {
         }
         let mut member = self.take(id);
         let old = &member.profile;
-        let pattern_differs = old.pattern != profile.pattern || member.matched != matched;
-        if pattern_differs {
+        if old.pattern != profile.pattern || member.matched != matched {
             for pattern in old.pattern.iter().chain(&profile.pattern) {
                 member.snapshot = self.outbox.mark(Key::Pattern(Arc::clone(pattern)));
             }
         }
+        let pattern_differs = old.pattern != profile.pattern
+            || member.matched.symmetric_difference(&matched).any(|name| !self.new_topics.contains(name));
         if pattern_differs || old.topics != profile.topics || old.assignor != profile.assignor {
             self.next_epoch();
             // The old target may have topics that the member no longer wants.
-            (self.assign_after, self.patterns_due_at) = (Duration::ZERO, Duration::ZERO);
+            self.assign_after = Duration::ZERO;
         }
         if *old != profile {
             member.snapshot = self.outbox.mark(Key::Member(id.clone()));

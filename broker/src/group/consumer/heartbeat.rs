@@ -107,6 +107,10 @@ impl ConsumerGroup {
         request: &ConsumerHeartbeat,
         step: &mut Step<'_>,
     ) {
+        // librdkafka repeats its pattern in each heartbeat until it has partitions.
+        if let Some(matched) = &request.pattern {
+            self.hold_new_topics(&request.member_id, matched, step);
+        }
         let result = match request.member_epoch {
             MemberEpoch::LEAVE | MemberEpoch::LEAVE_STATIC => self.leave(request, step),
             MemberEpoch::JOIN => self.join(request, step).map(|()| self.advance(request, step)),
@@ -253,19 +257,9 @@ impl ConsumerGroup {
         if let Some(member) = self.members().get(&member_id)
             && member.profile.pattern.as_ref() == Some(&matched.pattern)
         {
-            let lags = |(id, other): (&MemberId, &Consumer)| {
-                *id != member_id
-                    && other.profile.pattern == member.profile.pattern
-                    && other.matched != matched.topics
-            };
-            // Each member learns of a new topic at its next heartbeat. The first one would get all partitions.
-            let waits = member.matched.is_subset(&matched.topics) && self.members().iter().any(lags);
-            let (now, due_at) = (step.now.monotonic, self.patterns_due_at);
-            self.set_profile(&member_id, member.profile.clone(), matched.topics);
-            if let Some(cluster) = step.settings.cluster.as_ref().filter(|_| waits) {
-                let wait = cluster.timing(&self.id).heartbeat_interval * 3 / 2;
-                self.patterns_due_at = if due_at > now { due_at } else { now + wait };
-            }
+            let profile = member.profile.clone();
+            self.hold_new_topics(&member_id, &matched, step);
+            self.set_profile(&member_id, profile, matched.topics);
             self.update_target(step);
         }
     }

@@ -27,11 +27,14 @@ impl ConsumerGroup {
     /// Notices changes of the subscribed topics, and computes the target if the group epoch is ahead of it.
     pub(super) fn update_target(&mut self, step: &Step<'_>) {
         let Some(view) = &step.settings.cluster else { return };
+        if self.new_topics.release(step.now.monotonic) {
+            self.seen_view = None;
+        }
         let seen = self.seen_view.as_ref();
         if !seen.is_some_and(|seen| std::ptr::addr_eq(seen.as_ptr(), Arc::as_ptr(view))) {
             self.look_up_topics(view);
         }
-        let is_due = step.now.monotonic >= self.assign_after.max(self.patterns_due_at) || self.is_empty();
+        let is_due = step.now.monotonic >= self.assign_after || self.is_empty();
         if self.epoch.epoch == self.target_epoch.epoch || !is_due {
             return;
         }

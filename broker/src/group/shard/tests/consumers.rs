@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::consumer_bench::{
     Client, T, U, View, answer, bench, bench_with, described, matching, names, of_t, pair, settings, settle,
 };
-use crate::group::testing::leave;
+use crate::group::testing::{Bench, leave};
 use crate::group::{
     Assignment, ConsumerHeartbeat, Event, GroupConfig, GroupError, GroupId, GroupState, MemberEpoch,
     MemberId, Request, Settings, UpdatePattern,
@@ -207,21 +207,46 @@ fn a_partition_that_a_member_has_not_reported_yet_is_not_free() {
     assert_eq!((a.owned.len(), b.owned.len()), (1, 1));
 }
 
+/// Sends a heartbeat while the member's pattern matches these topics. librdkafka repeats the pattern, and Java does not.
+fn beat_matching(bench: &mut Bench, client: &mut Client, topics: &[&str], repeats_pattern: bool) {
+    let matched = matching(".", topics);
+    let pattern = repeats_pattern.then(|| matched.clone());
+    client.send(bench, ConsumerHeartbeat { topics: None, pattern, ..client.request() }).unwrap();
+    let update = UpdatePattern { group_id: GroupId::new("g"), member_id: client.id.clone(), matched };
+    bench.call(Request::UpdatePattern(update));
+}
+
 #[test]
-fn a_new_topic_of_a_pattern_waits_for_the_other_members() {
-    let mut bench = bench(1);
-    bench.event(Event::Settings(settings(&[("t", T, 2)])));
+fn new_topics_of_a_pattern_are_shared_in_one_rebalance() {
+    for repeats_pattern in [false, true] {
+        let mut bench = bench(1);
+        bench.event(Event::Settings(settings(&[("t", T, 2), ("u", U, 2)])));
+        let mut clients = ["a", "b"].map(Client::new);
+        for client in &mut clients {
+            beat_matching(&mut bench, client, &[], true);
+        }
+        for (topics, expected) in [(&["t"][..], 0), (&["t", "u"], 0), (&["t", "u"], 0), (&["t", "u"], 2)] {
+            for client in &mut clients {
+                beat_matching(&mut bench, client, topics, repeats_pattern);
+                assert_eq!(client.owned.len(), expected);
+            }
+            bench.advance_ms(1_000);
+        }
+        assert_eq!(described(&mut bench).group_epoch, 3);
+    }
+}
+
+#[test]
+fn a_new_topic_is_assigned_although_more_follow_and_a_member_may_not_see_it() {
+    let mut bench = bench(2);
     let [mut a, mut b] = ["a", "b"].map(Client::new);
-    for client in [&mut a, &mut b] {
-        let join = ConsumerHeartbeat { topics: None, pattern: Some(matching(".", &[])), ..client.request() };
-        client.send(&mut bench, join).unwrap();
+    beat_matching(&mut bench, &mut b, &[], true);
+    let topics = ["t", "1", "2", "3", "4", "5", "6", "7"];
+    for count in 1..=topics.len() {
+        beat_matching(&mut bench, &mut a, &topics[..count], true);
+        bench.advance_ms(1_000);
     }
-    for (client, expected) in [(&mut a, 0), (&mut b, 1)] {
-        let (group_id, member_id, matched) = (GroupId::new("g"), client.id.clone(), matching(".", &["t"]));
-        bench.call(Request::UpdatePattern(UpdatePattern { group_id, member_id, matched }));
-        client.beat(&mut bench);
-        assert_eq!(client.owned.len(), expected);
-    }
+    assert_eq!(a.owned, of_t(&[0, 1]));
 }
 
 #[test]
