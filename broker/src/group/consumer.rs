@@ -7,7 +7,8 @@
 //! ```
 //! `group` holds the members and counts the holders of each partition. `reconcile` computes the target and moves
 //! members towards it. `heartbeat` and `classic_members` handle the requests of the two protocols, and `migration`
-//! converts a group between its two kinds. `storage` and `outbox` write and load the state.
+//! converts a group between its two kinds. `storage` and `outbox` write and load the state. `reports` lets a revocation
+//! wait for a slow member, and `new_topics` lets a pattern's topic wait for all members.
 //!
 //! The offsets are not here: the empty classic group of the same id has them, so they stay through every conversion.
 
@@ -21,6 +22,7 @@ mod commit;
 mod heartbeat;
 mod migration;
 mod reconcile;
+mod reports;
 mod storage;
 
 pub(super) use group::ConsumerGroup;

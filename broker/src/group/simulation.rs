@@ -1,7 +1,8 @@
 //! Runs one group with clients of both protocols through random faults. Each seed is one run.
 //!
 //! Requests and answers are lost, appends fail or are slow, and new coordinators load a compacted log. Clients crash,
-//! pause, refuse to give up partitions, and return with the other protocol. Topics and subscriptions change.
+//! pause, take partitions slowly, refuse to give them up, and return with the other protocol. Topics and subscriptions
+//! change.
 //!
 //! A client that was away for too long still believes that it has its partitions: it is a *zombie*. All others are
 //! *owners*, and these rules hold:
@@ -44,6 +45,8 @@ const SETTLED: Ms = FAULTS_END + 30_000;
 enum Defect {
     /// A heartbeat without partitions counts as one that has given up all of them.
     NullConfirmsRevocation,
+    /// After 15 s, partitions count as reported, although the member is still taking them.
+    StopsWaiting,
     /// A failover loses the end of the log.
     LosesRecords,
     /// A commit needs the member's newest epoch, as before KIP-1251.
@@ -213,10 +216,8 @@ impl World {
                 self.send(Message::Answer(caller, None), 0);
             }
             Message::Request(caller, mut request) => {
-                if let Request::ConsumerHeartbeat(heartbeat) = &mut request
-                    && self.defect == Some(Defect::NullConfirmsRevocation)
-                {
-                    heartbeat.owned.get_or_insert_default();
+                if let Request::ConsumerHeartbeat(heartbeat) = &mut request {
+                    heartbeat.owned = heartbeat.owned.take().or_else(|| self.invented_list(caller));
                 }
                 self.pending.insert(self.server.request(self.now, request), Pending::Request(caller));
             }
@@ -240,6 +241,18 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// Returns the partitions that a defect assumes for a heartbeat without a list.
+    fn invented_list(&self, caller: Caller) -> Option<Assignment> {
+        let client = &self.clients[caller.client];
+        match self.defect? {
+            Defect::NullConfirmsRevocation => Some(Assignment::new()),
+            Defect::StopsWaiting if self.now >= client.taking_since()? + 15_000 => {
+                Some(client.owned.keys().copied().collect())
+            }
+            _ => None,
+        }
     }
 
     /// Passes a commit to the coordinator, and decides by the owners of this moment what the answer must be.

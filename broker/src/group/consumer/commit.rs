@@ -25,7 +25,9 @@ impl ConsumerGroup {
         }
         // The epoch alone does not fence a member that gives up partitions twice in one epoch, or a cooperative classic
         // member that was removed and has joined again with its old partitions.
-        let may_be_behind = member.is_classic() || !member.current.revoking.is_empty();
+        let may_be_behind = member.is_classic()
+            || !member.current.revoking.is_empty()
+            || member.reports.awaited_since.is_some();
         let may_commit = |offset: &OffsetToCommit| {
             let by_name = || Some(step.settings.cluster.as_ref()?.topic(offset.topic.as_str())?.0);
             let partition = offset.topic_id.or_else(by_name).map(|id| (id, offset.partition));

@@ -273,9 +273,27 @@ impl ConsumerGroup {
         if old.assigned != next.assigned {
             (member.is_told, member.has_confirmed) = (false, false);
         }
+        member.reports.follow(old, &next);
         member.current = next;
         member.changed_at = step.now.monotonic;
         member.snapshot = self.outbox.mark(Key::Current(id.clone()));
+    }
+
+    /// Notes a member's list of partitions. A member that joins has to take all of its partitions anew.
+    pub(super) fn note_report(&mut self, id: &MemberId, owned: &Assignment, joins: bool) {
+        let member = self.members.get_mut(id).expect("only members have partitions");
+        if joins {
+            member.reports.missing = None;
+        }
+        member.reports.note(owned, &member.current);
+    }
+
+    /// Starts the time in which a member must report the partitions that it is to lose.
+    pub(super) fn start_waiting(&mut self, id: &MemberId, step: &mut Step<'_>) {
+        let timer = self.progress_timer(id);
+        let member = self.members.get_mut(id).expect("only members have partitions");
+        member.reports.awaited_since = Some(step.now.monotonic);
+        step.set_timer(timer, member.rebalance_timeout());
     }
 
     /// Notes that the member is told its partitions now; returns true if it knew them. Only its report of `owned`

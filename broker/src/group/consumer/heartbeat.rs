@@ -113,8 +113,8 @@ impl ConsumerGroup {
         }
         let result = match request.member_epoch {
             MemberEpoch::LEAVE | MemberEpoch::LEAVE_STATIC => self.leave(request, step),
-            MemberEpoch::JOIN => self.join(request, step).map(|()| self.advance(request, step)),
-            _ => self.update(request, step).map(|()| self.advance(request, step)),
+            MemberEpoch::JOIN => self.join(request, step).and_then(|()| self.advance(request, step)),
+            _ => self.update(request, step).and_then(|()| self.advance(request, step)),
         };
         // The answer shows only the member's own state, so the writes of others don't delay it.
         let snapshot = match self.members().get(&request.member_id) {
@@ -191,22 +191,32 @@ impl ConsumerGroup {
     }
 
     /// Moves the member towards its target, and returns its answer.
-    fn advance(&mut self, request: &ConsumerHeartbeat, step: &mut Step<'_>) -> ConsumerHeartbeatReply {
+    fn advance(
+        &mut self,
+        request: &ConsumerHeartbeat,
+        step: &mut Step<'_>,
+    ) -> Result<ConsumerHeartbeatReply, GroupError> {
         let id = &request.member_id;
         let was_behind = request.member_epoch != self.members()[id].current.epoch;
         self.update_target(step);
-        self.reconcile(id, request.member_epoch, request.owned.as_ref(), step);
         self.reset_session(id, step);
+        let joins = request.member_epoch == MemberEpoch::JOIN;
+        if let Some(owned) = &request.owned {
+            self.note_report(id, owned, joins);
+        }
+        if joins || !self.await_report(id, request.owned.as_ref(), step)? {
+            self.reconcile(id, request.member_epoch, request.owned.as_ref(), step);
+        }
         let knows_assignment = self.tell(id, request.owned.as_ref()) && !was_behind && !request.is_full();
         let member = &self.members()[id];
         let pattern = member.profile.pattern.clone();
-        ConsumerHeartbeatReply {
+        Ok(ConsumerHeartbeatReply {
             member_id: id.clone(),
             member_epoch: member.current.epoch,
             heartbeat_interval: self.heartbeat_interval(member, step),
             assignment: (!knows_assignment).then(|| member.assigned()),
             pattern: pattern.map(|pattern| PatternMatch { pattern, topics: member.matched.clone() }),
-        }
+        })
     }
 
     fn heartbeat_interval(&self, member: &Consumer, step: &Step<'_>) -> Duration {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::reports::Reports;
 use crate::group::{
     Assignment, ConsumerDescription, CurrentAssignment, MemberEpoch, MemberId, MemberProfile, TopicNames,
 };
@@ -17,6 +18,7 @@ pub(super) struct Consumer {
     pub(super) is_told: bool,
     /// True if the member has reported just its assigned partitions since they changed.
     pub(super) has_confirmed: bool,
+    pub(super) reports: Reports,
     /// The snapshot that has its last change.
     pub(super) snapshot: u64,
     /// The time of the last change of `current`, on the monotonic clock.
@@ -27,6 +29,10 @@ impl Consumer {
     /// Returns the topics that it subscribes to. A topic may come twice: by its name and by the pattern.
     pub(super) fn topics(&self) -> impl Iterator<Item = &String> {
         self.profile.topics.iter().chain(self.matched.iter())
+    }
+
+    pub(super) fn subscribes_to(&self, topic: &str) -> bool {
+        self.profile.topics.contains(topic) || self.matched.contains(topic)
     }
 
     pub(super) fn is_classic(&self) -> bool {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::group::ConsumerGroup;
 use super::member::Consumer;
 use super::outbox::Key;
+use super::reports::may_own;
 use crate::group::assignor::{Assignor, Subscriber};
 use crate::group::consumer_record::HeldPartitions;
 use crate::group::step::Step;
@@ -19,9 +20,6 @@ use crate::ids::TopicId;
 
 /// An assignment takes time for each member, so a large group pauses between two: this long for each thousand members.
 const PAUSE_FOR_A_THOUSAND: Duration = Duration::from_millis(100);
-
-/// The longest time for which a revocation waits until the member has reported its last assignment.
-const CONFIRMATION_WAIT_MAX: Duration = Duration::from_secs(15);
 
 impl ConsumerGroup {
     /// Notices changes of the subscribed topics, and computes the target if the group epoch is ahead of it.
@@ -113,29 +111,19 @@ impl ConsumerGroup {
     ) {
         let member = &self.members()[id];
         let current = &member.current;
-        // Without a list, a member has confirmed nothing.
-        let may_own = |partitions: &HeldPartitions| {
-            partitions.keys().any(|partition| owned.is_none_or(|owned| owned.contains(partition)))
-        };
-        if current.has_reached(self.target_epoch) || may_own(&current.revoking) {
+        if current.has_reached(self.target_epoch) || may_own(owned, &current.revoking) {
             return;
         }
-        let (mut assigned, revoking): (HeldPartitions, HeldPartitions) = current
+        let (mut assigned, mut revoking): (HeldPartitions, HeldPartitions) = current
             .assigned
             .iter()
             .map(|(partition, epoch)| (*partition, *epoch))
             .partition(|(partition, _)| member.target.contains(partition));
-        // A member that has not reported a partition may be about to take it. Or it has missed the answer with it, has
-        // nothing to give up, and would never report that.
-        let reports_all =
-            owned.is_some_and(|owned| current.assigned.keys().all(|partition| owned.contains(partition)));
-        let is_certain =
-            member.has_confirmed || reports_all || member.is_classic() || known_epoch == MemberEpoch::JOIN;
-        let waited = step.now.monotonic.saturating_sub(member.changed_at);
-        if !revoking.is_empty() && !is_certain && waited < CONFIRMATION_WAIT_MAX {
-            return;
+        // A deleted topic may go without a report. A member that has not taken it would never confirm the revocation.
+        if let Some(missing) = member.reports.missing.as_ref().filter(|_| !member.is_classic()) {
+            revoking.retain(|partition, _| !missing.contains(partition));
         }
-        let next = if may_own(&revoking) {
+        let next = if may_own(owned, &revoking) {
             CurrentAssignment { assigned, revoking, is_waiting: false, ..*current }
         } else {
             let epoch = MemberEpoch(self.target_epoch.epoch);
@@ -165,10 +153,11 @@ impl ConsumerGroup {
         self.dismiss(id, step);
     }
 
-    /// Removes a member that has not given up its partitions in time, or a classic member that has not joined or synced.
+    /// Removes a member that has not taken or given up partitions in time, or a classic one that has not joined or synced.
     pub(in crate::group) fn rebalance_timed_out(&mut self, id: &MemberId, step: &mut Step<'_>) {
-        let Consumer { profile, current, .. } = &self.members()[id];
+        let Consumer { profile, current, reports, .. } = &self.members()[id];
         let fault = match current.revoking.len() {
+            0 if reports.awaited_since.is_some() => "taken its new partitions".to_owned(),
             0 => "joined and synced".to_owned(),
             count => format!("given up {count} of its partitions"),
         };

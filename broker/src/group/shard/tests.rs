@@ -7,6 +7,7 @@ mod consumers;
 mod groups;
 mod migration;
 mod offsets;
+mod slow_members;
 mod static_members;
 mod transactions;
 

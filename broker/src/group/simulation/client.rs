@@ -81,6 +81,14 @@ impl Client {
         matches!(self.program, Some(Program::Classic(_)))
     }
 
+    /// Returns the time since which its listener has been taking partitions.
+    pub(super) fn taking_since(&self) -> Option<Ms> {
+        match &self.program {
+            Some(Program::Consumer(consumer)) => consumer.taking_since(),
+            _ => None,
+        }
+    }
+
     pub(super) fn owns(&self, now: Ms, partition: &Partition) -> bool {
         now < self.lease_end && self.owned.contains_key(partition)
     }
@@ -127,7 +135,7 @@ impl Client {
     pub(super) fn poll(&mut self, now: Ms, topics: &Topics, random: &mut Random) -> Option<Request> {
         let mut program = self.program.take()?;
         if let Program::Consumer(consumer) = &mut program {
-            consumer.revoke(self, now);
+            consumer.run_listener(self, now);
         }
         let request = (self.sent_at.is_none() && now >= self.next_request_at).then(|| match &mut program {
             Program::Consumer(consumer) => consumer.request(self, topics),
@@ -149,7 +157,7 @@ impl Client {
         let mut program = self.program.take().expect("the process runs");
         self.next_request_at = now + 2 * STEP;
         let observed = match &mut program {
-            Program::Consumer(consumer) => consumer.answer(self, answer, random),
+            Program::Consumer(consumer) => consumer.answer(self, answer, topics, random),
             Program::Classic(classic) => classic.answer(self, answer, topics),
         };
         self.program = Some(program);

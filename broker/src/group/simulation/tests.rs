@@ -32,6 +32,7 @@ fn no_partition_has_two_owners_and_each_gets_one() {
         "downgraded",
         "pattern updated",
         "removed",
+        "removed while taking",
         "removed while revoking",
         "instance id in use",
         "commit with an earlier epoch",
@@ -45,6 +46,7 @@ fn no_partition_has_two_owners_and_each_gets_one() {
 fn defects_are_found() {
     for (defect, rule) in [
         (Defect::NullConfirmsRevocation, "two owners"),
+        (Defect::StopsWaiting, "two owners"),
         (Defect::LosesRecords, "an owner"),
         (Defect::NeedsNewestEpoch, "an owner can't commit"),
         (Defect::IgnoresEpoch, "a zombie has committed"),

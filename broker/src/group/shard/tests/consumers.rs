@@ -193,20 +193,6 @@ fn a_member_follows_the_topics_of_its_pattern_until_it_drops_it() {
     assert_eq!((reply.pattern, reply.assignment), (None, Some(of_t(&[]))));
 }
 
-/// The Java consumer sends heartbeats with its old partitions while it calls its listener with the new ones.
-#[test]
-fn a_partition_that_a_member_has_not_reported_yet_is_not_free() {
-    let mut bench = bench(2);
-    let mut a = Client::joined(&mut bench, "a");
-    let mut b = Client::joined(&mut bench, "b");
-    let early = ConsumerHeartbeat { owned: Some(of_t(&[])), ..a.bare() };
-    assert_eq!(answer(&mut bench, early).unwrap().assignment, Some(of_t(&[0, 1])));
-    b.beat(&mut bench);
-    assert_eq!(b.owned, of_t(&[]));
-    settle(&mut bench, &mut [&mut a, &mut b]);
-    assert_eq!((a.owned.len(), b.owned.len()), (1, 1));
-}
-
 /// Sends a heartbeat while the member's pattern matches these topics. librdkafka repeats the pattern, and Java does not.
 fn beat_matching(bench: &mut Bench, client: &mut Client, topics: &[&str], repeats_pattern: bool) {
     let matched = matching(".", topics);
