@@ -6,19 +6,19 @@
 . "$here/../lib.sh"
 millstream=$(find_millstream) || exit 1
 
-# build [OPTION ...]: the library without what no test here uses, and the runner.
+# build: the library without what no test here uses, and the runner.
 build() {
-  ./configure --no-download --disable-curl --disable-gssapi --disable-debug-symbols "$@" > build.log 2>&1 &&
+  ./configure --no-download --disable-curl --disable-gssapi --disable-debug-symbols --disable-optimization > build.log 2>&1 &&
     make -j "$(nproc)" libs >> build.log 2>&1 && make -j "$(nproc)" -C tests build >> build.log 2>&1 && return
   tail -n 30 build.log >&2
   return 1
 }
-# prepare DIRECTORY [OPTION ...]: calls the suite's fetch_source there and builds, unless that was done. Enters its tests.
+# prepare DIRECTORY: calls the suite's fetch_source there and builds, unless that was done. Enters its tests.
 prepare() {
   if [ ! -x "$1/tests/test-runner" ]; then
     rm -rf "$1"
     mkdir "$1"
-    (cd "$1" && fetch_source && build "${@:2}") || return 1
+    (cd "$1" && fetch_source && build) || return 1
   fi
   export LD_LIBRARY_PATH=$1/src:$1/src-cpp
   cd "$1/tests" || return 1
@@ -65,7 +65,7 @@ options=(-L -p1)
 [ -z "${GATE:-}" ] || options+=(-Q)
 
 # A test that runs out of time ends its runner, so each number has one of its own.
-run_number() { TESTS=$1 timeout 900 ./test-runner "${@:2}" > "$work/log-$1" 2>&1; }
+run_number() { TESTS=$1 timeout 1500 ./test-runner "${@:2}" > "$work/log-$1" 2>&1; }
 export -f run_number
 export work
 # run_numbers ADDRESSES PROCESSES NUMBER ...
