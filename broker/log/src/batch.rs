@@ -1,7 +1,7 @@
 //! The metadata of a record batch that storage needs (its offsets, its producer and its marker), and how to replace a
 //! batch.
 
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use millstream_base::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use millstream_record::{
@@ -11,6 +11,8 @@ use millstream_record::{
 
 /// Most bytes that a batch may decompress to when its records are read, for their keys or their timestamps.
 pub const OPENED_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+const LEADER_EPOCH_BYTES: Range<usize> = 12..16;
 
 /// Metadata of a batch, taken from its validated header when it is appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -142,6 +144,16 @@ pub fn finish_replacement(builder: BatchBuilder) -> Result<Vec<u8>, BuildError> 
         true => builder.compression(Compression::None).finish(),
         false => builder.finish(),
     }
+}
+
+/// Sets the leader epoch in a batch's header. The batch's checksum doesn't cover it.
+pub(crate) fn set_leader_epoch(batch: &mut [u8], epoch: LeaderEpoch) {
+    batch[LEADER_EPOCH_BYTES].copy_from_slice(&epoch.0.to_be_bytes());
+}
+
+/// Returns true if the batch that consists of `parts` has this leader epoch.
+pub(crate) fn has_leader_epoch<'a>(parts: impl Iterator<Item = &'a [u8]>, epoch: LeaderEpoch) -> bool {
+    parts.flatten().take(LEADER_EPOCH_BYTES.end).skip(LEADER_EPOCH_BYTES.start).eq(&epoch.0.to_be_bytes())
 }
 
 /// Returns the latest record timestamp within `times`. `None` if there is none, or if the batch can't be opened.

@@ -120,7 +120,11 @@ fn log_number(command: &Command) -> Option<LogNumber> {
         | Command::Delete { log }
         | Command::Append { log, .. }
         | Command::Change { log, .. } => Some(log.number()),
-        Command::RemoveSegment(_) | Command::AddSegments(_) | Command::Roll | Command::Barrier(_) => None,
+        Command::RemoveSegment(_)
+        | Command::AddSegments(_)
+        | Command::Roll
+        | Command::Confirm
+        | Command::Barrier(_) => None,
     }
 }
 
@@ -160,7 +164,9 @@ impl Builder {
                     self.stream.put_batch(batch, &meta);
                 }
             }
-            Command::Roll | Command::Barrier(_) => panic!("the writer handles these itself"),
+            Command::Roll | Command::Confirm | Command::Barrier(_) => {
+                panic!("the writer handles these itself")
+            }
         }
     }
 

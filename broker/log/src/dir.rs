@@ -26,7 +26,7 @@ use super::segment::{Segment, SegmentId};
 use super::space_guard::SpaceGuard;
 use super::state::LogState;
 use super::tail_cache::TailCache;
-use super::writer::{Sealing, Writer};
+use super::writer::{LastCommit, Sealing, Writer};
 
 /// External dependencies of a log dir.
 #[derive(Clone)]
@@ -155,7 +155,8 @@ impl LogDir {
         shared.space.check(&*shared.disk, &shared.path);
         let by_partition = logs.values().map(|log| (log.topic_id_partition(), log.clone()));
         shared.logs_mut().extend(by_partition);
-        let writer = Writer { shared: shared.clone(), active, logs, sealing };
+        let writer =
+            Writer { shared: shared.clone(), active, logs, sealing, last_commit: LastCommit::Confirmed };
         Ok((shared, lock, writer))
     }
 

@@ -34,7 +34,8 @@ impl StorageError {
         match self {
             Self::Damaged { .. } | Self::MalformedRow { .. } | Self::Inconsistent { .. } => true,
             Self::Segment { source, .. } => match &**source {
-                redb::Error::Corrupted(_) => true,
+                // No release has written one of redb's older formats.
+                redb::Error::Corrupted(_) | redb::Error::UpgradeRequired(_) => true,
                 // The header's format version is known, so the types of the tables are known, too. A mismatch means
                 // that a table definition is damaged.
                 redb::Error::TableTypeMismatch(_)
@@ -53,7 +54,7 @@ impl StorageError {
 
     /// Returns true if this error of a read means that data is lost. An unreadable sector is a loss. Running out of
     /// file descriptors isn't.
-    pub(crate) fn is_loss(&self) -> bool {
+    pub fn is_loss(&self) -> bool {
         let of_disk = |error: &io::Error| error.raw_os_error() == Some(Errno::IO.raw_os_error());
         match self {
             Self::Io { source, .. } => of_disk(source),

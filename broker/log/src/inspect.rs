@@ -18,6 +18,7 @@ use self::overlay_disk::OverlayDisk;
 use super::LogNumber;
 use super::disk::{Access, Disk};
 use super::error::{OpenError, StorageError};
+use super::pages::{self, Tables};
 use super::recovery;
 use super::schema::{self, Entry, SealRow, SegmentHeader, SegmentKind, decode_checkpoint, decode_entries};
 use super::segment::{Segment, SegmentId, SegmentReader, open_writable};
@@ -89,6 +90,16 @@ fn inspect_segment(dir: &Path, disk: &OverlayDisk, number: u32) -> Result<Segmen
     });
     let (report, _) = report.map_err(failed)?.expect("no thread retires a segment that is inspected");
     report
+}
+
+/// Returns true if a start would refuse a redb file as damaged.
+pub fn is_refused(disk: Arc<dyn Disk>, path: &Path) -> Result<bool, StorageError> {
+    let checked = pages::check(&*disk, path, Tables::WithoutBlocks);
+    match checked.and_then(|()| open_segment(&OverlayDisk::new(disk), path, 0)) {
+        Ok(_) => Ok(false),
+        Err(error) if error.is_loss() => Ok(true),
+        Err(error) => Err(error),
+    }
 }
 
 /// Opens a segment. Repairs it in memory if necessary.

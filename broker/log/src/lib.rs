@@ -68,12 +68,17 @@ pub mod stored_bytes;
 mod tail_cache;
 
 pub mod inspect;
+pub mod pages;
 mod recovery;
+pub mod salvage;
 
 pub mod testing;
 
 /// The target of this crate's log lines. A filter that names the broker includes them.
 const TARGET: &str = "millstream_broker::log";
+
+/// Prefix of a directory for files that can't be used. It is inside the log dir, which may be the root of a disk.
+pub const DAMAGED_DIR_PREFIX: &str = ".damaged-";
 
 /// A log's number within its log dir. Never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -32,6 +32,10 @@ pub trait LogMetrics: Send + Sync {
     fn uncleanable(&self) {}
     /// A step of a scrub has read this many bytes, and found this many damaged batches.
     fn scrubbed(&self, _bytes: u64, _damaged: u64) {}
+    /// A read has found the first damaged batch of a log.
+    fn read_failed(&self) {}
+    /// This many logs of the log dir are known to have lost data.
+    fn damage_checked(&self, _dir: &Path, _logs: usize) {}
     /// The log dir failed.
     fn fenced(&self) {}
     /// The free space of the disk was checked. The space is `None` if the disk didn't return it. `_is_writable` is

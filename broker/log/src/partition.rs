@@ -124,8 +124,21 @@ impl Log {
         self.dir.space.is_low()
     }
 
+    /// Returns true if a read has found that the disk has lost data of the log.
+    pub fn has_lost_data(&self) -> bool {
+        self.is_damaged.load(Ordering::Relaxed)
+    }
+
+    /// Marks the log as damaged. Only the first time counts, because readers try again and again.
     pub fn set_damaged(&self) {
-        self.is_damaged.store(true, Ordering::Relaxed);
+        if self.mark_damaged() {
+            self.dir.metrics.read_failed();
+        }
+    }
+
+    /// Marks the log as damaged. Returns true if it wasn't marked.
+    pub(crate) fn mark_damaged(&self) -> bool {
+        !self.is_damaged.swap(true, Ordering::Relaxed)
     }
 
     /// Returns true if compaction could not read the log.

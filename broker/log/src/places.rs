@@ -6,10 +6,11 @@
 //!
 //! A place is a hint, because redb doesn't tell when it uses a page for something else. So a reader checks that the
 //! page still has the piece, and verifies the checksums of the batches. If something is wrong, redb has the right piece.
-//! Batches that were verified once can be sent as parts of the file: see `stored_bytes.rs`.
+//! Batches that were verified a moment ago can be sent as parts of the file: see `stored_bytes.rs`.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::pieces::LEAF_OVERHEAD_BYTES;
@@ -81,6 +82,8 @@ impl Known {
 #[derive(Debug, Default)]
 pub(crate) struct Places {
     by_position: Mutex<BTreeMap<u64, Known>>,
+    /// False if no place has intact ranges, so that an idle segment costs nothing.
+    has_intact: AtomicBool,
 }
 
 impl Places {
@@ -102,6 +105,14 @@ impl Places {
     pub(crate) fn add_intact(&self, place: &Place, range: Range<usize>) {
         if let Some(known) = self.lock().get_mut(&place.position).filter(|known| known.place == *place) {
             known.add_intact(range);
+            self.has_intact.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Makes readers verify all batches again. The disk may have changed them since.
+    pub(crate) fn forget_intact(&self) {
+        if self.has_intact.swap(false, Ordering::Relaxed) {
+            self.lock().values_mut().for_each(|known| known.intact.clear());
         }
     }
 

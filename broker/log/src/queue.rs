@@ -36,6 +36,8 @@ pub(crate) enum Command {
     AddSegments(Arc<CompactedSegments>),
     /// Seals the newest segment and begins a new one.
     Roll,
+    /// Confirms the last commit, if there was none since the previous command of this kind.
+    Confirm,
     /// Gets a result when all earlier commands are on disk.
     Barrier(SyncSender<Result<(), Arc<StorageError>>>),
 }

@@ -1,5 +1,6 @@
 //! Reads whole batches of a log: from the tail cache if they are there, otherwise from disk.
 
+mod batches;
 mod parts;
 
 use std::cmp::Reverse;
@@ -7,16 +8,14 @@ use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millstream_base::ids::Offset;
+use millstream_base::ids::{LeaderEpoch, Offset};
 
-use self::parts::{are_intact, parts_of};
+use self::batches::Batches;
 use super::batch::IndexEntry;
 use super::dir::DirShared;
 use super::error::StorageError;
 use super::partition::{Log, LogInner};
-use super::recovery::batch_is_intact;
-use super::segment::{BlockPiece, Segment, SegmentReader};
-use super::slices::Slices;
+use super::segment::{Segment, SegmentReader};
 use super::span::{Span, SpanIndex};
 use super::stored_bytes::StoredBytes;
 
@@ -171,7 +170,8 @@ impl Log {
         request: &ReadRequest,
         takes_files: bool,
     ) -> Result<ReadOutcome<StoredBytes>, ReadError> {
-        let mut batches = Batches { takes_files, ..Batches::new(&self.dir, request) };
+        let mut batches = Batches::new(&self.dir, request);
+        batches.takes_files = takes_files;
         let mut request = *request;
         for _ in 0..RETRIES_MAX {
             let segments = {
@@ -293,11 +293,13 @@ impl Log {
         batches: &mut Batches<'_>,
     ) -> Result<Option<ControlFlow<()>>, StorageError> {
         let from = batches.next_offset;
+        let removals = self.inner().removals;
         self.each_entry(segment, from, &mut |reader, entry| {
             if entry.last_offset < from {
                 return Ok(ControlFlow::Continue(()));
             }
-            batches.take(segment, reader, entry)
+            let epoch = self.inner().epoch_of(entry, removals);
+            batches.take(segment, reader, entry, epoch)
         })
     }
 
@@ -325,6 +327,7 @@ impl Log {
                         }
                     }
                     IndexPart::Sealed(live) => {
+                        segment.check_index(&*self.dir.disk)?;
                         let mut flow = ControlFlow::Continue(());
                         reader.each_index_entry(self.number(), next.max(live.start), |entry| {
                             if entry.base_offset < live.start {
@@ -405,6 +408,11 @@ impl LogInner {
         Ok(batches.finish_cached())
     }
 
+    /// Returns the leader epoch of a batch. `None` after more `removals`, because the batch may be a truncated one.
+    fn epoch_of(&self, entry: &IndexEntry, removals: u64) -> Option<LeaderEpoch> {
+        self.state.leader_epochs.epoch_at(Offset(entry.last_offset)).filter(|_| self.removals == removals)
+    }
+
     /// Returns true if there may be something to read at the request's offset.
     fn check_offset(&self, request: &ReadRequest) -> Result<bool, ReadError> {
         let (start, end) = (self.state.log_start_offset, self.state.log_end_offset);
@@ -421,166 +429,5 @@ impl LogInner {
     fn segments_from(&self, from: i64) -> Vec<Arc<Segment>> {
         let spans = self.spans.iter().filter(|span| span.end_offset > from);
         spans.map(|span| span.segment.clone()).collect()
-    }
-}
-
-impl DirShared {
-    /// Returns the piece of a segment that holds the byte at `position`, from the cache or from disk.
-    fn piece_at(
-        &self,
-        segment: &Segment,
-        reader: &SegmentReader<'_>,
-        position: u64,
-    ) -> Result<Option<BlockPiece>, StorageError> {
-        if let Some(piece) = self.block_cache.get(segment.id, position) {
-            return Ok(Some(piece));
-        }
-        let placed = reader.placed_at(position, &self.piece_buffers);
-        let piece = placed.map_or_else(|| reader.block_at(position), |piece| Ok(Some(piece)))?;
-        if let Some(piece) = &piece {
-            self.metrics.read_from_disk(piece.data.len());
-            self.block_cache.insert(segment.id, piece);
-        }
-        Ok(piece)
-    }
-}
-
-/// Smaller batches are always read. The kernel needs as long to send a small part of a file as to copy it.
-const FILE_PART_BYTES_MIN: u32 = 8 * 1024;
-/// From this size on, the first reader of a batch gets parts of the file, too. Smaller batches are read with their whole
-/// piece, which saves reads for their neighbours.
-const VERIFIED_ALONE_BYTES_MIN: u32 = 64 * 1024;
-
-/// Collects the batches of one read.
-struct Batches<'a> {
-    dir: &'a DirShared,
-    request: ReadRequest,
-    slices: Slices,
-    bytes: usize,
-    offsets: Option<(Offset, Offset)>,
-    next_offset: i64,
-    /// True if the next batch ends after the upper bound, or doesn't fit.
-    is_done: bool,
-    is_full: bool,
-    takes_files: bool,
-}
-
-impl<'a> Batches<'a> {
-    fn new(dir: &'a DirShared, request: &ReadRequest) -> Self {
-        Self {
-            dir,
-            request: *request,
-            slices: Slices::default(),
-            bytes: 0,
-            offsets: None,
-            next_offset: request.from.0,
-            is_done: false,
-            is_full: false,
-            takes_files: false,
-        }
-    }
-
-    fn accepts(&mut self, entry: &IndexEntry) -> bool {
-        let fits = self.bytes + entry.length as usize <= self.request.bytes_max;
-        let must = self.slices.is_empty() && self.request.min_one_batch;
-        self.is_full = entry.end_offset() <= self.request.upper_bound.0 && !(fits || must);
-        self.is_done = self.is_full || entry.end_offset() > self.request.upper_bound.0;
-        !self.is_done
-    }
-
-    /// Adds a batch if the read accepts it and the tail cache has it.
-    fn take_cached(&mut self, segment: &Segment, entry: &IndexEntry) -> bool {
-        let length = entry.length as usize;
-        let added = self.accepts(entry)
-            && self.dir.tail_cache.read(segment.id, entry.position, length, &mut self.slices);
-        if added {
-            self.added(entry);
-        }
-        added
-    }
-
-    fn take(
-        &mut self,
-        segment: &Segment,
-        reader: &SegmentReader<'_>,
-        entry: &IndexEntry,
-    ) -> Result<ControlFlow<()>, StorageError> {
-        if !self.accepts(entry) {
-            return Ok(ControlFlow::Break(()));
-        }
-        let length = entry.length as usize;
-        if !self.dir.tail_cache.read(segment.id, entry.position, length, &mut self.slices)
-            && !self.take_file_parts(reader, entry)
-        {
-            self.take_blocks(segment, reader, entry)?;
-        }
-        self.added(entry);
-        Ok(ControlFlow::Continue(()))
-    }
-
-    /// Adds a batch as parts of the segment's file. Returns false if it must be read.
-    fn take_file_parts(&mut self, reader: &SegmentReader<'_>, entry: &IndexEntry) -> bool {
-        let first_offset = self.offsets.map_or(entry.base_offset, |(first, _)| first.0);
-        if !self.takes_files || entry.length < FILE_PART_BYTES_MIN || first_offset < self.request.from.0 {
-            return false;
-        }
-        let (position, length) = (entry.position, entry.length as usize);
-        let mut parts = reader.file_parts(position, length);
-        if parts.is_none() && entry.length >= VERIFIED_ALONE_BYTES_MIN {
-            let is_intact = |parts: &[&[u8]]| batch_is_intact(parts, entry);
-            parts = reader.verify_file_parts(position, length, &self.dir.piece_buffers, is_intact);
-        }
-        let Some(parts) = parts else { return false };
-        self.dir.metrics.read_from_disk(length);
-        parts.into_iter().for_each(|part| self.slices.push_file(part));
-        true
-    }
-
-    fn take_blocks(
-        &mut self,
-        segment: &Segment,
-        reader: &SegmentReader<'_>,
-        entry: &IndexEntry,
-    ) -> Result<(), StorageError> {
-        let mut parts =
-            parts_of(entry, reader.path(), |position| self.dir.piece_at(segment, reader, position))?;
-        if !are_intact(&parts, entry) {
-            // The place of a piece may have been wrong, and the cache may have what was there.
-            reader.forget_places();
-            self.dir.block_cache.forget(segment.id);
-            parts = parts_of(entry, reader.path(), |position| reader.block_at(position))?;
-        }
-        if !are_intact(&parts, entry) {
-            let what = format!("the batch at offset {} is not what was written", entry.base_offset);
-            return Err(StorageError::inconsistent(reader.path(), what));
-        }
-        for (piece, range) in parts {
-            if entry.length >= FILE_PART_BYTES_MIN {
-                reader.add_intact(&piece, range.clone());
-            }
-            self.slices.push(&piece.data, range);
-        }
-        Ok(())
-    }
-
-    fn added(&mut self, entry: &IndexEntry) {
-        self.bytes += entry.length as usize;
-        let first = self.offsets.map_or(Offset(entry.base_offset), |(first, _)| first);
-        self.offsets = Some((first, Offset(entry.end_offset())));
-        self.next_offset = entry.end_offset();
-    }
-
-    /// Returns `None` if nothing was read, but the disk may have something.
-    fn finish_cached(self) -> Option<ReadOutcome> {
-        (self.is_done || !self.slices.is_empty()).then(|| self.finish().in_memory())
-    }
-
-    fn finish(self) -> ReadOutcome<StoredBytes> {
-        ReadOutcome {
-            data: self.slices.into_stored(),
-            bytes: self.bytes,
-            offsets: self.offsets,
-            is_full: self.is_full,
-        }
     }
 }

@@ -82,6 +82,7 @@ impl Log {
         each: &mut dyn FnMut(&AbortedTransaction) -> ControlFlow<()>,
     ) -> Result<bool, StorageError> {
         let read = segment.read(&*self.dir.disk, |reader| {
+            segment.check_index(&*self.dir.disk)?;
             reader.each_aborted(self.number(), markers.start, |transaction| {
                 match transaction.last_offset.0 < markers.end {
                     true => each(transaction),

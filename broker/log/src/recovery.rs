@@ -23,6 +23,7 @@ use super::batch::IndexEntry;
 use super::dir::DirShared;
 use super::disk::{Access, DirLock, Disk};
 use super::error::{OpenError, StorageError};
+use super::pages::{self, Tables};
 use super::partition::{Log, LogInner};
 use super::roll::{SEGMENT_NUMBER_STEP, create_segment};
 use super::schema::{self, Entry, FORMAT_VERSION, TRANSACTIONS_VERSION, decode_checkpoint, decode_entries};
@@ -120,6 +121,7 @@ impl NewestSegment {
     fn open(shared: &DirShared, number: u32) -> Result<Self, OpenError> {
         let path = shared.path.join(schema::segment_file_name(number));
         let failed = |source| OpenError::Storage { path: shared.path.clone(), source };
+        pages::check(&*shared.disk, &path, Tables::WithoutBlocks).map_err(failed)?;
         let opened = open_and_repair(&*shared.disk, &path, Access::Write);
         let (database, was_repaired) = opened.map_err(failed)?;
         let segment = Arc::new(Segment::writable(number, shared.next_segment_id(), path, database));

@@ -46,24 +46,14 @@ pub(crate) fn create_segment(
         kind: SegmentKind::Appended,
         older: shared.segments().keys().copied().collect(),
     };
-    let transaction = database.begin_write().map_err(StorageError::segment(&path))?;
-    {
-        let mut rows = transaction.open_table(SEGMENT).map_err(StorageError::segment(&path))?;
-        let header = header.encode();
-        rows.insert(schema::SEGMENT_HEADER, header.as_slice()).map_err(StorageError::segment(&path))?;
-        let mut rows = transaction.open_table(CHECKPOINT).map_err(StorageError::segment(&path))?;
-        let now = shared.clock.wall_ms();
-        for (number, log) in logs {
-            let row = {
-                let mut inner = log.inner_mut();
-                inner.state.producer_states.expire(now, shared.config.producer_id_expiration_ms);
-                inner.state.recent_markers.shrink();
-                schema::encode_checkpoint(&log.topic_id_partition(), &inner.state)
-            };
-            rows.insert(number.0, row.as_slice()).map_err(StorageError::segment(&path))?;
-        }
-    }
-    transaction.commit().map_err(StorageError::segment(&path))?;
+    let now = shared.clock.wall_ms();
+    let rows = logs.iter().map(|(number, log)| {
+        let mut inner = log.inner_mut();
+        inner.state.producer_states.expire(now, shared.config.producer_id_expiration_ms);
+        inner.state.recent_markers.shrink();
+        (*number, schema::encode_checkpoint(&log.topic_id_partition(), &inner.state))
+    });
+    write_checkpoint(&database, &path, &header, rows)?;
     shared.disk.rename(&unfinished, &path).map_err(StorageError::io("rename", &unfinished))?;
     shared.disk.sync_dir(&shared.path).map_err(StorageError::io("sync", &shared.path))?;
 
@@ -71,6 +61,26 @@ pub(crate) fn create_segment(
     segment.set_opened_ms(shared.clock.wall_ms());
     shared.segments_mut().insert(number, segment.clone());
     Ok(segment)
+}
+
+/// Writes the first commit of a segment: its header, and the encoded state of each log.
+pub(crate) fn write_checkpoint(
+    database: &Database,
+    path: &Path,
+    header: &SegmentHeader,
+    states: impl Iterator<Item = (LogNumber, Vec<u8>)>,
+) -> Result<(), StorageError> {
+    let transaction = database.begin_write().map_err(StorageError::segment(path))?;
+    {
+        let mut rows = transaction.open_table(SEGMENT).map_err(StorageError::segment(path))?;
+        let header = header.encode();
+        rows.insert(schema::SEGMENT_HEADER, header.as_slice()).map_err(StorageError::segment(path))?;
+        let mut rows = transaction.open_table(CHECKPOINT).map_err(StorageError::segment(path))?;
+        for (log, state) in states {
+            rows.insert(log.0, state.as_slice()).map_err(StorageError::segment(path))?;
+        }
+    }
+    transaction.commit().map_err(StorageError::segment(path))
 }
 
 /// Seals a segment that gets no more appends: writes its index, closes it, and removes the index from memory. Readers

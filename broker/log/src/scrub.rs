@@ -1,21 +1,24 @@
 //! Scrubbing: reads batches that no consumer reads, to find data that a disk has lost while it can still be repaired.
 //!
 //! redb doesn't verify its checksums when it reads. Consumers verify the batches that they read, but nobody may ever
-//! read an old one. So a scrub regularly reads each batch of the sealed segments, a few at a time and in the order of
+//! read an old one. So a scrub regularly reads each batch of all segments, a few at a time and in the order of
 //! their positions. It checks each batch against its index entry and its own CRC-32C. It reports a damaged batch and
 //! marks its log.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use millstream_base::ids::TopicIdPartition;
+
 use super::LogNumber;
 use super::batch::IndexEntry;
 use super::dir::LogDir;
 use super::error::StorageError;
+use super::queue::Command;
 use super::recovery::batch_is_intact;
 use super::segment::Segment;
 
-/// Progress of a pass over the sealed segments of a log dir.
+/// Progress of a pass over the segments of a log dir.
 #[derive(Debug, Default)]
 pub struct Scrub {
     /// The lowest number that the next segment may have.
@@ -31,6 +34,13 @@ struct Current {
     batches: Vec<(LogNumber, IndexEntry)>,
 }
 
+impl Current {
+    fn new(segment: Arc<Segment>, mut batches: Vec<(LogNumber, IndexEntry)>) -> Self {
+        batches.sort_by_key(|(_, entry)| std::cmp::Reverse(entry.position));
+        Self { segment, batches }
+    }
+}
+
 /// Result of one step of a scrub.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Scrubbed {
@@ -43,6 +53,19 @@ pub struct Scrubbed {
 }
 
 impl LogDir {
+    /// Returns the partitions that are known to have lost data. Must be called regularly, because it also lets later
+    /// damage show: readers verify batches again, and an idle writer confirms its last commit.
+    pub fn watch_for_damage(&self) -> Vec<TopicIdPartition> {
+        let shared = self.shared();
+        shared.segments().values().for_each(|segment| segment.places.forget_intact());
+        // A log dir that has failed has nothing to confirm.
+        let _ = shared.enqueue(Command::Confirm);
+        let logs = shared.logs();
+        let damaged: Vec<_> = logs.iter().filter(|(_, log)| log.has_lost_data()).map(|(id, _)| *id).collect();
+        shared.metrics.damage_checked(&shared.path, damaged.len());
+        damaged
+    }
+
     /// Continues a pass until about `bytes_max` bytes were read. Blocks.
     pub fn scrub(&self, scrub: &mut Scrub, bytes_max: u64) -> Scrubbed {
         let mut scrubbed = Scrubbed::default();
@@ -73,16 +96,20 @@ impl LogDir {
         scrubbed
     }
 
-    /// Returns the next sealed segment with the batches in its index.
+    /// Returns the next segment with the batches in its index.
     fn next_to_scrub(&self, scrub: &mut Scrub) -> Result<Option<Current>, StorageError> {
         loop {
             let shared = self.shared();
-            let mut sealed =
-                shared.segments().range(scrub.next_segment..).map(|(_, s)| s.clone()).collect::<Vec<_>>();
-            sealed.retain(|segment| segment.is_sealed());
-            let Some(segment) = sealed.into_iter().next() else { return Ok(None) };
+            let next = shared.segments().range(scrub.next_segment..).next().map(|(_, next)| next.clone());
+            let Some(segment) = next else { return Ok(None) };
             scrub.next_segment = segment.number + 1;
+            if !segment.is_sealed() {
+                let batches = self.unsealed_batches(&segment)?;
+                return Ok(Some(Current::new(segment, batches)));
+            }
+            segment.forget_index_check();
             let read = segment.read(&*shared.disk, |reader| {
+                segment.check_index(&*shared.disk)?;
                 let mut batches = Vec::new();
                 reader.each_index_row(|log, entries| {
                     batches.extend(entries.iter().map(|entry| (log, *entry)));
@@ -91,14 +118,25 @@ impl LogDir {
             });
             let read = read.inspect_err(|error| self.mark_unreadable_logs(&segment, error))?;
             // A segment that was removed or rewritten meanwhile is skipped: its live batches were read for that.
-            if let Some((mut batches, was_opened)) = read {
+            if let Some((batches, was_opened)) = read {
                 if was_opened.0 {
                     shared.opened(&segment);
                 }
-                batches.sort_by_key(|(_, entry)| std::cmp::Reverse(entry.position));
-                return Ok(Some(Current { segment, batches }));
+                return Ok(Some(Current::new(segment, batches)));
             }
         }
+    }
+
+    /// Returns the batches that a segment has so far.
+    fn unsealed_batches(&self, segment: &Arc<Segment>) -> Result<Vec<(LogNumber, IndexEntry)>, StorageError> {
+        let mut batches = Vec::new();
+        for log in self.logs() {
+            log.each_entry(segment, 0, &mut |_, entry| {
+                batches.push((log.number(), *entry));
+                Ok(ControlFlow::Continue(()))
+            })?;
+        }
+        Ok(batches)
     }
 
     fn scrub_segment(
@@ -146,7 +184,7 @@ impl LogDir {
         for log in self.logs() {
             let read = log.each_entry(segment, 0, &mut |_, _| Ok(ControlFlow::Continue(())));
             if read.is_err_and(|error| error.is_loss()) {
-                log.set_damaged();
+                log.mark_damaged();
             }
         }
     }
@@ -160,8 +198,7 @@ impl LogDir {
         let live = log.inner().offsets_in(segment);
         let is_live = entry.last_offset >= start
             && live.is_some_and(|live| entry.base_offset >= live.start && entry.end_offset() <= live.end);
-        if is_live && !log.is_damaged() {
-            log.set_damaged();
+        if is_live && log.mark_damaged() {
             tracing::error!(
                 target: crate::TARGET,
                 partition = %log.topic_id_partition(),

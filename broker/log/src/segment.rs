@@ -11,7 +11,9 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use millstream_base::caught_panic;
-use redb::{Builder, Database, ReadOnlyDatabase, ReadTransaction, ReadableDatabase, TransactionError};
+use redb::{
+    Builder, Database, ReadOnlyDatabase, ReadTransaction, ReadableDatabase, TableHandle, TransactionError,
+};
 
 use piece_file::PieceFile;
 use reader::Pages;
@@ -21,8 +23,9 @@ use super::backend::{AnyBackend, as_reader, failed_read};
 use super::config::COMMIT_BYTES_MAX;
 use super::disk::{Access, Disk};
 use super::error::StorageError;
+use super::pages::{self, Tables};
 use super::places::Places;
-use super::schema::SegmentKind;
+use super::schema::{ABORTED, INDEX, SegmentKind};
 
 /// redb's cache for the segment that is being written. A commit and its branch pages must fit into half of it.
 /// Otherwise redb writes pages early, reads them back for their checksums, and writes them again.
@@ -49,6 +52,7 @@ pub(crate) struct Segment {
     /// The number with which the live bytes are compared: all bytes, or after a rewrite, the live bytes at that time.
     reclaim_basis: AtomicU64,
     is_sealed: AtomicBool,
+    is_index_checked: AtomicBool,
     kind: OnceLock<SegmentKind>,
     /// Time at which this process created the segment. 0 for a segment that existed before.
     opened_ms: AtomicI64,
@@ -97,6 +101,7 @@ impl Segment {
             bytes: AtomicU64::new(0),
             reclaim_basis: AtomicU64::new(NEVER_REWRITTEN),
             is_sealed: AtomicBool::new(matches!(file, SegmentFile::Closed)),
+            is_index_checked: AtomicBool::new(false),
             kind: OnceLock::new(),
             opened_ms: AtomicI64::new(0),
             places,
@@ -148,6 +153,23 @@ impl Segment {
             })?;
             return Ok(Some((value, was_opened)));
         }
+    }
+
+    /// Verifies the pages of a sealed segment's index, unless that was done. A wrong key there would silently hide
+    /// batches or aborted transactions. Must be called within [`read`](Self::read), so that the file isn't replaced.
+    pub(crate) fn check_index(&self, disk: &dyn Disk) -> Result<(), StorageError> {
+        if !self.is_index_checked.load(Ordering::Relaxed) {
+            match pages::check(disk, &self.path, Tables::Named(&[INDEX.name(), ABORTED.name()])) {
+                // An unreadable page hides nothing, and fails only the reads that need it.
+                Ok(()) | Err(StorageError::Io { .. }) => self.is_index_checked.store(true, Ordering::Relaxed),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn forget_index_check(&self) {
+        self.is_index_checked.store(false, Ordering::Relaxed);
     }
 
     /// Closes the file of a sealed segment, and forgets the places of its pieces. The next reader opens it again.

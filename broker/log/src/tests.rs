@@ -12,6 +12,7 @@ mod identity;
 mod inspect;
 mod places;
 mod reclaim;
+mod salvage;
 mod scrub;
 mod transactions;
 mod upgrade;

@@ -41,6 +41,17 @@ pub struct Writer {
     /// The logs whose creation is on disk. A checkpoint has the states of these logs.
     pub(crate) logs: BTreeMap<LogNumber, Arc<Log>>,
     pub(crate) sealing: Sealing,
+    pub(crate) last_commit: LastCommit,
+}
+
+/// After a crash, redb takes a damaged last commit for a torn one, and silently undoes it. So an idle writer confirms
+/// its last commit with an empty one. From then on, damage is an error, and no offset is given out twice.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LastCommit {
+    New,
+    /// A [`Command::Confirm`] has come since the commit.
+    Waiting,
+    Confirmed,
 }
 
 /// How a full segment is sealed.
@@ -67,7 +78,7 @@ impl Writer {
     /// closed and empty, or if the log dir has failed.
     pub fn begin(&mut self) -> Option<PendingCommit> {
         let commands = self.shared.queue.take(self.shared.config.commit_bytes_max, COMMIT_ENTRIES_MAX)?;
-        let Work { commands, barriers, roll } = Work::sort(commands);
+        let Work { commands, barriers, roll, confirm } = Work::sort(commands);
         if self.active.is_older_format
             && !commands.is_empty()
             && let Err(error) = self.roll()
@@ -83,13 +94,14 @@ impl Writer {
                 touched.log.publish_in_flight(in_flight);
             }
         }
-        Some(PendingCommit { commit, started, barriers, roll })
+        Some(PendingCommit { commit, started, barriers, roll, confirm })
     }
 
     /// Writes and syncs a commit. Returns false if the log dir has failed: then there are no more commits.
     pub fn finish(&mut self, begun: PendingCommit) -> bool {
-        let PendingCommit { commit, started, barriers, roll } = begun;
+        let PendingCommit { commit, started, barriers, roll, confirm } = begun;
         let committed = commit.map_or(Ok(()), |commit| self.commit(commit, started));
+        let committed = committed.and_then(|()| if confirm { self.confirm() } else { Ok(()) });
         match committed.and_then(|()| self.roll_if_due(roll)) {
             Ok(()) => {
                 answer(barriers, &Ok(()));
@@ -114,6 +126,7 @@ impl Writer {
         let number = self.active.next_commit;
         segment.write(|database| commit.write(database, &segment, number, position))?;
 
+        self.last_commit = LastCommit::New;
         self.active.next_commit += 1;
         self.active.position += commit.bytes;
         segment.set_bytes(self.active.position);
@@ -127,6 +140,23 @@ impl Writer {
         self.publish(commit, &segment, position);
         self.shared.metrics.committed(&stats);
         self.shared.space.committed(stats.bytes, &*self.shared.disk, &self.shared.path);
+        Ok(())
+    }
+
+    fn confirm(&mut self) -> Result<(), StorageError> {
+        match self.last_commit {
+            LastCommit::New => self.last_commit = LastCommit::Waiting,
+            // On a full disk, even an empty commit may fail.
+            LastCommit::Waiting if !self.shared.space.is_low() => {
+                let path = &self.active.segment.path;
+                self.active.segment.write(|database| {
+                    let transaction = database.begin_write().map_err(StorageError::segment(path))?;
+                    transaction.commit().map_err(StorageError::segment(path))
+                })?;
+                self.last_commit = LastCommit::Confirmed;
+            }
+            LastCommit::Waiting | LastCommit::Confirmed => {}
+        }
         Ok(())
     }
 
@@ -240,6 +270,7 @@ pub struct PendingCommit {
     started: Duration,
     barriers: Vec<Answer>,
     roll: bool,
+    confirm: bool,
 }
 
 /// Commands from the queue, sorted by kind.
@@ -249,15 +280,22 @@ struct Work {
     barriers: Vec<Answer>,
     /// True if a new segment was requested.
     roll: bool,
+    confirm: bool,
 }
 
 impl Work {
     fn sort(taken: Vec<Command>) -> Self {
-        let mut work = Self { commands: Vec::with_capacity(taken.len()), barriers: Vec::new(), roll: false };
+        let mut work = Self {
+            commands: Vec::with_capacity(taken.len()),
+            barriers: Vec::new(),
+            roll: false,
+            confirm: false,
+        };
         for command in taken {
             match command {
                 Command::Barrier(answer) => work.barriers.push(answer),
                 Command::Roll => work.roll = true,
+                Command::Confirm => work.confirm = true,
                 command => work.commands.push(command),
             }
         }

@@ -19,6 +19,7 @@ use crate::dir::{LogDir, LogDirContext};
 use crate::disk::Disk;
 use crate::error::{OpenError, StorageError, with_causes};
 use crate::metrics::NoMetrics;
+use crate::pages::{self, Tables};
 use crate::partition::Log;
 use crate::recovery::{self, batch_is_intact};
 use crate::schema::{self, Entry, SegmentKind, decode_entries};
@@ -65,6 +66,11 @@ pub fn verify(dir: &Path, disk: &Arc<dyn Disk>, clock: SharedClock) -> Result<Ve
             let path = dir.join(schema::segment_file_name(number));
             let mut segment = SegmentCheck { path: path.clone(), verification: &mut verification, found: 0 };
             if let Err(error) = check_segment(&overlay, number, &mut segment) {
+                segment.found(with_causes(&error));
+            }
+            if segment.found == 0
+                && let Err(error) = pages::check(&**disk, &path, Tables::All)
+            {
                 segment.found(with_causes(&error));
             }
             verification.segments += 1;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use millstream_base::ids::{Offset, TopicIdPartition};
 use millstream_record::RecordBatch;
+use redb::TableHandle;
 
 use crate::LogNumber;
 use crate::batch::IndexEntry;
@@ -13,6 +14,7 @@ use crate::dir::DirShared;
 use crate::disk::Access;
 use crate::error::{OpenError, StorageError};
 use crate::identity;
+use crate::pages::{self, Tables};
 use crate::partition::LogInner;
 use crate::roll::{LogIndex, UNFINISHED_SUFFIX, write_index};
 use crate::schema::{self, Entry, FORMAT_VERSION, SealRow, SegmentHeader, decode_checkpoint, decode_entries};
@@ -84,6 +86,8 @@ pub(super) struct OldSegment {
 pub(super) fn load_old_segment(shared: &DirShared, number: u32) -> Result<OldSegment, OpenError> {
     let path = shared.path.join(schema::segment_file_name(number));
     let failed = |source| OpenError::Storage { path: shared.path.clone(), source };
+    pages::check(&*shared.disk, &path, Tables::Named(&[schema::SEGMENT.name(), schema::RANGES.name()]))
+        .map_err(failed)?;
     let id = shared.next_segment_id();
     let sealed = Segment::sealed(number, id, path.clone());
     match read_sealed(shared, &sealed) {

@@ -15,7 +15,7 @@ use crate::testing::{Faults, SeededRandom};
 const NOW: i64 = 1_000_000;
 const KEYS_BYTES: usize = 1 << 20;
 
-fn policy() -> CompactionPolicy {
+pub(super) fn policy() -> CompactionPolicy {
     CompactionPolicy {
         min_cleanable_dirty_ratio: 0.0,
         min_compaction_lag_ms: 0,

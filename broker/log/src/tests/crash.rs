@@ -316,6 +316,8 @@ fn check_verified(disk: &FaultyDisk, seed: u64) {
     let verification = verify(&dir_path(), &disk, Arc::new(ManualClock::default())).unwrap();
     let findings = verification.findings.iter().filter(|finding| !finding.what.ends_with("are missing"));
     assert_eq!(findings.collect::<Vec<_>>(), Vec::<&Finding>::new(), "seed {seed}");
+    let salvaged = crate::salvage::salvage_from(&disk, &dir_path(), &salvage::options(true)).unwrap();
+    assert!(salvaged.segments.is_empty(), "seed {seed}: an intact log dir needs no salvage: {salvaged:?}");
 }
 
 /// `MILLSTREAM_CRASH_SEED` runs one seed. `MILLSTREAM_CRASH_SEEDS` sets the number of seeds.

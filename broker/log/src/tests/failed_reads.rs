@@ -80,9 +80,6 @@ fn a_scrub_finds_a_lost_page_and_continues_after_it() {
     let (dir, [log, other], [batches, _]) = two_logs(&disk, &small_segments());
     lose(&disk, &batches[1]);
     let all = dir.scrub(&mut Scrub::default(), u64::MAX);
-    let sealed = |log: &Log| -> u64 {
-        log.inner().spans.iter().filter(|span| span.segment.is_sealed()).map(|span| span.batches).sum()
-    };
-    assert_eq!((all.batches, all.damaged), (sealed(&log) + sealed(&other), 1));
+    assert_eq!((all.batches, all.damaged), (24, 1));
     assert!(log.is_damaged() && !other.is_damaged());
 }

@@ -112,6 +112,26 @@ fn the_first_reader_gets_parts_of_the_file_only_for_intact_batches() {
     }
 }
 
+/// Regression: a batch that was verified once was sent from the file forever, whatever happened to the file.
+#[test]
+fn a_batch_that_was_sent_is_verified_again() {
+    let home = tempfile::tempdir().unwrap();
+    let dir = open_files(home.path(), &uncached(8 << 20));
+    let log = dir.create_log(tp(0)).unwrap();
+    let batch = append(&log, 1, 127_000, None);
+    dir.flush().unwrap();
+    assert!(is_all_in_files(&fetch(&log, 0, 1)));
+    let file = File::options().write(true).open(&log.inner().spans[0].segment.path).unwrap();
+    let start = places(&log, 0)[0].data_offset();
+    // The first of these bytes is in the leader epoch.
+    for at in [14, 500] {
+        file.write_all_at(&[!batch[at]], start + at as u64).unwrap();
+        dir.watch_for_damage();
+        // redb still has the right page in its cache.
+        assert!(sent(&fetch(&log, 0, 1)) == batch);
+    }
+}
+
 #[test]
 fn a_removed_segment_can_still_be_sent() {
     let home = tempfile::tempdir().unwrap();

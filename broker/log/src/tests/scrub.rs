@@ -31,11 +31,9 @@ fn sealed(disk: &FaultyDisk) -> (LogDir, Arc<Log>, Vec<Bytes>) {
     (dir, log, batches)
 }
 
-/// Returns the end offset of the first segment, and the first offset of the last one. Each batch has one offset. The
-/// number of batches in a segment depends on how quickly the previous segment is sealed.
-fn bounds(log: &Log) -> (i64, i64) {
-    let inner = log.inner();
-    (inner.spans[0].end_offset, inner.spans.last().unwrap().first_offset)
+/// Returns the end offset of the first segment. Each batch has one offset.
+fn first_end(log: &Log) -> i64 {
+    log.inner().spans[0].end_offset
 }
 
 /// Flips a bit in the middle of a batch on disk.
@@ -48,14 +46,13 @@ fn damage(disk: &FaultyDisk, file: &str, batch: &Bytes) {
 }
 
 #[test]
-fn every_batch_of_the_sealed_segments_is_checked() {
+fn every_batch_of_all_segments_is_checked() {
     let disk = FaultyDisk::new(1);
-    let (dir, log, batches) = sealed(&disk);
-    let (_, sealed) = bounds(&log);
-    let bytes = batches[..sealed as usize].iter().map(|batch| batch.len() as u64).sum();
+    let (dir, _, batches) = sealed(&disk);
+    let bytes = batches.iter().map(|batch| batch.len() as u64).sum();
     for step_bytes in [1, 5_000, u64::MAX] {
         let scrubbed = scrub_all(&dir, step_bytes);
-        assert_eq!(scrubbed, Scrubbed { batches: sealed as u64, bytes, damaged: 0, is_done: true });
+        assert_eq!(scrubbed, Scrubbed { batches: 60, bytes, damaged: 0, is_done: true });
     }
 }
 
@@ -63,7 +60,7 @@ fn every_batch_of_the_sealed_segments_is_checked() {
 fn damage_is_found_only_in_live_batches() {
     let disk = FaultyDisk::new(1);
     let (dir, log, batches) = sealed(&disk);
-    let (first_end, _) = bounds(&log);
+    let first_end = first_end(&log);
     damage(&disk, "0000000001.redb", &batches[3]);
     damage(&disk, "0000000065.redb", &batches[first_end as usize]);
     assert_eq!(scrub_all(&dir, 5_000).damaged, 2);
@@ -79,12 +76,12 @@ fn damage_is_found_only_in_live_batches() {
 fn a_segment_that_is_removed_during_a_scrub_is_skipped() {
     let disk = FaultyDisk::new(1);
     let (dir, log, _) = sealed(&disk);
-    let (first_end, sealed) = bounds(&log);
+    let first_end = first_end(&log);
     let mut pass = Scrub::default();
     assert_eq!(dir.scrub(&mut pass, 5_000).batches, 5);
     log.advance_log_start_offset(Offset(first_end)).unwrap();
     dir.flush().unwrap();
     assert_eq!(dir.reclaim().unwrap().removed_segments, 1);
     let rest = dir.scrub(&mut pass, u64::MAX);
-    assert_eq!((rest.batches, rest.damaged, rest.is_done), ((sealed - first_end) as u64, 0, true));
+    assert_eq!((rest.batches, rest.damaged, rest.is_done), ((60 - first_end) as u64, 0, true));
 }
