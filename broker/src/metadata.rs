@@ -52,6 +52,7 @@ mod simulation;
 mod snapshot;
 mod state_machine;
 mod store;
+mod stored_partitions;
 #[cfg(test)]
 mod tests;
 mod views;
@@ -79,5 +80,6 @@ pub use placement::{PlacementError, place, replication_factor};
 pub use raft::{BatchResponse, TypeConfig};
 pub use registration::Endpoint;
 pub use snapshot::SnapshotData;
-pub use store::{OpenError, is_member_dir};
+pub use store::{FILE_NAME, OpenError, is_member_dir};
+pub use stored_partitions::{StoredPartition, stored_partitions};
 pub use views::{ListedTopic, ViewImage};

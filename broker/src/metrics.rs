@@ -299,7 +299,7 @@ impl LogDirMetrics {
         );
         log.register(
             "damaged_batches",
-            "Record batches that a scrub found damaged; one that stays damaged counts in each pass",
+            "Damaged record batches: the first that a read finds in a partition, and all that each scrub finds",
             self.damaged.clone(),
         );
         log.register("dirs_failed", "Log dirs that are offline after an I/O error", self.failed.clone());
@@ -339,6 +339,14 @@ impl LogMetrics for LogDirMetrics {
     fn scrubbed(&self, bytes: u64, damaged: u64) {
         self.scrubbed.inc_by(bytes);
         self.damaged.inc_by(damaged);
+    }
+
+    fn read_failed(&self) {
+        self.damaged.inc();
+    }
+
+    fn damage_checked(&self, dir: &Path, logs: usize) {
+        self.disks.set_damaged(dir, logs);
     }
 
     fn fenced(&self) {

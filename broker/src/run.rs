@@ -5,6 +5,7 @@
 mod access;
 mod admin_listener;
 mod certificates;
+mod damage;
 mod disks;
 mod files;
 mod gauges;
@@ -90,10 +91,11 @@ pub enum StartError {
     )]
     AbsentLogDir { dir: String, partitions: String, list: String },
     #[error(
-        "log dir {dir} is damaged, and it held the only replicas in sync of {partitions}: restore this broker from a \
-         backup; only if there is none, move the directory away, and start again"
+        "log dir {dir} is damaged, and it held the only replicas in sync of {partitions}: run `{command}`, which keeps every \
+         intact batch and lists the lost offsets, or restore this broker from a backup; only if neither works, \
+         move the directory away, and start again"
     )]
-    DamagedLogDir { dir: String, partitions: String, source: Box<log::error::OpenError> },
+    DamagedLogDir { dir: String, partitions: String, command: String, source: Box<log::error::OpenError> },
     #[error(
         "{join} is on another machine and can't reach this broker, whose inter-broker listener is on \
          {bound}: set an address that it can reach with `--listen HOST:PORT`"
@@ -312,12 +314,13 @@ impl RunningBroker {
 
 /// Returns the tasks that run until the broker stops. As boxes, all tasks have one type: the compiler generates the
 /// runtime's code for a task once, not eight times.
-fn background(broker: &Arc<Broker>) -> [BoxFuture<'static, ()>; 7] {
+fn background(broker: &Arc<Broker>) -> [BoxFuture<'static, ()>; 8] {
     [
         Box::pin(maintenance::follow_metadata(Arc::clone(broker))),
         Box::pin(maintenance::enforce_retention(Arc::clone(broker))),
         Box::pin(maintenance::compact(Arc::clone(broker))),
         Box::pin(maintenance::scrub(Arc::clone(broker))),
+        Box::pin(damage::watch(Arc::clone(broker))),
         Box::pin(maintenance::report_lost_replicas(Arc::clone(broker))),
         Box::pin(maintenance::hang_up_when_cut_off(Arc::clone(broker))),
         Box::pin(keep_isr(

@@ -103,6 +103,17 @@ tests:
       - {expr: *DamagedRecords, eval_time: 4m, exp_samples: [{value: 1, labels: '{instance="a",severity="warning"}'}]}
       - {expr: *DamagedRecords, eval_time: 70m, exp_samples: []}
 
+  # Broker b copies its partition again from another replica.
+  - interval: 1m
+    input_series:
+      - {series: 'millstream_log_dir_damaged_partitions{job="millstream",instance="a",dir="/d"}', values: 0 0 1x70}
+      - {series: 'millstream_log_dir_damaged_partitions{job="millstream",instance="b",dir="/d"}', values: 0 0 1 0x69}
+    promql_expr_test:
+      - expr: &DamagedPartitions sum without (alertname, alertstate, job) (ALERTS{alertname="MillstreamDamagedPartitions",alertstate="firing"})
+        eval_time: 2m
+        exp_samples: []
+      - {expr: *DamagedPartitions, eval_time: 70m, exp_samples: [{value: 1, labels: '{instance="a",dir="/d",severity="critical"}'}]}
+
   # Both brokers report it, and one alert fires.
   - interval: 1m
     input_series:

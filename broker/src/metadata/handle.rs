@@ -31,7 +31,7 @@ use super::registration::Registration;
 use super::retry::outcome_of_retry;
 use super::state_machine::{Published, StateMachine};
 use super::store::{
-    Closed, Expected, FILE_NAME, OpenError, Opened, Store, damaged, is_member_dir, open_file,
+    Closed, Expected, FILE_NAME, OpenError, Opened, Store, WeakStore, damaged, is_member_dir, open_file,
 };
 use crate::clock::SharedClock;
 use crate::codec;
@@ -143,6 +143,7 @@ struct Inner {
     limits: ControllerLimits,
     tasks: TaskTracker,
     stop: CancellationToken,
+    store: WeakStore,
     closed: tokio::sync::Mutex<Option<Closed>>,
 }
 
@@ -235,6 +236,7 @@ impl Metadata {
             failovers: Failovers::default(),
             elections: Elections::default(),
             last_append: LastAppend::default(),
+            store: WeakStore::of(&store),
             failure: Failure::new(has_founded.then_some(store)),
             limits: config.limits,
             tasks,
@@ -420,6 +422,11 @@ impl Metadata {
     /// Returns a producer id that no broker of the cluster has assigned before.
     pub(crate) async fn next_producer_id(&self) -> Result<ProducerId, ProposeError> {
         self.inner.producer_ids.next(self).await
+    }
+
+    /// Writes an empty commit. After a crash, redb takes a damaged last commit for a torn one, and silently undoes it.
+    pub(crate) fn confirm_last_commit(&self) {
+        self.inner.store.confirm();
     }
 
     /// Stops the tasks and Raft, and returns when the file is closed. Pending commands may or may not take effect.

@@ -23,7 +23,8 @@ use crate::codec::{self, DecodeError, EncodeError, Encoded};
 use crate::ids::{BrokerId, ClusterId};
 use crate::log::backend::AnyBackend;
 use crate::log::disk::{Disk, FileDisk};
-use crate::log::error::with_causes;
+use crate::log::error::{StorageError, with_causes};
+use crate::log::pages::{self, Tables};
 
 /// The most jobs in the queue. Raft has only a few in progress.
 const QUEUE_JOBS_MAX: usize = 64;
@@ -31,7 +32,7 @@ const QUEUE_JOBS_MAX: usize = 64;
 /// The size of redb's page cache. It can be small, because the state is in memory anyway.
 const CACHE_BYTES: usize = 2 * 1024 * 1024;
 
-pub(super) const FILE_NAME: &str = "meta.redb";
+pub const FILE_NAME: &str = "meta.redb";
 
 /// Returns true if the broker with this data directory is or was a member of a cluster.
 pub fn is_member_dir(data_dir: &Path) -> bool {
@@ -53,7 +54,9 @@ pub enum OpenError {
     Disowned { path: String, why: String },
     #[error("{path} belongs to cluster {found}, not {expected}: use another data directory")]
     WrongCluster { path: String, expected: String, found: String },
-    #[error("{path} is damaged: {reason}")]
+    #[error(
+        "{path} is damaged: {reason}: run `millstream storage salvage` on the data directory, or restore a backup"
+    )]
     Damaged { path: String, reason: String },
     #[error("{path}: {error}")]
     Io { path: String, error: io::Error },
@@ -104,6 +107,23 @@ type Job = Box<dyn FnOnce(&Database) + Send>;
 #[derive(Debug, Clone)]
 pub(super) struct Store {
     jobs: mpsc::Sender<Job>,
+}
+
+/// A handle that doesn't keep the file open.
+#[derive(Debug)]
+pub(super) struct WeakStore(mpsc::WeakSender<Job>);
+
+impl WeakStore {
+    pub(super) fn of(store: &Store) -> Self {
+        Self(store.jobs.downgrade())
+    }
+
+    /// Queues an empty, synced commit, unless the store is closed or busy.
+    pub(super) fn confirm(&self) {
+        // After a failed commit, redb fails Raft's next write, too.
+        let job: Job = Box::new(|db| drop(write(db, Durability::Immediate, |_| Ok(()))));
+        let _ = self.0.upgrade().map(|jobs| jobs.try_send(job));
+    }
 }
 
 /// The broker and cluster that must own the file.
@@ -274,6 +294,10 @@ fn open_database(path: &Path) -> Result<Database, DatabaseError> {
     // The last run may have stopped after a failed sync. Then the page cache may contain data that is not on disk, so
     // the file must be read from disk again.
     FileDisk.drop_page_cache(path)?;
+    pages::check(&FileDisk, path, Tables::All).map_err(|error| match error {
+        StorageError::Damaged { message, .. } => redb::StorageError::Corrupted(message),
+        other => redb::StorageError::Io(io::Error::other(with_causes(&other))),
+    })?;
     let file = AnyBackend::with_lock(Box::new(FileBackend::new(file)));
     redb::Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(file)
 }

@@ -28,6 +28,7 @@ pub(super) struct DiskMetrics {
     size: Family<LogDirLabel, Gauge>,
     free: Family<LogDirLabel, Gauge>,
     writable: Family<LogDirLabel, Gauge>,
+    damaged: Family<LogDirLabel, Gauge>,
     refused: Family<LogDirLabel, Counter>,
 }
 
@@ -46,6 +47,11 @@ impl DiskMetrics {
             self.writable.clone(),
         );
         log.register(
+            "dir_damaged_partitions",
+            "Partitions of the log dir that are known to have damaged records",
+            self.damaged.clone(),
+        );
+        log.register(
             "dir_refused_appends",
             "Appends that were refused because the log dir's disk was full",
             self.refused.clone(),
@@ -60,6 +66,10 @@ impl DiskMetrics {
             self.free.get_or_create(&dir).set(bytes(space.free_bytes));
         }
         self.writable.get_or_create(&dir).set(i64::from(is_writable));
+    }
+
+    pub(super) fn set_damaged(&self, dir: &Path, partitions: usize) {
+        self.damaged.get_or_create(&LogDirLabel::new(dir)).set(i64::try_from(partitions).unwrap_or(i64::MAX));
     }
 
     pub(super) fn refused(&self, dir: &Path) {

@@ -10,6 +10,7 @@ use prometheus_client::registry::Registry;
 use uuid::Uuid;
 
 use super::StartError;
+use super::damage::{named, salvage_command};
 use super::joining::until_confirmed;
 use super::log_dir_list::{LOST, LogDirList};
 use crate::blocking::blocking;
@@ -21,16 +22,9 @@ use crate::log::config::LogDirConfig;
 use crate::log::dir::{LogDir, LogDirContext};
 use crate::log::disk::FileDisk;
 use crate::log::error::{OpenError, StorageError};
-use crate::log::{IDENTITY_FILE, LogDirOwner};
+use crate::log::{DAMAGED_DIR_PREFIX, IDENTITY_FILE, LogDirOwner};
 use crate::metadata::{BrokerEpoch, Command, Metadata, PARTITIONS_PER_COMMAND_MAX, ProposeError};
 use crate::metrics::LogDirMetrics;
-
-/// Most names of partitions in an error message.
-const NAMED_MAX: usize = 5;
-
-/// Prefix of the directory for the files of an unusable log dir. It is inside the log dir, which may be the root of a
-/// disk.
-const ASIDE: &str = ".damaged-";
 
 /// Log dirs that have not been compared with the metadata yet.
 pub(super) struct LogDirs {
@@ -130,7 +124,8 @@ impl LogDirs {
             }
             if !missing.alone.is_empty() {
                 let (dir, partitions) = (path.display().to_string(), named(&missing.alone, metadata));
-                return Err(StartError::DamagedLogDir { dir, partitions, source: Box::new(error) });
+                let command = salvage_command(&data_dir, &path);
+                return Err(StartError::DamagedLogDir { dir, partitions, command, source: Box::new(error) });
             }
             tracing::error!(
                 dir = %path.display(), error = &error as &dyn std::error::Error,
@@ -178,7 +173,7 @@ impl LogDirs {
 
     /// Moves the files of a log dir aside, and opens it empty.
     async fn start_empty(&mut self, path: PathBuf, metadata: &Metadata) -> Result<(), OpenError> {
-        let aside = path.join(format!("{ASIDE}{}", self.context.clock.wall_ms()));
+        let aside = path.join(format!("{DAMAGED_DIR_PREFIX}{}", self.context.clock.wall_ms()));
         let (from, to) = (path.clone(), aside.clone());
         blocking(move || put_aside(&from, &to))
             .await
@@ -256,20 +251,6 @@ fn put_aside(dir: &Path, aside: &Path) -> io::Result<()> {
     }
     File::open(aside)?.sync_all()?;
     File::open(dir)?.sync_all()
-}
-
-fn named(partitions: &[TopicIdPartition], metadata: &Metadata) -> String {
-    let image = metadata.image();
-    let name = |id: &TopicIdPartition| {
-        let topic =
-            image.topic_by_id(id.topic_id).map_or_else(|| id.topic_id.to_string(), |t| t.name.to_string());
-        format!("{topic}-{}", id.partition)
-    };
-    let mut names: Vec<_> = partitions.iter().take(NAMED_MAX).map(name).collect();
-    if partitions.len() > NAMED_MAX {
-        names.push(format!("{} more", partitions.len() - NAMED_MAX));
-    }
-    names.join(", ")
 }
 
 /// Reports to the controller that this broker has lost its replicas of these partitions.

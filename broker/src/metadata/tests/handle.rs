@@ -234,7 +234,7 @@ async fn a_data_directory_of_another_owner_is_refused() {
     );
     std::fs::write(&path, vec![7; 100_000]).unwrap();
     let junk = refused(config(dir.path(), 1)).await;
-    assert!(junk.starts_with(&format!("{shown}: ")), "{junk}");
+    assert!(junk.starts_with(&format!("{shown} is damaged: ")), "{junk}");
 }
 
 #[tokio::test]

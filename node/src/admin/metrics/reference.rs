@@ -73,6 +73,7 @@ const WITHOUT_SERIES: [(&str, &[&str]); 3] = [
             "millstream_certificate_valid_seconds",
             "millstream_group_lag_records",
             "millstream_groups",
+            "millstream_log_dir_damaged_partitions",
             "millstream_log_dir_disk_free_bytes",
             "millstream_log_dir_disk_size_bytes",
             "millstream_log_dir_writable",

@@ -86,6 +86,16 @@ groups:
           summary: Broker {{ $labels.instance }} has found damaged records on its disk.
           description: It copies them again from other replicas, if there are any. Its log names the partitions. Replace the disk.
 
+      - alert: MillstreamDamagedPartitions
+        expr: millstream_log_dir_damaged_partitions{job="millstream"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Consumers can't read past damaged records in {{ $labels.dir }} on {{ $labels.instance }}.
+          description: >-
+            No other replica has replaced them. `millstream cluster status` names the partitions. Stop the broker, and
+            run `millstream storage salvage`.
+
   - name: millstream-partitions
     rules:
       - alert: MillstreamPartitionsWithoutLeader
