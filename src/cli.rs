@@ -127,7 +127,7 @@ enum Command {
     /// Set, list and delete limits on CPU, memory and state for all pipelines with a prefix
     #[command(subcommand)]
     Limits(limits::LimitsCommand),
-    /// Inspect and verify the log dirs of a stopped node
+    /// Inspect, verify and salvage the log dirs of a stopped node
     #[command(subcommand)]
     Storage(storage::StorageCommand),
     /// Print the completion script for a shell

@@ -1,4 +1,6 @@
-//! `millstream storage`: inspects and verifies the log dirs of a stopped node. It changes nothing.
+//! `millstream storage`: inspects, verifies and salvages the log dirs of a stopped node.
+
+mod salvage;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,9 +8,10 @@ use std::sync::Arc;
 
 use clap::{Args, Subcommand};
 use millstream_base::clock::SystemClock;
+use millstream_broker::metadata;
 use millstream_log::SegmentKind;
 use millstream_log::disk::{Disk, FileDisk};
-use millstream_log::inspect::{inspect, verify};
+use millstream_log::inspect::{inspect, is_refused, verify};
 use serde_json::json;
 
 use super::up::chain;
@@ -22,6 +25,8 @@ pub(crate) enum StorageCommand {
     Dump(StorageArgs),
     /// Check all data in the log dirs; exit code 1 if something is damaged
     Verify(StorageArgs),
+    /// Rebuild damaged files from all intact batches, and list the lost offsets; the originals are kept
+    Salvage(salvage::SalvageArgs),
 }
 
 #[derive(Debug, Args)]
@@ -34,6 +39,7 @@ pub(super) fn run(command: StorageCommand, output: &mut Output) -> Result<(), Fa
     match command {
         StorageCommand::Dump(args) => dump(&args.dir, output),
         StorageCommand::Verify(args) => check(&args.dir, output),
+        StorageCommand::Salvage(args) => salvage::run(&args, output),
     }
 }
 
@@ -113,9 +119,16 @@ fn check(dir: &Path, output: &mut Output) -> Result<(), Failure> {
         ))?;
         checked.findings.iter().try_for_each(|finding| output.line(format_args!("  {finding}")))?;
     }
+    let metadata = dir.join(metadata::FILE_NAME);
+    if metadata.exists() && is_refused(disk, &metadata).map_err(|error| Failure::Node(chain(&error)))? {
+        let path = metadata.display();
+        return Err(Failure::Incomplete(format!("{path} is damaged: run `millstream storage salvage`")));
+    }
     match damaged {
         0 => Ok(()),
-        _ => Err(Failure::Incomplete(format!("the storage is damaged: {damaged} findings"))),
+        _ => Err(Failure::Incomplete(format!(
+            "the storage is damaged: {damaged} findings: `millstream storage salvage` keeps all intact batches"
+        ))),
     }
 }
 

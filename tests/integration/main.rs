@@ -25,6 +25,7 @@ mod polling;
 
 // The life of a node.
 mod crash;
+mod damage;
 mod hostile;
 mod startup;
 
