@@ -31,6 +31,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use tokio::sync::oneshot;
 
 pub use self::client_queries::{ClientQueries, QUERY_TOPIC};
 pub(crate) use self::ingest::{Appending, IngestError, Lanes, Sender};
@@ -127,6 +128,9 @@ pub struct IngestRequest {
     pub batch: Bytes,
     /// Collects the records for [`IngestOutcome::Rewritten`].
     pub rewrite: Rewrite,
+    /// For effects that must keep the partition's order. Completes when all earlier batches are appended or refused,
+    /// with false if this batch will not be stored, because it is a duplicate or follows a gap in the sequence.
+    pub turn: oneshot::Receiver<bool>,
 }
 
 #[derive(Debug)]

@@ -32,9 +32,9 @@ impl Ingest for IngestHook {
     fn transform(&self, request: IngestRequest) -> BoxFuture<'static, IngestOutcome> {
         let inline = self.0.clone();
         async move {
-            let IngestRequest { topic, partition, batch, rewrite, .. } = request;
+            let IngestRequest { topic, partition, batch, rewrite, turn, .. } = request;
             let batch = InlineBatch { topic: topic.as_str().into(), partition: partition.0, batch };
-            match inline.map(batch).await {
+            match inline.map_in_turn(batch, turn).await {
                 Ok(InlineAnswer::Unchanged) => IngestOutcome::Unchanged,
                 Ok(InlineAnswer::Records(records)) => match keep(rewrite, &records) {
                     Ok(rewrite) => IngestOutcome::Rewritten(rewrite),

@@ -23,6 +23,7 @@ use std::thread::JoinHandle;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::stage::StageShared;
@@ -33,7 +34,7 @@ pub use spec::{InlineSpec, OnFailure};
 pub(crate) use answer::InlineOrder;
 pub(crate) use dead_letters::{DeadLetterSender, DeadLetterTask};
 
-use worker::{Job, WorkerContext};
+use worker::{Job, Reply, WorkerContext};
 
 /// Maximum number of batches of one binding that wait for a worker. The requester holds each of them in memory.
 const JOBS_QUEUED_MAX: usize = 64;
@@ -97,26 +98,59 @@ impl Inline {
 
     /// Transforms one batch. Fails after the binding's time budget.
     pub fn map(&self, batch: InlineBatch) -> BoxFuture<'_, Result<InlineAnswer, InlineError>> {
-        Box::pin(self.map_in_time(batch))
+        Box::pin(self.map_in_time(batch, None))
     }
 
-    async fn map_in_time(&self, batch: InlineBatch) -> Result<InlineAnswer, InlineError> {
-        let (reply, answer) = oneshot::channel();
-        let job = Job { batch, reply };
-        let answered = async {
-            self.jobs.send(job).await.map_err(|_| InlineError::Stopped)?;
-            answer.await.map_err(|_| InlineError::Stopped)?
-        };
-        let budget = self.spec.budget;
-        let answered =
-            tokio::time::timeout(budget, answered).await.unwrap_or(Err(InlineError::Late { budget }));
+    /// Does the same, but writes dead letters only after `turn` has completed, so that they keep the order of their
+    /// partition. If it has false, the batch will not be stored, and gets no letters. The wait does not count against the
+    /// budget, and holds no worker, because an earlier batch may still need one.
+    pub fn map_in_turn(
+        &self,
+        batch: InlineBatch,
+        turn: oneshot::Receiver<bool>,
+    ) -> BoxFuture<'_, Result<InlineAnswer, InlineError>> {
+        Box::pin(self.map_in_time(batch, Some(turn)))
+    }
+
+    async fn map_in_time(
+        &self,
+        batch: InlineBatch,
+        turn: Option<oneshot::Receiver<bool>>,
+    ) -> Result<InlineAnswer, InlineError> {
+        let answered = self.map_and_write_letters(batch, turn).await;
         if let Err(error) = &answered {
             self.shared.set_last_failure(&error.to_string());
-            if matches!(error, InlineError::Late { .. }) {
+            if matches!(error, InlineError::Late { .. } | InlineError::Letters(_)) {
                 self.shared.metrics.count_error(error.kind());
             }
         }
         answered
+    }
+
+    async fn map_and_write_letters(
+        &self,
+        batch: InlineBatch,
+        turn: Option<oneshot::Receiver<bool>>,
+    ) -> Result<InlineAnswer, InlineError> {
+        let (reply, replied) = oneshot::channel();
+        let mapped = async {
+            self.jobs.send(Job { batch, reply }).await.map_err(|_| InlineError::Stopped)?;
+            replied.await.map_err(|_| InlineError::Stopped)?
+        };
+        let budget = self.spec.budget;
+        let began = Instant::now();
+        let Reply { answer, letters } =
+            timeout(budget, mapped).await.map_err(|_| InlineError::Late { budget })??;
+        let Some((letters, counts)) = letters else { return Ok(answer) };
+        let budget_left = budget.saturating_sub(began.elapsed());
+        if let Some(turn) = turn
+            && !turn.await.map_err(|_| InlineError::Stopped)?
+        {
+            return Ok(answer);
+        }
+        timeout(budget_left, letters.write()).await.map_err(|_| InlineError::Late { budget })??;
+        self.shared.count_inline(&counts);
+        Ok(answer)
     }
 }
 

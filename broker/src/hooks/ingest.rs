@@ -16,11 +16,12 @@
 //! The task continues when its client disconnects: the batch may be appended, and a client that retries gets this
 //! result.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use millstream_record::{BuildError, RecordBatch};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -90,6 +91,8 @@ struct InLane {
 struct HookInput {
     hook: Option<Arc<dyn Ingest>>,
     request: IngestRequest,
+    /// Completes [`IngestRequest::turn`].
+    turn_sender: oneshot::Sender<bool>,
     meta: BatchMeta,
     arrived: Instant,
 }
@@ -138,6 +141,7 @@ impl Lanes {
             Err(error) => return Appending::Done(Err(error.into())),
         };
         let rewrite = RecordBatch::new(&batch).ok().and_then(|batch| Rewrite::of(&batch));
+        let (turn_sender, turn) = oneshot::channel();
         let request = IngestRequest {
             topic: topic.image().name.clone(),
             topic_id: topic.image().id,
@@ -146,8 +150,9 @@ impl Lanes {
             principal: sender.principal.clone(),
             batch: batch.clone(),
             rewrite: rewrite.expect("the header has been checked"),
+            turn,
         };
-        let input = HookInput { hook, request, meta, arrived: Instant::now() };
+        let input = HookInput { hook, request, turn_sender, meta, arrived: Instant::now() };
         self.enter_lane(partition, batch, acks, |lanes, in_lane| lanes.append_hooked(in_lane, input))
     }
 
@@ -193,13 +198,19 @@ impl Lanes {
         in_lane: InLane,
         input: HookInput,
     ) -> Result<Appended, IngestError> {
-        let HookInput { hook, request, meta, arrived } = input;
+        let HookInput { hook, request, turn_sender, meta, arrived } = input;
         let (topic, records_in) = (request.topic.clone(), meta.last_offset.0 + 1);
         // Held until the batch is appended, because the hook's result takes memory until then.
         let mut place = None;
         let outcome = match hook {
             Some(hook) => {
-                let outcome = self.run_hook(&in_lane, &*hook, request, arrived, &mut place).await;
+                let tell_turn = async {
+                    in_lane.turn.come().await;
+                    // Fails if the hook does not need it.
+                    let _ = turn_sender.send(in_lane.partition.is_next_in_sequence(&meta));
+                    std::future::pending().await
+                };
+                let outcome = self.run_hook(&in_lane, &*hook, request, tell_turn, arrived, &mut place).await;
                 self.metrics.ingest.observe(&topic, arrived.elapsed());
                 outcome
             }
@@ -235,12 +246,13 @@ impl Lanes {
         }
     }
 
-    /// Runs the hook. Returns `TryLater` if it does not finish in time.
+    /// Runs the hook, and `tell_turn` beside it. Returns `TryLater` if it does not finish in time.
     async fn run_hook(
         &self,
         in_lane: &InLane,
         hook: &dyn Ingest,
         request: IngestRequest,
+        tell_turn: impl Future<Output = Infallible>,
         arrived: Instant,
         place: &mut Option<HookPermit>,
     ) -> IngestOutcome {
@@ -254,7 +266,10 @@ impl Lanes {
                     limits.admit_first().await
                 } => place,
             });
-            hook.transform(request).await
+            tokio::select! {
+                outcome = hook.transform(request) => outcome,
+                never = tell_turn => match never {},
+            }
         };
         let later = |message: String| IngestOutcome::TryLater { message };
         tokio::select! {

@@ -116,6 +116,16 @@ impl Partition {
         }
     }
 
+    /// Returns false if the batch would now be a duplicate, or be rejected for its producer's sequence or epoch.
+    pub(crate) fn is_next_in_sequence(&self, meta: &BatchMeta) -> bool {
+        meta.producer.as_ref().is_none_or(|producer| {
+            matches!(
+                self.state().producers.check(producer, meta.last_offset.0 as i32),
+                Ok(ProducerCheck::New)
+            )
+        })
+    }
+
     /// Records that a batch was rejected and that its producer will retry it. Later batches of the producer are
     /// rejected until the retry arrives.
     pub(crate) fn expect_retry(&self, producer: &ProducerBatch) {

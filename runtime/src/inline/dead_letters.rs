@@ -2,7 +2,7 @@
 //! is missing, but one can be duplicated if the producer retries a batch because it got no response.
 //!
 //! ```text
-//! worker threads ── rejected batches (bounded) ──> a task of the node: describes the topic, writes, responds
+//! requests, each in its turn ── rejected batches (bounded) ──> a task of the node: describes the topic, writes, responds
 //! ```
 
 use std::mem;
@@ -21,13 +21,12 @@ use crate::stage::{
     StagePlugin, StageShared,
 };
 
-/// Maximum number of batches whose dead letters are written together. A worker waits for the response before it sends
-/// another batch.
+/// Maximum number of batches whose dead letters are written together.
 const BATCHES_MAX: usize = PARALLELISM_MAX as usize;
 /// Time limit for closing a port. After it the port is dropped.
 const CLOSE_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Sends rejected records from the workers of a binding to the task that writes them.
+/// Sends rejected records of a binding to the task that writes them.
 pub(crate) struct DeadLetterSender(mpsc::Sender<RejectedBatch>);
 
 /// The task that writes dead letters. It ends when all senders are dropped.
@@ -59,18 +58,23 @@ impl DeadLetterSender {
         let task = handle.spawn(Writer { shared, factory, request, port: None, writing }.work(receiver));
         (Self(batches), DeadLetterTask(task))
     }
+}
 
-    /// Writes dead letters for `rejections` and returns when they are stored. Dropping this future cancels the write
-    /// unless it has begun.
-    pub(super) async fn write(
-        &self,
-        input: &InputBatch,
-        rejections: Vec<Rejection>,
-        plugins: Vec<StagePlugin>,
-    ) -> Result<(), InlineError> {
+/// The dead letters of a batch, before they are written.
+pub(super) struct PendingLetters {
+    pub(super) sender: Arc<DeadLetterSender>,
+    pub(super) input: InputBatch,
+    pub(super) rejections: Vec<Rejection>,
+    pub(super) plugins: Vec<StagePlugin>,
+}
+
+impl PendingLetters {
+    /// Returns when the letters are stored. Dropping this future cancels the write unless it has begun.
+    pub(super) async fn write(self) -> Result<(), InlineError> {
+        let Self { sender, input, rejections, plugins } = self;
         let (reply, answer) = oneshot::channel();
-        let batch = RejectedBatch { input: input.clone(), rejections, plugins, reply };
-        self.0.send(batch).await.map_err(|_| InlineError::Stopped)?;
+        let batch = RejectedBatch { input, rejections, plugins, reply };
+        sender.0.send(batch).await.map_err(|_| InlineError::Stopped)?;
         answer.await.map_err(|_| InlineError::Stopped)?.map_err(InlineError::Letters)
     }
 }
@@ -98,7 +102,7 @@ impl Writer {
         let mut batches = Vec::new();
         while receiver.recv_many(&mut batches, BATCHES_MAX).await > 0 {
             let mut batches = mem::take(&mut batches);
-            // A worker that no longer waits will send its batch again.
+            // The producer of a request that no longer waits will send its batch again.
             batches.retain(|batch| !batch.reply.is_closed());
             self.deliver(batches).await;
         }
@@ -123,7 +127,7 @@ impl Writer {
             self.close().await;
         }
         for RejectedBatch { reply, .. } in taken {
-            // Fails if the worker no longer waits.
+            // Fails if the request no longer waits.
             let _ = reply.send(written.clone());
         }
     }

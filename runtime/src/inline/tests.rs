@@ -298,6 +298,30 @@ async fn rejected_records_of_an_ingest_can_be_dead_lettered() {
     );
 }
 
+#[tokio::test]
+async fn dead_letters_wait_for_their_turn_without_holding_a_worker() {
+    let fixture = Fixture::new();
+    fixture.cluster.create_topic("dead", 1);
+    let reject = guests::batch_guest("(call $reject (i32.const 0) (i32.const 0) (i32.const 1))");
+    let mut spec = fixture.spec(1, &reject);
+    spec.stage.on_error = OnError::DeadLetter("dead".into());
+    spec.stage.parallelism = 1;
+    fixture.apply(vec![spec]).await;
+    let inline = fixture.runtime.inlines("test")[0].clone();
+    for (is_stored, before, after) in [(true, 1, 2), (false, 3, 3)] {
+        let (sender, turn) = oneshot::channel();
+        // The later batch reaches the worker first.
+        let later = inline.map_in_turn(batch(&["a", "later"]), turn);
+        let earlier = async {
+            fixture.map(&["a", "earlier"]).await.unwrap();
+            assert_eq!(fixture.cluster.read("dead", 0).len(), before);
+            sender.send(is_stored).unwrap();
+        };
+        tokio::join!(later, earlier).0.unwrap();
+        assert_eq!(fixture.cluster.read("dead", 0).len(), after);
+    }
+}
+
 /// Finding the record takes longer than one reader waits. The next readers do not start from the beginning.
 #[tokio::test]
 async fn records_that_crash_a_view_are_remembered() {

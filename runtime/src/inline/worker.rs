@@ -8,8 +8,8 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::InlineBatch;
-use super::answer::{DeadLetterError, InlineAnswer, InlineError, answer};
-use super::dead_letters::DeadLetterSender;
+use super::answer::{InlineAnswer, InlineError, answer};
+use super::dead_letters::{DeadLetterSender, PendingLetters};
 use super::isolate::CrashingRecords;
 use super::spec::InlineSpec;
 use crate::batch::{InputBatch, InputError};
@@ -21,7 +21,13 @@ use crate::stage::{
 
 pub(super) struct Job {
     pub(super) batch: InlineBatch,
-    pub(super) reply: oneshot::Sender<Result<InlineAnswer, InlineError>>,
+    pub(super) reply: oneshot::Sender<Result<Reply, InlineError>>,
+}
+
+pub(super) struct Reply {
+    pub(super) answer: InlineAnswer,
+    /// The letters that the requester must write, and the numbers that it counts afterwards.
+    pub(super) letters: Option<(PendingLetters, UnitCounts)>,
 }
 
 pub(super) type Jobs = Arc<Mutex<mpsc::Receiver<Job>>>;
@@ -85,7 +91,7 @@ impl Worker {
             let answer = match ready {
                 // The request timed out while the plugin was throttled.
                 Ok(()) if reply.is_closed() => continue,
-                Ok(()) => self.map(&batch, &mut reply).await,
+                Ok(()) => self.map(&batch).await,
                 Err(error) => Err(error),
             };
             // Fails if the requester no longer waits.
@@ -99,11 +105,7 @@ impl Worker {
 
     /// Waits until the plugins' CPU shares allow another call, or another version is deployed. Returns
     /// false if the requester no longer waits, or the binding stops.
-    async fn pay(
-        &self,
-        partition: i32,
-        reply: &mut oneshot::Sender<Result<InlineAnswer, InlineError>>,
-    ) -> bool {
+    async fn pay(&self, partition: i32, reply: &mut oneshot::Sender<Result<Reply, InlineError>>) -> bool {
         let chains = self.chains.as_ref().expect("they were started before");
         tokio::select! {
             biased;
@@ -180,30 +182,25 @@ impl Worker {
             .any(|plugin| self.context.shared.cpu_account(plugin).owed_until(now).is_some())
     }
 
-    async fn map(
-        &mut self,
-        batch: &InlineBatch,
-        reply: &mut oneshot::Sender<Result<InlineAnswer, InlineError>>,
-    ) -> Result<InlineAnswer, InlineError> {
+    async fn map(&mut self, batch: &InlineBatch) -> Result<Reply, InlineError> {
         let InlineBatch { topic, partition, batch: bytes } = batch;
         let opened = RecordBatch::new(bytes).map_err(InputError::from)?;
         let from = opened.base_offset();
         let input =
             InputBatch::open(self.context.spec.stage.position, topic, *partition, &opened, bytes, from)?;
         // The batch is a control batch or has no records.
-        let Some(input) = input else { return Ok(InlineAnswer::Unchanged) };
+        let Some(input) = input else { return Ok(Reply { answer: InlineAnswer::Unchanged, letters: None }) };
         let found = self.found(&input);
         let Mapped { answer, rejections } = match found.is_empty() {
             true => self.map_whole(&input).await?,
             false => self.isolate(&input, found).await?,
         };
-        self.write_dead_letters(&input, rejections, reply).await?;
         let (records_out, rejected) = match &answer {
             InlineAnswer::Unchanged => (input.len(), 0),
             InlineAnswer::Records(records) => (records.records.len(), records.rejected),
             InlineAnswer::Rejected(rejected) => (0, rejected.len()),
         };
-        self.context.shared.count_inline(&UnitCounts {
+        let counts = UnitCounts {
             records_late: 0,
             records_in: input.len() as u64,
             records_out: records_out as u64,
@@ -211,35 +208,14 @@ impl Worker {
             bytes_in: bytes.len() as u64,
             batches_in: 1,
             bytes_out: 0,
-        });
-        Ok(answer)
-    }
-
-    /// Writes dead letters for the rejected records if the binding's policy requires it. Stops if the requester no
-    /// longer waits: the producer may have got another response, and will send the batch again.
-    async fn write_dead_letters(
-        &self,
-        input: &InputBatch,
-        rejections: Vec<Rejection>,
-        reply: &mut oneshot::Sender<Result<InlineAnswer, InlineError>>,
-    ) -> Result<(), InlineError> {
-        let Some(letters) = self.context.letters.as_ref().filter(|_| !rejections.is_empty()) else {
-            return Ok(());
+        };
+        let Some(sender) = self.context.letters.clone().filter(|_| !rejections.is_empty()) else {
+            self.context.shared.count_inline(&counts);
+            return Ok(Reply { answer, letters: None });
         };
         let rejections = Rejections::new(rejections).into_inner();
-        let chains = self.chains.as_ref().expect("they were started before");
-        let plugins = chains.plugins(input.partition);
-        let written = tokio::select! {
-            biased;
-            () = reply.closed() => Err(InlineError::Letters(DeadLetterError::Retry("nobody waited for it".to_owned()))),
-            () = self.context.stop.cancelled() => Err(InlineError::Stopped),
-            written = letters.write(input, rejections, plugins) => written,
-        };
-        if let Err(error @ InlineError::Letters(_)) = &written {
-            self.context.shared.metrics.count_error(error.kind());
-            self.context.shared.set_last_failure(&error.to_string());
-        }
-        written
+        let plugins = self.chains.as_ref().expect("they were started before").plugins(input.partition);
+        Ok(Reply { answer, letters: Some((PendingLetters { sender, input, rejections, plugins }, counts)) })
     }
 
     async fn map_whole(&mut self, input: &InputBatch) -> Result<Mapped, InlineError> {

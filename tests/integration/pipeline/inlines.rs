@@ -48,6 +48,22 @@ fn an_ingest_refuses_records_that_its_plugin_rejects() {
     assert!(send_lines(&node, "reject\n").status.success(), "nothing stands there any more");
 }
 
+#[test]
+fn the_letter_of_a_slow_batch_comes_before_those_of_later_batches() {
+    let node = Node::start();
+    let (_dir, file) = pipeline_file(
+        "pipeline: guard\ntopics: {orders: {partitions: 1}, dead: {partitions: 1}}\n\
+         ingests: {check: {topic: orders, plugin: builtin:jq, parallelism: 4, budget_ms: 9000, \
+         config: {program: 'reduce range(.) as $n (0; . + 1) | error'}, on_error: {dead_letter: dead}}}",
+    );
+    succeed(&apply(&node, &file));
+    // The plugin counts up to each number before it rejects the record.
+    let numbers = ["0", "300000", "1", "2", "3", "200000", "4", "5"];
+    let sent = send_lines(&node, &numbers.join("\n"));
+    assert!(sent.status.success(), "{}", sent.stderr);
+    assert_eq!(read(&node, "dead"), numbers);
+}
+
 /// The producer gets an acknowledgement for rejected records, so they must be kept.
 #[test]
 fn rejected_records_of_an_ingest_can_go_to_a_dead_letter_topic() {
@@ -60,9 +76,7 @@ fn rejected_records_of_an_ingest_can_go_to_a_dead_letter_topic() {
     let sent = send_lines(&node, "good\nreject\nalso good\npanic\nstill good\n");
     assert!(sent.status.success(), "{}", sent.stderr);
     assert_eq!(read(&node, "orders"), ["good", "also good", "still good"]);
-    // The lines may arrive in several batches, whose dead letters are written side by side.
-    let rejected = read(&node, "dead");
-    assert!(rejected == ["reject", "panic"] || rejected == ["panic", "reject"], "{rejected:?}");
+    assert_eq!(read(&node, "dead"), ["reject", "panic"]);
     let check = stage_of(&status(&node), "check").clone();
     assert_eq!((&check["records_rejected"], &check["dead_letter"]), (&json!(2), &json!("dead")), "{check}");
     let bootstrap = node.bootstrap();
@@ -71,17 +85,14 @@ fn rejected_records_of_an_ingest_can_go_to_a_dead_letter_topic() {
     let letters: Vec<Value> =
         shown.lines().map(|line| serde_json::from_str(line).expect("a letter")).collect();
     assert_eq!(letters.len(), 2, "{shown}");
-    let crashed = &letters[usize::from(rejected[1] == "panic")]["error"];
+    let crashed = &letters[1]["error"];
     assert!(crashed["reason"].as_str().is_some_and(|reason| reason.contains("panic")), "{shown}");
     assert_eq!((&crashed["topic"], &crashed["offset"]), (&json!("orders"), &json!(-1)), "{shown}");
 
     // With a corrected plugin, the rejected records pass the ingest when they are replayed.
     succeed(&admin(&node, &["plugin", "deploy", "guard/hostile", test_plugins::IDENTITY, "--json"]));
     succeed(&dlq(&["replay", "dead"]));
-    assert_eq!(
-        read(&node, "orders"),
-        ["good", "also good", "still good", rejected[0].as_str(), rejected[1].as_str()]
-    );
+    assert_eq!(read(&node, "orders"), ["good", "also good", "still good", "reject", "panic"]);
     assert_eq!(read(&node, "dead").len(), 2);
 
     // A dead letter topic can't have an ingest, because one ingest would wait for another.
