@@ -28,12 +28,7 @@ async function complete(page, start, option) {
   await eventually(async () => {
     const found = page.getByRole('option').filter({ has: page.getByText(option, { exact: true }) });
     await found.click({ timeout: 1000 }).catch(() => {});
-    const [text, completed] = [await editorOf(page).innerText(), new RegExp(`${option}:?\\s*$`)];
-    // No list opens for what is typed before the schema has loaded.
-    if (!completed.test(text) && (await page.getByRole('option').count()) === 0) {
-      await page.keyboard.press('Control+Space');
-    }
-    assert.match(text, completed);
+    assert.match(await editorOf(page).innerText(), new RegExp(`${option}:?\\s*$`));
   });
 }
 
@@ -87,6 +82,21 @@ test('a stage is completed, corrected and tried, and then writes what the trial 
   await button(page.getByRole('dialog'), 'Apply').click();
   await page.waitForURL(/pipelines\/pay$/);
   await eventually(async () => assert.deepEqual((await valuesOf('paid')).sort(), expected.toSorted()));
+});
+
+test('a word that was typed before the schema has loaded is completed', async (t) => {
+  const page = await openConsole(t, node, '#/topics');
+  let release;
+  const typed = new Promise((resolve) => (release = resolve));
+  await page.route('**/v1/pipeline-schema', (route) => typed.then(() => route.continue()));
+  await page.show('#/pipelines/+');
+  await write(page, 'pipeline: early\nstages:\n  copy:\n    ');
+  await page.keyboard.type('fr');
+  // The editor asks for completions sooner than it has the text checked.
+  await page.getByRole('list', { name: 'Problems' }).getByText('Line 4').first().waitFor();
+  assert.equal(await page.locator('.cm-tooltip-autocomplete').count(), 0);
+  release();
+  await complete(page, '', 'from');
 });
 
 test('a removal is confirmed, and no change of somebody else is replaced unseen', async (t) => {

@@ -102,6 +102,20 @@ export function useGet(path, parameters, options) {
 /** Gets a route every few seconds. @type {typeof useGet} */
 export const usePoll = (path, parameters, options) => useGet(path, parameters, { every: POLL_MS, ...options });
 
+/**
+ * Returns a function that waits until a value has loaded.
+ * @template T
+ * @param {T | undefined} value
+ * @returns {() => Promise<T>}
+ */
+export function useAwaited(value) {
+  const waiting = useRef(/** @type {((value: T) => void)[]} */ ([]));
+  useLayoutEffect(() => {
+    if (value !== undefined) for (const resolve of waiting.current.splice(0)) resolve(value);
+  }, [value]);
+  return async () => value ?? new Promise((resolve) => waiting.current.push(resolve));
+}
+
 /** Returns false while the node does not answer. */
 export const useReachable = () => useStore(reachable);
 

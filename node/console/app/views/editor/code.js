@@ -10,7 +10,7 @@ import { isError, problemText } from './problems.js';
  * @property {(text: string) => void} onChange
  * @property {(cursor: number) => void} onCursor
  * @property {() => void} onSubmit
- * @property {(text: string, cursor: number) => ReturnType<typeof import('./completion.js').complete> | null} complete
+ * @property {(text: string, cursor: number) => ReturnType<typeof import('./completion.js').complete>} complete
  * @property {{current: ((problem: Api<'FileProblem'>) => void) | null}} reveal gets a function that goes to a problem
  */
 
@@ -45,9 +45,9 @@ function extensions(latest) {
   /** @param {{state: cm.EditorState, pos: number, explicit: boolean}} context */
   async function source({ state, pos, explicit }) {
     const found = await latest.current.complete(state.doc.toString(), pos);
-    const isWanted = found && (explicit || found.from < pos || state.sliceDoc(pos - 2, pos) === ': ');
+    const isWanted = explicit || found.from < pos || state.sliceDoc(pos - 2, pos) === ': ';
     // With a whole word and nothing else to offer, Enter begins a new line.
-    const isDone = found?.options.some(({ label, apply = label }) => apply === state.sliceDoc(found.from, pos));
+    const isDone = found.options.some(({ label, apply = label }) => apply === state.sliceDoc(found.from, pos));
     return isWanted && (explicit || !isDone) ? found : null;
   }
   const submit = () => {

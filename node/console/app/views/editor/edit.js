@@ -1,7 +1,7 @@
 // The view that edits the text of a pipeline, or of a new one.
 import { get, post } from '../../lib/api.js';
 import { count, sentence } from '../../lib/format.js';
-import { useAction, useGet, useLoad } from '../../lib/load.js';
+import { useAction, useAwaited, useGet, useLoad } from '../../lib/load.js';
 import { href } from '../../lib/router.js';
 import { useSession } from '../../lib/session.js';
 import { Async, Badge, Button, Confirm, Empty, Icon, Notice, Page, PipelinePage, Prose, toast } from '../../ui.js';
@@ -65,7 +65,7 @@ function useSettled(value) {
   return settled;
 }
 
-/** Returns the function that completes words. @param {Record<string, string>} components */
+/** Returns the function that completes words. It waits for the schemas. @param {Record<string, string>} components */
 function useCompletion(components) {
   const pipeline = /** @type {import('./schema.js').Schema | undefined} */ (useGet('/v1/pipeline-schema').data);
   /** @param {AbortSignal} signal */
@@ -77,14 +77,15 @@ function useCompletion(components) {
     }
     return Object.fromEntries(schemas);
   }
-  const uploads = useLoad(loadUploads, [components], { keep: true }).data ?? {};
+  const uploads = useLoad(loadUploads, [components]).data;
+  const loaded = useAwaited(pipeline && uploads && { pipeline, uploads });
   const findTopics = (/** @type {string} */ search) =>
     get('/v1/topic-list', { search, limit: 50 }).then(
       ({ topics }) => topics.map(({ name }) => name),
       () => [],
     );
-  return (/** @type {string} */ text, /** @type {number} */ cursor) =>
-    pipeline ? complete({ text, cursor, schemas: { pipeline, uploads }, findTopics }) : null;
+  return async (/** @type {string} */ text, /** @type {number} */ cursor) =>
+    complete({ text, cursor, schemas: await loaded(), findTopics });
 }
 
 /**
