@@ -27,6 +27,8 @@ use serde::Deserialize;
 
 /// Stands for the record's own key in the place of a field.
 const OWN_KEY: &str = "$key";
+/// In a repartition topic, the host takes a record's key and source from these headers. So no producer may set them.
+const HOST_HEADERS: [&str; 2] = ["__by.key", "__by.source"];
 
 /// The host sets `groups`, `key_header` and `source_header` in the stages that write its repartition topics.
 #[derive(Deserialize, ConfigSchema)]
@@ -108,7 +110,8 @@ impl Transform for Rekey {
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
         let topic = record.topic();
-        let mut output = out.record(&record);
+        let mut output =
+            HOST_HEADERS.iter().fold(out.record(&record), |output, name| output.remove_header(name));
         let key =
             match (&self.identity, self.keys.iter().find(|(of, _)| of.as_ref().is_none_or(|of| of == topic)))
             {
