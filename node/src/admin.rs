@@ -40,6 +40,7 @@ mod plan;
 mod records;
 mod registry;
 mod route;
+mod running_replays;
 mod server;
 mod session;
 mod stage_names;
@@ -83,6 +84,8 @@ use self::typed::Encoded;
 use self::viewer::Viewer;
 
 pub(crate) use self::caller_schemas::CallerSchemas;
+pub(crate) use self::dead_letters::replay_for_kafka_client;
+pub use self::dead_letters::replay_without_node;
 pub(crate) use self::listener::AdminListener;
 pub(crate) use self::own_names::OwnNames;
 pub use self::owner::Owner;

@@ -20,7 +20,7 @@ use millstream_runtime::state::CHANGELOG_PREFIX;
 use serde::Serialize;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
-use super::admin::CallerSchemas;
+use super::admin::{AdminParts, CallerSchemas, replay_for_kafka_client};
 use super::broker_backend::snapshot_of;
 use super::codecs::query::Query;
 use super::fetch_url::fetch_url;
@@ -38,12 +38,21 @@ pub(super) struct NodeHooks {
     pub(super) queries: OnceLock<Weak<ClusterQueries>>,
     /// Set once the node runs.
     pub(super) schemas: OnceLock<(Weak<RunningBroker>, Weak<Registry>)>,
+    /// Set once the node runs.
+    pub(super) node: OnceLock<Weak<AdminParts>>,
 }
 
 impl NodeHooks {
     pub(super) fn new(bindings: Bindings, plugins: Arc<Plugins>) -> Self {
         let refusals = Refusals::default();
-        Self { bindings, plugins, refusals, queries: OnceLock::new(), schemas: OnceLock::new() }
+        Self {
+            bindings,
+            plugins,
+            refusals,
+            queries: OnceLock::new(),
+            schemas: OnceLock::new(),
+            node: OnceLock::new(),
+        }
     }
 
     fn schemas_of(&self, client: Principal, host: IpAddr) -> Option<CallerSchemas> {
@@ -111,6 +120,12 @@ impl ClientQueries for NodeHooks {
                 Query::Refusal { topic, partition, timestamp } => {
                     json(&Ok(self.refusals.find(&client, &topic, partition, timestamp)))
                 }
+                Query::Replay { topic, request } => match self.node.get().and_then(Weak::upgrade) {
+                    Some(node) => {
+                        json(&Ok(Some(replay_for_kafka_client(&node, client, host, &topic, *request).await)))
+                    }
+                    None => json::<()>(&Err(STARTING.to_owned())),
+                },
             }
         })
     }

@@ -72,7 +72,7 @@ use self::ports::{LocalPorts, NodeConnector, state_backend};
 use self::schema_sources::{Place, TopicSchemas};
 use crate::admin::{AdminListener, Host, OwnNames};
 
-pub use self::admin::{AdminParts, Owner};
+pub use self::admin::{AdminParts, Owner, replay_without_node};
 pub use self::exposure::{OpenListener, SECURITY_DIR};
 pub use self::schema_sources::RegistryAddress;
 pub use self::worker::{Worker, WorkerError, WorkerRequest};
@@ -115,7 +115,7 @@ pub struct Node {
 #[derive(Clone)]
 pub struct Parts {
     pub broker: Arc<RunningBroker>,
-    served: AdminParts,
+    served: Arc<AdminParts>,
 }
 
 impl Deref for Parts {
@@ -269,6 +269,8 @@ impl Parts {
         services.remove_unused();
         let served = AdminParts::new(Host::Broker(Arc::clone(&broker)), &services, metrics, schemas);
         admin.serve_node(served.clone());
+        let served = Arc::new(served);
+        hooks.node.set(Arc::downgrade(&served)).expect("it is set here");
         services.spawn_tasks(dependencies, watch_dir);
         sampler::spawn(Some(Arc::clone(&broker)), &services.queries, dependencies);
         Self { broker, served }

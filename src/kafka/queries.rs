@@ -270,25 +270,12 @@ impl Cluster {
 
     /// Commits offsets for the group of [`Cluster::connect_for_group`], which must have no members.
     pub(crate) fn commit(&self, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), Failure> {
-        let plain = |(of, offset): (&TopicPartition, &i64)| {
-            (of.clone(), Committed { offset: *offset, metadata: String::new() })
-        };
-        self.commit_with_metadata(&offsets.iter().map(plain).collect())
-    }
-
-    pub(crate) fn commit_with_metadata(
-        &self,
-        offsets: &BTreeMap<TopicPartition, Committed>,
-    ) -> Result<(), Failure> {
         let mut list = TopicPartitionList::with_capacity(offsets.len());
-        for ((topic, partition), Committed { offset, metadata }) in offsets {
+        for ((topic, partition), offset) in offsets {
             let mut element = list.add_partition(topic, *partition);
             element
                 .set_offset(Offset::Offset(*offset))
                 .map_err(|error| Failure::kafka(format!("commit offset {offset}"), &error))?;
-            if !metadata.is_empty() {
-                element.set_metadata(metadata);
-            }
         }
         retrying(|| {
             self.consumer

@@ -30,7 +30,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     // Pipelines reach their cluster through traits and the client, never through the broker.
     (
         "node/pipelines",
-        "node/api broker/client broker/base runtime plugins/builtin sdk/formats sdk/record",
+        "node/api broker/client broker/base runtime plugins/builtin sdk/formats sdk/record sdk/units",
         "openssl redb tokio wasmtime",
     ),
     ("node/api", "", ""),

@@ -45,11 +45,11 @@ fn each_library_is_used_only_by_its_modules() {
 
 /// All other commands reach a node through its listeners, so they work with a node on another machine. They share some
 /// tools with the node, which need no running node: the HTTPS client, the process that compiles plugins, the codecs of
-/// records that have a schema, and the address of a schema registry.
+/// records that have a schema, the address of a schema registry, and the replay of dead letters on another Kafka.
 #[test]
 fn only_commands_that_start_a_node_import_it() {
     let homes = ["src/cli/up", "src/cli/demo", "src/cli/run"];
-    let tools = ["::https", "::compile_plugin", "::codecs", "::RegistryAddress"];
+    let tools = ["::https", "::compile_plugin", "::codecs", "::RegistryAddress", "::replay_without_node"];
     let is_tool = |path: &str| tools.iter().any(|tool| path.starts_with(tool));
     let imports_node = |line: &str| !line.split("millstream_node").skip(1).all(is_tool);
     assert_none(&files_that("imports the node: use millstream_api", |file| {

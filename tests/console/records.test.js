@@ -254,6 +254,24 @@ test('dead letters are grouped, corrected and replayed once', async (t) => {
   assert.deepEqual(read, [...bad, '{"id": 3, "total": 20}', ...bad.toSpliced(3, 1)]);
 });
 
+test('the dialog of a replay says that a letter will be late', async (t) => {
+  const text = `pipeline: timed
+topics: {timed.in: {partitions: 1}, timed.out: , timed.dead: }
+stages:
+  count: {from: timed.in, to: timed.out, time: at, on_error: {dead_letter: timed.dead},
+    plugin: builtin:aggregate, config: {by: [], window: 1m, late: reject, values: {n: count}}}`;
+  await node.api('POST', '/v1/pipelines', { file: 'timed.yaml', text, plugins: {} });
+  const send = (minutes) =>
+    node.kcat(['-P', '-t', 'timed.in'], minutes.map((n) => `{"at":${1600002000 + n * 60}}`).join('\n'));
+  await send([0, 1, 2]);
+  await eventually(async () => assert.notEqual(await node.kcat(['-C', '-eq', '-t', 'timed.out']), ''));
+  await send([0]);
+  const page = await openConsole(t, node, '#/dead-letters/timed.dead');
+  await page.getByText('1 waiting').waitFor();
+  await click(page, 'Replay all');
+  await page.getByRole('dialog').getByText('1 letter will be late in timed/count.').waitFor();
+});
+
 test('an empty topic shows its first record, whose timestamp beyond 2^53 keeps its digits', async (t) => {
   await node.api('POST', '/v1/topics', {
     name: 'far',

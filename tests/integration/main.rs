@@ -33,6 +33,7 @@ mod startup;
 mod admin_records;
 mod admin_topics;
 mod registry;
+mod replays;
 mod schema_commands;
 
 // The Kafka listener.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::position::Position;
 use crate::records::{NewRecord, TopicRecord};
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
@@ -126,6 +127,26 @@ pub struct ReplayRequest {
     pub new_timestamps: bool,
     /// The cursor of an earlier request that has not finished.
     pub cursor: Option<String>,
+    /// Selects letters whether they wait or not, and marks none as done.
+    pub filter: Option<LetterFilter>,
+    /// Writes all records to this topic, with the client's own permissions.
+    pub to: Option<String>,
+    /// Returns the outcome, but writes nothing.
+    pub dry_run: bool,
+}
+
+/// Conditions that a letter must meet, all of them.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct LetterFilter {
+    pub partition: Option<i32>,
+    /// Needs `partition`.
+    pub offset: Option<i64>,
+    pub from: Option<Position>,
+    pub plugin: Option<String>,
+    /// STAGE or PIPELINE.STAGE.
+    pub stage: Option<String>,
+    pub reason_contains: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -146,7 +167,38 @@ pub struct ReplayOutcome {
     pub dismissed: u64,
     /// The number of letters that were passed over, because the original record can't be restored from them.
     pub unreplayable: u64,
+    /// The number of letters that still wait, because this replay may not write them to the topic that they name.
+    pub withheld: u64,
+    /// The first letters that are unreplayable or withheld.
+    pub named: Vec<LetterRemark>,
+    /// The number of letters that the filter excludes.
+    pub others: u64,
+    /// The number of records whose window has closed, by PIPELINE/STAGE.
+    pub late: BTreeMap<String, u64>,
+    /// The same for further records that may be late.
+    pub maybe_late: BTreeMap<String, u64>,
+    /// In a dry run: where the first letters would go.
+    pub plan: Vec<String>,
+    /// The letter that `error` is about.
+    pub stopped_at: Option<LetterPlace>,
+    /// True if the topic does not take that letter's timestamp.
+    pub needs_new_timestamps: bool,
+    /// True if `error` is about the client's quota. The cursor continues the replay.
+    pub is_throttled: bool,
     /// Set if the time of one request was too short. Send the request again with this cursor: it then ends at the
     /// letters that existed when the replay began, and not at those that have failed again since.
     pub cursor: Option<String>,
+}
+
+/// A letter that was not replayed.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct LetterRemark {
+    pub partition: i32,
+    pub offset: i64,
+    pub why: String,
+}
+
+impl ReplayOutcome {
+    /// The most entries of `named` and of `plan`.
+    pub const LISTED_MAX: usize = 20;
 }

@@ -4,8 +4,10 @@
 mod cause;
 #[doc(hidden)]
 pub mod examples;
+mod lateness;
 mod letter;
 mod replayed;
 
+pub use self::lateness::{Deadlines, Lateness};
 pub use self::letter::{Error, Letter};
 pub use self::replayed::{Replayed, replay_group};

@@ -12,6 +12,7 @@
 //! A Millstream broker keeps results for `retention.ms` after they were written, and never lets the offsets of a
 //! pipeline expire. Kafka does neither: `retention` and `expiry` make up for that.
 
+mod applied;
 mod document_log;
 mod documents;
 mod expiry;
@@ -42,6 +43,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
+pub use self::applied::pipelines_of_workers;
 use self::members::Heartbeats;
 use self::messages::OpenQueries;
 use self::state::State;

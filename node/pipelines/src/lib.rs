@@ -92,7 +92,7 @@ pub use self::error::{FlushError, PauseError, PipelineError, ResetError};
 pub use self::flows::NodeFlows;
 pub use self::graph::graph_of;
 pub use self::inspect::describe_plugin;
-pub use self::kafka::{JoinError, Joining, KafkaBackend};
+pub use self::kafka::{JoinError, Joining, KafkaBackend, pipelines_of_workers};
 pub use self::offsets::reset_targets;
 pub use self::pipelines::Pipelines;
 pub use self::plugins::Plugins;

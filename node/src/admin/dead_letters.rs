@@ -1,8 +1,12 @@
-//! The routes that count, list and replay dead letters. They act as the caller's Kafka client, and share their memory of
-//! replays with `millstream dlq replay`.
+//! The routes that count, list and replay dead letters. They act as the caller's Kafka client. `millstream dlq replay`
+//! runs the same replay.
 
+mod access;
+mod delivery;
+mod inputs;
 mod letters;
 mod replay;
+mod requests;
 mod summary;
 
 use std::collections::BTreeMap;
@@ -21,7 +25,8 @@ use millstream_broker::security::acl::Operation;
 use millstream_runtime::pipeline::OnErrorSpec;
 
 use self::letters::{Listed, ReplayGroup, Wanted};
-use self::replay::Replays;
+pub(crate) use self::requests::replay_for_kafka_client;
+pub use self::requests::replay_without_node;
 use self::summary::{Summaries, summary};
 use super::gate::Caller;
 use super::page::Page;
@@ -39,8 +44,7 @@ const PAGE_TOPICS: usize = 20;
 
 pub(super) fn routes() -> Routes {
     Routes::default()
-        .serve(route::REPLAY, replay::replay)
-        .with(&Arc::new(Replays::default()))
+        .serve(route::REPLAY, requests::replay)
         .serve(route::LETTER_TOPICS, list_topics)
         .serve(route::LETTER_TOPIC, describe_topic)
         .with(&Arc::new(Summaries::default()))
@@ -97,7 +101,8 @@ async fn list_letters(
     let reader = reader(&node, open(&node, &caller, &name).await?);
     let (direction, mut lanes) =
         lanes(&reader.topic, &ReadParameters { cursor, ..Default::default() }).await?;
-    let (replayed, _) = ReplayGroup::new(&node, &caller, &name).read_if_allowed(&reader.topic).await?;
+    let (replayed, _) =
+        ReplayGroup::new(caller.kafka(&node.broker), &name).read_if_allowed(&reader.topic).await?;
     for lane in lanes.iter_mut().filter(|_| !done) {
         lane.skip_to(Direction::Newer, replayed.get(&lane.partition).map_or(0, |of| of.offset()));
         lane.held.start = lane.unread.start;

@@ -35,7 +35,7 @@ impl Caller {
         }
     }
 
-    fn kafka_principal(&self) -> Principal {
+    pub(super) fn kafka_principal(&self) -> Principal {
         self.principal().cloned().unwrap_or_else(Principal::anonymous)
     }
 }

@@ -13,6 +13,7 @@ use millstream_registry::Registry;
 use millstream_runtime::schemas::SchemaSource;
 
 use super::records::RecordPermits;
+use super::running_replays::RunningReplays;
 use crate::broker_backend::snapshot_of;
 use crate::metrics::NodeMetrics;
 
@@ -75,6 +76,7 @@ pub struct AdminParts {
     pub(crate) limits: Arc<Limits>,
     pub(super) sandbox: Arc<Sandbox>,
     pub(super) records: Arc<RecordPermits>,
+    pub(super) replays: Arc<RunningReplays>,
     pub(crate) metrics: Arc<NodeMetrics>,
     pub registry: Arc<Registry>,
     /// The registry that a worker uses in place of the topic `_schemas`.
@@ -98,6 +100,7 @@ impl AdminParts {
             limits,
             sandbox,
             records: Arc::default(),
+            replays: Arc::default(),
             metrics,
             registry,
             named_registry: None,

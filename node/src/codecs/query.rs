@@ -1,6 +1,7 @@
 //! The queries that commands send to a broker through its Kafka listener. A query and its answer are JSON. The answer is
 //! a `Result` of an `Option`, with a reason as its error.
 
+use millstream_api::dead_letters::ReplayRequest;
 pub use millstream_broker::hooks::QUERY_TOPIC;
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +18,8 @@ pub enum Query {
     Guid([u8; 16]),
     /// The [`Refusal`] of the client's batch that began with this timestamp. Only the partition's leader has it.
     Refusal { topic: String, partition: i32, timestamp: i64 },
+    /// Replays the dead letters of a topic, as the admin listener does. It writes, so a client never repeats it by itself.
+    Replay { topic: String, request: Box<ReplayRequest> },
 }
 
 /// The reason why an ingest has refused a batch.

@@ -67,7 +67,7 @@ impl TestNode {
         let config = BrokerConfig::from_flags(&[&flags, more].concat()).unwrap();
         let node = Node::start(config).await.unwrap();
         let broker = Arc::clone(&node.parts.broker);
-        let AdminParts { queries, pipelines, .. } = node.parts.served.clone();
+        let AdminParts { queries, pipelines, .. } = AdminParts::clone(&node.parts.served);
         let tasks = node.tasks.clone();
         let connector =
             Arc::new(NodeConnector::new(Arc::clone(&broker), broker.metadata().node_id(), tasks.clone()));

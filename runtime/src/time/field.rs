@@ -62,7 +62,7 @@ impl TimeField {
     }
 
     /// Returns the time in a record's value, in milliseconds since the Unix epoch, or the reason to reject the record.
-    pub(crate) fn read(&self, value: Option<&[u8]>) -> Result<i64, String> {
+    pub fn read(&self, value: Option<&[u8]>) -> Result<i64, String> {
         let path = &self.path;
         let json = self.find(value).map_err(|reason| format!("{NO_TIME}: {reason}"))?;
         let unquoted = serde_json::from_str::<String>(json).ok();

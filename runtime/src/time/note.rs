@@ -46,6 +46,11 @@ impl TimeNote {
         serde_json::from_str(&metadata[metadata.find('{')?..]).ok()
     }
 
+    /// True if the stage gives records other timestamps than they come with.
+    pub fn has_set_timestamps(&self) -> bool {
+        self.basis == Basis::Set
+    }
+
     /// Returns the metadata of an offset.
     pub(crate) fn after(&self, versions: &str) -> String {
         let note = serde_json::to_string(self).expect("numbers are JSON");

@@ -16,7 +16,7 @@ use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::Interrupt;
 use millstream_api::position::Position;
-use millstream_pipelines::dead_letters::Letter;
+use millstream_pipelines::dead_letters::{Letter, Replayed};
 
 /// The most offsets that are read to count letters.
 const COUNTED_MAX: u64 = 10_000;
@@ -100,8 +100,7 @@ pub(super) fn read(
                     Some(Next::OtherPartition) => source.reached_end(partition),
                     Some(Next::Letter) | None => {}
                 }
-                // The clock starts again after the visit, which may wait until the cluster has acknowledged a chunk of
-                // a replay.
+                // The clock starts again after the visit, which may wait for the reader of the output.
                 quiet = Stopwatch::start();
             }
             Some(Err(KafkaError::PartitionEOF(partition))) => source.reached_end(partition),
@@ -128,18 +127,20 @@ fn letter_of(message: &BorrowedMessage<'_>) -> Letter {
     }
 }
 
-/// Returns the number of letters in these ranges. Transactions and compaction leave offsets without a letter, so the
-/// newest offsets are read. Each older one counts as a letter.
-pub(super) fn count(
+/// Returns the number of letters in these ranges that wait. Transactions and compaction leave offsets without a letter, so
+/// the newest offsets are read. Each older one counts as a letter, unless some of them may be done.
+pub(super) fn count_waiting(
     connection: &Connection,
     topic: &str,
     ranges: &BTreeMap<i32, Range<i64>>,
+    replayed: &BTreeMap<i32, Replayed>,
     interrupt: &Interrupt,
 ) -> Result<u64, Failure> {
-    let newest = newest_ranges(ranges, COUNTED_MAX);
+    let all_wait = replayed.values().all(|of| of.metadata().is_empty());
+    let newest = newest_ranges(ranges, if all_wait { COUNTED_MAX } else { u64::MAX });
     let mut letters = 0;
-    let is_whole = read(connection, topic, &newest, interrupt, |_| {
-        letters += 1;
+    let is_whole = read(connection, topic, &newest, interrupt, |letter| {
+        letters += u64::from(!replayed.get(&letter.partition).is_some_and(|of| of.has(&letter)));
         Ok(Next::Letter)
     })?;
     let letters = if is_whole { letters } else { offsets(&newest) };

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use millstream_auth::ScramMechanism;
 use millstream_client::{
-    CallError, Cluster, Login, RefusedConnection, Security, SecurityError, SocketConnector, Target,
+    CallError, Cluster, Connector, Login, RefusedConnection, Security, SecurityError, SocketConnector, Target,
 };
 use millstream_node::codecs::query::{QUERY_TOPIC, Query};
 use millstream_wire::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
@@ -29,6 +29,8 @@ const TOPIC_RESOURCE: i8 = 2;
 /// A version of DescribeConfigs that every Kafka since 1.1 has.
 const QUERY_VERSION: i16 = 1;
 const QUERY_ATTEMPTS: usize = 3;
+
+type QueryAnswer<T> = Option<Result<Option<T>, String>>;
 
 /// A client whose calls block. It connects with its first request, and keeps its connections.
 pub(crate) struct Requests<'a> {
@@ -113,23 +115,29 @@ impl<'a> Requests<'a> {
     }
 
     /// Sends a query to a broker of Millstream. Returns none if the broker is of another kind, or of an older release.
-    pub(crate) fn query<T: DeserializeOwned>(&self, query: &Query) -> Option<Result<Option<T>, String>> {
+    pub(crate) fn query<T: DeserializeOwned>(&self, query: &Query) -> QueryAnswer<T> {
+        // A broker that lacks the request closes the connection, like one that stops. Then another one is tried.
+        (0..QUERY_ATTEMPTS).find_map(|_| self.query_once(query).ok())?
+    }
+
+    /// Does the same without a retry.
+    pub(crate) fn query_once<T: DeserializeOwned>(&self, query: &Query) -> Result<QueryAnswer<T>, CallError> {
         let resource = DescribeConfigsResource {
             resource_type: TOPIC_RESOURCE,
             resource_name: QUERY_TOPIC.into(),
-            configuration_keys: Some(vec![serde_json::to_string(query).ok()?.into()]),
+            configuration_keys: Some(vec![serde_json::to_string(query).expect("a query is JSON").into()]),
         };
         let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-        let call = async || {
-            let call = self.cluster.call_in_version(Target::Any, QUERY_VERSION, &request, |response, _| {
-                let parts = response.results.iter().flat_map(|result| &result.configs);
-                parts.filter_map(|part| part.value.as_deref()).collect::<String>()
-            });
-            call.await.ok()
-        };
-        // A broker that lacks the request closes the connection, like one that stops. Then another one is tried.
-        let answer = (0..QUERY_ATTEMPTS).find_map(|_| self.runtime.block_on(call()))?;
-        serde_json::from_str(&answer).ok()
+        let call = self.cluster.call_in_version(Target::Any, QUERY_VERSION, &request, |response, _| {
+            let parts = response.results.iter().flat_map(|result| &result.configs);
+            parts.filter_map(|part| part.value.as_deref()).collect::<String>()
+        });
+        Ok(serde_json::from_str(&self.runtime.block_on(call)?).ok())
+    }
+
+    /// Runs work that opens connections of its own.
+    pub(crate) fn with_connector<F: Future>(&self, work: impl FnOnce(Arc<dyn Connector>) -> F) -> F::Output {
+        self.runtime.block_on(work(Arc::new(self.connector.clone())))
     }
 
     /// Returns the address that a broker advertises.

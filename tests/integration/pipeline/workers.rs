@@ -245,3 +245,17 @@ fn a_stage_waits_for_its_registry_and_rejects_only_unknown_ids() {
     assert!(until(|| stored(&node, "bad") == 1), "{}", worker.stderr());
     assert!(until(|| read(&node, "plain") == [r#"{"id":7,"city":"Oslo"}"#]), "{}", worker.stderr());
 }
+
+#[test]
+fn the_letters_of_a_worker_are_replayed_after_it_has_stopped() {
+    let node = Node::start();
+    let text = "pipeline: w\ntopics: {in: {partitions: 1}, out: {partitions: 1}, dead: {partitions: 1}}\n\
+                stages: {s: {from: in, time: at, to: out, on_error: {dead_letter: dead}}}";
+    let worker = Worker::spawn(&node.bootstrap(), text, &[]);
+    worker.await_stage("s", runs_on(1));
+    send(&node, "in", (1..3).map(Value::from));
+    assert!(until(|| read(&node, "dead").len() == 2));
+    drop(worker);
+    succeed(&millstream(&["dlq", "replay", "dead", "--json", "--bootstrap", &node.bootstrap()]));
+    assert_eq!(read(&node, "in"), ["1", "2", "1", "2"]);
+}

@@ -29,6 +29,22 @@ impl Letter {
         hex::encode(&Sha256::digest(cause.as_bytes())[..ID_BYTES])
     }
 
+    /// Returns the id of the letters with the same origin, or of those among them with one cause. The origin is all that
+    /// decides whether a replay leaves a letter waiting. Groups store this id, too.
+    pub fn origin_id(&self, cause: Option<&str>) -> String {
+        let origin = self.error.as_ref().map(|error| {
+            format!(
+                "{}\n{}\n{}\n{}",
+                error.stage,
+                error.topic,
+                error.offset < 0,
+                error.repartitioned.is_some()
+            )
+        });
+        let text = format!("\0{}\n{}", origin.unwrap_or_default(), cause.unwrap_or_default());
+        hex::encode(&Sha256::digest(text.as_bytes())[..ID_BYTES])
+    }
+
     pub fn is_cause_id(text: &str) -> bool {
         text.len() == 2 * ID_BYTES && text.bytes().all(|byte| byte.is_ascii_hexdigit())
     }

@@ -43,6 +43,8 @@ pub struct Error {
     pub truncated: Option<u64>,
     /// Number of records, if the value is a whole batch.
     pub batch_records: Option<u64>,
+    /// The partition and the offset in the repartition topic of a stage with several inputs.
+    pub repartitioned: Option<(i32, i64)>,
 }
 
 impl Letter {
@@ -120,6 +122,10 @@ fn read(block: &[Header]) -> Option<Error> {
         timestamp: text(names::TIMESTAMP).and_then(|timestamp| timestamp.parse().ok()),
         truncated: text(names::TRUNCATED).and_then(|bytes| bytes.parse().ok()),
         batch_records: text(names::BATCH_RECORDS).and_then(|records| records.parse().ok()),
+        repartitioned: text(names::REPARTITIONED).and_then(|place| {
+            let (partition, offset) = place.split_once(' ')?;
+            Some((partition.parse().ok()?, offset.parse().ok()?))
+        }),
     })
 }
 

@@ -1,6 +1,6 @@
 //! The letters of a partition that are done: replayed or dismissed. A consumer group remembers them. All letters before
 //! its offset are done. The offset's metadata names later ones, like `17..19 3f9a01c2d4<250`: ranges of offsets, and
-//! causes whose letters are done before an offset.
+//! causes or origins whose letters are done before an offset.
 
 use std::collections::BTreeMap;
 
@@ -61,8 +61,12 @@ impl Replayed {
     }
 
     pub fn has(&self, letter: &Letter) -> bool {
-        self.has_offset(letter.offset)
-            || (!self.causes.is_empty() && letter.offset < self.next_offset(Some(&letter.cause_id())))
+        let has_cause = || {
+            let cause = letter.cause_id();
+            let ids = [letter.origin_id(None), letter.origin_id(Some(&cause)), cause];
+            ids.iter().any(|id| letter.offset < self.next_offset(Some(id)))
+        };
+        self.has_offset(letter.offset) || (!self.causes.is_empty() && has_cause())
     }
 
     fn has_offset(&self, offset: i64) -> bool {
@@ -77,7 +81,7 @@ impl Replayed {
         self.causes.retain(|_, end| *end > offset);
     }
 
-    /// Marks the letters of a cause before this offset as done.
+    /// Marks the letters of a cause or an origin before this offset as done.
     pub fn advance_cause(&mut self, cause: &str, offset: i64) {
         if offset > self.next_offset(Some(cause)) {
             self.causes.insert(cause.to_owned(), offset);

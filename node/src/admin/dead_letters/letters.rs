@@ -6,15 +6,13 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use millstream_api::dead_letters::{DeadLetter, LetterError};
-use millstream_client::{GroupClient, PortConfig, TopicClient, retry};
+use millstream_client::{Cluster, GroupClient, PortConfig, TopicClient, retry};
 use millstream_pipelines::dead_letters::{Error, Letter, Replayed, replay_group};
 use millstream_runtime::limits::REASON_BYTES_MAX;
 use millstream_runtime::stage::CommittedOffset;
 
 use crate::admin::Refused;
-use crate::admin::gate::Caller;
 use crate::admin::kafka::CLIENT_ID;
-use crate::admin::parts::AdminParts;
 use crate::admin::records::select::{Found, Selector, Verdict};
 use crate::admin::records::shown::Shown;
 
@@ -28,9 +26,9 @@ pub(super) type ReplayedByPartition = BTreeMap<i32, Replayed>;
 pub(super) struct ReplayGroup(GroupClient);
 
 impl ReplayGroup {
-    pub(super) fn new(node: &AdminParts, caller: &Caller, topic: &str) -> Self {
+    pub(super) fn new(cluster: Arc<Cluster>, topic: &str) -> Self {
         let config = Arc::new(PortConfig::new(CLIENT_ID, &replay_group(topic), Vec::new()));
-        Self(GroupClient { cluster: caller.kafka(&node.broker), config })
+        Self(GroupClient { cluster, config })
     }
 
     pub(super) async fn read(&self, topic: &TopicClient) -> Result<ReplayedByPartition, Refused> {

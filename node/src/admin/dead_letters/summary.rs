@@ -89,7 +89,8 @@ pub(super) async fn summary(
     if lanes.iter().all(|lane| lane.unread.is_empty()) {
         return Ok(LetterTopic::default());
     }
-    let (replayed, problem) = ReplayGroup::new(node, caller, name).read_if_allowed(&reader.topic).await?;
+    let (replayed, problem) =
+        ReplayGroup::new(caller.kafka(&node.broker), name).read_if_allowed(&reader.topic).await?;
     let id = node.broker.snapshot().topic(name).map(|topic| topic.id);
     let key = (name.to_owned(), id, problem.is_some());
     if let Some(counted) = summaries.get(&key, &lanes, &replayed) {

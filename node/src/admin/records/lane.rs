@@ -214,7 +214,7 @@ pub(in crate::admin) fn cursor_of(direction: Direction, lanes: &[Lane]) -> Strin
     cursor(direction, lanes.iter().map(|lane| (lane.partition, lane.position(direction))))
 }
 
-fn parse_cursor(cursor: &str) -> Option<(Direction, BTreeMap<i32, i64>)> {
+pub(in crate::admin) fn parse_cursor(cursor: &str) -> Option<(Direction, BTreeMap<i32, i64>)> {
     let mut parts = cursor.split('.');
     let direction = match parts.next()? {
         "older" => Direction::Older,

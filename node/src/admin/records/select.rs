@@ -83,7 +83,7 @@ pub(in crate::admin) struct Reader {
 }
 
 impl Reader {
-    pub(super) fn for_pages(topic: TopicClient, threads: Arc<Semaphore>) -> Self {
+    pub(in crate::admin) fn for_pages(topic: TopicClient, threads: Arc<Semaphore>) -> Self {
         Self { topic, threads, fetch_bytes: PAGE_FETCH_BYTES }
     }
 

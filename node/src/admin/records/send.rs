@@ -51,11 +51,13 @@ pub(in crate::admin) struct Sent {
     pub(in crate::admin) records: Vec<SentRecord>,
     /// The first record that has failed, and the reason.
     pub(in crate::admin) failure: Option<(usize, Refused)>,
+    /// True if the topic has refused a batch for a timestamp.
+    pub(in crate::admin) has_invalid_timestamp: bool,
 }
 
 impl Sent {
     pub(super) fn into_outcome(self) -> (StatusCode, SendOutcome) {
-        let Self { records, failure } = self;
+        let Self { records, failure, .. } = self;
         let count = |state| records.iter().filter(|record| record.state == state).count();
         let (written, unknown) = (count(SentState::Written), count(SentState::Unknown));
         let dropped = records.iter().filter(|record| record.dropped).count();
@@ -79,7 +81,8 @@ pub(in crate::admin) async fn send(
     // Records without a key stay together, and so keep their order.
     let led = topic.partitions_with_leaders();
     let any = led.get(clock.random_uuid().as_u64_pair().1 as usize % led.len().max(1)).copied().unwrap_or(0);
-    let mut sent = Sent { records: Vec::with_capacity(records.len()), failure: None };
+    let mut sent =
+        Sent { records: Vec::with_capacity(records.len()), failure: None, has_invalid_timestamp: false };
     let mut by_partition = BTreeMap::<i32, Vec<usize>>::new();
     for (at, record) in records.iter().enumerate() {
         let partition = match (record.partition, &record.key) {
@@ -95,7 +98,8 @@ pub(in crate::admin) async fn send(
     for (partition, places) in by_partition {
         writes.push(writer.write(partition, places).boxed());
     }
-    for Written { records, failure } in write_all(writes).await {
+    for Written { records, failure, code } in write_all(writes).await {
+        sent.has_invalid_timestamp |= code == Some(ErrorCode::INVALID_TIMESTAMP);
         records.into_iter().for_each(|(at, record)| sent.records[at] = record);
         sent.failure = sent.failure.into_iter().chain(failure).min_by_key(|(at, _)| *at);
     }
@@ -111,6 +115,7 @@ fn write_all(writes: Vec<BoxFuture<'_, Written>>) -> BoxFuture<'_, Vec<Written>>
 struct Written {
     records: Vec<(usize, SentRecord)>,
     failure: Option<(usize, Refused)>,
+    code: Option<ErrorCode>,
 }
 
 struct Writer<'a> {
@@ -175,6 +180,7 @@ impl Written {
     fn fail(&mut self, partition: i32, places: &[usize], failure: AppendFailure) {
         let AppendFailure { error, may_be_written, records } = failure;
         let state = if may_be_written { SentState::Unknown } else { SentState::NotWritten };
+        self.code = error.code();
         let Refused(status, why) = error.into();
         let mut blamed: BTreeMap<usize, String> =
             records.into_iter().filter(|(at, _)| *at < places.len()).collect();

@@ -5,7 +5,8 @@ use millstream_record::varint::{put_varint, varint_bytes};
 use millstream_record::{Header, Headers, RecordBatch};
 
 use super::headers::{
-    BATCH_RECORDS, OFFSET, PARTITION, PLUGIN, PLUGIN_SHA256, REASON, STAGE, TIMESTAMP, TOPIC, TRUNCATED,
+    BATCH_RECORDS, OFFSET, PARTITION, PLUGIN, PLUGIN_SHA256, REASON, REPARTITIONED, STAGE, TIMESTAMP, TOPIC,
+    TRUNCATED,
 };
 use crate::batch::{InputBatch, InputRecord};
 use crate::stage::spec::{StagePlugin, StageSpec};
@@ -25,6 +26,8 @@ pub(crate) struct Original<'a> {
     headers: Option<Headers<'a>>,
     /// The number of records of a batch that could not be opened; none for a record.
     batch_records: Option<i32>,
+    /// The partition and the offset in a repartition topic, if `topic` is the source of the record there.
+    repartitioned: Option<(i32, i64)>,
 }
 
 impl<'a> Original<'a> {
@@ -40,6 +43,7 @@ impl<'a> Original<'a> {
             value,
             headers: Some(headers),
             batch_records: None,
+            repartitioned: input.source.as_ref().map(|_| (input.partition, input.offset(record))),
         }
     }
 
@@ -59,6 +63,7 @@ impl<'a> Original<'a> {
             value: Some(batch.bytes()),
             headers: None,
             batch_records: Some(batch.records_count()),
+            repartitioned: None,
         }
     }
 }
@@ -98,6 +103,7 @@ pub(in crate::stage) fn body(
     let timestamp = original.timestamp.to_string();
     let value_bytes = original.value.map_or(0, <[u8]>::len).to_string();
     let batch_records = original.batch_records.map(|records| records.to_string());
+    let repartitioned = original.repartitioned.map(|(partition, offset)| format!("{partition} {offset}"));
     let mut added = vec![header(REASON, cause.reason)];
     added.extend(cause.plugin.as_ref().map(|plugin| header(PLUGIN, plugin)));
     added.extend(cause.plugin_sha256.as_ref().map(|sha256| header(PLUGIN_SHA256, sha256)));
@@ -107,6 +113,7 @@ pub(in crate::stage) fn body(
     added.push(header(OFFSET, &offset));
     added.push(header(TIMESTAMP, &timestamp));
     added.extend(batch_records.as_ref().map(|records| header(BATCH_RECORDS, records)));
+    added.extend(repartitioned.as_ref().map(|place| header(REPARTITIONED, place)));
     let whole = encoded(original.key, original.value, original.headers.clone(), &added);
     if fits(&whole) {
         return Some(whole);

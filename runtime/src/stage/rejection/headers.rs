@@ -21,3 +21,5 @@ pub const BATCH_RECORDS: &str = "millstream.error.batch.records";
 /// The length of the original value in bytes, if the dead letter has only its beginning. The key and the record's own
 /// headers may be missing then.
 pub const TRUNCATED: &str = "millstream.error.truncated";
+/// `PARTITION OFFSET` of the record in the repartition topic of a stage with `by` and several inputs.
+pub const REPARTITIONED: &str = "millstream.error.by";

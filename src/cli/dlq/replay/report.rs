@@ -6,12 +6,9 @@ use serde::Serialize;
 
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, remark};
-use millstream_pipelines::dead_letters::{Error, Letter};
+use millstream_api::dead_letters::{LetterRemark, ReplayOutcome};
 
-/// Most letters that are listed one by one.
-const NAMED_MAX: usize = 20;
-
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 pub(super) struct Report {
     topic: String,
     /// The consumer group whose offsets say where the next replay begins.
@@ -20,13 +17,18 @@ pub(super) struct Report {
     /// Number of letters that were sent to each topic, or would be in a dry run.
     to: BTreeMap<String, u64>,
     /// Number of letters that the cluster has acknowledged.
-    pub(super) delivered: u64,
+    delivered: u64,
     /// Number of letters from which the original record can't be restored.
     unreplayable: u64,
-    /// The first of the unreplayable letters.
-    named: Vec<Named>,
+    /// Number of letters that keep waiting, because this replay may not write them.
+    pub(super) withheld: u64,
+    /// The first of the letters that are unreplayable or withheld.
+    named: Vec<LetterRemark>,
+    /// Number of records that will be late in each stage, and of those that may be.
+    late: BTreeMap<String, u64>,
+    maybe_late: BTreeMap<String, u64>,
     /// Number of letters that the filter excludes.
-    pub(super) others: u64,
+    others: u64,
     /// Number of letters that are left for the next replay.
     pub(super) left: Option<u64>,
     pub(super) interrupted: bool,
@@ -37,47 +39,32 @@ pub(super) struct Report {
     plan: Vec<String>,
 }
 
-#[derive(Debug, Serialize)]
-struct Named {
-    partition: i32,
-    offset: i64,
-    why: &'static str,
-}
-
 impl Report {
     pub(super) fn new(topic: &str, group: Option<String>, dry_run: bool) -> Self {
-        Self {
-            topic: topic.to_owned(),
-            group,
-            dry_run,
-            to: BTreeMap::new(),
-            delivered: 0,
-            unreplayable: 0,
-            named: Vec::new(),
-            others: 0,
-            left: None,
-            interrupted: false,
-            positions: BTreeMap::new(),
-            plan: Vec::new(),
-        }
+        Self { topic: topic.to_owned(), group, dry_run, ..Self::default() }
     }
 
-    pub(super) fn count(&mut self, topic: &str, letter: &Letter, error: &Error) {
-        *self.to.entry(topic.to_owned()).or_default() += 1;
-        if self.dry_run && self.plan.len() < NAMED_MAX {
-            let Error { topic: from, partition, offset, .. } = error;
-            self.plan.push(format!(
-                "{} would go to {topic}: it was {from}-{partition} offset {offset}",
-                letter.place()
-            ));
+    /// Adds the outcome of one request.
+    pub(super) fn add(&mut self, outcome: &ReplayOutcome) {
+        for (sums, counts) in [
+            (&mut self.to, &outcome.to),
+            (&mut self.late, &outcome.late),
+            (&mut self.maybe_late, &outcome.maybe_late),
+        ] {
+            for (name, count) in counts {
+                *sums.entry(name.clone()).or_default() += count;
+            }
         }
-    }
-
-    pub(super) fn count_unreplayable(&mut self, letter: &Letter, why: &'static str) {
-        self.unreplayable += 1;
-        if self.named.len() < NAMED_MAX {
-            self.named.push(Named { partition: letter.partition, offset: letter.offset, why });
+        if !self.dry_run {
+            self.delivered = self.to.values().sum();
         }
+        self.unreplayable += outcome.unreplayable;
+        self.withheld += outcome.withheld;
+        self.others += outcome.others;
+        self.named.extend_from_slice(&outcome.named);
+        self.named.truncate(ReplayOutcome::LISTED_MAX);
+        self.plan.extend_from_slice(&outcome.plan);
+        self.plan.truncate(ReplayOutcome::LISTED_MAX);
     }
 
     fn left_line(&self) -> Option<String> {
@@ -96,11 +83,21 @@ impl Report {
         let to: Vec<String> =
             self.to.iter().map(|(topic, letters)| format!("{letters} to {topic}")).collect();
         let done = match (self.dry_run, to.is_empty()) {
+            (_, true) if self.withheld > 0 => "nothing was replayed".to_owned(),
             (_, true) => "nothing to replay".to_owned(),
             (true, false) => format!("would replay {}: nothing was written", to.join(", ")),
             (false, false) => format!("sent {}; {} confirmed", to.join(", "), self.delivered),
         };
         output.line(format_args!("{}: {done}", self.topic))?;
+        for (stage, letters) in &self.late {
+            output
+                .line(format_args!("{letters} letters will be late in {stage}: their windows have closed"))?;
+        }
+        for (stage, letters) in &self.maybe_late {
+            output.line(format_args!(
+                "{letters} letters may be late in {stage}: its event time may have passed them"
+            ))?;
+        }
         if self.others > 0 {
             output.line(format_args!("{} letters are not among those that were asked for", self.others))?;
         }
@@ -108,11 +105,12 @@ impl Report {
             output.line(line)?;
         }
         output.flush()?;
-        for Named { partition, offset, why } in &self.named {
+        for LetterRemark { partition, offset, why } in &self.named {
             remark(format_args!("not replayed: partition {partition} offset {offset}: {why}"));
         }
-        if self.unreplayable > self.named.len() as u64 {
-            remark(format_args!("not replayed: {} more", self.unreplayable - self.named.len() as u64));
+        let unnamed = (self.unreplayable + self.withheld).saturating_sub(self.named.len() as u64);
+        if unnamed > 0 {
+            remark(format_args!("not replayed: {unnamed} more"));
         }
         if self.interrupted {
             remark(self.interrupted_remark());

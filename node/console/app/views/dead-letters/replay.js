@@ -23,6 +23,22 @@ function titleOf(name, { letter, cause, dismiss, corrects }) {
   return `${verb} ${cause ? 'these letters' : 'all letters'} of ${name}`;
 }
 
+/** Returns sentences about the letters that are late or left out. @param {Api<'ReplayOutcome'>[]} outcomes */
+function warningsOf(outcomes) {
+  /** @type {Map<string, number>} */
+  const sums = new Map();
+  const add = (/** @type {string} */ text, /** @type {number} */ letters) =>
+    sums.set(text, (sums.get(text) ?? 0) + letters);
+  const first = outcomes.flatMap(({ named }) => named)[0];
+  for (const { late, maybe_late, unreplayable, withheld } of outcomes) {
+    for (const [stage, letters] of Object.entries(late)) add(`will be late in ${stage}`, letters);
+    for (const [stage, letters] of Object.entries(maybe_late)) add(`may be late in ${stage}`, letters);
+    if (first) add(`left out. Letter ${first.partition}/${first.offset}: ${first.why}`, unreplayable + withheld);
+  }
+  const start = outcomes.at(-1)?.cursor ? 'At least ' : '';
+  return [...sums].map(([text, letters]) => `${start}${count(letters, 'letter')} ${text}.`);
+}
+
 /** @param {{name: string, task: Task, onClose: () => void, onChanged: () => void}} props */
 export function ReplayDialog({ name, task, onClose, onChanged }) {
   const { letter, cause, dismiss = false, corrects } = task;
@@ -33,25 +49,31 @@ export function ReplayDialog({ name, task, onClose, onChanged }) {
   const [done, setDone] = useState(0);
   const [abort] = useState(() => new AbortController());
   useEffect(() => () => abort.abort(), []);
+  const selection = {
+    letter: letter && { partition: letter.record.partition, offset: letter.record.offset },
+    cause: cause?.id,
+    again: Boolean(letter?.is_done),
+    new_timestamps: newTimes,
+  };
+  const dryRun = () => post('/v1/dead-letters/{name}/replay', { name }, { ...selection, dry_run: true });
+  const preview = useLoad(dismiss || corrects ? null : dryRun, [name, selection]).data;
 
   async function run() {
     const known = schemas ?? (topic && draft && needsSchemas(draft) ? await schemasOf(topic) : undefined);
     const request = {
-      letter: letter && { partition: letter.record.partition, offset: letter.record.offset },
-      cause: cause?.id,
+      ...selection,
       record: draft ? recordOf(draft, known) : undefined,
-      again: Boolean(letter?.is_done),
       dismiss,
-      new_timestamps: newTimes,
     };
-    let [letters, unreplayable] = [0, 0];
+    let letters = 0;
+    const outcomes = [];
     /** @type {string | null | undefined} */
     let cursor;
     try {
       do {
         const outcome = await post('/v1/dead-letters/{name}/replay', { name }, { ...request, cursor });
         letters += Object.values(outcome.to).reduce((sum, written) => sum + written, outcome.dismissed);
-        unreplayable += outcome.unreplayable;
+        outcomes.push(outcome);
         setDone(letters);
         cursor = outcome.cursor;
         // Cancel stops between two requests, so that the count below is exact.
@@ -60,7 +82,7 @@ export function ReplayDialog({ name, task, onClose, onChanged }) {
       onChanged();
     }
     toast(`${dismiss ? 'Dismissed' : 'Replayed'} ${count(letters, 'letter')}`);
-    if (unreplayable > 0) toast(`Passed over ${count(unreplayable, 'letter')} without a whole record`, 'warning');
+    for (const warning of warningsOf(outcomes)) toast(warning, 'warning');
   }
 
   const target = letter?.error ? html`<b>${letter.error.topic}</b>` : 'the topics that they came from';
@@ -81,6 +103,7 @@ export function ReplayDialog({ name, task, onClose, onChanged }) {
     ${corrects && letter?.error && html`<${Notice} tone="danger">${letter.error.reason}<//>`}
     ${letter?.is_done && html`<${Notice} tone="warning">This letter was replayed or dismissed before.<//>`}
     ${letter?.incomplete && !dismiss && html`<${Notice} tone="warning">This is not the whole record: ${letter.incomplete}.<//>`}
+    ${preview && warningsOf([preview]).map((warning) => html`<${Notice} tone="warning">${warning}<//>`)}
     <p class="dialog-text">${effect}</p>
     ${draft && html`<${DraftForm} draft=${draft} schemas=${schemas} onChange=${setDraft} />`}
     ${!dismiss && html`<${Checkbox} label="Use the present time in place of the original one" checked=${newTimes} onChange=${setNewTimes} />`}

@@ -1,0 +1,47 @@
+//! Reads the pipelines that workers have stored in a cluster, for a client that is none of these workers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, join_all};
+use millstream_client::{Cluster, Connector, SinglePartition, TopicAdmin, TopicAdminError};
+use millstream_runtime::pipeline::PipelineSpec;
+
+use super::document_log::DocumentLog;
+use super::{CLIENT_ID, TOPIC_PREFIX};
+use crate::client_ids::PRINCIPAL;
+use crate::stored::document::{PIPELINE, PipelineDocument};
+
+const READ_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Returns the pipelines whose documents the client can read. Their workers need not run.
+pub fn pipelines_of_workers(
+    connector: &Arc<dyn Connector>,
+) -> BoxFuture<'_, Result<Vec<PipelineSpec>, TopicAdminError>> {
+    Box::pin(async move {
+        let admin = TopicAdmin(Arc::new(Cluster::new(Arc::clone(connector), CLIENT_ID, PRINCIPAL)));
+        let topics = admin.describe(None).await?.topics;
+        let mut reads = Vec::new();
+        for topic in topics.keys() {
+            if let Some(name) =
+                topic.strip_prefix(TOPIC_PREFIX).and_then(|rest| rest.strip_suffix(".documents"))
+            {
+                let documents = SinglePartition::new(Arc::clone(connector), CLIENT_ID, PRINCIPAL, topic);
+                reads.push(tokio::time::timeout(READ_TIME_MAX, read(documents, name)));
+            }
+        }
+        Ok(join_all(reads).await.into_iter().flatten().flatten().collect())
+    })
+}
+
+async fn read(documents: SinglePartition, pipeline: &str) -> Option<PipelineSpec> {
+    let end = documents.end().await.ok()?;
+    let mut reader = documents.reader(None).await.ok()?;
+    let mut log = DocumentLog::default();
+    while reader.position() < end {
+        for record in reader.read().await.ok()? {
+            log.read(record);
+        }
+    }
+    PipelineDocument::spec_in(log.document(PIPELINE, pipeline)?.bytes).filter(|spec| spec.name == pipeline)
+}

@@ -1,0 +1,333 @@
+//! Turns letters into records, and writes them. No record is written after one of the same partition that has failed.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use millstream_api::dead_letters::{LetterPlace, LetterRemark, ReplayOutcome, ReplayRequest};
+use millstream_api::records::{Direction, SentState};
+use millstream_broker::clock::SystemClock;
+use millstream_pipelines::dead_letters::{Deadlines, Error, Lateness, Letter};
+use millstream_record::Compression;
+use millstream_runtime::stage::{KEY_HEADER, SOURCE_HEADER};
+
+use super::access::Access;
+use super::inputs::{Origin, Withheld, Writer, check_team, origin_of};
+use crate::admin::records::lane::Lane;
+use crate::admin::records::select::{Found, Reader, Room, Selector};
+use crate::admin::records::send::{RecordBytes, send};
+use crate::admin::{Refused, refused};
+
+pub(super) const ONE: Room = Room { records: 1, bytes: usize::MAX };
+
+const UNVERIFIED: &str = "users who may not write to its topic can write letters, and that topic does not have its \
+    record: if you trust the letter, use `millstream dlq replay` with --partition, --offset and --to";
+const NO_PIPELINE: &str = "no pipeline uses this dead letter topic, or you lack READ on the topic \
+    __millstream.PIPELINE.documents of its workers";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fate {
+    /// The replay has stopped before it was written.
+    Unsent,
+    Withheld,
+    Done,
+}
+
+/// A topic that records are written to.
+struct Target {
+    reader: Reader,
+    deadlines: Deadlines,
+}
+
+/// The records of consecutive letters from one topic. A batch of a repartition topic can have only one source.
+struct Run {
+    target: Arc<Target>,
+    source: String,
+    /// The index of each record's letter.
+    letters: Vec<usize>,
+    records: Vec<RecordBytes>,
+}
+
+/// The decision on a letter.
+enum Step {
+    Send(Arc<Target>, Box<RecordBytes>),
+    Dismiss,
+    PassOver(&'static str),
+    Withhold(Withheld),
+}
+
+pub(super) struct Delivery {
+    access: Arc<Access>,
+    request: Arc<ReplayRequest>,
+    correction: Option<RecordBytes>,
+    targets: BTreeMap<(String, Writer), Arc<Target>>,
+    pub(super) outcome: ReplayOutcome,
+}
+
+impl Delivery {
+    pub(super) fn new(access: Access, request: Arc<ReplayRequest>, correction: Option<RecordBytes>) -> Self {
+        let access = Arc::new(access);
+        Self { access, request, correction, targets: BTreeMap::new(), outcome: ReplayOutcome::default() }
+    }
+
+    /// Sends or dismisses letters up to the first failure, and sets their fates.
+    pub(super) async fn deliver(&mut self, letters: &[Letter], fates: &mut [Fate]) -> Result<(), Refused> {
+        let mut runs: Vec<Run> = Vec::new();
+        let mut unsent = Vec::new();
+        let mut result = Ok(());
+        for (at, letter) in letters.iter().enumerate() {
+            match self.decide(letter).await {
+                Ok(Step::Send(target, record)) => {
+                    let source = letter.error.as_ref().map(|error| error.topic.clone()).unwrap_or_default();
+                    match runs
+                        .last_mut()
+                        .filter(|run| Arc::ptr_eq(&run.target, &target) && run.source == source)
+                    {
+                        Some(run) => {
+                            run.letters.push(at);
+                            run.records.push(*record);
+                        }
+                        None => runs.push(Run { target, source, letters: vec![at], records: vec![*record] }),
+                    }
+                }
+                Ok(step) => unsent.push((at, step)),
+                Err(why) => {
+                    result = Err((at, why));
+                    break;
+                }
+            }
+        }
+        for run in &runs {
+            if let Err(failure) = self.write_run(run, letters, fates).await {
+                result = Err(failure);
+                break;
+            }
+        }
+        let end = result.as_ref().err().map_or(letters.len(), |(at, _)| *at);
+        for (at, step) in unsent.into_iter().filter(|(at, _)| *at < end) {
+            fates[at] = self.count_unsent(&letters[at], &step);
+        }
+        result.map_err(|(at, why)| self.stop_at(&letters[at], why))
+    }
+
+    fn stop_at(&mut self, letter: &Letter, Refused(status, why): Refused) -> Refused {
+        self.outcome.stopped_at = Some(LetterPlace { partition: letter.partition, offset: letter.offset });
+        let topic = self.request.to.as_ref().or(letter.error.as_ref().map(|error| &error.topic));
+        let to = topic.map(|topic| format!(" to {topic}")).unwrap_or_default();
+        Refused(status, format!("can't replay the letter at {}{to}: {why}", letter.place()))
+    }
+
+    /// Returns the step for a letter. Leaving it out is a failure if the replay could do nothing else.
+    async fn decide(&mut self, letter: &Letter) -> Result<Step, Refused> {
+        let step = self.step_for(letter).await?;
+        let Access { inputs, can_remember_origins, .. } = &*self.access;
+        let is_single = self.request.letter.is_some();
+        let may_write = inputs.iter().any(|input| input.writer.is_some());
+        match step {
+            Step::PassOver(why) if is_single => Err(refused(StatusCode::UNPROCESSABLE_ENTITY, why)),
+            Step::Withhold(_) if inputs.is_empty() => {
+                Err(refused(StatusCode::UNPROCESSABLE_ENTITY, NO_PIPELINE))
+            }
+            Step::Withhold(why @ Withheld::NotWritable(_)) if !may_write => {
+                Err(refused(StatusCode::FORBIDDEN, why))
+            }
+            Step::Withhold(why) if is_single || !can_remember_origins => {
+                Err(refused(StatusCode::FORBIDDEN, why))
+            }
+            step => Ok(step),
+        }
+    }
+
+    async fn step_for(&mut self, letter: &Letter) -> Result<Step, Refused> {
+        let access = Arc::clone(&self.access);
+        if let Some(Err(why)) = letter.error.as_ref().map(|error| check_team(&access.inputs, error)) {
+            return Ok(Step::Withhold(why));
+        }
+        if self.request.dismiss {
+            return Ok(Step::Dismiss);
+        }
+        let Some(error) = &letter.error else {
+            return Ok(Step::PassOver(letter.incomplete().unwrap_or_default()));
+        };
+        let is_corrected = self.correction.is_some();
+        let (topic, origin) = match (&self.request.to, origin_of(&access.inputs, error, is_corrected)) {
+            (Some(to), _) => (to.clone(), None),
+            (None, Ok(origin)) => (origin.input.topic.clone(), Some(origin)),
+            (None, Err(why)) => return Ok(Step::Withhold(why)),
+        };
+        if let Some(why) = letter.incomplete().filter(|_| !is_corrected) {
+            return Ok(Step::PassOver(why));
+        }
+        let writer = origin.as_ref().and_then(|origin| origin.input.writer).unwrap_or(Writer::Caller);
+        let target = self.target(topic, writer).await?;
+        let mut record = match &origin {
+            // Nothing of such a letter is written: it only points to a record that the topic has taken before.
+            Some(origin) if origin.input.has_untrusted_letters => match stored(&target.reader, origin).await?
+            {
+                Some(record) if record.value == letter.value => record,
+                _ => return Ok(Step::PassOver(UNVERIFIED)),
+            },
+            _ => restored(letter, error, origin.as_ref()),
+        };
+        let topic = &target.reader.topic;
+        let named = (**topic.name() == *error.topic).then_some(error.partition);
+        let original = origin.map(|origin| origin.partition).or(named);
+        record.partition = original.filter(|partition| (0..topic.partitions()).contains(partition));
+        record.timestamp = record.timestamp.filter(|_| !self.request.new_timestamps);
+        if let Some(correction) = self.correction.clone() {
+            let partition =
+                correction.partition.or(record.partition.filter(|_| correction.key == letter.key));
+            record =
+                RecordBytes { partition, timestamp: correction.timestamp.or(record.timestamp), ..correction };
+        }
+        if record.key.is_none() {
+            // Records without a key stay together, and so keep their order.
+            record.partition.get_or_insert(error.partition.rem_euclid(topic.partitions()));
+        }
+        Ok(Step::Send(target, Box::new(record)))
+    }
+
+    async fn target(&mut self, topic: String, writer: Writer) -> Result<Arc<Target>, Refused> {
+        let key = (topic, writer);
+        if let Some(target) = self.targets.get(&key) {
+            return Ok(Arc::clone(target));
+        }
+        let Access { as_node, specs, statuses, .. } = &*self.access;
+        let reader = self.access.open(&key.0, writer).await?;
+        let target =
+            Arc::new(Target { reader, deadlines: Deadlines::find(as_node, specs, statuses, &key.0).await });
+        self.targets.insert(key, Arc::clone(&target));
+        Ok(target)
+    }
+
+    /// An error has the index of the letter.
+    async fn write_run(
+        &mut self,
+        run: &Run,
+        letters: &[Letter],
+        fates: &mut [Fate],
+    ) -> Result<(), (usize, Refused)> {
+        let whole = 0..run.records.len();
+        if self.request.dry_run {
+            whole.for_each(|at| self.count_written(run, at, letters, fates));
+            return Ok(());
+        }
+        let mut parts = vec![whole];
+        while let Some(part) = parts.pop() {
+            // A record may have fitted its topic only because it was compressed.
+            let sent = send(&run.target.reader.topic, &run.records[part.clone()], Compression::Zstd).await;
+            let sent = sent.map_err(|why| (run.letters[part.start], why))?;
+            for (at, _) in
+                part.clone().zip(&sent.records).filter(|(_, sent)| sent.state == SentState::Written)
+            {
+                self.count_written(run, at, letters, fates);
+            }
+            let Some((failed, mut why)) = sent.failure else { continue };
+            if sent.records.iter().any(|sent| sent.state == SentState::Unknown) {
+                why.1.push_str(": it may have been written");
+            } else if part.len() > 1 && why.0 == StatusCode::UNPROCESSABLE_ENTITY {
+                // A topic refuses a whole batch for one record. The records before that one are still to be written.
+                parts.extend(
+                    part.rev().filter(|at| fates[run.letters[*at]] == Fate::Unsent).map(|at| at..at + 1),
+                );
+                continue;
+            }
+            self.outcome.needs_new_timestamps = sent.has_invalid_timestamp;
+            return Err((run.letters[part.start + failed], why));
+        }
+        Ok(())
+    }
+
+    fn count_written(&mut self, run: &Run, at: usize, letters: &[Letter], fates: &mut [Fate]) {
+        fates[run.letters[at]] = Fate::Done;
+        let ReplayOutcome { to, late, maybe_late, plan, .. } = &mut self.outcome;
+        let target = run.target.reader.topic.name();
+        *to.entry(target.to_string()).or_default() += 1;
+        let record = &run.records[at];
+        let timestamp = record.timestamp.unwrap_or_else(|| SystemClock::shared().wall_ms());
+        let mut remark = String::new();
+        if let Some((lateness, stage)) = run.target.deadlines.judge(timestamp, record.value.as_deref()) {
+            let (counts, verb) =
+                if lateness == Lateness::Certain { (late, "will") } else { (maybe_late, "may") };
+            *counts.entry(stage.to_owned()).or_default() += 1;
+            remark = format!(", and {verb} be late in {stage}");
+        }
+        let letter = &letters[run.letters[at]];
+        if let Some(Error { topic, partition, offset, .. }) = &letter.error
+            && self.request.dry_run
+            && plan.len() < ReplayOutcome::LISTED_MAX
+        {
+            let place = letter.place();
+            plan.push(format!(
+                "{place} would go to {target}: it was {topic}-{partition} offset {offset}{remark}"
+            ));
+        }
+    }
+
+    fn count_unsent(&mut self, letter: &Letter, step: &Step) -> Fate {
+        let ReplayOutcome { dismissed, unreplayable, withheld, named, .. } = &mut self.outcome;
+        let (count, why, fate) = match step {
+            Step::Send(..) => return Fate::Unsent,
+            Step::Dismiss => (dismissed, None, Fate::Done),
+            Step::PassOver(why) => (unreplayable, Some((*why).to_owned()), Fate::Done),
+            Step::Withhold(why) => (withheld, Some(why.to_string()), Fate::Withheld),
+        };
+        *count += 1;
+        if let Some(why) = why.filter(|_| named.len() < ReplayOutcome::LISTED_MAX) {
+            named.push(LetterRemark { partition: letter.partition, offset: letter.offset, why });
+        }
+        fate
+    }
+}
+
+/// Returns the record that a letter was made of.
+fn restored(letter: &Letter, error: &Error, origin: Option<&Origin<'_>>) -> RecordBytes {
+    let mut headers = letter.headers.clone();
+    if let Some(Origin { input, .. }) = origin.filter(|origin| !origin.input.sources.is_empty()) {
+        headers.retain(|(name, _)| name != SOURCE_HEADER && name != KEY_HEADER);
+        if input.topic != error.topic {
+            let source = format!("{} {} {}", error.topic, error.partition, error.offset);
+            headers.push((SOURCE_HEADER.to_owned(), Some(source.into_bytes())));
+        }
+    }
+    RecordBytes {
+        timestamp: letter.original_timestamp(),
+        key: letter.key.clone(),
+        value: letter.value.clone(),
+        headers: headers.into_iter().map(|(name, value)| (name.into_bytes(), value)).collect(),
+        ..RecordBytes::default()
+    }
+}
+
+/// Returns the record at a place, if the topic still has one.
+async fn stored(reader: &Reader, origin: &Origin<'_>) -> Result<Option<RecordBytes>, Refused> {
+    let mut lane = match Lane::of_record(&reader.topic, origin.partition, origin.offset).await {
+        Err(Refused(StatusCode::NOT_FOUND, _)) => return Ok(None),
+        lane => lane?,
+    };
+    let mut selection = reader.step(&mut lane, Direction::Newer, &Arc::new(Unchanged), ONE).await?;
+    Ok(selection.items.pop_front().map(|selected| selected.item))
+}
+
+/// Selects records as they are stored.
+struct Unchanged;
+
+impl Selector for Unchanged {
+    type Item = RecordBytes;
+
+    fn item(&self, Found { timestamp, record, .. }: &Found<'_>) -> (RecordBytes, usize) {
+        let owned = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
+        let item = RecordBytes {
+            timestamp: Some(*timestamp).filter(|timestamp| *timestamp >= 0),
+            key: owned(record.key),
+            value: owned(record.value),
+            headers: record
+                .headers
+                .clone()
+                .map(|header| (header.key.to_vec(), owned(header.value)))
+                .collect(),
+            ..RecordBytes::default()
+        };
+        (item, record.body.as_bytes().len())
+    }
+}

@@ -1,0 +1,116 @@
+//! Decides where a letter may go. Everybody who may write to a dead letter topic can choose the headers of a letter, so
+//! they only select among the inputs of the stages that use this topic.
+
+use millstream_pipelines::dead_letters::Error;
+use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec};
+
+/// A topic that a stage, a sink or an ingest with the dead letter topic reads.
+#[derive(Debug, Clone, Hash)]
+pub(super) struct Input {
+    pub(super) pipeline: String,
+    /// PIPELINE.STAGE, as in a letter.
+    stage: String,
+    pub(super) topic: String,
+    /// For a repartition topic: the topics that its records come from.
+    pub(super) sources: Vec<String>,
+    /// The one who writes the records; none if the caller may not have them written.
+    pub(super) writer: Option<Writer>,
+    /// True if the caller may alter the pipeline.
+    pub(super) is_own: bool,
+    /// True if somebody may write letters who may not write to this topic.
+    pub(super) has_untrusted_letters: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Writer {
+    Caller,
+    /// Only for the repartition topic of a pipeline that the caller may change.
+    Node,
+}
+
+/// The place of a letter's record.
+pub(super) struct Origin<'a> {
+    pub(super) input: &'a Input,
+    pub(super) partition: i32,
+    pub(super) offset: i64,
+}
+
+/// The reason why a letter keeps waiting. It may depend only on the parts of `Letter::origin_id`.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Withheld {
+    #[error(
+        "{0} is not an input of a stage that uses this dead letter topic: if you trust the letter, name its topic with \
+         `millstream dlq replay --to`"
+    )]
+    NoInput(String),
+    #[error("it belongs to a pipeline that you may not alter")]
+    OtherTeam,
+    #[error("you need WRITE on topic {0}")]
+    NotWritable(String),
+    #[error(
+        "users who may not write to {0} can write letters, and the record was never stored, so the letter can't be \
+         verified: if you trust it, name its topic with `millstream dlq replay --to`"
+    )]
+    Unverifiable(String),
+}
+
+/// Returns the inputs of the parts with this dead letter topic, for a caller who may do everything.
+pub(super) fn inputs_of(specs: &[PipelineSpec], letter_topic: &str) -> Vec<Input> {
+    let mut inputs = Vec::new();
+    for (spec, stage) in specs.iter().flat_map(|spec| spec.stages.iter().map(move |stage| (spec, stage))) {
+        if !matches!(&stage.on_error, OnErrorSpec::DeadLetter { topic, .. } if topic == letter_topic) {
+            continue;
+        }
+        let writers = spec.stages.iter().filter(|writer| writer.repartitions_for(stage));
+        let sources: Vec<String> =
+            writers.flat_map(|writer| &writer.from).map(|(topic, _)| topic.clone()).collect();
+        inputs.extend(stage.from.iter().map(|(topic, _)| Input {
+            pipeline: spec.name.clone(),
+            stage: format!("{}.{}", spec.name, stage.name),
+            topic: topic.clone(),
+            sources: sources.clone(),
+            writer: Some(Writer::Caller),
+            is_own: true,
+            has_untrusted_letters: false,
+        }));
+    }
+    inputs
+}
+
+/// Returns the input that a letter names. Its stage may have been renamed since.
+fn named_input<'a>(inputs: &'a [Input], error: &Error) -> Option<&'a Input> {
+    let pipeline = inputs.iter().find(|input| input.stage == error.stage).map(|input| &input.pipeline);
+    inputs
+        .iter()
+        .find(|input| input.topic == error.topic && pipeline.is_none_or(|name| *name == input.pipeline))
+}
+
+/// Fails if the caller's team shares the dead letter topic, and the letter is another team's.
+pub(super) fn check_team(inputs: &[Input], error: &Error) -> Result<(), Withheld> {
+    let is_foreign = named_input(inputs, error).is_some_and(|input| !input.is_own);
+    if is_foreign && inputs.iter().any(|input| input.is_own) { Err(Withheld::OtherTeam) } else { Ok(()) }
+}
+
+/// Returns the place that a letter goes back to. A record that has passed a repartition topic returns there: it has that
+/// topic's key, and the other readers of its source have had it. A corrected one gets its key anew.
+pub(super) fn origin_of<'a>(
+    inputs: &'a [Input],
+    error: &Error,
+    is_corrected: bool,
+) -> Result<Origin<'a>, Withheld> {
+    let input = named_input(inputs, error).ok_or_else(|| Withheld::NoInput(error.topic.clone()))?;
+    let repartition = inputs.iter().find(|of| {
+        !is_corrected && of.stage == error.stage && of.sources.contains(&error.topic) && of.writer.is_some()
+    });
+    let origin = match repartition.zip(error.repartitioned) {
+        Some((input, (partition, offset))) => Origin { input, partition, offset },
+        None => Origin { input, partition: error.partition, offset: error.offset },
+    };
+    if origin.input.writer.is_none() {
+        return Err(Withheld::NotWritable(origin.input.topic.clone()));
+    }
+    if origin.input.has_untrusted_letters && error.offset < 0 {
+        return Err(Withheld::Unverifiable(origin.input.topic.clone()));
+    }
+    Ok(origin)
+}

@@ -1,0 +1,122 @@
+//! The ways in which a replay is requested: on the admin listener, on a Kafka listener, or by a command that runs it
+//! itself, because its cluster is another Kafka.
+//!
+//! | task | owner | ends when |
+//! | --- | --- | --- |
+//! | one for each replay, so that it commits even if its client leaves | the node's `RunningReplays` | its chunk is committed, and its time is over, its client has left, or no letter waits |
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use axum::extract::rejection::{JsonRejection, PathRejection};
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::{Extension, Json};
+use futures_util::future::BoxFuture;
+use millstream_api::dead_letters::{ReplayOutcome, ReplayRequest};
+use millstream_broker::ids::Principal;
+use millstream_broker::security::Resource;
+use millstream_broker::security::acl::Operation;
+use millstream_client::Connector;
+use tokio_util::sync::CancellationToken;
+
+use super::access::Access;
+use super::replay::Replay;
+use crate::admin::gate::{Caller, Login};
+use crate::admin::parts::AdminParts;
+use crate::admin::records::record_bytes;
+use crate::admin::records::schemas::RecordSchemas;
+use crate::admin::records::send::RecordBytes;
+use crate::admin::{Node, Refused, read, refused};
+
+/// The status and the outcome of a replay that has begun.
+type Replied = Result<(StatusCode, ReplayOutcome), Refused>;
+
+pub(super) async fn replay(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+    name: Result<Path<String>, PathRejection>,
+    request: Result<Json<ReplayRequest>, JsonRejection>,
+) -> Result<(StatusCode, Json<ReplayOutcome>), Refused> {
+    let Path(name) = name?;
+    let (status, outcome) = replay_on_node(&node, &caller, &name, read(request)?).await?;
+    Ok((status, Json(outcome)))
+}
+
+pub(crate) async fn replay_for_kafka_client(
+    node: &AdminParts,
+    client: Principal,
+    address: IpAddr,
+    topic: &str,
+    request: ReplayRequest,
+) -> ReplayOutcome {
+    let is_change = !request.dry_run;
+    // The Kafka listener has checked the login, which lasts for this one request.
+    let caller = Caller { login: Login::Certificate(client.clone()), address };
+    let outcome = outcome_of(replay_on_node(node, &caller, topic, request).await);
+    if is_change && (!outcome.to.is_empty() || outcome.dismissed > 0) {
+        let ReplayOutcome { to, dismissed, .. } = &outcome;
+        tracing::info!(target: "millstream::audit", principal = client.as_str(), %address, topic, ?to, dismissed, "replayed dead letters");
+    }
+    outcome
+}
+
+/// Replays the dead letters of workers' pipelines in this process. The request can't have a corrected record.
+pub fn replay_without_node(
+    connector: Arc<dyn Connector>,
+    topic: &str,
+    request: ReplayRequest,
+) -> BoxFuture<'_, ReplayOutcome> {
+    let replied = async move {
+        let access = Access::of_other_kafka(connector, topic).await?;
+        let replay = Replay::begin(access, topic, request, None).await?;
+        Ok(replay.run(CancellationToken::new()).await)
+    };
+    Box::pin(async move { outcome_of(replied.await) })
+}
+
+fn outcome_of(replied: Replied) -> ReplayOutcome {
+    match replied {
+        Ok((_, outcome)) => outcome,
+        Err(Refused(_, why)) => ReplayOutcome { error: Some(why), ..ReplayOutcome::default() },
+    }
+}
+
+fn replay_on_node<'a>(
+    node: &'a AdminParts,
+    caller: &'a Caller,
+    topic: &'a str,
+    request: ReplayRequest,
+) -> BoxFuture<'a, Replied> {
+    Box::pin(async move {
+        caller.require_named(&node.broker, &[(Operation::Read, Resource::Topic(topic))])?;
+        let _place = node.replays.places.acquire().await.expect("the semaphore is never closed");
+        let busy =
+            || refused(StatusCode::CONFLICT, format!("a replay of {topic} is running: wait until it ends"));
+        let lock = (!request.dry_run).then(|| node.replays.lock(topic).ok_or_else(busy)).transpose()?;
+        let correction = correction_of(&request, RecordSchemas::new(node, caller)).await?;
+        let access = Access::of_caller(node, caller, topic).await?;
+        let replay = Replay::begin(access, topic, request, correction).await?;
+        let client_left = CancellationToken::new();
+        let _unless_dropped = client_left.clone().drop_guard();
+        let task = node.replays.tasks.spawn(async move {
+            let _lock = lock;
+            replay.run(client_left).await
+        });
+        task.await.map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))
+    })
+}
+
+/// Returns the corrected record of a request, encoded if it names a schema.
+async fn correction_of(
+    request: &ReplayRequest,
+    schemas: RecordSchemas,
+) -> Result<Option<RecordBytes>, Refused> {
+    let Some(record) = &request.record else { return Ok(None) };
+    let invalid = |why| refused(StatusCode::BAD_REQUEST, format!("the record is invalid: {why}"));
+    let mut record = record_bytes(record).map_err(invalid)?;
+    let encoded = tokio::task::spawn_blocking(move || {
+        schemas.encode(None, std::slice::from_mut(&mut record)).map(|()| Some(record))
+    });
+    encoded.await.map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))?
+}
