@@ -301,6 +301,7 @@ async fn rejected_records_of_an_ingest_can_be_dead_lettered() {
 #[tokio::test]
 async fn dead_letters_wait_for_their_turn_without_holding_a_worker() {
     let fixture = Fixture::new();
+    fixture.cluster.create_topic("orders", 4);
     fixture.cluster.create_topic("dead", 1);
     let reject = guests::batch_guest("(call $reject (i32.const 0) (i32.const 0) (i32.const 1))");
     let mut spec = fixture.spec(1, &reject);
