@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
 # Tests the connectors and the schema registry with real servers and clients.
 #
-#   MILLSTREAM=target/debug/millstream tests/connectors/run.sh [--gate] [NAME[:TEST] ...]
+#   MILLSTREAM=target/debug/millstream tests/connectors/run.sh [--gate] [NAME[:TEST,...][@VERSION] ...]
 #
 # NAME is a script of this directory that calls `run_tests`; without names, all of them run. TEST is a part of a test's
 # name. Each script starts its own nodes and servers on free loopback ports. --gate runs the part that .ci/run has time
 # for. $PYTHON names an interpreter that has requirements.txt; otherwise they are installed into $CLIENTS_CACHE.
+# VERSION is a major version of PostgreSQL, which micromamba installs from conda-forge.
 set -uo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -29,14 +30,29 @@ if [ "${1:-}" = --gate ]; then
   shift
 fi
 names=("$@")
-[ $# -gt 0 ] || mapfile -t names < <(grep -l '^ *run_tests(' "$here"/*.py | sed 's|.*/||; s|\.py$||')
+if [ $# -eq 0 ]; then
+  mapfile -t names < <(grep -l '^ *run_tests(' "$here"/*.py | sed 's|.*/||; s|\.py$||')
+  if ! command -v micromamba > /dev/null; then
+    echo "skipped: PostgreSQL 13 and 18 come from conda-forge, and this machine has no micromamba"
+  elif [ ${#part[@]} -gt 0 ]; then
+    names+=(postgres_publications@18)
+  else
+    names+=("postgres_publications:generated,leftovers,identity@18" "postgres_failover:clean,fork@18")
+    for version in 13 18; do
+      names+=("postgres_changes:types,each_kind@$version" "postgres_altered:after_a_pause@$version")
+      names+=("postgres_sink:add_up,without_loss@$version")
+    done
+  fi
+fi
 
 failed=()
 for name in "${names[@]}"; do
   echo "== $name"
   started=$SECONDS
-  IFS=: read -r script test <<< "$name"
-  timeout --kill-after=20 "${SUITE_SECONDS_MAX:-1800}" "$PYTHON" "$here/$script.py" "${part[@]}" ${test:+"$test"} ||
+  IFS=@ read -r suite version <<< "$name"
+  IFS=:, read -r -a words <<< "$suite"
+  POSTGRES_VERSION=${version:-${POSTGRES_VERSION:-}} timeout --kill-after=20 "${SUITE_SECONDS_MAX:-1800}" \
+    "$PYTHON" "$here/${words[0]}.py" "${part[@]}" "${words[@]:1}" ||
     failed+=("$name")
   echo "-- $name: $((SECONDS - started)) s"
 done

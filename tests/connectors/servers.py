@@ -35,10 +35,26 @@ def apt_install(*packages: str) -> None:
     subprocess.run([*sudo, *install, *packages], check=True, stdout=subprocess.DEVNULL)
 
 
+def conda_postgres(version: str) -> Path:
+    """Installs a major version from conda-forge, and returns the directory of its programs."""
+    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+    clients = Path(os.environ.get("CLIENTS_CACHE") or cache / "millstream-clients")
+    if os.getuid() == 0:
+        # The server runs as `nobody`, who can't enter root's home.
+        clients = Path("/var/cache/millstream-clients")
+    home = clients / f"postgres-{version}"
+    if not (home / "bin/initdb").exists():
+        create = ["micromamba", "create", "-y", "-q", "-p", str(home), "-c", "conda-forge", f"postgresql={version}"]
+        subprocess.run(create, check=True, umask=0o022)
+    return home / "bin"
+
+
 def postgres_programs() -> Path:
-    """Returns $POSTGRES_BIN, or the directory of Debian's newest PostgreSQL."""
+    """Returns the programs of $POSTGRES_VERSION, or $POSTGRES_BIN, or those of Debian's newest PostgreSQL."""
+    if version := os.environ.get("POSTGRES_VERSION"):
+        return conda_postgres(version)
     if named := os.environ.get("POSTGRES_BIN"):
-        return Path(named)
+        return Path(named).resolve()
     root = Path("/usr/lib/postgresql")
     if not any(root.glob("*/bin/initdb")):
         apt_install("postgresql")
@@ -67,6 +83,9 @@ class Postgres:
     def __enter__(self) -> "Postgres":
         options = ["-U", "postgres", "-E", "UTF8", "--locale=C", "--auth-local=trust", "--auth-host=scram-sha-256"]
         try:
+            if self.data.exists():
+                self.start()
+                return self
             initdb = [self.programs / "initdb", "--no-sync", "-D", self.data, *options]
             subprocess.run(initdb, check=True, stdout=subprocess.DEVNULL, **self.owner)
             self.start()
@@ -79,6 +98,29 @@ class Postgres:
     def __exit__(self, *_: object) -> None:
         self.kill()
         shutil.rmtree(self.directory)
+
+    @property
+    def version(self) -> int:
+        return int((self.data / "PG_VERSION").read_text())
+
+    def copy(self, is_standby: bool = False, has_slots: bool = True) -> "Postgres":
+        """Restarts the server, and returns one with a copy of its files. A standby uses the slot `standby`."""
+        copy = Postgres(**self.settings)
+        self.stop()
+        subprocess.run(["cp", "-a", self.data, copy.data], check=True)
+        self.start()
+        if is_standby:
+            (copy.data / "standby.signal").touch()
+            primary = f"host={self.directory} port={self.port} user=postgres dbname=postgres"
+            copy.settings |= {"primary_conninfo": primary, "primary_slot_name": "standby", "hot_standby_feedback": "on"}
+        if not has_slots:
+            for slot in (copy.data / "pg_replslot").iterdir():
+                shutil.rmtree(slot)
+            copy.settings["sync_replication_slots"] = "on"
+        return copy
+
+    def promote(self) -> None:
+        assert self.sql("SELECT pg_promote(wait_seconds => 120)") == "t"
 
     def start(self) -> None:
         """Starts the server, on the same port each time, and waits until it takes queries."""
