@@ -124,6 +124,11 @@ class Captured:
         eventually(lambda: self.slot("active") != "t", "the slot is released")
         return output
 
+    def reset(self) -> None:
+        self.pause()
+        self.command("reset", "--to", "beginning")
+        self.command("resume")
+
     def records(self, table: str) -> list[tuple[str, str]]:
         return self.node.records(self.topic_of(table))
 

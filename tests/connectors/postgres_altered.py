@@ -1,6 +1,7 @@
 """builtin:postgres-changes and the statements that change rows without events. Records are compared with the tables."""
 
 import re
+import subprocess
 
 from captured import Captured, Row, parse
 from checks import IS_GATE, equal, eventually, run_tests
@@ -15,6 +16,8 @@ PLAIN_CASES = {
     "ALTER TABLE # ALTER n TYPE numeric(9, 2) USING n * 1.5": 3,
     "ALTER TABLE # ALTER n TYPE int USING -n": 3,
     "ALTER TABLE # ALTER id TYPE bigint": 3,
+    "ALTER TABLE # ALTER id TYPE bigint USING 4 - id": 3,
+    "UPDATE # SET id = 9 WHERE id = 1; DELETE FROM # WHERE id = 2; ALTER TABLE # ALTER id TYPE bigint": 2,
     "ALTER TABLE # RENAME n TO amount": 3,
     "ALTER TABLE # DROP n; ALTER TABLE # ADD n int": 3,
     "ALTER TYPE #_mood RENAME VALUE 'fine' TO 'good'": 3,
@@ -35,6 +38,11 @@ PARTITIONED_CASES = {
     "DROP TABLE #_empty": 0,
     "UPDATE # SET n = 2 WHERE id = 1; VACUUM FULL #": 0,
     "TRUNCATE #; INSERT INTO # VALUES (3); DROP TABLE #_high": 0,
+    "BEGIN; TRUNCATE #; INSERT INTO # VALUES (3); COMMIT; UPDATE # SET n = 2": 0,
+    f"BEGIN; {CREATE}; INSERT INTO # VALUES (31); COMMIT; UPDATE # SET n = 2": 0,
+    "ALTER TABLE # ALTER n TYPE bigint USING n + 1": 3,
+    "UPDATE #_low SET n = 2; VACUUM FULL #": 2,
+    "BEGIN; ALTER TABLE #_empty SET UNLOGGED; INSERT INTO # VALUES (21); ALTER TABLE #_empty SET LOGGED; COMMIT": 1,
 }
 # These leave rows in the topic that the table lacks.
 STALE_CASES = {
@@ -52,6 +60,26 @@ PARTITIONED = """CREATE TABLE # (id int PRIMARY KEY, n int) PARTITION BY RANGE (
     CREATE TABLE #_low PARTITION OF # FOR VALUES FROM (0) TO (10);
     CREATE TABLE #_high PARTITION OF # FOR VALUES FROM (10) TO (20);
     CREATE TABLE #_empty PARTITION OF # FOR VALUES FROM (20) TO (30); INSERT INTO # VALUES (1, 1), (2, 1), (11, 1);"""
+ENUM_KEY = "CREATE TYPE #_mood AS ENUM ('fine'); CREATE TABLE # (id #_mood PRIMARY KEY); INSERT INTO # VALUES ('fine');"
+NESTED = """CREATE TYPE #_mood AS ENUM ('fine'); CREATE DOMAIN #_moods AS #_mood[];
+    CREATE TABLE # (id int PRIMARY KEY, moods #_moods); INSERT INTO # VALUES (1, '{fine}');"""
+RENAME_VALUE = "ALTER TYPE #_mood RENAME VALUE 'fine' TO 'good'"
+# These leave stale rows too, though the catalog looks as it does after harmless statements.
+HIDDEN_CASES = [
+    (PLAIN, "ALTER TABLE # ALTER id TYPE int USING id + 10"),
+    (PLAIN, "ALTER TABLE # ALTER id TYPE bigint USING id + 10"),
+    (PLAIN, "ALTER TABLE # ALTER id TYPE bigint USING id * 2 - 2"),
+    (
+        PLAIN,
+        "BEGIN; ALTER TABLE # DROP CONSTRAINT #_pkey; INSERT INTO # VALUES (4); "
+        "ALTER TABLE # ADD PRIMARY KEY (id); COMMIT",
+    ),
+    (ENUM_KEY, RENAME_VALUE),
+    (PARTITIONED, "BEGIN; INSERT INTO # VALUES (21), (22); TRUNCATE #_empty; INSERT INTO # VALUES (21); COMMIT"),
+    (PARTITIONED, "BEGIN; TRUNCATE #; INSERT INTO # VALUES (1); TRUNCATE #_low; INSERT INTO # VALUES (2); COMMIT"),
+    (PARTITIONED, f"BEGIN; {CREATE}; INSERT INTO # VALUES (31); TRUNCATE #_new; INSERT INTO # VALUES (32); COMMIT"),
+    (PARTITIONED, f"BEGIN; SAVEPOINT s; {CREATE}; INSERT INTO # VALUES (31); TRUNCATE #_new; COMMIT"),
+]
 
 
 def for_table(name: str, statements: str) -> str:
@@ -116,6 +144,7 @@ def alter(node: Node, server: Postgres, cases: list[tuple[str, str, int]], is_pa
 
 def all_cases() -> list[tuple[str, str, int]]:
     plain = [(PLAIN, *case) for case in PLAIN_CASES.items()]
+    plain.append((NESTED, RENAME_VALUE, 1))
     return plain + [(PARTITIONED, *case) for case in PARTITIONED_CASES.items()]
 
 
@@ -129,8 +158,7 @@ def test_rows_are_read_again_by_a_running_source(node: Node, server: Postgres) -
 
 def test_reload_removes_stale_rows(node: Node, server: Postgres) -> None:
     cases = [(PARTITIONED, statements, 0) for statements in STALE_CASES]
-    cases.append((PLAIN, "ALTER TABLE # ALTER id TYPE int USING id + 10", 0))
-    cases.append((PARTITIONED, "ALTER TABLE # ALTER n TYPE bigint USING n + 1", 0))
+    cases += [(*case, 0) for case in HIDDEN_CASES]
     for is_paused in [True, False]:
         alter(node, server, cases, is_paused, on_stale_rows="reload")
 
@@ -156,6 +184,31 @@ def test_stale_rows_stop_the_source(node: Node, server: Postgres) -> None:
                 shop.catch_up()
 
 
+def test_a_truncate_by_an_older_transaction(node: Node, server: Postgres) -> None:
+    """Without a snapshot, the source has no checksum of the keys."""
+    for snapshot in [True, False]:
+        with Captured(node, server, for_table("parts", PARTITIONED)) as shop:
+            shop.start("parts", snapshot=snapshot)
+            with subprocess.Popen(
+                [*server.client("psql"), "-Xq", shop.name], stdin=subprocess.PIPE, text=True
+            ) as older:
+                print("BEGIN; INSERT INTO marks DEFAULT VALUES;", file=older.stdin, flush=True)
+                begun = "SELECT 1 FROM pg_stat_activity WHERE backend_xid IS NOT NULL AND state LIKE 'idle in%'"
+                eventually(lambda begun=begun: server.sql(begun), "the older transaction begins")
+                shop.sql("INSERT INTO parts VALUES (21)")
+                older.communicate("TRUNCATE parts_empty; INSERT INTO parts VALUES (22); COMMIT;")
+            shop.stops("parts_empty was truncated")
+
+
+def test_an_altered_composite_type(node: Node, server: Postgres) -> None:
+    schema = """CREATE TYPE pair AS (a int, b int); CREATE TABLE items (id int PRIMARY KEY, pairs pair[]);
+        INSERT INTO items VALUES (1, '{"(1,2)"}')"""
+    with Captured(node, server, schema) as shop:
+        shop.start("items")
+        shop.sql("ALTER TYPE pair DROP ATTRIBUTE a, ADD ATTRIBUTE c int")
+        eventually(lambda: copy(shop, "items") == ([{"id": 1, "pairs": ["(2,)"]}], 1), "the row is read again")
+
+
 def test_kills_while_rows_are_read_again(node: Node, server: Postgres) -> None:
     rows = 60_000
     schema = f"""CREATE TABLE items (id int PRIMARY KEY, n int, body text);
@@ -178,6 +231,8 @@ def main() -> None:
     long_tests = [
         test_rows_are_read_again_by_a_running_source,
         test_reload_removes_stale_rows,
+        test_a_truncate_by_an_older_transaction,
+        test_an_altered_composite_type,
         test_kills_while_rows_are_read_again,
     ]
     with Postgres() as server, Node() as node:

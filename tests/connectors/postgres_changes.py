@@ -236,6 +236,10 @@ def test_an_interrupted_snapshot_continues(node: Node, server: Postgres) -> None
         shop.apply("items")
         shop.command("resume")
         shop.compare("items")
+        if not IS_GATE:
+            # The source would stop here if the checksum of the keys were wrong after all that.
+            shop.sql("DELETE FROM items WHERE id NOT BETWEEN 1 AND 9; ALTER TABLE items ALTER id TYPE bigint")
+            eventually(lambda: (shop.values("items")[-1] or {}).get("op") == "r", "the rows are read again")
 
 
 @contextmanager
@@ -285,9 +289,7 @@ def test_missing_changes_stop_the_source(node: Node, server: Postgres) -> None:
             shop.sql(f"INSERT INTO items VALUES ({at}); {cause}")
             shop.command("resume")
             shop.stops(reason)
-            shop.pause()
-            shop.command("reset", "--to", "beginning")
-            shop.command("resume")
+            shop.reset()
             shop.shows("streaming")
         equal(
             [("r", 0), ("r", 0), ("r", 1)], [(value["op"], value["after"]["id"]) for value in shop.values("items")][:3]
@@ -408,9 +410,7 @@ def test_an_invalidated_slot_stops_the_source(node: Node, _: Postgres) -> None:
             shop.sql(f"INSERT INTO items VALUES ({at}); SELECT pg_switch_wal(); CHECKPOINT")
         shop.command("resume")
         shop.stops("was invalidated")
-        shop.pause()
-        shop.command("reset", "--to", "beginning")
-        shop.command("resume")
+        shop.reset()
         shop.compare("items")
 
 

@@ -5,12 +5,13 @@ use millstream_sdk::run::connector::{self, Figure};
 use postgres_client::{Connection, Failure, Types, literal};
 
 use crate::config::{Config, Format};
+use crate::history::{Landmark, check_landmark};
 use crate::outbox::Outbox;
 use crate::position::{Lsn, Position, Progress, READ_AGAIN, RESET, Read};
-use crate::publication::Publication;
+use crate::publication::{Membership, Publication};
 use crate::replication::Replication;
 use crate::shape::first_shapes;
-use crate::slot::{Slot, server_problems};
+use crate::slot::{Server, Slot, VERSION_FAILOVER};
 use crate::table::{Table, check_heirs};
 
 pub(crate) struct Capture<'a> {
@@ -30,26 +31,35 @@ impl<'a> Capture<'a> {
         let saved = source.load_position()?.map(|bytes| Position::parse(&bytes)).transpose()?;
         let mut sql = Connection::open(&config.connection)?;
         // With `row_security` off, a policy causes an error and hides no row.
-        sql.set(&[("row_security", "off")])?;
+        // The server overestimates recursive queries of the catalog, and would compile them each time.
+        sql.set(&[("row_security", "off"), ("jit", "off")])?;
         sql.keep_open()?;
         sql.limit_messages(config.max_row_bytes.max(64 << 10));
-        let problems = server_problems(&mut sql)?;
+        let Server { version, is_standby, problems } = Server::read(&mut sql)?;
+        if is_standby && saved.is_some() {
+            return Err(Error::retry("the server is a standby: promote it, or connect to the primary"));
+        }
         if !problems.is_empty() {
             return Err(Error::stop(problems.join("; ")));
         }
+        let publication = Publication::of(config, version);
+        // This comes before all other reasons to stop.
+        publication.protect(&mut sql)?;
         let mut replication = Replication::open(config)?;
         if let Some(position) = &saved {
-            check_database(&replication, position, config)?;
+            check_database(&mut sql, &replication, position, config)?;
             Slot::of(&mut sql, position)?;
         }
         let tables = describe_tables(&mut sql, config)?;
-        let publication = Publication::of(config);
-        let position = match saved {
+        let mut position = match saved {
             Some(position) => position,
-            None => first_position(&mut sql, &mut replication, config, &publication, &tables)?,
+            None => first_position(&mut sql, &mut replication, config, &publication, &tables, version)?,
         };
+        position.timeline = Some(replication.history.current);
+        drop(replication);
         let outbox = Outbox::new(source, position);
         let mut capture = Self { config, sql, types: Types::default(), tables, publication, outbox };
+        check_landmark(&mut capture)?;
         capture.adopt_tables()?;
         Ok(capture)
     }
@@ -57,12 +67,17 @@ impl<'a> Capture<'a> {
     /// Opens a further connection to the position's database.
     pub(crate) fn replication(&self) -> Result<Replication> {
         let replication = Replication::open(self.config)?;
-        check_database(&replication, &self.outbox.position, self.config)?;
+        let position = &self.outbox.position;
+        if replication.database != position.database || Some(replication.history.current) != position.timeline
+        {
+            return Err(Error::retry("another server has taken the address of PostgreSQL"));
+        }
         Ok(replication)
     }
 
-    /// Shows the slot's lag in the status. Returns an error if the slot no longer has all changes.
+    /// Shows the slot's lag in the status. Returns an error if slot or publication no longer have all changes.
     pub(crate) fn report(&mut self, text: &str, more: Option<Figure>) -> Result<()> {
+        self.publication.protect(&mut self.sql)?;
         let slot = Slot::of(&mut self.sql, &self.outbox.position)?;
         let figures = [Figure::bytes("slot lag", slot.lag_bytes), Figure::bytes("WAL kept", slot.kept_bytes)];
         connector::set_status(text, &more.into_iter().chain(figures).collect::<Vec<_>>());
@@ -98,16 +113,23 @@ impl<'a> Capture<'a> {
     }
 
     /// Returns the tables' entries in the publication. Those of tables in the position must be unchanged.
-    fn entries(&mut self) -> Result<Vec<Option<u32>>> {
-        if !self.publication.exists(&mut self.sql)? {
-            let name = &self.publication.name;
-            return Err(Error::stop(format!(
-                "the publication {name} was dropped. Changes may be missing. {RESET}"
-            )));
+    fn entries(&mut self) -> Result<Vec<Option<Membership>>> {
+        let name = &self.publication.name;
+        let lost =
+            |cause| Error::stop(format!("the publication {name} {cause}. Changes may be missing. {RESET}"));
+        let revision = self.publication.find(&mut self.sql)?.ok_or_else(|| lost("was dropped"))?;
+        if self.outbox.position.publication.is_some_and(|earlier| revision.is_reverted(earlier)) {
+            return Err(lost("was altered or replaced"));
         }
+        self.outbox.position.publication = Some(revision);
         let entries = self.publication.entries(&mut self.sql, &self.tables)?;
         for (table, entry) in self.tables.iter().zip(&entries) {
-            if self.outbox.position.tables.get(&table.oid).is_some_and(|known| Some(known.entry) != *entry) {
+            let is_unchanged = |known: &Progress| {
+                entry.is_some_and(|now| {
+                    now.entry == known.entry && (known.route.is_none() || now.route == known.route)
+                })
+            };
+            if !self.outbox.position.tables.get(&table.oid).is_none_or(is_unchanged) {
                 let reason = "it was dropped, or has left the publication. Changes may be missing";
                 return Err(table.refused(&format!("{reason}. {READ_AGAIN}")));
             }
@@ -124,40 +146,40 @@ impl<'a> Capture<'a> {
             if self.config.tables.iter().any(|table| table.name == *name) {
                 return Err(replaced(name));
             }
-            self.publication.remove(&mut self.sql, oid)?;
             known.remove(&oid);
         }
-        let entries = self.entries()?;
-        for (table, _) in self.tables.iter().zip(entries).filter(|(_, entry)| entry.is_none()) {
-            self.publication.add(&mut self.sql, table)?;
-        }
+        self.entries()?;
+        self.publication.retain(&mut self.sql, &self.tables)?;
+        self.publication.include(&mut self.sql, &self.tables)?;
         let entries = self.entries()?;
         let mut shapeless = Vec::new();
         for ((table, wanted), entry) in self.tables.iter().zip(&self.config.tables).zip(entries) {
-            let entry = entry.ok_or_else(|| self.publication.lacks(table))?;
-            let new = Progress {
-                name: String::new(),
-                entry,
-                read: Read::Nothing,
-                epoch: None,
-                again: None,
-                shape: None,
-            };
-            let progress = self.outbox.position.tables.entry(table.oid).or_insert(new);
+            let Membership { entry, route } = entry.ok_or_else(|| self.publication.lacks(table))?;
+            let progress = self.outbox.position.tables.entry(table.oid).or_default();
+            progress.entry = entry;
+            progress.route = route;
+            if self.publication.may_send_generated() {
+                progress.generated.extend(table.generated.iter().cloned());
+            }
             progress.name.clone_from(&wanted.name);
             let is_wanted =
                 if progress.again.is_some() { self.config.read_again } else { self.config.snapshot };
             if !is_wanted {
+                if progress.read != Read::All && progress.again.is_none() {
+                    progress.keys = None;
+                }
                 progress.read = Read::All;
                 progress.again = None;
             }
             if !self.config.watches_tables() {
                 progress.shape = None;
+                progress.keys = None;
+                progress.doubt = None;
             } else if progress.shape.is_none() && progress.read != Read::Nothing {
                 shapeless.push(table.clone());
             }
         }
-        self.outbox.position.set_shapes(first_shapes(&mut self.sql, &shapeless, self.config.snapshot)?);
+        self.outbox.position.set_shapes(first_shapes(&mut self.sql, &shapeless)?);
         if self.config.format == Format::Debezium {
             self.outbox.begin_epochs(&mut self.sql)?;
         }
@@ -182,7 +204,16 @@ fn describe_tables(sql: &mut Connection, config: &Config) -> Result<Vec<Table>> 
     Ok(tables)
 }
 
-fn check_database(replication: &Replication, position: &Position, config: &Config) -> Result<()> {
+fn check_database(
+    sql: &mut Connection,
+    replication: &Replication,
+    position: &Position,
+    config: &Config,
+) -> Result<()> {
+    if replication.database == position.database {
+        let confirmed = Slot::find(sql, &position.slot)?.and_then(|slot| slot.confirmed);
+        replication.history.check(position, confirmed)?;
+    }
     let address = config.connection.address();
     let problem = if replication.database != position.database {
         format!("the database at {address} is another one than that of the saved position")
@@ -206,6 +237,7 @@ fn first_position(
     config: &Config,
     publication: &Publication,
     tables: &[Table],
+    version: u32,
 ) -> Result<Position> {
     let name = config.slot();
     let mut slot = Slot::find(sql, &name)?;
@@ -218,7 +250,7 @@ fn first_position(
     if slot.take_if(|slot| slot.is_lost).is_some() {
         replication.run(sql, "drop the invalidated slot", &format!("DROP_REPLICATION_SLOT \"{name}\""))?;
     }
-    if !publication.exists(sql)? {
+    if publication.find(sql)?.is_none() {
         if slot.is_some() && !config.snapshot {
             return Err(Error::stop(format!(
                 "the replication slot {name} exists without its publication: name that as `publication`, or drop the slot"
@@ -227,18 +259,21 @@ fn first_position(
         publication.create(sql)?;
     }
     // A table that can't be published must leave no slot behind, which would keep WAL.
-    for (table, entry) in tables.iter().zip(publication.entries(sql, tables)?) {
-        if entry.is_none() {
-            publication.add(sql, table)?;
-        }
-    }
+    publication.retain(sql, tables)?;
+    publication.include(sql, tables)?;
     let lsn = match slot.and_then(|slot| slot.confirmed) {
         Some(confirmed) => confirmed,
         None => {
-            let command = format!("CREATE_REPLICATION_SLOT \"{name}\" LOGICAL pgoutput NOEXPORT_SNAPSHOT");
+            let options = if version < VERSION_FAILOVER {
+                "NOEXPORT_SNAPSHOT"
+            } else {
+                "(SNAPSHOT 'nothing', FAILOVER true)"
+            };
+            let command = format!("CREATE_REPLICATION_SLOT \"{name}\" LOGICAL pgoutput {options}");
             let created = replication.run(sql, "create the replication slot", &command)?;
             Lsn::parse(created.first().ok_or_else(Failure::malformed)?.text(1))?
         }
     };
-    Ok(Position { database: replication.database.clone(), slot: name, lsn, ..Position::default() })
+    let landmark = Some(Landmark { lsn, commit: None });
+    Ok(Position { database: replication.database.clone(), slot: name, lsn, landmark, ..Position::default() })
 }

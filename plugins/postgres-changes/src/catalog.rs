@@ -7,6 +7,9 @@ use postgres_client::{Connection, Failure};
 
 use crate::table::{IDENTITY_INDEX, Table};
 
+/// Types with lower OIDs are built in, and never change.
+pub(crate) const FIRST_USER_OID: u32 = 16384;
+
 #[derive(Debug, Default)]
 pub(crate) struct Catalog {
     /// This transaction and all earlier ones had ended before the catalog was read.
@@ -20,10 +23,14 @@ pub(crate) struct Catalog {
 pub(crate) struct Entry {
     /// The number of its file. TRUNCATE, VACUUM FULL and a rewrite by ALTER TABLE each make a new one.
     pub(crate) file: u32,
+    /// The last transaction that has altered it, or has given it a file.
+    pub(crate) altered_by: u32,
     /// All columns that it has ever had, by their numbers.
     pub(crate) columns: Vec<Column>,
     /// The values of the columns' enums, by their OIDs.
     pub(crate) labels: BTreeMap<u32, String>,
+    /// The same for enums at any depth, and the numbers of the fields of composite types.
+    pub(crate) nested: BTreeMap<u32, String>,
     /// The partitions that hold rows, by their OIDs.
     pub(crate) leaves: BTreeMap<u32, Leaf>,
 }
@@ -46,6 +53,8 @@ pub(crate) struct Leaf {
     pub(crate) file: u32,
     /// Stands for the transactions that have attached it and its parents. It is never 0.
     pub(crate) link: u32,
+    /// The transaction that has created it as a partition, or has attached it.
+    pub(crate) linked_by: u32,
     /// The last transaction that has altered it, or has given it a file.
     pub(crate) altered_by: u32,
 }
@@ -67,6 +76,7 @@ impl Catalog {
                 entry.labels.insert(row.number(1)?, row.text(2).to_owned());
             }
         }
+        catalog.read_nested(sql, &oids)?;
         if tables.iter().any(|table| table.is_partitioned) {
             catalog.read_leaves(sql, &oids)?;
         }
@@ -76,14 +86,15 @@ impl Catalog {
     fn read_columns(&mut self, sql: &mut Connection, tables: &[Table], oids: &str) -> Result<()> {
         let rows = sql.query(&format!(
             "SELECT c.oid, c.relfilenode, a.attname, a.atttypid, a.xmin, a.attisdropped OR a.attgenerated <> '', \
-               a.attnum = ANY (i.indkey) \
+               a.attnum = ANY (i.indkey), c.xmin \
              FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 \
              LEFT JOIN pg_index i ON {IDENTITY_INDEX} WHERE c.oid IN ({oids}) ORDER BY c.oid, a.attnum"
         ))?;
         for rows in rows.chunk_by(|row, next| row.text(0) == next.text(0)) {
             let oid = rows[0].number(0)?;
             let table = tables.iter().find(|table| table.oid == oid).ok_or_else(Failure::malformed)?;
-            let mut entry = Entry { file: rows[0].number(1)?, ..Entry::default() };
+            let mut entry =
+                Entry { file: rows[0].number(1)?, altered_by: rows[0].number(7)?, ..Entry::default() };
             for row in rows {
                 let name = row.text(2).to_owned();
                 entry.columns.push(Column {
@@ -99,12 +110,35 @@ impl Catalog {
         Ok(())
     }
 
+    fn read_nested(&mut self, sql: &mut Connection, oids: &str) -> Result<()> {
+        let rows = sql.query(&format!(
+            "WITH RECURSIVE used (root, oid) AS ( \
+               SELECT attrelid, atttypid FROM pg_attribute WHERE attrelid IN ({oids}) AND atttypid >= {FIRST_USER_OID} \
+               UNION SELECT root, part FROM used JOIN pg_type t USING (oid), unnest(ARRAY[typelem, typbasetype] \
+                 || ARRAY(SELECT atttypid FROM pg_attribute WHERE attrelid = typrelid) \
+                 || ARRAY(SELECT rngsubtype FROM pg_range r \
+                      WHERE t.oid IN (rngtypid, (to_jsonb(r) ->> 'rngmultitypid')::oid))) part \
+               WHERE part >= {FIRST_USER_OID}) \
+             SELECT root, e.oid, enumlabel::text FROM used JOIN pg_enum e ON enumtypid = used.oid UNION ALL \
+             SELECT root, oid, ARRAY(SELECT attnum FROM pg_attribute \
+                 WHERE attrelid = typrelid AND attnum > 0 AND NOT attisdropped ORDER BY 1)::text \
+             FROM used JOIN pg_type USING (oid) WHERE typtype = 'c'"
+        ))?;
+        for row in rows {
+            if let Some(entry) = self.tables.get_mut(&row.number(0)?) {
+                entry.nested.insert(row.number(1)?, row.text(2).to_owned());
+            }
+        }
+        Ok(())
+    }
+
     fn read_leaves(&mut self, sql: &mut Connection, oids: &str) -> Result<()> {
         let rows = sql.query(&format!(
-            "WITH RECURSIVE tree (root, oid, link) AS ( \
-               SELECT oid, oid, 0::bigint FROM pg_class WHERE oid IN ({oids}) AND relkind = 'p' UNION ALL \
-               SELECT root, inhrelid, link + i.xmin::text::bigint FROM pg_inherits i, tree WHERE inhparent = tree.oid) \
-             SELECT root, c.oid, c.oid::regclass, c.relfilenode, link % 4294967295 + 1, c.xmin \
+            "WITH RECURSIVE tree (root, oid, link, linked_by) AS ( \
+               SELECT oid, oid, 0::bigint, xmin FROM pg_class WHERE oid IN ({oids}) AND relkind = 'p' UNION ALL \
+               SELECT root, inhrelid, link + i.xmin::text::bigint, i.xmin FROM pg_inherits i, tree \
+               WHERE inhparent = tree.oid) \
+             SELECT root, c.oid, c.oid::regclass, c.relfilenode, link % 4294967295 + 1, c.xmin, linked_by \
              FROM tree JOIN pg_class c USING (oid) WHERE c.relkind = 'r'"
         ))?;
         for row in rows {
@@ -113,6 +147,7 @@ impl Catalog {
                 file: row.number(3)?,
                 link: row.number(4)?,
                 altered_by: row.number(5)?,
+                linked_by: row.number(6)?,
             };
             if let Some(entry) = self.tables.get_mut(&row.number(0)?) {
                 entry.leaves.insert(row.number(1)?, leaf);

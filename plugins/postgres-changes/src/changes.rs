@@ -1,17 +1,18 @@
 //! Turns the changes of transactions into records, and leaves out those that the position has passed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_sdk::prelude::*;
 use postgres_client::{Failure, GONE_HEADER, MOVED_HEADER};
 
 use crate::capture::Capture;
 use crate::config::{Format, OnTruncate};
+use crate::history::Landmark;
 use crate::layout::{Change, Kind, Layout, Origin};
 use crate::lookup;
 use crate::outbox::{Measured, Outbox};
 use crate::pgoutput::{Old, Relation, Value};
-use crate::position::{Lsn, READ_AGAIN, RESET, Read};
+use crate::position::{Lsn, Progress, READ_AGAIN, RESET, Read};
 use crate::table::{Attribute, Table};
 
 #[derive(Default)]
@@ -27,6 +28,9 @@ pub(crate) struct Changes {
 struct Transaction {
     origin: Origin,
     id: u32,
+    landmark: Option<Landmark>,
+    /// The partitions that were described in it.
+    partitions: BTreeSet<u32>,
     /// True once queries are known to see it.
     is_visible: bool,
     /// The number of records of the current change so far.
@@ -44,14 +48,15 @@ impl Changes {
         time_ms: i64,
     ) -> Result<()> {
         let position = &mut outbox.position;
-        let is_inside = position.changes > 0 || position.records > 0;
-        if commit < position.lsn || (is_inside && commit > position.lsn) {
+        if commit < position.lsn || (position.is_inside() && commit > position.lsn) {
             let lsn = position.lsn;
             return Err(Error::stop(format!(
                 "the server continues at {commit}, and the source at {lsn}. {RESET}"
             )));
         }
         position.advance(commit);
+        self.transaction.landmark = Some(Landmark { lsn: commit, commit: Some((id, time_ms)) });
+        self.transaction.partitions.clear();
         (self.transaction.id, self.transaction.is_visible) = (id, false);
         self.transaction.origin.begin(Kind::Transaction(id), commit, time_ms);
         Ok(())
@@ -64,9 +69,18 @@ impl Changes {
         let Some(at) = capture.tables.iter().position(|table| table.oid == oid) else { return Ok(()) };
         let has = |name: &String| columns.iter().any(|column| column.name == *name);
         let known = &capture.tables[at];
+        if !is_full
+            && !key_names(&columns).eq(key_names(&known.columns))
+            && let Some(shape) = capture.outbox.position.shape(oid)
+        {
+            shape.note_other_key();
+        }
         if !known.exclude.iter().all(has) || !known.key.iter().all(|column| has(&column.name)) {
             // This fails if an excluded column was renamed, whose values would otherwise be produced.
             capture.describe_again(at)?;
+        }
+        if capture.publication.may_send_generated() {
+            self.transaction.find_generated(capture, at, &columns)?;
         }
         let Capture { config, sql, types, tables, .. } = capture;
         if is_full {
@@ -79,8 +93,16 @@ impl Changes {
     /// Notes the partition of the next change, which has the name of the whole table.
     pub(crate) fn note_partition(&mut self, outbox: &mut Outbox<'_>, table: u32) {
         if let Some(partition) = self.described.take().filter(|described| *described != table)
-            && let Some(shape) = outbox.position.shape(table)
+            && let Some(Progress { shape: Some(shape), redescribed, .. }) =
+                outbox.position.tables.get_mut(&table)
         {
+            let is_witness = shape
+                .partitions
+                .get(&partition)
+                .is_some_and(|known| known.witness == Some(self.transaction.id));
+            if !self.transaction.partitions.insert(partition) && is_witness {
+                redescribed.insert(partition);
+            }
             shape.note_change(partition, self.transaction.id);
         }
     }
@@ -89,7 +111,10 @@ impl Changes {
     pub(crate) fn note_truncate(&mut self, outbox: &mut Outbox<'_>, tables: &[u32]) {
         self.described = None;
         for table in tables {
-            if let Some(shape) = outbox.position.shape(*table) {
+            if let Some(Progress { shape: Some(shape), is_truncated, .. }) =
+                outbox.position.tables.get_mut(table)
+            {
+                *is_truncated = true;
                 shape.note_truncate();
             }
         }
@@ -102,6 +127,7 @@ impl Changes {
         now_ms: i64,
         produce: impl FnOnce(&mut Self, &mut Capture<'_>) -> Result<()>,
     ) -> Result<()> {
+        capture.outbox.position.landmark = self.transaction.landmark;
         let Transaction { origin, records, .. } = &mut self.transaction;
         (origin.index, origin.now_ms, *records) = (origin.index + 1, now_ms, 0);
         let index = origin.index;
@@ -150,9 +176,12 @@ impl Changes {
         }
         let removed = before.filter(|(old, _)| new.as_ref().is_none_or(|new| !layout.has_same_key(old, new)));
         self.transaction.is_move = removed.is_some() && new.is_some();
+        let mut removed_key = 0;
+        let mut added_key = 0;
         if let Some((row, _)) = removed
             && is_reached(capture, row)?
         {
+            removed_key = layout.key_hash(row);
             let transaction = &mut self.transaction;
             if !is_plain {
                 transaction.produce(&mut capture.outbox, layout, Change { op: b'd', before, after: None })?;
@@ -169,11 +198,17 @@ impl Changes {
                 } else {
                     Change { op: b'u', before: before.filter(|(_, is_whole)| *is_whole), after: Some(&new) }
                 };
-                self.transaction.complete(capture, *at, layout, change)
+                if is_insert || removed.is_some() {
+                    added_key = layout.key_hash(&new);
+                }
+                self.transaction.complete(capture, *at, layout, change)?;
             }
-            None if old.is_none() => Err(Failure::malformed().into()),
-            _ => Ok(()),
+            None if old.is_none() => return Err(Failure::malformed().into()),
+            _ => {}
         }
+        // This comes last: a position that is saved between two records of a change repeats the change.
+        capture.outbox.position.count_keys(oid, added_key, removed_key);
+        Ok(())
     }
 
     pub(crate) fn truncate(&mut self, capture: &mut Capture<'_>, tables: &[u32]) -> Result<()> {
@@ -201,12 +236,34 @@ impl Changes {
                     return Err(capture.tables[*at].refused(reason));
                 }
             }
+            capture.outbox.position.progress(*oid)?.keys = Some(0);
         }
         Ok(())
     }
 }
 
 impl Transaction {
+    /// Updates the names of a table's generated columns, which the server's description does not mark.
+    fn find_generated(&self, capture: &mut Capture<'_>, at: usize, columns: &[Attribute]) -> Result<()> {
+        let table = &mut capture.tables[at];
+        let names = &mut capture.outbox.position.progress(table.oid)?.generated;
+        let is_known = |name| names.contains(name) || table.columns.iter().any(|known| known.name == *name);
+        if !columns.iter().map(|column| &column.name).all(is_known) {
+            lookup::await_commit(&mut capture.sql, self.id)?;
+        }
+        let query =
+            format!("SELECT attname, attgenerated <> '' FROM pg_attribute WHERE attrelid = {}", table.oid);
+        for row in capture.sql.query(&query)? {
+            if row.flag(1) {
+                names.insert(row.text(0).to_owned());
+            } else {
+                names.remove(row.text(0));
+            }
+        }
+        table.generated = names.iter().cloned().collect();
+        Ok(())
+    }
+
     /// Produces a new row. Its unchanged values are read if the configuration says so, or if its key is new: no consumer
     /// has them under that key.
     fn complete(
@@ -219,7 +276,7 @@ impl Transaction {
         let row = change.after.unwrap_or_default();
         let must_read =
             (change.op == b'c' || capture.config.reads_unchanged_values()) && !layout.key.is_empty();
-        if !must_read || !row.contains(&Value::Unchanged) {
+        if !must_read || !layout.fields.iter().any(|field| row[field.at] == Value::Unchanged) {
             return self.produce(&mut capture.outbox, layout, change);
         }
         let places: Vec<_> =
@@ -262,11 +319,17 @@ impl Transaction {
     }
 }
 
+fn key_names(columns: &[Attribute]) -> impl Iterator<Item = &String> {
+    columns.iter().filter(|column| column.is_key).map(|column| &column.name)
+}
+
 /// Marks the columns of the catalog's key. A column that was renamed since the change is found by its place.
 fn mark_key(table: &Table, columns: &mut [Attribute]) -> Result<()> {
     columns.iter_mut().for_each(|column| column.is_key = false);
+    let mut columns: Vec<_> =
+        columns.iter_mut().filter(|column| !table.generated.contains(&column.name)).collect();
     for (place, wanted) in table.columns.iter().enumerate().filter(|(_, column)| column.is_key) {
-        let is_renamed = |column: &Attribute| {
+        let is_renamed = |column: &&mut Attribute| {
             column.type_oid == wanted.type_oid && !table.columns.iter().any(|known| known.name == column.name)
         };
         let by_name = columns.iter().position(|column| column.name == wanted.name);

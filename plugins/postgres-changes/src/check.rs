@@ -7,7 +7,7 @@ use postgres_client::{Connection, Failure, identifier};
 use crate::config::{Config, Format};
 use crate::publication::Publication;
 use crate::replication::Replication;
-use crate::slot::{Slot, server_problems};
+use crate::slot::{Server, Slot, VERSION_FAILOVER};
 use crate::table::{Table, check_heirs};
 
 pub(crate) fn check(check: &mut Check, config: &Config) -> Result<()> {
@@ -17,7 +17,7 @@ pub(crate) fn check(check: &mut Check, config: &Config) -> Result<()> {
         config.connection.database,
         config.connection.address()
     ));
-    let problems = server_problems(&mut sql)?;
+    let Server { version, problems, .. } = Server::read(&mut sql)?;
     problems.iter().for_each(|problem| check.error(problem));
     match Replication::open(config) {
         Ok(_) => {}
@@ -29,8 +29,8 @@ pub(crate) fn check(check: &mut Check, config: &Config) -> Result<()> {
         }
         Err(error) => check.error(error.reason()),
     }
-    let publication = Publication::of(config);
-    let exists = publication.exists(&mut sql)?;
+    let publication = Publication::of(config, version);
+    let exists = publication.find(&mut sql)?.is_some();
     if !exists && !publication.is_ours {
         check.error(publication.missing().reason());
     }
@@ -42,8 +42,7 @@ pub(crate) fn check(check: &mut Check, config: &Config) -> Result<()> {
     }
     for wanted in &config.tables {
         let table = Table::describe(&mut sql, config, wanted);
-        let published = exists.then_some(&publication);
-        match table.and_then(|table| check_table(check, &mut sql, config, published, &table)) {
+        match table.and_then(|table| check_table(check, &mut sql, config, &publication, exists, &table)) {
             Err(Error::Stop(reason)) => check.error(reason),
             other => other?,
         }
@@ -53,6 +52,7 @@ pub(crate) fn check(check: &mut Check, config: &Config) -> Result<()> {
         other => other?,
     }
     if problems.is_empty() {
+        check_failover(check, &mut sql, version)?;
         check_resources(check, &mut sql, config, !exists && publication.is_ours)
     } else {
         Ok(())
@@ -63,18 +63,17 @@ fn check_table(
     check: &mut Check,
     sql: &mut Connection,
     config: &Config,
-    publication: Option<&Publication>,
+    publication: &Publication,
+    exists: bool,
     table: &Table,
 ) -> Result<()> {
     let label = table.label();
-    let is_published = match publication {
-        Some(publication) => match publication.entries(sql, std::slice::from_ref(table))?[..] {
-            [None] if !publication.is_ours => return Err(publication.lacks(table)),
-            [entry] => entry.is_some(),
-            _ => false,
-        },
-        None => false,
-    };
+    let is_published =
+        exists && matches!(publication.entries(sql, std::slice::from_ref(table))?[..], [Some(_)]);
+    publication.check(sql, table, is_published)?;
+    if exists && !is_published && !publication.is_ours {
+        return Err(publication.lacks(table));
+    }
     if !is_published && !table.is_owned && config.publication.is_none() {
         check.error(format!(
             "table {label}: only its owner can publish it. Let the owner create a `publication`"
@@ -93,9 +92,8 @@ fn check_table(
     }
     if !table.generated.is_empty() {
         let columns = table.generated.join(", ");
-        check.warning(format!(
-            "table {label}: PostgreSQL sends no generated columns, so records lack {columns}"
-        ));
+        check
+            .warning(format!("table {label}: generated columns are not captured, so records lack {columns}"));
     }
     let key: Vec<_> = table.key.iter().map(|column| column.name.as_str()).collect();
     if key.is_empty() {
@@ -106,6 +104,23 @@ fn check_table(
         ));
     } else {
         check.ok(format!("table {label} has the key ({})", key.join(", ")));
+    }
+    Ok(())
+}
+
+fn check_failover(check: &mut Check, sql: &mut Connection, version: u32) -> Result<()> {
+    let standbys = sql.query(
+        "SELECT current_setting('synchronized_standby_slots', true) <> '' \
+         FROM pg_stat_replication JOIN pg_stat_activity USING (pid) WHERE datid IS NULL LIMIT 1",
+    )?;
+    match standbys.first() {
+        Some(_) if version < VERSION_FAILOVER => check.warning(format!(
+            "before PostgreSQL {VERSION_FAILOVER}, standbys keep no copy of the slot: a failover stops the source"
+        )),
+        Some(row) if !row.flag(0) => check.warning(
+            "synchronized_standby_slots is not set: a failover stops the source if it is ahead of the standby",
+        ),
+        _ => {}
     }
     Ok(())
 }

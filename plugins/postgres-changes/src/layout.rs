@@ -4,6 +4,7 @@ use millstream_sdk::{Error, Outgoing, Result};
 use postgres_client::{Connection, Failure, Form, TABLE_HEADER, Types, UNAVAILABLE};
 
 use crate::config::{Config, Format};
+use crate::hash::{hash, spread};
 use crate::json::{write_number, write_string, write_value};
 use crate::outbox::Measured;
 use crate::pgoutput::Value;
@@ -22,7 +23,7 @@ pub(crate) struct Layout {
     pub(crate) label: String,
     /// All columns that a row has.
     pub(crate) columns: Vec<Attribute>,
-    /// The columns that are not excluded.
+    /// The columns that are neither excluded nor generated.
     pub(crate) fields: Vec<Field>,
     pub(crate) key: Vec<Field>,
     oid: u32,
@@ -112,7 +113,7 @@ impl Layout {
                 prefix.push(b':');
                 list.push(Field { at, prefix, form: form.clone() });
             };
-            if !table.exclude.contains(&column.name) {
+            if !table.exclude.contains(&column.name) && !table.generated.contains(&column.name) {
                 add(&mut fields);
                 if column.is_key {
                     add(&mut key);
@@ -135,6 +136,13 @@ impl Layout {
     /// Returns an error if a row does not have these columns. The other functions rely on that.
     pub(crate) fn check(&self, row: &[Value<'_>]) -> Result<()> {
         if row.len() == self.columns.len() { Ok(()) } else { Err(Failure::malformed().into()) }
+    }
+
+    /// Returns a row's share of the checksum of keys.
+    pub(crate) fn key_hash(&self, row: &[Value<'_>]) -> u32 {
+        let texts =
+            self.key.iter().map(|field| if let Value::Text(text) = row[field.at] { text } else { &[] });
+        spread(hash(texts.flat_map(|text| text.iter().copied().chain([0]))))
     }
 
     pub(crate) fn has_same_key(&self, old: &[Value<'_>], new: &[Value<'_>]) -> bool {

@@ -13,6 +13,7 @@
 //!
 //! Some statements change rows without events. `watch` finds them in the catalog, and the rows are then read again in
 //! the same way, except that the changes of all rows are produced meanwhile.
+//! Where the catalog leaves open whether rows are gone, such a transaction compares the table's keys with a checksum.
 
 mod capture;
 mod catalog;
@@ -20,6 +21,8 @@ mod changes;
 mod check;
 mod config;
 mod hash;
+mod hazard;
+mod history;
 mod json;
 mod layout;
 mod lookup;
@@ -33,6 +36,7 @@ mod slot;
 mod snapshot;
 mod stream;
 mod table;
+mod verdict;
 mod watch;
 
 use millstream_sdk::prelude::*;
@@ -44,9 +48,22 @@ use config::Config;
 #[source(check = check, stop_warning = stop_warning)]
 fn postgres_changes(source: &mut Source, config: &Config) -> Result<()> {
     let mut capture = Capture::start(source, config)?;
+    let result = run(&mut capture);
+    // Another check may be the first to find a table without an identity. The connection may be unusable by now.
+    if matches!(result, Err(Error::Stop(_)))
+        && capture.publication.has_hazard(&mut capture.sql).unwrap_or(false)
+    {
+        capture.publication.protect(&mut capture.sql)?;
+    }
+    result
+}
+
+fn run(capture: &mut Capture<'_>) -> Result<()> {
     loop {
-        snapshot::read(&mut capture)?;
-        stream::follow(&mut capture, None)?;
+        while capture.outbox.position.needs_snapshot() {
+            snapshot::read(capture)?;
+        }
+        stream::follow(capture, None)?;
     }
 }
 
@@ -54,7 +71,10 @@ fn stop_warning(config: &Config) -> Option<String> {
     let (slot, address) = (config.slot(), config.connection.address());
     let publication = match config.publication {
         Some(_) => String::new(),
-        None => format!(" DROP PUBLICATION \"{slot}\";"),
+        None => format!(
+            " DROP PUBLICATION \"{slot}\"; Until then, UPDATE and DELETE fail on a captured table that loses its \
+             replica identity"
+        ),
     };
     Some(format!(
         "while the source does not run, PostgreSQL at {address} keeps all WAL for its replication slot, which can fill \

@@ -82,7 +82,7 @@ impl<'a> Outbox<'a> {
     }
 
     pub(crate) fn save(&mut self) -> Result<()> {
-        let position = serde_json::to_vec(&self.position)?;
+        let position = self.position.to_bytes(POSITION_BYTES_MAX)?;
         if position.len() > POSITION_BYTES_MAX {
             return Err(Error::stop(
                 "the tables have too many columns and partitions for one source to watch: use several sources, or set \

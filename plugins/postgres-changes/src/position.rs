@@ -1,12 +1,18 @@
 //! The saved position: a place in the WAL, and the progress of each table's snapshot.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::io::{BufReader, Read as _, Write};
 
+use flate2::Compression;
+use flate2::read::GzDecoder;
+use flate2::write::GzEncoder;
 use millstream_sdk::{Error, Result};
 use postgres_client::Failure;
 use serde::{Deserialize, Serialize};
 
+use crate::history::{Landmark, Timeline};
+use crate::publication::Revision;
 use crate::shape::Shape;
 
 /// The remedy for a position from which the source can't continue.
@@ -15,6 +21,9 @@ pub(crate) const RESET: &str = "To begin again with a new snapshot, pause the so
 /// The same for one table.
 pub(crate) const READ_AGAIN: &str = "To read the table again, remove it from `tables`, apply, and add it again; or pause \
     the source and run `millstream pipeline reset`";
+
+/// The most JSON that is read of a compressed position.
+const JSON_BYTES_MAX: u64 = 1 << 20;
 
 /// A place in the WAL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -34,14 +43,21 @@ pub(crate) struct Position {
     pub(crate) records: u32,
     /// By the table's OID.
     pub(crate) tables: BTreeMap<u32, Progress>,
+    /// The timeline of `lsn`. Release 0.3 saved neither this nor the following fields.
+    pub(crate) timeline: Option<Timeline>,
+    pub(crate) landmark: Option<Landmark>,
+    pub(crate) publication: Option<Revision>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Progress {
     /// The table's name in the configuration.
     pub(crate) name: String,
     /// The OID of the table's entry in the publication. It changes if the table leaves the publication for a while.
     pub(crate) entry: u32,
+    /// The same for a table that is published through its schema, its parent or its database.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) route: Option<u32>,
     pub(crate) read: Read,
     /// The text of the table's [`postgres_client::Epoch`]. Plain rows have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -52,12 +68,29 @@ pub(crate) struct Progress {
     /// `None` before the snapshot, and if the source does not watch its tables.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) shape: Option<Shape>,
+    /// The checksum: the sum of the hashes of the keys that the records add up to. `None` if the table has rows that
+    /// were not counted, as without a snapshot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) keys: Option<u32>,
+    /// The reason why the table must be compared with `keys`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) doubt: Option<String>,
+    /// True if the whole table was truncated since it had its shape.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_truncated: bool,
+    /// The partitions that the server has described twice in their witness, which may thus have truncated them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) redescribed: BTreeSet<u32>,
+    /// The names of generated columns. The slot may still have changes with one that was dropped or renamed.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) generated: BTreeSet<String>,
 }
 
 /// The rows of a table that the snapshot has reached.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Read {
+    #[default]
     Nothing,
     /// The rows up to and including this key.
     UpTo(Vec<Bound>),
@@ -77,14 +110,49 @@ pub(crate) struct Bound {
 
 impl Position {
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self> {
-        serde_json::from_slice(bytes)
-            .map_err(|_| Error::stop(format!("the saved position was not written by this plugin. {RESET}")))
+        let parsed = if bytes.starts_with(b"{") {
+            serde_json::from_slice(bytes)
+        } else {
+            serde_json::from_reader(BufReader::new(GzDecoder::new(bytes).take(JSON_BYTES_MAX)))
+        };
+        parsed.map_err(|_| Error::stop(format!("the saved position was not written by this plugin. {RESET}")))
+    }
+
+    /// Returns JSON, which is compressed if it has more than `plain_bytes_max`.
+    pub(crate) fn to_bytes(&self, plain_bytes_max: usize) -> Result<Vec<u8>> {
+        let json = serde_json::to_vec(self)?;
+        if json.len() <= plain_bytes_max || json.len() as u64 > JSON_BYTES_MAX {
+            return Ok(json);
+        }
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::new(2));
+        encoder.write_all(&json)?;
+        Ok(encoder.finish()?)
     }
 
     /// Moves forward to a place between two transactions.
     pub(crate) fn advance(&mut self, lsn: Lsn) {
         if lsn > self.lsn {
             (self.lsn, self.changes, self.records) = (lsn, 0, 0);
+        }
+    }
+
+    /// Returns true if a part of the transaction at `lsn` is done.
+    pub(crate) fn is_inside(&self) -> bool {
+        self.changes > 0 || self.records > 0
+    }
+
+    pub(crate) fn needs_snapshot(&self) -> bool {
+        self.tables.values().any(Progress::needs_snapshot)
+    }
+
+    pub(crate) fn progress(&mut self, table: u32) -> Result<&mut Progress> {
+        Ok(self.tables.get_mut(&table).ok_or_else(Failure::malformed)?)
+    }
+
+    /// Updates a table's checksum with the hashes of a new key and of a removed one. 0 stands for none.
+    pub(crate) fn count_keys(&mut self, table: u32, added: u32, removed: u32) {
+        if let Some(Progress { keys: Some(sum), .. }) = self.tables.get_mut(&table) {
+            *sum = sum.wrapping_add(added).wrapping_sub(removed);
         }
     }
 
@@ -103,8 +171,20 @@ impl Position {
 
     pub(crate) fn set_shapes(&mut self, shapes: Vec<(u32, Shape)>) {
         for (table, shape) in shapes {
-            self.tables.entry(table).and_modify(|progress| progress.shape = Some(shape));
+            self.tables.entry(table).and_modify(|progress| progress.set_shape(shape));
         }
+    }
+}
+
+impl Progress {
+    pub(crate) fn needs_snapshot(&self) -> bool {
+        self.read != Read::All || self.doubt.is_some()
+    }
+
+    pub(crate) fn set_shape(&mut self, shape: Shape) {
+        self.shape = Some(shape);
+        self.is_truncated = false;
+        self.redescribed.clear();
     }
 }
 
@@ -140,5 +220,9 @@ mod tests {
         position.advance(Lsn::parse("17/0").unwrap());
         assert_eq!((position.lsn, position.changes, position.records), (Lsn(0x17 << 32), 0, 0));
         assert!(Position::parse(b"12").is_err());
+        let compressed = position.to_bytes(0).unwrap();
+        let plain = position.to_bytes(usize::MAX).unwrap();
+        assert!(compressed.len() < plain.len());
+        assert_eq!(Position::parse(&compressed).unwrap().to_bytes(usize::MAX).unwrap(), plain);
     }
 }

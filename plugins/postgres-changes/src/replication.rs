@@ -7,6 +7,7 @@ use millstream_sdk::run::connector;
 use postgres_client::{Connection, Data, Failure, Row, literal};
 
 use crate::config::{Config, source_name};
+use crate::history::History;
 use crate::position::Lsn;
 
 /// The longest wait for data before the source looks at the server.
@@ -23,6 +24,7 @@ pub(crate) struct Replication {
     pub(crate) database: String,
     /// The end of the server's WAL when the connection was opened.
     pub(crate) wal_end: Lsn,
+    pub(crate) history: History,
     pub(crate) process: u32,
     /// The time since the server has last sent something.
     pub(crate) silence: Duration,
@@ -39,6 +41,7 @@ impl Replication {
             first("SELECT oid, pg_backend_pid() FROM pg_database WHERE datname = current_database()")?;
         connection.limit_messages(config.max_row_bytes.max(64 << 10));
         Ok(Self {
+            history: History::read(&mut connection, system.number(1)?)?,
             connection,
             database: format!("{}/{}", system.text(0), session.text(0)),
             wal_end: Lsn::parse(system.text(2))?,

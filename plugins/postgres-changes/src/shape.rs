@@ -10,7 +10,7 @@ use millstream_sdk::Result;
 use postgres_client::Connection;
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::{Catalog, Column, Entry};
+use crate::catalog::{Catalog, Column, Entry, FIRST_USER_OID};
 use crate::hash::hash;
 use crate::table::Table;
 
@@ -23,7 +23,9 @@ const VARCHAR: u32 = 1043;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub(crate) struct Shape {
-    file: u32,
+    /// The table still had this shape when this transaction and all earlier ones had ended.
+    pub(crate) horizon: Option<u32>,
+    pub(crate) file: u32,
     /// A hash of the transactions that have altered the columns.
     version: u32,
     /// A hash of the names and types of the key's columns. All integers are one type here.
@@ -32,6 +34,9 @@ pub(crate) struct Shape {
     /// The OID of the newest value of an enum, and a hash of all values.
     last_label: u32,
     labels: u32,
+    /// The same for the types inside other types.
+    last_nested: u32,
+    nested: u32,
     /// A mark for each column. One that is not captured has no type, and keeps the name that it was captured with.
     columns: Vec<u32>,
     pub(crate) partitions: BTreeMap<u32, Partition>,
@@ -42,8 +47,7 @@ pub(crate) struct Partition {
     pub(crate) file: u32,
     /// As in the catalog. It is 0 if only changes have named the partition so far.
     pub(crate) link: u32,
-    /// `None` if no row of it is in the topic. Otherwise the rows that this transaction or an earlier one has written
-    /// are in `file`: if one of them is still there, the partition was not truncated.
+    /// `None` if no row of it is in the topic. Otherwise the transaction of its first change, or a horizon.
     pub(crate) witness: Option<u32>,
 }
 
@@ -54,7 +58,9 @@ pub(crate) enum Effect {
     Added(Vec<String>),
     /// The rows may have other values. The text says why.
     Values(String),
-    /// The rows may have other keys.
+    /// The same, also in the columns of the key.
+    KeyValues(String),
+    /// The key has other columns or types.
     Keys,
 }
 
@@ -73,13 +79,17 @@ impl Shape {
             false => mark(column),
         };
         let last_label = entry.labels.last_key_value().map_or(0, |(oid, _)| *oid);
+        let last_nested = entry.nested.last_key_value().map_or(0, |(oid, _)| *oid);
         Self {
+            horizon: self.horizon,
             file: entry.file,
             version: version(&entry.columns),
             key: hash(key().flat_map(|column| key_mark(column).to_le_bytes())),
             key_version: version(key()),
             last_label,
-            labels: labels(entry, last_label),
+            labels: labels(&entry.labels, last_label),
+            last_nested,
+            nested: labels(&entry.nested, last_nested),
             columns: columns
                 .map(|(at, column)| if column.is_captured { mark(column) } else { former(at) })
                 .collect(),
@@ -100,10 +110,19 @@ impl Shape {
                 .filter(|(column, known)| column.is_captured && mark(column) != **known)
                 .map(|(column, _)| column)
         };
-        // With an equal hash of the key, a column of it can only have become another type of integer.
-        let is_widened = differing().any(|column| column.is_key);
-        if next.key != self.key || (is_rewritten && next.key_version != self.key_version && !is_widened) {
+        if next.key != self.key {
             return Effect::Keys;
+        }
+        // The catalog does not show whether ALTER COLUMN TYPE had a USING.
+        if is_rewritten && next.key_version != self.key_version {
+            return Effect::KeyValues("its key was altered".to_owned());
+        }
+        if labels(&entry.labels, self.last_label) != self.labels
+            || labels(&entry.nested, self.last_nested) != self.nested
+        {
+            let reason = "one of its enums or composite types was altered".to_owned();
+            let may_be_in_key = old.iter().any(|column| column.is_key && column.type_oid >= FIRST_USER_OID);
+            return if may_be_in_key { Effect::KeyValues(reason) } else { Effect::Values(reason) };
         }
         let added = || new.iter().filter(|column| column.is_captured);
         let had_name =
@@ -112,8 +131,6 @@ impl Shape {
             Effect::Values(format!("the column {:?} has a new name or type", column.name))
         } else if is_rewritten && (version(old) != self.version || added().next().is_some()) {
             Effect::Values("it was altered and rewritten".to_owned())
-        } else if labels(entry, self.last_label) != self.labels {
-            Effect::Values("the values of its enums have changed".to_owned())
         } else {
             Effect::Added(added().map(|column| column.name.clone()).collect())
         }
@@ -130,22 +147,14 @@ impl Shape {
         self.partitions.values_mut().for_each(|partition| partition.witness = None);
     }
 
-    /// Notes that the partitions still had their files after the transactions up to `horizon`.
-    pub(crate) fn note_unchanged(&mut self, horizon: u32) {
-        for witness in self.partitions.values_mut().filter_map(|partition| partition.witness.as_mut()) {
-            if is_before(*witness, horizon) {
-                *witness = horizon;
-            }
-        }
+    /// Notes that changes have had another key than the table, which may have its former key again by now.
+    pub(crate) fn note_other_key(&mut self) {
+        self.key = 0;
     }
 }
 
-/// Returns the shapes of tables as a session sees them. With `has_rows`, their rows are about to be produced.
-pub(crate) fn first_shapes(
-    sql: &mut Connection,
-    tables: &[Table],
-    has_rows: bool,
-) -> Result<Vec<(u32, Shape)>> {
+/// Returns the shapes of tables as a session sees them.
+pub(crate) fn first_shapes(sql: &mut Connection, tables: &[Table]) -> Result<Vec<(u32, Shape)>> {
     let mut shapes = Vec::new();
     if tables.is_empty() {
         return Ok(shapes);
@@ -154,7 +163,8 @@ pub(crate) fn first_shapes(
     for table in tables {
         let entry = catalog.tables.get(&table.oid).ok_or_else(|| table.refused("it was dropped"))?;
         let mut shape = Shape::default().next(entry);
-        if has_rows && table.is_partitioned {
+        shape.horizon = Some(catalog.horizon);
+        if table.is_partitioned {
             let condition = table.with_partitions();
             let filled = format!(
                 "SELECT oid FROM pg_class c WHERE {condition} AND relkind = 'r' AND pg_relation_size(oid) > 0"
@@ -184,18 +194,19 @@ fn version<'a>(columns: impl IntoIterator<Item = &'a Column>) -> u32 {
     hash(columns.into_iter().flat_map(|column| column.altered_by.to_le_bytes()))
 }
 
-fn labels(entry: &Entry, last: u32) -> u32 {
-    hash(entry.labels.range(..=last).flat_map(|(_, label)| label.bytes().chain([0])))
+fn labels(labels: &BTreeMap<u32, String>, last: u32) -> u32 {
+    hash(labels.range(..=last).flat_map(|(_, label)| label.bytes().chain([0])))
 }
 
 impl From<Shape> for String {
     fn from(shape: Shape) -> Self {
-        let Shape { file, version, key, key_version, last_label, labels, columns, partitions } = shape;
+        let tail = [shape.horizon.unwrap_or(0), shape.last_nested, shape.nested];
+        let Shape { file, version, key, key_version, last_label, labels, columns, partitions, .. } = shape;
         let head = [file, version, key, key_version, last_label, labels, columns.len() as u32];
         let partitions = partitions
             .into_iter()
             .flat_map(|(oid, Partition { file, link, witness })| [oid, file, link, witness.unwrap_or(0)]);
-        let words = head.into_iter().chain(columns).chain(partitions);
+        let words = head.into_iter().chain(columns).chain(partitions).chain(tail);
         STANDARD_NO_PAD.encode(words.flat_map(u32::to_le_bytes).collect::<Vec<_>>())
     }
 }
@@ -213,8 +224,16 @@ impl TryFrom<String> for Shape {
         let partition = |&[oid, file, link, witness]: &[u32; 4]| {
             (oid, Partition { file, link, witness: (witness != 0).then_some(witness) })
         };
-        let partitions = rest.as_chunks().0.iter().map(partition).collect();
+        let (partitions, tail) = rest.as_chunks();
+        let partitions: BTreeMap<_, _> = partitions.iter().map(partition).collect();
+        // Release 0.3 wrote no tail, and moved each witness up to the horizon.
+        let witnesses = partitions.values().filter_map(|partition| partition.witness);
+        let earliest = witnesses.reduce(|one, other| if is_before(one, other) { one } else { other });
+        let [horizon, last_nested, nested] = tail.try_into().unwrap_or([earliest.unwrap_or(0), 0, hash([])]);
         Ok(Self {
+            horizon: (horizon != 0).then_some(horizon),
+            last_nested,
+            nested,
             file,
             version,
             key,
@@ -273,15 +292,30 @@ mod tests {
             effect(|entry| entry.columns[1].name = "notf".to_owned()),
             effect(|entry| _ = entry.labels.insert(9, "fresh".to_owned())),
             retyped(1, VARCHAR, 6),
-            retyped(0, 20, 6),
         ] {
             assert!(matches!(of_values, Effect::Values(_)), "{of_values:?}");
         }
-        for of_keys in
-            [retyped(0, TEXT, 6), retyped(0, 23, 6), effect(|entry| entry.columns[1].is_key = true)]
-        {
+        for of_both in [retyped(0, 20, 6), retyped(0, 23, 6)] {
+            assert!(matches!(of_both, Effect::KeyValues(_)), "{of_both:?}");
+        }
+        for of_keys in [retyped(0, TEXT, 6), effect(|entry| entry.columns[1].is_key = true)] {
             assert_eq!(of_keys, Effect::Keys);
         }
+    }
+
+    #[test]
+    fn a_shape_of_release_0_3_has_no_effect_on_its_table() {
+        let mut entry = table();
+        entry.nested = entry.labels.clone();
+        let mut shape = Shape::default().next(&entry);
+        shape.note_change(44, 7);
+        shape.note_change(45, u32::MAX);
+        let bytes = STANDARD_NO_PAD.decode(String::from(shape.clone())).unwrap();
+        // It has a head of 7 words, 2 columns, and 2 partitions of 4 words.
+        let stored = Shape::try_from(STANDARD_NO_PAD.encode(&bytes[..17 * 4])).unwrap();
+        assert_eq!(stored.horizon, Some(u32::MAX));
+        assert_eq!(stored.partitions, shape.partitions);
+        assert_eq!(stored.effect(&entry), Effect::Added(Vec::new()));
     }
 
     #[test]
@@ -291,8 +325,7 @@ mod tests {
         entry.columns[1] = Column::default();
         let mut shape = first.next(&entry);
         shape.note_change(44, u32::MAX);
-        shape.note_unchanged(7);
-        assert_eq!(shape.partitions[&44].witness, Some(7));
+        shape.horizon = Some(7);
         assert_eq!(Shape::try_from(String::from(shape.clone())).as_ref(), Ok(&shape));
         entry.columns.push(column("note", 23));
         assert!(matches!(shape.effect(&entry), Effect::Values(_)));

@@ -1,13 +1,15 @@
 //! The replication slot, and the settings of the server that it needs.
 
 use millstream_sdk::{Error, Result};
-use postgres_client::{Connection, literal};
+use postgres_client::{Connection, Failure, literal};
 
 use crate::config::source_name;
 use crate::position::{Lsn, Position, RESET};
 
 /// The first version that publishes the changes of partitions under the name of their table.
 const VERSION_MIN: u32 = 13;
+/// The first version whose standbys can keep a copy of a slot.
+pub(crate) const VERSION_FAILOVER: u32 = 17;
 
 pub(crate) struct Slot {
     /// `None` while the slot is being created.
@@ -18,6 +20,8 @@ pub(crate) struct Slot {
     application: String,
     /// True if the server has removed WAL that the slot needs.
     pub(crate) is_lost: bool,
+    /// True if the server has failover slots, and this is not one.
+    pub(crate) lacks_failover: bool,
     /// The WAL after the confirmed place.
     pub(crate) lag_bytes: u64,
     /// The WAL that the server keeps for the slot.
@@ -30,8 +34,8 @@ impl Slot {
             "SELECT plugin = 'pgoutput' AND database = current_database(), confirmed_flush_lsn, active_pid, \
                wal_status = 'lost', greatest(pg_current_wal_lsn() - confirmed_flush_lsn, 0), \
                greatest(pg_current_wal_lsn() - restart_lsn, 0), \
-               (SELECT application_name FROM pg_stat_activity WHERE pid = active_pid) \
-             FROM pg_replication_slots WHERE slot_name = {}",
+               (SELECT application_name FROM pg_stat_activity WHERE pid = active_pid), to_jsonb(s) ->> 'failover' = 'false' \
+             FROM pg_replication_slots s WHERE slot_name = {}",
             literal(name)
         ))?;
         let Some(row) = rows.first() else { return Ok(None) };
@@ -45,6 +49,7 @@ impl Slot {
             user: row.get(2).map(str::to_owned),
             application: row.text(6).to_owned(),
             is_lost: row.flag(3),
+            lacks_failover: row.flag(7),
             lag_bytes: row.number(4)?,
             kept_bytes: row.number(5)?,
         }))
@@ -79,13 +84,21 @@ impl Slot {
     }
 }
 
-/// Returns the settings and rights that are missing for logical replication, each with its remedy.
-pub(crate) fn server_problems(sql: &mut Connection) -> Result<Vec<String>> {
-    let rows = sql.query(
-        "SELECT current_setting('server_version_num')::int / 10000, current_setting('wal_level'), pg_is_in_recovery()",
-    )?;
-    let mut problems = Vec::new();
-    for row in rows {
+pub(crate) struct Server {
+    /// The major version.
+    pub(crate) version: u32,
+    pub(crate) is_standby: bool,
+    /// The settings that are missing for logical replication, each with its remedy.
+    pub(crate) problems: Vec<String>,
+}
+
+impl Server {
+    pub(crate) fn read(sql: &mut Connection) -> Result<Self> {
+        let rows = sql.query(
+            "SELECT current_setting('server_version_num')::int / 10000, current_setting('wal_level'), pg_is_in_recovery()",
+        )?;
+        let row = rows.first().ok_or_else(Failure::malformed)?;
+        let mut problems = Vec::new();
         let version: u32 = row.number(0)?;
         if version < VERSION_MIN {
             problems
@@ -100,6 +113,6 @@ pub(crate) fn server_problems(sql: &mut Connection) -> Result<Vec<String>> {
         if row.flag(2) {
             problems.push("the server is a standby: connect to the primary".to_owned());
         }
+        Ok(Self { version, is_standby: row.flag(2), problems })
     }
-    Ok(problems)
 }

@@ -7,13 +7,14 @@ use millstream_sdk::run::connector::Figure;
 use postgres_client::{Connection, Data, Failure, identifier};
 
 use crate::capture::Capture;
+use crate::history::Landmark;
 use crate::layout::{Change, Kind, Layout, Origin};
 use crate::pgoutput::{self, Value};
-use crate::position::{Bound, Lsn, Position, Progress, READ_AGAIN, Read};
+use crate::position::{Bound, Lsn, Progress, READ_AGAIN, Read};
 use crate::replication::{Replication, TICK, explain};
 use crate::shape::first_shapes;
 use crate::table::{Attribute, Table};
-use crate::{lookup, stream};
+use crate::{lookup, stream, watch};
 
 /// The largest key that a position holds. After a larger one, an interrupted snapshot can't continue.
 const BOUND_BYTES_MAX: usize = 8 << 10;
@@ -25,24 +26,23 @@ struct Snapshot {
     time_ms: i64,
 }
 
+/// Reads the tables that need it. One that turns out to have stale rows may need a further snapshot.
 pub(crate) fn read(capture: &mut Capture<'_>) -> Result<()> {
     let mut unread = Vec::new();
     for (at, table) in capture.tables.iter().enumerate() {
-        let progress = progress_of(&mut capture.outbox.position, table)?;
-        if progress.read != Read::All {
+        let progress = capture.outbox.position.progress(table.oid)?;
+        if progress.needs_snapshot() {
             check_progress(table, progress)?;
             lookup::find_operators(&mut capture.sql, table)?;
             unread.push(at);
         }
-    }
-    if unread.is_empty() {
-        return Ok(());
     }
     let mut snapshot = Snapshot::begin(capture)?;
     let tables = unread.iter().map(|at| snapshot.lock(capture, *at)).collect::<Result<Vec<_>>>()?;
     let position = &mut capture.outbox.position;
     if position.tables.keys().all(|oid| *position.read(*oid) == Read::Nothing) {
         position.advance(snapshot.lsn);
+        position.landmark = Some(Landmark { lsn: snapshot.lsn, commit: None });
     } else {
         stream::follow(capture, Some(snapshot.lsn))?;
     }
@@ -50,13 +50,22 @@ pub(crate) fn read(capture: &mut Capture<'_>) -> Result<()> {
         let position = &mut capture.outbox.position;
         let new: Vec<_> =
             tables.iter().filter(|table| *position.read(table.oid) == Read::Nothing).cloned().collect();
-        position.set_shapes(first_shapes(&mut snapshot.replication.connection, &new, true)?);
+        position.set_shapes(first_shapes(&mut snapshot.replication.connection, &new)?);
     }
-    tables.iter().try_for_each(|table| snapshot.read(capture, table))
-}
-
-fn progress_of<'a>(position: &'a mut Position, table: &Table) -> Result<&'a mut Progress> {
-    Ok(position.tables.get_mut(&table.oid).ok_or_else(Failure::malformed)?)
+    for (at, table) in unread.into_iter().zip(&tables) {
+        if let Some(reason) = capture.outbox.position.progress(table.oid)?.doubt.take() {
+            let keys = snapshot.checksum(capture, table)?;
+            let is_stale = capture.outbox.position.progress(table.oid)?.keys != Some(keys);
+            watch::settle(capture, at, is_stale.then_some(reason), snapshot.time_ms)?;
+            if is_stale {
+                continue;
+            }
+        }
+        if capture.outbox.position.progress(table.oid)?.read != Read::All {
+            snapshot.read(capture, table)?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns an error if the rows that were read can't be told from the others. A repeated reading then starts over.
@@ -111,7 +120,7 @@ impl Snapshot {
                 table.label()
             )));
         }
-        check_progress(&table, progress_of(&mut capture.outbox.position, &table)?)?;
+        check_progress(&table, capture.outbox.position.progress(oid)?)?;
         Ok(table)
     }
 
@@ -120,21 +129,61 @@ impl Snapshot {
             table.columns.iter().filter(|column| !table.exclude.contains(&column.name)).cloned().collect();
         let replication = &mut self.replication;
         lookup::find_operators(&mut replication.connection, table)?;
-        let known = progress_of(&mut capture.outbox.position, table)?;
+        let known = capture.outbox.position.progress(table.oid)?;
+        let is_first = known.again.is_none();
+        if is_first && known.read == Read::Nothing {
+            known.keys = Some(0);
+        }
         let mut origin = Origin::default();
         origin.now_ms = self.time_ms;
-        origin.begin(
-            if known.again.is_some() { Kind::Again } else { Kind::Snapshot },
-            self.lsn,
-            self.time_ms,
-        );
+        origin.begin(if is_first { Kind::Snapshot } else { Kind::Again }, self.lsn, self.time_ms);
         let query = query(&mut replication.connection, table, &columns, known)?;
-        replication.connection.send(&query)?;
         let layout = Layout::new(&mut capture.sql, &mut capture.types, capture.config, table, columns)?;
-        let (status, step) =
-            (format!("snapshot of {}", layout.label), format!("can't read the table {}", layout.label));
+        let status = format!("snapshot of {}", layout.label);
         let mut rows = 0;
         capture.report(&status, None)?;
+        self.scan(capture, &query, &layout, |capture, row| {
+            let record = layout.record(Change { op: b'r', before: None, after: Some(row) }, &origin);
+            capture.outbox.send(record).map_err(|error| layout.refusal(error, Some(row)))?;
+            if is_first {
+                capture.outbox.position.count_keys(table.oid, layout.key_hash(row), 0);
+            }
+            rows += 1;
+            if capture.outbox.is_full() {
+                save(capture, table, progress(table, &layout, row))?;
+                capture.report(&status, Some(Figure::count("rows", rows)))?;
+            }
+            Ok(())
+        })?;
+        save(capture, table, Read::All)
+    }
+
+    /// Returns the checksum of the keys that the table has.
+    fn checksum(&mut self, capture: &mut Capture<'_>, table: &Table) -> Result<u32> {
+        let columns: Vec<_> = table.columns.iter().filter(|column| column.is_key).cloned().collect();
+        let names: Vec<_> = columns.iter().map(|column| identifier(&column.name)).collect();
+        let query = format!("SELECT {} FROM {}", names.join(", "), table.in_sql());
+        let layout = Layout::new(&mut capture.sql, &mut capture.types, capture.config, table, columns)?;
+        capture.report(&format!("comparing the keys of {}", layout.label), None)?;
+        let mut sum = 0_u32;
+        self.scan(capture, &query, &layout, |_, row| {
+            sum = sum.wrapping_add(layout.key_hash(row));
+            Ok(())
+        })?;
+        Ok(sum)
+    }
+
+    /// Passes each row of a query to `take`.
+    fn scan(
+        &mut self,
+        capture: &mut Capture<'_>,
+        query: &str,
+        layout: &Layout,
+        mut take: impl FnMut(&mut Capture<'_>, &[Value<'_>]) -> Result<()>,
+    ) -> Result<()> {
+        let replication = &mut self.replication;
+        let step = format!("can't read the table {}", layout.label);
+        replication.connection.send(query)?;
         loop {
             let row = match replication.connection.read(TICK).map_err(|failure| explain(failure, &step))? {
                 Data::Bytes(bytes) => pgoutput::row(bytes)?,
@@ -142,17 +191,11 @@ impl Snapshot {
                     replication.note_silence(&mut capture.sql)?;
                     continue;
                 }
-                Data::Started | Data::End => return save(capture, table, Read::All),
+                Data::Started | Data::End => return Ok(()),
             };
             replication.silence = Duration::ZERO;
             layout.check(&row)?;
-            let record = layout.record(Change { op: b'r', before: None, after: Some(&row) }, &origin);
-            capture.outbox.send(record).map_err(|error| layout.refusal(error, Some(&row)))?;
-            rows += 1;
-            if capture.outbox.is_full() {
-                save(capture, table, progress(table, &layout, &row))?;
-                capture.report(&status, Some(Figure::count("rows", rows)))?;
-            }
+            take(capture, &row)?;
         }
     }
 }
@@ -187,7 +230,7 @@ fn progress(table: &Table, layout: &Layout, row: &[Value<'_>]) -> Read {
 }
 
 fn save(capture: &mut Capture<'_>, table: &Table, read: Read) -> Result<()> {
-    let progress = progress_of(&mut capture.outbox.position, table)?;
+    let progress = capture.outbox.position.progress(table.oid)?;
     progress.again.take_if(|_| read == Read::All);
     progress.read = read;
     capture.outbox.save()

@@ -12,6 +12,7 @@ use crate::changes::Changes;
 use crate::pgoutput::{self, Event};
 use crate::position::Lsn;
 use crate::replication::{Replication, TICK, explain};
+use crate::slot::Slot;
 use crate::watch::Watch;
 
 /// The wait for a further transaction before records are committed.
@@ -52,7 +53,8 @@ enum Next {
 /// Produces changes. With an `end`, returns when those of all transactions before it are saved. Without one, returns
 /// when a table must be read again.
 pub(crate) fn follow(capture: &mut Capture<'_>, end: Option<Lsn>) -> Result<()> {
-    let mut replication = start(capture)?;
+    let from = capture.outbox.position.lsn;
+    let mut replication = start(capture, from)?;
     let slot = &capture.outbox.position.slot;
     let status = match end {
         Some(_) => format!("catching up with slot {slot} before a snapshot"),
@@ -72,9 +74,7 @@ pub(crate) fn follow(capture: &mut Capture<'_>, end: Option<Lsn>) -> Result<()> 
                 }
                 Data::Pending if lingers => (capture.outbox.save().map(|()| Next::Confirm)?, false),
                 Data::Pending => (replication.note_silence(&mut capture.sql).map(|()| Next::Confirm)?, true),
-                Data::Started | Data::End => {
-                    return Err(Error::retry("PostgreSQL has ended the stream of changes"));
-                }
+                Data::Started | Data::End => return Err(ended()),
             };
         if next == Next::End {
             return capture.outbox.save();
@@ -103,7 +103,12 @@ pub(crate) fn follow(capture: &mut Capture<'_>, end: Option<Lsn>) -> Result<()> 
     }
 }
 
-fn start(capture: &mut Capture<'_>) -> Result<Replication> {
+pub(crate) fn ended() -> Error {
+    Error::retry("PostgreSQL has ended the stream of changes")
+}
+
+/// Starts to read the slot at `from`, or at its confirmed place if that is later.
+pub(crate) fn start(capture: &mut Capture<'_>, from: Lsn) -> Result<Replication> {
     let mut replication = capture.replication()?;
     let position = &capture.outbox.position;
     let in_use = format!(
@@ -115,11 +120,15 @@ fn start(capture: &mut Capture<'_>) -> Result<Replication> {
             break;
         }
     }
+    if Slot::of(&mut capture.sql, position)?.lacks_failover {
+        let command = format!("ALTER_REPLICATION_SLOT \"{}\" (FAILOVER true)", position.slot);
+        replication.run(&mut capture.sql, "turn on failover for the replication slot", &command)?;
+    }
     // The commands of replication know no backslashes in texts.
     let publication = identifier(&capture.publication.name).replace('\'', "''");
     let command = format!(
-        "START_REPLICATION SLOT \"{}\" LOGICAL {} (proto_version '1', publication_names '{publication}')",
-        position.slot, position.lsn
+        "START_REPLICATION SLOT \"{}\" LOGICAL {from} (proto_version '1', publication_names '{publication}')",
+        position.slot
     );
     replication.run(&mut capture.sql, "read the replication slot", &command)?;
     Ok(replication)

@@ -4,6 +4,7 @@ use millstream_sdk::{Error, Result};
 use postgres_client::{Connection, Row, identifier, literal};
 
 use crate::config::{Config, TableConfig};
+use crate::hazard::{Hazard, hazards};
 
 /// The condition for the index `i` by which PostgreSQL identifies the rows of the table `c`.
 pub(crate) const IDENTITY_INDEX: &str = "i.indrelid = c.oid AND i.indisvalid AND i.indimmediate \
@@ -21,9 +22,9 @@ pub(crate) struct Table {
     pub(crate) is_owned: bool,
     /// True if the user may read all rows and all columns that are not excluded.
     pub(crate) is_readable: bool,
-    /// The columns that `pgoutput` sends, in its order.
+    /// The columns that are not generated, in the order of `pgoutput`.
     pub(crate) columns: Vec<Attribute>,
-    /// The columns that it does not send.
+    /// Records lack these columns, which only some servers and publications send.
     pub(crate) generated: Vec<String>,
     /// The key, in the order of its index.
     pub(crate) key: Vec<KeyColumn>,
@@ -125,6 +126,11 @@ impl Table {
         if self.is_partitioned && self.key.is_empty() {
             return Err(self.refused("it is partitioned and has no key, so UPDATEs of new partitions would fail. Add a primary key"));
         }
+        if let Some(Hazard { cause, remedy, .. }) = hazards(sql, &self.oid.to_string())?.pop() {
+            return Err(self.refused(&format!(
+                "{cause}, so publishing it would make your UPDATEs and DELETEs fail. {remedy}"
+            )));
+        }
         let rows = sql.query(&format!(
             "SELECT c.oid::regclass, c.relreplident, (SELECT array_agg(a.attname ORDER BY a.attname) \
                FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = ANY (i.indkey) \
@@ -148,10 +154,7 @@ impl Table {
         let Some(misfit) = rows.iter().find(|row| !fits(row)) else { return Ok(()) };
         let remedy = format!("ALTER TABLE {} REPLICA IDENTITY FULL", misfit.text(0));
         Err(self.refused(&if misfit == root {
-            format!(
-                "it has no primary key that identifies its rows, so publishing it would make your UPDATEs and DELETEs \
-                 fail. Add a primary key that is not deferrable, or run: {remedy}"
-            )
+            format!("it has no replica identity. Run: {remedy}")
         } else {
             format!("a partition has another replica identity than the table. Run: {remedy}")
         }))

@@ -7,34 +7,20 @@
 use std::collections::BTreeMap;
 
 use millstream_sdk::prelude::*;
-use postgres_client::{Connection, Failure, literal};
+use postgres_client::Failure;
 
 use crate::capture::Capture;
 use crate::catalog::{Catalog, Entry};
 use crate::config::{Format, OnStaleRows};
 use crate::layout::{Change, Kind, Layout, Origin};
 use crate::position::{Lsn, Read};
-use crate::shape::{Effect, Shape, is_before};
-use crate::table::Table;
-
-/// The most rows of a partition that are searched for one that proves that it was not truncated.
-const WITNESS_ROWS_MAX: u32 = 100_000;
+use crate::shape::Shape;
+use crate::verdict::{Judge, Verdict};
 
 #[derive(Default)]
 pub(crate) struct Watch {
     /// The entries that differ from their shapes, by OID, each with the end of the WAL when it was first seen.
     waiting: BTreeMap<u32, (Entry, Lsn)>,
-}
-
-/// The difference between a table and its records.
-#[derive(Default)]
-struct Verdict {
-    /// The reason why the topic may have rows that the table lacks.
-    stale: Option<String>,
-    /// The reason why all rows may have other values.
-    altered: Option<String>,
-    /// The partitions that were attached with rows.
-    attached: Vec<u32>,
 }
 
 impl Watch {
@@ -58,8 +44,11 @@ impl Watch {
             else {
                 continue;
             };
-            if shape.next(&entry) == *shape {
-                shape.note_unchanged(horizon);
+            let mut next = shape.next(&entry);
+            let is_unchanged = next == *shape;
+            next.horizon = Some(horizon);
+            if is_unchanged {
+                capture.outbox.position.progress(oid)?.set_shape(next);
                 continue;
             }
             match waited.remove(&oid).filter(|(earlier, _)| *earlier == entry) {
@@ -67,98 +56,43 @@ impl Watch {
                     let shape = shape.clone();
                     // The records so far are valid, also if the source stops now.
                     capture.outbox.save()?;
-                    let verdict = judge(&mut capture.sql, &capture.tables[at], &shape, &entry)?;
-                    let mut shape = shape.next(&entry);
+                    let progress = capture.outbox.position.progress(oid)?;
+                    let judge =
+                        Judge { sql: &mut capture.sql, table: &capture.tables[at], progress, shape: &shape };
+                    let verdict = judge.verdict(&entry)?;
                     for (_, partition) in
-                        shape.partitions.iter_mut().filter(|(oid, _)| verdict.attached.contains(oid))
+                        next.partitions.iter_mut().filter(|(oid, _)| verdict.attached.contains(oid))
                     {
                         partition.witness.get_or_insert(horizon);
                     }
-                    act(capture, at, verdict, shape, now_ms)?;
+                    act(capture, at, verdict, next, now_ms)?;
                 }
                 earlier => _ = self.waiting.insert(oid, earlier.unwrap_or((entry, end))),
             }
         }
-        Ok(capture.outbox.position.tables.values().any(|progress| progress.read != Read::All))
+        Ok(capture.outbox.position.needs_snapshot())
     }
-}
-
-fn judge(sql: &mut Connection, table: &Table, shape: &Shape, entry: &Entry) -> Result<Verdict> {
-    let mut verdict = Verdict::default();
-    match shape.effect(entry) {
-        Effect::Keys => verdict.stale = Some("its key was altered".to_owned()),
-        Effect::Values(reason) => verdict.altered = Some(reason),
-        Effect::Added(columns) if columns.is_empty() => {}
-        Effect::Added(columns) => {
-            let names: Vec<_> = columns.iter().map(|name| literal(name)).collect();
-            let filled = sql.query(&format!(
-                "SELECT attname FROM pg_class c JOIN pg_attribute ON attrelid = c.oid \
-                 WHERE {} AND atthasmissing AND attname IN ({}) LIMIT 1",
-                table.with_partitions(),
-                names.join(", ")
-            ))?;
-            verdict.altered =
-                filled.first().map(|row| format!("the column {:?} was added with a default", row.text(0)));
-        }
-    }
-    for (oid, known) in &shape.partitions {
-        let Some(witness) = known.witness else { continue };
-        match entry.leaves.get(oid).filter(|leaf| known.link == 0 || known.link == leaf.link) {
-            None => verdict.stale = Some("a partition was dropped or detached".to_owned()),
-            Some(leaf) if leaf.file == known.file || is_before(leaf.altered_by, witness) => {}
-            // VACUUM FULL and CLUSTER keep the transaction of each row.
-            Some(_) if has_row(sql, table, *oid, Some(witness))? => {}
-            Some(leaf) => {
-                verdict.stale = Some(format!("the partition {} was truncated or rewritten", leaf.name))
-            }
-        }
-    }
-    for (oid, leaf) in &entry.leaves {
-        let is_new = shape.partitions.get(oid).is_none_or(|known| known.link != leaf.link);
-        if is_new && !was_never_attached(sql, table, *oid)? && has_row(sql, table, *oid, None)? {
-            verdict.attached.push(*oid);
-        }
-    }
-    Ok(verdict)
-}
-
-/// Returns true if a partition has a row, or one that `witness` or an earlier transaction has written.
-fn has_row(sql: &mut Connection, table: &Table, partition: u32, witness: Option<u32>) -> Result<bool> {
-    let rows =
-        format!("SELECT xmin AS writer FROM {} WHERE {}", table.in_sql(), Table::rows_of(sql, &[partition])?);
-    // Ids wrap around, and only the quarter after the witness is later than it.
-    let is_early = |witness| format!("((writer::text::bigint - {witness} - 1) & 4294967295) >= 1073741824");
-    let condition = witness.map_or("true".to_owned(), is_early);
-    let found =
-        sql.query(&format!("SELECT FROM ({rows} LIMIT {WITNESS_ROWS_MAX}) rows WHERE {condition} LIMIT 1"));
-    let found =
-        found.map_err(|failure| failure.during(&format!("can't read a partition of {}", table.label())))?;
-    Ok(!found.is_empty())
-}
-
-/// Returns true if a partition and its parents were created as partitions, so that all rows have had events. ATTACH
-/// updates the catalog's row of each ordinary column, and never that of a system column.
-fn was_never_attached(sql: &mut Connection, table: &Table, partition: u32) -> Result<bool> {
-    let attached = sql.query(&format!(
-        "SELECT FROM pg_partition_ancestors({partition}) c (oid) WHERE {} AND c.oid <> {} AND NOT EXISTS ( \
-           SELECT FROM pg_attribute a JOIN pg_attribute s USING (attrelid) WHERE attrelid = c.oid AND a.attnum > 0 \
-             AND NOT a.attisdropped AND s.attnum = -1 AND a.xmin = s.xmin AND a.cmin = s.cmin)",
-        table.with_partitions(),
-        table.oid
-    ))?;
-    Ok(attached.is_empty())
 }
 
 /// Saves the table's new shape together with the work that the verdict calls for, or stops the source.
 fn act(capture: &mut Capture<'_>, at: usize, verdict: Verdict, shape: Shape, now_ms: i64) -> Result<()> {
     capture.describe_again(at)?;
-    let Capture { config, sql, types, tables, outbox, .. } = capture;
+    let Capture { config, tables, outbox, .. } = capture;
     let table = &tables[at];
     let label = table.label();
-    let Verdict { mut stale, altered, attached } = verdict;
+    let Verdict { mut stale, mut doubt, altered, attached, mut rewritten } = verdict;
+    let progress = outbox.position.progress(table.oid)?;
+    // Some of the attached rows may have been counted with their changes.
+    progress.keys.take_if(|_| !attached.is_empty());
+    if stale.is_some() || progress.keys.is_none() || config.on_stale_rows == OnStaleRows::Skip {
+        stale = stale.or(doubt.take());
+        rewritten.clear();
+    }
+    let partitions = [attached, rewritten].concat();
     let mut again = match altered {
         Some(reason) => Some((reason, Vec::new())),
-        None => (!attached.is_empty()).then(|| ("a partition with rows was attached".to_owned(), attached)),
+        None if partitions.is_empty() => None,
+        None => Some(("a partition with rows was attached or rewritten".to_owned(), partitions)),
     };
     if let Some((reason, _)) = again.take_if(|_| !config.read_again) {
         log::warn(format!("table {label}: {reason}. Its rows are not read again, as `read_again` says"));
@@ -167,7 +101,26 @@ fn act(capture: &mut Capture<'_>, at: usize, verdict: Verdict, shape: Shape, now
     if let Some((reason, _)) = again.take_if(|_| table.key.is_empty()) {
         stale = Some(format!("{reason}, and it has no key by which its rows could be replaced"));
     }
-    let progress = outbox.position.tables.get_mut(&table.oid).ok_or_else(Failure::malformed)?;
+    progress.set_shape(shape);
+    progress.doubt = doubt;
+    if let Some((reason, partitions)) = again {
+        log::info(format!("table {label}: {reason}, so the source reads its rows"));
+        progress.read = Read::Nothing;
+        progress.again = Some(partitions);
+    }
+    settle(capture, at, stale, now_ms)
+}
+
+/// Does what `on_stale_rows` says if the topic has stale rows. Saves the position unless the source stops.
+pub(crate) fn settle(capture: &mut Capture<'_>, at: usize, stale: Option<String>, now_ms: i64) -> Result<()> {
+    let Capture { config, sql, types, tables, outbox, .. } = capture;
+    let table = &tables[at];
+    let label = table.label();
+    let progress = outbox.position.progress(table.oid)?;
+    if stale.is_some() {
+        progress.keys = None;
+        progress.doubt = None;
+    }
     match (stale, config.on_stale_rows) {
         (Some(reason), OnStaleRows::Stop) => {
             let remedy = match config.format {
@@ -175,12 +128,13 @@ fn act(capture: &mut Capture<'_>, at: usize, verdict: Verdict, shape: Shape, now
                 Format::Rows => "Empty the topic and its copies, and reset the source",
             };
             return Err(table.refused(&format!(
-                "{reason}. PostgreSQL sends no changes for that, so the topic has rows that the table lacks. {remedy}, \
+                "{reason}. PostgreSQL sends no changes for that, so the topic may have rows that the table lacks. {remedy}, \
                  or set `on_stale_rows: skip` to keep those rows"
             )));
         }
         (Some(reason), OnStaleRows::Reload) => {
             log::warn(format!("table {label}: {reason}. A TRUNCATE and all rows follow"));
+            progress.again = None;
             progress.read = Read::Nothing;
             progress.shape = None;
             let mut origin = Origin::default();
@@ -198,12 +152,6 @@ fn act(capture: &mut Capture<'_>, at: usize, verdict: Verdict, shape: Shape, now
             metrics::counter("alterations_skipped", 1)?;
         }
         (None, _) => {}
-    }
-    progress.shape = Some(shape);
-    if let Some((reason, partitions)) = again {
-        log::info(format!("table {label}: {reason}, so the source reads its rows"));
-        progress.read = Read::Nothing;
-        progress.again = Some(partitions);
     }
     outbox.save()
 }

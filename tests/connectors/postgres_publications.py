@@ -1,0 +1,121 @@
+"""The publications of builtin:postgres-changes: the user's statements work, and no change is left out silently."""
+
+from captured import Captured
+from checks import IS_GATE, equal, run_tests
+from node import Node
+from servers import Postgres
+
+ITEMS = "CREATE TABLE items (id int PRIMARY KEY, n int NOT NULL); INSERT INTO items VALUES (1, 1);"
+PARTS = """CREATE TABLE items (id int PRIMARY KEY, n int) PARTITION BY RANGE (id);
+    CREATE TABLE rest PARTITION OF items DEFAULT; INSERT INTO items VALUES (1, 1);"""
+FULL = "ALTER TABLE items REPLICA IDENTITY FULL;"
+BY_INDEX = "CREATE UNIQUE INDEX by_id ON items (id); ALTER TABLE items REPLICA IDENTITY USING INDEX by_id;"
+NO_KEY = "ALTER TABLE items DROP CONSTRAINT items_pkey;"
+STORED = "ALTER TABLE items ADD twice int GENERATED ALWAYS AS (n * 2) STORED;"
+VIRTUAL = "ALTER TABLE items ADD thrice int GENERATED ALWAYS AS (n * 3) VIRTUAL;"
+WRITE = "INSERT INTO items VALUES (2, 2); UPDATE items SET n = n + 1; DELETE FROM items WHERE id = 2;"
+
+
+def assert_refused(shop: Captured, reason: str, **config: str) -> None:
+    done = shop.node.attempt("validate", "--connect", shop.node.write(shop.pipeline("items", **config)))
+    assert done.returncode == 1 and reason in done.stdout + done.stderr, done
+
+
+def test_generated_columns(node: Node, server: Postgres) -> None:
+    cases = [
+        (ITEMS + FULL + STORED, "ALTER TABLE items DROP twice;"),
+        (ITEMS + FULL, STORED),
+        (PARTS + STORED, "ALTER TABLE rest REPLICA IDENTITY FULL;"),
+    ]
+    if server.version >= 18:
+        cases.append((ITEMS + STORED + VIRTUAL, "ALTER TABLE items RENAME twice TO double;"))
+    for schema, later in cases[: 2 if IS_GATE else None]:
+        with Captured(node, server, schema) as shop:
+            shop.start("items")
+            shop.pause()
+            shop.sql(WRITE + later + WRITE)
+            shop.command("resume")
+            values = [value for value in shop.values("items") if value]
+            equal("rcuudcuud", "".join(value["op"] for value in values)[:9])
+            equal({("id", "n")}, {tuple(value["after"]) for value in values if value["after"]})
+            equal(set(), {name for value in values for name in value["before"] or {}} - {"id", "n"})
+        shop.sql(WRITE)
+
+
+def test_leftovers_of_release_0_3_are_repaired(node: Node, server: Postgres) -> None:
+    schema = f"""{ITEMS} {FULL} {STORED} CREATE TABLE former (id int PRIMARY KEY);
+        CREATE PUBLICATION old FOR TABLE items, marks, former WITH (publish_via_partition_root = true);
+        SELECT pg_create_logical_replication_slot('old', 'pgoutput')"""
+    with Captured(node, server, schema) as shop:
+        if server.version >= 18:
+            assert_refused(shop, "SET (publish_generated_columns = stored)", publication="old")
+        shop.start("items", slot="old")
+        shop.sql(f"{WRITE} ALTER TABLE former DROP CONSTRAINT former_pkey; DELETE FROM former")
+        equal({"id": 1, "n": 2}, shop.values("items")[2]["after"])
+        if server.version >= 17:
+            equal("t", shop.slot("failover"))
+
+
+def test_a_table_that_loses_its_identity_leaves_the_publication(node: Node, server: Postgres) -> None:
+    cases = [
+        (ITEMS, NO_KEY, "no primary key"),
+        (ITEMS, f"BEGIN; {NO_KEY} ALTER TABLE items ADD PRIMARY KEY (id) DEFERRABLE; COMMIT", "not deferrable"),
+        (ITEMS + BY_INDEX, "DROP INDEX by_id", "no replica identity"),
+        (PARTS, "ALTER TABLE rest REPLICA IDENTITY NOTHING", "its partition rest"),
+    ]
+    if server.version >= 18:
+        cases.append((ITEMS + FULL, VIRTUAL, "virtual generated column"))
+    for schema, statements, reason in cases[-1 if IS_GATE else 0 :]:
+        with Captured(node, server, schema) as shop:
+            shop.start("items")
+            shop.sql(statements)
+            shop.stops(reason)
+            shop.sql(WRITE)
+            assert_refused(shop, reason)
+
+
+def test_partitions_need_a_primary_key(node: Node, server: Postgres) -> None:
+    with Captured(node, server, f"{PARTS} {NO_KEY} {BY_INDEX} ALTER TABLE rest REPLICA IDENTITY FULL") as shop:
+        shop.apply("items")
+        shop.stops("new partitions don't inherit")
+        shop.sql(f"CREATE TABLE new PARTITION OF items FOR VALUES FROM (2) TO (9); {WRITE}")
+
+
+def test_a_gap_in_the_publication_stops_the_source(node: Node, server: Postgres) -> None:
+    alter = "ALTER PUBLICATION mine"
+    everything = f"{alter} SET (publish = 'insert, update, delete, truncate')"
+    schema = "TABLES IN SCHEMA public"
+    cases = [
+        ("TABLE items, marks", f"{alter} SET (publish = 'insert'); TRUNCATE items; {everything}", "was altered"),
+        ("ALL TABLES", "ALTER TABLE items SET UNLOGGED; TRUNCATE items; ALTER TABLE items SET LOGGED", "rewritten"),
+        ("ALL TABLES", f"DROP TABLE items; {ITEMS}", "has taken its name"),
+    ]
+    if server.version >= 15:
+        away = "CREATE SCHEMA away; ALTER TABLE items SET SCHEMA away"
+        cases += [
+            (schema, f"{alter} DROP {schema}; TRUNCATE items; {alter} ADD {schema}", "has left"),
+            (schema, f"{away}; DELETE FROM away.items; ALTER TABLE away.items SET SCHEMA public", "has left"),
+        ]
+    for tables, statements, reason in cases:
+        with Captured(node, server, f"{ITEMS} CREATE PUBLICATION mine FOR {tables}") as shop:
+            shop.start("items", publication="mine")
+            shop.pause()
+            shop.sql(statements)
+            shop.command("resume")
+            shop.stops(reason)
+
+
+def main() -> None:
+    tests = [test_generated_columns, test_a_table_that_loses_its_identity_leaves_the_publication]
+    long_tests = [
+        test_leftovers_of_release_0_3_are_repaired,
+        test_partitions_need_a_primary_key,
+        test_a_gap_in_the_publication_stops_the_source,
+    ]
+    with Postgres() as server, Node() as node:
+        node.secret("postgres", server.PASSWORD)
+        run_tests(tests if IS_GATE else tests + long_tests, node, server)
+
+
+if __name__ == "__main__":
+    main()
