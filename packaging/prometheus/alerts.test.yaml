@@ -243,3 +243,16 @@ tests:
         exp_samples: []
       - {expr: *PluginRolledBack, eval_time: 4m, exp_samples: [{value: 1, labels: '{pipeline="p",stage="s",severity="warning"}'}]}
       - {expr: *PluginRolledBack, eval_time: 70m, exp_samples: []}
+
+  # Stage s has late records at its first scrape, and again two hours later.
+  - interval: 1m
+    input_series:
+      - {series: 'millstream_stage_records_late_total{job="millstream",instance="a",pipeline="p",stage="s"}', values: _x5 3x120 4x9}
+      - {series: 'millstream_stage_records_late_total{job="millstream",instance="a",pipeline="p",stage="t"}', values: 0x135}
+    promql_expr_test:
+      - expr: &LateRecords sum without (alertname, alertstate, job) (ALERTS{alertname="MillstreamLateRecords",alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - {expr: *LateRecords, eval_time: 6m, exp_samples: [{value: 1, labels: '{pipeline="p",stage="s",severity="warning"}'}]}
+      - {expr: *LateRecords, eval_time: 70m, exp_samples: []}
+      - {expr: *LateRecords, eval_time: 130m, exp_samples: [{value: 1, labels: '{pipeline="p",stage="s",severity="warning"}'}]}

@@ -212,3 +212,20 @@ groups:
         annotations:
           summary: A new version of a plugin has crashed in {{ $labels.pipeline }}/{{ $labels.stage }}, and was rolled back.
           description: The earlier version runs. `millstream plugin list` shows the versions. Deploy a corrected one.
+
+      # A stage can count late records before its series is first scraped, which increase() does not see.
+      - alert: MillstreamLateRecords
+        expr: >-
+          sum by (job, namespace, pipeline, stage) (
+            increase(millstream_stage_records_late_total{job="millstream"}[1h]) > 0
+            or (
+              millstream_stage_records_late_total{job="millstream"} > 0
+              unless last_over_time(millstream_stage_records_late_total{job="millstream"}[1h] offset 1h)
+            )
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: Late records of the last hour are missing from the results of {{ $labels.pipeline }}/{{ $labels.stage }}.
+          description: >-
+            `millstream status` counts them. Raise `grace` or `idle`, or send them to a dead letter topic with
+            `late: reject`.
