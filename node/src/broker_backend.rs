@@ -15,8 +15,8 @@ use millstream_broker::metadata::{
 use millstream_broker::run::RunningBroker;
 use millstream_broker::security::acl::AclFilter;
 use millstream_pipelines::backend::{
-    BrokerInfo, ClusterLevel, ClusterState, Document, DocumentError, Documents, Peers, Snapshot, TopicError,
-    TopicInfo, Topics, ViewInfo, Watch,
+    BrokerInfo, ClusterLevel, ClusterState, Document, DocumentError, Documents, Health, Peers, Snapshot,
+    TopicError, TopicHealth, TopicInfo, Topics, ViewInfo, Watch,
 };
 use uuid::Uuid;
 
@@ -155,6 +155,23 @@ pub(crate) fn document_error(error: ProposeError) -> DocumentError {
 impl Topics for BrokerBackend {
     fn config(&self, topic: &str, key: &str) -> Option<String> {
         self.0.topic_config(topic, key)
+    }
+
+    fn health(&self, topics: &BTreeSet<&str>) -> Health {
+        let metadata = self.0.metadata();
+        let image = metadata.image();
+        let of_topic = |name: &&str| {
+            let topic = image.listed(name)?.stored();
+            let leader_epochs = topic.partitions.iter().map(|of| i64::from(of.leader_epoch.0)).sum();
+            let is_writable = self.0.is_writable(&image, topic);
+            Some(((*name).to_owned(), TopicHealth { leader_epochs, is_writable }))
+        };
+        let fenced = image.brokers().map(|broker| broker.id).filter(|id| !image.is_alive(*id));
+        Health {
+            is_cut_off: metadata.is_cut_off(),
+            fenced: fenced.map(|id| (id, image.member(id).map(|member| member.address.clone()))).collect(),
+            topics: topics.iter().filter_map(of_topic).collect(),
+        }
     }
 
     fn is_internal(&self, topic: &str) -> bool {

@@ -40,7 +40,7 @@ pub use deployment::{Canary, RolledBack};
 pub use millstream_port::{
     Commit, CommittedOffset, Delivery, FetchedPartition, OutputBatch, Polled, PortError, PortFactory,
     PortRequest, RunnerPort, SeekTo, SkipReporter, StagePort, StoredName, TopicInfo, TopicPartition,
-    TopicRules,
+    TopicRules, on_beat,
 };
 pub use observe::consumer_lag::consumer_lag;
 pub use observe::metrics::RuntimeMetrics;

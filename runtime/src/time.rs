@@ -27,8 +27,14 @@ pub(crate) use note::Basis;
 pub(crate) use origin_clock::OriginClock;
 pub(crate) use tracker::{Now, Tracker};
 
-/// The default of `idle`. To elect a new leader, or to restart a producer, takes less.
+/// The default of `idle`. To restart a producer takes less.
 pub const IDLE: Duration = Duration::from_secs(30);
+
+/// Returns how long producers may need to deliver after an outage of this length. Clients and TCP double their waits
+/// between attempts, until a request times out.
+pub fn retry_time(outage: Duration) -> Duration {
+    outage.saturating_mul(2).min(Duration::from_secs(30))
+}
 
 /// The settings of a stage about time.
 #[derive(Debug, Clone, PartialEq, Eq)]

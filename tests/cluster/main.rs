@@ -54,6 +54,7 @@ mod registry_client;
 mod replace;
 mod replicas;
 mod switch_over;
+mod windows;
 
 use std::collections::BTreeMap;
 use std::process::Command;

@@ -150,7 +150,7 @@ impl Cluster {
         })
     }
 
-    fn advertise(&self, brokers: &[MetadataResponseBroker<'_>]) {
+    pub(crate) fn advertise(&self, brokers: &[MetadataResponseBroker<'_>]) {
         for broker in brokers {
             self.connector.advertise(broker.node_id, &broker.host, broker.port);
         }

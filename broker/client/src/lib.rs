@@ -82,7 +82,7 @@ pub use self::fetcher::aborted::AbortedTransactions;
 pub use self::groups::{GroupDescription, GroupListing, MemberDescription};
 pub use self::membership::GroupClient;
 pub use self::offsets::{
-    NotedOffsets, Offsets, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, high_watermarks, offsets_at,
+    NotedOffsets, Offsets, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, high_watermarks, log_ends, offsets_at,
 };
 pub use self::replica_assignor::NODE_MARK;
 pub use self::rights::{ResourceName, Rights, RightsError, check_rights};

@@ -25,6 +25,8 @@ use super::topic_ids::TopicIds;
 
 /// Marks a request as that of a consumer, not of a follower.
 pub(crate) const REPLICA_ID_CONSUMER: i32 = -1;
+/// Asks ListOffsets for the whole log, without being a follower.
+const REPLICA_ID_DEBUGGING: i32 = -2;
 
 /// The isolation levels of requests. Records of open and aborted transactions are invisible with `read_committed`,
 /// which ends at the last stable offset.
@@ -37,6 +39,14 @@ pub const TIMESTAMP_LATEST: i64 = -1;
 
 /// The offset that the coordinator returns for "nothing committed", and ListOffsets for "no such record".
 pub(crate) const NO_OFFSET: i64 = -1;
+
+/// The records that ListOffsets looks at.
+#[derive(Clone, Copy)]
+pub(crate) enum Visible {
+    Committed,
+    Replicated,
+    All,
+}
 
 /// Offsets by partition.
 pub type Offsets = HashMap<TopicPartition, i64>;
@@ -251,7 +261,7 @@ pub fn offsets_at<'a>(
     partitions: &'a [TopicPartition],
     timestamp: i64,
 ) -> BoxFuture<'a, Result<Offsets, ClientError>> {
-    Box::pin(async move { list_offsets(cluster, partitions, timestamp, READ_COMMITTED).await })
+    Box::pin(async move { list_offsets(cluster, partitions, timestamp, Visible::Committed).await })
 }
 
 /// Returns the end of each partition, including the records of open transactions.
@@ -259,14 +269,22 @@ pub fn high_watermarks<'a>(
     cluster: &'a Cluster,
     partitions: &'a [TopicPartition],
 ) -> BoxFuture<'a, Result<Offsets, ClientError>> {
-    Box::pin(async move { list_offsets(cluster, partitions, TIMESTAMP_LATEST, READ_UNCOMMITTED).await })
+    Box::pin(async move { list_offsets(cluster, partitions, TIMESTAMP_LATEST, Visible::Replicated).await })
+}
+
+/// Returns the end of each leader's log, including the records that its followers don't have yet.
+pub fn log_ends<'a>(
+    cluster: &'a Cluster,
+    partitions: &'a [TopicPartition],
+) -> BoxFuture<'a, Result<Offsets, ClientError>> {
+    Box::pin(async move { list_offsets(cluster, partitions, TIMESTAMP_LATEST, Visible::All).await })
 }
 
 async fn list_offsets(
     cluster: &Cluster,
     partitions: &[TopicPartition],
     timestamp: i64,
-    isolation_level: i8,
+    visible: Visible,
 ) -> Result<Offsets, ClientError> {
     let leaders = cluster.leaders(partitions).await?;
     let mut by_leader: BTreeMap<i32, Vec<(TopicPartition, i64)>> = BTreeMap::new();
@@ -274,9 +292,8 @@ async fn list_offsets(
         let leader = leader.map_err(|code| refused(ApiKey::ListOffsets, partition.clone(), code))?;
         by_leader.entry(leader).or_default().push((partition.clone(), timestamp));
     }
-    let answers = by_leader
-        .iter()
-        .map(|(leader, questions)| list_offsets_at(cluster, *leader, questions, isolation_level));
+    let answers =
+        by_leader.iter().map(|(leader, questions)| list_offsets_at(cluster, *leader, questions, visible));
     let mut offsets = Offsets::new();
     for answer in join_all(answers).await {
         offsets.extend(answer?);
@@ -293,7 +310,7 @@ pub(crate) async fn list_offsets_at(
     cluster: &Cluster,
     leader: i32,
     questions: &[(TopicPartition, i64)],
-    isolation_level: i8,
+    visible: Visible,
 ) -> Result<Offsets, ClientError> {
     let partitions: Vec<TopicPartition> = questions.iter().map(|(partition, _)| partition.clone()).collect();
     let topics = by_topic(questions.iter().map(|(of, at)| (Arc::clone(&of.topic), (of.partition, *at))));
@@ -306,12 +323,13 @@ pub(crate) async fn list_offsets_at(
         name: Cow::Borrowed(name),
         partitions: partitions.iter().map(question).collect(),
     });
-    let request = ListOffsetsRequest {
-        replica_id: REPLICA_ID_CONSUMER,
-        isolation_level,
-        topics: topics.collect(),
-        ..Default::default()
+    let (replica_id, isolation_level) = match visible {
+        Visible::Committed => (REPLICA_ID_CONSUMER, READ_COMMITTED),
+        Visible::Replicated => (REPLICA_ID_CONSUMER, READ_UNCOMMITTED),
+        Visible::All => (REPLICA_ID_DEBUGGING, READ_UNCOMMITTED),
     };
+    let request =
+        ListOffsetsRequest { replica_id, isolation_level, topics: topics.collect(), ..Default::default() };
     let answer = cluster.call_leader(leader, &partitions, REQUEST_TIMEOUT, &request, |response, _| {
         let mut offsets = Offsets::new();
         for topic in response.topics {

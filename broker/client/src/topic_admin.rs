@@ -1,7 +1,7 @@
 //! Describes, creates, changes, trims and deletes the topics of any Kafka cluster.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -76,13 +76,19 @@ pub struct ClusterDescription {
     pub topics: BTreeMap<String, TopicDescription>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicDescription {
     pub id: Uuid,
     pub partitions: i32,
     pub replicas: usize,
     /// True if each partition has a leader.
     pub has_leaders: bool,
+    /// The sum of the leader epochs of the partitions.
+    pub leader_epochs: i64,
+    /// The size of the smallest ISR that lacks a replica.
+    pub fewest_in_sync: Option<usize>,
+    /// The brokers that have a replica.
+    pub brokers: BTreeSet<i32>,
 }
 
 /// A topic to create. `None` stands for the cluster's default.
@@ -108,6 +114,7 @@ impl TopicAdmin {
             let topics = names.map(|names| names.iter().map(named).collect());
             let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
             let answer = self.0.call_any(&request, |response, _| {
+                self.0.advertise(&response.brokers);
                 let mut topics = BTreeMap::new();
                 for topic in response.topics {
                     match topic.error_code {
@@ -117,11 +124,16 @@ impl TopicAdmin {
                         | ErrorCode::TOPIC_AUTHORIZATION_FAILED => continue,
                         code => check(code, None)?,
                     }
+                    let partitions = || topic.partitions.iter();
+                    let lacking = partitions().filter(|of| of.isr_nodes.len() < of.replica_nodes.len());
                     let described = TopicDescription {
                         id: topic.topic_id,
                         partitions: i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX),
                         replicas: topic.partitions.first().map_or(0, |first| first.replica_nodes.len()),
                         has_leaders: topic.partitions.iter().all(|partition| partition.leader_id >= 0),
+                        leader_epochs: partitions().map(|of| i64::from(of.leader_epoch.max(0))).sum(),
+                        fewest_in_sync: lacking.map(|of| of.isr_nodes.len()).min(),
+                        brokers: partitions().flat_map(|of| &of.replica_nodes).copied().collect(),
                     };
                     topics.insert(topic.name.unwrap_or_default().into_owned(), described);
                 }

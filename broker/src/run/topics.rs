@@ -1,5 +1,6 @@
 //! Creates and changes topics and views for the pipelines of the node.
 
+use std::cell::LazyCell;
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -7,9 +8,10 @@ use futures_util::future::BoxFuture;
 
 use super::RunningBroker;
 use crate::admin::{DEFAULT, NewTopic, TopicError, stored_topic};
-use crate::config::{TopicConfigs, describe_topic};
+use crate::config::{TopicConfig, TopicConfigs, describe_topic};
 use crate::group::GroupId;
-use crate::metadata::{MetadataImage, Rejection, SCHEMAS_TOPIC, Unconfirmed, ViewImage};
+use crate::ids::TopicIdPartition;
+use crate::metadata::{MetadataImage, Rejection, SCHEMAS_TOPIC, TopicImage, Unconfirmed, ViewImage};
 
 impl RunningBroker {
     /// Creates the topic unless it exists. Returns true if it did. `None` partitions stand for the number in the
@@ -74,6 +76,25 @@ impl RunningBroker {
     ) -> Result<(), TopicError> {
         let new = NewTopic { partitions: partitions.unwrap_or(DEFAULT), configs, ..NewTopic::default() };
         self.broker.check_new_topic(name, new).map(drop)
+    }
+
+    /// True if each partition of a topic accepts records with acks=all. Only the disks of this broker are known.
+    pub fn is_writable(&self, image: &MetadataImage, topic: &TopicImage) -> bool {
+        let name = topic.name.as_str();
+        let min_in_sync = LazyCell::new(|| {
+            let config = TopicConfig::effective(&topic.configs, self.broker.defaults_of(image, name));
+            usize::try_from(config.min_insync_replicas).unwrap_or(0)
+        });
+        let local = self.broker.topics.by_name(name);
+        topic.partitions().all(|(index, partition)| {
+            let moving = image.reassignment(&TopicIdPartition { topic_id: topic.id, partition: index });
+            let adding = moving.map_or(0, |moving| moving.adding().count());
+            let in_sync = partition.isr.len();
+            let led = local.as_ref().and_then(|local| local.partition(index.0).ok());
+            image.leader_of(partition).is_some()
+                && (in_sync + adding >= partition.replicas.len() || in_sync >= *min_in_sync)
+                && led.is_none_or(|led| !led.log().is_full() && !led.log().has_failed())
+        })
     }
 
     /// Returns the effective value of a topic's configuration, or `None` if there is no such topic or key.

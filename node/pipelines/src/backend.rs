@@ -13,12 +13,14 @@
 //! these traits: pipelines read and write them with a Kafka client.
 
 mod documents;
+mod health;
 mod peers;
 mod snapshot;
 mod subjects;
 mod topics;
 
 pub use self::documents::{DocumentError, Documents, Watch};
+pub use self::health::{Health, TopicHealth};
 pub use self::peers::{ClusterLevel, Peers};
 pub use self::snapshot::{BrokerInfo, ClusterState, Document, Snapshot, TopicInfo, ViewInfo};
 pub use self::subjects::{NewSchema, SchemaReference, Subjects};

@@ -1,12 +1,16 @@
-//! Tells stages with timers which stages are upstream of them, and how far these have come.
+//! Tells stages with timers which stages are upstream of them, how far these have come, and which faults delay
+//! their records.
+
+mod faults;
+mod watch;
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join_all};
 use millstream_client::{
-    ClientError, Cluster, Connector, GroupClient, NotedOffsets, PortConfig, TIMESTAMP_EARLIEST,
-    high_watermarks, offsets_at, retry,
+    ClientError, Cluster, Connector, GroupClient, NotedOffsets, Offsets, PortConfig, TIMESTAMP_EARLIEST,
+    high_watermarks, log_ends, offsets_at, retry,
 };
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::pipeline::{PipelineSpec, flow_to};
@@ -16,7 +20,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::backend::{Documents, Snapshot};
+use self::faults::Faults;
+use crate::backend::{Documents, Snapshot, Topics};
 use crate::client_ids::PRINCIPAL;
 use crate::offsets::partitions_of;
 use crate::stored::document::PIPELINE;
@@ -43,6 +48,8 @@ type ParsedPipelines = ((usize, u64), Arc<[PipelineSpec]>);
 /// Reads the offsets and the event times of the stages of all pipelines.
 pub struct NodeFlows {
     documents: Arc<dyn Documents>,
+    topics: Arc<dyn Topics>,
+    faults: Mutex<Faults>,
     cluster: Arc<Cluster>,
     clock: SharedClock,
     parsed: Mutex<ParsedPipelines>,
@@ -53,9 +60,26 @@ pub struct NodeFlows {
 impl NodeFlows {
     /// The connections of `connector` stay open as long as the flows exist. The node reads the offsets as itself, because
     /// a stage may not read the groups of other pipelines.
-    pub fn new(documents: Arc<dyn Documents>, connector: Arc<dyn Connector>, clock: SharedClock) -> Self {
+    pub fn new(
+        backend: Arc<impl Documents + Topics + 'static>,
+        connector: Arc<dyn Connector>,
+        clock: SharedClock,
+    ) -> Self {
+        let mut faults = Faults::default();
+        // A worker has no clients, and a broker that finds no pipeline has no windows that they could miss.
+        if !connector.is_external() && backend.snapshot().documents(PIPELINE).next().is_some() {
+            faults.note_restart(clock.monotonic());
+        }
         let cluster = Arc::new(Cluster::new(connector, CLIENT_ID, PRINCIPAL));
-        Self { documents, cluster, clock, parsed: Mutex::default(), flush_requested: Notify::new() }
+        Self {
+            documents: backend.clone(),
+            topics: backend,
+            faults: Mutex::new(faults),
+            cluster,
+            clock,
+            parsed: Mutex::default(),
+            flush_requested: Notify::new(),
+        }
     }
 
     /// Wakes the stages whenever any node requests a flush, until this node stops.
@@ -85,6 +109,21 @@ impl NodeFlows {
         GroupClient { cluster: Arc::clone(&self.cluster), config }.last_committed(partitions).await
     }
 
+    /// A follower that hangs stops the high watermark, and its partition would seem idle until it has left the ISR. Not
+    /// every service that speaks Kafka's protocol shows the ends of its logs, so an error returns none of them.
+    async fn log_ends_of_origins(&self, snapshot: &Snapshot, flow: &Flow) -> Offsets {
+        let mut partitions = Vec::new();
+        for input in flow.stages.iter().flat_map(|stage| &stage.inputs) {
+            if input.writers.is_empty() && snapshot.topic(&input.topic).is_none_or(|topic| topic.replicas > 1)
+            {
+                partitions.extend(partitions_of(snapshot, std::iter::once(&*input.topic)));
+            }
+        }
+        partitions.sort_unstable();
+        partitions.dedup();
+        log_ends(&self.cluster, &partitions).await.unwrap_or_default()
+    }
+
     async fn readings(&self, flow: &Flow) -> Result<Readings, ClientError> {
         let snapshot = self.documents.snapshot();
         let partitions = |topic: &str| partitions_of(&snapshot, std::iter::once(topic));
@@ -100,7 +139,10 @@ impl NodeFlows {
         all.sort_unstable();
         all.dedup();
         // After the offsets, so that the ends include all outputs of the records before these.
-        let ends = high_watermarks(&self.cluster, &all).await?;
+        let mut ends = high_watermarks(&self.cluster, &all).await?;
+        for (partition, log_end) in self.log_ends_of_origins(&snapshot, flow).await {
+            ends.entry(partition).and_modify(|end| *end = log_end.max(*end));
+        }
         let is_unread = |of: &TopicPartition| {
             let mut readers = of_stages.iter().zip(&offsets).filter(|(read, _)| read.contains(of));
             readers.any(|(_, offsets)| offsets.get(of).map_or(0, |(offset, _)| *offset) < ends[of])
@@ -137,6 +179,10 @@ impl Flows for NodeFlows {
             let read = read.map_err(|_| "a broker does not answer".to_owned())?;
             read.map_err(|error| error.to_port_error().to_string())
         })
+    }
+
+    fn fault(&self, flow: &Flow) -> Option<String> {
+        self.fault_of(flow)
     }
 
     fn notes<'a>(

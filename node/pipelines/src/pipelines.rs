@@ -114,6 +114,7 @@ impl Pipelines {
         tasks.spawn(Arc::clone(&self.runner).follow_documents());
         tasks.spawn(Arc::clone(&self.runner).follow_stops());
         tasks.spawn(Arc::clone(&self.flows).follow_flushes(stop.clone()));
+        tasks.spawn(Arc::clone(&self.flows).follow_faults(stop.clone()));
         tasks.spawn(Arc::clone(&self.stalled).watch(stop.clone()));
         tasks.spawn(self.stage_topics.growth.clone().grow_changelogs(stop.clone()));
         tasks.spawn(InputLimits::new(dependencies).follow(stop.clone()));

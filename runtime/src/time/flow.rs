@@ -49,7 +49,8 @@ pub struct Reading {
     pub note: Option<TimeNote>,
     /// The partition's first offset, or a lower one if the stage has read all of it.
     pub start: i64,
-    /// The partition's end, including open transactions. It was read after the offsets of all stages.
+    /// The partition's end, including open transactions and records of producers that wait for replicas. It was read
+    /// after the offsets of all stages.
     pub end: i64,
 }
 
@@ -69,6 +70,11 @@ pub trait Flows: Send + Sync + 'static {
     fn flow(&self, pipeline: &str, stage: &str) -> Option<Flow>;
 
     fn read<'a>(&'a self, flow: &'a Flow) -> BoxFuture<'a, Result<Readings, String>>;
+
+    /// Describes a fault of the cluster that may still delay the records of producers. Event time stands still meanwhile.
+    fn fault(&self, _flow: &Flow) -> Option<String> {
+        None
+    }
 
     /// Returns the notes that a group has committed for these topics and partitions, in their order.
     fn notes<'a>(

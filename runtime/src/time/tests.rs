@@ -193,6 +193,27 @@ fn readings_can_wait_while_nothing_changes_but_not_beyond_the_idle_time() {
     assert_eq!([1, 10, 18, 2].map(|seconds| patience(&mut row, seconds)), [0, 5, 2, 15]);
     row.process(0, 0, Basis::Kept, 1);
     assert_eq!([1, 4].map(|seconds| patience(&mut row, seconds)), [0, 2]);
-    row.tracker.miss("no answer".to_owned());
+    row.tracker.miss("no answer".to_owned(), Duration::ZERO);
     assert_eq!(patience(&mut row, 0), 0);
+}
+
+#[test]
+fn a_fault_stops_the_time_and_no_partition_is_idle_after_it() {
+    let mut row = Row::new(&[Timing::Keeps]);
+    row.process(0, 0, Basis::Kept, 900);
+    row.process(0, 1, Basis::Kept, 100);
+    assert_eq!(row.after(29), Some(100));
+    row.tracker.hold("a fault".to_owned(), Duration::from_secs(29));
+    assert_eq!((row.after(30), row.after(1)), (Some(100), Some(900)));
+}
+
+#[test]
+fn the_first_producer_after_failed_readings_closes_no_window() {
+    let mut row = Row::new(&[Timing::Keeps]);
+    row.tracker.miss("no answer".to_owned(), Duration::ZERO);
+    row.tracker.miss("no answer".to_owned(), Duration::from_secs(5));
+    row.seconds = 9;
+    row.process(0, 0, Basis::Kept, 900);
+    row.process(0, 1, Basis::Kept, 900);
+    assert_eq!((row.after(20), row.after(1)), (None, Some(900)));
 }

@@ -10,10 +10,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use super::StageTime;
 use super::flow::{Flow, Reading, Readings, Timing};
 use super::note::{Basis, TimeNote};
 use super::origin_clock::FRESH_MS;
+use super::{StageTime, retry_time};
 
 /// Cuts that wait at a time. In a longer backlog, every second one is dropped.
 const CUTS_MAX: usize = 512;
@@ -44,6 +44,10 @@ pub(crate) struct Tracker {
     read_at: Duration,
     /// The last readings, and since when they have been the same. None if the last attempt has failed.
     unchanged: Option<(Readings, Duration)>,
+    /// The beginning of the first failed attempt since the last reading.
+    missed_since: Option<Duration>,
+    /// Until then, producers may still retry after the fault that made attempts fail.
+    retries_until: Duration,
     /// The sum of the ends of the last stage's partitions.
     own_ends: i64,
     /// True if these have grown while all stages upstream were idle: producers write to them, too.
@@ -84,8 +88,25 @@ enum Clocks {
 }
 
 impl Tracker {
-    /// Notes that the flow could not be read.
-    pub(crate) fn miss(&mut self, reason: String) {
+    /// Notes that the flow could not be read, in an attempt that began at `began`.
+    pub(crate) fn miss(&mut self, reason: String, began: Duration) {
+        self.missed_since.get_or_insert(began);
+        self.stand_still(reason);
+    }
+
+    /// Lets the event time stand still in place of a reading. No partition has been quiet afterwards.
+    pub(crate) fn hold(&mut self, reason: String, now: Duration) {
+        self.end_misses(now);
+        self.stand_still(reason);
+    }
+
+    fn end_misses(&mut self, now: Duration) {
+        if let Some(since) = self.missed_since.take() {
+            self.retries_until = self.retries_until.max(now + retry_time(now.saturating_sub(since)));
+        }
+    }
+
+    fn stand_still(&mut self, reason: String) {
         self.quiet.clear();
         self.unchanged = None;
         self.held_by = Some(reason);
@@ -111,6 +132,13 @@ impl Tracker {
     }
 
     pub(crate) fn read(&mut self, flow: &Flow, readings: &Readings, settings: &StageTime, now: Now) {
+        self.end_misses(now.monotonic);
+        if now.monotonic < self.retries_until {
+            self.stand_still(
+                "a fault: inputs could not be read, and producers get time to deliver".to_owned(),
+            );
+            return;
+        }
         let idle = settings.idle;
         if self.unchanged.as_ref().is_none_or(|(before, _)| before != readings) {
             self.unchanged = Some((readings.clone(), now.monotonic));

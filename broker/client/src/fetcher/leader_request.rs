@@ -22,7 +22,7 @@ use crate::cluster::Cluster;
 use crate::config::{FETCH_BYTES_MAX, FETCH_PARTITION_BYTES_MAX, millis};
 use crate::connection::REQUEST_TIMEOUT;
 use crate::error::{ClientError, check};
-use crate::offsets::{Offsets, READ_COMMITTED, REPLICA_ID_CONSUMER, list_offsets_at};
+use crate::offsets::{Offsets, READ_COMMITTED, REPLICA_ID_CONSUMER, Visible, list_offsets_at};
 use crate::topic_ids::TopicIds;
 
 /// A fetch that is not part of a fetch session (KIP-227).
@@ -81,7 +81,7 @@ impl LeaderRequest {
         }
         let questions: Vec<_> = unknown.iter().map(|(of, place)| (of.clone(), place.begin)).collect();
         let answer = async move {
-            list_offsets_at(&cluster, leader, &questions, READ_COMMITTED).await.map(Answer::Offsets)
+            list_offsets_at(&cluster, leader, &questions, Visible::Committed).await.map(Answer::Offsets)
         };
         Self { leader, asked: unknown, waits_until: now, answer: maybe_done(answer.boxed()) }
     }

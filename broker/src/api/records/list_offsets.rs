@@ -32,6 +32,8 @@ const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
+/// For this replica id, the latest offset is the end of the leader's log, as in Kafka.
+const DEBUGGING_REPLICA: i32 = -2;
 const READ_COMMITTED: i8 = 1;
 const UNKNOWN: i64 = -1;
 
@@ -48,7 +50,6 @@ pub(in crate::api) async fn handle(
     request: ListOffsetsRequest<'_>,
 ) -> ListOffsetsResponse<'static> {
     broker.write_order.wait_for_partitions();
-    let read_committed = request.isolation_level == READ_COMMITTED;
     // As in Kafka, a repeated partition is refused without a look-up, and answered once. Each look-up may decompress a
     // batch.
     let repeated = repeated(request.topics.iter().flat_map(|topic| {
@@ -73,7 +74,7 @@ pub(in crate::api) async fn handle(
                 Some(denied) => Err(denied),
                 None if is_repeated => Err(ErrorCode::INVALID_REQUEST),
                 None if !is_served(wanted.timestamp, context.version) => Err(ErrorCode::UNSUPPORTED_VERSION),
-                None => find(broker, local.as_deref(), wanted, read_committed).await,
+                None => find(broker, local.as_deref(), wanted, &request).await,
             };
             let found = match found {
                 Ok(found)
@@ -144,7 +145,7 @@ async fn find(
     broker: &Broker,
     topic: Option<&LocalTopic>,
     wanted: &ListOffsetsPartition,
-    read_committed: bool,
+    request: &ListOffsetsRequest<'_>,
 ) -> Result<Found, ErrorCode> {
     let partition = topic
         .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?
@@ -168,8 +169,10 @@ async fn find(
     // Checked before the bounds are read, because the leader may just have learned it.
     let knows_end = partition.knows_end();
     let bounds = partition.bounds();
+    let read_committed = request.isolation_level == READ_COMMITTED;
     let upper_bound = if read_committed { bounds.last_stable } else { bounds.high_watermark };
     let record = match wanted.timestamp {
+        LATEST if request.replica_id == DEBUGGING_REPLICA => return Ok(at(partition.log().next_offset())),
         LATEST if !knows_end => return Err(ErrorCode::OFFSET_NOT_AVAILABLE),
         LATEST => {
             let leader_epoch = partition.leader_epoch().0;

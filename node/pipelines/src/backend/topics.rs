@@ -6,10 +6,15 @@ use futures_util::future::BoxFuture;
 use millstream_api::pipelines::ApplyRequest;
 use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem};
 
+use super::health::Health;
+
 /// The administration of topics. When a change returns, the snapshots of this node include it.
 pub trait Topics: Send + Sync {
     /// Returns the effective value of a topic's configuration; none if there is no such topic or key. Must not block.
     fn config(&self, topic: &str, key: &str) -> Option<String>;
+
+    /// Returns the health of the brokers, and of those of these topics and views that exist. Must not block.
+    fn health(&self, topics: &BTreeSet<&str>) -> Health;
 
     /// True for a topic in which the brokers store their own data, such as the offsets of groups.
     fn is_internal(&self, topic: &str) -> bool;

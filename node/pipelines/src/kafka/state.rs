@@ -1,6 +1,6 @@
 //! The documents and topics that a worker knows at one moment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::document_log::DocumentLog;
-use crate::backend::{BrokerInfo, ClusterState, Document, Snapshot, TopicInfo, ViewInfo, Watch};
+use crate::backend::{BrokerInfo, ClusterState, Document, Snapshot, TopicHealth, TopicInfo, ViewInfo, Watch};
 
 /// The kind of a worker's document. Its name is the worker's id.
 pub(super) const WORKER: &str = "worker";
@@ -47,6 +47,8 @@ pub(super) struct State {
     pub(super) cluster_id: String,
     /// True while this worker does not hear its own heartbeats. The others may have taken its work.
     pub(super) is_cut_off: bool,
+    /// True while the cluster does not answer the request for its topics and brokers.
+    pub(super) is_outdated: bool,
 }
 
 impl State {
@@ -60,6 +62,21 @@ impl State {
 
     pub(super) fn parse<T: DeserializeOwned>(&self, kind: &str, name: &str) -> Option<T> {
         serde_json::from_slice(self.log.document(kind, name)?.bytes).ok()
+    }
+
+    pub(super) fn topic_health(&self, name: &str) -> Option<TopicHealth> {
+        let topic = self.topics.get(name)?;
+        let shown = self.configs.get(name).and_then(|config| config.get("min.insync.replicas")?.parse().ok());
+        // A worker needs no right to see the configuration of an input. Two of three replicas are usual.
+        let min_in_sync = shown.unwrap_or(topic.replicas.div_ceil(2));
+        let is_writable = topic.has_leaders && topic.fewest_in_sync.is_none_or(|count| count >= min_in_sync);
+        Some(TopicHealth { leader_epochs: topic.leader_epochs, is_writable })
+    }
+
+    /// Returns the brokers that have replicas, and that the cluster does not list.
+    pub(super) fn fenced_brokers(&self) -> BTreeSet<i32> {
+        let with_replicas = self.topics.values().flat_map(|topic| &topic.brokers);
+        with_replicas.filter(|id| !self.brokers.contains(id)).copied().collect()
     }
 
     /// Returns the live and the dead workers, sorted by id.

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use millstream_api::pipelines::ApplyRequest;
-use millstream_client::{NewTopic, TopicAdminError, TopicConfig};
+use millstream_base::ids::BrokerId;
+use millstream_client::{NewTopic, Target, TopicAdminError, TopicConfig};
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Place, Problem};
 use millstream_runtime::runner::POSITIONS_TOPIC;
@@ -16,7 +17,7 @@ use uuid::Uuid;
 use super::retention::RETENTION_MS;
 use super::state::State;
 use super::{JoinError, KafkaBackend, RETRY_TIME_MAX, RETRY_WAIT, TOPIC_PREFIX, lock, needs};
-use crate::backend::{Documents as _, TopicError, Topics};
+use crate::backend::{Documents as _, Health, TopicError, Topics};
 use crate::stage_topics::is_node_topic;
 use crate::stored::renames::spec_of_file;
 
@@ -65,7 +66,7 @@ impl KafkaBackend {
         let (ids, mut was_gone) = (shared.map(id_of), false);
         loop {
             sleep(DESCRIBE_INTERVAL).await;
-            if self.describe_followed().await.is_err() {
+            if !self.refresh().await {
                 continue;
             }
             let gone = shared.into_iter().zip(ids).find(|(name, id)| id_of(name) != *id);
@@ -78,6 +79,24 @@ impl KafkaBackend {
             }
             was_gone = gone.is_some();
         }
+    }
+
+    /// Describes the followed topics, and returns true if that has worked. The state is outdated while the answer is late.
+    async fn refresh(&self) -> bool {
+        let set_outdated = |is_outdated: bool| {
+            if self.state().is_outdated != is_outdated {
+                self.state.send_modify(|state| Arc::make_mut(state).is_outdated = is_outdated);
+            }
+        };
+        let mut describing = std::pin::pin!(self.describe_followed());
+        let described = if let Ok(described) = timeout(DESCRIBE_INTERVAL, &mut describing).await {
+            described
+        } else {
+            set_outdated(true);
+            describing.await
+        };
+        set_outdated(described.is_err());
+        described.is_ok()
     }
 
     /// Makes sure that the snapshots have the partitions which these topics have now.
@@ -208,6 +227,17 @@ impl Topics for KafkaBackend {
     fn config(&self, topic: &str, key: &str) -> Option<String> {
         let trimmed_after = if key == RETENTION_MS { self.trimmed_after_ms(topic) } else { None };
         trimmed_after.map(|ms| ms.to_string()).or_else(|| self.state().configs.get(topic)?.get(key).cloned())
+    }
+
+    fn health(&self, topics: &BTreeSet<&str>) -> Health {
+        let state = self.state();
+        let with_address = |id| (BrokerId(id), self.connector.addresses(Target::Broker(id)).pop());
+        let of_topic = |name: &&str| Some(((*name).to_owned(), state.topic_health(name)?));
+        Health {
+            is_cut_off: state.is_outdated,
+            fenced: state.fenced_brokers().into_iter().map(with_address).collect(),
+            topics: topics.iter().filter_map(of_topic).collect(),
+        }
     }
 
     fn is_internal(&self, topic: &str) -> bool {

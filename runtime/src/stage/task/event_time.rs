@@ -18,6 +18,8 @@ const READ_INTERVAL: Duration = Duration::from_millis(60);
 const REST_INTERVAL: Duration = Duration::from_millis(250);
 /// The longest interval. It grows to this while the flow does not change, no worker works, and no timer is near.
 const CALM_INTERVAL: Duration = Duration::from_secs(4);
+/// A broker that delays a reading for this time delays producers, too. They get as long again before the next reading.
+const SLOW_READING: Duration = Duration::from_secs(1);
 /// A timer is near if the event time may reach it before the second reading from now.
 const NEAR_MS: i64 = 2 * CALM_INTERVAL.as_millis() as i64;
 /// The shortest time between two log lines about late records.
@@ -102,7 +104,14 @@ impl StageShared {
             if event_time.moment.borrow().flush.is_some() {
                 needed_at = now.monotonic;
             }
-            let shortest = if is_used && !tracker.is_at_rest() { READ_INTERVAL } else { REST_INTERVAL };
+            let is_slow = self.clock().monotonic().saturating_sub(now.monotonic) >= SLOW_READING;
+            let shortest = if is_slow {
+                SLOW_READING
+            } else if is_used && !tracker.is_at_rest() {
+                READ_INTERVAL
+            } else {
+                REST_INTERVAL
+            };
             let mut interval = CALM_INTERVAL.min(now.monotonic.saturating_sub(needed_at) / 2);
             if is_used {
                 interval = interval.min(tracker.patience(self.spec.time.idle));
@@ -134,9 +143,13 @@ impl StageShared {
         let (is_used, flush) = (is_used.load(Ordering::Relaxed), flows.flush(pipeline, stage));
         let flow = (is_used || flush.is_some()).then(|| flows.flow(pipeline, stage)).flatten();
         if let Some(flow) = flow.as_ref().filter(|_| is_used) {
-            match flows.read(flow).await {
-                Ok(readings) => tracker.read(flow, &readings, &self.spec.time, now),
-                Err(reason) => tracker.miss(format!("inputs that can't be read: {reason}")),
+            let read = flows.read(flow).await;
+            match (read, flows.fault(flow)) {
+                (Ok(readings), None) => tracker.read(flow, &readings, &self.spec.time, now),
+                (Ok(_), Some(fault)) => tracker.hold(fault, now.monotonic),
+                (Err(reason), _) => {
+                    tracker.miss(format!("inputs that can't be read: {reason}"), now.monotonic)
+                }
             }
             held_by.send_replace(tracker.held_by.clone());
         }
