@@ -1,5 +1,6 @@
 //! Lets the plugins of the user's own files use the files, secrets and hosts that these grant them.
 
+use std::collections::BTreeSet;
 use std::env;
 use std::fs::{self, DirBuilder, Permissions};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _};
@@ -80,8 +81,11 @@ pub(super) fn keys<'a>(
             false => dirs.iter().cloned().chain([PathBuf::from("/")]).collect(),
         };
         // Commas separate the directories.
-        let admitted: Vec<String> =
+        let mut admitted: Vec<String> =
             admitted.iter().map(|dir| text(dir)).filter(|dir| !dir.contains(',')).collect();
+        // The configuration refuses a directory that is listed twice.
+        let mut listed = BTreeSet::new();
+        admitted.retain(|dir| listed.insert(dir.clone()));
         if !admitted.is_empty() {
             keys.push((key, admitted.join(",")));
         }

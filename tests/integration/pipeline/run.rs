@@ -110,6 +110,16 @@ fn lines_pass_unchanged_and_the_next_run_continues() {
 }
 
 #[test]
+fn two_files_of_one_directory_run_together() {
+    let home = Home::new("pipeline: p\ntopics: {a: {}}\nsources: {in: {plugin: builtin:stdin, to: a}}\n");
+    home.write(
+        "job/q.yaml",
+        "pipeline: q\nstages: {copy: {from: a, to: b}}\nsinks: {out: {plugin: builtin:stdout, from: b}}\n",
+    );
+    assert_eq!(home.pipe("one\ntwo\n", &["job/q.yaml"], 0), b"one\ntwo\n");
+}
+
+#[test]
 fn a_chain_of_windows_is_closed_after_its_table_is_loaded() {
     let home = Home::new(
         "pipeline: sales
