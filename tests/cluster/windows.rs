@@ -5,6 +5,8 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, UNIX_EPOCH};
 use std::{fs, thread};
 
+use rdkafka::admin::{AdminClient, AdminOptions, AlterConfig, ResourceSpecifier};
+use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::error::KafkaError;
 use rdkafka::message::{BorrowedMessage, Message as _};
@@ -96,6 +98,17 @@ fn sums(
     sums
 }
 
+fn require_all_replicas(cluster: &Cluster<'_>) {
+    let admin: AdminClient<DefaultClientContext> =
+        ClientConfig::new().set("bootstrap.servers", cluster.bootstrap()).create().expect("valid settings");
+    let change = AlterConfig::new(ResourceSpecifier::Topic("in")).set("min.insync.replicas", "3");
+    let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+    assert!(until(|| {
+        let changed = runtime.block_on(admin.alter_configs([&change], &AdminOptions::new()));
+        changed.is_ok_and(|results| results.iter().all(Result::is_ok))
+    }));
+}
+
 /// Causes a fault while a producer writes, and compares the windows with the stored records.
 fn count_through(cluster: &mut Cluster<'_>, fault: impl FnOnce(&mut Cluster<'_>)) {
     let file = cluster.plugin_files().join("pipeline.yaml");
@@ -152,17 +165,7 @@ fn a_killed_broker_and_too_few_replicas_make_no_record_late() {
         count_through(&mut Cluster::start(network, BROKERS), |cluster| {
             cluster.broker(3).kill();
             await_present(cluster, 1);
-            let mut change = cluster.program(1);
-            change.args([
-                "topic",
-                "alter",
-                "in",
-                "--set",
-                "min.insync.replicas=3",
-                "-b",
-                &cluster.bootstrap(),
-            ]);
-            answer(&mut change);
+            require_all_replicas(cluster);
             await_reason(cluster, 1, "topic in stopped accepting records");
             cluster.broker(3).restart();
             await_present(cluster, 1);
