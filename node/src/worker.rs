@@ -112,6 +112,7 @@ impl Worker {
             Joining { connector, file, replaces, home, plugins: plugins.clone(), clock: clock.clone() };
         let connector: Arc<dyn Connector> = Arc::new(joining.connector.clone());
         let (backend, has_to_apply) = KafkaBackend::join(joining).await?;
+        state_stores.follow_tombstone_retention(backend.tombstone_retention());
         let (stop, stop_reading) = (CancellationToken::new(), CancellationToken::new());
         let schemas = crate::registry::open_to_read(Arc::clone(&connector));
         let has_url = address.is_some();

@@ -4,7 +4,7 @@
 pub(crate) mod aggregates;
 pub(crate) mod diagnostics;
 pub(crate) mod duplicates;
-mod known_topics;
+pub(crate) mod known_topics;
 pub(crate) mod level;
 pub(crate) mod losses;
 mod new_grants;

@@ -19,7 +19,9 @@ mod expiry;
 mod files;
 mod members;
 mod messages;
+mod missing_topics;
 mod needs;
+mod policy;
 mod retention;
 mod state;
 mod topics;
@@ -53,6 +55,7 @@ use crate::plugins::Plugins;
 
 /// The beginning of the names of the topics that workers share.
 const TOPIC_PREFIX: &str = "__millstream.";
+const CLEANUP_POLICY: &str = "cleanup.policy";
 const CLIENT_ID: &str = "millstream-worker";
 /// How long a request is retried before its caller gets the error.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(30);
@@ -144,7 +147,13 @@ impl KafkaBackend {
             let backend = Arc::new(Self::new(&spec.name, &joining));
             backend.check_rights(&spec, None).await.map_err(JoinError::Refused)?;
             let joined = async {
-                backend.create_shared_topics().await?;
+                match backend.create_shared_topics().await {
+                    Err(refusal @ JoinError::Refused(_)) => {
+                        let missing = backend.missing_topics(&spec).await;
+                        return Err(if missing.is_empty() { refusal } else { texts(missing) });
+                    }
+                    created => created?,
+                }
                 backend.spawn(Arc::clone(&backend).follow_documents());
                 backend.spawn(Arc::clone(&backend).follow_messages().await?);
                 backend.spawn(Arc::clone(&backend).send_heartbeats());
@@ -192,6 +201,12 @@ impl KafkaBackend {
     /// Answers the queries of other workers from now on.
     pub fn answer_with(&self, queries: &Arc<ClusterQueries>) {
         self.queries.get_or_init(|| Arc::downgrade(queries));
+    }
+
+    /// Returns a function that looks up the `delete.retention.ms` of a topic.
+    pub fn tombstone_retention(&self) -> impl Fn(&str) -> Option<i64> + Send + Sync + use<> {
+        let state = self.state.subscribe();
+        move |topic| state.borrow().configs.get(topic)?.get("delete.retention.ms")?.parse().ok()
     }
 
     pub fn cluster_id(&self) -> String {

@@ -86,11 +86,15 @@ impl StageTopics {
 
     /// Creates the topic in which sources store their positions.
     async fn ensure_positions(&self) -> Result<(), PipelineError> {
-        let compacted = BTreeMap::from([("cleanup.policy".to_owned(), "compact".to_owned())]);
-        let made = self.topics.ensure(POSITIONS_TOPIC, Some(1), compacted).await;
+        let made = self.topics.ensure(POSITIONS_TOPIC, Some(1), positions_config()).await;
         let failed = |source| PipelineError::Topic { name: POSITIONS_TOPIC.to_owned(), source };
         made.map(|_| ()).map_err(failed)
     }
+}
+
+/// Returns the configuration of the topic in which sources store their positions.
+pub(crate) fn positions_config() -> BTreeMap<String, String> {
+    BTreeMap::from([("cleanup.policy".to_owned(), "compact".to_owned())])
 }
 
 pub(crate) fn is_source(stage: &StageSpec) -> bool {

@@ -19,11 +19,11 @@ use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::state::{
-    Changelog, LocalStore, LocalStores, StateBudget, StateError, TABLE_SEPARATOR,
+    CHANGELOG_PREFIX, Changelog, LocalStore, LocalStores, StateBudget, StateError, TABLE_SEPARATOR,
 };
 
 use self::file::CopyOf;
@@ -39,11 +39,15 @@ const EXTENSION: &str = ".redb";
 
 const FULL_DISK_REMEDY: &str = "free space on that disk, or enlarge it";
 
+/// Returns the `delete.retention.ms` of a topic.
+type TombstoneRetention = Box<dyn Fn(&str) -> Option<i64> + Send + Sync>;
+
 pub struct StateStores {
     dir: PathBuf,
     clock: SharedClock,
     budget: Arc<StateBudget>,
     files: Arc<Files>,
+    tombstone_retention: OnceLock<TombstoneRetention>,
 }
 
 impl StateStores {
@@ -53,7 +57,21 @@ impl StateStores {
         allocator::limit_kept_memory();
         let budget = Arc::new(StateBudget::new(memory_bytes_max));
         let files = Arc::new(Files::new(Arc::clone(budget.caches()), open_max));
-        Self { dir: data_dir.join("state"), clock, budget, files }
+        Self { dir: data_dir.join("state"), clock, budget, files, tombstone_retention: OnceLock::new() }
+    }
+
+    /// Takes the `delete.retention.ms` of changelogs from this function. A policy or an administrator of another
+    /// cluster may have chosen a shorter one than ours.
+    pub fn follow_tombstone_retention(&self, of_topic: impl Fn(&str) -> Option<i64> + Send + Sync + 'static) {
+        self.tombstone_retention.get_or_init(|| Box::new(of_topic));
+    }
+
+    /// Returns the time since which a store must have been written. An older one is built again: compaction may have
+    /// removed tombstones that it has not read yet, and it would keep the deleted keys.
+    fn oldest_usable_ms(&self, topic: &str) -> i64 {
+        let retention = self.tombstone_retention.get().filter(|_| topic.starts_with(CHANGELOG_PREFIX));
+        let kept_ms = retention.and_then(|of_topic| of_topic(topic)).unwrap_or(TOMBSTONES_KEPT_MS);
+        self.clock.wall_ms().saturating_sub(kept_ms.min(TOMBSTONES_KEPT_MS) / 2)
     }
 
     /// Deletes the files of all stages but those for which `is_needed` returns true. It gets the names of the pipeline
@@ -94,7 +112,7 @@ impl LocalStores for StateStores {
             StateError::Unavailable(format!("can't create {}: {error}", self.dir.display()))
         })?;
         let copy_of = CopyOf { topic_id: topic_id.to_owned(), partition: of.partition };
-        Ok(Box::new(Store::open(self.path(of), copy_of, &self.files, self.clock.wall_ms())?))
+        Ok(Box::new(Store::open(self.path(of), copy_of, &self.files, self.oldest_usable_ms(&of.topic))?))
     }
 
     fn remove(&self, of: &Changelog) -> Result<(), StateError> {

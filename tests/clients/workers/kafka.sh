@@ -12,9 +12,9 @@
 
 version=${KAFKA_VERSION:-4.4.0}
 fetch_kafka_tools "kafka-$version" -Dkafka.version="$version" -Dslf4j.binding=slf4j-simple || exit 1
-java=(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx512m -Dorg.slf4j.simpleLogger.defaultLogLevel=warn -cp "$kafka_tools/*")
-
 work=$(mktemp -d)
+java=(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx512m -Dorg.slf4j.simpleLogger.defaultLogLevel=warn -cp "$kafka_tools/*:$work/classes")
+
 servers=()
 trap 'kill -9 "${servers[@]}" 2> /dev/null; wait 2> /dev/null; rm -rf "$work"' EXIT
 find_ports 0 1 2 3 4 5
@@ -60,6 +60,7 @@ controller.listener.names=CONTROLLER
 controller.quorum.voters=1@127.0.0.1:$((base + 1))
 log.dirs=$work/kafka
 auto.create.topics.enable=false
+create.topic.policy.class.name=TopicPolicy
 group.initial.rebalance.delay.ms=0
 offsets.topic.num.partitions=1
 offsets.topic.replication.factor=1
@@ -68,6 +69,7 @@ transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
 transaction.abort.timed.out.transaction.cleanup.interval.ms=1000
 PROPERTIES
+  javac -nowarn -proc:none -d "$work/classes" -cp "$kafka_tools/*" "${BASH_SOURCE[0]%/*}/TopicPolicy.java" || exit 1
   if is_secured; then
     certificate broker && certificate client || exit 1
     secured_settings >> "$work/kafka.properties"

@@ -145,6 +145,31 @@ test_all_missing_rights_are_named() {
   equal "" "$("$millstream" topic list -b "$plain" | grep refused)" "topics of the pipeline"
 }
 
+# count_shops NAME: runs a pipeline with `by`, state and a topic that it does not declare, over three records.
+count_shops() {
+  cat > "$work/$1.yaml" << PIPELINE
+pipeline: $1
+topics: {$1.in: {partitions: 2}}
+sources: {in: {plugin: builtin:stdin, to: $1.in}}
+stages:
+  count: {from: $1.in, to: $1.out, plugin: builtin:aggregate, config: {by: [shop], window: 100d, values: {n: count}}}
+sinks: {out: {plugin: builtin:stdout, from: $1.out}}
+PIPELINE
+  printf '{"shop": "%s"}\n' a a a | timeout 120 "$millstream" run "$work/$1.yaml" --bootstrap "$plain" --until-end
+}
+
+test_a_policy_may_forbid_all_settings_but_compaction() {
+  matches '"n":3' "$(count_shops strict)"
+  matches "can't create topic __state.uncompacted.count: [^"$'\n'"]*cleanup.policy must not" "$(fails count_shops uncompacted)"
+}
+
+test_all_missing_topics_are_named() {
+  local message topic
+  message=$(fails count_shops closed)
+  for topic in __millstream.closed.{documents,plugins,workers}; do matches "topic $topic --partitions 1" "$message"; done
+  for topic in closed.{in,out} __{by,state}.closed.count; do matches "topic $topic --partitions 2" "$message"; done
+}
+
 test_a_wrong_connection_is_explained() {
   matches 'connection refused: check --bootstrap' "$(refusal "127.0.0.1:$((base + 5))")"
   matches 'if it speaks TLS, set security.protocol' "$(refusal "$scram")"
@@ -217,7 +242,7 @@ if ! is_secured; then
 elif [ "${1:-}" = --gate ]; then
   set -- test_results_are_exact_if_one_of_two_workers_is_killed test_all_missing_rights_are_named \
     test_example_jobs_are_exact_if_one_of_two_workers_is_killed test_an_example_job_reads_stdin_and_writes_stdout \
-    test_a_wrong_connection_is_explained
+    test_a_wrong_connection_is_explained test_a_policy_may_forbid_all_settings_but_compaction test_all_missing_topics_are_named
 fi
 start_kafka
 run_tests "$@"

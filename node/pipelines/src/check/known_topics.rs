@@ -10,14 +10,14 @@ use crate::stage_topics::is_node_topic;
 
 /// The treatment of a stage whose topic does not exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum MissingTopics {
+pub(crate) enum MissingTopics {
     /// The missing topic is an error in the pipeline.
     Refused,
     /// The pipeline was valid when it was applied, so the stage waits for the topic.
     Awaited,
 }
 
-pub(super) struct KnownTopics<'a> {
+pub(crate) struct KnownTopics<'a> {
     pub(super) snapshot: Snapshot,
     topics: &'a dyn Topics,
     missing: MissingTopics,
@@ -26,7 +26,7 @@ pub(super) struct KnownTopics<'a> {
 }
 
 impl<'a> KnownTopics<'a> {
-    pub(super) fn new(snapshot: Snapshot, topics: &'a dyn Topics, missing: MissingTopics) -> Self {
+    pub(crate) fn new(snapshot: Snapshot, topics: &'a dyn Topics, missing: MissingTopics) -> Self {
         Self { snapshot, topics, missing, planned: Vec::new() }
     }
 

@@ -79,12 +79,25 @@ pub(super) fn topics_of(spec: &PipelineSpec) -> BTreeSet<String> {
 }
 
 /// True if a stage has state. Without the `checked` pipeline, that is known only of built-in plugins.
-fn has_state(spec: &PipelineSpec, stage: &StageDefinition, checked: Option<&Pipeline>) -> bool {
+pub(super) fn has_state(spec: &PipelineSpec, stage: &StageDefinition, checked: Option<&Pipeline>) -> bool {
     if let Some(checked) = checked {
         return checked.stages.iter().any(|of| of.name == stage.name && of.has_state());
     }
+    plugin_files(spec, stage)
+        .filter_map(|file| file.strip_prefix(BUILTIN))
+        .any(|name| WITH_STATE.contains(&name))
+}
+
+/// True if only the compiled plugins of a stage can show whether it has state.
+pub(super) fn may_have_state(spec: &PipelineSpec, stage: &StageDefinition) -> bool {
+    stage.runner.is_none()
+        && !has_state(spec, stage, None)
+        && plugin_files(spec, stage).any(|file| !file.starts_with(BUILTIN))
+}
+
+fn plugin_files<'a>(spec: &'a PipelineSpec, stage: &'a StageDefinition) -> impl Iterator<Item = &'a String> {
     let used = spec.plugins.iter().filter(|plugin| stage.plugins.iter().any(|used| used.name == plugin.name));
-    used.filter_map(|plugin| plugin.file.strip_prefix(BUILTIN)).any(|name| WITH_STATE.contains(&name))
+    used.map(|plugin| &plugin.file)
 }
 
 impl KafkaBackend {

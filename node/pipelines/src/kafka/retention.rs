@@ -5,7 +5,7 @@
 //! gets `retention.ms=-1`, unless the file sets the key. A worker notes the topic's end from time to time, and deletes
 //! the records before an end that is older than the retention which the topic would have had.
 
-use millstream_client::{NewTopic, TopicAdminError, TopicConfig, high_watermarks};
+use millstream_client::{NewTopic, TopicConfig, high_watermarks};
 use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity};
 use millstream_runtime::stage::REPARTITION_PREFIX;
 use serde::{Deserialize, Serialize};
@@ -57,29 +57,26 @@ fn has_times_of_data(spec: &PipelineSpec) -> bool {
 }
 
 impl KafkaBackend {
-    /// Returns the configuration with which a topic is created, and the retention that the workers then enforce.
-    pub(super) async fn without_retention(
+    /// Returns the configuration of a topic that the workers should trim, and the retention that they then enforce.
+    /// `effective` is the configuration that the topic would have otherwise.
+    pub(super) fn without_retention(
         &self,
         topic: NewTopic<'_>,
-    ) -> Result<(TopicConfig, Option<i64>), TopicAdminError> {
+        effective: &TopicConfig,
+    ) -> Option<(TopicConfig, i64)> {
         let mut config = topic.config.clone();
         let is_set = config.contains_key(RETENTION_MS) && !is_node_topic(topic.name);
         if is_set || !lock(&self.written).contains(topic.name) && !topic.name.starts_with(REPARTITION_PREFIX)
         {
-            return Ok((config, None));
+            return None;
         }
-        let mut effective = match self.admin.create(topic, true).await {
-            Err(TopicAdminError::Exists) => return Ok((config, None)),
-            validated => validated?,
-        };
-        effective.extend(config.clone());
         let retention_ms = effective.get(RETENTION_MS).and_then(|ms| ms.parse().ok());
         let retention_ms = retention_ms.unwrap_or(RETENTION_MS_DEFAULT);
         if retention_ms < 0 || effective.get("cleanup.policy").is_some_and(|policy| policy == "compact") {
-            return Ok((config, None));
+            return None;
         }
         config.insert(RETENTION_MS.to_owned(), UNLIMITED.to_owned());
-        Ok((config, Some(retention_ms)))
+        Some((config, retention_ms))
     }
 
     /// Makes the workers trim a topic that was just created.

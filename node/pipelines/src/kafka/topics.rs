@@ -9,30 +9,27 @@ use millstream_api::pipelines::ApplyRequest;
 use millstream_base::ids::BrokerId;
 use millstream_client::{NewTopic, Target, TopicAdminError, TopicConfig};
 use millstream_runtime::grants::RunnerKind;
-use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Place, Problem};
+use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Place, Problem, TopicSpec};
 use millstream_runtime::runner::POSITIONS_TOPIC;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
+use super::missing_topics::{creation_error, topic_error};
 use super::retention::RETENTION_MS;
 use super::state::State;
-use super::{JoinError, KafkaBackend, RETRY_TIME_MAX, RETRY_WAIT, TOPIC_PREFIX, lock, needs};
+use super::{CLEANUP_POLICY, JoinError, KafkaBackend, RETRY_TIME_MAX, RETRY_WAIT, TOPIC_PREFIX, lock, needs};
 use crate::backend::{Documents as _, Health, TopicError, Topics};
-use crate::stage_topics::is_node_topic;
 use crate::stored::renames::spec_of_file;
 
 /// How often the topics of the pipeline are described.
 const DESCRIBE_INTERVAL: Duration = Duration::from_secs(5);
 /// How often a change is looked for while the brokers learn of it.
 const CHANGE_INTERVAL: Duration = Duration::from_millis(50);
-/// The replicas of the topics that users don't define, if there are as many brokers. Many clusters default to one.
-const REPLICAS: i16 = 3;
-const CLEANUP_POLICY: &str = "cleanup.policy";
 const NO_VIEWS: &str = "views need a Millstream broker";
 
 impl KafkaBackend {
-    /// Creates the topics that the workers share, and checks those that exist.
-    pub(super) async fn create_shared_topics(&self) -> Result<(), JoinError> {
+    /// Returns the definitions of the topics that the workers share.
+    pub(super) fn shared_topics(&self) -> Vec<TopicSpec> {
         let config = |pairs: &[(&str, &str)]| -> TopicConfig {
             // The workers' clocks may be wrong, and the cluster may have a lower limit for batches.
             let common = [("message.timestamp.type", "LogAppendTime"), ("max.message.bytes", "1048588")];
@@ -41,15 +38,25 @@ impl KafkaBackend {
         let compacted = || config(&[(CLEANUP_POLICY, "compact")]);
         let brief =
             config(&[(CLEANUP_POLICY, "delete"), (RETENTION_MS, "3600000"), ("segment.ms", "3600000")]);
-        for (topic, config) in
-            [(&self.documents, compacted()), (&self.files, compacted()), (&self.messages, brief)]
-        {
-            let (name, wanted) = (topic.topic(), config[CLEANUP_POLICY].clone());
-            self.ensure(name, Some(1), config).await.map_err(|error| match error {
+        let shared = [(&self.documents, compacted()), (&self.files, compacted()), (&self.messages, brief)];
+        let definitions = shared.into_iter().map(|(topic, config)| TopicSpec {
+            name: topic.topic().to_owned(),
+            place: Place::default(),
+            partitions: Some(1),
+            config,
+        });
+        definitions.collect()
+    }
+
+    /// Creates the topics that the workers share, and checks those that exist.
+    pub(super) async fn create_shared_topics(&self) -> Result<(), JoinError> {
+        for TopicSpec { name, partitions, config, .. } in self.shared_topics() {
+            let wanted = config[CLEANUP_POLICY].clone();
+            self.ensure(&name, partitions, config).await.map_err(|error| match error {
                 TopicError::Refused(why) => JoinError::Refused(format!("can't create topic {name}: {why}")),
                 TopicError::Unavailable(why) => JoinError::Unavailable(why),
             })?;
-            if let Some(found) = self.config(name, CLEANUP_POLICY).filter(|found| *found != wanted) {
+            if let Some(found) = self.config(&name, CLEANUP_POLICY).filter(|found| *found != wanted) {
                 let why = format!(
                     "topic {name} has {CLEANUP_POLICY}={found}, but workers need {wanted}: change it"
                 );
@@ -163,64 +170,43 @@ impl KafkaBackend {
         if self.state().topics.contains_key(name) {
             return Ok(false);
         }
-        let (config, retention_ms) = self.without_retention(topic).await?;
-        let topic = NewTopic { config: &config, ..topic };
-        let is_own = is_node_topic(name) || name.starts_with(TOPIC_PREFIX);
-        let replicas = (is_own && self.state().brokers.len() >= REPLICAS as usize).then_some(REPLICAS);
-        let created = match self.admin.create(NewTopic { replicas, ..topic }, false).await {
-            // A policy of the cluster may demand its default.
-            Err(TopicAdminError::Forbidden(_) | TopicAdminError::Refused(_)) if replicas.is_some() => {
-                self.admin.create(topic, false).await
-            }
-            created => created,
-        };
-        let is_new = match created {
-            Ok(_) => true,
-            Err(TopicAdminError::Exists) => false,
+        let (is_new, retention_ms) = match self.create_as_allowed(topic).await {
+            Ok(retention_ms) => (true, retention_ms),
+            Err(TopicAdminError::Exists) => (false, None),
             Err(error) => return Err(error),
         };
         self.describe_until(|state| state.topics.get(name).is_some_and(|topic| topic.has_leaders)).await?;
-        if let Some(retention_ms) = retention_ms.filter(|_| is_new) {
+        if let Some(retention_ms) = retention_ms {
             self.trim_after(name, retention_ms).await;
         }
         Ok(is_new)
     }
 
-    /// Returns an error for each topic of the pipeline that the cluster would not create.
-    async fn refused_topics(&self, spec: &PipelineSpec, pipeline: &Pipeline) -> Vec<Problem> {
-        let (state, mut problems) = (self.state(), Vec::new());
-        for topic in pipeline.topics.iter().filter(|topic| !state.topics.contains_key(&topic.name)) {
-            let (name, config) = (&topic.name, &topic.config);
-            let new = NewTopic { name, partitions: topic.partitions, replicas: None, config };
-            match self.admin.create(new, true).await {
-                Ok(_) | Err(TopicAdminError::Exists | TopicAdminError::Unavailable(_)) => {}
-                Err(error) => {
-                    let message = format!("can't create topic {name}: {}", creation_error(error, new));
-                    problems.push(needs::problem(spec, topic.place, message, None));
-                }
+    /// Creates a topic with the settings that the cluster allows. Returns the retention that the workers must enforce.
+    async fn create_as_allowed(&self, wanted: NewTopic<'_>) -> Result<Option<i64>, TopicAdminError> {
+        let allowed = self.allowed(wanted).await?;
+        let topic = NewTopic { replicas: allowed.replicas, config: &allowed.config, ..wanted };
+        for (key, value) in
+            wanted.config.iter().filter(|(key, value)| allowed.effective.get(*key) != Some(*value))
+        {
+            tracing::warn!(
+                topic = topic.name,
+                "the cluster refuses {key}={value}: the topic gets its default"
+            );
+        }
+        if let Some((config, retention_ms)) = self.without_retention(topic, &allowed.effective) {
+            match self.admin.create(NewTopic { config: &config, ..topic }, false).await {
+                Err(TopicAdminError::Forbidden(why) | TopicAdminError::Refused(why)) => tracing::warn!(
+                    topic = topic.name,
+                    why,
+                    "the cluster refuses {RETENTION_MS}=-1: it deletes a record whose timestamp is older than \
+                     {retention_ms} ms, even if the record was just written"
+                ),
+                created => return created.map(|_| Some(retention_ms)),
             }
         }
-        problems
+        self.admin.create(topic, false).await.map(|_| None)
     }
-}
-
-fn topic_error(error: TopicAdminError) -> TopicError {
-    match error {
-        TopicAdminError::Unavailable(why) => TopicError::Unavailable(why),
-        TopicAdminError::Forbidden(why) => TopicError::Refused(format!(
-            "the cluster forbids it ({why}): ask its administrator to allow the change, or to make it"
-        )),
-        error => TopicError::Refused(error.to_string()),
-    }
-}
-
-/// Adds the command with which an administrator creates a topic that the worker may not create.
-fn creation_error(error: TopicAdminError, topic: NewTopic<'_>) -> TopicError {
-    let TopicAdminError::Forbidden(why) = error else { return topic_error(error) };
-    let mut command = format!("kafka-topics.sh --bootstrap-server HOST:PORT --create --topic {}", topic.name);
-    command.extend(topic.partitions.map(|count| format!(" --partitions {count}")));
-    command.extend(topic.config.iter().map(|(key, value)| format!(" --config {key}={value}")));
-    TopicError::Refused(format!("the cluster forbids it ({why}): ask its administrator to run `{command}`"))
 }
 
 impl Topics for KafkaBackend {
@@ -264,7 +250,12 @@ impl Topics for KafkaBackend {
     ) -> BoxFuture<'a, Vec<Problem>> {
         Box::pin(async move {
             let refusals = needs::refusals(spec, &self.pipeline);
-            let Some(pipeline) = checked.filter(|_| refusals.is_empty()) else { return refusals };
+            if !refusals.is_empty() {
+                return refusals;
+            }
+            if checked.is_none() {
+                return self.refused_topics(spec, None).await;
+            }
             if let Err(missing) = self.check_rights(spec, checked).await {
                 return vec![needs::problem(spec, Place::default(), missing, None)];
             }
@@ -277,7 +268,7 @@ impl Topics for KafkaBackend {
                 let remedy = format!("set its {CLEANUP_POLICY} to compact");
                 return vec![needs::problem(spec, Place::default(), message, Some(remedy))];
             }
-            let refused = self.refused_topics(spec, pipeline).await;
+            let refused = self.refused_topics(spec, checked).await;
             let used = self.used_topics(spec).await;
             [refused, used, self.retention_warnings(spec)].concat()
         })

@@ -22,6 +22,16 @@ const COMPACT: &str = "compact";
 /// The controller gives a changelog this many replicas, if there are as many brokers.
 const REPLICAS: usize = 3;
 
+/// Returns the configuration of a changelog.
+pub(crate) fn config() -> BTreeMap<String, String> {
+    BTreeMap::from([
+        (CLEANUP_POLICY.to_owned(), COMPACT.to_owned()),
+        ("delete.retention.ms".to_owned(), TOMBSTONES_KEPT_MS.to_string()),
+        // Kafka's default. The node may have a lower one, and the runtime fills batches up to this.
+        ("max.message.bytes".to_owned(), "1048588".to_owned()),
+    ])
+}
+
 /// Checks, creates and empties changelogs.
 pub(crate) struct ChangelogTopics {
     documents: Arc<dyn Documents>,
@@ -151,13 +161,7 @@ impl ChangelogTopics {
     }
 
     async fn create_changelog(&self, name: &str, partitions: i32) -> Result<(), TopicError> {
-        let configs = [
-            (CLEANUP_POLICY.to_owned(), COMPACT.to_owned()),
-            ("delete.retention.ms".to_owned(), TOMBSTONES_KEPT_MS.to_string()),
-            // Kafka's default. The node may have a lower one, and the runtime fills batches up to this.
-            ("max.message.bytes".to_owned(), "1048588".to_owned()),
-        ];
-        self.topics.ensure(name, Some(partitions), BTreeMap::from(configs)).await.map(drop)
+        self.topics.ensure(name, Some(partitions), config()).await.map(drop)
     }
 
     /// Deletes the state of a paused stage on all nodes: the changelog is created again, and local stores of a topic

@@ -34,6 +34,50 @@ pub(super) fn rank(limit: &i64) -> i64 {
     if *limit == UNLIMITED { i64::MAX } else { *limit }
 }
 
+/// Returns the definition of a repartition topic. It has the partitions of the writer's first input, and keeps the
+/// records as long as the inputs do, because their timestamps are the same.
+pub(crate) fn definition(
+    snapshot: &Snapshot,
+    topics: &dyn Topics,
+    topic: &str,
+    inputs: &[&str],
+    defined: &[TopicSpec],
+) -> TopicSpec {
+    let count = |input: &str| {
+        let new = || defined.iter().find(|definition| definition.name == input)?.partitions;
+        snapshot.partition_count(input).or_else(new)
+    };
+    let limit = |input: &str, key: &str| {
+        let of_input = |key: &str| topics.config(input, key);
+        // A compacted topic keeps the last value of each key, however old that is.
+        let is_compacted = of_input("cleanup.policy").is_some_and(|policy| policy == "compact");
+        match is_compacted && key.starts_with("retention.") {
+            true => Some(UNLIMITED),
+            false => of_input(key)?.parse::<i64>().ok(),
+        }
+    };
+    let mut config = BTreeMap::from([
+        ("cleanup.policy".to_owned(), "delete".to_owned()),
+        ("message.timestamp.type".to_owned(), "CreateTime".to_owned()),
+    ]);
+    let greatest_of = |key: &str| inputs.iter().filter_map(|input| limit(input, key)).max_by_key(rank);
+    for key in ["retention.ms", "retention.bytes", "max.message.bytes", TIMESTAMP_AFTER_MAX] {
+        let Some(mut greatest) = greatest_of(key) else { continue };
+        if key == TIMESTAMP_AFTER_MAX {
+            // A time from a field can be far ahead. Such a record keeps its segment twice as long at most.
+            greatest = greatest.max(greatest_of("retention.ms").as_ref().map_or(0, rank));
+        }
+        if key == "retention.bytes" && greatest != UNLIMITED {
+            // The records of all partitions may get the same key, and must not be deleted before they are read.
+            let partitions: i32 = inputs.iter().filter_map(|input| count(input)).sum();
+            greatest = greatest.saturating_mul(i64::from(partitions.max(1)));
+        }
+        config.insert(key.to_owned(), greatest.to_string());
+    }
+    let partitions = inputs.first().and_then(|input| count(input));
+    TopicSpec { name: topic.to_owned(), place: Place::default(), partitions, config }
+}
+
 /// Checks, creates and empties the topics of stages with `by`.
 pub(crate) struct RepartitionTopics {
     documents: Arc<dyn Documents>,
@@ -63,43 +107,8 @@ impl RepartitionTopics {
         writers.map(define).collect()
     }
 
-    /// Returns the definition of a repartition topic. It has the partitions of the writer's first input, and keeps the
-    /// records as long as the inputs do, because their timestamps are the same.
     pub(super) fn definition(&self, topic: &str, inputs: &[&str], defined: &[TopicSpec]) -> TopicSpec {
-        let snapshot = self.documents.snapshot();
-        let count = |input: &str| {
-            let new = || defined.iter().find(|definition| definition.name == input)?.partitions;
-            snapshot.partition_count(input).or_else(new)
-        };
-        let limit = |input: &str, key: &str| {
-            let of_input = |key: &str| self.topics.config(input, key);
-            // A compacted topic keeps the last value of each key, however old that is.
-            let is_compacted = of_input("cleanup.policy").is_some_and(|policy| policy == "compact");
-            match is_compacted && key.starts_with("retention.") {
-                true => Some(UNLIMITED),
-                false => of_input(key)?.parse::<i64>().ok(),
-            }
-        };
-        let mut config = BTreeMap::from([
-            ("cleanup.policy".to_owned(), "delete".to_owned()),
-            ("message.timestamp.type".to_owned(), "CreateTime".to_owned()),
-        ]);
-        let greatest_of = |key: &str| inputs.iter().filter_map(|input| limit(input, key)).max_by_key(rank);
-        for key in ["retention.ms", "retention.bytes", "max.message.bytes", TIMESTAMP_AFTER_MAX] {
-            let Some(mut greatest) = greatest_of(key) else { continue };
-            if key == TIMESTAMP_AFTER_MAX {
-                // A time from a field can be far ahead. Such a record keeps its segment twice as long at most.
-                greatest = greatest.max(greatest_of("retention.ms").as_ref().map_or(0, rank));
-            }
-            if key == "retention.bytes" && greatest != UNLIMITED {
-                // The records of all partitions may get the same key, and must not be deleted before they are read.
-                let partitions: i32 = inputs.iter().filter_map(|input| count(input)).sum();
-                greatest = greatest.saturating_mul(i64::from(partitions.max(1)));
-            }
-            config.insert(key.to_owned(), greatest.to_string());
-        }
-        let partitions = inputs.first().and_then(|input| count(input));
-        TopicSpec { name: topic.to_owned(), place: Place::default(), partitions, config }
+        definition(&self.documents.snapshot(), &*self.topics, topic, inputs, defined)
     }
 
     /// Creates the missing repartition topics of a pipeline whose topics exist.

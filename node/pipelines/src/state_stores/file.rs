@@ -10,16 +10,11 @@ use redb::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::TOMBSTONES_KEPT_MS;
 use super::block::{Entries, Found, seal, verified};
 use super::files::FileLease;
 use super::merge::Merge;
 
 const FORMAT_VERSION: u32 = 2;
-
-/// A store without writes for this time is built again. Compaction may have removed tombstones that it has not read
-/// yet, and it would keep the deleted keys.
-const AGE_MAX_MS: i64 = TOMBSTONES_KEPT_MS / 2;
 
 /// Each [block](super::block), by the start of its range.
 const BLOCKS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("blocks");
@@ -53,13 +48,11 @@ pub(super) struct Header {
 }
 
 impl Header {
-    /// Returns the reason why the file can't be used for this partition now.
-    pub(super) fn check(&self, wanted: &CopyOf, now_ms: i64) -> Result<(), String> {
+    /// Returns the reason why the file can't be used for this partition. It must have been written since `oldest_ms`.
+    pub(super) fn check(&self, wanted: &CopyOf, oldest_ms: i64) -> Result<(), String> {
         self.check_partition(wanted)?;
         match self.saved() {
-            Some(saved) if now_ms.saturating_sub(saved.saved_ms) > AGE_MAX_MS => {
-                Err("it was not written for a long time".to_owned())
-            }
+            Some(saved) if saved.saved_ms < oldest_ms => Err("it was not written for a long time".to_owned()),
             _ => Ok(()),
         }
     }

@@ -34,12 +34,12 @@ impl Store {
         path: PathBuf,
         copy_of: CopyOf,
         files: &Arc<Files>,
-        now_ms: i64,
+        oldest_ms: i64,
     ) -> Result<Self, StateError> {
         let slot = files.add();
         let open = || {
             open_file(&path, files.lease(&slot), |file| match file.header()? {
-                Some(header) => header.check(&copy_of, now_ms).map_err(redb::Error::Corrupted),
+                Some(header) => header.check(&copy_of, oldest_ms).map_err(redb::Error::Corrupted),
                 None => file.begin(copy_of.clone()),
             })
         };

@@ -238,6 +238,11 @@ fn a_store_of_another_topic_or_an_old_one_is_replaced() {
     check("two", true);
     fixture.clock.advance(most + Duration::from_millis(1));
     check("two", false);
+    fixture.stores.follow_tombstone_retention(|_| Some(2000));
+    fixture.clock.advance(Duration::from_millis(1000));
+    check("two", true);
+    fixture.clock.advance(Duration::from_millis(1001));
+    check("two", false);
 }
 
 /// Regression: the copy of another partition's file was taken for the state of this one.
