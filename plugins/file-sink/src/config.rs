@@ -34,6 +34,9 @@ pub(crate) struct Config {
     /// The character between the cells of CSV: a comma, a semicolon, a tab or `|`.
     #[serde(default, deserialize_with = "separator")]
     pub(crate) separator: Option<char>,
+    /// The handling of a cell of CSV that a spreadsheet would run as a formula.
+    #[serde(default)]
+    pub(crate) formulas: Formulas,
     /// The size at which a file is finished, like 64MiB.
     #[serde(default = "default_roll_bytes", deserialize_with = "millstream_sdk::units::bytes")]
     pub(crate) roll_bytes: usize,
@@ -67,6 +70,17 @@ pub(crate) enum OtherFields {
     Reject,
     /// The field is left out.
     Drop,
+}
+
+/// The handling of a cell of CSV that a spreadsheet would run as a formula.
+#[derive(Clone, Copy, Default, Deserialize, PartialEq, Eq, ConfigSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Formulas {
+    /// It gets an apostrophe in front.
+    #[default]
+    Escape,
+    /// It stays as it is, for files that programs read.
+    Keep,
 }
 
 fn default_name() -> String {

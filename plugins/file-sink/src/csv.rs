@@ -1,4 +1,4 @@
-//! Writes JSON objects as rows of CSV, in which a spreadsheet runs no cell as a formula.
+//! Writes JSON objects as rows of CSV. By default, a spreadsheet runs none of their cells as a formula.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +9,7 @@ use millstream_sdk::prelude::*;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use crate::config::{Config, OtherFields};
+use crate::config::{Config, Formulas, OtherFields};
 
 /// Spreadsheets run a cell that begins with one of these, also in their full-width forms.
 const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '\u{ff1d}', '\u{ff0b}', '\u{ff0d}', '\u{ff20}'];
@@ -18,6 +18,7 @@ const QUOTED: [char; 7] = ['"', '\n', '\r', ',', ';', '\t', '|'];
 
 pub(crate) struct Csv {
     separator: char,
+    formulas: Formulas,
     /// The place of each configured column.
     columns: BTreeMap<String, usize>,
     /// The paths of the objects that have columns inside.
@@ -38,9 +39,17 @@ impl Csv {
         }
         let parents =
             names.iter().flat_map(|name| name.match_indices('.').map(|(at, _)| name[..at].to_owned()));
-        let header = if config.header { line(names, separator) + "\n" } else { String::new() };
+        let formulas = config.formulas;
+        let header = if config.header { line(names, separator, formulas) + "\n" } else { String::new() };
         let other_fields = config.other_fields;
-        Ok(Self { separator, columns, parents: parents.collect(), other_fields, header: header.into() })
+        Ok(Self {
+            separator,
+            formulas,
+            columns,
+            parents: parents.collect(),
+            other_fields,
+            header: header.into(),
+        })
     }
 
     /// Returns the header line that a row needs, and the row without a line break.
@@ -50,7 +59,7 @@ impl Csv {
             if fields.is_empty() {
                 return Err(Error::reject("the value has no fields"));
             }
-            let header = line(fields.iter().map(|(name, _)| name), self.separator) + "\n";
+            let header = line(fields.iter().map(|(name, _)| name), self.separator, self.formulas) + "\n";
             (header.into(), fields.iter().map(|(_, json)| Some(*json)).collect())
         } else {
             let mut cells = vec![None; self.columns.len()];
@@ -61,7 +70,7 @@ impl Csv {
             (Rc::clone(&self.header), cells)
         };
         let texts = cells.into_iter().map(text).collect::<Result<Vec<_>>>()?;
-        Ok((header, line(texts, self.separator).into_bytes()))
+        Ok((header, line(texts, self.separator, self.formulas).into_bytes()))
     }
 
     /// Puts the fields of an object into their cells. `parent` is the object's path with a dot, or empty.
@@ -110,14 +119,14 @@ fn text(json: Option<&str>) -> Result<Cow<'_, str>> {
     }
 }
 
-fn line(cells: impl IntoIterator<Item = impl AsRef<str>>, separator: char) -> String {
+fn line(cells: impl IntoIterator<Item = impl AsRef<str>>, separator: char, formulas: Formulas) -> String {
     let mut line = String::new();
     for (at, cell) in cells.into_iter().enumerate() {
         let cell = cell.as_ref();
         if at > 0 {
             line.push(separator);
         }
-        let apostrophe = if is_formula(cell) { "'" } else { "" };
+        let apostrophe = if formulas == Formulas::Escape && is_formula(cell) { "'" } else { "" };
         if cell.contains(QUOTED) {
             line.extend(["\"", apostrophe, &cell.replace('"', "\"\""), "\""]);
         } else {

@@ -66,6 +66,16 @@ fn json_is_written_on_one_line_and_rolled_by_size() {
 }
 
 #[test]
+fn csv_for_programs_keeps_each_text() {
+    let values = [r#"{"@phone": "+15555550100", "sum": "-12,50", "note": "=1+1"}"#];
+    let escaped = "'@phone,sum,note\n'+15555550100,\"'-12,50\",'=1+1\n";
+    check(r#"{"format": "csv"}"#, &values, &[("t-0-00000001.csv", escaped)]);
+    let kept = [("t-0-00000001.csv", "@phone,sum,note\n+15555550100,\"-12,50\",=1+1\n")];
+    check(r#"{"format": "csv", "formulas": "keep"}"#, &values, &kept);
+    check(r#"{"columns": ["@phone", "sum", "note"], "formulas": "keep"}"#, &values, &kept);
+}
+
+#[test]
 fn csv_has_no_formula_and_loses_no_field() {
     let values = [
         r#"{"id": -1.50, "c": {"=name": "=1+1"}}"#,
