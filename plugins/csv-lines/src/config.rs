@@ -13,8 +13,10 @@ pub(crate) struct Config {
     /// The columns that hold numbers.
     #[serde(default)]
     pub(crate) numbers: Vec<String>,
-    /// The character between fields; "," by default.
+    /// The character between fields; by default that of the file: a comma, a semicolon, a tab or `|`.
     pub(crate) separator: Option<char>,
+    /// True if the file has a header line, whatever its names; false if all lines are rows. By default, the names decide.
+    pub(crate) header: Option<bool>,
     /// "," for numbers like 1.234,50.
     pub(crate) decimal: Option<char>,
     /// "json", the default, or "line" to pass lines on as they are.
@@ -86,6 +88,9 @@ impl Config {
         }
         if let Some(decimal) = self.decimal.filter(|decimal| !matches!(decimal, '.' | ',')) {
             return Err(format!("`decimal` is {decimal:?}: use \".\" or \",\""));
+        }
+        if self.header == Some(false) && self.columns.is_none() {
+            return Err("`header: false` needs `columns`, which names the fields".to_owned());
         }
         if let Some(route) = self.routes.iter().find(|route| !self.numbers.contains(&route.column)) {
             return Err(format!("`routes` compares {:?}, which is not in `numbers`", route.column));

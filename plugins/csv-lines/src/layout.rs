@@ -4,7 +4,9 @@ use std::borrow::Cow;
 
 use millstream_csv::{SEPARATORS, fields, is_same_name};
 
+use crate::cell::Cell;
 use crate::config::{Config, Table};
+use crate::separator::{self, count};
 
 /// Characters of a header line that an error shows.
 const HEADER_SHOWN: usize = 200;
@@ -38,14 +40,14 @@ impl Layout {
     pub(crate) fn of(config: &Config, header: &str, is_guess: bool, row: &str) -> Result<Self, String> {
         let layout = match &config.columns {
             Some(columns) => Self::matched(config, columns, header, is_guess),
-            None => Self::named(config, header, row),
+            None => Self::named(config, header, is_guess, row),
         };
         layout.map_err(|reason| format!("{reason}; the header line is {:?}", shown(header)))
     }
 
     /// Takes the names of the columns from the header line.
-    fn named(config: &Config, header: &str, row: &str) -> Result<Self, String> {
-        let separator = config.separator();
+    fn named(config: &Config, header: &str, is_guess: bool, row: &str) -> Result<Self, String> {
+        let separator = config.separator.unwrap_or_else(|| separator::of_header(header, is_guess, row));
         let names = fields(header, separator)?;
         let fits = |other: &char| count(header, *other) > 1 && count(header, *other) == count(row, *other);
         // With another separator than the default one, somebody has looked at the table.
@@ -71,22 +73,19 @@ impl Layout {
             let is_there = |column: &&String| names.iter().any(|name| is_related(column, name));
             if names.len() > 1 || columns.len() == 1 { columns.iter().filter(is_there).count() } else { 0 }
         };
-        let separator = config.separator.or_else(|| SEPARATORS.into_iter().rev().max_by_key(related));
+        let rank = |separator: &char| (related(separator), count(header, *separator) == columns.len());
+        let separator = config.separator.or_else(|| SEPARATORS.into_iter().rev().max_by_key(rank));
         let separator = separator.unwrap_or(in_order.separator);
-        if related(&separator) == 0 {
+        let is_stated = config.header == Some(true);
+        let is_guess = is_guess && !is_stated;
+        let in_order = Self { separator, ..in_order };
+        if related(&separator) == 0 && !is_stated {
             return Ok(in_order);
         }
         let names = fields(header, separator)?;
-        // A row like `user1,login` resembles the columns `user` and `action`, and must not be dropped as their header.
-        let is_row = |places: &[usize]| {
-            let mut named = columns.iter().zip(places).map(|(column, place)| (column, names[*place].trim()));
-            !named.any(|(column, name)| {
-                is_same_name(column, name) || (config.numbers.contains(column) && !name.is_empty())
-            })
-        };
         match places(columns, &names) {
-            Ok(places) if is_guess && is_row(&places) => Ok(in_order),
-            Ok(places) => Ok(Self { separator, places, ..in_order }.below(&names)),
+            Ok(places) if is_guess && can_be_row(&in_order.table, &places, &names) => Ok(in_order),
+            Ok(places) => Ok(Self { places, ..in_order }.below(&names)),
             // One value of a row may equal the name of a column.
             Err(_) if is_guess && related(&separator) == 1 && config.numbers.is_empty() => Ok(in_order),
             Err(reason) => Err(reason),
@@ -101,7 +100,7 @@ impl Layout {
 
     /// Returns true if a line has the names of more than half of the columns, and of two or more, and no other
     /// field that is a number.
-    pub(crate) fn is_header(&self, fields: &[Cow<'_, str>]) -> bool {
+    pub(crate) fn resembles_header(&self, fields: &[Cow<'_, str>]) -> bool {
         let columns = &self.table.names;
         let is_there = |column: &&String| fields.iter().any(|field| is_same_name(column, field));
         let is_number = |field: &Cow<'_, str>| {
@@ -114,6 +113,18 @@ impl Layout {
             && columns.iter().filter(is_there).count() > (columns.len() / 2).max(1)
             && !fields.iter().any(is_number)
     }
+}
+
+/// Returns true if a line that resembles the names of the columns may still be data, like `x,b,c` or `user1,login`.
+pub(crate) fn can_be_row(table: &Table, places: &[usize], fields: &[Cow<'_, str>]) -> bool {
+    let named = || table.names.iter().zip(places).map(|(column, place)| (column, fields[*place].trim()));
+    let is_name = |(column, field): (&String, &str)| {
+        is_same_name(column, field) || (is_related(column, field) && !field.contains(char::is_numeric))
+    };
+    let has_all_names = named().all(is_name) && named().any(|(column, field)| is_same_name(column, field));
+    let is_text = |field: &str| field.contains(char::is_alphabetic) && Cell::number(field, None).is_none();
+    !has_all_names
+        && !named().zip(&table.are_numbers).any(|((_, field), is_number)| *is_number && is_text(field))
 }
 
 /// Returns the field of each column. If the header line lacks a name, the columns are taken in their order, unless it
@@ -168,11 +179,6 @@ fn is_related(one: &str, other: &str) -> bool {
 /// Returns the number of fields without the empty ones at the end.
 pub(crate) fn used(fields: &[Cow<'_, str>]) -> usize {
     fields.iter().rposition(|field| !field.trim().is_empty()).map_or(0, |last| last + 1)
-}
-
-/// Returns the number of fields that a line has with this separator.
-pub(crate) fn count(line: &str, separator: char) -> usize {
-    fields(line, separator).map_or(0, |fields| fields.len())
 }
 
 pub(crate) fn separator_remedy(separator: char) -> String {

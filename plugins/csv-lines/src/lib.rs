@@ -4,7 +4,8 @@
 //! config:
 //!   columns: [DateTime, Latitude, Longitude, Magnitude]
 //!   numbers: [Latitude, Longitude, Magnitude]   # an empty field is null
-//!   separator: ","        # the default; or ";", "\t", "|"
+//!   separator: ","        # or ";", "\t", "|"; by default, that of the file
+//!   header: false         # all lines are rows; by default, a line with the names of the columns is the header line
 //!   decimal: ","          # for numbers like 1.234,50; by default, a number is like 1234.50
 //!   output: json          # the default; or `line`, which checks and routes each line, but does not change it
 //!   key: DateTime         # the column that becomes the record's key; by default, the key is unchanged
@@ -27,12 +28,13 @@ mod cell;
 mod config;
 mod layout;
 mod row;
+mod separator;
 
 use std::borrow::Cow;
 
 use config::{Config, Form, Totals};
-use layout::{Layout, places, shown, used};
-use millstream_csv::{HEADER, TITLE, candidates, fields};
+use layout::{Layout, can_be_row, places, shown, used};
+use millstream_csv::{HEADER, TITLE, candidates, fields, is_same_name};
 use millstream_sdk::Position;
 use millstream_sdk::prelude::*;
 use row::{Row, check_width, total_label};
@@ -50,6 +52,8 @@ struct CsvLines {
 struct LastHeader {
     text: Vec<u8>,
     is_guess: bool,
+    /// False if another row may need another layout.
+    is_reusable: bool,
     /// The lines of a guess that are no rows: the header line, and the titles above it.
     dropped: Vec<Vec<u8>>,
     layout: Layout,
@@ -61,12 +65,27 @@ impl Transform for CsvLines {
 
     fn new(config: Config) -> Result<Self> {
         let table = config.check().map_err(Error::stop)?;
-        let in_order = table.map(|table| Layout::in_order(table, config.separator()));
+        // Numbers with a decimal comma usually have semicolons between them.
+        let usual =
+            if config.decimal == Some(',') && table.as_ref().is_some_and(|table| table.names.len() > 1) {
+                ';'
+            } else {
+                ','
+            };
+        let in_order = table.map(|table| Layout::in_order(table, config.separator.unwrap_or(usual)));
         Ok(Self { config, in_order, last: None, width_max: 0 })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
-        let has_header = self.read_header(&record)?;
+        if matches!(record.value(), Some(b"" | b"\r")) {
+            return Ok(());
+        }
+        let has_header = self.config.header != Some(false) && self.read_header(&record)?;
+        if let Some(layout) =
+            self.in_order.as_mut().filter(|_| !has_header && self.config.separator.is_none())
+        {
+            layout.separator = separator::of_row(record.text()?, layout.width, layout.separator);
+        }
         let last =
             self.last.as_ref().filter(|last| has_header || (self.in_order.is_none() && !last.is_guess));
         let Some(layout) = last.map(|last| &last.layout).or(self.in_order.as_ref()) else {
@@ -82,7 +101,7 @@ impl Transform for CsvLines {
         if layout.width > 1 && used(&fields) == 0 {
             return Ok(());
         }
-        if layout.is_header(&fields) {
+        if self.is_header(layout, &fields, has_header) {
             check_header(layout, &fields, &record)?;
             self.width_max = fields.len();
             return Ok(());
@@ -107,13 +126,37 @@ impl Transform for CsvLines {
 }
 
 impl CsvLines {
+    /// Returns true if a line is a header line. With `has_header`, the sender has already looked for the file's first one.
+    fn is_header(&self, layout: &Layout, fields: &[Cow<'_, str>], has_header: bool) -> bool {
+        if self.config.header == Some(false) || !layout.resembles_header(fields) {
+            return false;
+        }
+        let columns = &layout.table.names;
+        let is_header = if has_header {
+            columns.iter().all(|column| fields.iter().any(|field| is_same_name(column, field)))
+        } else {
+            self.config.header == Some(true)
+                || !places(columns, fields).is_ok_and(|places| can_be_row(&layout.table, &places, fields))
+        };
+        if !is_header && !layout.has_header {
+            log::warn(
+                "kept as data: a line has some names of `columns`: set `header` to true if it is the header line, or to false",
+            );
+        }
+        is_header
+    }
+
     /// Reads the header line that came with the record. Returns false if there is none.
     fn read_header(&mut self, record: &Record<'_>) -> Result<bool> {
         let header = |name, is_guess| Some((record.header(name)?.value?, is_guess));
         let Some((text, is_guess)) = header("columns", false).or_else(|| header(HEADER, true)) else {
             return Ok(false);
         };
-        if self.last.as_ref().is_some_and(|last| last.text == text && last.is_guess == is_guess) {
+        if self
+            .last
+            .as_ref()
+            .is_some_and(|last| last.is_reusable && last.text == text && last.is_guess == is_guess)
+        {
             return Ok(true);
         }
         if self.in_order.is_none() && str::from_utf8(text).is_err() {
@@ -128,7 +171,10 @@ impl CsvLines {
             lines.iter().position(|line| layout_of(line).is_ok_and(|layout| layout.has_header)).unwrap_or(0);
         let layout = layout_of(lines.get(at).copied().unwrap_or(text))?;
         let dropped = lines.iter().take(at + 1).map(|line| line.to_vec()).collect();
-        self.last = Some(LastHeader { text: text.to_owned(), is_guess, dropped, layout });
+        let header = String::from_utf8_lossy(lines.get(at).copied().unwrap_or(text));
+        let is_reusable =
+            self.in_order.is_some() || self.config.separator.is_some() || !separator::depends_on_row(&header);
+        self.last = Some(LastHeader { text: text.to_owned(), is_guess, is_reusable, dropped, layout });
         Ok(true)
     }
 

@@ -6,7 +6,8 @@ use millstream_csv::SEPARATORS;
 use serde::{Serialize, Serializer};
 
 use crate::cell::Cell;
-use crate::layout::{Layout, count, separator_remedy, used};
+use crate::layout::{Layout, separator_remedy, used};
+use crate::separator::count;
 
 /// The labels of rows that sum up others.
 const TOTALS: [&str; 13] = [

@@ -93,17 +93,17 @@ fn records_can_name_their_columns() {
 /// Symptom: a table with semicolons became objects with one field, whose name was the whole header line. Fix: an error
 /// names the separator.
 #[test]
-fn another_separator_is_recognized() {
+fn a_wrong_separator_in_the_configuration_is_reported() {
     let rejected = |config: &str, input: Input| {
         let outcome = Harness::<CsvLines>::new(config).unwrap().run([input]).unwrap();
         outcome.rejected.first().map(|rejected| rejected.reason.clone()).unwrap_or_default()
     };
     let with = |line: &str, columns: &str| Input::value(line).header("columns", columns);
     assert_eq!(
-        rejected("{}", with("1;\"a;b\";1,5", "id;name;price")),
+        rejected(r#"{"separator": ","}"#, with("1;\"a;b\";1,5", "id;name;price")),
         "there is one column: set `separator` to \";\"; the header line is \"id;name;price\""
     );
-    let columns = r#"{"columns": ["id", "name"]}"#;
+    let columns = r#"{"columns": ["id", "name"], "separator": ","}"#;
     assert_eq!(rejected(columns, Input::value("1\ta")), "1 fields, not 2: set `separator` to \"\\t\"");
     assert_eq!(
         rejected(columns, Input::value("1")),
@@ -265,4 +265,43 @@ fn an_unchanged_line_does_not_keep_a_row_that_was_taken_for_its_header_line() {
     };
     assert!(headers("Al,Rome").is_empty());
     assert_eq!(headers("name,city\nAl,Rome"), headers("name,city"));
+}
+
+#[test]
+fn each_usual_separator_gives_the_same_rows() {
+    let columns = r#"{"columns": ["id", "sum"]}"#;
+    let expect = [r#"{"id":"a","sum":"2"}"#, r#"{"id":"b","sum":"1,5"}"#];
+    for separator in [";", "\t", "|"] {
+        let lines = ["id;sum", "a;2", "", "b;1,5"].map(|line| line.replace(';', separator));
+        for config in ["{}", columns] {
+            assert_eq!(parsed(config, lines.iter().map(|line| below(&lines[0], line))), expect);
+        }
+        for first in [0, 1] {
+            assert_eq!(
+                parsed(columns, lines[first..].iter().map(|line| Input::value(line.as_str()))),
+                expect
+            );
+        }
+    }
+    assert_eq!(parsed("{}", [below("id;sum, EUR", "b;1,5")]), [r#"{"id":"b","sum, EUR":"1,5"}"#]);
+    let rows = ["id,x|y|z", "b,x"].map(|line| below("id,x|y|z", line));
+    assert_eq!(parsed("{}", rows), [r#"{"id":"b","x|y|z":"x"}"#]);
+}
+
+#[test]
+fn a_row_with_some_names_of_the_columns_is_data() {
+    let config = r#"{"columns": ["a", "b", "c"]}"#;
+    let row = r#"{"a":"x","b":"b","c":"c"}"#;
+    let inputs = [Input::value("x,b,c"), below("x,b,c", "x,b,c"), below("a,b,c", "x,b,c")];
+    assert_eq!(parsed(config, inputs), [row; 3]);
+    assert_eq!(parsed("{}", [below("a,b,c", "x,b,c"), below("a,b,c", "a,b,c")]), [row]);
+    assert_eq!(parsed(config, [below("a,b,c", "b,a,x")]), [r#"{"a":"b","b":"a","c":"x"}"#]);
+    assert_eq!(parsed(config, [below("x,y,c", "x,y,c")]), [r#"{"a":"x","b":"y","c":"c"}"#]);
+}
+
+#[test]
+fn the_configuration_can_say_whether_there_is_a_header_line() {
+    let config = |header| format!(r#"{{"columns": ["a", "b"], "header": {header}}}"#);
+    assert_eq!(parsed(&config(false), [below("b,a", "b,a")]), [r#"{"a":"b","b":"a"}"#]);
+    assert_eq!(parsed(&config(true), [below("x;y", "x;y"), below("x;y", "1;2")]), [r#"{"a":"1","b":"2"}"#]);
 }

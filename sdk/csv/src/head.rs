@@ -86,13 +86,18 @@ impl<'a> Table<'a> {
         // A title can be as wide as a row. Then it is set off from the header, by an empty line or as a sentence.
         for (before, pair) in wide.windows(2).enumerate().take(WIDE_TITLES_MAX + 1).skip(1) {
             let (title, header, row) = (&lines[wide[before - 1]], &lines[pair[0]], &lines[pair[1]]);
-            if title.len() == *width && has_number(title) {
+            // Two full lines of a wider table are its header line and a row.
+            let is_full = |at: &&usize| used(&lines[**at]) == columns && !is_sentence(&lines[**at]);
+            let has_rows = columns > 2 && wide[..before].iter().filter(is_full).count() > 1;
+            if has_rows || (title.len() == *width && has_number(title)) {
                 break;
             }
             let is_set_off = used(&lines[pair[0] - 1]) == 0
                 || (is_sentence(title) && !is_sentence(header))
                 || (title.len() < *width && header.len() == *width && title[0].starts_with('#'));
-            if is_set_off && has_names(header) && has_number(row) {
+            let names_number =
+                header.iter().zip(row).any(|(name, field)| is_number(field) && !is_missing(name));
+            if is_set_off && has_names(header) && names_number {
                 return Some(pair[0]);
             }
         }
@@ -124,6 +129,12 @@ fn used(line: &[Cow<'_, str>]) -> usize {
 
 fn is_number(field: &str) -> bool {
     field.contains(char::is_numeric) && !field.contains(char::is_alphabetic)
+}
+
+/// True for the usual ways to write that a row has no number.
+fn is_missing(field: &str) -> bool {
+    let words = ["", "-", "?", "n/a", "#n/a", "na", "nan", "none", "null", "unknown"];
+    words.iter().any(|word| field.trim().eq_ignore_ascii_case(word))
 }
 
 fn has_number(line: &[Cow<'_, str>]) -> bool {
@@ -170,6 +181,13 @@ mod tests {
         check("Report\n# of 2020\nsep=,\nSource: us\na,b\nx,y\n", Some((4, "a,b")));
         check("Report,,,\n,,,\nPlace,Values,,\na,b,c,d\n1,2,3,4\n", Some((3, "a,b,c,d")));
         check("Exported,2020-02-26\nSource,us\n\na,b,c\n1,2,3\n4,5,6\n", Some((3, "a,b,c")));
+    }
+
+    #[test]
+    fn rows_above_a_blank_line_are_not_titles() {
+        check("name,age\nAl,n/a\n\nBo,n/a\nCy,3\n", Some((0, "name,age")));
+        check("name,city,age\nAl,Rome,\n\nBo,Oslo,\nCy,Bern,3\n", Some((0, "name,city,age")));
+        check("name,city,size\nAl,Rome,S\n\nBo,Oslo,M\nCy,Bern,38\n", Some((0, "name,city,size")));
     }
 
     #[test]
