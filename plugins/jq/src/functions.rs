@@ -1,8 +1,10 @@
 //! The functions that programs can call: those in Rust, and those in `functions/prelude.jq`.
 
+mod classes;
 mod collections;
 mod control;
 mod formats;
+mod matcher;
 mod math;
 mod pattern;
 mod regex;

@@ -222,6 +222,7 @@ fn mistakes_have_their_line_and_column() {
         ("[inputs]", "program:1:2: inputs is not available"),
         ("import \"a\" as a; 1", "program:1:1: modules are not available"),
         ("test(\"a(?=b)\")", "program:1:7: the regular expression \"a(?=b)\" can't be used"),
+        ("test(\"(a{999}){999}\")", "program:1:7: the regular expression \"(a{999}){999}\" can't be used"),
         ("emit({kye: 1})", "program:1:7: emit has no \"kye\""),
         ("emit({key: 1}) | .a", "program:1:1: emit writes a record"),
         ("def f: emit({}); [f]", "program:1:19: f writes a record"),
@@ -243,5 +244,4 @@ fn differences_from_jq_are_deliberate() {
     ] {
         assert_eq!(values(&run(program, ["null"])), [expected], "{program}");
     }
-    assert!(rejection(r#"test("\\bé")"#, "\"é\"").contains("beyond ASCII"));
 }

@@ -3,10 +3,10 @@
 use std::cell::RefCell;
 use std::ops::Range;
 
-use regex_lite::{Regex, RegexBuilder};
+use regex_syntax::ParserBuilder;
 
-use super::pattern::{self, BLOCK, Texts};
-use super::{Function, functions};
+use super::matcher::{Groups, Matcher, TooLarge};
+use super::{Function, functions, pattern};
 use crate::limits;
 use crate::value::{Error, Result, Text, Value};
 
@@ -20,6 +20,8 @@ pub(super) const ALL: &[Function] = functions! {
 
 /// Most compiled expressions that an instance keeps.
 const CACHED_MAX: usize = 64;
+/// Most levels of a parsed expression. Compiling it recurses for each one.
+const LEVELS_MAX: u32 = 160;
 
 thread_local! {
     static CACHE: RefCell<Vec<Compiled>> = const { RefCell::new(Vec::new()) };
@@ -28,14 +30,8 @@ thread_local! {
 struct Compiled {
     source: String,
     flags: String,
-    texts: Texts,
-    regex: Regex,
-    has_boundary: bool,
-    tells_letters_apart: bool,
+    matcher: Matcher,
 }
-
-/// The bytes of a match and of each of its groups.
-type Groups = Vec<Option<Range<usize>>>;
 
 /// The matches in a text.
 struct Found {
@@ -47,30 +43,32 @@ struct Found {
 
 /// Returns the reason why an expression can't be used.
 pub(crate) fn check(source: &str, flags: &str) -> std::result::Result<(), String> {
-    compile(source, flags, Texts::default()).map(drop)
+    compile(source, flags).map(drop)
 }
 
-fn compile(source: &str, flags: &str, texts: Texts) -> std::result::Result<Compiled, String> {
+fn compile(source: &str, flags: &str) -> std::result::Result<Compiled, String> {
     if !flags.chars().all(|flag| "gixnsp".contains(flag)) {
         return Err(format!("{flags} is not a valid modifier string: use g, i, x, n, s and p"));
     }
-    let translation = pattern::translate(source, flags.contains('i'), &texts);
-    let regex = RegexBuilder::new(&translation.pattern)
+    let unusable = |reason: String| format!("the regular expression {source:?} can't be used: {reason}");
+    let parsed = ParserBuilder::new()
+        .nest_limit(LEVELS_MAX)
         .case_insensitive(flags.contains('i'))
         .ignore_whitespace(flags.contains('x'))
         .dot_matches_new_line(flags.contains('p'))
-        .build();
-    Ok(Compiled {
-        source: source.to_owned(),
-        flags: flags.to_owned(),
-        texts,
-        regex: regex.map_err(|error| format!("the regular expression {source:?} can't be used: {error}"))?,
-        has_boundary: translation.has_boundary,
-        tells_letters_apart: translation.tells_letters_apart,
-    })
+        .build()
+        .parse(&pattern::translate(source, flags).map_err(unusable)?);
+    // The whole error would show the translation.
+    let parsed = parsed.map_err(|error| match error {
+        regex_syntax::Error::Parse(error) => unusable(error.kind().to_string()),
+        regex_syntax::Error::Translate(error) => unusable(error.kind().to_string()),
+        error => unusable(error.to_string()),
+    })?;
+    let matcher = Matcher::new(&parsed).map_err(|TooLarge| unusable("it is too large".to_owned()))?;
+    Ok(Compiled { source: source.to_owned(), flags: flags.to_owned(), matcher })
 }
 
-/// Calls `work` with the text of the input, and an expression that is compiled for it.
+/// Calls `work` with the compiled expression and the text of the input.
 fn with_regex<T>(
     input: &Value,
     source: &Value,
@@ -86,86 +84,48 @@ fn with_regex<T>(
     let source: &str = source.as_text().ok_or_else(|| source.error("is not a string"))?;
     let flags: &str =
         if flags.is_null() { "" } else { flags.as_text().ok_or_else(|| flags.error("is not a string"))? };
-    let are_lines = text.strip_suffix('\n').is_some_and(|line| !line.contains('\n'));
     CACHE.with_borrow_mut(|cache| {
-        let is_it =
-            |old: &Compiled| old.source == source && old.flags == flags && old.texts.are_lines == are_lines;
-        let at = match cache.iter().position(is_it) {
-            Some(at) => at,
-            None => {
-                cache.truncate(CACHED_MAX - 1);
-                cache.push(
-                    compile(source, flags, Texts { are_lines, ..Texts::default() }).map_err(Error::str)?,
-                );
-                cache.len() - 1
-            }
-        };
-        let compiled = &mut cache[at];
-        let blocks = || text.chars().filter(|c| !c.is_ascii()).map(|c| u32::from(c) / BLOCK);
-        if !text.is_ascii() && blocks().any(|block| !compiled.texts.blocks.contains(&block)) {
-            let mut texts = compiled.texts.clone();
-            texts.blocks.extend(blocks());
-            *compiled = compile(source, flags, texts).map_err(Error::str)?;
+        if let Some(compiled) = cache.iter().find(|old| old.source == source && old.flags == flags) {
+            return work(compiled, text);
         }
-        work(compiled, text)
+        cache.truncate(CACHED_MAX - 1);
+        cache.push(compile(source, flags).map_err(Error::str)?);
+        work(&cache[cache.len() - 1], text)
     })
 }
 
 fn test(input: &Value, source: &Value, flags: &Value) -> Result {
     with_regex(input, source, flags, |compiled, text| {
-        let is_plain = !compiled.has_boundary && !compiled.flags.contains('n');
-        Ok(if is_plain { compiled.regex.is_match(text) } else { !compiled.find(text)?.is_empty() }.into())
+        if compiled.flags.contains('n') {
+            return Ok((!compiled.find(text).is_empty()).into());
+        }
+        Ok(compiled.matcher.find(text, 0, false).is_some().into())
     })
 }
 
 fn search(input: &Value, source: &Value, flags: &Value) -> Result<Found> {
     with_regex(input, source, flags, |compiled, text| {
-        let names = compiled.regex.capture_names().map(Value::from).collect();
-        Ok(Found { text: text.clone(), names, matches: compiled.find(text)? })
+        let names = compiled.matcher.names.iter().map(|name| Value::from(name.as_deref())).collect();
+        Ok(Found { text: text.clone(), names, matches: compiled.find(text) })
     })
 }
 
 impl Compiled {
-    fn find(&self, text: &str) -> Result<Vec<Groups>> {
-        let is_foreign = |character: char| !character.is_ascii() && pattern::is_word(character);
-        if !self.has_boundary || !text.contains(is_foreign) {
-            return Ok(self.find_in(text));
-        }
-        if self.tells_letters_apart {
-            return Err(Error::str(format_args!(
-                "\\b in {:?} can't be used on letters beyond ASCII: write (?:^|\\W) or (?:\\W|$) in its place",
-                self.source
-            )));
-        }
-        // For regex-lite, `_` is part of a word. It stands in for the letters that regex-lite does not know.
-        let stand_in = text.replace(is_foreign, "_");
-        let starts =
-            |text: &str| text.char_indices().map(|(at, _)| at).chain([text.len()]).collect::<Vec<_>>();
-        let old_starts = starts(text);
-        let new_starts = starts(&stand_in);
-        let old = |new: usize| old_starts[new_starts.partition_point(|start| *start < new)];
-        let mut matches = self.find_in(&stand_in);
-        for group in matches.iter_mut().flatten().flatten() {
-            *group = old(group.start)..old(group.end);
-        }
-        Ok(matches)
-    }
-
-    fn find_in(&self, text: &str) -> Vec<Groups> {
+    fn find(&self, text: &str) -> Vec<Groups> {
         let mut matches = Vec::new();
         let mut start = 0;
         while start <= text.len()
-            && let Some(groups) = self.regex.captures_at(text, start)
-            && let Some(whole) = groups.get(0)
+            && let Some(groups) = self.matcher.find(text, start, true)
+            && let Some(whole) = &groups[0]
         {
-            start = whole.end();
+            start = whole.end;
             if whole.is_empty() {
                 start += text[start..].chars().next().map_or(1, char::len_utf8);
                 if self.flags.contains('n') {
                     continue;
                 }
             }
-            matches.push(groups.iter().map(|group| group.map(|group| group.range())).collect());
+            matches.push(groups);
             if !self.flags.contains('g') {
                 break;
             }
