@@ -13,7 +13,7 @@ use std::sync::Arc;
 pub use files::{FileDirs, FileError};
 pub use secrets::{Secret, SecretError, SecretsDir};
 
-pub(crate) use directory::{Directory, DirectoryError};
+pub(crate) use directory::{Directory, DirectoryError, FileStatus};
 
 use self::directories::Directories;
 use crate::grants::{Access, Grants};

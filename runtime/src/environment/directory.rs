@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Write as _};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{self, AtFlags, FileType, Mode, OFlags, RenameFlags, ResolveFlags, Stat};
+use rustix::fs::{self, AtFlags, FileType, Mode, OFlags, RenameFlags, ResolveFlags, Stat, StatxFlags};
 use rustix::io::Errno;
 
 const PATH_BYTES_MAX: usize = 1024;
@@ -28,6 +28,33 @@ pub(crate) struct Directory {
     below: PathBuf,
     /// The node's own paths.
     private: Vec<PathBuf>,
+}
+
+/// The properties of a directory's entry.
+#[derive(Debug)]
+pub(crate) struct FileStatus {
+    pub(crate) stat: Stat,
+    /// Stays the same when the file is renamed. File systems reuse an inode at once, so this includes the time of the file's
+    /// creation where they store it.
+    pub(crate) id: u64,
+}
+
+impl FileStatus {
+    /// Examines an entry of the directory `at`, or with an empty name the file `at` itself.
+    pub(crate) fn of(at: impl AsFd, name: &OsStr) -> rustix::io::Result<Self> {
+        let flags = AtFlags::SYMLINK_NOFOLLOW | AtFlags::EMPTY_PATH;
+        let stat = fs::statat(&at, name, flags)?;
+        let created = match fs::statx(&at, name, flags, StatxFlags::BTIME) {
+            Ok(found) if found.stx_mask & StatxFlags::BTIME.bits() != 0 => {
+                (found.stx_btime.tv_sec.unsigned_abs() << 30) | u64::from(found.stx_btime.tv_nsec)
+            }
+            Ok(_) | Err(Errno::NOSYS) => 0,
+            Err(errno) => return Err(errno),
+        };
+        // The factor spreads the time over all bits, so that it does not cancel the difference between two inodes.
+        let id = stat.st_ino ^ stat.st_dev.rotate_left(40) ^ created.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        Ok(Self { stat, id })
+    }
 }
 
 /// The reason why an operation failed.
@@ -92,7 +119,7 @@ impl Directory {
     }
 
     /// Returns the entries of a directory, sorted by name.
-    pub(crate) fn entries(&self, path: &str) -> Result<Vec<(Vec<u8>, Stat)>> {
+    pub(crate) fn entries(&self, path: &str) -> Result<Vec<(Vec<u8>, FileStatus)>> {
         let path = if path.is_empty() { self.below.clone() } else { self.resolve(path)? };
         let dir = self.open_dir(&path)?;
         let mut entries = Vec::new();
@@ -105,7 +132,7 @@ impl Directory {
             if entries.len() == ENTRIES_MAX {
                 return Err(DirectoryError::Entries);
             }
-            match fs::statat(&dir, name, AtFlags::SYMLINK_NOFOLLOW) {
+            match FileStatus::of(&dir, name) {
                 Ok(stat) => entries.push((name.as_bytes().to_vec(), stat)),
                 Err(Errno::NOENT) => {}
                 Err(errno) => return Err(errno.into()),

@@ -3,12 +3,12 @@
 use std::fs::File;
 use std::sync::Arc;
 
-use rustix::fs::{FileType, Stat};
+use rustix::fs::FileType;
 use wasmtime::component::Resource;
 
 use super::RunnerState;
 use super::imports::{FILES_MAX, READ_BYTES_MAX, read_at};
-use crate::environment::{Directory, DirectoryError};
+use crate::environment::{Directory, DirectoryError, FileStatus};
 use crate::grants::{Access, RunnerKind};
 use crate::outputs::cut;
 
@@ -51,7 +51,7 @@ impl Host for RunnerState {
 
     async fn entries(&mut self, directory: String, path: String) -> Result<Vec<Entry>> {
         let entries = self.in_directory(Access::Read, "list", &directory, path, Directory::entries).await?;
-        let entry = |(name, stat): (Vec<u8>, Stat)| match String::from_utf8(name) {
+        let entry = |(name, stat): (Vec<u8>, FileStatus)| match String::from_utf8(name) {
             Ok(name) => Entry { name, metadata: metadata(&stat) },
             Err(error) => Entry {
                 name: String::from_utf8_lossy(error.as_bytes()).into_owned(),
@@ -106,7 +106,7 @@ impl Host for RunnerState {
 impl HostReader for RunnerState {
     async fn stat(&mut self, reader: Resource<OpenFile>) -> Result<Metadata> {
         let file = self.reader(&reader)?;
-        let stat = self.on_disk(move || rustix::fs::fstat(&file)).await?;
+        let stat = self.on_disk(move || FileStatus::of(&file, "".as_ref())).await?;
         Ok(metadata(&stat.map_err(unavailable)?))
     }
 
@@ -191,7 +191,7 @@ impl RunnerState {
     }
 }
 
-fn metadata(stat: &Stat) -> Metadata {
+fn metadata(FileStatus { stat, id }: &FileStatus) -> Metadata {
     let kind = match FileType::from_raw_mode(stat.st_mode) {
         FileType::RegularFile => Kind::File,
         FileType::Directory => Kind::Directory,
@@ -200,7 +200,7 @@ fn metadata(stat: &Stat) -> Metadata {
     let nanos = i128::from(stat.st_mtime) * 1_000_000_000 + i128::from(stat.st_mtime_nsec);
     Metadata {
         kind,
-        id: stat.st_ino ^ stat.st_dev.rotate_left(40),
+        id: *id,
         size: stat.st_size.unsigned_abs(),
         modified: i64::try_from(nanos).unwrap_or(i64::MAX),
     }
