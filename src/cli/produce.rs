@@ -10,13 +10,14 @@ mod records;
 mod refusal;
 mod summary;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use millstream_base::clock::{SharedClock, SystemClock};
+use millstream_csv::OneLineArray;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext, PurgeConfig};
@@ -26,7 +27,7 @@ use self::full_disk::Stall;
 pub(super) use self::records::records_of_file;
 use self::summary::{Deliveries, SentLine, Summary};
 use super::record_schemas::SchemaOptions;
-use crate::input::lines::{Line, LineSource, has_csv_extension};
+use crate::input::lines::{Format, Line, LineSource, has_csv_extension};
 use crate::input::units::name_and_value;
 use crate::kafka::connection::Connection;
 use crate::kafka::delivery::DeliveryContext;
@@ -66,6 +67,11 @@ pub(crate) struct ProduceArgs {
     /// line as the header csv-header, for builtin:csv-lines [default: true for --file *.csv and *.tsv]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     csv: Option<bool>,
+
+    /// The input is JSON in any layout, and each element of an array is a record. With false, each line is a record, even
+    /// a blank one [default: the beginning of the input decides]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    split_json: Option<bool>,
 
     /// The text that separates key and value in a line, such as '\t'. Lines without it have no key
     #[arg(long, short, value_name = "TEXT")]
@@ -145,10 +151,20 @@ impl Codec {
     }
 }
 
+fn input_format(args: &ProduceArgs) -> Format {
+    let is_csv = args.csv.unwrap_or_else(|| args.file.as_deref().is_some_and(has_csv_extension));
+    let one_line = match &args.file {
+        Some(file) => OneLineArray::of_name(&file.to_string_lossy()),
+        None if Path::new("/dev/stdin").is_file() => OneLineArray::SplitIfObjects,
+        // `echo '[{"a": 1}]' | millstream produce` sends one record, as the console producers of Kafka do.
+        None => OneLineArray::Keep,
+    };
+    Format::new(is_csv, args.split_json, args.key_separator.is_some(), one_line)
+}
+
 pub(crate) fn run(args: &ProduceArgs, output: &mut Output) -> Result<(), Failure> {
     let interrupt = Interrupt::watch().map_err(Failure::Signals)?;
-    let is_csv = args.csv.unwrap_or_else(|| args.file.as_deref().is_some_and(has_csv_extension));
-    let lines = LineSource::open(args.file.as_deref(), args.key_separator.as_deref(), is_csv)?;
+    let lines = LineSource::open(args.file.as_deref(), args.key_separator.as_deref(), input_format(args))?;
     let deliveries = Arc::new(Deliveries::default());
     let producer = connect(args, Arc::clone(&deliveries))?;
     check_partition(args)?;
@@ -342,6 +358,9 @@ impl Sending<'_> {
 
     fn send(&mut self, line: &Line<'_>) -> Result<(), Failure> {
         self.lines += 1;
+        if line.is_skipped {
+            return Ok(());
+        }
         let number = self.lines;
         let encoded = self.encoding.encode(line).map_err(|why| {
             Failure::Incomplete(format!(

@@ -1,6 +1,7 @@
 //! Reads lines of a file or of stdin in chunks, in a thread of its own.
 
 mod csv;
+mod splitter;
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -9,8 +10,11 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
+use millstream_csv::{Framing, OneLineArray};
+
 pub(crate) use self::csv::has_extension as has_csv_extension;
 use self::csv::{Row, Rows};
+use self::splitter::Splitter;
 use crate::input::escapes::unescape;
 use crate::input::text::Utf8Reader;
 use crate::terminal::failure::Failure;
@@ -19,8 +23,27 @@ use crate::terminal::failure::Failure;
 const READ_BYTES: usize = 256 * 1024;
 /// Most chunks that wait to be sent. The reader pauses when there are more.
 const CHUNKS_WAITING_MAX: usize = 4;
-/// Longest line. A record can't be larger than a request, for which every broker has a lower limit.
-const LINE_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// The way in which the input is divided into records.
+#[derive(Clone, Copy)]
+pub(crate) enum Format {
+    Csv,
+    Stated(Framing),
+    /// The beginning of the input decides whether it is JSON.
+    Detected(OneLineArray),
+}
+
+impl Format {
+    /// Combines the user's settings. A line with a key is never split as JSON, and a blank line among such lines is no record.
+    pub(crate) fn new(is_csv: bool, is_json: Option<bool>, has_keys: bool, one_line: OneLineArray) -> Self {
+        match is_json {
+            _ if is_csv => Self::Csv,
+            Some(true) | None if has_keys => Self::Stated(Framing::JsonLines),
+            Some(is_json) => Self::Stated(Framing::stated(is_json)),
+            None => Self::Detected(one_line),
+        }
+    }
+}
 
 /// One or more whole lines.
 pub(crate) struct Chunk {
@@ -28,6 +51,7 @@ pub(crate) struct Chunk {
     /// Only set for a CSV file. Otherwise each line feed ends a line.
     rows: Option<Vec<Row>>,
     key_separator: Option<Vec<u8>>,
+    skips_blank: bool,
 }
 
 /// One line, without its line end.
@@ -39,6 +63,8 @@ pub(crate) struct Line<'a> {
     pub(crate) header: Option<&'a [u8]>,
     /// True above the header line.
     pub(crate) is_title: bool,
+    /// True for a blank line that is no record. It counts in the numbers of lines.
+    pub(crate) is_skipped: bool,
 }
 
 impl Chunk {
@@ -58,12 +84,14 @@ impl Chunk {
                 None => (rest, &rest[rest.len()..]),
             };
             rest = after;
-            Some(self.split(line.strip_suffix(b"\r").unwrap_or(line)))
+            let line = self.split(line.strip_suffix(b"\r").unwrap_or(line));
+            let is_skipped = self.skips_blank && line.key.is_none() && line.value.trim_ascii().is_empty();
+            Some(Line { is_skipped, ..line })
         }))
     }
 
     fn split<'a>(&self, line: &'a [u8]) -> Line<'a> {
-        let whole = Line { key: None, value: line, header: None, is_title: false };
+        let whole = Line { key: None, value: line, header: None, is_title: false, is_skipped: false };
         let Some(separator) = &self.key_separator else { return whole };
         match line.windows(separator.len()).position(|window| window == separator) {
             Some(at) => Line { key: Some(&line[..at]), value: &line[at + separator.len()..], ..whole },
@@ -80,7 +108,7 @@ impl LineSource {
     pub(crate) fn open(
         file: Option<&Path>,
         key_separator: Option<&str>,
-        is_csv: bool,
+        format: Format,
     ) -> Result<Self, Failure> {
         if key_separator == Some("") {
             return Err(Failure::Usage("--key-separator must not be empty".to_owned()));
@@ -93,20 +121,20 @@ impl LineSource {
                 Err(source) => return Err(Failure::Input { path: path.into(), source }),
             },
         };
-        Ok(Self::read_from(Box::new(Utf8Reader::new(source)), name, separator, is_csv))
+        Ok(Self::read_from(Box::new(Utf8Reader::new(source)), name, separator, format))
     }
 
     fn read_from(
         mut source: Box<dyn Read + Send>,
         path: PathBuf,
         key_separator: Option<Vec<u8>>,
-        is_csv: bool,
+        format: Format,
     ) -> Self {
         let (sender, chunks) = mpsc::sync_channel(CHUNKS_WAITING_MAX);
         // The thread is not joined, because a read from a terminal ends only with the process.
         thread::spawn(move || {
-            let outcome = read_chunks(&mut *source, is_csv, |bytes, rows| {
-                let chunk = Chunk { bytes, rows, key_separator: key_separator.clone() };
+            let outcome = read_chunks(&mut *source, format, |chunk| {
+                let chunk = Chunk { key_separator: key_separator.clone(), ..chunk };
                 sender.send(Ok(chunk)).is_ok()
             });
             if let Err(source) = outcome {
@@ -126,47 +154,33 @@ impl LineSource {
 /// Calls `deliver` with whole lines until the source ends or `deliver` returns false.
 fn read_chunks(
     source: &mut dyn Read,
-    is_csv: bool,
-    mut deliver: impl FnMut(Vec<u8>, Option<Vec<Row>>) -> bool,
+    format: Format,
+    mut deliver: impl FnMut(Chunk) -> bool,
 ) -> io::Result<()> {
-    let (mut table, head) = is_csv.then(|| Rows::start(source)).transpose()?.unzip();
-    // The beginning of a line whose end is not read yet.
-    let mut partial = head.unwrap_or_default();
+    // `pending` has the beginning of a line whose end is not read yet.
+    let (mut splitter, mut pending) = match format {
+        Format::Csv => Rows::start(source).map(|(rows, head)| (Splitter::Table(rows), head))?,
+        Format::Stated(framing) => (Splitter::new(framing), Vec::new()),
+        Format::Detected(one_line) => (Splitter::Undecided(one_line), Vec::new()),
+    };
     loop {
-        let mut bytes = std::mem::take(&mut partial);
-        let kept = bytes.len();
-        if kept > LINE_BYTES_MAX {
-            return Err(io::Error::other(format!("a line is longer than {LINE_BYTES_MAX} bytes")));
-        }
-        bytes.resize(kept + READ_BYTES.max(kept), 0);
-        let read = match source.read(&mut bytes[kept..]) {
+        let kept = pending.len();
+        pending.resize(kept + READ_BYTES.max(kept), 0);
+        let read = match source.read(&mut pending[kept..]) {
             Ok(read) => read,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {
-                bytes.truncate(kept);
-                partial = bytes;
+                pending.truncate(kept);
                 continue;
             }
             Err(error) => return Err(error),
         };
-        bytes.truncate(kept + read);
-        let (rows, end) = match &mut table {
-            Some(table) => {
-                let (rows, end) = table.split(&bytes, read == 0);
-                (Some(rows), end)
-            }
-            None if read == 0 => (None, kept),
-            None => {
-                (None, bytes[kept..].iter().rposition(|&byte| byte == b'\n').map_or(0, |end| kept + end + 1))
-            }
-        };
-        if end == 0 {
-            partial = bytes;
-        } else {
-            partial = bytes.split_off(end);
-            if !deliver(bytes, rows) {
-                return Ok(());
-            }
+        pending.truncate(kept + read);
+        let (bytes, rows) = splitter.split(&mut pending, kept, read == 0);
+        let skips_blank = matches!(splitter, Splitter::Lines { skips_blank: true });
+        if !bytes.is_empty() && !deliver(Chunk { bytes, rows, key_separator: None, skips_blank }) {
+            return Ok(());
         }
+        splitter.check(&pending)?;
         if read == 0 {
             return Ok(());
         }
@@ -178,7 +192,9 @@ mod tests {
     use std::io::{self, Read};
     use std::time::Duration;
 
-    use super::{Chunk, Line, LineSource, read_chunks};
+    use super::{Chunk, Format, Line, LineSource, OneLineArray, read_chunks};
+
+    const DETECTED: Format = Format::Detected(OneLineArray::SplitIfObjects);
 
     /// Returns at most `step` bytes for each read.
     struct Trickle<'a> {
@@ -198,9 +214,14 @@ mod tests {
 
     fn lines_read(text: &[u8], step: usize, separator: Option<&str>) -> Vec<(Option<Vec<u8>>, Vec<u8>)> {
         let mut lines = Vec::new();
-        read_chunks(&mut Trickle { rest: text, step }, false, |bytes, rows| {
-            let chunk = Chunk { bytes, rows, key_separator: separator.map(|text| text.as_bytes().to_vec()) };
-            lines.extend(chunk.lines().map(|line| (line.key.map(<[u8]>::to_vec), line.value.to_vec())));
+        read_chunks(&mut Trickle { rest: text, step }, DETECTED, |chunk| {
+            let chunk = Chunk { key_separator: separator.map(|text| text.as_bytes().to_vec()), ..chunk };
+            lines.extend(
+                chunk
+                    .lines()
+                    .filter(|line| !line.is_skipped)
+                    .map(|line| (line.key.map(<[u8]>::to_vec), line.value.to_vec())),
+            );
             true
         })
         .unwrap();
@@ -217,11 +238,22 @@ mod tests {
         }
     }
 
+    #[test]
+    fn json_gives_the_same_records_in_each_layout() {
+        let expected = [br#"{"a":1}"#, br#"{"a":2}"#].map(|value| (None, value.to_vec()));
+        for text in
+            ["\n{\"a\":1}\r\n \r\n{\"a\":2}\n\n", "[{\"a\": 1}, {\"a\": 2}]\n", "{\n \"a\": 1\n}\n{\"a\": 2}"]
+        {
+            for step in 1..=text.len() {
+                assert_eq!(lines_read(text.as_bytes(), step, None), expected, "{text:?} in reads of {step}");
+            }
+        }
+    }
+
     /// Returns each row as `HEADER|ROW`, and each title as `HEADER#TITLE`.
     fn rows_read(text: &str, step: usize) -> Vec<String> {
         let mut found = Vec::new();
-        read_chunks(&mut Trickle { rest: text.as_bytes(), step }, true, |bytes, rows| {
-            let chunk = Chunk { bytes, rows, key_separator: None };
+        read_chunks(&mut Trickle { rest: text.as_bytes(), step }, Format::Csv, |chunk| {
             for Line { value, header, is_title, .. } in chunk.lines() {
                 let sign: &[u8] = if is_title { b"#" } else { b"|" };
                 found.push(String::from_utf8([header.unwrap_or_default(), sign, value].concat()).unwrap());
@@ -254,10 +286,11 @@ mod tests {
         let chunk = Chunk {
             bytes: b"a::b::c\nplain\n::x\n".to_vec(),
             rows: None,
+            skips_blank: false,
             key_separator: Some(b"::".to_vec()),
         };
         let lines: Vec<_> = chunk.lines().collect();
-        let line = |key, value| Line { key, value, header: None, is_title: false };
+        let line = |key, value| Line { key, value, header: None, is_title: false, is_skipped: false };
         assert_eq!(lines, [line(Some(&b"a"[..]), &b"b::c"[..]), line(None, b"plain"), line(Some(b""), b"x")]);
     }
 
@@ -268,7 +301,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let text: Vec<u8> = "\u{feff}a\t1\r\nb\t2\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         std::fs::write(file.path(), text).unwrap();
-        let source = LineSource::open(Some(file.path()), Some("\\t"), false).unwrap();
+        let source = LineSource::open(Some(file.path()), Some("\\t"), DETECTED).unwrap();
         let mut lines = Vec::new();
         while let Ok(chunk) = source.next_chunk(Duration::from_secs(10)) {
             let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
@@ -283,7 +316,7 @@ mod tests {
     #[test]
     fn reading_ends_when_the_receiver_is_gone() {
         let mut taken = 0;
-        read_chunks(&mut io::repeat(b'\n'), false, |_, _| {
+        read_chunks(&mut io::repeat(b'\n'), DETECTED, |_| {
             taken += 1;
             taken < 3
         })

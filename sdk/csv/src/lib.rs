@@ -1,4 +1,4 @@
-//! The lines, fields and header of a CSV file.
+//! The lines, fields and header of a CSV file, and the records of a file of JSON.
 //!
 //! The lines of a file become records in any partition, so whoever parses a line may never see the file's header line.
 //! Therefore `millstream produce` and `builtin:file-lines` find the header line, and send it with each record as the
@@ -7,11 +7,13 @@
 mod fields;
 mod head;
 mod header;
+mod json;
 mod lines;
 
 pub use fields::fields;
 pub use head::{HEAD_BYTES, HEAD_LINES, Head};
 pub use header::{Header, candidates, is_same_name};
+pub use json::{Framing, JsonError, JsonValues, OneLineArray};
 pub use lines::{Quote, first_line};
 
 /// The record header that has the line which looks like the file's header line. It may be a row of a file that has none.

@@ -4,9 +4,10 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use millstream_csv::OneLineArray;
 use millstream_runtime::trial::TrialRecord;
 
-use crate::input::lines::{Line, LineSource, has_csv_extension};
+use crate::input::lines::{Format, Line, LineSource, has_csv_extension};
 use crate::terminal::failure::Failure;
 
 /// The most bytes and lines of a file. All of its records, and their results, are kept in memory.
@@ -15,10 +16,12 @@ const LINES_MAX: usize = 1_000_000;
 
 /// Returns a record for each line. The rows of a CSV file have its header line in a header.
 pub(in crate::cli) fn records_of_file(path: &Path) -> Result<Vec<TrialRecord>, Failure> {
-    let source = LineSource::open(Some(path), None, has_csv_extension(path))?;
+    let format =
+        Format::new(has_csv_extension(path), None, false, OneLineArray::of_name(&path.to_string_lossy()));
+    let source = LineSource::open(Some(path), None, format)?;
     let (mut records, mut bytes) = (Vec::new(), 0);
     while let Ok(chunk) = source.next_chunk(Duration::MAX) {
-        for Line { value, header, is_title, .. } in chunk?.lines() {
+        for Line { value, header, is_title, .. } in chunk?.lines().filter(|line| !line.is_skipped) {
             bytes += value.len() + header.map_or(0, <[u8]>::len);
             if bytes > BYTES_MAX || records.len() == LINES_MAX {
                 let reason = format!(

@@ -1,6 +1,7 @@
 //! `builtin:stdin`: a thread that writes the lines of stdin to a topic. All go to its first partition, which keeps their
 //! order.
 
+use std::io::{self, IsTerminal as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::RecvTimeoutError;
@@ -9,13 +10,14 @@ use std::time::Duration;
 
 use millstream_base::clock::SystemClock;
 use millstream_client::{ClientPort, PortConfig};
+use millstream_csv::OneLineArray;
 use millstream_record::{BatchBuilder, Header};
 use millstream_runtime::pipeline::StdioPart;
 use millstream_runtime::stage::{Commit, OutputBatch, StagePort as _, TopicInfo};
 use tokio::runtime::Handle;
 
 use super::offsets::{CLIENT_ID, Kafka};
-use crate::input::lines::{Line, LineSource};
+use crate::input::lines::{Format, Line, LineSource};
 use crate::terminal::failure::Failure;
 
 /// The size of a batch, unless a single line is longer.
@@ -49,8 +51,13 @@ impl Stdin {
         let described = kafka.runtime.block_on(port.describe_topics(std::slice::from_ref(&topic)));
         let info = described.map_err(|error| not_written(&topic, &error))?.pop().flatten();
         let info = TopicInfo::require(&topic, info).map_err(|error| not_written(&topic, &error))?;
-        let lines =
-            LineSource::open(None, part.config.key_separator.as_deref(), part.config.csv == Some(true))?;
+        // A typed line must not wait for the next one.
+        let one_line =
+            if io::stdin().is_terminal() { OneLineArray::Keep } else { OneLineArray::SplitIfObjects };
+        let key_separator = part.config.key_separator.as_deref();
+        let format =
+            Format::new(part.config.csv == Some(true), part.config.json, key_separator.is_some(), one_line);
+        let lines = LineSource::open(None, key_separator, format)?;
         let shared = Arc::new(Shared { bytes_allowed: CREDIT_BYTES.into(), ..Shared::default() });
         let mut writer = Writer {
             port,
@@ -152,6 +159,9 @@ impl Writer {
 
     fn append(&mut self, line: &Line<'_>, now_ms: i64) -> Result<(), Failure> {
         self.lines += 1;
+        if line.is_skipped {
+            return Ok(());
+        }
         let header = |key: &'static str, value| Header { key: key.as_bytes(), value: Some(value) };
         let title = line.is_title.then(|| header(millstream_csv::TITLE, &b""[..]));
         let headers = line.header.map(|text| header(millstream_csv::HEADER, text)).into_iter().chain(title);

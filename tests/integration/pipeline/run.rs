@@ -98,6 +98,14 @@ fn documents(output: &[u8]) -> Vec<Value> {
 }
 
 #[test]
+fn the_elements_of_a_json_array_are_records() {
+    let array = "[\n  {\"a\": 1.50},\n  {}\n]\n\n";
+    assert_eq!(Home::new(COPY).pipe(array, &[], 0), b"{\"a\":1.50}\n{}\n");
+    let as_lines = Home::new(&COPY.replace("to: a}", "to: a, config: {json: false}}"));
+    assert_eq!(as_lines.pipe(array, &[], 0), array.as_bytes());
+}
+
+#[test]
 fn lines_pass_unchanged_and_the_next_run_continues() {
     let home = Home::new(COPY);
     let long = vec![b'x'; 3_000_000];

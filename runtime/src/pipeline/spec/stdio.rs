@@ -33,6 +33,8 @@ pub struct StdioConfig {
     pub key_separator: Option<String>,
     /// True if the input is a CSV file. Only `builtin:stdin` has this option.
     pub csv: Option<bool>,
+    /// True if each element of a JSON array is a record; false if each line is. Only `builtin:stdin` has this option.
+    pub json: Option<bool>,
 }
 
 impl StdioPart {
@@ -137,6 +139,9 @@ fn part(
     }
     if !is_input && config.csv.is_some() {
         return refuse("has no option \"csv\"", "delete it: builtin:file-sink writes CSV");
+    }
+    if !is_input && config.json.is_some() {
+        return refuse("has no option \"json\"", "delete it: values are written as they are");
     }
     Ok(StdioPart {
         name: stage.name.clone(),
