@@ -25,6 +25,9 @@ pub(crate) struct Config {
     /// True keeps a line break inside double quotes, as in CSV; the default for a table that is not followed.
     #[serde(default)]
     pub(crate) quotes: Option<bool>,
+    /// If true, each element of a JSON array is a record; if false, each line. By default, the file's beginning decides.
+    #[serde(default)]
+    pub(crate) json: Option<bool>,
     /// The longest line, like 64KiB; 1000000 by default.
     #[serde(default = "max_line_bytes", deserialize_with = "millstream_sdk::units::bytes")]
     pub(crate) max_line_bytes: usize,
@@ -49,8 +52,8 @@ fn max_line_bytes() -> usize {
 
 impl Config {
     pub(crate) fn options(&self) -> Options {
-        let Self { follow, skip_lines, header, quotes, max_line_bytes, long_lines, .. } = *self;
+        let Self { follow, skip_lines, header, json, quotes, max_line_bytes, long_lines, .. } = *self;
         let rejects_long_lines = long_lines == LongLines::Reject;
-        Options { follow, skip_lines, header, quotes, max_line_bytes, rejects_long_lines }
+        Options { follow, skip_lines, header, json, quotes, max_line_bytes, rejects_long_lines }
     }
 }

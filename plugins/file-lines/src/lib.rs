@@ -17,6 +17,7 @@
 //! | `skip_lines` | 0 | the number of lines at the beginning that are not data |
 //! | `header` | none | `true`: the next line below any titles has the names of the columns. It is not sent as a record, but each record has it as the header `columns`. Without the key, all lines are sent, and those of a table have its header line as the header `csv-header`. `false`: they don't |
 //! | `quotes` | `true` for a table that is not followed | a line break in a field in double quotes is part of the line, as in CSV |
+//! | `json` | by the file's beginning | `true`: each element of a JSON array is a record. `false`: each line is one, even a blank one |
 //! | `max_line_bytes` | 1000000 | the longest line, up to 8 MiB |
 //! | `long_lines` | `cut` | what happens to a longer line: `cut` sends its beginning, with the header `cut-from-bytes`; `reject` drops it. Both write a line to the log, and add to the counter `long_lines` |
 //!
@@ -38,7 +39,7 @@ use position::Position;
 use reading::Reading;
 
 /// Time between two checks of a file that is followed.
-const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL_MS: u64 = 200;
 
 #[source]
 fn file_lines(source: &mut Source, config: &Config) -> Result<()> {
@@ -51,13 +52,17 @@ fn file_lines(source: &mut Source, config: &Config) -> Result<()> {
     if let Some(header) = parts.next() {
         reading.replace_header(header);
     }
+    if position.lacks_checksum() {
+        reading.save(source)?;
+    }
     loop {
         if reading.send_new(source)? {
             continue;
         }
         if config.follow {
             reading.find_next_file(source)?;
-            source.sleep(CHECK_INTERVAL)?;
+            source.sleep(Duration::from_millis(CHECK_INTERVAL_MS))?;
+            reading.pass(CHECK_INTERVAL_MS);
         } else if reading.finish(source)? {
             return Ok(());
         }

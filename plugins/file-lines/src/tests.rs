@@ -26,8 +26,8 @@ fn whole_lines_are_sent_and_the_position_is_saved() {
     assert_eq!(lines(&done), ["a", "b"]);
     let position = done.position.unwrap();
     assert!(position.starts_with(b"10 3 "), "{position:?}");
-    // The first version of the plugin saved no mark.
-    for position in [position, b"10 3".to_vec()] {
+    // Older releases saved no checksum.
+    for position in [position, b"10 3".to_vec(), b"10 3 d66043882033e1b1".to_vec()] {
         let test = RunTest::new().file("f", "head\na\r\nb\npart c\nd").position(position);
         assert_eq!(lines(&run(test, r#"{"file": "f", "skip_lines": 1}"#)), ["part c", "d"]);
     }
@@ -184,4 +184,54 @@ fn the_header_line_of_a_file_that_grows_is_found() {
     let test = RunTest::new().file("f", "").then(|files| files.append("f", "lon,lat\n"));
     let done = run(test.then(|files| files.append("f", "2,1\n")).sleeps(3), FOLLOW);
     assert_eq!(done.written[1], Outgoing::new("2,1").header("line", "1").header("csv-header", "lon,lat"));
+}
+
+/// Returns a list of 3,000 rows. Those of two days differ only in one row in the middle.
+fn stock(day: u32) -> String {
+    (0..3000).map(|row| format!("{row}:{}\n", if row == 1500 { day } else { 0 })).collect()
+}
+
+#[test]
+fn a_replaced_file_is_read_whole() {
+    let once = r#"{"file": "f"}"#;
+    // The position of an older release gets its checksum even if there is no new line.
+    let old = RunTest::new().file("f", stock(1)).position(format!("{} 3000", stock(1).len()));
+    let position = run(old, once).position.unwrap();
+    for tuesday in [stock(2), stock(2) + "more\n"] {
+        let done = run(RunTest::new().file("f", tuesday.as_str()).position(position.clone()), once);
+        assert!(lines(&done).into_iter().eq(tuesday.lines()));
+        for is_in_place in [true, false] {
+            let text = tuesday.clone();
+            let test = RunTest::new().file("f", stock(1)).then(move |files| {
+                if is_in_place {
+                    files.truncate("f");
+                } else {
+                    files.rename("f", "removed");
+                    files.create("f", "");
+                }
+                files.append("f", text.as_str());
+            });
+            let done = run(test.sleeps(CHECKS), FOLLOW);
+            assert!(lines(&done).into_iter().eq(stock(1).lines().chain(tuesday.lines())), "{is_in_place}");
+        }
+    }
+}
+
+#[test]
+fn json_gives_the_same_records_in_each_layout_and_after_a_restart() {
+    for text in ["\n{\"a\":[1]}\n \n{}\n\n", "[\n {\n  \"a\": [1]\n },\n {}\n]\n", "[{\"a\": [1]}, {}]"] {
+        for end in 0..=text.len() {
+            let first = run(RunTest::new().file("f", &text[..end]).sleeps(1), FOLLOW);
+            let test = first.position.clone().into_iter().fold(RunTest::new(), RunTest::position);
+            let second = run(test.file("f", text), r#"{"file": "f"}"#);
+            assert_eq!(
+                [lines(&first), lines(&second)].concat(),
+                [r#"{"a":[1]}"#, "{}"],
+                "{:?}",
+                &text[..end]
+            );
+        }
+    }
+    let truncated = run(RunTest::new().file("f", "[\n{},"), r#"{"file": "f"}"#);
+    assert!(truncated.result.unwrap_err().reason().contains("truncated"));
 }

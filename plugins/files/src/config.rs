@@ -35,6 +35,9 @@ pub(crate) struct Config {
     /// followed.
     #[serde(default)]
     quotes: Option<bool>,
+    /// If true, each element of a JSON array is a record; if false, each line. By default, the file's beginning decides.
+    #[serde(default)]
+    json: Option<bool>,
     /// The longest line, like 64KiB.
     #[serde(default = "max_line_bytes", deserialize_with = "millstream_sdk::units::bytes")]
     max_line_bytes: usize,
@@ -82,8 +85,8 @@ pub(crate) fn parse_pattern(text: &str) -> Result<Pattern, String> {
 
 impl Config {
     pub(crate) fn options(&self) -> Options {
-        let Self { follow, skip_lines, header, quotes, max_line_bytes, long_lines, .. } = *self;
+        let Self { follow, skip_lines, header, json, quotes, max_line_bytes, long_lines, .. } = *self;
         let rejects_long_lines = long_lines == LongLines::Reject;
-        Options { follow, skip_lines, header, quotes, max_line_bytes, rejects_long_lines }
+        Options { follow, skip_lines, header, json, quotes, max_line_bytes, rejects_long_lines }
     }
 }

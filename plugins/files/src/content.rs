@@ -5,10 +5,11 @@ use std::io::{self, BufReader, Cursor, Read};
 use std::rc::Rc;
 
 use flate2::bufread::MultiGzDecoder;
+use line_records::{EDGE_BYTES, Trail};
 use millstream_sdk::Error;
 use millstream_sdk::run::directory::{DirectoryError, Reader};
 
-use crate::mark::{Head, MARK_BYTES, Mark, Trail};
+use crate::mark::{Head, Mark};
 
 pub(crate) const CHUNK_BYTES: usize = millstream_csv::HEAD_BYTES as usize;
 const GZIP: &[u8] = b"\x1f\x8b";
@@ -117,16 +118,10 @@ impl Content {
 
     /// Moves `trail`, which is at the next byte, to an offset, or to the end if that comes first.
     pub(crate) fn skip(&mut self, trail: &mut Trail, offset: u64) -> Result<(), Failure> {
-        while trail.offset < offset {
-            let bytes =
-                self.read(usize::try_from(offset - trail.offset).unwrap_or(usize::MAX).min(CHUNK_BYTES))?;
-            if bytes.is_empty() {
-                break;
-            }
-            trail.advance(&bytes);
-            count_progress(bytes.len())?;
-        }
-        Ok(())
+        trail.advance_to(offset, |_, count| {
+            let bytes = self.read(count as usize)?;
+            count_progress(bytes.len()).map(|()| bytes)
+        })
     }
 }
 
@@ -144,18 +139,24 @@ pub(crate) struct Raw<'r> {
 
 impl<'r> Raw<'r> {
     pub(crate) fn new(reader: &'r Reader) -> Result<Self, Failure> {
-        let start = reader.read(0, MARK_BYTES as u32)?;
+        let start = reader.read(0, EDGE_BYTES as u32)?;
         Ok(Self { reader, head: Head::new(&start), is_gzip: start.starts_with(GZIP) })
     }
 
-    /// Returns an offset with the bytes before it, which are fewer if the file is shorter.
-    pub(crate) fn trail(&self, offset: u64) -> Result<Trail, Failure> {
-        let count = offset.min(MARK_BYTES as u64);
-        Ok(Trail { offset, before: self.reader.read(offset - count, count as u32)? })
+    /// Returns an offset with the last bytes before it, which are fewer if the file is shorter. It has no checksum.
+    pub(crate) fn edge(&self, offset: u64) -> Result<Trail, Failure> {
+        let count = offset.min(EDGE_BYTES as u64);
+        Ok(Trail { offset, checksum: 0, before: self.reader.read(offset - count, count as u32)? })
     }
 
-    pub(crate) fn mark(&self, offset: u64) -> Result<Mark, Failure> {
-        Ok(self.head.mark(offset, &self.trail(offset)?.before))
+    pub(crate) fn edge_mark(&self, offset: u64) -> Result<Mark, Failure> {
+        Ok(self.head.edge_mark(&self.edge(offset)?))
+    }
+
+    /// Reads all bytes from `trail` up to an offset.
+    pub(crate) fn scan(&self, mut trail: Trail, offset: u64) -> Result<Trail, Failure> {
+        trail.advance_to(offset, |offset, count| self.reader.read(offset, count))?;
+        if trail.offset == offset { Ok(trail) } else { Err(Failure::Moved) }
     }
 }
 
@@ -179,7 +180,7 @@ impl std::error::Error for Emptied {}
 
 impl Read for Bytes {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let Trail { offset, before } = &self.read;
+        let Trail { offset, before, .. } = &self.read;
         let count = self.size.saturating_sub(*offset).min(buffer.len().min(CHUNK_BYTES) as u64);
         if count == 0 {
             return Ok(0);

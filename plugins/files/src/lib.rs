@@ -1,18 +1,20 @@
 //! Produces the lines of all files that match a pattern, each line exactly once. `docs/plugins/files.md` is the manual.
 //!
 //! The position has a mark for each file, which tells how far the file is read, and recognises the file by
-//! its content under any name.
+//! a checksum of that part, under any name.
 
 mod config;
 mod content;
 mod listing;
 mod mark;
+mod origin;
 mod reading;
 mod tracking;
 
 use std::rc::Rc;
 use std::time::Duration;
 
+use millstream_csv::OneLineArray;
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::directory::Directory;
 
@@ -20,10 +22,8 @@ use config::Config;
 use content::Failure;
 use listing::Search;
 use reading::Reading;
-use tracking::{Status, Tracker};
+use tracking::{CHECK_INTERVAL_MS, Status, Tracker};
 
-/// Time between two listings of a directory that is followed.
-const CHECK_INTERVAL_MS: u64 = 500;
 /// A directory that is not followed is listed again if a file has moved, up to this many times.
 const LISTINGS_MAX: u32 = 20;
 /// The position is saved after this many bytes of records. The host splits a transaction of more than 8 MiB.
@@ -99,7 +99,11 @@ impl Sender<'_> {
         let reader = Rc::new(self.tracker.open(at)?);
         let file = &mut self.tracker.files[at];
         let path = file.path.clone();
-        let mut reading = Reading::open(reader, file.listed.size, self.config.options(), &mut file.progress)?;
+        let options = self.config.options();
+        let one_line = OneLineArray::of_name(&path);
+        let opened =
+            Reading::open(reader, file.listed.size, options, one_line, has_ended, &mut file.progress)?;
+        let Some(mut reading) = opened else { return Ok(Status::InLastLine) };
         let ended = loop {
             match reading.next_record(&path, has_ended) {
                 Ok(Some((record, bytes))) => {

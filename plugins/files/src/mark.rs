@@ -1,15 +1,22 @@
 //! Marks, which tell how far a file is read and recognise it by its content; and the saved position, which has them all.
 
+use line_records::{EDGE_BYTES, HASH_START, Trail, hashed};
 use millstream_sdk::prelude::*;
 
-/// The bytes at the beginning of a file, and before a mark, by which the file is recognised.
-pub(crate) const MARK_BYTES: usize = 1024;
+use crate::origin::{Origin, folded};
+
 /// A position has 64 KiB, and a mark takes 6 to 8 bytes.
 pub(crate) const FILES_MAX: usize = 8000;
 const POSITION_BYTES_MAX: usize = 64 * 1024;
-/// Begins a position in this format.
-const FORMAT: &[u8] = b"files 1\n";
-const HASH_START: u64 = 0xcbf2_9ce4_8422_2325;
+/// Begins a position of older releases, whose marks are those of [`Head::edge_mark`].
+const EDGES_FORMAT: &[u8] = b"files 1\n";
+/// Begins a position that has no room for origins.
+const SHORT_FORMAT: &[u8] = b"files 2\n";
+/// Begins a position in which each mark is followed by its origin, or by zeros.
+const FORMAT: &[u8] = b"files 3\n";
+
+/// A mark, and the file that had it if that is known.
+pub(crate) type SavedMark = (Mark, Option<Origin>);
 
 /// A place in a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,28 +24,18 @@ pub(crate) struct Mark {
     pub(crate) offset: u64,
     /// A hash of the file's beginning, which rules out most files without another read.
     head: u8,
-    /// A hash of the beginning, and of the bytes before the offset.
-    hash: u32,
+    /// The checksum of all bytes before the offset.
+    pub(crate) hash: u32,
 }
 
 /// The beginning of a file, as the hash of each of its prefixes.
 pub(crate) struct Head(Vec<u64>);
 
-/// A step of FNV-1a.
-fn hashed(hash: u64, byte: &u8) -> u64 {
-    (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
-}
-
-/// Returns 32 bits that depend on all bits of a hash.
-fn folded(hash: u64) -> u32 {
-    ((hash ^ (hash >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as u32
-}
-
 impl Head {
     pub(crate) fn new(bytes: &[u8]) -> Self {
         let mut hashes = vec![HASH_START];
-        for byte in bytes.iter().take(MARK_BYTES) {
-            hashes.push(hashed(hashes[hashes.len() - 1], byte));
+        for byte in bytes.iter().take(EDGE_BYTES) {
+            hashes.push(hashed(hashes[hashes.len() - 1], &[*byte]));
         }
         Self(hashes)
     }
@@ -52,31 +49,13 @@ impl Head {
         folded(self.up_to(mark.offset)) as u8 == mark.head
     }
 
-    /// Returns the mark at an offset. `before` ends there, and has at least [`MARK_BYTES`], or all.
-    pub(crate) fn mark(&self, offset: u64, before: &[u8]) -> Mark {
-        let head = self.up_to(offset);
-        let hash = before[before.len().saturating_sub(MARK_BYTES)..].iter().fold(head, hashed);
-        Mark { offset, head: folded(head) as u8, hash: folded(hash) }
-    }
-}
-
-/// An offset, with the bytes before it.
-#[derive(Default)]
-pub(crate) struct Trail {
-    pub(crate) offset: u64,
-    pub(crate) before: Vec<u8>,
-}
-
-impl Trail {
-    pub(crate) fn advance(&mut self, bytes: &[u8]) {
-        self.offset += bytes.len() as u64;
-        self.before.extend_from_slice(&bytes[bytes.len().saturating_sub(MARK_BYTES)..]);
-        self.before.drain(..self.before.len().saturating_sub(MARK_BYTES));
+    pub(crate) fn mark(&self, trail: &Trail) -> Mark {
+        Mark { offset: trail.offset, head: folded(self.up_to(trail.offset)) as u8, hash: trail.checksum }
     }
 
-    pub(crate) fn move_to(&mut self, other: &Self) {
-        self.offset = other.offset;
-        self.before.clone_from(&other.before);
+    /// Returns a mark whose hash covers only the first and the last bytes. It can be compared without reading the others.
+    pub(crate) fn edge_mark(&self, trail: &Trail) -> Mark {
+        Mark { hash: folded(hashed(self.up_to(trail.offset), &trail.before)), ..self.mark(trail) }
     }
 }
 
@@ -89,11 +68,15 @@ pub(crate) fn too_many_files() -> Error {
 
 /// Returns the position with these marks, or `None` if it has no room for them. Each mark is the distance from the offset
 /// before as a varint, and its hashes.
-pub(crate) fn encode(mut marks: Vec<Mark>) -> Option<Vec<u8>> {
+pub(crate) fn encode(mut marks: Vec<SavedMark>) -> Option<Vec<u8>> {
     marks.sort_unstable();
-    let mut position = FORMAT.to_vec();
+    encode_as(FORMAT, &marks).or_else(|| encode_as(SHORT_FORMAT, &marks))
+}
+
+fn encode_as(format: &[u8], marks: &[SavedMark]) -> Option<Vec<u8>> {
+    let mut position = format.to_vec();
     let mut before = 0;
-    for Mark { offset, head, hash } in marks {
+    for &(Mark { offset, head, hash }, origin) in marks {
         let mut distance = offset - before;
         while distance >= 0x80 {
             position.push(distance as u8 | 0x80);
@@ -101,22 +84,35 @@ pub(crate) fn encode(mut marks: Vec<Mark>) -> Option<Vec<u8>> {
         }
         position.extend([distance as u8, head]);
         position.extend(hash.to_le_bytes());
+        if format == FORMAT {
+            let hashes = origin.map_or([0; 3], |Origin { path, id, version }| [path, id, version]);
+            position.extend(hashes.into_iter().flat_map(u32::to_le_bytes));
+        }
         before = offset;
     }
     (position.len() <= POSITION_BYTES_MAX).then_some(position)
 }
 
-pub(crate) fn decode(position: &[u8]) -> Result<Vec<Mark>> {
+pub(crate) fn decode(position: &[u8]) -> Result<Vec<SavedMark>> {
     let marks = || {
-        let mut rest = position.strip_prefix(FORMAT)?;
+        let mut rest = [FORMAT, SHORT_FORMAT, EDGES_FORMAT]
+            .into_iter()
+            .find_map(|format| position.strip_prefix(format))?;
         let mut marks = Vec::new();
         let mut offset = 0_u64;
         while !rest.is_empty() {
             let (varint, after) = rest.split_at(rest.iter().position(|byte| *byte < 0x80)? + 1);
             let distance = varint.iter().rev().fold(0, |sum, byte| sum << 7 | u64::from(byte & 0x7f));
             offset = offset.checked_add(distance)?;
-            let ([head, hash @ ..], after) = after.split_first_chunk::<5>()?;
-            marks.push(Mark { offset, head: *head, hash: u32::from_le_bytes(*hash) });
+            let (&head, after) = after.split_first()?;
+            let (hashes, after) =
+                after.split_at_checked(if position.starts_with(FORMAT) { 16 } else { 4 })?;
+            let hashes: Vec<u32> = hashes.as_chunks().0.iter().copied().map(u32::from_le_bytes).collect();
+            let origin = match hashes[1..] {
+                [path, id, version] if [path, id, version] != [0; 3] => Some(Origin { path, id, version }),
+                _ => None,
+            };
+            marks.push((Mark { offset, head, hash: hashes[0] }, origin));
             rest = after;
         }
         Some(marks)

@@ -3,12 +3,13 @@
 
 use std::rc::Rc;
 
-use line_records::{Line, Lines, Options, Records};
+use line_records::{Line, Lines, Options, Records, Trail};
+use millstream_csv::OneLineArray;
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::directory::Reader;
 
 use crate::content::{CHUNK_BYTES, Content, Encoding, Failure, Raw, count_progress};
-use crate::mark::{Head, Mark, Trail};
+use crate::mark::{Head, Mark};
 
 /// About the bytes that a record takes beside its value, its file's name and the header line.
 const RECORD_BYTES: usize = 100;
@@ -17,6 +18,8 @@ const RECORD_BYTES: usize = 100;
 #[derive(Default)]
 pub(crate) struct Progress {
     pub(crate) mark: Option<Mark>,
+    /// The same place for a quick comparison.
+    pub(crate) edge_mark: Option<Mark>,
     /// True if the mark is in the bytes of a gzip file, at the end that they had. Otherwise it is in the text.
     pub(crate) is_packed: bool,
     /// The state at the mark of a large plain file, so that it is not read from its beginning each time it grows.
@@ -46,31 +49,35 @@ pub(crate) struct Reading {
     line_start: Trail,
     /// The text up to this offset was sent before.
     sent: u64,
+    /// The mark at that offset, if it is in the text.
+    expected: Option<Mark>,
     /// True if the last line has ended without a line break, which may come next.
     lacks_line_break: bool,
 }
 
 impl Progress {
-    pub(crate) fn at(mark: Mark, is_packed: bool) -> Self {
-        Self { mark: Some(mark), is_packed, parsed: None }
+    pub(crate) fn at(head: &Head, trail: &Trail, is_packed: bool) -> Self {
+        Self { mark: Some(head.mark(trail)), edge_mark: Some(head.edge_mark(trail)), is_packed, parsed: None }
     }
 }
 
 impl Reading {
-    /// Opens the first `size` bytes of a file.
+    /// Opens the first `size` bytes of a file. Returns `None` if it needs more bytes before it can be split.
     pub(crate) fn open(
         reader: Rc<Reader>,
         size: u64,
         options: Options,
+        one_line: OneLineArray,
+        has_ended: bool,
         from: &mut Progress,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Option<Self>, Failure> {
         let mut sent = from.mark.map_or(0, |mark| mark.offset);
         let mut read = Trail::default();
         let mut line_start = Trail::default();
         let (content, head, parsed, chunk) = if let Some(parsed) = from.parsed.take() {
             let raw = Raw::new(&reader)?;
-            let start = raw.trail(sent)?;
-            if Some(raw.head.mark(sent, &start.before)) != from.mark {
+            let start = Trail { checksum: from.mark.map_or(0, |mark| mark.hash), ..raw.edge(sent)? };
+            if Some(raw.head.edge_mark(&start)) != from.edge_mark {
                 return Err(Failure::Moved);
             }
             read.move_to(&start);
@@ -91,12 +98,16 @@ impl Reading {
                 records: Records::new(options),
                 number: 0,
             };
+            let has_ended = has_ended || content.encoding == Encoding::Gzip;
+            if !parsed.records.read_framing(&chunk, one_line, has_ended, &mut parsed.lines) {
+                return Ok(None);
+            }
             parsed.records.read_head(&chunk, &mut parsed.lines).map_err(unreadable)?;
             (content, Head::new(&chunk), parsed, chunk)
         };
         let follow = options.follow;
         let lacks_line_break = false;
-        Ok(Self {
+        Ok(Some(Self {
             reader,
             size,
             follow,
@@ -108,8 +119,9 @@ impl Reading {
             read,
             line_start,
             sent,
+            expected: from.mark.filter(|_| !from.is_packed),
             lacks_line_break,
-        })
+        }))
     }
 
     /// Returns the next record, with about its size. A last line without a line break counts if the file `has_ended`.
@@ -120,7 +132,8 @@ impl Reading {
     ) -> Result<Option<(Outgoing, usize)>, Failure> {
         while let Some((line, has_line_break)) = self.next_line(path, has_ended)? {
             self.line_start.move_to(&self.read);
-            if std::mem::replace(&mut self.lacks_line_break, !has_line_break) && line.text.is_empty() {
+            let is_line_break = std::mem::replace(&mut self.lacks_line_break, !has_line_break);
+            if (is_line_break || self.parsed.lines.are_json_values()) && line.text.is_empty() {
                 continue;
             }
             let Parsed { records, number, .. } = &mut self.parsed;
@@ -139,14 +152,21 @@ impl Reading {
     fn next_line(&mut self, path: &str, has_ended: bool) -> Result<Option<(Line, bool)>, Failure> {
         loop {
             let mut bytes = &self.chunk[self.taken..];
-            let is_sent = self.line_start.offset < self.sent;
+            // A last line may have been sent without its line break, but a JSON value ends only where it is closed.
+            let is_sent = self.line_start.offset < self.sent && !self.parsed.lines.are_json_values();
             if is_sent {
                 let left = usize::try_from(self.sent - self.read.offset).unwrap_or(usize::MAX);
                 bytes = &bytes[..bytes.len().min(left)];
             }
-            let (line, taken) = self.parsed.lines.take_one(bytes);
+            let (line, taken) = self.parsed.lines.take_one(bytes).map_err(unreadable)?;
             self.read.advance(&bytes[..taken]);
             self.taken += taken;
+            if self
+                .expected
+                .is_some_and(|mark| mark.offset == self.read.offset && mark.hash != self.read.checksum)
+            {
+                return Err(Failure::Moved);
+            }
             if let Some(line) = line {
                 return Ok(Some((line, true)));
             }
@@ -159,6 +179,9 @@ impl Reading {
                     continue;
                 }
                 is_at_end = has_ended || self.content.encoding == Encoding::Gzip;
+                if is_at_end {
+                    self.parsed.lines.check_end().map_err(unreadable)?;
+                }
                 if !is_at_end || self.parsed.lines.pending_bytes() == 0 {
                     return Ok(None);
                 }
@@ -194,21 +217,25 @@ impl Reading {
 
     /// Moves the mark behind the records that were returned.
     pub(crate) fn note(&self, progress: &mut Progress) {
-        let Trail { offset, before } = &self.line_start;
-        if *offset > self.sent {
-            *progress = Progress::at(self.head.mark(*offset, before), false);
+        if self.line_start.offset > self.sent {
+            *progress = Progress::at(&self.head, &self.line_start, false);
         }
     }
 
     /// Called after the last record. Returns false if a line without a line break is left.
     pub(crate) fn finish(mut self, progress: &mut Progress) -> Result<bool, Failure> {
-        let is_complete = self.parsed.lines.pending_bytes() == 0;
+        let is_complete = self.parsed.lines.pending_bytes() == 0 && self.parsed.lines.check_end().is_ok();
         match self.content.encoding {
             // This mark is found without unpacking the file.
-            Encoding::Gzip => *progress = Progress::at(Raw::new(&self.reader)?.mark(self.size)?, true),
+            Encoding::Gzip => {
+                let raw = Raw::new(&self.reader)?;
+                let end = raw.scan(Trail::default(), self.size)?;
+                *progress = Progress::at(&raw.head, &end, true);
+            }
             Encoding::Plain
                 if self.follow
                     && self.line_start.offset >= self.sent.max(CHUNK_BYTES as u64)
+                    && (is_complete || !self.parsed.lines.are_json_values())
                     && !self.lacks_line_break =>
             {
                 self.parsed.lines.end();

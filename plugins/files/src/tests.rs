@@ -181,11 +181,148 @@ fn positions_are_kept_while_the_directory_is_empty() {
     let mut logs = Logs::new(&[("a", b"1\n"), ("b", b"2\n")]);
     let unmount: fn(&Path) = |dir| {
         fs::remove_file(dir.join("a")).unwrap();
-        fs::remove_file(dir.join("b")).unwrap();
+        fs::rename(dir.join("b"), dir.join(".b")).unwrap();
     };
     let mut changes = vec![unmount];
     changes.resize(150, |_| {});
     changes.push(|dir| append(dir, "a", "1\n3\n"));
-    changes.push(|dir| append(dir, "b", "2\n"));
+    changes.push(|dir| fs::rename(dir.join(".b"), dir.join("b")).unwrap());
     assert_eq!(logs.follow(&changes, 170), "1 2 3");
+}
+
+/// Returns a list of 3,000 rows. Those of two days differ only in one row in the middle.
+fn stock(day: u32) -> String {
+    (0..3000).map(|row| format!("{row}:{}\n", if row == 1500 { day } else { 0 })).collect()
+}
+
+fn joined(files: &[String]) -> String {
+    files.concat().trim_end().replace('\n', " ")
+}
+
+/// Writes a file in place, with a time of its own even if the file system's clock is coarse.
+fn write(dir: &Path, path: &str, bytes: impl AsRef<[u8]>, day: u64) {
+    let mut file = fs::File::create(dir.join(path)).unwrap();
+    file.write_all(bytes.as_ref()).unwrap();
+    file.set_modified(std::time::UNIX_EPOCH + Duration::from_secs(day * 86_400)).unwrap();
+}
+
+/// Removes Monday's file from the listing. Its inode stays in use, because the ids of these tests are only inodes.
+fn remove(dir: &Path) {
+    fs::rename(dir.join("mon"), dir.join(".removed")).unwrap();
+}
+
+#[test]
+fn a_new_or_replaced_file_is_read_whole() {
+    let longer = |day| stock(day) + "more\n";
+    for (is_removed, path, tuesday) in [
+        (true, "tue", stock(2)),
+        (true, "tue", stock(1)),
+        (true, "tue", longer(1)),
+        (true, "tue.gz", stock(2)),
+        (true, "mon", stock(2)),
+        (true, "mon", stock(1)),
+        (false, "mon", stock(2)),
+        (false, "mon", longer(2)),
+    ] {
+        let bytes = if path.ends_with(".gz") { gzip(&tuesday) } else { tuesday.clone().into_bytes() };
+        let change = move |dir: &Path| {
+            if is_removed {
+                remove(dir);
+            }
+            write(dir, path, &bytes, 2);
+        };
+        let expected = joined(&[stock(1), tuesday]);
+        let mut logs = Logs::new(&[("mon", stock(1).as_bytes())]);
+        let monday = logs.lines(ALL);
+        change(logs.dir());
+        assert!(format!("{monday} {}", logs.lines(ALL)) == expected, "{path}, between runs");
+        assert_eq!(logs.lines(ALL), "");
+        let mut logs = Logs::new(&[("mon", stock(1).as_bytes())]);
+        let dir = logs.dir().to_owned();
+        let done = logs.run(RunTest::new().then(move |_| change(&dir)).sleeps(10), FOLLOW);
+        assert!(text(&done) == expected, "{path}, followed");
+    }
+}
+
+#[test]
+fn a_file_that_changes_back_is_read_again_and_a_touched_one_is_not() {
+    let changes: &[fn(&Path)] =
+        &[|dir| write(dir, "a", "2\n", 2), |dir| write(dir, "a", "1\n", 3), |dir| write(dir, "a", "1\n", 4)];
+    assert_eq!(Logs::new(&[("a", b"1\n")]).follow(changes, 10), "1 2 1");
+}
+
+#[test]
+fn a_change_in_a_large_file_that_keeps_growing_is_found() {
+    fn large(middle: &str, end: &str) -> String {
+        let half = format!("{}\n", "x".repeat(9999)).repeat(100);
+        format!("{half}{middle}\n{half}{end}")
+    }
+    let changes: &[fn(&Path)] =
+        &[|dir| append(dir, "a", "1\n"), |dir| write(dir, "a", large("new", "1\n2\n"), 2)];
+    let lines = Logs::new(&[("a", large("old", "").as_bytes())]).follow(changes, 10);
+    assert!(lines.ends_with(&joined(&[large("new", "1\n2\n")])));
+}
+
+#[test]
+fn a_rotation_between_runs_repeats_nothing() {
+    let mut logs = Logs::new(&[("app.log", b"1\n")]);
+    assert_eq!(logs.lines(ALL), "1");
+    write(logs.dir(), "app-monday.log", "1\n2\n", 1);
+    write(logs.dir(), "app.log", "3\n", 2);
+    assert_eq!(logs.lines(ALL), "2 3");
+    append(logs.dir(), "app.log", "4\n");
+    fs::rename(logs.dir().join("app.log"), logs.dir().join("tuesday")).unwrap();
+    assert_eq!(logs.lines(ALL), "4");
+}
+
+#[test]
+fn a_position_without_checksums_continues_and_gets_them() {
+    let mut logs = Logs::new(&[("a.1.gz", &gzip("1\n2\n3\n")), ("b", numbers(0..2000).as_bytes())]);
+    logs.1 = Some(b"files 1\n\x04\x2e\x01\x2b\xe8\x46\xb6\x45\x94\xac\xac\x42\x10".to_vec());
+    assert_eq!(logs.lines(ALL), "3");
+    let changed = numbers(0..2000).replace("1000", "last");
+    write(logs.dir(), "b", &changed, 2);
+    assert!(logs.lines(ALL) == joined(&[changed]));
+}
+
+#[test]
+fn a_position_has_room_for_the_most_files() {
+    let origin = Some(origin::Origin { path: 1, id: 2, version: 3 });
+    let mark = |file| {
+        mark::Head::new(b"").mark(&line_records::Trail { offset: file * 100_000, ..Default::default() })
+    };
+    for (count, kept) in [(3000, origin), (mark::FILES_MAX as u64, None)] {
+        let position = mark::encode((0..count).map(|file| (mark(file), origin)).collect()).unwrap();
+        assert!(mark::decode(&position).unwrap().into_iter().eq((0..count).map(|file| (mark(file), kept))));
+    }
+}
+
+#[test]
+fn json_gives_the_same_records_in_each_layout() {
+    let files: &[(&str, &[u8])] = &[
+        ("a", b"\xef\xbb\xbf\r\n{\"n\":1}\r\n \r\n"),
+        ("b.gz", &gzip("[{\"n\": 2}, {\"n\": 3}]")),
+        ("c", b"[\n {\n  \"n\": 4\n }\n]\n\n"),
+        ("d.json", b"[5, 6]"),
+        ("e", b"[{}]\n[7]\n"),
+    ];
+    let expected = r#"{"n":1} {"n":2} {"n":3} {"n":4} 5 6 [{}] [7]"#;
+    let mut logs = Logs::new(files);
+    assert_eq!(logs.follow(&[], 1), expected);
+    assert_eq!(logs.lines(ALL), "");
+    assert_eq!(Logs::new(files).lines(ALL), expected);
+    assert_eq!(Logs::new(&files[3..4]).lines(r#"{"pattern": "*", "json": false}"#), "[5, 6]");
+}
+
+#[test]
+fn a_large_truncated_array_is_reported_and_continued_when_it_is_whole() {
+    let elements: Vec<String> = (0..3000).map(|n| format!(r#"{{"n":"{n:0400}"}}"#)).collect();
+    let whole = format!("[{}]", elements.join(", "));
+    let (first, second) = whole.split_at(1_100_000);
+    let mut logs = Logs::new(&[("a", first.as_bytes())]);
+    let done = logs.run(RunTest::new(), ALL);
+    let before = text(&done);
+    assert!(done.result.unwrap_err().reason().starts_with("a: the JSON is truncated"));
+    append(logs.dir(), "a", second);
+    assert!(format!("{before} {}", logs.lines(ALL)) == elements.join(" "));
 }

@@ -1,18 +1,25 @@
 //! Keeps track of files while they are written, renamed, copied, compressed and removed.
 //!
 //! A mark belongs to one file at a time. It becomes free when that file is removed or emptied, and after a restart. A new
-//! file that has the bytes of a free mark continues there. So two files with the same content are both read.
+//! file that has the bytes of a free mark continues there, if it can stem from the mark's origin. So two files with the same
+//! content are both read.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
 
+use line_records::{EDGE_BYTES, Pace, Trail};
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::directory::{Directory, Metadata, Reader};
 
 use crate::content::{Content, Encoding, Failure, Raw};
-use crate::mark::{self, Head, MARK_BYTES, Mark, Trail};
+use crate::mark::{self, Head, Mark, SavedMark};
+use crate::origin::{self, Origin, Successor};
 use crate::reading::Progress;
 
+/// Time between two listings of a directory that is followed.
+pub(crate) const CHECK_INTERVAL_MS: u64 = 500;
+/// A larger file is not compared after a restart if its path, id, size and time are the same. An archive would take hours.
+const ALWAYS_COMPARED_BYTES: u64 = 64 * 1024 * 1024;
 /// A new file that may be the copy of a rotation waits until it has not changed for this many listings. By then, the
 /// rotation has removed or emptied the original.
 const SETTLE_CHECKS: u64 = 6;
@@ -41,6 +48,17 @@ pub(crate) struct File {
     pub(crate) quiet_checks: u64,
     /// True while another file may be its copy. The copy would not have lines that are read from this one now.
     pub(crate) is_copied: bool,
+    /// True if the file may have changed since all bytes before its mark were compared.
+    needs_comparison: bool,
+    pace: Pace,
+}
+
+/// A mark that no file has.
+struct FreeMark {
+    mark: Mark,
+    origin: Option<Origin>,
+    /// The number of the listing that freed it, plus the empty listings since.
+    freed: u64,
 }
 
 pub(crate) struct Tracker<'d> {
@@ -48,12 +66,22 @@ pub(crate) struct Tracker<'d> {
     follow: bool,
     /// In the order in which they are read.
     pub(crate) files: Vec<File>,
-    /// The free marks, oldest first, each with the number of the listing that freed it, plus the empty listings since.
-    free: Vec<(Mark, u64)>,
+    /// The hashes of their paths.
+    paths: HashSet<u32>,
+    /// Oldest first.
+    free: Vec<FreeMark>,
     checks: u64,
 }
 
 impl File {
+    fn origin(&self) -> Origin {
+        Origin::of(&self.path, self.listed)
+    }
+
+    fn saved_mark(&self) -> Option<SavedMark> {
+        Some((self.progress.mark?, Some(self.origin())))
+    }
+
     /// Logs that the file is damaged, and returns that status.
     pub(crate) fn report(&self, reason: String) -> Status {
         log::warn(format!("{} is not read to its end: {reason}", self.path));
@@ -62,9 +90,10 @@ impl File {
 }
 
 impl<'d> Tracker<'d> {
-    pub(crate) fn new(directory: &'d Directory, follow: bool, saved: Option<Vec<Mark>>) -> Self {
-        let free = saved.into_iter().flatten().map(|mark| (mark, 0)).collect();
-        Self { directory, follow, files: Vec::new(), free, checks: 0 }
+    pub(crate) fn new(directory: &'d Directory, follow: bool, saved: Option<Vec<SavedMark>>) -> Self {
+        let free =
+            saved.into_iter().flatten().map(|(mark, origin)| FreeMark { mark, origin, freed: 0 }).collect();
+        Self { directory, follow, files: Vec::new(), paths: HashSet::new(), free, checks: 0 }
     }
 
     /// Opens a file, unless another one has taken its name.
@@ -77,6 +106,7 @@ impl<'d> Tracker<'d> {
     /// Takes a new listing, and finds out how far each of its files is read.
     pub(crate) fn update(&mut self, listing: Vec<(String, Metadata)>) {
         self.checks += 1;
+        self.paths = listing.iter().map(|(path, _)| origin::hash(path)).collect();
         let mut known: HashMap<u64, File> = self.files.drain(..).map(|file| (file.listed.id, file)).collect();
         for (path, listed) in listing {
             let before = known.remove(&listed.id);
@@ -88,14 +118,17 @@ impl<'d> Tracker<'d> {
                 progress,
                 quiet_checks: 0,
                 is_copied: false,
+                needs_comparison: false,
+                pace: Pace::default(),
             });
             if let Some(before) = before {
                 self.continue_with(before);
             }
         }
-        self.free.extend(known.values().filter_map(|file| Some((file.progress.mark?, self.checks))));
+        known.values().for_each(|file| self.free_mark_of(file));
         let new: Vec<usize> =
             (0..self.files.len()).filter(|at| self.is_new(*at) && !self.is_being_packed(*at)).collect();
+        self.try_each(&new, Self::find_own_mark);
         // A file that has not grown gets its mark first: another one may begin with the same lines.
         self.try_each(&new, Self::find_mark_at_end);
         self.try_each(&new, Self::find_mark);
@@ -107,20 +140,45 @@ impl<'d> Tracker<'d> {
         let at = self.files.len() - 1;
         let is_same = before.listed == self.files[at].listed;
         let quiet_checks = if is_same { before.quiet_checks + 1 } else { 0 };
-        self.files[at].quiet_checks = quiet_checks;
         let is_due = matches!(before.status, Status::Damaged(_)) && quiet_checks % LONG_CHECKS == 0;
-        if is_same && before.status != Status::Moved && !is_due {
-            self.files[at].status = before.status;
+        let is_unchanged = is_same && before.status != Status::Moved && !is_due;
+        let file = &mut self.files[at];
+        file.quiet_checks = quiet_checks;
+        file.pace = before.pace;
+        file.pace.pass(CHECK_INTERVAL_MS);
+        // Only a file that keeps growing has to wait for its comparison.
+        let has_grown = file.listed.size > before.listed.size && before.status != Status::Moved;
+        let needs_comparison = !is_unchanged || before.needs_comparison;
+        let offset = before.progress.mark.map_or(0, |mark| mark.offset);
+        let is_whole = needs_comparison && (!(is_unchanged || has_grown) || file.pace.take(offset));
+        file.needs_comparison = needs_comparison && !is_whole;
+        if (is_unchanged && !is_whole) || self.has_bytes(at, &before.progress, is_whole).unwrap_or(false) {
+            self.files[at].status = if is_unchanged { before.status } else { Status::Unread };
             self.files[at].progress = before.progress;
-        } else if let Some(mark) = before.progress.mark {
-            let found = self.open(at).and_then(|reader| Raw::new(&reader)?.mark(mark.offset));
-            if found.is_ok_and(|found| found == mark) && mark.offset <= self.files[at].listed.size {
-                self.files[at].status = Status::Unread;
-                self.files[at].progress = before.progress;
-            } else {
-                self.free.push((mark, self.checks));
-            }
+        } else {
+            self.files[at].needs_comparison = false;
+            self.files[at].pace = Pace::default();
+            self.free_mark_of(&before);
         }
+    }
+
+    /// Returns true if a file has the first and last bytes that were read, or with `is_whole` all of them.
+    fn has_bytes(&self, at: usize, progress: &Progress, is_whole: bool) -> Result<bool, Failure> {
+        let Some(mark) = progress.mark.filter(|mark| mark.offset <= self.files[at].listed.size) else {
+            return Ok(false);
+        };
+        let reader = self.open(at)?;
+        let raw = Raw::new(&reader)?;
+        Ok(Some(raw.edge_mark(mark.offset)?) == progress.edge_mark
+            && (!is_whole || raw.scan(Trail::default(), mark.offset)?.checksum == mark.hash))
+    }
+
+    fn free_mark_of(&mut self, file: &File) {
+        self.free.extend(file.saved_mark().map(|(mark, origin)| FreeMark {
+            mark,
+            origin,
+            freed: self.checks,
+        }));
     }
 
     fn is_new(&self, at: usize) -> bool {
@@ -153,22 +211,61 @@ impl<'d> Tracker<'d> {
         }
     }
 
-    /// Gives a mark to a file, if it is free.
-    fn claim(&mut self, at: usize, mark: Mark, is_packed: bool, status: Status) -> bool {
-        let Some(place) = self.free.iter().position(|(free, _)| *free == mark) else { return false };
+    /// Lets a file continue at `progress`, if a free mark is there. `encoding` is that of the bytes before the mark, and
+    /// `is_longer` is true if more follow.
+    fn claim(&mut self, at: usize, progress: Progress, encoding: Encoding, is_longer: bool) -> bool {
+        let file = &mut self.files[at];
+        let is_compressed = encoding == Encoding::Gzip;
+        let successor = Successor { path: &file.path, listed: file.listed, is_longer, is_compressed };
+        let own = file.origin();
+        let of_path =
+            self.free.iter().filter(|free| free.origin.is_some_and(|origin| origin.path == own.path));
+        let last_freed = of_path.map(|free| free.freed).max();
+        let fits = |free: &FreeMark| match free.origin {
+            // A file that returns to its content of the time before last is read again.
+            Some(origin) if origin.path == own.path && Some(free.freed) < last_freed => false,
+            Some(origin) => Some(free.mark) == progress.mark && origin.continues_in(&successor, &self.paths),
+            // An older release may have saved it.
+            None => [progress.mark, progress.edge_mark].contains(&Some(free.mark)),
+        };
+        // Files with equal content each take their own mark.
+        let distance =
+            |free: &FreeMark| free.origin.map(|origin| (origin.id != own.id, origin.path != own.path));
+        let fitting = self.free.iter().enumerate().filter(|(_, free)| fits(free));
+        let Some((place, _)) = fitting.min_by_key(|(_, free)| distance(free)) else { return false };
         self.free.remove(place);
-        self.files[at].progress = Progress::at(mark, is_packed);
-        self.files[at].status = status;
+        file.progress = progress;
+        file.status = if is_longer || encoding != Encoding::Plain { Status::Unread } else { Status::Read };
         true
+    }
+
+    /// Looks for the mark of a file that still has its id, before a copy can take that mark.
+    fn find_own_mark(&mut self, at: usize) -> Result<(), Failure> {
+        let id = self.files[at].origin().id;
+        if self.free.iter().any(|free| free.origin.is_some_and(|origin| origin.id == id)) {
+            self.find_mark_at_end(at)?;
+            if self.is_new(at) {
+                self.find_mark(at)?;
+            }
+        }
+        Ok(())
     }
 
     fn find_mark_at_end(&mut self, at: usize) -> Result<(), Failure> {
         let size = self.files[at].listed.size;
-        if self.free.iter().any(|(mark, _)| mark.offset == size) {
-            let reader = self.open(at)?;
-            let raw = Raw::new(&reader)?;
-            self.claim(at, raw.mark(size)?, raw.is_gzip, Status::Read);
+        let mut marks = self.free.iter().filter(|free| free.mark.offset == size).peekable();
+        if marks.peek().is_none() {
+            return Ok(());
         }
+        let reader = self.open(at)?;
+        let raw = Raw::new(&reader)?;
+        let origin = Some(self.files[at].origin());
+        let is_trusted = size > ALWAYS_COMPARED_BYTES && self.checks == 1;
+        let trail = match marks.find(|free| is_trusted && free.origin == origin) {
+            Some(free) => Trail { checksum: free.mark.hash, ..raw.edge(size)? },
+            None => raw.scan(Trail::default(), size)?,
+        };
+        self.claim(at, Progress::at(&raw.head, &trail, raw.is_gzip), Encoding::Plain, false);
         Ok(())
     }
 
@@ -180,33 +277,45 @@ impl<'d> Tracker<'d> {
         }
         let reader = Rc::new(self.open(at)?);
         let raw = Raw::new(&reader)?;
-        for offset in self.free_offsets(&raw.head).range(..=size).rev() {
-            if self.claim(at, raw.mark(*offset)?, raw.is_gzip, Status::Unread) {
-                return Ok(());
-            }
+        let mut trail = Trail::default();
+        let mut places = Vec::new();
+        for &offset in self.free_offsets(&raw.head).range(..=size) {
+            trail = raw.scan(trail, offset)?;
+            places.push((Progress::at(&raw.head, &trail, raw.is_gzip), offset));
+        }
+        if places
+            .into_iter()
+            .rev()
+            .any(|(place, offset)| self.claim(at, place, Encoding::Plain, offset < size))
+        {
+            return Ok(());
         }
         let mut content = Content::open(&reader, size)?;
         if content.encoding == Encoding::Plain {
             return Ok(());
         }
-        let head = Head::new(&content.read(MARK_BYTES)?);
+        let head = Head::new(&content.read(EDGE_BYTES)?);
         let mut content = Content::open(&reader, size)?;
         let mut trail = Trail::default();
-        let mut marks = Vec::new();
+        let mut places = Vec::new();
         for offset in self.free_offsets(&head) {
             match content.skip(&mut trail, offset) {
-                Ok(()) if trail.offset == offset => marks.push(head.mark(offset, &trail.before)),
+                Ok(()) if trail.offset == offset => places.push((Progress::at(&head, &trail, false), offset)),
                 // The lines before the damage are still read.
                 Ok(()) | Err(Failure::Damaged(_)) => break,
                 Err(failure) => return Err(failure),
             }
         }
-        let _ = marks.into_iter().rev().any(|mark| self.claim(at, mark, false, Status::Unread));
+        let end = trail.offset + content.read(1).map_or(1, |next| next.len() as u64);
+        let _ = places
+            .into_iter()
+            .rev()
+            .any(|(place, offset)| self.claim(at, place, content.encoding, offset < end));
         Ok(())
     }
 
     fn free_offsets(&self, head: &Head) -> BTreeSet<u64> {
-        self.free.iter().filter(|(mark, _)| head.may_have(*mark)).map(|(mark, _)| mark.offset).collect()
+        self.free.iter().filter(|free| head.may_have(free.mark)).map(|free| free.mark.offset).collect()
     }
 
     /// Lets a file without a mark be read from its beginning, unless it may be the copy of a rotation.
@@ -215,14 +324,14 @@ impl<'d> Tracker<'d> {
         if !self.has_settled(at) && size > 0 {
             let reader = self.open(at)?;
             let raw = Raw::new(&reader)?;
-            let end = raw.mark(size)?;
+            let end = raw.edge_mark(size)?;
             let is_original = |other: &usize| {
                 let File { listed, progress, .. } = &self.files[*other];
                 listed.size >= size
                     && progress.mark.is_some_and(|mark| raw.head.may_have(mark))
                     && self
                         .open(*other)
-                        .and_then(|reader| Raw::new(&reader)?.mark(size))
+                        .and_then(|reader| Raw::new(&reader)?.edge_mark(size))
                         .is_ok_and(|mark| mark == end)
             };
             if let Some(original) = (0..self.files.len()).find(is_original) {
@@ -238,8 +347,8 @@ impl<'d> Tracker<'d> {
     /// mounted looks like that. The size of the position still limits the marks.
     pub(crate) fn forget_removed(&mut self) {
         if self.files.is_empty() {
-            for (_, freed) in &mut self.free {
-                *freed += 1;
+            for free in &mut self.free {
+                free.freed += 1;
             }
             return;
         }
@@ -249,7 +358,7 @@ impl<'d> Tracker<'d> {
                 && matches!(file.status, Status::New | Status::Moved | Status::Damaged(_))
         };
         if !self.files.iter().any(is_unknown) {
-            self.free.retain(|(_, freed)| self.follow && self.checks < freed + LONG_CHECKS);
+            self.free.retain(|free| self.follow && self.checks < free.freed + LONG_CHECKS);
         }
     }
 
@@ -269,9 +378,9 @@ impl<'d> Tracker<'d> {
     /// Returns the position to save. If it has no room for all marks, the oldest free ones are forgotten.
     pub(crate) fn position(&mut self) -> Result<Vec<u8>> {
         loop {
-            let marks = self.files.iter().filter_map(|file| file.progress.mark);
+            let marks = self.files.iter().filter_map(File::saved_mark);
             if let Some(position) =
-                mark::encode(marks.chain(self.free.iter().map(|(mark, _)| *mark)).collect())
+                mark::encode(marks.chain(self.free.iter().map(|free| (free.mark, free.origin))).collect())
             {
                 return Ok(position);
             }

@@ -1,6 +1,7 @@
-//! Joins the pieces in which a file is read into lines.
+//! Joins the pieces in which a file is read into lines. In a JSON array, each element counts as a line.
 
-use millstream_csv::Quote;
+use millstream_csv::{JsonError, JsonValues, Quote};
+use millstream_sdk::{Error, Result};
 
 /// A line without its line break.
 #[derive(Debug, PartialEq, Eq)]
@@ -18,6 +19,8 @@ pub struct Lines {
     pub(crate) quotes: bool,
     /// If true, a carriage return ends a line, too.
     pub(crate) at_returns: bool,
+    /// Set if the file is split into JSON values.
+    pub(crate) json: Option<JsonValues>,
     /// The beginning of the line. It has up to one byte more than the limit, which shows that the line is too long.
     text: Vec<u8>,
     bytes: u64,
@@ -27,7 +30,15 @@ pub struct Lines {
 
 impl Lines {
     pub fn new(bytes_max: usize, quotes: bool) -> Self {
-        Self { bytes_max, quotes, at_returns: false, text: Vec::new(), bytes: 0, quote: Some(Quote::Start) }
+        Self {
+            bytes_max,
+            quotes,
+            at_returns: false,
+            json: None,
+            text: Vec::new(),
+            bytes: 0,
+            quote: Some(Quote::Start),
+        }
     }
 
     /// Returns the number of bytes of the line that has not ended.
@@ -47,27 +58,43 @@ impl Lines {
     }
 
     /// Adds bytes that were read, and returns the lines that end in them.
-    pub fn take(&mut self, mut read: &[u8]) -> Vec<Line> {
+    pub fn take(&mut self, mut read: &[u8]) -> Result<Vec<Line>> {
         let mut lines = Vec::new();
-        while let (Some(line), taken) = self.take_one(read) {
+        while let (Some(line), taken) = self.take_one(read)? {
             lines.push(line);
             read = &read[taken..];
         }
-        lines
+        Ok(lines)
     }
 
     /// Adds bytes up to the end of a line. Returns the line if it ends in them, and the number of bytes that were added.
-    pub fn take_one(&mut self, read: &[u8]) -> (Option<Line>, usize) {
+    pub fn take_one(&mut self, read: &[u8]) -> Result<(Option<Line>, usize)> {
+        if let Some(json) = &mut self.json {
+            let end = json.take(read, &mut self.text, self.bytes_max + 1).map_err(invalid)?;
+            let taken = end.unwrap_or(read.len());
+            self.bytes += taken as u64;
+            return Ok((end.map(|_| self.end()), taken));
+        }
         let end = self.find_end(read);
         self.keep(&read[..end.unwrap_or(read.len())]);
-        end.map_or((None, read.len()), |end| (Some(self.end()), end + 1))
+        Ok(end.map_or((None, read.len()), |end| (Some(self.end()), end + 1)))
+    }
+
+    /// Returns true if the lines are JSON values. An empty one then stands for the bytes after the last value.
+    pub fn are_json_values(&self) -> bool {
+        self.json.is_some()
+    }
+
+    /// Returns an error if the file can't end here.
+    pub fn check_end(&self) -> Result<()> {
+        self.json.as_ref().map_or(Ok(()), JsonValues::check_end).map_err(invalid)
     }
 
     /// Ends the line here, and returns it.
     pub fn end(&mut self) -> Line {
-        let Self { bytes_max, quotes, at_returns, bytes, .. } = *self;
+        let Self { bytes_max, quotes, at_returns, json, bytes, .. } = *self;
         let mut text = std::mem::take(&mut self.text);
-        *self = Self { at_returns, ..Self::new(bytes_max, quotes) };
+        *self = Self { at_returns, json, ..Self::new(bytes_max, quotes) };
         let is_whole = text.len() as u64 == bytes;
         if is_whole && text.last() == Some(&b'\r') {
             text.pop();
@@ -101,6 +128,10 @@ impl Lines {
     }
 }
 
+fn invalid(error: JsonError) -> Error {
+    Error::stop(format!("{error} (`json: false` sends lines as they are)"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -111,7 +142,7 @@ mod tests {
         for step in 1..=text.len() {
             let mut lines = Lines::new(lines.bytes_max, lines.quotes);
             let mut found: Vec<Line> =
-                text.as_bytes().chunks(step).flat_map(|read| lines.take(read)).collect();
+                text.as_bytes().chunks(step).flat_map(|read| lines.take(read).unwrap()).collect();
             if lines.pending_bytes() > 0 {
                 found.push(lines.end());
             }
@@ -143,12 +174,12 @@ mod tests {
     #[test]
     fn a_quote_that_is_never_closed_is_a_character() {
         let mut lines = Lines::new(8, true);
-        assert_eq!(lines.take(b"\"a\nb\nc"), []);
+        assert_eq!(lines.take(b"\"a\nb\nc").unwrap(), []);
         assert!(lines.has_stray_quote(true) && !lines.has_stray_quote(false));
-        assert_eq!(lines.take(b"\nd\ne"), []);
+        assert_eq!(lines.take(b"\nd\ne").unwrap(), []);
         assert!(lines.has_stray_quote(false));
         lines.ignore_quotes();
-        let found = lines.take(b"\"a\n\"b\nc\"\n");
+        let found = lines.take(b"\"a\n\"b\nc\"\n").unwrap();
         assert_eq!(
             found.iter().map(|line| line.text.as_slice()).collect::<Vec<_>>(),
             [&b"\"a"[..], b"\"b\nc\""]

@@ -1,6 +1,6 @@
 //! Turns lines into records: leaves out those that are not data, and adds the header line of a table to the others.
 
-use millstream_csv::{HEADER, Head, Header, TITLE};
+use millstream_csv::{Framing, HEADER, Head, Header, JsonValues, OneLineArray, TITLE};
 use millstream_sdk::prelude::*;
 
 use crate::lines::{Line, Lines};
@@ -16,6 +16,7 @@ pub struct Options {
     pub follow: bool,
     pub skip_lines: u64,
     pub header: Option<bool>,
+    pub json: Option<bool>,
     pub quotes: Option<bool>,
     pub max_line_bytes: usize,
     pub rejects_long_lines: bool,
@@ -25,6 +26,8 @@ pub struct Options {
 #[derive(Clone, Debug)]
 pub struct Records {
     options: Options,
+    /// `None` until the file has enough bytes to tell.
+    framing: Option<Framing>,
     /// The line with the names of the columns.
     header: Option<Header>,
     /// The number of that line, or of the first such line.
@@ -45,7 +48,7 @@ impl Options {
 
 impl Records {
     pub fn new(options: Options) -> Self {
-        Self { options, header: None, header_line: 0, is_header_replaced: false }
+        Self { options, framing: None, header: None, header_line: 0, is_header_replaced: false }
     }
 
     /// Returns the bytes that the header line adds to each record.
@@ -66,11 +69,42 @@ impl Records {
         }
     }
 
+    /// Finds out from the beginning of the file whether it is JSON. Returns false if more bytes are needed for that, and
+    /// no line may be taken yet.
+    pub fn read_framing(
+        &mut self,
+        bytes: &[u8],
+        one_line: OneLineArray,
+        has_ended: bool,
+        lines: &mut Lines,
+    ) -> bool {
+        if self.framing.is_some() {
+            return true;
+        }
+        self.framing = match self.options {
+            Options { json: Some(is_json), .. } => Some(Framing::stated(is_json)),
+            Options { header: Some(true), .. } => Some(Framing::Lines),
+            Options { skip_lines: 0, .. } => Framing::of(bytes, one_line, has_ended),
+            Options { skip_lines, .. } => {
+                let skipped = usize::try_from(skip_lines).unwrap_or(usize::MAX);
+                let mut data = bytes.split(|byte| *byte == b'\n').skip(skipped);
+                let first = data.find(|line| !line.trim_ascii().is_empty());
+                Framing::of(first.unwrap_or_default(), OneLineArray::Keep, true)
+            }
+        };
+        lines.json = (self.framing == Some(Framing::JsonValues)).then(JsonValues::default);
+        self.framing.is_some()
+    }
+
+    fn is_json(&self) -> bool {
+        matches!(self.framing, Some(Framing::JsonLines | Framing::JsonValues))
+    }
+
     /// Finds out from the beginning of the file how its lines end, and which of them is the header line.
     pub fn read_head(&mut self, bytes: &[u8], lines: &mut Lines) -> Result<()> {
         let Options { follow, skip_lines, header, quotes, max_line_bytes, .. } = self.options;
         let head = Head::of(bytes);
-        let guess = head.header.filter(|_| header != Some(false));
+        let guess = head.header.filter(|_| header != Some(false) && !self.is_json());
         let is_table = guess.is_some() || header == Some(true);
         // In a file that grows, carriage returns may belong to a progress bar, and a stray quote would hold lines back.
         lines.at_returns = head.ends_at_returns && (is_table || !follow);
@@ -82,7 +116,7 @@ impl Records {
             let mut first_lines = Lines::new(max_line_bytes, lines.quotes);
             first_lines.at_returns = lines.at_returns;
             let number = usize::try_from(self.header_line).unwrap_or(usize::MAX);
-            text = first_lines.take(bytes).into_iter().nth(number).map(|line| line.text);
+            text = first_lines.take(bytes)?.into_iter().nth(number).map(|line| line.text);
             text = text.map(without_byte_order_mark).transpose()?;
         }
         if !self.is_header_replaced {
@@ -96,7 +130,7 @@ impl Records {
         if number == 0 {
             line.text = without_byte_order_mark(line.text)?;
         }
-        if number < self.options.skip_lines {
+        if number < self.options.skip_lines || (self.is_json() && line.text.trim_ascii().is_empty()) {
             return Ok(None);
         }
         let is_declared = self.options.header == Some(true);

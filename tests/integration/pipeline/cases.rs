@@ -142,7 +142,7 @@ const SOURCE: &str = "\
   config: {file: f, skip_lines: 1}
   files: {f: \"head\\na\\nb\"}
   output: [{value: a, headers: {line: '1'}}, {value: b}]
-  position: \"8 3\"
+  position: \"8 3 4ffafe2e28eff33a 6f43a3da\"
   end: finished
 - name: goes on where it was
   config: {file: f, follow: true}
@@ -178,12 +178,14 @@ fn cases_of_sources_check_outputs_and_positions() {
     let ended = plugin_test(FILE_LINES, SOURCE, &[]);
     assert!(ended.status.success() && ended.stdout.contains("3 passed"), "{}", ended.stdout);
     assert!(ended.stderr.is_empty(), "{}", ended.stderr);
-    let wrong =
-        SOURCE.replace("position: \"8 3\"", "position: \"9 3\"").replace("end: finished", "end: {again: x}");
+    let wrong = SOURCE
+        .replace("position: \"8 3 4ffafe2e28eff33a 6f43a3da\"", "position: \"9 3\"")
+        .replace("end: finished", "end: {again: x}");
     let ended = plugin_test(FILE_LINES, &wrong, &[]);
-    for expected in
-        ["the position is \"8 3\", not \"9 3\"", "it said that its work is done; it should have ended to be"]
-    {
+    for expected in [
+        "the position is \"8 3 4ffafe2e28eff33a 6f43a3da\", not \"9 3\"",
+        "it said that its work is done; it should have ended to be",
+    ] {
         assert!(ended.stdout.contains(expected), "{expected}: {}", ended.stdout);
     }
     let ungranted = "name: n\nconfig: {file: f}\noutput: []\n";

@@ -1,0 +1,58 @@
+//! Tells a file that was renamed or rotated from a new file that begins with the same bytes.
+
+use std::collections::HashSet;
+
+use line_records::{HASH_START, hashed};
+use millstream_sdk::run::directory::Metadata;
+
+/// Hashes of the directory entry of the file that had a mark.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Origin {
+    pub(crate) path: u32,
+    pub(crate) id: u32,
+    /// Of the size and the time of the last write.
+    pub(crate) version: u32,
+}
+
+/// A file that has the bytes before a mark.
+pub(crate) struct Successor<'a> {
+    pub(crate) path: &'a str,
+    pub(crate) listed: Metadata,
+    /// True if it has more bytes after the mark.
+    pub(crate) is_longer: bool,
+    /// True if it has the bytes in compressed form.
+    pub(crate) is_compressed: bool,
+}
+
+/// Returns 32 bits that depend on all bits of a hash.
+pub(crate) fn folded(hash: u64) -> u32 {
+    ((hash ^ (hash >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as u32
+}
+
+pub(crate) fn hash(bytes: impl AsRef<[u8]>) -> u32 {
+    folded(hashed(HASH_START, bytes.as_ref()))
+}
+
+impl Origin {
+    pub(crate) fn of(path: &str, listed: Metadata) -> Self {
+        let version = [listed.size.to_le_bytes(), listed.modified.to_le_bytes()];
+        Self { path: hash(path), id: hash(listed.id.to_le_bytes()), version: hash(version.as_flattened()) }
+    }
+
+    /// Returns true if `file` is the same file, or a rotation has made it from this one. `paths` has the hashes of all
+    /// paths that exist now.
+    pub(crate) fn continues_in(self, file: &Successor<'_>, paths: &HashSet<u32>) -> bool {
+        let now = Self::of(file.path, file.listed);
+        // The id stays when a file is renamed, and the version when it is moved or mounted elsewhere.
+        if now.id == self.id || now.version == self.version || file.is_compressed {
+            return true;
+        }
+        if now.path == self.path {
+            // A log that has grown has another id on another broker, and after each run of rsync.
+            return file.is_longer;
+        }
+        // The copy of a rotation has a suffix, or its original still exists with other content.
+        let mut stems = file.path.match_indices(['.', '-', '_']).map(|(at, _)| &file.path[..at]);
+        paths.contains(&self.path) || stems.any(|stem| hash(stem) == self.path)
+    }
+}
