@@ -7,7 +7,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use millstream_broker::security::{ExpectedName, Identity, Trust, Verifier, explained};
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{
     ClientConfig, ClientConnection, DEFAULT_VERSIONS, StreamOwned, SupportedProtocolVersion,
@@ -48,7 +47,7 @@ pub fn tls_config_with(
     name: ExpectedName,
     identity: Option<Identity>,
 ) -> ClientConfig {
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let builder = ClientConfig::builder_with_provider(Arc::new(millstream_auth::crypto_provider()));
     let builder = builder.with_protocol_versions(versions).expect("ring has ciphers for every version");
     let builder =
         builder.dangerous().with_custom_certificate_verifier(Arc::new(Verifier::new(Arc::new(trust), name)));

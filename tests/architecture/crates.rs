@@ -23,7 +23,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     // The only crate that composes broker, runtime and pipelines.
     (
         "node",
-        "node/pipelines node/api node/console broker broker/registry broker/client broker/wire runtime \
+        "node/pipelines node/api node/console broker broker/registry broker/client broker/auth broker/wire runtime \
          sdk/formats sdk/record sdk/units",
         "axum clap openraft openssl redb tokio wasmtime",
     ),
@@ -47,7 +47,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("broker/base", "", "tokio"),
     ("broker/wire", "", ""),
     // The runtime knows no Kafka protocol and no storage.
-    ("runtime", "runtime/port sdk/record sdk/units", "tokio wasmtime"),
+    ("runtime", "broker/auth runtime/port sdk/record sdk/units", "openssl tokio wasmtime"),
     ("runtime/port", "sdk/record", ""),
     // Files that the tests and the binary embed.
     ("tests/plugins", "plugins/builtin", ""),

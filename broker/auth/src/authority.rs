@@ -339,7 +339,6 @@ fn is_broker_name(name: &SanType) -> bool {
 mod tests {
     use tokio_rustls::rustls::RootCertStore;
     use tokio_rustls::rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-    use tokio_rustls::rustls::crypto::ring;
     use tokio_rustls::rustls::pki_types::UnixTime;
     use tokio_rustls::rustls::server::ParsedCertificate;
 
@@ -365,7 +364,7 @@ mod tests {
         roots.add(CertificateDer::from_pem_slice(authority.certificate_pem().as_bytes()).unwrap()).unwrap();
         let certificate = CertificateDer::from_pem_slice(identity.as_bytes()).unwrap();
         let certificate = ParsedCertificate::try_from(&certificate).unwrap();
-        let algorithms = ring::default_provider().signature_verification_algorithms.all;
+        let algorithms = crate::crypto_provider().signature_verification_algorithms.all;
         let signed =
             verify_server_cert_signed_by_trust_anchor(&certificate, &roots, &[], UnixTime::now(), algorithms);
         signed.is_ok() && verify_server_name(&certificate, &ServerName::try_from(name).unwrap()).is_ok()

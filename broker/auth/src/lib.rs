@@ -12,6 +12,7 @@ mod jks;
 pub mod keystore;
 mod properties;
 mod protocol;
+mod provider;
 pub mod scram;
 mod scram_client;
 mod tls_error;
@@ -26,6 +27,7 @@ pub use self::keystore::{
 };
 pub use self::properties::{PropertiesError, Property, parse as parse_properties};
 pub use self::protocol::{SaslMechanism, SecurityProtocol};
+pub use self::provider::crypto_provider;
 pub use self::scram::{ITERATIONS_MIN, InvalidCredential, SALT_BYTES, ScramCredential, ScramMechanism};
 pub use self::scram_client::{ScramClient, ScramServerError, ServerProof};
 pub use self::tls_error::{FILE_BYTES_MAX, TlsError};

@@ -12,7 +12,6 @@ use openssl::stack::Stack;
 use openssl::x509::store::X509StoreBuilder;
 use openssl::x509::verify::{X509VerifyFlags, X509VerifyParam};
 use openssl::x509::{X509, X509PurposeId, X509StoreContext, X509VerifyResult};
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use tokio_rustls::rustls::{self, CertificateError, DistinguishedName, OtherError, RootCertStore};
 use webpki::{EndEntityCert, KeyUsage};
@@ -100,7 +99,7 @@ impl Trust {
             return Ok(());
         }
         let usage = if role == Role::Client { KeyUsage::client_auth() } else { KeyUsage::server_auth() };
-        let algorithms = ring::default_provider().signature_verification_algorithms.all;
+        let algorithms = crate::crypto_provider().signature_verification_algorithms.all;
         let verified = EndEntityCert::try_from(own).and_then(|own| {
             own.verify_for_usage(algorithms, &self.roots, intermediates, now, usage, None, None).map(drop)
         });

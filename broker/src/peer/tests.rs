@@ -15,7 +15,6 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
@@ -189,7 +188,7 @@ impl AnyClient {
     fn connector(authority: &Authority, identity: Option<&str>) -> Arc<dyn Connect> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(authority.certificate_pem().as_bytes()).unwrap()).unwrap();
-        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+        let builder = ClientConfig::builder_with_provider(Arc::new(millstream_auth::crypto_provider()));
         let builder = builder.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
         let config = match identity.map(parse) {
             Some((certificate, key)) => builder.with_client_auth_cert(vec![certificate], key).unwrap(),
@@ -253,7 +252,7 @@ async fn only_brokers_of_the_same_authority_open_the_listener() {
 async fn a_broker_sends_nothing_to_a_server_that_is_no_broker() {
     let (files, authority) = (Files::new(), Authority::create("ours"));
     let (certificate, key) = parse(&authority.issue("alice", &[], CertificateUsage::Client).unwrap());
-    let server = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let server = ServerConfig::builder_with_provider(Arc::new(millstream_auth::crypto_provider()));
     let server = server.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let server = TlsAcceptor::from(Arc::new(server.with_single_cert(vec![certificate], key).unwrap()));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tokio_rustls::rustls::SupportedCipherSuite;
-use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
+use tokio_rustls::rustls::crypto::CryptoProvider;
 
 use super::identity::Identity;
 use super::tls;
@@ -12,7 +12,7 @@ use crate::config::{BrokerConfig, Unhonoured};
 /// Returns the cryptography of a listener. It has all suites if none of the named ones fits the key: only a node that
 /// ran like this before an upgrade starts then.
 pub(super) fn provider(config: &BrokerConfig, identity: &Identity) -> Arc<CryptoProvider> {
-    let mut provider = ring::default_provider();
+    let mut provider = millstream_auth::crypto_provider();
     let named = config.cipher_suites();
     if fit(&named, identity) {
         provider.cipher_suites = named;

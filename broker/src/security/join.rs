@@ -17,7 +17,7 @@ use tokio_rustls::rustls::client::{
     Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name,
 };
 use tokio_rustls::rustls::crypto::{
-    WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature,
+    WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
 };
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -159,7 +159,7 @@ fn is_name(name: &str) -> bool {
 }
 
 fn client_config(authority: [u8; 32]) -> ClientConfig {
-    let provider = ring::default_provider();
+    let provider = millstream_auth::crypto_provider();
     let verifier = AuthorityVerifier { authority, algorithms: provider.signature_verification_algorithms };
     let builder = ClientConfig::builder_with_provider(Arc::new(provider));
     let builder = builder.with_safe_default_protocol_versions().expect("ring has ciphers for every version");

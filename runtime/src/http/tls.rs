@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::client::WebPkiServerVerifier;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject as _};
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore};
@@ -93,7 +92,7 @@ fn sections(text: &[u8]) -> Vec<Section<'_>> {
 }
 
 fn connector_of(roots: RootCertStore, configured: Vec<CertificateDer<'static>>) -> TlsConnector {
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(millstream_auth::crypto_provider());
     let standard = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
     let standard = standard.build().expect("the public authorities are among the roots");
     let config = ClientConfig::builder_with_provider(provider)

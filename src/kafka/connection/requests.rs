@@ -184,7 +184,6 @@ mod tests {
 
     use millstream_auth::{Authority, CertificateUsage, certificates, private_key};
     use millstream_wire::describe_log_dirs_request::DescribeLogDirsRequest;
-    use tokio_rustls::rustls::crypto::ring;
     use tokio_rustls::rustls::{ServerConfig, ServerConnection};
 
     use super::super::settings::Setting;
@@ -200,7 +199,7 @@ mod tests {
     fn serve(authority: &Authority, name: &str) -> (String, JoinHandle<bool>) {
         let identity = authority.issue("broker", &[name.to_owned()], CertificateUsage::Broker).unwrap();
         let (text, place) = (identity.as_bytes(), "the test");
-        let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let config = ServerConfig::builder_with_provider(Arc::new(millstream_auth::crypto_provider()))
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()

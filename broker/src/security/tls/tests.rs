@@ -16,7 +16,6 @@ use openssl::x509::{X509, X509Name};
 use tempfile::TempDir;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::ServerName;
 
 use super::*;
@@ -149,7 +148,7 @@ async fn connect(tls: &ListenerTls, trusted: &Pair, shown: &str) -> Result<Certi
     for version in [&TLS12, &TLS13] {
         let trust = Arc::new(Trust::new(vec![trusted.der()], "").unwrap());
         let identity = Identity::from_keystore(shown.as_bytes(), Passwords::default(), "").unwrap();
-        let client = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let client = ClientConfig::builder_with_provider(Arc::new(millstream_auth::crypto_provider()))
             .with_protocol_versions(&[version])
             .unwrap()
             .dangerous()

@@ -69,7 +69,6 @@ mod tests {
 
     use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
     use tokio_rustls::rustls::RootCertStore;
-    use tokio_rustls::rustls::crypto::ring;
 
     use super::*;
 
@@ -86,8 +85,10 @@ mod tests {
         let trusted = self_signed();
         let mut roots = RootCertStore::empty();
         roots.add(trusted.clone()).unwrap();
-        let standard =
-            WebPkiServerVerifier::builder_with_provider(roots.into(), ring::default_provider().into());
+        let standard = WebPkiServerVerifier::builder_with_provider(
+            roots.into(),
+            millstream_auth::crypto_provider().into(),
+        );
         let verifier = Verifier { standard: standard.build().unwrap(), configured: vec![trusted.clone()] };
         let accepts = |certificate: &CertificateDer<'_>, name: &'static str, year: u64| {
             let now = UnixTime::since_unix_epoch(Duration::from_secs((year - 1970) * 365 * 86_400));
