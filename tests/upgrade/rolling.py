@@ -27,6 +27,7 @@ from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 
 ROOT = os.path.abspath(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../.."))
 PATIENCE_SECONDS = 180
+LEVEL = 4
 PARTITIONS = 3
 WINDOW_MS = 10_000
 HOUR_MS = 3_600_000
@@ -174,7 +175,7 @@ def upgrade(brokers, old, new, rate):
     until("the old release has two windows", lambda: len({start for _, start in list(load.expected)}) > 1)
 
     one.restart(new, CLUSTER_LEVEL_MAX="1")
-    assert one.level() == {"current": 1, "supported": 3, "older_brokers": [2, 3], "deferring_brokers": [1]}
+    assert one.level() == {"current": 1, "supported": LEVEL, "older_brokers": [2, 3], "deferring_brokers": [1]}
     refused = one.apply(PIPELINE + "    idle: 1m\n")
     assert refused.returncode == 1 and "needs cluster level 2" in refused.stderr, refused.stderr
     assert "stays at its older release" in succeed(one.apply(PIPELINE))
@@ -182,10 +183,10 @@ def upgrade(brokers, old, new, rate):
     # While the level is deferred, a broker can go back.
     for broker, binary in [(two, new), (three, new), (two, old), (two, new)]:
         broker.restart(binary)
-    assert two.level() == {"current": 1, "supported": 3, "older_brokers": [], "deferring_brokers": [1]}
+    assert two.level() == {"current": 1, "supported": LEVEL, "older_brokers": [], "deferring_brokers": [1]}
 
     one.restart(new)
-    until("the cluster has level 3", lambda: three.level()["current"] == 3)
+    until("the level is raised", lambda: three.level()["current"] == LEVEL)
     succeed(three.apply(PIPELINE))
     two.stop()
     two.launch(old)
