@@ -21,6 +21,7 @@ mod peers;
 mod queries;
 mod readiness;
 mod readings;
+mod replace_file;
 mod seeds;
 mod starting;
 #[cfg(test)]

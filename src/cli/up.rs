@@ -122,6 +122,10 @@ pub(crate) struct SeedArgs {
     /// BE LOST
     #[arg(long, conflicts_with = "brokers")]
     recover: bool,
+
+    /// Let seeds without data found a new cluster, although they have heard of the cluster with this id
+    #[arg(long, value_name = "ID", allow_hyphen_values = true, conflicts_with = "brokers")]
+    forget_cluster: Option<String>,
 }
 
 /// The line of JSON that says that a node serves.

@@ -49,6 +49,8 @@ pub(crate) enum PeerApiKey {
     ServeHttpCaller = 10_021,
     /// Asks a seed for its cluster, in place of a hello.
     AskSeed = 10_022,
+    /// Gives a seed without data the address of a broker that has data, in place of a hello.
+    InviteSeed = 10_023,
 }
 
 /// The kinds of encoded values: on disk, in requests between brokers, and in their responses. A kind without a comment
@@ -134,4 +136,7 @@ pub(crate) enum Kind {
     AskSeed = 49,
     /// The response to `AskSeed`.
     SeedAnswer = 50,
+    InviteSeed = 51,
+    /// The response to `InviteSeed`.
+    SeedInvited = 52,
 }

@@ -50,6 +50,8 @@ config_table! {
         "A file with the secret that all brokers share: at least 32 random characters. It secures the node as --secure does, with an authority that is derived from the secret. The secrets in further files are trusted too, so that the secret can be changed.";
     cluster_recover_enable: bool, "cluster.recover.enable" = "false", Valid::Any, Served, [],
         "If true, and all other voters answer that they have lost their data, this broker continues the cluster alone until they have joined again. The newest records and changes may be lost. It needs cluster.seeds.";
+    cluster_forget_id: Option<String>, "cluster.forget.id" = null, Valid::Any, Served, [],
+        "The id of a cluster that is given up. Seeds without data that have heard of it may found a new cluster. A broker with data ignores this key.";
     cluster_level_max: Option<i32>, "cluster.level.max" = null, Valid::AtLeast(1), Served, [],
         "The highest cluster level that this broker allows. Set it to the current level before an upgrade, to keep a way back. If unset, the level is raised as soon as all brokers support it. It is never lowered.";
     admin_listener: HostPort, "admin.listener" = "127.0.0.1:9644", Valid::Any, Served, [],

@@ -5,11 +5,12 @@
 //! missing for a while, so that other brokers have replaced its replicas.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use uuid::Uuid;
+
+use super::replace_file::replace_file;
 
 const FILE_NAME: &str = "log-dirs.properties";
 /// An operator writes this in place of the path of a log dir that is lost for good.
@@ -46,12 +47,7 @@ impl LogDirList {
     /// Replaces the list. The new one survives a power cut.
     pub(super) fn write<'a>(&self, dirs: impl Iterator<Item = (Uuid, &'a Path)>) -> io::Result<()> {
         let text: String = dirs.map(|(id, path)| format!("{id}={}\n", path.display())).collect();
-        let unfinished = self.path.with_extension("tmp");
-        let mut file = File::create(&unfinished)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&unfinished, &self.path)?;
-        File::open(self.path.parent().unwrap_or(Path::new(".")))?.sync_all()
+        replace_file(&self.path, &text)
     }
 }
 

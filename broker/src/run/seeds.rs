@@ -10,6 +10,7 @@
 //! and no broker founds a cluster without the founder's answer. So no crash leads to a second cluster.
 
 mod decision;
+mod known_cluster;
 mod member;
 mod survey;
 mod waiting;

@@ -138,11 +138,12 @@ fn flags(args: &UpArgs) -> Vec<(&'static str, String)> {
     if !members.is_empty() {
         flags.push(("cluster.join", members.join(",")));
     }
-    let SeedArgs { seeds, secret_file, admin_password_file, recover } = &args.seeds;
+    let SeedArgs { seeds, secret_file, admin_password_file, recover, forget_cluster } = &args.seeds;
     for (key, values) in [("cluster.seeds", seeds), ("cluster.secret.file", secret_file)] {
         flags.extend((!values.is_empty()).then(|| (key, values.join(","))));
     }
     flags.extend(admin_password_file.clone().map(|path| ("admin.password.file", path)));
+    flags.extend(forget_cluster.clone().map(|id| ("cluster.forget.id", id)));
     flags.extend(recover.then(|| ("cluster.recover.enable", "true".to_owned())));
     flags
 }

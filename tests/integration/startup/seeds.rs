@@ -137,6 +137,55 @@ fn two_empty_seeds_wait_until_the_third_may_recover() {
     assert!(until(|| all[0].brokers_with("is_voter", true) == [0, 1, 2]));
 }
 
+/// Lets the seeds lose their disks while the other brokers run, and then stops all. Restarts the seeds, which wait.
+fn lose_all_seeds(all: &mut [Broker], cluster: &Value) {
+    let seeds = &mut all[..3];
+    seeds.iter_mut().for_each(Broker::kill);
+    seeds.iter_mut().for_each(Broker::lose_disk);
+    // The founder starts last, so that a busy machine can't let it miss the calls.
+    for seed in seeds.iter_mut().rev() {
+        seed.start();
+        seed.wait_for_log("millstream up --recover");
+    }
+    all.iter_mut().for_each(Broker::kill);
+    all[..3].iter_mut().for_each(Broker::start);
+    for seed in &all[..3] {
+        seed.wait_for_log(&format!("has heard of cluster {}", cluster.as_str().unwrap()));
+        assert!(!seed.has_metadata());
+    }
+}
+
+#[test]
+fn one_of_two_survivors_without_a_vote_recovers_the_cluster() {
+    let mut all = brokers::<5>();
+    let cluster = start_all(&mut all);
+    all[0].succeeds("topic create kept --partitions 1 --replication-factor 5 --if-not-exists");
+    cluster_of(&all);
+    produce(&all[0]);
+    lose_all_seeds(&mut all, &cluster);
+    for survivor in &mut all[3..] {
+        survivor.flags.push("--recover".to_owned());
+        survivor.session_ms = "3000";
+        survivor.start();
+    }
+    assert_eq!(cluster_of(&all), cluster);
+    assert_records(&all[0]);
+    assert_eq!(all.iter().filter(|broker| broker.log().contains("recovering with")).count(), 1);
+    assert!(until(|| all[0].brokers_with("is_voter", true).len() == 3));
+}
+
+#[test]
+fn seeds_that_have_heard_of_a_cluster_found_another_only_with_a_flag() {
+    let mut all = brokers::<4>();
+    let cluster = start_all(&mut all);
+    lose_all_seeds(&mut all, &cluster);
+    for seed in &mut all[..3] {
+        seed.kill();
+        seed.flags.push(format!("--forget-cluster={}", cluster.as_str().unwrap()));
+    }
+    assert_ne!(start_all(&mut all[..3]), cluster);
+}
+
 #[test]
 fn seeds_that_do_not_fit_found_no_cluster() {
     let mut all = brokers::<3>();

@@ -25,7 +25,7 @@ pub(super) enum Obstacle {
     Mistake(String),
 }
 
-/// `replies` has one reply for each of `seeds`.
+/// `replies` has one reply for each of `seeds`, and may end with that of another broker that has a cluster.
 pub(super) fn decide(own: Member, seeds: &[String], replies: &[Reply]) -> Decision {
     let answers: Vec<(&str, &SeedAnswer)> = replies
         .iter()

@@ -1,11 +1,13 @@
 //! A broker with data admits brokers without data, watches the seeds, and recovers from the loss of the other voters.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 
 use super::survey::{
-    Admission, Applicant, AskSeed, Data, ONE_CLUSTER, SeedAnswer, Seeds, mismatch, other_cluster,
+    Admission, Applicant, AskSeed, Data, InviteSeed, ONE_CLUSTER, Reply, SeedAnswer, Seeds, mismatch,
+    other_cluster,
 };
 use crate::admin::{OwnProblems, Problem, list};
 use crate::ids::BrokerId;
@@ -124,6 +126,7 @@ pub(in crate::run) async fn watch(
         let members =
             replies.iter().filter(|reply| reply.cluster() == Some(cluster_id) && !reply.is_from(own));
         metadata.set_seeds(members.map(|reply| reply.address.clone()).collect());
+        invite_empty_seeds(&metadata, &seeds, &replies).await;
         let problem = other_cluster(&replies, cluster_id, "this broker")
             .map(|what| Problem { what, remedy: ONE_CLUSTER.to_owned() });
         problems.set("seeds", problem.clone());
@@ -140,10 +143,22 @@ pub(in crate::run) async fn watch(
     }
 }
 
+/// Gives the seeds the address of this broker, if none of them answers with a cluster.
+async fn invite_empty_seeds(metadata: &Metadata, seeds: &Seeds, replies: &[Reply]) {
+    let Some(address) = metadata.address_of(metadata.node_id()) else { return };
+    if replies.iter().all(|reply| reply.cluster().is_none()) {
+        let invitation = InviteSeed { cluster_id: metadata.image().cluster_id(), address };
+        let empty = replies.iter().filter(|reply| reply.answer.is_ok());
+        join_all(empty.map(|reply| seeds.invite(&reply.address, &invitation))).await;
+    }
+}
+
 /// Makes this broker the only voter, if that is allowed and all other voters answer that they have no data. So the
 /// old voters can't continue as a second cluster. Returns a line for the log if they have lost their data, and this
 /// broker does not recover.
 async fn recover(metadata: &Metadata, seeds: &Seeds, may_recover: bool) -> Option<String> {
+    // This is read first: another broker that recovers meanwhile then has a longer log.
+    let own_index = metadata.last_log_index();
     let image = metadata.image();
     let voters = metadata.voters();
     let is_other = |id: &BrokerId| *id != metadata.node_id();
@@ -152,20 +167,28 @@ async fn recover(metadata: &Metadata, seeds: &Seeds, may_recover: bool) -> Optio
     if lost.is_empty() || !answers.iter().all(|data| matches!(data, Some(Data::Empty { .. }))) {
         return None;
     }
-    let loss = format!("the other voters have lost their data ({})", list("broker", "brokers", &lost));
-    if lost.len() == voters.len() {
-        return Some(format!("{loss}, and this broker has no vote, so it can't recover: restore a backup"));
-    }
+    let has_vote = lost.len() < voters.len();
+    let whose = if has_vote { "the other voters" } else { "all voters" };
+    let loss = format!("{whose} have lost their data ({})", list("broker", "brokers", &lost));
     if !may_recover {
         return Some(format!("{loss}, so the cluster has no controller. {RECOVER}"));
     }
     // A broker that has applied more than this one has can't follow it.
     let learners: Vec<BrokerId> =
-        image.members().map(|member| member.id).filter(|id| !voters.contains(id)).collect();
+        image.members().map(|member| member.id).filter(|id| is_other(id) && !voters.contains(id)).collect();
     for id in learners {
         match data_of(metadata, seeds, id).await {
             None => return Some(format!("{loss}: recovery waits until broker {id} answers")),
-            Some(Data::Cluster { last_log_index, .. }) if last_log_index > metadata.last_log_index() => {
+            // Of several survivors without a vote, only one may recover.
+            Some(Data::Cluster { last_log_index, .. })
+                if !has_vote && (last_log_index, Reverse(id)) > (own_index, Reverse(metadata.node_id())) =>
+            {
+                return Some(format!(
+                    "{loss}, and broker {id} has newer metadata than this one, or the same and a lower id: start \
+                     broker {id} with `millstream up --recover`"
+                ));
+            }
+            Some(Data::Cluster { last_log_index, .. }) if last_log_index > own_index => {
                 return Some(format!(
                     "{loss}, and broker {id} has newer metadata than this one: start broker {id} with an empty \
                      data directory to recover without it"

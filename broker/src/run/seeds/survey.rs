@@ -67,8 +67,20 @@ pub(super) enum Admission {
     Refused(String),
 }
 
+/// Tells a seed without data where its cluster is left. Otherwise it would only ask the other seeds.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct InviteSeed {
+    pub(super) cluster_id: ClusterId,
+    /// The address of the sender.
+    pub(super) address: String,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct SeedInvited;
+
 calls! {
     AskSeed -> SeedAnswer;
+    InviteSeed -> SeedInvited;
 }
 
 /// The answer from one address.
@@ -126,6 +138,12 @@ impl Seeds {
     pub(super) async fn ask(&self, address: &str, applicant: Option<Applicant>) -> Reply {
         let answer = call_without_hello(&self.connector, address, &AskSeed { applicant }).await;
         Reply { address: address.to_owned(), answer: answer.map_err(|error| self.explained(&error)) }
+    }
+
+    pub(super) async fn invite(&self, address: &str, invitation: &InviteSeed) {
+        if let Err(error) = call_without_hello(&self.connector, address, invitation).await {
+            tracing::debug!(%error, "can't invite a seed without data");
+        }
     }
 
     fn explained(&self, error: &PeerError) -> NoAnswer {

@@ -10,14 +10,16 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::decision::{Decision, Obstacle, decide};
-use super::survey::{Admission, Applicant, AskSeed, Data, Reply, SeedAnswer, Seeds};
+use super::known_cluster::KnownCluster;
+use super::survey::{Admission, Applicant, AskSeed, Data, InviteSeed, Reply, SeedAnswer, SeedInvited, Seeds};
 use crate::clock::SharedClock;
 use crate::codec;
 use crate::config::BrokerConfig;
-use crate::ids::{BrokerId, ClusterId};
+use crate::ids::ClusterId;
 use crate::log::IDENTITY_FILE;
 use crate::peer::{Accept, Answer, Call as _, Hello, Member, NO_CLUSTER, Service, Welcome, listen};
 use crate::run::StartError;
+use crate::run::peers::read;
 use crate::run::starting::Starting;
 
 /// The time between two surveys of the seeds.
@@ -27,8 +29,6 @@ const SURVEY_INTERVAL: Duration = Duration::from_millis(250);
 const LISTEN_TIME_MIN: Duration = Duration::from_secs(1);
 /// The same if the seeds have names, which other brokers may resolve to old addresses for a while.
 const LISTEN_TIME_WITH_NAMES: Duration = Duration::from_secs(10);
-/// A broker that has not called for this time is taken to have stopped.
-const CALLER_TIME_MAX: Duration = Duration::from_secs(15);
 /// The log repeats an unchanged reason after this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -48,8 +48,9 @@ struct Waiting {
     address: String,
     /// A log dir that a cluster has used.
     used_log_dir: Option<String>,
-    /// The last broker of a cluster that has called.
-    caller: Mutex<Option<(BrokerId, ClusterId, Instant)>>,
+    known: KnownCluster,
+    /// The address of the last broker that has invited this one. It has data, and is no seed.
+    survivor: Mutex<Option<String>>,
 }
 
 /// Waits until this broker may found a cluster or join one. Meanwhile, it answers other brokers on `listener`.
@@ -68,7 +69,8 @@ pub(in crate::run) async fn find_cluster(
         seeds: seeds.clone(),
         address: address.to_owned(),
         used_log_dir: used_log_dir.map(|dir| dir.display().to_string()),
-        caller: Mutex::default(),
+        known: KnownCluster::read(config)?,
+        survivor: Mutex::default(),
     });
     // The socket stays open afterwards, so connections wait until the broker has its metadata.
     let socket =
@@ -94,11 +96,16 @@ impl Waiting {
         let mut logged = None;
         loop {
             let has_listened = reachable_since.is_some_and(|since| since.elapsed() >= listen_time);
-            let replies = self.seeds.survey().await;
+            let replies = self.survey().await;
             let is_reachable = replies.iter().any(|reply| reply.is_from(self.member));
             reachable_since = is_reachable.then(|| reachable_since.unwrap_or_else(Instant::now));
-            let obstacle = match decide(self.member, &self.seeds.addresses, &replies) {
-                Decision::Found if has_listened => {
+            let decision = decide(self.member, &self.seeds.addresses, &replies);
+            if let Decision::Apply { cluster_id, .. } = decision {
+                self.known.hear_of(cluster_id);
+            }
+            self.known.store().await?;
+            let obstacle = match decision {
+                Decision::Found if has_listened && self.known.id().is_none() => {
                     tracing::info!("all seeds answer and have no data: founding a new cluster");
                     return Ok(Found::New);
                 }
@@ -117,6 +124,19 @@ impl Waiting {
             }
             tokio::time::sleep(SURVEY_INTERVAL).await;
         }
+    }
+
+    /// Asks the seeds. If none has a cluster, adds the answer of a survivor that has the known one.
+    async fn survey(&self) -> Vec<Reply> {
+        let mut replies = self.seeds.survey().await;
+        let survivor = self.survivor().clone();
+        if let Some(address) = survivor.filter(|_| replies.iter().all(|reply| reply.cluster().is_none())) {
+            let reply = self.seeds.ask(&address, None).await;
+            if reply.cluster().is_some_and(|id| self.known.hear_of(id)) {
+                replies.push(reply);
+            }
+        }
+        replies
     }
 
     /// Asks the members for admission. Returns the address of the one that has granted it.
@@ -158,15 +178,16 @@ impl Waiting {
                  new cluster"
             ));
         }
-        let (id, cluster_id, _) = self.caller().filter(|(_, _, at)| at.elapsed() < CALLER_TIME_MAX)?;
+        let id = self.known.id()?;
         Some(format!(
-            "broker {id} of cluster {cluster_id} calls it: start a seed of that cluster, or stop broker {id} to \
-             found a new cluster"
+            "it has heard of cluster {id}: start a broker that has the data of that cluster, with `millstream up \
+             --recover` if its voters have lost theirs. To give up that cluster and found a new one, start all \
+             seeds with `--forget-cluster={id}` (cluster.forget.id)"
         ))
     }
 
-    fn caller(&self) -> MutexGuard<'_, Option<(BrokerId, ClusterId, Instant)>> {
-        self.caller.lock().expect("no code panics while it holds this lock")
+    fn survivor(&self) -> MutexGuard<'_, Option<String>> {
+        self.survivor.lock().expect("no code panics while it holds this lock")
     }
 }
 
@@ -187,7 +208,7 @@ fn report(obstacle: Obstacle, logged: &mut Option<(Obstacle, Instant)>, starting
 impl Service for Waiting {
     fn greet(&self, hello: &Hello) -> Result<Welcome, String> {
         if let Some(cluster_id) = hello.cluster_id {
-            *self.caller() = Some((hello.from.id, cluster_id, Instant::now()));
+            self.known.hear_of(cluster_id);
         }
         Err(NO_CLUSTER.to_owned())
     }
@@ -196,7 +217,15 @@ impl Service for Waiting {
         Err(NO_CLUSTER.to_owned())
     }
 
-    async fn answer_without_hello(&self, api_key: i16, _body: &[u8]) -> Option<Result<Vec<u8>, String>> {
+    async fn answer_without_hello(&self, api_key: i16, body: &[u8]) -> Option<Result<Vec<u8>, String>> {
+        if api_key == InviteSeed::API_KEY {
+            return Some(read(body).and_then(|InviteSeed { cluster_id, address }| {
+                if self.known.hear_of(cluster_id) {
+                    *self.survivor() = Some(address);
+                }
+                codec::encode(&SeedInvited).map_err(|error| error.to_string())
+            }));
+        }
         (api_key == AskSeed::API_KEY).then(|| {
             let data =
                 Data::Empty { older_cluster: self.older_cluster(), address: self.address.to_lowercase() };
