@@ -128,13 +128,10 @@ impl Worker {
             placement: Arc::new(AnyWorker(Arc::clone(&backend))),
         };
         let flows = Arc::new(NodeFlows::new(backend.clone(), Arc::clone(&connector), Arc::clone(&clock)));
-        let ports = KafkaPorts {
-            backend: Arc::clone(&backend),
-            connector: Arc::clone(&connector),
-            tasks: tasks.clone(),
-        };
-        let (stage_metrics, handle) =
-            (RuntimeMetrics::register(&mut registry), tokio::runtime::Handle::current());
+        let ports =
+            KafkaPorts { backend: backend.clone(), connector: connector.clone(), tasks: tasks.clone() };
+        let stage_metrics = RuntimeMetrics::register(&mut registry);
+        let handle = tokio::runtime::Handle::current();
         let runtime = Runtime::new(ports, stage_metrics, Arc::clone(&clock), environment.clone(), handle);
         let runtime = Arc::new(runtime.with_state(state).with_flows(Arc::clone(&flows) as _));
         register_metrics(&engine, &mut registry);
