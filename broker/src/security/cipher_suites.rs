@@ -43,6 +43,8 @@ fn fit(suites: &[SupportedCipherSuite], identity: &Identity) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use tokio_rustls::rustls::crypto::ring;
+
     use rcgen::{CertificateParams, KeyPair};
 
     use super::*;
