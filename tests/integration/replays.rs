@@ -4,6 +4,9 @@
 use std::process::Command;
 
 use millstream_record::{BatchBuilder, Header};
+use millstream_wire::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
+};
 use serde_json::{Value, json};
 
 use crate::admin_topics::{Http, cli, column};
@@ -128,6 +131,25 @@ fn an_administrators_replay_writes_no_record_that_a_team_has_made_up() {
     assert_eq!(replay(&admin)["to"], json!({}));
     assert_eq!(values(&admin, "payments"), ["1", "1"]);
     assert_eq!(records(&admin, "bank.in"), json!([]));
+}
+
+#[test]
+fn a_letter_that_has_outlived_its_record_keeps_waiting() {
+    let (node, operator) = teams();
+    let admin = Http { node: &node, user: "admin" };
+    apply(&operator, "shop", "from: shop.in", REJECT);
+    send(&admin, "shop.in", [json!(1), json!(2)]);
+    await_waiting(&admin, 2);
+    apply(&operator, "shop", "from: shop.in", ".");
+    let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 1 }];
+    let topics = vec![DeleteRecordsTopic { name: "shop.in".into(), partitions }];
+    WireClient::new(node.connect()).call(&DeleteRecordsRequest { topics, timeout_ms: 10_000 }, 2);
+    assert_eq!(values(&admin, "shop.in"), ["2"]);
+
+    admin.refuses("POST /v1/dead-letters/dead/replay", &json!({}), 422, "has deleted the record");
+    await_waiting(&admin, 2);
+    assert_eq!(cli(&node, &["dlq", "replay", "dead", "--to", "shop.in"])["delivered"], 2);
+    assert_eq!(values(&admin, "shop.in"), ["2", "1", "2"]);
 }
 
 #[test]

@@ -13,7 +13,7 @@ use millstream_runtime::stage::{KEY_HEADER, SOURCE_HEADER};
 
 use super::access::Access;
 use super::inputs::{Origin, Withheld, Writer, check_team, origin_of};
-use crate::admin::records::lane::Lane;
+use crate::admin::records::lane::whole_lanes;
 use crate::admin::records::select::{Found, Reader, Room, Selector};
 use crate::admin::records::send::{RecordBytes, send};
 use crate::admin::{Refused, refused};
@@ -22,8 +22,12 @@ pub(super) const ONE: Room = Room { records: 1, bytes: usize::MAX };
 
 const UNVERIFIED: &str = "users who may not write to its topic can write letters, and that topic does not have its \
     record: if you trust the letter, use `millstream dlq replay` with --partition, --offset and --to";
+const DELETED: &str = "users who may not write to that topic can write letters, and it has deleted the record, so the \
+    letter can't be verified: if you trust the letters, name their topic with `millstream dlq replay --to`, or else \
+    dismiss this one";
 const NO_PIPELINE: &str = "no pipeline uses this dead letter topic, or you lack READ on the topic \
-    __millstream.PIPELINE.documents of its workers";
+    __millstream.PIPELINE.documents of its workers: if you trust the letters, name their topic with \
+    `millstream dlq replay --to`";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fate {
@@ -164,7 +168,11 @@ impl Delivery {
             // Nothing of such a letter is written: it only points to a record that the topic has taken before.
             Some(origin) if origin.input.has_untrusted_letters => match stored(&target.reader, origin).await?
             {
-                Some(record) if record.value == letter.value => record,
+                Stored::Record(record) if record.value == letter.value => record,
+                // The letter may be the last copy, so it must not count as done. A filtered replay marks none.
+                Stored::Deleted if self.request.filter.is_none() => {
+                    return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, DELETED));
+                }
                 _ => return Ok(Step::PassOver(UNVERIFIED)),
             },
             _ => restored(letter, error, origin.as_ref()),
@@ -299,14 +307,29 @@ fn restored(letter: &Letter, error: &Error, origin: Option<&Origin<'_>>) -> Reco
     }
 }
 
-/// Returns the record at a place, if the topic still has one.
-async fn stored(reader: &Reader, origin: &Origin<'_>) -> Result<Option<RecordBytes>, Refused> {
-    let mut lane = match Lane::of_record(&reader.topic, origin.partition, origin.offset).await {
-        Err(Refused(StatusCode::NOT_FOUND, _)) => return Ok(None),
-        lane => lane?,
-    };
+/// The contents of a topic at the place that a letter names.
+enum Stored {
+    Record(RecordBytes),
+    /// Retention or compaction may have removed a record there.
+    Deleted,
+    Never,
+}
+
+async fn stored(reader: &Reader, origin: &Origin<'_>) -> Result<Stored, Refused> {
+    if !(0..reader.topic.partitions()).contains(&origin.partition) {
+        return Ok(Stored::Never);
+    }
+    let mut lane = whole_lanes(&reader.topic, Some(origin.partition)).await?.remove(0);
+    if !lane.held.contains(&origin.offset) {
+        return Ok(if (0..lane.held.start).contains(&origin.offset) {
+            Stored::Deleted
+        } else {
+            Stored::Never
+        });
+    }
+    lane.unread = origin.offset..origin.offset + 1;
     let mut selection = reader.step(&mut lane, Direction::Newer, &Arc::new(Unchanged), ONE).await?;
-    Ok(selection.items.pop_front().map(|selected| selected.item))
+    Ok(selection.items.pop_front().map_or(Stored::Deleted, |selected| Stored::Record(selected.item)))
 }
 
 /// Selects records as they are stored.
