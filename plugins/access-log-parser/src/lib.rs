@@ -53,7 +53,10 @@ enum Timestamp {
 
 #[transform]
 fn access_log_parser(record: Record, out: &mut Output, config: &Config) -> Result<()> {
-    let entry = Entry::parse(record.bytes()?)?;
+    let entry = match Entry::parse(record.bytes()?) {
+        Err(line::LineError::Empty) => return metrics::counter("empty_lines", 1),
+        entry => entry?,
+    };
     let parsed = out.record(&record).value(entry.to_json());
     let parsed = match config.timestamp {
         Timestamp::Record => parsed,

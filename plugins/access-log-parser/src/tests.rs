@@ -127,9 +127,13 @@ fn a_line_that_was_cut_in_its_last_field() {
 }
 
 #[test]
+fn blank_lines_are_left_out() {
+    let outcome = Harness::<access_log_parser>::new("null").unwrap().run(["", COMBINED, " \r\n"]).unwrap();
+    assert_eq!((outcome.outputs.len(), outcome.rejected.len()), (1, 0));
+}
+
+#[test]
 fn malformed_lines_are_rejected_with_their_error() {
-    check_rejected("", "the line is empty");
-    check_rejected(" \r\n", "the line is empty");
     check_rejected("hello", "expected `client ident user [time]`, found \"hello\"");
     check_rejected("1.2.3.4 [x]", "expected `client ident user [time]`, found \"1.2.3.4 [x]\"");
     let start = "1.2.3.4 - - [17/May/2015:10:05:03 +0000]";
@@ -153,7 +157,7 @@ fn malformed_lines_are_rejected_with_their_error() {
 fn no_line_causes_a_panic_wherever_it_is_cut_or_changed() {
     let line = COMBINED.as_bytes();
     for at in 0..line.len() {
-        let _ = parse(&line[..at]);
+        let _ = parse(&line[..=at]);
         for byte in [b'"', b'\\', b' ', b'[', b']', b'-', 0, 0xff] {
             let mut bent = line.to_vec();
             bent[at] = byte;
