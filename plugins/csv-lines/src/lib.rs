@@ -47,6 +47,8 @@ struct CsvLines {
     last: Option<LastHeader>,
     /// The number of fields of the last header line that was a record, if it ended with separators.
     width_max: usize,
+    /// The separators that records without a header line have had.
+    separators: Vec<char>,
 }
 
 struct LastHeader {
@@ -73,7 +75,7 @@ impl Transform for CsvLines {
                 ','
             };
         let in_order = table.map(|table| Layout::in_order(table, config.separator.unwrap_or(usual)));
-        Ok(Self { config, in_order, last: None, width_max: 0 })
+        Ok(Self { config, in_order, last: None, width_max: 0, separators: Vec::new() })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
@@ -84,7 +86,8 @@ impl Transform for CsvLines {
         if let Some(layout) =
             self.in_order.as_mut().filter(|_| !has_header && self.config.separator.is_none())
         {
-            layout.separator = separator::of_row(record.text()?, layout.width, layout.separator);
+            layout.separator =
+                separator::of_row(record.text()?, layout.width, layout.separator, &mut self.separators)?;
         }
         let last =
             self.last.as_ref().filter(|last| has_header || (self.in_order.is_none() && !last.is_guess));

@@ -34,10 +34,24 @@ pub(crate) fn depends_on_row(header: &str) -> bool {
             .any(|separator| separator != SEPARATORS[0] && tight_count(header, separator) == 0)
 }
 
-/// Returns the separator that gives a row without a header line `width` fields. If several do, `usual` comes first.
-pub(crate) fn of_row(row: &str, width: usize, usual: char) -> char {
-    if width == 1 || !row.contains(|character| character != usual && SEPARATORS.contains(&character)) {
-        return usual;
+/// Returns the separator that gives a row without a header line `width` fields. If several do, those that earlier rows
+/// have `used` come first, and then `usual`.
+pub(crate) fn of_row(row: &str, width: usize, usual: char, used: &mut Vec<char>) -> Result<char, String> {
+    let has_other = row.contains(|character| character != usual && SEPARATORS.contains(&character));
+    if width == 1 || (!has_other && used.contains(&usual)) {
+        return Ok(usual);
     }
-    [usual].into_iter().chain(SEPARATORS).find(|separator| count(row, *separator) == width).unwrap_or(usual)
+    let fits = |separator: &char| count(row, *separator) == width;
+    let mut fitting = used.iter().copied().filter(fits);
+    match (fitting.next(), fitting.next()) {
+        (Some(one), Some(other)) => Err(format!(
+            "earlier rows had the separators {one:?} and {other:?}, and both fit this one: set `separator`"
+        )),
+        (Some(only), None) => Ok(only),
+        (None, _) => {
+            let found = [usual].into_iter().chain(SEPARATORS).find(fits);
+            used.extend(found);
+            Ok(found.unwrap_or(usual))
+        }
+    }
 }

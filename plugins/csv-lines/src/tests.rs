@@ -305,3 +305,12 @@ fn the_configuration_can_say_whether_there_is_a_header_line() {
     assert_eq!(parsed(&config(false), [below("b,a", "b,a")]), [r#"{"a":"b","b":"a"}"#]);
     assert_eq!(parsed(&config(true), [below("x;y", "x;y"), below("x;y", "1;2")]), [r#"{"a":"1","b":"2"}"#]);
 }
+
+#[test]
+fn a_stray_separator_does_not_shift_the_fields_of_the_next_row() {
+    let mut harness = Harness::<CsvLines>::new(r#"{"columns": ["id", "tags"]}"#).unwrap();
+    let outcome = harness.run(["1,a;b", "c;d", "3,e;f", "4,g"]).unwrap();
+    let ids: Vec<_> = outcome.outputs.iter().map(|output| output.json()["id"].clone()).collect();
+    assert_eq!(ids, ["1", "c", "4"]);
+    assert!(outcome.rejected[0].reason.contains("set `separator`"));
+}
