@@ -376,10 +376,7 @@ impl Sending<'_> {
         record.key = key.as_deref();
         record.payload = value.as_deref();
         record.headers.clone_from(&self.headers);
-        let title = line.is_title.then_some((millstream_csv::TITLE, &b""[..]));
-        for (key, value) in
-            line.header.map(|header| (millstream_csv::HEADER, header)).into_iter().chain(title)
-        {
+        for (key, value) in line.headers() {
             let headers = record.headers.take().unwrap_or_default();
             record.headers = Some(headers.insert(Header { key, value: Some(value) }));
         }

@@ -10,7 +10,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
-use millstream_csv::{Framing, OneLineArray};
+use millstream_csv::{ELEMENT, Framing, HEADER, OneLineArray, TITLE};
 
 pub(crate) use self::csv::has_extension as has_csv_extension;
 use self::csv::{Row, Rows};
@@ -52,6 +52,7 @@ pub(crate) struct Chunk {
     rows: Option<Vec<Row>>,
     key_separator: Option<Vec<u8>>,
     skips_blank: bool,
+    is_lone_array: bool,
 }
 
 /// One line, without its line end.
@@ -65,6 +66,17 @@ pub(crate) struct Line<'a> {
     pub(crate) is_title: bool,
     /// True for a blank line that is no record. It counts in the numbers of lines.
     pub(crate) is_skipped: bool,
+    /// True for an element of an array that was the only line.
+    is_element: bool,
+}
+
+impl<'a> Line<'a> {
+    /// Returns the headers of the line's record.
+    pub(crate) fn headers(&self) -> impl Iterator<Item = (&'static str, &'a [u8])> + Clone + use<'a> {
+        let title = self.is_title.then_some((TITLE, &b""[..]));
+        let element = self.is_element.then_some((ELEMENT, &b""[..]));
+        self.header.map(|header| (HEADER, header)).into_iter().chain(title).chain(element)
+    }
 }
 
 impl Chunk {
@@ -91,7 +103,14 @@ impl Chunk {
     }
 
     fn split<'a>(&self, line: &'a [u8]) -> Line<'a> {
-        let whole = Line { key: None, value: line, header: None, is_title: false, is_skipped: false };
+        let whole = Line {
+            key: None,
+            value: line,
+            is_element: self.is_lone_array,
+            header: None,
+            is_title: false,
+            is_skipped: false,
+        };
         let Some(separator) = &self.key_separator else { return whole };
         match line.windows(separator.len()).position(|window| window == separator) {
             Some(at) => Line { key: Some(&line[..at]), value: &line[at + separator.len()..], ..whole },
@@ -176,8 +195,11 @@ fn read_chunks(
         };
         pending.truncate(kept + read);
         let (bytes, rows) = splitter.split(&mut pending, kept, read == 0);
-        let skips_blank = matches!(splitter, Splitter::Lines { skips_blank: true });
-        if !bytes.is_empty() && !deliver(Chunk { bytes, rows, key_separator: None, skips_blank }) {
+        let skips_blank = matches!(splitter, Splitter::Lines { skips_blank: true } | Splitter::Returns);
+        let is_lone_array = matches!(splitter, Splitter::Json { is_lone_array: true, .. });
+        if !bytes.is_empty()
+            && !deliver(Chunk { bytes, rows, key_separator: None, skips_blank, is_lone_array })
+        {
             return Ok(());
         }
         splitter.check(&pending)?;
@@ -241,9 +263,12 @@ mod tests {
     #[test]
     fn json_gives_the_same_records_in_each_layout() {
         let expected = [br#"{"a":1}"#, br#"{"a":2}"#].map(|value| (None, value.to_vec()));
-        for text in
-            ["\n{\"a\":1}\r\n \r\n{\"a\":2}\n\n", "[{\"a\": 1}, {\"a\": 2}]\n", "{\n \"a\": 1\n}\n{\"a\": 2}"]
-        {
+        for text in [
+            "{\"a\":1}\r{\"a\":2}\r\r",
+            "\n{\"a\":1}\r\n \r\n{\"a\":2}\n\n",
+            "[{\"a\": 1}, {\"a\": 2}]\n",
+            "{\n \"a\": 1\n}\n{\"a\": 2}",
+        ] {
             for step in 1..=text.len() {
                 assert_eq!(lines_read(text.as_bytes(), step, None), expected, "{text:?} in reads of {step}");
             }
@@ -284,13 +309,21 @@ mod tests {
     #[test]
     fn the_first_separator_splits_key_from_value() {
         let chunk = Chunk {
+            is_lone_array: false,
             bytes: b"a::b::c\nplain\n::x\n".to_vec(),
             rows: None,
             skips_blank: false,
             key_separator: Some(b"::".to_vec()),
         };
         let lines: Vec<_> = chunk.lines().collect();
-        let line = |key, value| Line { key, value, header: None, is_title: false, is_skipped: false };
+        let line = |key, value| Line {
+            key,
+            value,
+            is_element: false,
+            header: None,
+            is_title: false,
+            is_skipped: false,
+        };
         assert_eq!(lines, [line(Some(&b"a"[..]), &b"b::c"[..]), line(None, b"plain"), line(Some(b""), b"x")]);
     }
 

@@ -20,7 +20,7 @@ mod variables;
 use config::{Config, Tombstones};
 use millstream_sdk::prelude::*;
 use output::Writer;
-use program::Program;
+use program::{ArrayUse, Program};
 use value::Value;
 use variables::Variable;
 
@@ -70,6 +70,13 @@ impl Jq {
     /// Runs the program on the text of a record. A tombstone has none.
     fn run(&mut self, record: &Record<'_>, text: Option<&str>, out: &mut Output<'_>) -> Result<()> {
         let Config { raw_input, raw_output, steps_max, .. } = self.config;
+        let needs_array = !raw_input && self.program.array_use != ArrayUse::None && is_element(record);
+        if needs_array && self.program.array_use == ArrayUse::Whole {
+            return Err(Error::reject(
+                "the program takes a whole array, but the record is one element of a file's array: set `json` of \
+                 the source (`--split-json` of produce) to false for the array, or to true for its elements",
+            ));
+        }
         limits::begin(steps_max);
         self.values.clear();
         for variable in &self.variables {
@@ -98,8 +105,15 @@ impl Jq {
         let has_same_form = input.as_text().is_none() || raw_input == raw_output;
         let unchanged = (has_same_form && without_mark.is_none()).then_some(&input);
         let mut writer = Writer { record, unchanged, raw_output, json: &mut self.json, has_written: false };
-        Ok(self.program.run(input.clone(), &self.values, |output| writer.write(&output, out))?)
+        let input = if needs_array { Value::array(vec![input.clone()]) } else { input.clone() };
+        Ok(self.program.run(input, &self.values, |output| writer.write(&output, out))?)
     }
+}
+
+/// Returns true if a sender has split an array without being asked to, and no stage has made an array of the element.
+fn is_element(record: &Record<'_>) -> bool {
+    record.header(millstream_csv::ELEMENT).is_some()
+        && record.value().is_some_and(|value| !value.starts_with(b"["))
 }
 
 #[cfg(test)]

@@ -40,7 +40,7 @@ impl Writer<'_> {
         if is_inline && parts.iter().any(|(name, _)| &**name == "topic") {
             return Err("an ingest or a view can't choose a topic: use a stage".to_owned());
         }
-        let mut builder = out.record(self.record);
+        let mut builder = out.record(self.record).remove_header(millstream_csv::ELEMENT);
         let is_tombstone = parts.iter().any(|(name, value)| &**name == "tombstone" && value.is_true());
         builder = match value {
             _ if is_tombstone => builder.null_value(),

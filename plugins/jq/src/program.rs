@@ -3,6 +3,7 @@
 //! jaq parses, compiles and runs it. Between parsing and compiling, the program is checked, and rewritten where jaq's
 //! meaning differs from jq's.
 
+mod array_use;
 mod checks;
 mod constants;
 mod mistake;
@@ -15,6 +16,7 @@ use jaq_core::load::parse::Def;
 use jaq_core::load::{Arena, File, Loader};
 use jaq_core::{Compiler, Ctx, Filter, Vars};
 
+pub(crate) use array_use::ArrayUse;
 use mistake::Mistake;
 pub(crate) use selection::Selection;
 
@@ -35,6 +37,7 @@ pub(crate) struct Program {
     pub(crate) selection: Option<Selection>,
     /// The program may give an output another key or topic.
     pub(crate) moves_records: bool,
+    pub(crate) array_use: ArrayUse,
 }
 
 impl Program {
@@ -49,6 +52,7 @@ impl Program {
         let variables: Vec<_> = (0..offered.len()).filter(|at| used.contains(&offered[*at])).collect();
         let mut names: Vec<_> = variables.iter().map(|at| offered[*at]).collect();
         let moves_records = checks::check(&mut term, &defined)?;
+        let array_use = array_use::of(&mut term, &defined);
         let mut constants = Vec::new();
         constants::extract(&mut term, &defined, arena, &mut constants);
         names.extend(constants.iter().map(|(name, _)| name));
@@ -68,7 +72,7 @@ impl Program {
             let first = mistakes.min_by_key(|mistake| mistake.offset(code));
             first.unwrap_or_else(|| Mistake::new(code, "the program can't be compiled"))
         })?;
-        Ok(Self { filter, variables, constants, selection, moves_records })
+        Ok(Self { filter, variables, constants, selection, moves_records, array_use })
     }
 
     /// Calls `each` with the outputs. After an error, the caller must discard them. Call [`limits::begin`] before.

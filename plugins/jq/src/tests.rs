@@ -245,3 +245,19 @@ fn differences_from_jq_are_deliberate() {
         assert_eq!(values(&run(program, ["null"])), [expected], "{program}");
     }
 }
+
+#[test]
+fn a_program_for_an_array_does_not_take_an_element_for_the_array() {
+    let element = || Input::value(r#"{"a":[7],"n":1}"#).header(millstream_csv::ELEMENT, "");
+    let for_arrays = [".[] | .n", ".[]?.n", "def f: .n; . | .[] | f", ".[] as $x | $x.n"];
+    let for_elements = [".n", ".a | length", ".a |= length | .a", r#"if type == "array" then .[] end | .n"#];
+    for program in for_arrays.into_iter().chain(for_elements) {
+        let outcome = run(program, [element()]);
+        assert_eq!(values(&outcome), ["1"], "{program}");
+        assert!(outcome.outputs[0].headers.is_empty(), "{program}");
+    }
+    for program in ["length", "{n: length}", "map(.) | add", "[.[]]", ".[0]", "reduce .[] as $x (0; . + 1)"] {
+        assert!(rejection(program, element()).contains("takes a whole array"), "{program}");
+    }
+    assert_eq!(values(&run(".[]", [r#"{"n":1}"#])), ["1"]);
+}

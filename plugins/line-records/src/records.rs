@@ -1,6 +1,6 @@
 //! Turns lines into records: leaves out those that are not data, and adds the header line of a table to the others.
 
-use millstream_csv::{Framing, HEADER, Head, Header, JsonValues, OneLineArray, TITLE};
+use millstream_csv::{ELEMENT, Framing, HEADER, Head, Header, JsonValues, OneLineArray, TITLE};
 use millstream_sdk::prelude::*;
 
 use crate::lines::{Line, Lines};
@@ -92,12 +92,13 @@ impl Records {
                 Framing::of(first.unwrap_or_default(), OneLineArray::Keep, true)
             }
         };
-        lines.json = (self.framing == Some(Framing::JsonValues)).then(JsonValues::default);
+        lines.json =
+            matches!(self.framing, Some(Framing::JsonValues | Framing::LoneArray)).then(JsonValues::default);
         self.framing.is_some()
     }
 
     fn is_json(&self) -> bool {
-        matches!(self.framing, Some(Framing::JsonLines | Framing::JsonValues))
+        matches!(self.framing, Some(Framing::JsonLines | Framing::JsonValues | Framing::LoneArray))
     }
 
     /// Finds out from the beginning of the file how its lines end, and which of them is the header line.
@@ -163,6 +164,9 @@ impl Records {
                 return Ok(None);
             }
             message = message.header("cut-from-bytes", bytes.to_string());
+        }
+        if self.framing == Some(Framing::LoneArray) {
+            message = message.header(ELEMENT, "");
         }
         if let Some(header) = &self.header {
             let name = if self.options.header == Some(true) { "columns" } else { HEADER };

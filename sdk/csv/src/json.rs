@@ -15,6 +15,8 @@ pub enum Framing {
     JsonLines,
     /// The file is an array, or has objects of several lines. [`JsonValues`] finds the records.
     JsonValues,
+    /// The same for a file whose only line is an array. That line may have been meant as one record.
+    LoneArray,
 }
 
 /// The handling of a file whose only line is an array. It may also be JSON lines with one record.
@@ -23,6 +25,8 @@ pub enum OneLineArray {
     Split,
     Keep,
     SplitIfObjects,
+    /// For a pipe, where a line must not wait for the next one: only objects without a line break after them are split.
+    SplitIfUnended,
 }
 
 impl OneLineArray {
@@ -55,13 +59,14 @@ impl Framing {
         let is_indented = has_line_break(&text[..text.len() - inside.len()]);
         match (text.first(), inside.first()) {
             (None | Some(b'{' | b'['), None) => is_all.then_some(Self::Lines),
+            (Some(b'{'), Some(b'"')) if is_indented && is_log(text) => Some(Self::Lines),
             (Some(b'{'), Some(b'"')) | (Some(b'['), Some(b'{' | b'[' | b'"' | b']')) if is_indented => {
                 Some(Self::JsonValues)
             }
             (Some(b'{'), Some(b'"' | b'}')) => Some(Self::JsonLines),
             (Some(b'['), Some(first)) => {
                 let has_objects = matches!(first, b'{' | b']');
-                let is_kept = one_line == OneLineArray::SplitIfObjects && !has_objects;
+                let is_kept = *first == b'[' || (one_line != OneLineArray::Split && !has_objects);
                 Self::of_array(text, if is_kept { OneLineArray::Keep } else { one_line }, is_all)
             }
             _ => Some(Self::Lines),
@@ -70,7 +75,7 @@ impl Framing {
 
     /// Examines a text that begins with `[`, as many lines of logs do, too.
     fn of_array(text: &[u8], one_line: OneLineArray, is_all: bool) -> Option<Self> {
-        let as_stated = if one_line == OneLineArray::Keep { Self::JsonLines } else { Self::JsonValues };
+        let as_stated = if one_line == OneLineArray::Keep { Self::JsonLines } else { Self::LoneArray };
         let mut values = JsonValues::default();
         let mut rest = text;
         loop {
@@ -96,9 +101,20 @@ impl Framing {
         match one_line {
             _ if !next.is_empty() => Some(if has_line_ended { Self::JsonLines } else { Self::Lines }),
             OneLineArray::Split => Some(as_stated),
-            OneLineArray::Keep => (is_all || has_line_ended).then_some(as_stated),
-            OneLineArray::SplitIfObjects => is_all.then_some(as_stated),
+            OneLineArray::Keep | OneLineArray::SplitIfUnended if has_line_ended => Some(Self::JsonLines),
+            _ => is_all.then_some(as_stated),
         }
+    }
+}
+
+/// Returns true if other text follows the first object, as in a log that begins with its program's settings.
+fn is_log(text: &[u8]) -> bool {
+    let Ok(Some(end)) = JsonValues::default().take(text, &mut Vec::new(), 0) else { return false };
+    let mut after = text[end..].trim_ascii_start().split(|byte| *byte == b'\n');
+    let line = after.next().unwrap_or_default().trim_ascii_end();
+    match line {
+        [b'[', _, ..] => Framing::of(line, OneLineArray::Keep, true) == Some(Framing::Lines),
+        _ => !may_be_json(line),
     }
 }
 
@@ -236,7 +252,9 @@ impl JsonValues {
             (Place::Outside, b'[') | (Place::BeforeComma, b',') => Place::BeforeElement,
             (Place::BeforeElement | Place::BeforeComma, b']') => Place::Outside,
             (Place::BeforeComma, _) | (_, b',' | b':' | b']' | b'}') => return Err(self.unexpected(byte)),
-            (Place::Outside, _) => return Ok(None),
+            (Place::Outside, b'{' | b'"' | b'-' | b'0'..=b'9' | b't' | b'f' | b'n') => return Ok(None),
+            // Each word of a text would become a record.
+            (Place::Outside, _) => return Err(self.unexpected(byte)),
             (Place::BeforeElement, _) => {
                 self.place = Place::BeforeComma;
                 return Ok(None);
@@ -288,17 +306,30 @@ mod tests {
     }
 
     #[test]
+    fn an_array_in_a_pipe_is_a_record_as_soon_as_its_line_ends() {
+        assert_eq!(Framing::of(b"[{}]\n", OneLineArray::SplitIfUnended, false), Some(Framing::JsonLines));
+        assert_eq!(Framing::of(b"[{}]", OneLineArray::SplitIfUnended, true), Some(Framing::LoneArray));
+    }
+
+    #[test]
+    fn a_log_that_begins_with_an_object_is_not_split_into_words() {
+        for line in ["server started", "2026-01-01 started", "[INFO] started"] {
+            let text = format!("{{\n \"port\": 80\n}}\n{line}\n");
+            assert_eq!(Framing::of(text.as_bytes(), OneLineArray::Keep, false), Some(Framing::Lines));
+            assert_eq!(split(&text, 1), Err(JsonError::Unexpected { line: 4, byte: b's' }));
+        }
+    }
+
+    #[test]
     fn the_framing_does_not_depend_on_how_much_has_arrived() {
-        let files: [(Framing, &[&str]); 3] = [
+        let files: [(Framing, &[&str]); 4] = [
+            (Framing::LoneArray, &["[]", "[{},{}]\n\n"]),
             (
                 Framing::Lines,
                 &["", "a\n", "[INFO] a\n", "[main]\n", "[12] a\n", "[a\n", "[ 0.5] a\n", "{id},1\n"],
             ),
             (Framing::JsonLines, &["\n{\"a\":1}\n", "{\"a\":\n{}\n", "[1,2]\n", "[{}]\n[{}]\n"]),
-            (
-                Framing::JsonValues,
-                &["[]", "[{},{}]\n\n", "[\n1\n]", "[{\n}]", "[[1],\n[2]]", "{\n \"a\": 1\n}"],
-            ),
+            (Framing::JsonValues, &["[\n1\n]", "[{\n}]", "[[1],\n[2]]", "{\n \"a\": 1\n}"]),
         ];
         for (framing, texts) in files {
             for text in texts {
@@ -309,7 +340,7 @@ mod tests {
                 assert_eq!(of(text.len()), Some(framing), "{text:?}");
             }
         }
-        assert_eq!(Framing::of(b"[1]", OneLineArray::of_name("a.JSON.gz"), false), Some(Framing::JsonValues));
+        assert_eq!(Framing::of(b"[1]", OneLineArray::of_name("a.JSON.gz"), false), Some(Framing::LoneArray));
         assert_eq!(Framing::of(b"[{}]\n", OneLineArray::of_name("a.jsonl"), false), Some(Framing::JsonLines));
     }
 }

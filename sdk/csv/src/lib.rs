@@ -20,5 +20,7 @@ pub use lines::{Quote, first_line};
 pub const HEADER: &str = "csv-header";
 /// The record header that marks a line above the header line.
 pub const TITLE: &str = "csv-title";
+/// The record header that marks an element of a [`Framing::LoneArray`], for a reader that expects the whole array.
+pub const ELEMENT: &str = "json-element";
 /// The usual separators.
 pub const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];

@@ -21,7 +21,7 @@ pub(in crate::cli) fn records_of_file(path: &Path) -> Result<Vec<TrialRecord>, F
     let source = LineSource::open(Some(path), None, format)?;
     let (mut records, mut bytes) = (Vec::new(), 0);
     while let Ok(chunk) = source.next_chunk(Duration::MAX) {
-        for Line { value, header, is_title, .. } in chunk?.lines().filter(|line| !line.is_skipped) {
+        for line @ Line { value, header, .. } in chunk?.lines().filter(|line| !line.is_skipped) {
             bytes += value.len() + header.map_or(0, <[u8]>::len);
             if bytes > BYTES_MAX || records.len() == LINES_MAX {
                 let reason = format!(
@@ -29,9 +29,7 @@ pub(in crate::cli) fn records_of_file(path: &Path) -> Result<Vec<TrialRecord>, F
                 );
                 return Err(Failure::Input { path: path.to_owned(), source: io::Error::other(reason) });
             }
-            let title = is_title.then_some((millstream_csv::TITLE, &b""[..]));
-            let headers = header.map(|header| (millstream_csv::HEADER, header)).into_iter().chain(title);
-            let headers = headers.map(|(key, value)| (key.to_owned(), Some(value.to_vec()))).collect();
+            let headers = line.headers().map(|(key, value)| (key.to_owned(), Some(value.to_vec()))).collect();
             records.push(TrialRecord { value: Some(value.to_vec()), headers, ..TrialRecord::default() });
         }
     }

@@ -1,7 +1,7 @@
 //! `builtin:stdin`: a thread that writes the lines of stdin to a topic. All go to its first partition, which keeps their
 //! order.
 
-use std::io::{self, IsTerminal as _};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::RecvTimeoutError;
@@ -51,9 +51,11 @@ impl Stdin {
         let described = kafka.runtime.block_on(port.describe_topics(std::slice::from_ref(&topic)));
         let info = described.map_err(|error| not_written(&topic, &error))?.pop().flatten();
         let info = TopicInfo::require(&topic, info).map_err(|error| not_written(&topic, &error))?;
-        // A typed line must not wait for the next one.
-        let one_line =
-            if io::stdin().is_terminal() { OneLineArray::Keep } else { OneLineArray::SplitIfObjects };
+        let one_line = if Path::new("/dev/stdin").is_file() {
+            OneLineArray::SplitIfObjects
+        } else {
+            OneLineArray::SplitIfUnended
+        };
         let key_separator = part.config.key_separator.as_deref();
         let format =
             Format::new(part.config.csv == Some(true), part.config.json, key_separator.is_some(), one_line);
@@ -162,9 +164,7 @@ impl Writer {
         if line.is_skipped {
             return Ok(());
         }
-        let header = |key: &'static str, value| Header { key: key.as_bytes(), value: Some(value) };
-        let title = line.is_title.then(|| header(millstream_csv::TITLE, &b""[..]));
-        let headers = line.header.map(|text| header(millstream_csv::HEADER, text)).into_iter().chain(title);
+        let headers = line.headers().map(|(key, value)| Header { key: key.as_bytes(), value: Some(value) });
         let append = |batch: &mut BatchBuilder| {
             batch.append(now_ms, line.key, Some(line.value), headers.clone()).is_ok()
         };

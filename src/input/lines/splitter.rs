@@ -2,7 +2,7 @@
 
 use std::io;
 
-use millstream_csv::{Framing, JsonError, JsonValues, OneLineArray};
+use millstream_csv::{Framing, HEAD_BYTES, JsonError, JsonValues, OneLineArray};
 
 use super::csv::{Row, Rows};
 
@@ -15,8 +15,11 @@ pub(super) enum Splitter {
     Lines {
         skips_blank: bool,
     },
+    /// JSON lines that end with carriage returns.
+    Returns,
     Table(Rows),
     Json {
+        is_lone_array: bool,
         values: JsonValues,
         /// The beginning of a value.
         value: Vec<u8>,
@@ -29,9 +32,12 @@ impl Splitter {
     pub(super) fn new(framing: Framing) -> Self {
         match framing {
             Framing::Lines | Framing::JsonLines => Self::Lines { skips_blank: framing == Framing::JsonLines },
-            Framing::JsonValues => {
-                Self::Json { values: JsonValues::default(), value: Vec::new(), error: None }
-            }
+            Framing::JsonValues | Framing::LoneArray => Self::Json {
+                is_lone_array: framing == Framing::LoneArray,
+                values: JsonValues::default(),
+                value: Vec::new(),
+                error: None,
+            },
         }
     }
 
@@ -46,8 +52,17 @@ impl Splitter {
         let (rows, end) = match self {
             Self::Undecided(one_line) => {
                 let Some(framing) = Framing::of(bytes, *one_line, is_last) else { return (Vec::new(), None) };
-                *self = Self::new(framing);
+                let is_all = is_last || bytes.len() >= HEAD_BYTES as usize;
+                *self = match (framing, ends_at_return(bytes)) {
+                    (Framing::JsonLines, None) if !is_all => return (Vec::new(), None),
+                    (Framing::JsonLines, Some(true)) => Self::Returns,
+                    _ => Self::new(framing),
+                };
                 return self.split(bytes, 0, is_last);
+            }
+            Self::Returns => {
+                bytes[seen..].iter_mut().filter(|byte| **byte == b'\r').for_each(|byte| *byte = b'\n');
+                return Self::new(Framing::JsonLines).split(bytes, seen, is_last);
             }
             Self::Lines { .. } if is_last => (None, bytes.len()),
             Self::Lines { .. } => {
@@ -57,7 +72,7 @@ impl Splitter {
                 let (rows, end) = table.split(bytes, is_last);
                 (Some(rows), end)
             }
-            Self::Json { values, value, error } => {
+            Self::Json { values, value, error, .. } => {
                 let mut lines = Vec::new();
                 *error = json_lines(values, value, bytes, is_last, &mut lines).err();
                 bytes.clear();
@@ -83,6 +98,14 @@ impl Splitter {
         }
         Ok(())
     }
+}
+
+/// Returns true if only carriage returns are between the first two JSON lines, or `None` if more bytes are needed.
+fn ends_at_return(bytes: &[u8]) -> Option<bool> {
+    let text = bytes.trim_ascii_start();
+    let (line, after) = text.split_at(text.iter().position(|byte| matches!(byte, b'\r' | b'\n'))?);
+    let next = after.iter().find(|byte| !matches!(byte, b'\r' | b' ' | b'\t'))?;
+    Some(matches!((line.trim_ascii_end(), next), ([.., b'}' | b']'], b'{' | b'[')))
 }
 
 /// Appends each value that ends in `bytes` to `lines`.

@@ -106,6 +106,12 @@ fn the_elements_of_a_json_array_are_records() {
 }
 
 #[test]
+fn jq_can_iterate_over_the_array_of_a_file() {
+    let iterating = COPY.replace("to: b}", "to: b, plugin: builtin:jq, config: {program: '.[]'}}");
+    assert_eq!(Home::new(&iterating).pipe("[{\"a\": 1}, {}]\n", &[], 0), b"{\"a\":1}\n{}\n");
+}
+
+#[test]
 fn lines_pass_unchanged_and_the_next_run_continues() {
     let home = Home::new(COPY);
     let long = vec![b'x'; 3_000_000];
@@ -281,4 +287,27 @@ fn a_new_pipeline_runs_and_a_node_refuses_its_stdin() {
     let planned = super::admin(&node, &["plan", "--exit-code", &file]);
     assert_eq!(planned.status.code(), Some(1), "{}", planned.stderr);
     assert!(planned.stderr.contains("builtin:stdin works only in `millstream run"), "{}", planned.stderr);
+}
+
+#[test]
+fn file_sink_skips_only_the_tombstone_after_a_captured_delete() {
+    let home = Home::new(
+        "pipeline: p
+plugins: {save: {file: builtin:file-sink, grants: {write: {out: out}}}}
+sources: {in: {plugin: builtin:stdin, to: a}}
+stages: {make: {from: a, to: b, plugin: builtin:jq, config: {program: emit(.)}}}
+sinks:
+  save: {from: b, plugin: save, on_error: {dead_letter: bad}}
+  print: {from: bad, plugin: builtin:stdout, config: {key_separator: =}}",
+    );
+    let records = [
+        json!({"value": {"op": "d"}, "headers": {"cdc.op": "d"}}),
+        json!({"key": "captured", "tombstone": true, "headers": {"cdc.op": "d"}}),
+        json!({"key": "row", "tombstone": true, "headers": {"cdc.op": "d", "cdc.format": "rows"}}),
+        json!({"key": "plain", "tombstone": true}),
+        json!({"value": 2}),
+    ];
+    let rejected = home.pipe(records.map(|record| record.to_string()).join("\n"), &[], 0);
+    assert_eq!(String::from_utf8_lossy(&rejected), "row=\nplain=\n");
+    assert_eq!(home.read("job/out/b-0-00000001.jsonl"), "{\"op\":\"d\"}\n2\n");
 }
