@@ -79,7 +79,9 @@ impl Transform for CsvLines {
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
-        if matches!(record.value(), Some(b"" | b"\r")) {
+        // In a table with one column, an empty line is a row without a value.
+        let mut layouts = self.in_order.iter().chain(self.last.as_ref().map(|last| &last.layout));
+        if layouts.all(|layout| layout.width > 1) && matches!(record.value(), Some(b"" | b"\r")) {
             return Ok(());
         }
         let has_header = self.config.header != Some(false) && self.read_header(&record)?;

@@ -314,3 +314,10 @@ fn a_stray_separator_does_not_shift_the_fields_of_the_next_row() {
     assert_eq!(ids, ["1", "c", "4"]);
     assert!(outcome.rejected[0].reason.contains("set `separator`"));
 }
+
+#[test]
+fn an_empty_line_is_a_row_of_a_table_with_one_column() {
+    let expect = [r#"{"a":"1"}"#, r#"{"a":""}"#];
+    assert_eq!(parsed(r#"{"columns": ["a"]}"#, ["1", ""].map(Input::value)), expect);
+    assert_eq!(parsed("{}", ["1", ""].map(|line| Input::value(line).header("columns", "a"))), expect);
+}
