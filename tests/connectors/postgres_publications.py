@@ -1,7 +1,7 @@
 """The publications of builtin:postgres-changes: the user's statements work, and no change is left out silently."""
 
 from captured import Captured
-from checks import IS_GATE, equal, run_tests
+from checks import IS_GATE, equal, eventually, run_tests
 from node import Node
 from servers import Postgres
 
@@ -11,8 +11,11 @@ PARTS = """CREATE TABLE items (id int PRIMARY KEY, n int) PARTITION BY RANGE (id
 FULL = "ALTER TABLE items REPLICA IDENTITY FULL;"
 BY_INDEX = "CREATE UNIQUE INDEX by_id ON items (id); ALTER TABLE items REPLICA IDENTITY USING INDEX by_id;"
 NO_KEY = "ALTER TABLE items DROP CONSTRAINT items_pkey;"
+KEY = "ALTER TABLE items ADD PRIMARY KEY (id);"
 STORED = "ALTER TABLE items ADD twice int GENERATED ALWAYS AS (n * 2) STORED;"
 VIRTUAL = "ALTER TABLE items ADD thrice int GENERATED ALWAYS AS (n * 3) VIRTUAL;"
+OWNED = "ALTER TABLE items OWNER TO owner;"
+GUARDS = "SELECT evtname FROM pg_event_trigger UNION SELECT nspname FROM pg_namespace WHERE nspname ~ 'millstream'"
 WRITE = "INSERT INTO items VALUES (2, 2); UPDATE items SET n = n + 1; DELETE FROM items WHERE id = 2;"
 
 
@@ -68,10 +71,56 @@ def test_a_table_that_loses_its_identity_leaves_the_publication(node: Node, serv
     for schema, statements, reason in cases[-1 if IS_GATE else 0 :]:
         with Captured(node, server, schema) as shop:
             shop.start("items")
-            shop.sql(statements)
+            shop.sql(f"{statements}; {WRITE}")
             shop.stops(reason)
-            shop.sql(WRITE)
             assert_refused(shop, reason)
+
+
+def test_without_a_superuser_the_running_source_removes_the_table(node: Node, server: Postgres) -> None:
+    with Captured(node, server, ITEMS + OWNED + "ALTER TABLE marks OWNER TO owner", "OWNER owner") as shop:
+        shop.start("items", connection=server.connection(shop.name) | {"user": "owner"})
+        equal("", shop.sql(GUARDS))
+        shop.sql(NO_KEY)
+        shop.stops("no primary key")
+        shop.sql(WRITE)
+
+
+def test_the_guard_outlasts_the_pipeline_but_not_the_publication(node: Node, server: Postgres) -> None:
+    with Captured(node, server, ITEMS + OWNED) as shop:
+        shop.start("items")
+    shop.sql(f"SET ROLE owner; BEGIN; {NO_KEY} {WRITE} COMMIT; {WRITE}")
+    equal("", shop.sql(f"DROP PUBLICATION {shop.slot('slot_name')}; {GUARDS}"))
+
+
+def test_the_guard_lets_a_transaction_replace_the_key(node: Node, server: Postgres) -> None:
+    for schema in (ITEMS, PARTS):
+        with Captured(node, server, schema) as shop:
+            shop.start("items")
+            shop.pause()
+            shop.sql(f"BEGIN; {WRITE} {NO_KEY} {KEY} {WRITE} COMMIT;" * 2)
+            shop.command("resume")
+            equal("r" + "cuud" * 4, "".join(value["op"] for value in shop.values("items") if value))
+
+
+def test_writes_while_the_guard_has_removed_the_table(node: Node, server: Postgres) -> None:
+    insert = "INSERT INTO items VALUES (5, 5);"
+    for schema, statements in [
+        (PARTS, f"BEGIN; {NO_KEY} {WRITE} {KEY} COMMIT"),
+        (ITEMS, f"BEGIN; {NO_KEY} TRUNCATE items; {KEY} COMMIT"),
+        (ITEMS, f"BEGIN; {insert} {NO_KEY} TRUNCATE items; {insert} {KEY} COMMIT"),
+        (ITEMS, NO_KEY + WRITE + KEY),
+    ]:
+        with Captured(node, server, schema) as shop:
+            shop.start("items")
+            shop.pause()
+            shop.sql(statements)
+            shop.command("resume")
+            shop.stops("on_stale_rows: reload")
+            shop.apply("items", on_stale_rows="reload")
+            eventually(lambda shop=shop: shop.status()["state"] != "failed", "the source runs again")
+            shop.catch_up()
+            shop.sql(WRITE)
+            shop.compare("items")
 
 
 def test_partitions_need_a_primary_key(node: Node, server: Postgres) -> None:
@@ -108,12 +157,17 @@ def test_a_gap_in_the_publication_stops_the_source(node: Node, server: Postgres)
 def main() -> None:
     tests = [test_generated_columns, test_a_table_that_loses_its_identity_leaves_the_publication]
     long_tests = [
+        test_without_a_superuser_the_running_source_removes_the_table,
+        test_the_guard_outlasts_the_pipeline_but_not_the_publication,
+        test_the_guard_lets_a_transaction_replace_the_key,
+        test_writes_while_the_guard_has_removed_the_table,
         test_leftovers_of_release_0_3_are_repaired,
         test_partitions_need_a_primary_key,
         test_a_gap_in_the_publication_stops_the_source,
     ]
     with Postgres() as server, Node() as node:
         node.secret("postgres", server.PASSWORD)
+        server.sql(f"CREATE USER owner REPLICATION PASSWORD $${server.PASSWORD}$$")
         run_tests(tests if IS_GATE else tests + long_tests, node, server)
 
 

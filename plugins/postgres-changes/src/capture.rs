@@ -4,7 +4,7 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::run::connector::{self, Figure};
 use postgres_client::{Connection, Failure, Types, literal};
 
-use crate::config::{Config, Format};
+use crate::config::{Config, Format, OnStaleRows};
 use crate::history::{Landmark, check_landmark};
 use crate::outbox::Outbox;
 use crate::position::{Lsn, Position, Progress, READ_AGAIN, RESET, Read};
@@ -13,6 +13,11 @@ use crate::replication::Replication;
 use crate::shape::first_shapes;
 use crate::slot::{Server, Slot, VERSION_FAILOVER};
 use crate::table::{Table, check_heirs};
+use crate::{guard, watch};
+
+/// The query for the server's time.
+pub(crate) const NOW_MS: &str = "SELECT (extract(epoch FROM clock_timestamp()) * 1000)::bigint";
+const REMOVED: &str = "its key was altered, and it has left the publication while it had no replica identity";
 
 pub(crate) struct Capture<'a> {
     pub(crate) config: &'a Config,
@@ -61,6 +66,9 @@ impl<'a> Capture<'a> {
         let mut capture = Self { config, sql, types: Types::default(), tables, publication, outbox };
         check_landmark(&mut capture)?;
         capture.adopt_tables()?;
+        if capture.publication.is_ours {
+            guard::install(&mut capture.sql, &capture.publication.name)?;
+        }
         Ok(capture)
     }
 
@@ -130,11 +138,32 @@ impl<'a> Capture<'a> {
                 })
             };
             if !self.outbox.position.tables.get(&table.oid).is_none_or(is_unchanged) {
+                let known = self.outbox.position.progress(table.oid)?.entry;
+                if guard::removed_entries(&mut self.sql, name)?.contains(&known) {
+                    table.check_identity(&mut self.sql)?;
+                    return Err(removed(table, self.config));
+                }
                 let reason = "it was dropped, or has left the publication. Changes may be missing";
                 return Err(table.refused(&format!("{reason}. {READ_AGAIN}")));
             }
         }
         Ok(entries)
+    }
+
+    /// Publishes the tables that the guard has removed, and begins them again with a TRUNCATE.
+    fn reload_removed_tables(&mut self) -> Result<()> {
+        let removed = guard::removed_entries(&mut self.sql, &self.publication.name)?;
+        for at in 0..self.tables.len() {
+            let table = &self.tables[at];
+            let known = self.outbox.position.tables.get_mut(&table.oid);
+            let Some(progress) = known.filter(|known| removed.contains(&known.entry)) else { continue };
+            self.publication.include(&mut self.sql, std::slice::from_ref(table))?;
+            let added = self.publication.entries(&mut self.sql, std::slice::from_ref(table))?.pop().flatten();
+            progress.entry = added.ok_or_else(|| self.publication.lacks(table))?.entry;
+            let now = self.sql.query(NOW_MS)?.pop().ok_or_else(Failure::malformed)?;
+            watch::settle(self, at, Some(REMOVED.to_owned()), now.number(0)?)?;
+        }
+        Ok(())
     }
 
     /// Brings publication and position in line with the configuration.
@@ -147,6 +176,9 @@ impl<'a> Capture<'a> {
                 return Err(replaced(name));
             }
             known.remove(&oid);
+        }
+        if self.config.on_stale_rows == OnStaleRows::Reload {
+            self.reload_removed_tables()?;
         }
         self.entries()?;
         self.publication.retain(&mut self.sql, &self.tables)?;
@@ -185,6 +217,18 @@ impl<'a> Capture<'a> {
         }
         self.outbox.save()
     }
+}
+
+/// Returns the error for a table that the guard has removed. The next start reloads it, if that is allowed.
+fn removed(table: &Table, config: &Config) -> Error {
+    if config.on_stale_rows == OnStaleRows::Reload {
+        return Error::retry(format!("table {}: {REMOVED}", table.label()));
+    }
+    let reload = match config.format {
+        Format::Debezium => "; or set `on_stale_rows: reload` to produce a TRUNCATE and all rows",
+        Format::Rows => "",
+    };
+    table.refused(&format!("{REMOVED}. Changes may be missing. {READ_AGAIN}{reload}"))
 }
 
 fn replaced(name: &str) -> Error {

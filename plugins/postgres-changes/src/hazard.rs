@@ -12,9 +12,9 @@ pub(crate) struct Hazard {
     pub(crate) remedy: String,
 }
 
-/// Returns at most one hazard for each table. `tables` is a list of OIDs, or a query for them. No table is locked.
-pub(crate) fn hazards(sql: &mut Connection, tables: &str) -> Result<Vec<Hazard>> {
-    let rows = sql.query(&format!(
+/// Returns the query for [`hazards`]. Its column `root` is the table.
+pub(crate) fn query(tables: &str) -> String {
+    format!(
         "WITH RECURSIVE tree (root, oid) AS (SELECT oid, oid FROM pg_class WHERE oid IN ({tables}) UNION ALL \
            SELECT root, inhrelid FROM tree JOIN pg_class c USING (oid) JOIN pg_inherits ON inhparent = c.oid \
            WHERE c.relkind = 'p') \
@@ -23,7 +23,12 @@ pub(crate) fn hazards(sql: &mut Connection, tables: &str) -> Result<Vec<Hazard>>
            WHEN 'f' THEN EXISTS ( \
              SELECT FROM pg_attribute WHERE attrelid = c.oid AND attgenerated = 'v' AND NOT attisdropped) \
            ELSE NOT EXISTS (SELECT FROM pg_index i WHERE {IDENTITY_INDEX}) END"
-    ))?;
+    )
+}
+
+/// Returns at most one hazard for each table. `tables` is a list of OIDs, or a query for them. No table is locked.
+pub(crate) fn hazards(sql: &mut Connection, tables: &str) -> Result<Vec<Hazard>> {
+    let rows = sql.query(&query(tables))?;
     let mut found = Vec::new();
     for row in rows {
         let table = row.text(0).to_owned();

@@ -20,6 +20,7 @@ mod catalog;
 mod changes;
 mod check;
 mod config;
+mod guard;
 mod hash;
 mod hazard;
 mod history;
@@ -72,8 +73,8 @@ fn stop_warning(config: &Config) -> Option<String> {
     let publication = match config.publication {
         Some(_) => String::new(),
         None => format!(
-            " DROP PUBLICATION \"{slot}\"; Until then, UPDATE and DELETE fail on a captured table that loses its \
-             replica identity"
+            " DROP PUBLICATION \"{slot}\"; Until then, SET UNLOGGED fails on a captured table. If the source's user \
+             is not a superuser, so do UPDATE and DELETE on one that loses its replica identity"
         ),
     };
     Some(format!(

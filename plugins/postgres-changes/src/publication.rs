@@ -5,6 +5,7 @@ use postgres_client::{Connection, identifier, literal};
 use serde::{Deserialize, Serialize};
 
 use crate::config::Config;
+use crate::guard;
 use crate::hash::hash;
 use crate::hazard::{Hazard, hazards};
 use crate::position::READ_AGAIN;
@@ -173,7 +174,8 @@ impl Publication {
         let oids: Vec<_> = tables.iter().map(|table| table.oid.to_string()).collect();
         // Servers before version 15 have no columns for filters.
         let rows = sql.query(&format!(
-            "SELECT t.relid, coalesce(r.oid, p.oid), coalesce(to_jsonb(r) ->> 'prqual', to_jsonb(r) ->> 'prattrs'), \
+            "SELECT t.relid, coalesce({first}, r.oid, p.oid), \
+               coalesce(to_jsonb(r) ->> 'prqual', to_jsonb(r) ->> 'prattrs'), \
                CASE WHEN r.oid IS NULL THEN ARRAY( \
                  WITH line AS (SELECT t.relid UNION SELECT pg_partition_ancestors(t.relid)::oid) \
                  SELECT e.oid || '/' || i.xmin::text FROM pg_publication_rel e, pg_inherits i \
@@ -184,6 +186,7 @@ impl Publication {
              WHERE p.pubname = {name} AND t.relid IN ({})",
             oids.join(", "),
             name = literal(&self.name),
+            first = guard::first_entry(&self.name),
         ))?;
         let entry = |(table, oid): (&Table, &String)| match rows.iter().find(|row| row.text(0) == oid) {
             Some(row) if row.get(2).is_some() => Err(table.refused(

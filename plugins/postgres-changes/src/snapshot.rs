@@ -6,7 +6,7 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::run::connector::Figure;
 use postgres_client::{Connection, Data, Failure, identifier};
 
-use crate::capture::Capture;
+use crate::capture::{Capture, NOW_MS};
 use crate::history::Landmark;
 use crate::layout::{Change, Kind, Layout, Origin};
 use crate::pgoutput::{self, Value};
@@ -94,7 +94,7 @@ impl Snapshot {
         let created =
             run(&format!("CREATE_REPLICATION_SLOT {slot} TEMPORARY LOGICAL pgoutput USE_SNAPSHOT"))?;
         run(&format!("DROP_REPLICATION_SLOT {slot}"))?;
-        let time = run("SELECT (extract(epoch FROM clock_timestamp()) * 1000)::bigint")?;
+        let time = run(NOW_MS)?;
         let ([created], [time]) = (&created[..], &time[..]) else { return Err(Failure::malformed().into()) };
         Ok(Self { replication, lsn: Lsn::parse(created.text(1))?, time_ms: time.number(0)? })
     }
