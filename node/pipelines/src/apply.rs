@@ -19,6 +19,7 @@ use tokio_util::task::TaskTracker;
 use crate::attempts::{ChangeLock, Permit, retry_overtaken, run_to_completion};
 use crate::backend::{DocumentError, Documents, Peers, Topics};
 use crate::bindings::Bindings;
+use crate::check::diagnostics::is_checked_by_apply;
 use crate::check::{Checked, Checker, FileOptions};
 use crate::cluster_queries::ClusterQueries;
 use crate::dependencies::Dependencies;
@@ -103,7 +104,15 @@ impl Applier {
             // If another broker has changed a pipeline since the check began, this attempt is overtaken.
             permit().map_err(PipelineError::Forbidden)?;
             checked.require_version(if_version)?;
-            self.run_checked(applying, checked).await
+            let mut sinks = Vec::new();
+            if let Some(pipeline) = checked.validated.pipeline.as_ref().filter(|_| !checked.is_stored) {
+                sinks.extend(pipeline.stages.iter().filter(|stage| is_checked_by_apply(stage)).cloned());
+            }
+            let mut outcome = self.run_checked(applying, checked).await?;
+            // The lock is released by now, so a server that hangs delays no other change.
+            let warnings = self.checker.diagnostics.sink_warnings(&outcome.pipeline, sinks).await;
+            outcome.warnings.extend(to_api::problems(warnings));
+            Ok(outcome)
         })
         .await
     }

@@ -9,11 +9,12 @@ use std::time::Duration;
 use millstream_api::connections::{ConnectionCheck, ConnectionFinding};
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::environment::Environment;
+use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::pipeline::{
     Pipeline, PipelineSpec, Problem, Severity, StageDefinition, check_connections, stop_warnings,
 };
-use millstream_runtime::runner::Finding;
+use millstream_runtime::runner::{Finding, FindingLevel};
 use millstream_runtime::stage::StageSpec;
 use tokio_util::sync::CancellationToken;
 
@@ -62,6 +63,35 @@ impl Diagnostics {
             Ok(runners.into_iter().zip(found).map(connection_check).collect())
         };
         self.connections.run(check).await?.map_err(CheckError::Thread)
+    }
+
+    /// Returns the problems that the checks of these sinks find. They are only warnings: a server may be down for a
+    /// while, and a check can't know which records will come.
+    pub(crate) async fn sink_warnings(
+        self: &Arc<Self>,
+        pipeline: &str,
+        sinks: Vec<StageSpec>,
+    ) -> Vec<Problem> {
+        if sinks.is_empty() {
+            return Vec::new();
+        }
+        let names: Vec<String> = sinks.iter().map(|sink| sink.name.clone()).collect();
+        let state = Arc::clone(self);
+        let asked = self
+            .connections
+            .run(move |stop| check_connections(&sinks, &state.environment, &state.clock, stop));
+        let warning = |message| problem_of(pipeline, Severity::Warning, message, None);
+        let Ok(Ok(Ok(found))) = tokio::time::timeout(WARNING_TIME_MAX, asked).await else {
+            return vec![warning(
+                "can't check its sinks now: run `millstream validate --connect`".to_owned(),
+            )];
+        };
+        let mut warnings = Vec::new();
+        for (name, findings) in names.iter().zip(found) {
+            let problems = findings.into_iter().flatten().filter(|finding| finding.level != FindingLevel::Ok);
+            warnings.extend(problems.map(|finding| warning(format!("{name}: {}", finding.text))));
+        }
+        warnings
     }
 
     /// Returns the warnings of the sources and sinks of an applied pipeline that `is_stopped` selects. They need not run.
@@ -113,6 +143,13 @@ impl Diagnostics {
         };
         self.stop_warnings(&after.name, is_removed).await
     }
+}
+
+/// Returns true if `apply` runs the check of this stage. A sink meets the problems of its server only when a record has
+/// them. Checks over HTTP are left out, because they must write to find out their rights.
+pub(crate) fn is_checked_by_apply(stage: &StageSpec) -> bool {
+    stage.runner.as_ref().is_some_and(|runner| runner.kind == RunnerKind::Sink)
+        && stage.plugins.iter().any(|plugin| !plugin.grants.tcp.is_empty())
 }
 
 /// Returns the built-in plugin of a source or sink. The file of any other plugin may be renamed and stay the same.
