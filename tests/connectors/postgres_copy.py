@@ -45,9 +45,12 @@ class Copy:
     def sql(self, statements: str) -> str:
         return self.shop.server.sql(statements, self.database)
 
-    def start(self) -> None:
-        self.shop.node.apply(self.pipeline)
+    def start(self) -> str:
+        """Returns the warnings of `apply`."""
+        done = self.shop.node.attempt("apply", self.shop.node.write(self.pipeline))
+        assert done.returncode == 0, done.stderr
         self.shop.shows("streaming")
+        return done.stderr
 
     def failure(self) -> str:
         stages = [stage for stage in self.shop.node.status()["stages"] if stage["pipeline"] == self.shop.name]
@@ -88,7 +91,7 @@ def workload(seed: int, count: int) -> str:
 def copy_random_changes(node: Node, server: Postgres, partitions: int, user: str) -> None:
     with Captured(node, server, FAMILY + ROWS + workload(0, 50)) as shop:
         copy = Copy(shop, FAMILY, TABLES, partitions, user)
-        copy.start()
+        equal(user == "owner", "foreign key" in copy.start())
         shop.sql(f"TRUNCATE parents CASCADE; {ROWS} UPDATE toys SET giver = 2; DELETE FROM parents WHERE id = 2")
         for seed in range(1, 2 if IS_GATE else 6):
             shop.sql(workload(seed, 300))
@@ -111,10 +114,18 @@ def test_the_sink_stops_before_a_cascade_that_is_out_of_order(node: Node, server
     with Captured(node, server, FAMILY + ROWS) as shop:
         copy = Copy(shop, FAMILY + ROWS, TABLES, 3, "owner")
         assert "GRANT SET" in node.run("validate", "--connect", node.write(copy.pipeline))
-        copy.start()
+        assert "GRANT SET" in copy.start()
         shop.sql("UPDATE parents SET id = id + 100")
         eventually(lambda: "GRANT SET" in copy.failure(), "the sink stops")
         equal("20", copy.sql("SELECT count(giver) FROM toys"))
+
+
+def long_test_a_cascade_to_empty_tables_needs_no_order(node: Node, server: Postgres) -> None:
+    with Captured(node, server, FAMILY + ROWS) as shop:
+        copy = Copy(shop, FAMILY, ["parents"], 3, "owner")
+        copy.start()
+        shop.sql("UPDATE parents SET id = id + 100")
+        copy.compare()
 
 
 def long_test_a_deferred_foreign_key_waits_for_other_partitions(node: Node, server: Postgres) -> None:
@@ -132,7 +143,7 @@ def long_test_tables_that_are_not_copied_follow_their_parent(node: Node, server:
             copy = Copy(shop, FAMILY + ROWS, ["parents"], 1, "postgres")
             copy.pipeline["plugins"]["changes"]["config"]["format"] = form
             copy.config["max_records"] = 1
-            copy.start()
+            assert "is a copy, too" in copy.start()
             shop.sql("UPDATE parents SET id = id + 100; DELETE FROM parents WHERE id = 103")
             copy.compare("children", "toys")
             shop.sql("UPDATE parents SET serial = DEFAULT")
@@ -144,11 +155,32 @@ def long_test_a_row_moves_to_another_partition_of_its_table(node: Node, server: 
     parts = """IDENTITY) PARTITION BY RANGE (id); CREATE TABLE high PARTITION OF parents DEFAULT;
         CREATE TABLE low PARTITION OF parents FOR VALUES FROM (0) TO (50);"""
     schema = FAMILY.replace("IDENTITY);", parts, 1)
-    for partitions, user in [(1, "owner"), (3, "postgres")]:
+    for partitions, user, form in [(1, "owner", "debezium"), (1, "owner", "rows"), (3, "postgres", "debezium")]:
         with Captured(node, server, schema + ROWS) as shop:
             copy = Copy(shop, schema, TABLES, partitions, user)
+            copy.pipeline["plugins"]["changes"]["config"]["format"] = form
             copy.start()
             shop.sql("UPDATE parents SET id = id + 100 WHERE id > 5")
+            copy.compare()
+    for partitions in (1, 3):
+        with Captured(node, server, schema + ROWS) as shop:
+            copy = Copy(shop, schema + ROWS, ["parents"], partitions, "owner")
+            copy.start()
+            shop.sql("UPDATE parents SET n = 1")
+            copy.compare()
+            shop.sql("UPDATE parents SET id = id + 100")
+            assert "could destroy" in eventually(copy.failure, "the sink stops")
+            equal("20", copy.sql("SELECT count(giver) FROM toys"))
+
+
+def long_test_changes_of_a_table_spare_its_heirs(node: Node, server: Postgres) -> None:
+    schema = "CREATE TABLE base (id int PRIMARY KEY); CREATE TABLE heir (PRIMARY KEY (id)) INHERITS (base);"
+    rows = "INSERT INTO base SELECT generate_series(1, 9);"
+    with Captured(node, server, schema + rows + rows.replace("base", "heir")) as shop:
+        copy = Copy(shop, schema, ["base", "heir"], 3, "owner")
+        copy.start()
+        for statements in ("", "DELETE FROM ONLY base WHERE id = 1", f"TRUNCATE ONLY base; {rows}"):
+            shop.sql(statements)
             copy.compare()
 
 

@@ -107,6 +107,14 @@ pub(crate) struct Encoder<'a, 'm> {
     columns: Vec<usize>,
 }
 
+impl Shape {
+    /// Returns the table for statements on existing rows. A captured change is never about the rows of its heirs.
+    pub(crate) fn target(&self) -> String {
+        let only = if self.is_captured && self.table.ties.has_separate_heirs { "ONLY " } else { "" };
+        format!("{only}{}", self.table.quoted)
+    }
+}
+
 impl Step {
     /// Returns the values, and the row's key before and after it.
     pub(crate) fn parts<'l>(&self, lines: &'l str) -> [Pairs<'l>; 3] {

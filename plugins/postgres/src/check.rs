@@ -1,4 +1,4 @@
-//! The check of `millstream validate --connect`. It changes nothing in the database.
+//! The check of `millstream validate --connect` and of `apply`. It changes nothing in the database.
 
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::connector::Check;
@@ -8,7 +8,7 @@ use crate::catalog;
 use crate::config::{Config, Format, Mode};
 use crate::progress::Offsets;
 use crate::table::Table;
-use crate::ties::{GRANT, Right, Ties};
+use crate::ties::{GRANT, Right, Ties, judge};
 use crate::transaction::ORDER;
 
 pub(crate) fn check(check: &mut Check, config: &Config) -> Result<()> {
@@ -83,14 +83,20 @@ fn check_order(check: &mut Check, connection: &mut Connection, config: &Config, 
     if let Some(row) = found.iter().find(|row| row.flag(2)) {
         check.warning(format!("the table {} has a second unique index. {ORDER}", row.text(0)));
     }
-    for row in found.iter().filter(|row| row.flag(3)) {
-        if let Some(remedy) =
-            Right::find(connection)?.obstacle(config, &Ties::load(connection, row.number(1)?)?)
-        {
+    let tied: Vec<_> = found.iter().filter(|row| row.flag(3)).collect();
+    if tied.is_empty() {
+        return Ok(());
+    }
+    let right = Right::find(connection)?;
+    let offsets = config.offsets_table();
+    for row in tied {
+        let ties = Ties::load(connection, row.number(1)?)?;
+        if let Some(enforced) = judge(connection, &offsets, config, right, &ties)? {
             check.warning(format!(
-                "the table {} has a foreign key, which needs captured changes in order. Capture all tables to one \
-                 topic with one partition, or {remedy}",
-                row.text(0)
+                "the table {} has a foreign key, which needs captured changes in order: from several partitions, they \
+                 stop the sink or are rejected. Capture all tables to one topic with one partition, or {}",
+                row.text(0),
+                enforced.remedy
             ));
             break;
         }

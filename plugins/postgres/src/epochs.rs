@@ -148,7 +148,7 @@ impl Journal {
     /// Returns the statement that notes the rows with these keys, which are a list like `(1),(2)`.
     pub(crate) fn note_keys(&self, table: &Table, keys: &str) -> String {
         let rows = format!(
-            "SELECT {}, {}, {EARLY_KEY_ROW}, {}, '' FROM {} target WHERE ({}) IN ({keys})",
+            "SELECT DISTINCT {}, {}, {EARLY_KEY_ROW}, {}, '' FROM {} target WHERE ({}) IN ({keys})",
             self.name(),
             key_hash(table),
             self.epoch.number,

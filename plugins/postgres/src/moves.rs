@@ -8,7 +8,7 @@ use millstream_sdk::prelude::*;
 use postgres_client::MOVED_HEADER;
 
 use crate::batch::{Batch, Shape, Step, Verb};
-use crate::change::{Place, header};
+use crate::change::{OP_HEADER, Place, header};
 use crate::ties::Enforced;
 use crate::transaction::is_same_partition;
 
@@ -41,15 +41,26 @@ pub(crate) fn join(
                 && next.values(&batch.lines).eq(step.values(&batch.lines))
         });
         // PostgreSQL itself sends a DELETE and an INSERT for a row that moves to another partition of its table. After a
-        // real DELETE, the changes of the rows that referred to it would lie between the two.
-        let may_be_split = table.ties.is_partitioned && table.ties.cascade && !enforced.has_local_rows;
+        // real DELETE, the changes of the rows that referred to it would lie between the two, if they are captured.
+        let may_be_split = table.ties.is_partitioned && enforced.has_children;
         let insert = steps.next_if(|next| {
             let has_key = table.key.iter().all(|place| next.shape.columns.contains(place));
             let is_new =
                 matches!(next.shape.verb, Verb::Upsert | Verb::Merge | Verb::Update) && !next.is_update;
-            follows(next) && has_key && is_new && are_one_change(delete, &messages[next.record], may_be_split)
+            let has_other_key = || {
+                let [.., key] = next.parts(&batch.lines);
+                key.into_iter().map(|(_, value)| value).ne(step.values(&batch.lines))
+            };
+            follows(next)
+                && has_key
+                && is_new
+                && are_one_change(delete, &messages[next.record], may_be_split && has_other_key())
         });
         if let Some(insert) = insert {
+            if enforced.has_local_children && !are_one_change(delete, &messages[insert.record], false) {
+                return Err(enforced
+                    .refusal(&table, "a delete and an insert may be a row that has moved within the table"));
+            }
             push_update(batch, &step, &insert);
             continue;
         }
@@ -58,7 +69,7 @@ pub(crate) fn join(
         if may_wait && next == messages.len() && (is_moved || may_be_split) {
             return Ok(false);
         }
-        if is_moved && table.ties.cascade {
+        if is_moved && enforced.has_children {
             let cause = match batch.refused.get(&next) {
                 Some(reason) => format!("a key has changed, and the new row is rejected ({reason})"),
                 None => "a key has changed, and the new row does not follow in the same partition".to_owned(),
@@ -77,7 +88,10 @@ fn are_one_change(delete: &Message, insert: &Message, may_be_split: bool) -> boo
     if let Some(old_key) = header(insert, OLD_KEY_HEADER) {
         return delete.key() == Some(old_key);
     }
-    let Some((old, new)) = Place::of(delete).zip(Place::of(insert)) else { return false };
+    let Some((old, new)) = Place::of(delete).zip(Place::of(insert)) else {
+        // Plain rows don't name their transaction.
+        return may_be_split && header(insert, OP_HEADER) == Some(b"c".as_slice());
+    };
     old.lsn == new.lsn && new.index.checked_sub(old.index).is_some_and(|gap| gap <= u64::from(may_be_split))
 }
 

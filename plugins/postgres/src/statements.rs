@@ -73,7 +73,12 @@ impl<'b> Iterator for Requests<'b> {
                 Verb::Insert | Verb::Upsert => self.insert(sql, steps),
                 Verb::Merge | Verb::Update => self.update(sql, first),
                 Verb::Delete => {
-                    _ = write!(sql, "DELETE FROM {} WHERE ({}) IN (", table.quoted, table.names(columns));
+                    _ = write!(
+                        sql,
+                        "DELETE FROM {} WHERE ({}) IN (",
+                        first.shape.target(),
+                        table.names(columns)
+                    );
                     self.rows(sql, steps);
                     sql.push(')');
                 }
@@ -176,7 +181,7 @@ impl<'b> Requests<'b> {
 
     fn update(&self, sql: &mut String, step: &Step) {
         let Shape { table, verb, columns, is_replica, .. } = &*step.shape;
-        let name = &table.quoted;
+        let name = step.shape.target();
         let [row, old_key, key] = step.parts(self.lines);
         let changed = row.iter().copied().filter(|pair| !old_key.contains(pair));
         let (fixed, others): (Pairs<'_>, Pairs<'_>) =
@@ -187,7 +192,7 @@ impl<'b> Requests<'b> {
             let is_same = equations(table, &fixed, " AND ");
             let differing = format!("{updated} AND NOT ({is_same})");
             if *is_replica || !table.ties.cascade {
-                replace(sql, table, &row, &differing);
+                replace(sql, &step.shape, &row, &differing);
             } else {
                 _ = write!(sql, "SELECT {}, true FROM {name} WHERE {differing};", step.record);
                 existing = format!("{existing} OR {updated}");
@@ -200,7 +205,12 @@ impl<'b> Requests<'b> {
         if *verb == Verb::Update {
             _ = write!(sql, "SELECT {}", step.record);
         } else {
-            _ = write!(sql, "INSERT INTO {name} ({}) OVERRIDING SYSTEM VALUE SELECT ", table.names(columns));
+            _ = write!(
+                sql,
+                "INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE SELECT ",
+                table.quoted,
+                table.names(columns)
+            );
             push_list(sql, row.iter().map(|(_, value)| *value));
         }
         _ = write!(sql, " WHERE NOT EXISTS (SELECT FROM {name} WHERE {existing})");
@@ -238,15 +248,17 @@ fn sets_fixed_column(Shape { table, columns, .. }: &Shape) -> bool {
 }
 
 /// Deletes a row and inserts it with new values. Columns without a value keep theirs.
-fn replace(sql: &mut String, table: &Table, row: &[(usize, &str)], condition: &str) {
+fn replace(sql: &mut String, shape: &Shape, row: &[(usize, &str)], condition: &str) {
+    let table = &shape.table;
     let mut places: Vec<usize> = row.iter().map(|(place, _)| *place).collect();
     let is_kept = |place: &usize| !places.contains(place) && !table.columns[*place].is_generated;
     let kept: Vec<usize> = (0..table.columns.len()).filter(is_kept).collect();
     places.extend(&kept);
     _ = write!(
         sql,
-        "WITH replaced AS (DELETE FROM {0} WHERE {condition} RETURNING *) \
-         INSERT INTO {0} ({1}) OVERRIDING SYSTEM VALUE SELECT ",
+        "WITH replaced AS (DELETE FROM {} WHERE {condition} RETURNING *) \
+         INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE SELECT ",
+        shape.target(),
         table.quoted,
         table.names(&places)
     );
@@ -258,7 +270,7 @@ fn replace(sql: &mut String, table: &Table, row: &[(usize, &str)], condition: &s
 fn truncate(sql: &mut String, steps: &[Step]) {
     for (index, step) in steps.iter().enumerate() {
         let Shape { table, journal, .. } = &*step.shape;
-        let name = &table.quoted;
+        let name = step.shape.target();
         let statement = match journal {
             _ if table.columns.is_empty() => continue,
             Some(journal) if journal.has_entries => {

@@ -19,6 +19,7 @@ pub(crate) const AS_REPLICA: &str = "SET LOCAL session_replication_role = replic
 pub(crate) const AS_USUAL: &str = "SET LOCAL session_replication_role TO DEFAULT;";
 pub(crate) const GRANT: &str = "GRANT SET ON PARAMETER session_replication_role TO the user";
 const INSUFFICIENT_PRIVILEGE: &str = "42501";
+const UNDEFINED_TABLE: &str = "42P01";
 /// A condition on `pg_constraint`: ON DELETE CASCADE, SET NULL or SET DEFAULT.
 const CASCADES: &str = "confdeltype IN ('c', 'n', 'd')";
 
@@ -37,6 +38,8 @@ pub(crate) struct Ties {
     /// True if other triggers or rules would fire for a replica.
     has_triggers: bool,
     pub(crate) is_partitioned: bool,
+    /// True if tables inherit from it, and no trigger or rule can send its rows there.
+    pub(crate) has_separate_heirs: bool,
 }
 
 /// Whether the user can write as a replica.
@@ -51,11 +54,13 @@ pub(crate) enum Right {
 /// The reason why the constraints of a table are enforced.
 pub(crate) struct Enforced {
     /// The way to write as a replica.
-    remedy: String,
-    /// True if a related table has rows that no sink has copied.
-    pub(crate) has_local_rows: bool,
-    /// True if a DELETE cascades to rows whose changes are in other partitions.
+    pub(crate) remedy: String,
+    /// True if a DELETE cascades to rows that no sink has copied.
+    pub(crate) has_local_children: bool,
+    /// True if a DELETE cascades to rows, and depends on changes in other partitions.
     is_unordered: bool,
+    /// True if a DELETE cascades to a table that has rows or is a copy.
+    pub(crate) has_children: bool,
 }
 
 #[derive(Default)]
@@ -72,7 +77,8 @@ impl Ties {
             "SELECT {}, count(*) > 0, bool_or(confrelid = {family}), bool_or(confrelid = {family} AND {CASCADES}), \
                EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = {family} AND NOT tgisinternal \
                  AND tgenabled IN ('O', 'R')) OR EXISTS (SELECT FROM pg_catalog.pg_rewrite WHERE ev_class = {oid}), \
-               EXISTS (SELECT FROM pg_catalog.pg_partitioned_table WHERE partrelid = {oid}) \
+               EXISTS (SELECT FROM pg_catalog.pg_partitioned_table WHERE partrelid = {oid}), \
+               EXISTS (SELECT FROM pg_catalog.pg_inherits WHERE inhparent = {oid}) \
              FROM pg_catalog.pg_constraint \
              WHERE confrelid = {family} OR conrelid = {family} AND (contype = 'f' OR condeferrable)",
             root_name(&oid.to_string())
@@ -86,6 +92,7 @@ impl Ties {
             cascade: row.flag(3),
             has_triggers: row.flag(4),
             is_partitioned: row.flag(5),
+            has_separate_heirs: row.flag(6) && !row.flag(5) && !row.flag(4),
         })
     }
 }
@@ -104,9 +111,8 @@ impl Right {
     }
 
     /// Returns the way to write a table as a replica, if the user or the table itself rules that out.
-    pub(crate) fn obstacle(self, config: &Config, ties: &Ties) -> Option<&'static str> {
+    fn obstacle(self, config: &Config, ties: &Ties) -> Option<&'static str> {
         match (self, config.replica) {
-            (Self::Always, _) => None,
             (Self::Denied, _) => Some(GRANT),
             (_, Some(false)) => Some("remove `replica: false`"),
             (_, None) if ties.has_triggers => {
@@ -159,15 +165,11 @@ impl Copies {
         }
         let right = self.right.map_or_else(|| Right::find(connection), Ok)?;
         self.right = Some(right);
-        match (right, config.replica) {
-            (Right::Denied, Some(true)) => {
-                return Err(Error::stop(format!("`replica` needs a right: {GRANT}")));
-            }
-            (Right::Always, _) | (_, Some(true)) => tables.clear(),
-            _ => {}
+        if right == Right::Denied && config.replica == Some(true) {
+            return Err(Error::stop(format!("`replica` needs a right: {GRANT}")));
         }
         for (name, Table { ties, .. }) in tables {
-            let found = judge(connection, offsets, ties, right.obstacle(config, ties))?;
+            let found = judge(connection, &offsets.table, config, right, ties)?;
             enforced.extend(found.map(|found| (name.clone(), found)));
         }
         for run in batch.steps.chunk_by_mut(Step::has_shape_of).filter(|run| is_concerned(&run[0])) {
@@ -177,7 +179,7 @@ impl Copies {
                 && found.is_unordered
                 && matches!(shape.verb, Verb::Delete | Verb::Truncate)
             {
-                return Err(found.refusal(&shape.table, "their changes are in other partitions"));
+                return Err(found.refusal(&shape.table, "related changes are in other partitions"));
             }
             reshape(run, |shape| {
                 shape.is_replica = found.is_none();
@@ -224,13 +226,17 @@ fn register(
     Ok(())
 }
 
-/// Looks at the related tables. Returns `None` if the table is written as a replica.
-fn judge(
+/// Looks at the related tables. Returns `None` if the table is written as a replica. `offsets` is the table of offsets.
+pub(crate) fn judge(
     connection: &mut Connection,
-    offsets: &Offsets,
+    offsets: &str,
+    config: &Config,
+    right: Right,
     ties: &Ties,
-    obstacle: Option<&str>,
 ) -> Result<Option<Enforced>> {
+    if right == Right::Always || config.replica == Some(true) {
+        return Ok(None);
+    }
     let family = with_partitions(&ties.oid.to_string());
     let related = connection.query(&format!(
         "SELECT {}, bool_or(cascades), bool_or(EXISTS (SELECT FROM pg_catalog.pg_class c \
@@ -243,12 +249,16 @@ fn judge(
     ))?;
     // This comes second, so it has each copy in which the first query has seen rows.
     let copies = connection.query(&format!(
-        "SELECT topic, refused, next_offset > 0 FROM {} WHERE progress_key = 'copy' AND partition = {COPY_ROW}",
-        offsets.table
-    ))?;
+        "SELECT topic, refused, next_offset > 0 FROM {offsets} WHERE progress_key = 'copy' AND partition = {COPY_ROW}"
+    ));
+    let copies = match copies {
+        // A check may come before the sink has created that table.
+        Err(failure) if failure.code == UNDEFINED_TABLE => Vec::new(),
+        copies => copies?,
+    };
     let copy = |name: &str| copies.iter().find(|row| row.text(0) == name);
     let local = related.iter().find(|row| row.flag(2) && copy(row.text(0)).is_none());
-    let remedy = match (obstacle, local) {
+    let remedy = match (right.obstacle(config, ties), local) {
         (Some(remedy), _) => remedy.to_owned(),
         (None, Some(local)) => format!("set `replica: true` if {} is a copy, too", local.text(0)),
         (None, None) => return Ok(None),
@@ -257,7 +267,13 @@ fn judge(
     let mut children = related.iter().filter(|row| row.flag(1)).filter_map(|row| copy(row.text(0)));
     let is_unordered = children
         .any(|child| child.flag(2) || own.is_none_or(|own| own.flag(2) || own.text(1) != child.text(1)));
-    Ok(Some(Enforced { remedy, has_local_rows: local.is_some(), is_unordered }))
+    let has_local_children =
+        related.iter().any(|row| row.flag(1) && row.flag(2) && copy(row.text(0)).is_none());
+    // A row that moves within a partitioned table is an unmarked delete, and an insert that may be anywhere.
+    let is_unordered =
+        is_unordered || (has_local_children && ties.is_partitioned && own.is_some_and(|own| own.flag(2)));
+    let has_children = related.iter().any(|row| row.flag(1) && (row.flag(2) || copy(row.text(0)).is_some()));
+    Ok(Some(Enforced { remedy, has_local_children, is_unordered, has_children }))
 }
 
 /// Returns the right side of a comparison with the OIDs of a table and its partitions.
