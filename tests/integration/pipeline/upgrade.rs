@@ -1,6 +1,8 @@
 //! A node starts on a data directory of release 0.2, and its pipeline goes on with its counts. `tests/data-0.2/write.py`
 //! shows the records that the directory has.
 
+mod release_0_3;
+
 use super::runners::read_pairs;
 use super::*;
 
@@ -19,7 +21,7 @@ fn settings() -> Settings {
         .with("transaction.state.log.num.partitions", "1")
 }
 
-/// Writes records in one transaction, with the transactional id that release 0.2 has used.
+/// Writes records in one transaction, with the transactional id that the older release has used.
 fn commit(node: &Node, records: &[(&str, &str, i64, Value)]) {
     let producer: ThreadedProducer<DefaultProducerContext> = ClientConfig::new()
         .set("bootstrap.servers", node.bootstrap())
@@ -37,13 +39,15 @@ fn commit(node: &Node, records: &[(&str, &str, i64, Value)]) {
     producer.commit_transaction(PATIENCE).expect("the transaction is committed");
 }
 
-/// Waits until a topic has exactly these records, in any order. Each is its key and the values of `fields`.
+/// Waits until a topic has exactly these records, in any order. Each is its key and the values of `fields`,
+/// which are paths like `top/0/count`.
 #[track_caller]
 fn expect(node: &Node, topic: &str, fields: &[&str], expected: &[&str]) {
     let found = || {
         let line = |(key, value): (String, String)| {
             let value: Value = serde_json::from_str(&value).expect("JSON");
-            fields.iter().fold(key, |line, field| format!("{line} {}", value[field]))
+            let at = |field| value.pointer(&format!("/{field}")).unwrap_or(&Value::Null);
+            fields.iter().fold(key, |line, field| format!("{line} {}", at(field)))
         };
         let mut lines: Vec<String> = read_pairs(node, topic).into_iter().map(line).collect();
         lines.sort_unstable();

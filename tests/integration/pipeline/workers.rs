@@ -36,7 +36,7 @@ plugins: {filter: {file: filter.wasm, config: {field: n, gte: 10}}}
 ";
 
 /// A worker with a directory of its own. It is killed when it is dropped.
-struct Worker {
+pub(super) struct Worker {
     dir: TempDir,
     child: Child,
 }
@@ -48,6 +48,11 @@ impl Worker {
         fs::write(dir.path().join("old.jsonl"), "{\"shop\":\"old\",\"at\":1600000020000}\n".repeat(50))
             .expect("the directory is writable");
         fs::copy(FILTER, dir.path().join("filter.wasm")).expect("the directory is writable");
+        Self::spawn_in(dir, cluster, args)
+    }
+
+    /// Runs the file `p.yaml` of a directory.
+    pub(super) fn spawn_in(dir: TempDir, cluster: &str, args: &[&str]) -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
         command.args(["run", "p.yaml", "--json", "--data-dir", "data", "--bootstrap", cluster]).args(args);
         command.current_dir(dir.path()).env_clear().stdin(Stdio::null()).stdout(Stdio::null());
@@ -63,7 +68,7 @@ impl Worker {
         fs::read_to_string(self.dir.path().join("stderr")).expect("the messages are text")
     }
 
-    fn admin(&self, args: &[&str]) -> Ended {
+    pub(super) fn admin(&self, args: &[&str]) -> Ended {
         let address = || {
             let of_line =
                 |line: &str| Some(serde_json::from_str::<Value>(line).ok()?["admin"].as_str()?.to_owned());
@@ -75,7 +80,7 @@ impl Worker {
 
     /// Waits until the status of a stage on all workers meets a condition.
     #[track_caller]
-    fn await_stage(&self, name: &str, condition: impl Fn(&Value) -> bool) {
+    pub(super) fn await_stage(&self, name: &str, condition: impl Fn(&Value) -> bool) {
         let mut status = Value::Null;
         let is_met = until(|| {
             status = succeed(&self.admin(&["status"]));
