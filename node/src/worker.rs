@@ -96,7 +96,6 @@ impl Worker {
         let (home_file, home) = lock_home(&config.data_dir)?;
         let (tasks, mut registry) = (TaskTracker::new(), metrics::registry());
         let mut admin = crate::serve_admin(&config, &mut registry, Starting::default(), &tasks).await?;
-        admin.owner = Some(owner);
         require_no_login(&config, &admin)?;
         let clock = millstream_runtime::clock::SystemClock::shared();
         let node_config = NodeConfig::new(&config);
@@ -112,6 +111,7 @@ impl Worker {
             Joining { connector, file, replaces, home, plugins: plugins.clone(), clock: clock.clone() };
         let connector: Arc<dyn Connector> = Arc::new(joining.connector.clone());
         let (backend, has_to_apply) = KafkaBackend::join(joining).await?;
+        admin.owner = Some(if has_to_apply { owner } else { owner.applying([]) });
         state_stores.follow_tombstone_retention(backend.tombstone_retention());
         let (stop, stop_reading) = (CancellationToken::new(), CancellationToken::new());
         let schemas = crate::registry::open_to_read(Arc::clone(&connector));
@@ -205,6 +205,9 @@ fn serve(
     let services = Services::new(dependencies);
     backend.answer_with(&services.queries);
     services.remove_unused();
+    if let Some(owner) = &admin.owner {
+        services.hold_until_applied(&owner.to_apply);
+    }
     let connector = Arc::clone(&dependencies.connector);
     let host = Host::Worker { backend: Arc::clone(backend), bootstrap, connector };
     let mut parts = AdminParts::new(host, &services, metrics, schemas);

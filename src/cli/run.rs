@@ -98,7 +98,7 @@ pub(super) fn run(args: &RunArgs, output: &mut Output) -> Result<(), Failure> {
         dir,
         is_temporary: temporary.is_some(),
         admin: args.admin.clone(),
-        owner: Owner::new(&token),
+        owner: Owner::new(&token).applying(files.loaded().map(|file| file.spec.name.clone())),
     };
     let runtime = runtime()?;
     let node = match args.worker.file(files.loaded())? {

@@ -24,7 +24,7 @@
 pub(crate) mod stalled;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use millstream_runtime::inline::InlineSpec;
 use millstream_runtime::pipeline::{Pipeline, Problem, Severity, Validated};
@@ -67,6 +67,8 @@ pub(crate) struct Runner {
     pub(crate) applying: ChangeLock,
     views: Views,
     on_run: OnRun,
+    /// The versions of the stored pipelines that start only when they are applied again.
+    held: OnceLock<BTreeMap<String, u64>>,
 }
 
 impl Runner {
@@ -94,7 +96,20 @@ impl Runner {
             applying: applying.clone(),
             views: Views::new(dependencies),
             on_run,
+            held: OnceLock::new(),
         }
+    }
+
+    pub(crate) fn hold_until_applied(&self, pipelines: &[String]) {
+        let snapshot = self.documents.snapshot();
+        let stored = |name: &String| Some((name.clone(), snapshot.document(PIPELINE, name)?.version));
+        self.held.get_or_init(|| pipelines.iter().filter_map(stored).collect());
+    }
+
+    fn is_held(&self, name: &str, version: u64) -> bool {
+        // An unchanged file keeps its version when it is applied.
+        self.held.get().and_then(|held| held.get(name)) == Some(&version)
+            && self.run_state.running_version(name).is_none()
     }
 
     /// Follows the pipelines that are applied, changed and deleted through any node of the cluster, until this node
@@ -186,6 +201,9 @@ impl Runner {
             self.remove(name).await;
             return;
         };
+        if self.is_held(name, document.version) {
+            return;
+        }
         let wanted = self.wanted(&snapshot, name, document.version);
         if !wanted.with_sources {
             // Another node may run the sources already. They must stop even if the rest of the change fails.

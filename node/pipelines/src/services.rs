@@ -55,6 +55,12 @@ impl Services {
         self.pipelines.runner.sweep_state();
     }
 
+    /// Keeps these stored pipelines from starting until they are applied again, so that no record passes through a file
+    /// that is about to be replaced. Call it once, before [`Self::spawn_tasks`].
+    pub fn hold_until_applied(&self, pipelines: &[String]) {
+        self.pipelines.runner.hold_until_applied(pipelines);
+    }
+
     /// Starts the applied pipelines, and the tasks that run as long as the node. Plugins that are put into `watch_dir`
     /// are deployed.
     pub fn spawn_tasks(&self, dependencies: &Dependencies, watch_dir: Option<PathBuf>) {

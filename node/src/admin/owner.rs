@@ -28,6 +28,8 @@ const OTHER_TOPIC: &str = "this worker shows only the topics that its pipelines 
 pub struct Owner {
     token: Arc<str>,
     has_grants: Arc<AtomicBool>,
+    /// The pipelines that the command applies when the node has started.
+    pub(crate) to_apply: Arc<[String]>,
 }
 
 /// Marks a request that has the owner's token.
@@ -36,7 +38,13 @@ pub(super) struct FromOwner;
 
 impl Owner {
     pub fn new(token: &str) -> Self {
-        Self { token: token.into(), has_grants: Arc::default() }
+        Self { token: token.into(), has_grants: Arc::default(), to_apply: Arc::default() }
+    }
+
+    /// Names the pipelines that the command is about to apply. Their stored versions don't run before that.
+    #[must_use]
+    pub fn applying(self, pipelines: impl IntoIterator<Item = String>) -> Self {
+        Self { to_apply: pipelines.into_iter().collect(), ..self }
     }
 
     /// Notes that a plugin has grants, which its next version would inherit. From now on, a deployment needs the token.

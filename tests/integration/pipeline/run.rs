@@ -124,6 +124,23 @@ fn lines_pass_unchanged_and_the_next_run_continues() {
 }
 
 #[test]
+fn the_file_of_a_killed_run_reads_nothing_after_it_was_changed() {
+    let file = "pipeline: p\nsources: {in: {plugin: lines, to: a}}\nsinks: {out: {plugin: builtin:stdout, from: a}}\n\
+                plugins: {lines: {file: builtin:file-lines, config: {file: f}, grants: {files: {f: old.txt}}}}\n";
+    let home = Home::new(file);
+    home.write("job/old.txt", "first\n");
+    let killed = Running(home.command(&["--data-dir", "data"]).stdin(Stdio::null()).spawn().unwrap());
+    home.wait_for("stdout", "first");
+    drop(killed);
+    home.write("job/old.txt", "first\nunwanted\n");
+    home.write("job/new.txt", "wanted\n");
+    home.write("job/p.yaml", file.replace("old.txt", "new.txt"));
+    let output = String::from_utf8(home.pipe("", &["--data-dir", "data"], 0)).unwrap();
+    // The killed run may not have committed the line that it has printed.
+    assert_eq!(output.strip_prefix("first\n").unwrap_or(&output), "wanted\n");
+}
+
+#[test]
 fn two_files_of_one_directory_run_together() {
     let home = Home::new("pipeline: p\ntopics: {a: {}}\nsources: {in: {plugin: builtin:stdin, to: a}}\n");
     home.write(

@@ -182,6 +182,24 @@ fn another_file_is_refused_unless_it_replaces_the_one_that_runs() {
 }
 
 #[test]
+fn a_backlog_passes_only_through_the_file_of_the_worker_that_starts() {
+    let node = Node::start();
+    let run = |plugin: &str| {
+        let file =
+            format!("pipeline: p\ntopics: {{a: {{}}, b: {{}}}}\nstages: {{s: {{from: a, to: b{plugin}}}}}\n");
+        let mut worker = Worker::spawn(&node.bootstrap(), &file, &["--until-end"]);
+        assert!(wait(&mut worker.child).is_some_and(|status| status.success()), "{}", worker.stderr());
+    };
+    run("");
+    // The second time, the file is unchanged.
+    for count in 1..=2 {
+        send(&node, "a", [json!({"card": count})].into_iter());
+        run(", plugin: builtin:mask, config: {hide: [card]}");
+        assert_eq!(read(&node, "b"), vec![r#"{"card":"***"}"#; count]);
+    }
+}
+
+#[test]
 fn an_undeclared_topic_with_records_of_another_pipeline_is_refused() {
     let node = Node::start();
     let file = |name: &str, declared: &str| {
