@@ -13,6 +13,8 @@ use crate::filters;
 #[serde(deny_unknown_fields, remote = "Self")]
 pub(crate) struct Config {
     /// The broker's address, and the user.
+    #[serde(deserialize_with = "server_login::connection")]
+    #[schema(Settings)]
     pub(crate) connection: Settings,
     /// For a source: topic filters, like sensors/+/temperature or sensors/#.
     #[serde(default)]
@@ -46,7 +48,8 @@ pub(crate) struct Settings {
     #[serde(default)]
     pub(crate) password: Option<Password>,
     /// Encrypts the connection and checks the broker's certificate; true by default, except for localhost and port 1883.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "server_login::tls")]
+    #[schema(Option<bool>)]
     tls: Option<bool>,
     /// Speaks MQTT 3.1.1 in place of MQTT 5. A broker then can't report that it refuses a message.
     #[serde(default)]

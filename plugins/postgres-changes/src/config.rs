@@ -16,6 +16,8 @@ const NAME_BYTES_MAX: usize = 63;
 #[serde(deny_unknown_fields, remote = "Self")]
 pub(crate) struct Config {
     /// {host, port, database, user, password: {secret: NAME}, tls, timeout_ms}: the database.
+    #[serde(deserialize_with = "postgres_client::read_settings")]
+    #[schema(Settings)]
     pub(crate) connection: Settings,
     /// Tables as SQL names them, like public.orders, or {name, topic, exclude, only}.
     #[schema(Vec<Either<String, TableConfig>>)]

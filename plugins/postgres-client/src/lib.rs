@@ -18,6 +18,7 @@ pub use failure::{Failure, Kind, Result};
 pub use form::{Form, Types};
 pub use postgres_protocol::escape::escape_identifier as identifier;
 pub use row::{Reader, Row};
+pub use server_login::connection as read_settings;
 pub use settings::Settings;
 
 /// Stands for a large value that an UPDATE has not changed, and that PostgreSQL therefore does not send. The text is

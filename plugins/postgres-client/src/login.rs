@@ -9,6 +9,8 @@ use crate::wire::Wire;
 use crate::{Failure, Kind, Reader, Result, Settings};
 
 const PROTOCOL_3: u32 = 3 << 16;
+/// The SQLSTATE of a login that pg_hba.conf does not allow.
+const NOT_AUTHORIZED: &str = "28000";
 
 /// The codes of the server's authentication messages.
 const ACCEPTED: u32 = 0;
@@ -25,7 +27,8 @@ pub(crate) fn log_in(settings: &Settings, more: &[(&str, &str)]) -> Result<Wire>
         return Err(Failure::new(Kind::Stop, "`user` and `database` can't have a zero byte"));
     }
     let mut wire = Wire::connect(settings)?;
-    let certificate_hash = if settings.uses_tls() || wire.requires_tls() { wire.start_tls()? } else { None };
+    let uses_tls = settings.uses_tls() || wire.requires_tls();
+    let certificate_hash = if uses_tls { wire.start_tls()? } else { None };
     let mut startup = PROTOCOL_3.to_be_bytes().to_vec();
     let usual = [
         ("user", &**user),
@@ -37,7 +40,7 @@ pub(crate) fn log_in(settings: &Settings, more: &[(&str, &str)]) -> Result<Wire>
         startup.extend([name.as_bytes(), b"\0", value.as_bytes(), b"\0"].concat());
     }
     wire.put_untagged(&[&startup, b"\0"])?;
-    let (mut code, data) = request(&mut wire)?;
+    let (mut code, data) = request(&mut wire).map_err(|failure| with_remedy(failure, settings, uses_tls))?;
     match code {
         ACCEPTED => return Ok(wire),
         CLEARTEXT => wire.put(b'p', &[&password(settings)?, b"\0"])?,
@@ -50,6 +53,21 @@ pub(crate) fn log_in(settings: &Settings, more: &[(&str, &str)]) -> Result<Wire>
     }
     (code, _) = request(&mut wire)?;
     if code == ACCEPTED { Ok(wire) } else { Err(Failure::malformed()) }
+}
+
+/// Adds the setting that may help if the server refuses a login before it asks for a password.
+fn with_remedy(failure: Failure, settings: &Settings, uses_tls: bool) -> Failure {
+    if failure.code != NOT_AUTHORIZED {
+        return failure;
+    }
+    let remedy = match uses_tls {
+        true => format!(
+            "a client certificate, grant \"tls://{}?sslcert=SECRET&sslkey=SECRET\"",
+            settings.address()
+        ),
+        false => "TLS, set `tls: true` in `connection`".to_owned(),
+    };
+    Failure { message: format!("{}; if pg_hba.conf asks for {remedy}", failure.message), ..failure }
 }
 
 fn scram(wire: &mut Wire, offered: &[u8], password: &[u8], certificate_hash: Option<Vec<u8>>) -> Result {

@@ -23,7 +23,8 @@ pub struct Settings {
     #[serde(default)]
     pub(crate) password: Option<Password>,
     /// Encrypts the connection and checks the server's certificate; true by default, except for localhost.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "server_login::tls")]
+    #[schema(Option<bool>)]
     tls: Option<bool>,
     /// The longest wait for the server, like 10s; 30000 by default.
     #[serde(default = "default_timeout_ms", deserialize_with = "millstream_sdk::units::milliseconds")]

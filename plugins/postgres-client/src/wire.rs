@@ -56,7 +56,8 @@ impl Wire {
             [] => return Err(self.silence()),
             [b'S'] => self.socket.start_tls(self.timeout)?,
             [b'N'] => {
-                let reason = "the server has no TLS: set `ssl = on` there, or `tls: false` in `connection`";
+                let reason = "the server has no TLS: set `ssl = on` there, or `tls: false` in `connection` with a \
+                              grant without `tls://`";
                 return Err(Failure::new(Kind::Stop, reason));
             }
             [b'E'] => return Err(Failure::new(Kind::Retry, "the server takes no connection at the moment")),

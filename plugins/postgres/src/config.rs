@@ -17,6 +17,8 @@ const NAME_BYTES_MAX: usize = 63;
 #[serde(deny_unknown_fields, remote = "Self")]
 pub(crate) struct Config {
     /// The address of the database, and the user.
+    #[serde(deserialize_with = "postgres_client::read_settings")]
+    #[schema(Settings)]
     pub(crate) connection: Settings,
     /// The table, as NAME or SCHEMA.NAME, without quotes. NAME may have {topic}, and {schema} and {table} of the captured table.
     table: String,

@@ -1,11 +1,15 @@
 //! The parts of the key `connection` that the plugins for PostgreSQL and MQTT share. This is a library, not a plugin.
 
+mod tls;
+
 use std::net::IpAddr;
 
 use millstream_sdk::schema::Schema;
 use millstream_sdk::{ConfigSchema, Result};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
+
+pub use self::tls::{connection, tls};
 
 /// `{secret: NAME}`. No error shows a password that was written in its place.
 #[derive(Clone, Debug, Deserialize)]
