@@ -10,14 +10,16 @@ mod secrets;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use tokio_rustls::TlsConnector;
+
 pub use files::{FileDirs, FileError};
 pub use secrets::{Secret, SecretError, SecretsDir};
 
 pub(crate) use directory::{Directory, DirectoryError, FileStatus};
 
 use self::directories::Directories;
-use crate::grants::{Access, Grants};
-use crate::http::HttpClient;
+use crate::grants::{Access, Grants, TlsOptions};
+use crate::http::{HttpClient, TlsSetupError};
 use crate::schemas::{SchemaSource, Schemas};
 
 /// See the module's documentation. Clones share their content.
@@ -110,13 +112,21 @@ impl Environment {
         self.directories.name_of(access, path)
     }
 
+    /// Reads the secrets of a grant's options. Call it for each handshake, so that a renewed certificate takes effect.
+    pub(crate) fn tls_connector(&self, options: &TlsOptions) -> Result<TlsConnector, TlsSetupError> {
+        self.http.tls.connector(options, &|name| match self.secrets.read(name) {
+            Ok(secret) => Ok(secret.as_bytes().to_vec()),
+            Err(error) => Err(TlsSetupError::Secret { name: name.to_owned(), reason: error.to_string() }),
+        })
+    }
+
     /// Checks that all granted resources exist.
     pub(crate) fn check(&self, grants: &Grants) -> Vec<GrantProblem> {
         let mut problems = Vec::new();
         let mut add = |message, remedy, is_warning| {
             problems.push(GrantProblem { message, remedy, is_warning });
         };
-        for name in &grants.secrets {
+        for name in grants.used_secrets() {
             match self.secrets.is_private(name) {
                 Ok(true) => {}
                 Ok(false) => add(
@@ -125,6 +135,15 @@ impl Environment {
                     true,
                 ),
                 Err(error) => add(format!("secret {name:?}: {error}"), error.remedy(), false),
+            }
+        }
+        for grant in &grants.tcp {
+            match self.tls_connector(&grant.options) {
+                // A missing secret was reported above.
+                Ok(_) | Err(TlsSetupError::Secret { .. }) => {}
+                Err(error) => {
+                    add(format!("{}: {error}", grant.host()), "correct the grant or its secrets", false)
+                }
             }
         }
         for (name, path) in &grants.files {

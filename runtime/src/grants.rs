@@ -3,6 +3,7 @@
 
 mod http;
 mod tcp;
+mod tls_options;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,8 +11,10 @@ use serde::{Deserialize, Serialize};
 
 pub use self::http::{HostGrant, HostGrantError};
 pub use self::tcp::TcpGrant;
+pub use self::tls_options::TlsOptionError;
 
 pub(crate) use self::http::{Origin, OriginHost, Scheme};
+pub(crate) use self::tls_options::{TlsMode, TlsOptions};
 
 /// Maximum number of grants of one plugin, of all kinds together.
 const GRANTS_MAX: usize = 100;
@@ -70,6 +73,8 @@ pub enum GrantsError {
     Text,
     #[error("directory {0:?} is in \"read\" and in \"write\": give the two different names")]
     Twice(String),
+    #[error("{0} is granted twice with different options: join them with \"&\"")]
+    Options(String),
 }
 
 impl Grants {
@@ -94,6 +99,11 @@ impl Grants {
         })
     }
 
+    /// Returns the secrets that the plugin may read, and those that only the host reads, for TLS.
+    pub fn used_secrets(&self) -> BTreeSet<&String> {
+        self.secrets.iter().chain(self.tcp.iter().flat_map(|grant| grant.options.secrets())).collect()
+    }
+
     /// True if the subject is granted.
     pub(crate) fn has_subject(&self, subject: &str) -> bool {
         let mut prefixes = self.subjects.iter().filter_map(|granted| granted.strip_suffix('*'));
@@ -111,7 +121,8 @@ impl Grants {
         self.texts().into_iter().filter(|text| !others.contains(text)).collect()
     }
 
-    /// Adds the grants of `other`. If both have a file or directory of the same name, that of `other` is used.
+    /// Adds the grants of `other`. If both have a file or directory of the same name, or options for the same
+    /// host, those of `other` are used.
     pub fn add(&mut self, other: Self) {
         let Self { secrets, files, read, write, http, tcp, subjects } = other;
         self.secrets.extend(secrets);
@@ -121,6 +132,7 @@ impl Grants {
         self.read.extend(read);
         self.write.extend(write);
         self.http.extend(http);
+        self.tcp.retain(|own| !tcp.iter().any(|new| new.contradicts(own)));
         self.tcp.extend(tcp);
         self.subjects.extend(subjects);
     }
@@ -134,6 +146,9 @@ impl Grants {
         }
         if let Some(name) = self.read.keys().find(|name| self.write.contains_key(*name)) {
             return Err(GrantsError::Twice(name.clone()));
+        }
+        if let Some(grant) = self.tcp.iter().find(|one| self.tcp.iter().any(|other| one.contradicts(other))) {
+            return Err(GrantsError::Options(grant.host()));
         }
         let is_legal =
             |text: &str| (1..=GRANT_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control);
@@ -284,6 +299,18 @@ mod tests {
             ["secret a", "file f=new", "file g=x"]
         );
         assert_eq!(Grants::default().texts(), [""; 0]);
+    }
+
+    #[test]
+    fn a_host_has_one_set_of_options() {
+        let with = |secrets: &[&str]| Grants {
+            tcp: secrets.iter().map(|name| format!("tls://db:1?sslcert={name}").parse().unwrap()).collect(),
+            ..Grants::default()
+        };
+        assert_eq!(with(&["a", "b"]).validate(), Err(GrantsError::Options("tls://db:1".into())));
+        let mut all = with(&["a"]);
+        all.add(with(&["b"]));
+        assert_eq!(all, with(&["b"]));
     }
 
     #[test]

@@ -28,18 +28,20 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_auth::Trust;
 use tokio::sync::Semaphore;
-use tokio_rustls::TlsConnector;
 use wasmtime_wasi_http::{Error, RequestOptions};
 
 pub use tls::TrustError;
 
 use crate::limits::HTTP_REQUESTS_CEILING;
 use share::Shares;
+use tls::Tls;
 
 pub(crate) use exchange::{Call, Exchanged, STOPPING};
 pub(crate) use share::Share;
 pub(crate) use tcp::{TcpConnection, TcpError};
+pub(crate) use tls::TlsSetupError;
 
 /// Maximum number of concurrent requests of all plugins of a node. Further requests wait, no longer than the connect
 /// timeout.
@@ -117,7 +119,7 @@ impl Resolve for SystemResolver {
 /// Sends requests for all plugins of a node. Clones share their limits.
 #[derive(Clone)]
 pub struct HttpClient {
-    tls: TlsConnector,
+    pub(crate) tls: Tls,
     /// True if names may resolve to addresses of private networks.
     private_networks: bool,
     limits: HttpLimits,
@@ -132,7 +134,8 @@ impl HttpClient {
     /// Creates a client. `ca_file` is a PEM file with certificates that are trusted in addition to the public ones.
     /// With `private_networks`, names may resolve to addresses of the node itself and of private networks.
     pub fn new(ca_file: Option<&Path>, private_networks: bool) -> Result<Self, TrustError> {
-        Ok(Self::with_tls(tls::connector(ca_file)?, private_networks))
+        let configured = ca_file.map(tls::read_trust).transpose()?;
+        Ok(Self::trusting(configured.unwrap_or_default(), private_networks))
     }
 
     /// Returns the limits of one plugin, which all of its instances share.
@@ -140,9 +143,9 @@ impl HttpClient {
         self.shares.of(pipeline, plugin, requests_max)
     }
 
-    fn with_tls(tls: TlsConnector, private_networks: bool) -> Self {
+    fn trusting(configured: Trust, private_networks: bool) -> Self {
         Self {
-            tls,
+            tls: Tls::new(configured),
             private_networks,
             limits: HttpLimits::default(),
             request_slots: Arc::new(Semaphore::new(REQUESTS_MAX)),
@@ -156,7 +159,7 @@ impl HttpClient {
 
 impl Default for HttpClient {
     fn default() -> Self {
-        Self::with_tls(tls::public_connector(), false)
+        Self::trusting(Trust::default(), false)
     }
 }
 

@@ -9,6 +9,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
+from certificates import Certificates
 from checks import equal, eventually, run_tests
 from node import Node
 from servers import apt_install, free_port
@@ -19,6 +20,9 @@ PASSWORD = "the 'password' of tests"
 class Mosquitto:
     """A broker for the user `ada`, who may use all topics below `open/`. Use it with `with`."""
 
+    def __init__(self, *more_settings: str) -> None:
+        self.more_settings = more_settings
+
     def __enter__(self) -> "Mosquitto":
         os.environ["PATH"] += ":/usr/sbin"
         if not (shutil.which("mosquitto") and shutil.which("mosquitto_pub")):
@@ -28,6 +32,7 @@ class Mosquitto:
         subprocess.run(["mosquitto_passwd", "-c", "-b", self.directory / "users", "ada", PASSWORD], check=True)
         (self.directory / "acl").write_text("user ada\ntopic open/#\n")
         settings = [f"listener {self.port} 127.0.0.1", "user root", "password_file users", "acl_file acl"]
+        settings += self.more_settings
         (self.directory / "conf").write_text("\n".join([*settings, "max_queued_messages 0", "log_dest none", ""]))
         self.start()
         return self
@@ -141,6 +146,24 @@ def a_lost_session_shows_in_the_status(node: Node, broker: Mosquitto) -> None:
     await_status(node, "messages may be missing")
 
 
+def the_grant_names_a_client_certificate(node: Node, _: Mosquitto) -> None:
+    files = Certificates(node.directory / "secrets")
+    files.make("broker", "elsewhere")
+    files.make("ada", "ada")
+    port = free_port()
+    paths = {"cafile": "root.crt", "certfile": "broker.crt", "keyfile": "broker.key"}
+    settings = [f"{key} {files.directory / name}" for key, name in paths.items()]
+    with Mosquitto(f"listener {port} 127.0.0.1", "require_certificate true", *settings) as broker:
+        plugin = broker.plugin({"subscribe": ["open/tls"]})
+        plugin["config"]["connection"]["port"] = port
+        plugin["grants"]["tcp"] = f"tls://127.0.0.1:{port}?sslmode=verify-ca&sslrootcert=root.crt"
+        equal(1, node.attempt("validate", "--connect", node.write(source("tls", plugin))).returncode)
+        plugin["grants"]["tcp"] += "&sslcert=ada.crt&sslkey=ada.key"
+        broker.client("mosquitto_pub", "-t", "open/tls", "-r", "-m", "1")
+        node.apply(source("tls", plugin))
+        equal(("open/tls", "1"), eventually(lambda: node.records("tls"), "the retained message arrives")[0])
+
+
 with Node() as the_node, Mosquitto() as the_broker:
     the_node.secret("mqtt", PASSWORD)
     tests = [
@@ -149,5 +172,6 @@ with Node() as the_node, Mosquitto() as the_broker:
         properties_become_headers_and_properties_again,
         a_wrong_password_is_named_and_not_shown,
         a_lost_session_shows_in_the_status,
+        the_grant_names_a_client_certificate,
     ]
     run_tests(tests, the_node, the_broker)

@@ -65,7 +65,7 @@ fn check_name(pattern: &ResourcePattern) -> Result<(), String> {
         }
         ResourceType::Host if is_literal => {
             let usual = match name.starts_with("tcp://") || name.starts_with("tls://") {
-                true => name.parse::<TcpGrant>().map(String::from),
+                true => name.parse::<TcpGrant>().map(|grant| grant.host()),
                 false => name.parse::<HostGrant>().map(String::from),
             };
             let usual = usual.map_err(|error| error.to_string())?;

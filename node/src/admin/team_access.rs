@@ -5,7 +5,7 @@ use millstream_api::pipelines::ApplyRequest;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::{AclFilter, Operation, Permission, ResourceType};
 use millstream_runtime::batch::Position;
-use millstream_runtime::grants::{Access, Grants};
+use millstream_runtime::grants::{Access, Grants, TcpGrant};
 use millstream_runtime::pipeline::PipelineSpec;
 
 use super::Refused;
@@ -83,13 +83,9 @@ pub(super) fn permit_topics(node: &AdminParts, caller: &Caller, pipeline: &str) 
 /// Returns the refusal if the client may not let a plugin use these secrets, files, directories and hosts.
 pub(super) fn permit_grants(node: &AdminParts, caller: &Caller, grants: &Grants) -> Result<(), Refused> {
     let files: Vec<String> = grants.files.values().map(|path| node.pipelines.file_name(path)).collect();
-    let hosts: Vec<String> = grants
-        .http
-        .iter()
-        .map(ToString::to_string)
-        .chain(grants.tcp.iter().map(ToString::to_string))
-        .collect();
-    let resources = (grants.secrets.iter().map(|name| Resource::Secret(name)))
+    let hosts: Vec<String> =
+        grants.http.iter().map(ToString::to_string).chain(grants.tcp.iter().map(TcpGrant::host)).collect();
+    let resources = (grants.used_secrets().into_iter().map(|name| Resource::Secret(name)))
         .chain(files.iter().map(|name| Resource::File(name)))
         .chain(hosts.iter().map(|name| Resource::Host(name)));
     let mut needed: Vec<_> = resources.map(|resource| (Operation::Read, resource)).collect();

@@ -7,6 +7,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use super::tls_options::TlsOptionError;
+
 /// Maximum lengths of a DNS name and of one of its labels.
 const NAME_BYTES_MAX: usize = 253;
 const LABEL_BYTES_MAX: usize = 63;
@@ -98,9 +100,19 @@ pub enum HostGrantError {
     Host(String),
     #[error("{0:?}: \"*.\" is allowed only in front of a name of at least two parts")]
     Wildcard(String),
+    #[error(transparent)]
+    TlsOption(#[from] TlsOptionError),
 }
 
 impl HostGrant {
+    /// Of two grants that allow a host, the one that allows fewer others has the higher number.
+    pub(super) fn precision(&self) -> usize {
+        match &self.host {
+            GrantedHost::One(_) => usize::MAX,
+            GrantedHost::Below(suffix) => suffix.len(),
+        }
+    }
+
     /// True if the grant allows requests to `origin`.
     pub(crate) fn allows(&self, origin: &Origin) -> bool {
         let host = match (&self.host, &origin.host) {

@@ -10,7 +10,7 @@ const SHA_2: &[u8] = &[0x60, 0x86, 0x48, 0x01, 0x65, 0x03, 0x04, 0x02];
 /// RSASSA-PSS, whose parameters begin with the hash function.
 const PSS: u8 = 10;
 
-/// Returns `None` if the signature names no hash function. TLS has refused those that are older than SHA-256.
+/// Returns `None` if the signature names no hash function, or one that is older than SHA-256.
 pub(super) fn end_point_hash(certificate: &[u8]) -> Option<Vec<u8>> {
     let (fields, _) = element(certificate)?;
     let (_signed, rest) = element(fields)?;

@@ -59,11 +59,12 @@ impl HttpClient {
         tcp: KeepsResponse<TcpStream>,
     ) -> Result<Box<dyn Stream>, Failure> {
         let name = server_name(origin).ok_or(Error::HttpRequestUriInvalid)?;
-        match self.tls.connect(name, tcp).await {
+        match self.tls.usual.connect(name, tcp).await {
             Ok(stream) => Ok(Box::new(stream)),
             Err(error) => {
-                let line = Some(format!("TLS with {origin} failed: {error}"));
-                Err(Failure { error: tls_error(&error), line })
+                let code = tls_error(&error);
+                let line = Some(format!("TLS with {origin} failed: {}", millstream_auth::explained(error)));
+                Err(Failure { error: code, line })
             }
         }
     }
@@ -158,8 +159,13 @@ fn refused(error: &io::Error) -> Error {
     }
 }
 
+/// Returns the error of TLS, if it is one.
+pub(super) fn tls_cause(error: &io::Error) -> Option<&rustls::Error> {
+    error.get_ref()?.downcast_ref()
+}
+
 fn tls_error(error: &io::Error) -> Error {
-    match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
+    match tls_cause(error) {
         Some(rustls::Error::InvalidCertificate(_)) => Error::TlsCertificateError,
         Some(rustls::Error::AlertReceived(alert)) => {
             Error::TlsAlertReceived { alert_id: Some((*alert).into()), alert_message: None }

@@ -1,4 +1,4 @@
-//! TCP connections of plugins. They pass the same checks of addresses, and trust the same authorities, as requests.
+//! TCP connections of plugins. They pass the same checks of addresses as requests.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -8,10 +8,12 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::{self, AlertDescription, CertificateError};
 use wasmtime_wasi_http::Error as HttpError;
 
 use super::channel_binding::end_point_hash;
-use super::connect::{Requester, Stream, dial, server_name};
+use super::connect::{Requester, Stream, dial, server_name, tls_cause};
 use super::{CONNECTIONS_MAX, Failure, HttpClient, Share};
 use crate::grants::{Origin, Scheme};
 
@@ -43,7 +45,6 @@ pub(crate) struct TcpConnection {
     origin: Origin,
     /// None after a failure.
     stream: Option<Box<dyn Stream>>,
-    tls: TlsConnector,
     is_encrypted: bool,
     /// The bytes that may still pass without TLS; none if there is no limit.
     plain_left: Option<PlainBytes>,
@@ -80,7 +81,6 @@ impl HttpClient {
             plain_left: (origin.scheme == Scheme::Tls).then_some(PLAIN_BYTES_MAX),
             origin,
             stream: Some(Box::new(stream)),
-            tls: self.tls.clone(),
             is_encrypted: false,
             channel_binding: None,
             _slots: (of_node, requester),
@@ -140,33 +140,39 @@ impl TcpConnection {
         Ok(())
     }
 
-    pub(crate) async fn start_tls(&mut self, time_max: Duration) -> Result<(), TcpError> {
+    /// Encrypts the connection. `name` replaces the host as the name of the server.
+    pub(crate) async fn start_tls(
+        &mut self,
+        tls: &TlsConnector,
+        name: Option<&str>,
+        time_max: Duration,
+    ) -> Result<(), TcpError> {
         let target = target(&self.origin);
         if self.is_encrypted {
             return Err(TcpError::Invalid(format!("the connection to {target} has TLS already")));
         }
         let unnamed = || TcpError::Invalid(format!("no certificate can be for {target}"));
-        let name = server_name(&self.origin).ok_or_else(unnamed)?;
+        let name = match name {
+            Some(name) => ServerName::try_from(name.to_owned()).ok(),
+            None => server_name(&self.origin),
+        };
+        let name = name.ok_or_else(unnamed)?;
         let plain = self.stream.take().ok_or_else(|| self.closed())?;
-        let encrypted = timeout(time_max, self.tls.connect(name, plain)).await;
+        let encrypted = timeout(time_max, tls.connect(name, plain)).await;
         let encrypted = encrypted.map_err(|_| late(&self.origin, "finish the TLS handshake", time_max))?;
         let encrypted = encrypted.map_err(|error| {
-            let remedy = match error.kind() {
-                _ if error.to_string().contains("UnknownIssuer") => {
-                    "; to trust its authority, or the certificate itself, set plugin.http.ca.file"
-                }
-                ErrorKind::ConnectionReset | ErrorKind::UnexpectedEof => {
-                    "; check that the server uses TLS on this port"
-                }
-                _ => "",
-            };
-            TcpError::Tls(format!("TLS with {target} failed: {error}{remedy}"))
+            let remedy = tls_remedy(&error, &target);
+            TcpError::Tls(format!("TLS with {target} failed: {}{remedy}", millstream_auth::explained(error)))
         })?;
         let certificate = encrypted.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         self.channel_binding = certificate.and_then(|certificate| end_point_hash(certificate));
         self.stream = Some(Box::new(encrypted));
         (self.is_encrypted, self.plain_left) = (true, None);
         Ok(())
+    }
+
+    pub(crate) fn close(&mut self) {
+        self.stream = None;
     }
 
     fn needs_tls(&self) -> TcpError {
@@ -186,8 +192,43 @@ impl TcpConnection {
             ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => {
                 TcpError::Closed(format!("{target} has closed the connection"))
             }
-            _ => TcpError::Unavailable(format!("the connection to {target} failed: {error}")),
+            // In TLS 1.3, a server refuses a client's certificate after the handshake.
+            _ => {
+                let remedy = tls_remedy(error, &target);
+                TcpError::Unavailable(format!("the connection to {target} failed: {error}{remedy}"))
+            }
         }
+    }
+}
+
+/// Returns the text to append to an error. It is empty if no setting helps.
+fn tls_remedy(error: &io::Error, target: &str) -> String {
+    match tls_cause(error) {
+        Some(rustls::Error::InvalidCertificate(
+            CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
+        )) => format!(
+            "; to expect another name, grant \"tls://{target}?servername=NAME\"; with sslmode=verify-ca, any name is \
+             accepted"
+        ),
+        Some(rustls::Error::InvalidCertificate(
+            CertificateError::UnknownIssuer | CertificateError::Other(_),
+        )) => format!(
+            "; to trust its authority, or the certificate itself, grant \"tls://{target}?sslrootcert=SECRET\", or set \
+             plugin.http.ca.file"
+        ),
+        Some(rustls::Error::AlertReceived(
+            AlertDescription::CertificateRequired
+            | AlertDescription::CertificateExpired
+            | AlertDescription::BadCertificate
+            | AlertDescription::UnknownCA
+            | AlertDescription::HandshakeFailure,
+        )) => format!(
+            "; to show a client certificate that the server trusts, grant \"tls://{target}?sslcert=SECRET&sslkey=SECRET\""
+        ),
+        None if matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::UnexpectedEof) => {
+            "; check that the server uses TLS on this port".to_owned()
+        }
+        _ => String::new(),
     }
 }
 

@@ -437,7 +437,7 @@ async fn tls_trusts_the_configured_certificates_and_checks_the_name() {
         assert_eq!((got.status, got.body.unwrap()), (200, b"ok".to_vec()), "{host}");
         let failure = exchange(&HttpClient::default(), call(&url)).await.map(|got| got.status).unwrap_err();
         assert!(matches!(failure.error, Error::TlsCertificateError), "{failure:?}");
-        assert!(failure.line.unwrap().contains("UnknownIssuer"));
+        assert!(failure.line.unwrap().contains("is self-signed, and must itself be among the trusted"));
     }
     let mut other = trusting;
     other.resolver = FakeResolver::new(&[&["127.0.0.1"]]);

@@ -1,18 +1,18 @@
-//! Certificate authorities that HTTP requests trust: the public ones, and those in the node's configuration.
+//! Certificate authorities that plugins trust: the public ones, and those in the node's configuration.
 
+mod connector;
+mod names;
 mod verifier;
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::client::WebPkiServerVerifier;
+use millstream_auth::Trust;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject as _};
-use tokio_rustls::rustls::{self, ClientConfig, RootCertStore};
+use tokio_rustls::rustls::{self, RootCertStore};
 
-use self::verifier::Verifier;
+pub(crate) use self::connector::{Tls, TlsSetupError};
 
 /// The reason why the configured certificates cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -23,20 +23,15 @@ pub enum TrustError {
     Certificate { path: PathBuf, message: String },
 }
 
-pub(super) fn public_connector() -> TlsConnector {
-    connector_of(RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() }, Vec::new())
-}
-
-pub(super) fn connector(ca_file: Option<&Path>) -> Result<TlsConnector, TrustError> {
-    let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
-    let mut configured = Vec::new();
-    if let Some(path) = ca_file {
-        let text =
-            std::fs::read(path).map_err(|source| TrustError::Read { path: path.to_owned(), source })?;
-        configured = add(&mut roots, path, &text)
-            .map_err(|message| TrustError::Certificate { path: path.to_owned(), message })?;
-    }
-    Ok(connector_of(roots, configured))
+/// Reads `plugin.http.ca.file`.
+pub(super) fn read_trust(path: &Path) -> Result<Trust, TrustError> {
+    let malformed = |message| TrustError::Certificate { path: path.to_owned(), message };
+    let text = std::fs::read(path).map_err(|source| TrustError::Read { path: path.to_owned(), source })?;
+    let mut roots = RootCertStore::empty();
+    let certificates = add(&mut roots, path, &text).map_err(malformed)?;
+    let trust = Trust::new(certificates, "it").map_err(|error| malformed(error.to_string()))?;
+    // Each certificate of this file may sign others, even if it is not marked as an authority.
+    Ok(trust.and_public(&roots.roots))
 }
 
 /// Adds the certificates of a file, and returns them. Skips malformed ones, but fails if no certificate is valid.
@@ -89,17 +84,4 @@ fn sections(text: &[u8]) -> Vec<Section<'_>> {
     }
     sections.extend(start.map(|(line, start)| Section { line, text: &text[start..] }));
     sections
-}
-
-fn connector_of(roots: RootCertStore, configured: Vec<CertificateDer<'static>>) -> TlsConnector {
-    let provider = Arc::new(millstream_auth::crypto_provider());
-    let standard = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
-    let standard = standard.build().expect("the public authorities are among the roots");
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .expect("the provider has what TLS 1.2 and 1.3 take")
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Verifier { standard, configured }))
-        .with_no_client_auth();
-    TlsConnector::from(Arc::new(config))
 }

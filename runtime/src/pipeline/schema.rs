@@ -144,7 +144,7 @@ fn grants() -> Value {
                 "type": ["object", "null"], "additionalProperties": { "type": "string" } },
             "write": { "description": "Paths of directories to write, below the node's plugin.write.dirs, by the names that the plugin uses for them",
                 "type": ["object", "null"], "additionalProperties": { "type": "string" } },
-            "tcp": { "description": "Hosts and ports that the plugin may connect to: HOST:PORT, *.DOMAIN:PORT, or tls://HOST:PORT to demand TLS",
+            "tcp": { "description": "Hosts and ports that the plugin may connect to: HOST:PORT, *.DOMAIN:PORT, or tls://HOST:PORT to demand TLS, with options like ?sslmode=verify-ca&servername=NAME&sslrootcert=SECRET&sslcert=SECRET&sslkey=SECRET",
                 "oneOf": [{ "type": "string" }, { "type": "array", "items": { "type": "string" } }] },
             "http": { "description": "Hosts that the plugin may send requests to: https://HOST, http://HOST:PORT, https://*.DOMAIN",
                 "oneOf": [{ "type": "string" }, { "type": "array", "items": { "type": "string" } }] },

@@ -152,7 +152,7 @@ pub(super) fn check_secrets(file: &PipelineFile, keys: &[(&str, String)]) -> Res
     let Some((_, dir)) = keys.iter().find(|(key, _)| *key == SECRETS_KEY) else { return Ok(()) };
     let own_dir = resolve(&file.dir).join(SECRETS_DIR);
     let is_of_other_file = own_dir != Path::new(dir) && of_environment(SECRETS_KEY).is_none();
-    for name in file.spec.plugins.iter().flat_map(|plugin| &plugin.grants.secrets) {
+    for name in file.spec.plugins.iter().flat_map(|plugin| plugin.grants.used_secrets()) {
         let path = Path::new(dir).join(name);
         let remedy = if is_of_other_file && own_dir.join(name).exists() {
             format!("the files of one run share the secrets in {dir}: move it there")

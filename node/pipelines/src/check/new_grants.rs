@@ -1,15 +1,16 @@
-//! Refuses directories, TCP and the functions for connectors while the cluster has brokers that lack them.
+//! Refuses directories, TCP, TLS options and the functions for connectors while the cluster has brokers that lack them.
 
-use millstream_runtime::grants::{Capability, Grants};
+use millstream_runtime::grants::{Capability, Grants, TcpGrant};
 use millstream_runtime::pipeline::{PipelineSpec, PluginSpec, Problem, Severity, Validated};
 
 use crate::backend::{ClusterLevel, Peers};
 use crate::stored::document::PipelineDocument;
 
 const LEVEL: i32 = 3;
+const TLS_OPTIONS_LEVEL: i32 = 4;
 
 /// Refuses the pipeline if a plugin is granted a directory or a TCP port, or would wait for one, or imports
-/// `millstream:connector`, unless the level allows that.
+/// `millstream:connector`, or has a grant with TLS options, unless the level allows that.
 pub(super) fn check_level(
     peers: &dyn Peers,
     spec: &PipelineSpec,
@@ -35,8 +36,17 @@ pub(super) fn check_level(
             None => is_connector().then_some("imports of millstream:connector"),
         }
     };
-    let mut plugins = spec.plugins.iter().filter(|_| current < LEVEL);
-    let Some((plugin, what)) = plugins.find_map(|plugin| Some((plugin, used(plugin)?))) else {
+    let refused = |plugin: &PluginSpec| {
+        let has_options = |grants: &Grants| grants.tcp.iter().any(TcpGrant::has_options);
+        let needed = match has_options(&plugin.grants) || has_options(&document.grants(&plugin.name)) {
+            true => Some(("TLS options", TLS_OPTIONS_LEVEL)),
+            false => used(plugin).map(|what| (what, LEVEL)),
+        };
+        needed.filter(|(_, level)| current < *level)
+    };
+    let Some((plugin, (what, level))) =
+        spec.plugins.iter().find_map(|plugin| Some((plugin, refused(plugin)?)))
+    else {
         return;
     };
     validated.pipeline = None;
@@ -46,7 +56,7 @@ pub(super) fn check_level(
         file: spec.file.clone(),
         place: plugin.place,
         message: format!(
-            "the {what} of plugin {:?} need cluster level {LEVEL}, and the cluster has level {current}",
+            "the {what} of plugin {:?} need cluster level {level}, and the cluster has level {current}",
             plugin.name
         ),
         remedy: Some(remedy),

@@ -19,7 +19,7 @@ async fn connect(client: &HttpClient, host: &str, port: u16) -> Result<TcpConnec
 async fn tls_needs_a_trusted_certificate_and_gives_its_hash() {
     let (address, pem) = tls_server();
     let mut stranger = connect(&HttpClient::default(), "localhost", address.port()).await.unwrap();
-    let refused = stranger.start_tls(LONG).await;
+    let refused = stranger.start_tls(&HttpClient::default().tls.usual, None, LONG).await;
     assert!(
         matches!(&refused, Err(TcpError::Tls(text)) if text.contains("plugin.http.ca.file")),
         "{refused:?}"
@@ -31,7 +31,7 @@ async fn tls_needs_a_trusted_certificate_and_gives_its_hash() {
     let mut connection = connect(&client, "localhost", address.port()).await.unwrap();
     let request = b"GET /longer-than-the-limit-without-tls HTTP/1.1\r\n\r\n";
     assert!(matches!(connection.write(request, LONG).await, Err(TcpError::NotGranted(_))));
-    connection.start_tls(LONG).await.unwrap();
+    connection.start_tls(&client.tls.usual, None, LONG).await.unwrap();
     connection.write(request, LONG).await.unwrap();
     assert_eq!(connection.read(4, LONG).await.unwrap(), b"HTTP");
     let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();

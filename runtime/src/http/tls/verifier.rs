@@ -1,19 +1,33 @@
-//! Verifies servers as rustls does, but also accepts a trusted certificate that is marked as an authority as a server's
-//! own one. `openssl req -x509` makes such certificates, and OpenSSL's clients accept them.
+//! Verifies servers. The rules of the web hold for certificates of public authorities, and those of libpq for
+//! certificates of configured ones.
 
 use std::sync::Arc;
 
+use millstream_auth::trust::Role;
+use millstream_auth::{ExpectedName, Trust};
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use tokio_rustls::rustls::client::{WebPkiServerVerifier, verify_server_name};
+use tokio_rustls::rustls::client::verify_server_name;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 
+use super::names;
+use crate::grants::TlsMode;
+
 #[derive(Debug)]
 pub(super) struct Verifier {
-    pub(super) standard: Arc<WebPkiServerVerifier>,
-    /// The certificates of `plugin.http.ca.file`.
-    pub(super) configured: Vec<CertificateDer<'static>>,
+    mode: TlsMode,
+    configured: Arc<Trust>,
+    public: Option<Arc<Trust>>,
+    /// Checks in each mode that the server has the key of its certificate.
+    signatures: millstream_auth::Verifier,
+}
+
+impl Verifier {
+    pub(super) fn new(mode: TlsMode, configured: Arc<Trust>, public: Option<Arc<Trust>>) -> Self {
+        let signatures = millstream_auth::Verifier::new(Arc::clone(&configured), ExpectedName::Any);
+        Self { mode, configured, public, signatures }
+    }
 }
 
 impl ServerCertVerifier for Verifier {
@@ -22,22 +36,31 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
-        ocsp_response: &[u8],
+        _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        match self.standard.verify_server_cert(certificate, intermediates, name, ocsp_response, now) {
-            // The dates are checked before this error is found. rustls has no variant for it.
-            Err(Error::InvalidCertificate(CertificateError::Other(error)))
-                if format!("{error:?}").contains("CaUsedAsEndEntity") =>
-            {
-                if !self.configured.iter().any(|trusted| trusted.as_ref() == certificate.as_ref()) {
-                    return Err(CertificateError::UnknownIssuer.into());
-                }
-                verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
-                Ok(ServerCertVerified::assertion())
+        let signed_by = |trust: &Trust| trust.verify(certificate, intermediates, Role::Server, now);
+        let check_alternative_names = || match ParsedCertificate::try_from(certificate) {
+            Ok(parsed) => verify_server_name(&parsed, name),
+            Err(_) => Err(CertificateError::NotValidForName.into()),
+        };
+        match self.mode {
+            TlsMode::Require => {}
+            TlsMode::VerifyCa => signed_by(&self.configured)?,
+            TlsMode::VerifyFull if self.public.as_ref().is_some_and(|public| signed_by(public).is_ok()) => {
+                check_alternative_names()?;
             }
-            verified => verified,
+            TlsMode::VerifyFull => {
+                signed_by(&self.configured)?;
+                if let Err(refusal) = check_alternative_names() {
+                    if names::are_constrained(certificate, intermediates, &self.configured.certificates) {
+                        return Err(refusal);
+                    }
+                    names::check(certificate, name)?;
+                }
+            }
         }
+        Ok(ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -46,7 +69,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.standard.verify_tls12_signature(message, certificate, signature)
+        self.signatures.verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -55,11 +78,11 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.standard.verify_tls13_signature(message, certificate, signature)
+        self.signatures.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.standard.supported_verify_schemes()
+        self.signatures.supported_verify_schemes()
     }
 }
 
@@ -68,7 +91,6 @@ mod tests {
     use std::time::Duration;
 
     use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
-    use tokio_rustls::rustls::RootCertStore;
 
     use super::*;
 
@@ -80,16 +102,27 @@ mod tests {
         parameters.self_signed(&KeyPair::generate().unwrap()).unwrap().der().clone()
     }
 
+    fn trust(certificate: &CertificateDer<'static>) -> Arc<Trust> {
+        Arc::new(Trust::new(vec![certificate.clone()], "test").unwrap())
+    }
+
+    #[test]
+    fn public_authorities_are_trusted_only_together_with_the_name() {
+        let certificate = self_signed();
+        let accepts = |mode, name: &'static str| {
+            let verifier = Verifier::new(mode, trust(&self_signed()), Some(trust(&certificate)));
+            let now = UnixTime::since_unix_epoch(Duration::from_secs(1_700_000_000));
+            verifier.verify_server_cert(&certificate, &[], &name.try_into().unwrap(), &[], now).is_ok()
+        };
+        assert!(accepts(TlsMode::VerifyFull, "db"));
+        assert!(!accepts(TlsMode::VerifyFull, "other"));
+        assert!(!accepts(TlsMode::VerifyCa, "db"));
+    }
+
     #[test]
     fn a_self_signed_certificate_needs_to_be_configured_valid_and_for_the_host() {
         let trusted = self_signed();
-        let mut roots = RootCertStore::empty();
-        roots.add(trusted.clone()).unwrap();
-        let standard = WebPkiServerVerifier::builder_with_provider(
-            roots.into(),
-            millstream_auth::crypto_provider().into(),
-        );
-        let verifier = Verifier { standard: standard.build().unwrap(), configured: vec![trusted.clone()] };
+        let verifier = Verifier::new(TlsMode::VerifyFull, trust(&trusted), None);
         let accepts = |certificate: &CertificateDer<'_>, name: &'static str, year: u64| {
             let now = UnixTime::since_unix_epoch(Duration::from_secs((year - 1970) * 365 * 86_400));
             verifier.verify_server_cert(certificate, &[], &name.try_into().unwrap(), &[], now).is_ok()

@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use wasmtime::component::Resource;
 
 use super::RunnerState;
-use crate::grants::{Origin, RunnerKind, Scheme};
+use crate::grants::{Origin, RunnerKind, TcpGrant, TlsOptions};
 use crate::http::{TcpConnection, TcpError};
 use crate::outputs::cut;
 
@@ -31,7 +31,10 @@ type Result<T = ()> = std::result::Result<T, Error>;
 
 /// A connection that a plugin has opened.
 #[expect(unreachable_pub, reason = "the generated code exports it again")]
-pub struct Connection(TcpConnection);
+pub struct Connection {
+    tcp: TcpConnection,
+    tls_options: TlsOptions,
+}
 
 impl From<TcpError> for Error {
     fn from(error: TcpError) -> Self {
@@ -52,7 +55,7 @@ impl Host for RunnerState {
         if !self.http.requests.has_begun {
             return Err(Error::Unavailable("connections are for run, not for init".to_owned()));
         }
-        let origin = self.granted_origin(&host, port)?;
+        let (origin, tls_options) = self.granted_origin(&host, port)?;
         let slot = Arc::clone(&self.connections).try_acquire_owned();
         let slot =
             slot.map_err(|_| Error::Invalid(format!("{CONNECTIONS_MAX} connections are open already")))?;
@@ -62,7 +65,8 @@ impl Host for RunnerState {
         self.begin_wait().await;
         let connected = until(&self.end_of_reading(), connecting).await;
         self.end_wait();
-        self.host.table().push(Connection(connected?)).map_err(|error| Error::Invalid(error.to_string()))
+        let connection = Connection { tcp: connected?, tls_options };
+        self.host.table().push(connection).map_err(|error| Error::Invalid(error.to_string()))
     }
 }
 
@@ -70,7 +74,7 @@ impl HostConnection for RunnerState {
     async fn read(&mut self, of: Resource<Connection>, max_bytes: u32, timeout_ms: u32) -> Result<Vec<u8>> {
         self.begin_wait().await;
         let end = self.end_of_reading();
-        let read = until(&end, self.connection(&of)?.read(max_bytes, millis(timeout_ms))).await;
+        let read = until(&end, self.connection(&of)?.tcp.read(max_bytes, millis(timeout_ms))).await;
         self.end_wait();
         read
     }
@@ -78,27 +82,37 @@ impl HostConnection for RunnerState {
     async fn write(&mut self, of: Resource<Connection>, bytes: Vec<u8>, timeout_ms: u32) -> Result {
         self.begin_wait().await;
         let end = self.session.shutdown().cut_off.clone();
-        let written = until(&end, self.connection(&of)?.write(&bytes, millis(timeout_ms))).await;
+        let written = until(&end, self.connection(&of)?.tcp.write(&bytes, millis(timeout_ms))).await;
         self.end_wait();
         written
     }
 
     async fn start_tls(&mut self, of: Resource<Connection>, timeout_ms: u32) -> Result {
+        self.begin_short_call().await;
+        let options = self.connection(&of)?.tls_options.clone();
+        let tls = match self.host.capabilities.environment.tls_connector(&options) {
+            Ok(tls) => tls,
+            Err(error) => {
+                self.connection(&of)?.tcp.close();
+                return Err(Error::Tls(error.to_string()));
+            }
+        };
         self.begin_wait().await;
         let end = self.end_of_reading();
-        let started = until(&end, self.connection(&of)?.start_tls(millis(timeout_ms))).await;
+        let name = options.server_name.as_deref();
+        let started = until(&end, self.connection(&of)?.tcp.start_tls(&tls, name, millis(timeout_ms))).await;
         self.end_wait();
         started
     }
 
     async fn requires_tls(&mut self, of: Resource<Connection>) -> bool {
         self.begin_short_call().await;
-        self.connection(&of).is_ok_and(|connection| connection.requires_tls())
+        self.connection(&of).is_ok_and(|connection| connection.tcp.requires_tls())
     }
 
     async fn channel_binding(&mut self, of: Resource<Connection>) -> Option<Vec<u8>> {
         self.begin_short_call().await;
-        self.connection(&of).ok()?.channel_binding()
+        self.connection(&of).ok()?.tcp.channel_binding()
     }
 
     async fn drop(&mut self, of: Resource<Connection>) -> wasmtime::Result<()> {
@@ -108,14 +122,13 @@ impl HostConnection for RunnerState {
 }
 
 impl RunnerState {
-    /// Returns the target of a connection. Its scheme is `Tls` if only grants that demand TLS allow it.
-    fn granted_origin(&self, host: &str, port: u16) -> Result<Origin> {
+    /// Returns the target of a connection, with the scheme and the options of its grant.
+    fn granted_origin(&self, host: &str, port: u16) -> Result<(Origin, TlsOptions)> {
         let malformed =
             || Error::Invalid(format!("{:?} with port {port} is no host to connect to", cut(host)));
         let plain = Origin::of_tcp(host, port).ok_or_else(malformed)?;
         let grants = &self.host.capabilities.grants.tcp;
-        let both = [plain.clone(), Origin { scheme: Scheme::Tls, ..plain.clone() }];
-        both.into_iter().find(|origin| grants.iter().any(|grant| grant.allows(origin))).ok_or_else(|| {
+        TcpGrant::choose(grants, &plain).ok_or_else(|| {
             let target = format!("{}:{port}", plain.host);
             Error::NotGranted(format!(
                 "the pipeline grants no connection to {target}: add \"grants: {{tcp: [\"{target}\"]}}\" to the plugin"
@@ -133,9 +146,8 @@ impl RunnerState {
         }
     }
 
-    fn connection(&mut self, of: &Resource<Connection>) -> Result<&mut TcpConnection> {
-        let found = self.host.table().get_mut(of).map_err(|error| Error::Invalid(error.to_string()))?;
-        Ok(&mut found.0)
+    fn connection(&mut self, of: &Resource<Connection>) -> Result<&mut Connection> {
+        self.host.table().get_mut(of).map_err(|error| Error::Invalid(error.to_string()))
     }
 
     /// Ends the turn, because waiting for a server is not computing.
