@@ -114,6 +114,7 @@ fn an_administrators_replay_writes_no_record_that_a_team_has_made_up() {
     let places =
         [("bank.in", 0), ("__state.shop.p.s", 0), ("payments", -1), ("payments", 0), ("payments", 99)];
     produce(&node, "dead", places.map(|(topic, offset)| letter("shop.p.s", topic, offset, now_ms(), "666")));
+    produce(&node, "dead", [letter("shop.p.s", "payments", 0, now_ms(), "1")]);
 
     let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
     let of_team = run_to_end(command.args(["dlq", "replay", "dead", "--bootstrap", &node.bootstrap()]));
@@ -123,12 +124,15 @@ fn an_administrators_replay_writes_no_record_that_a_team_has_made_up() {
         of_team.stderr
     );
     let outcome = replay(&admin);
-    assert_eq!(outcome["to"], json!({"payments": 1}), "{outcome}");
-    assert_eq!((&outcome["withheld"], &outcome["unreplayable"]), (&json!(3), &json!(2)), "{outcome}");
+    assert_eq!(outcome["to"], json!({}), "{outcome}");
+    assert_eq!((&outcome["withheld"], &outcome["unreplayable"]), (&json!(7), &json!(0)), "{outcome}");
     let single =
-        json!({"letter": {"partition": 0, "offset": outcome["named"][0]["offset"]}, "record": {"value": 7}});
+        json!({"letter": {"partition": 0, "offset": outcome["named"][1]["offset"]}, "record": {"value": 7}});
     admin.refuses("POST /v1/dead-letters/dead/replay", &single, 403, "bank.in is not an input");
     assert_eq!(replay(&admin)["to"], json!({}));
+    assert_eq!(values(&admin, "payments"), ["1"]);
+    let real = json!({"letter": {"partition": 0, "offset": outcome["named"][0]["offset"]}, "to": "payments"});
+    admin.call("POST /v1/dead-letters/dead/replay", &real);
     assert_eq!(values(&admin, "payments"), ["1", "1"]);
     assert_eq!(records(&admin, "bank.in"), json!([]));
 }

@@ -16,7 +16,7 @@ use millstream_wire::ErrorCode;
 use millstream_wire::describe_acls_request::DescribeAclsRequest;
 use tokio::sync::Semaphore;
 
-use super::inputs::{Input, Writer, inputs_of};
+use super::inputs::{Input, Trust, Writer, inputs_of};
 use crate::admin::gate::{Caller, Login};
 use crate::admin::kafka::CLIENT_ID;
 use crate::admin::parts::AdminParts;
@@ -68,7 +68,8 @@ impl Access {
         let code =
             access.as_caller.call_in_version(Target::Any, 1, &request, |answer, _| answer.error_code).await;
         for input in &mut access.inputs {
-            input.has_untrusted_letters = !matches!(code, Ok(ErrorCode::SECURITY_DISABLED));
+            input.trust =
+                if matches!(code, Ok(ErrorCode::SECURITY_DISABLED)) { Trust::Full } else { Trust::IfStored };
         }
         Ok(access)
     }
@@ -114,7 +115,12 @@ impl Access {
             };
             input.writer = writer(caller);
             input.is_own = if is_applied { may_alter(caller) } else { input.writer.is_some() };
-            input.has_untrusted_letters = authors.iter().any(|author| writer(author).is_none());
+            let trust = |author: &Caller| match writer(author) {
+                Some(_) => Trust::Full,
+                None if author.may(host, Operation::Read, Resource::Topic(&input.topic)) => Trust::None,
+                None => Trust::IfStored,
+            };
+            input.trust = authors.iter().map(trust).min().unwrap_or(Trust::Full);
             self.inputs.push(input);
         }
         let is_visible =

@@ -12,7 +12,7 @@ use millstream_record::Compression;
 use millstream_runtime::stage::{KEY_HEADER, SOURCE_HEADER};
 
 use super::access::Access;
-use super::inputs::{Origin, Withheld, Writer, check_team, origin_of};
+use super::inputs::{Origin, Trust, Withheld, Writer, check_team, origin_of};
 use crate::admin::records::lane::whole_lanes;
 use crate::admin::records::select::{Found, Reader, Room, Selector};
 use crate::admin::records::send::{RecordBytes, send};
@@ -166,15 +166,16 @@ impl Delivery {
         let target = self.target(topic, writer).await?;
         let mut record = match &origin {
             // Nothing of such a letter is written: it only points to a record that the topic has taken before.
-            Some(origin) if origin.input.has_untrusted_letters => match stored(&target.reader, origin).await?
-            {
-                Stored::Record(record) if record.value == letter.value => record,
-                // The letter may be the last copy, so it must not count as done. A filtered replay marks none.
-                Stored::Deleted if self.request.filter.is_none() => {
-                    return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, DELETED));
+            Some(origin) if origin.input.trust != Trust::Full => {
+                match stored(&target.reader, origin).await? {
+                    Stored::Record(record) if record.value == letter.value => record,
+                    // The letter may be the last copy, so it must not count as done. A filtered replay marks none.
+                    Stored::Deleted if self.request.filter.is_none() => {
+                        return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, DELETED));
+                    }
+                    _ => return Ok(Step::PassOver(UNVERIFIED)),
                 }
-                _ => return Ok(Step::PassOver(UNVERIFIED)),
-            },
+            }
             _ => restored(letter, error, origin.as_ref()),
         };
         let topic = &target.reader.topic;

@@ -17,8 +17,19 @@ pub(super) struct Input {
     pub(super) writer: Option<Writer>,
     /// True if the caller may alter the pipeline.
     pub(super) is_own: bool,
-    /// True if somebody may write letters who may not write to this topic.
-    pub(super) has_untrusted_letters: bool,
+    /// The trust in the least trusted user who may write letters.
+    pub(super) trust: Trust,
+}
+
+/// How far the letters that a user can write are trusted for an input.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Trust {
+    /// The user may only read the input, and could repeat any of its records with a copy.
+    None,
+    /// The user may neither write nor read the input, so a letter that equals its record comes from a stage.
+    IfStored,
+    /// The user may write to the input anyway.
+    Full,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -52,6 +63,11 @@ pub(super) enum Withheld {
          verified: if you trust it, name its topic with `millstream dlq replay --to`"
     )]
     Unverifiable(String),
+    #[error(
+        "users who may only read {0} can write letters, and all readers of that topic would get the record again: if \
+         you trust the letter, name its topic with `millstream dlq replay --to`"
+    )]
+    ReadOnly(String),
 }
 
 /// Returns the inputs of the parts with this dead letter topic, for a caller who may do everything.
@@ -71,7 +87,7 @@ pub(super) fn inputs_of(specs: &[PipelineSpec], letter_topic: &str) -> Vec<Input
             sources: sources.clone(),
             writer: Some(Writer::Caller),
             is_own: true,
-            has_untrusted_letters: false,
+            trust: Trust::Full,
         }));
     }
     inputs
@@ -109,7 +125,10 @@ pub(super) fn origin_of<'a>(
     if origin.input.writer.is_none() {
         return Err(Withheld::NotWritable(origin.input.topic.clone()));
     }
-    if origin.input.has_untrusted_letters && error.offset < 0 {
+    if origin.input.trust == Trust::None {
+        return Err(Withheld::ReadOnly(origin.input.topic.clone()));
+    }
+    if origin.input.trust == Trust::IfStored && error.offset < 0 {
         return Err(Withheld::Unverifiable(origin.input.topic.clone()));
     }
     Ok(origin)
