@@ -156,7 +156,9 @@ impl Report<'_> {
         for stored in self.salvaged.losses.iter().filter_map(|loss| self.partitions.get(&loss.partition)) {
             let consequence = match stored.topic.as_str() {
                 _ if stored.is_replicated => "the broker copies the records again from another replica",
-                "__consumer_offsets" => "groups may continue from older offsets, and read records again",
+                "__consumer_offsets" => {
+                    "groups may read records again, and stages would count them twice: reset the pipelines that have state"
+                }
                 "__transaction_state" => "transactions may stay open: run `millstream txn find-hanging`",
                 SCHEMAS_TOPIC => {
                     "schemas may be missing: import them with their ids before you register others"
