@@ -70,6 +70,8 @@ pub enum InviteError {
 pub(super) enum Refused {
     #[error("the token was used already, or is older than an hour: make a new one")]
     Token,
+    #[error("the controller has not confirmed the token ({0}): try again")]
+    Unconfirmed(ProposeError),
     #[error("this broker can't sign certificates any more: {0}")]
     NoAuthority(String),
     #[error(transparent)]
@@ -196,7 +198,8 @@ pub(super) async fn redeem(
     // Only one of several attempts at the same time can delete this version.
     match delete(metadata, INVITATION, &name, Some(version)).await {
         Ok(true) => Ok(certificate),
-        Ok(false) | Err(_) => Err(Refused::Token),
+        Ok(false) => Err(Refused::Token),
+        Err(error) => Err(Refused::Unconfirmed(error)),
     }
 }
 
