@@ -19,8 +19,17 @@ fn filled(disk: &FaultyDisk, config: &LogDirConfig) -> (LogDir, Arc<Log>, Vec<By
     for batch in 0..60 {
         batches.push(append_at(&log, 1, 1_000, None, batch * 100).unwrap());
         dir.flush().unwrap();
+        // While a seal runs, the next segment may grow to twice its size.
+        wait_for_seals(&dir);
     }
     (dir, log, batches)
+}
+
+fn wait_for_seals(dir: &LogDir) {
+    let is_unsealed = || dir.shared().segments().values().rev().skip(1).any(|segment| !segment.is_sealed());
+    while dir.failure().is_none() && is_unsealed() {
+        std::thread::yield_now();
+    }
 }
 
 fn check_retention(config: &LogDirConfig, policy: RetentionPolicy, upper_bound: i64, expected: i64) {
@@ -273,10 +282,7 @@ fn a_segment_that_is_sealed_during_a_reclaim_needs_another_one() {
     drop(log);
     dir.delete_log(&tp(0)).unwrap();
     assert_eq!(dir.reclaim().unwrap(), Reclaimed::default());
-    let is_unsealed = || dir.shared().segments().values().rev().skip(1).any(|segment| !segment.is_sealed());
-    while dir.failure().is_none() && is_unsealed() {
-        std::thread::yield_now();
-    }
+    wait_for_seals(&dir);
     assert!(dir.is_sealing());
     assert_eq!(dir.reclaim().unwrap().removed_segments, 1);
     assert!(!dir.is_sealing());
