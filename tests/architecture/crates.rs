@@ -42,12 +42,12 @@ const TABLE: &[(&str, &str, &str)] = &[
     ),
     ("broker/registry", "broker/client broker/wire runtime/port sdk/formats sdk/record", "openssl tokio"),
     ("broker/client", "broker/auth broker/wire runtime/port sdk/record", "openssl tokio"),
+    // The runtime knows no Kafka protocol and no storage.
+    ("runtime", "broker/auth runtime/port sdk/record sdk/units", "openssl tokio wasmtime"),
     ("broker/auth", "broker/base", "openssl tokio"),
     ("broker/log", "broker/base sdk/record", "redb tokio"),
     ("broker/base", "", "tokio"),
     ("broker/wire", "", ""),
-    // The runtime knows no Kafka protocol and no storage.
-    ("runtime", "broker/auth runtime/port sdk/record sdk/units", "openssl tokio wasmtime"),
     ("runtime/port", "sdk/record", ""),
     // Files that the tests and the binary embed.
     ("tests/plugins", "plugins/builtin", ""),

@@ -7,7 +7,7 @@ pub(crate) const BROKER: &[(&str, &str)] = &[
     (
         "run",
         "server connection api admin broker quotas security transaction_peers hooks replication group transaction \
-         coordinator write_order partition metadata metrics peer memory log config codec clock blocking ids",
+         coordinator write_order partition metadata metrics peer memory log config codec clock blocking durable_dir ids",
     ),
     // The path of a request.
     ("server", "connection api broker security config refusals address_counts"),
