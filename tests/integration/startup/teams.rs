@@ -283,6 +283,30 @@ fn entries_and_limits_that_older_brokers_would_ignore_need_level_3() {
     operator.fails("limits set shop. --cpu 50", "cluster level 3");
 }
 
+fn with_tls_options(options: &str) -> String {
+    SHOP.replace(
+        "file: builtin:filter",
+        &format!("grants: {{tcp: 'tls://localhost:1?{options}'}}, file: builtin:filter"),
+    )
+}
+
+#[test]
+fn tls_options_need_the_permissions_for_their_host_and_their_secrets() {
+    let shared = Shared::start();
+    shared.refuses(&with_tls_options("servername=db"), "READ on host tls://localhost:1");
+    shared.allow("--host tls://localhost:1 --secret shop.key");
+    shared.refuses(&with_tls_options("sslcert=shop.key&sslkey=bank.key"), "READ on secret bank.key");
+    shared.accepts(&with_tls_options("servername=db"));
+}
+
+#[test]
+fn tls_options_need_level_4() {
+    let node = Node::start_with(Settings::default().with("cluster.level.max", "3"));
+    let operator = User::at(node.admin().to_string());
+    operator.write("p.yaml", &with_tls_options("servername=db"));
+    operator.fails("apply p.yaml", "need cluster level 4");
+}
+
 #[test]
 fn kafkas_clients_neither_see_nor_delete_entries_of_pipelines() {
     const ANY: i8 = 1;
