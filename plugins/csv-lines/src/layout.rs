@@ -88,6 +88,7 @@ impl Layout {
             Ok(places) => Ok(Self { places, ..in_order }.below(&names)),
             // One value of a row may equal the name of a column.
             Err(_) if is_guess && related(&separator) == 1 && config.numbers.is_empty() => Ok(in_order),
+            Err(reason) if is_guess => Err(format!("{reason}, or set `header` to false if it has none")),
             Err(reason) => Err(reason),
         }
     }

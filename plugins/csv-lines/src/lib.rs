@@ -48,7 +48,7 @@ struct CsvLines {
     /// The number of fields of the last header line that was a record, if it ended with separators.
     width_max: usize,
     /// The separators that records without a header line have had.
-    separators: Vec<char>,
+    separators: separator::Seen,
 }
 
 struct LastHeader {
@@ -75,7 +75,7 @@ impl Transform for CsvLines {
                 ','
             };
         let in_order = table.map(|table| Layout::in_order(table, config.separator.unwrap_or(usual)));
-        Ok(Self { config, in_order, last: None, width_max: 0, separators: Vec::new() })
+        Ok(Self { config, in_order, last: None, width_max: 0, separators: separator::Seen::default() })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
@@ -88,13 +88,13 @@ impl Transform for CsvLines {
         if let Some(layout) =
             self.in_order.as_mut().filter(|_| !has_header && self.config.separator.is_none())
         {
-            layout.separator =
-                separator::of_row(record.text()?, layout.width, layout.separator, &mut self.separators)?;
+            layout.separator = self.separators.of_row(record.text()?, layout.width, layout.separator)?;
         }
         let last =
             self.last.as_ref().filter(|last| has_header || (self.in_order.is_none() && !last.is_guess));
         let Some(layout) = last.map(|last| &last.layout).or(self.in_order.as_ref()) else {
-            return Err("the columns have no names: state `columns`, or `header: true` for file-lines".into());
+            return Err("no header line was recognised, so the columns have no names: state `columns`, or read a file \
+                        with a source that has `header: true`".into());
         };
         let is_guessed_header =
             last.is_some_and(|last| last.dropped.iter().any(|line| record.value() == Some(line)));
@@ -106,7 +106,10 @@ impl Transform for CsvLines {
         if layout.width > 1 && used(&fields) == 0 {
             return Ok(());
         }
-        if self.is_header(layout, &fields, has_header) {
+        let is_header_missing = self.config.header == Some(true) && !layout.has_header;
+        if self.is_header(layout, &fields, has_header)
+            || (is_header_missing && is_stated_header(layout, &fields, &record)?)
+        {
             check_header(layout, &fields, &record)?;
             self.width_max = fields.len();
             return Ok(());
@@ -211,6 +214,26 @@ impl CsvLines {
     }
 }
 
+/// Returns true for the header line that `header: true` promises, where the sender has not recognised one. Rejects a line
+/// that may be either that or a row.
+fn is_stated_header(layout: &Layout, fields: &[Cow<'_, str>], record: &Record<'_>) -> Result<bool> {
+    let has_name =
+        layout.table.names.iter().any(|column| fields.iter().any(|field| is_same_name(column, field)));
+    let line = record.header("line").and_then(|header| header.value);
+    // The first record of a partition need not be the first line of its file.
+    let may_be_first = line.is_none() && record.position() == Position::Stream && record.offset() == 0;
+    if matches!(line, Some(b"0")) || (may_be_first && has_name) {
+        return Ok(true);
+    }
+    if may_be_first || has_name {
+        return Err(Error::reject(
+            "can't tell whether this is the header line, because its sender has not marked one: write `columns` with the \
+             names of the header line, or remove that line and set `header` to false",
+        ));
+    }
+    Ok(false)
+}
+
 /// Checks a header line that came as a record. If it has another order, the stage stops whatever its `on_error` is,
 /// because the lines after it would get wrong names.
 fn check_header(layout: &Layout, names: &[Cow<'_, str>], record: &Record<'_>) -> Result<()> {
@@ -237,7 +260,7 @@ fn check_header(layout: &Layout, names: &[Cow<'_, str>], record: &Record<'_>) ->
     }
     Err(Error::stop(format!(
         "{reason}. Rows in other partitions may have passed with swapped columns: discard this file's results, and send it \
-         again to an empty topic with `millstream produce --csv`"
+         again to an empty topic with `millstream produce --csv`. If the line is a row, set `header` to false"
     )))
 }
 

@@ -34,24 +34,51 @@ pub(crate) fn depends_on_row(header: &str) -> bool {
             .any(|separator| separator != SEPARATORS[0] && tight_count(header, separator) == 0)
 }
 
-/// Returns the separator that gives a row without a header line `width` fields. If several do, those that earlier rows
-/// have `used` come first, and then `usual`.
-pub(crate) fn of_row(row: &str, width: usize, usual: char, used: &mut Vec<char>) -> Result<char, String> {
-    let has_other = row.contains(|character| character != usual && SEPARATORS.contains(&character));
-    if width == 1 || (!has_other && used.contains(&usual)) {
-        return Ok(usual);
-    }
-    let fits = |separator: &char| count(row, *separator) == width;
-    let mut fitting = used.iter().copied().filter(fits);
-    match (fitting.next(), fitting.next()) {
-        (Some(one), Some(other)) => Err(format!(
-            "earlier rows had the separators {one:?} and {other:?}, and both fit this one: set `separator`"
-        )),
-        (Some(only), None) => Ok(only),
-        (None, _) => {
-            let found = [usual].into_iter().chain(SEPARATORS).find(fits);
-            used.extend(found);
-            Ok(found.unwrap_or(usual))
+/// Returns true if each comma may be a part of a value, as in `1,5` or `Doe, Jane`.
+fn has_only_inner_commas(row: &str) -> bool {
+    row.match_indices(',').all(|(at, _)| {
+        let after = &row[at + 1..];
+        after.starts_with(' ')
+            || (row[..at].ends_with(char::is_numeric) && after.starts_with(char::is_numeric))
+    })
+}
+
+/// The separators of earlier rows without a header line.
+#[derive(Default)]
+pub(crate) struct Seen {
+    used: Vec<char>,
+    /// Those that would also have fitted the first row of a used one.
+    passed_over: Vec<char>,
+}
+
+impl Seen {
+    /// Returns the separator that gives a row `width` fields. If several do, those that earlier rows have used come
+    /// first, and then `usual`.
+    pub(crate) fn of_row(&mut self, row: &str, width: usize, usual: char) -> Result<char, String> {
+        let has_other = row.contains(|character| character != usual && SEPARATORS.contains(&character));
+        if width == 1 || (!has_other && self.used.contains(&usual)) {
+            return Ok(usual);
+        }
+        let mut fitting: Vec<char> =
+            SEPARATORS.into_iter().filter(|separator| count(row, *separator) == width).collect();
+        fitting.sort_by_key(|separator| (!self.used.contains(separator), *separator != usual));
+        let both = |one: char, other: char| {
+            format!("the separators {one:?} and {other:?} both fit this row: set `separator`")
+        };
+        match fitting[..] {
+            [] => Ok(usual),
+            [one, other, ..] if self.used.contains(&other) => Err(both(one, other)),
+            [one, ..] if self.used.contains(&one) => Ok(one),
+            [',', other, ..] if has_only_inner_commas(row) => Err(both(',', other)),
+            [one, ..] if self.passed_over.contains(&one) => Err(format!(
+                "this row has the separator {one:?}, which also fits an earlier row that was split at another one: set \
+                 `separator`"
+            )),
+            [one, ref others @ ..] => {
+                self.used.push(one);
+                self.passed_over.extend(others);
+                Ok(one)
+            }
         }
     }
 }

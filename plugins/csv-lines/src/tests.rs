@@ -309,7 +309,7 @@ fn the_configuration_can_say_whether_there_is_a_header_line() {
 #[test]
 fn a_stray_separator_does_not_shift_the_fields_of_the_next_row() {
     let mut harness = Harness::<CsvLines>::new(r#"{"columns": ["id", "tags"]}"#).unwrap();
-    let outcome = harness.run(["1,a;b", "c;d", "3,e;f", "4,g"]).unwrap();
+    let outcome = harness.run(["1,a", "c;d", "3,e;f", "4,g"]).unwrap();
     let ids: Vec<_> = outcome.outputs.iter().map(|output| output.json()["id"].clone()).collect();
     assert_eq!(ids, ["1", "c", "4"]);
     assert!(outcome.rejected[0].reason.contains("set `separator`"));
@@ -320,4 +320,45 @@ fn an_empty_line_is_a_row_of_a_table_with_one_column() {
     let expect = [r#"{"a":"1"}"#, r#"{"a":""}"#];
     assert_eq!(parsed(r#"{"columns": ["a"]}"#, ["1", ""].map(Input::value)), expect);
     assert_eq!(parsed("{}", ["1", ""].map(|line| Input::value(line).header("columns", "a"))), expect);
+}
+
+#[test]
+fn a_guess_between_two_separators_is_not_silent() {
+    let config = r#"{"columns": ["a", "b", "c"]}"#;
+    let nut = r#"{"a":"nut","b":"2","c":"3"}"#;
+    for first in ["bolt;1,5;2,5", "bolt, long;1,5;2"] {
+        let rows = parsed(config, [first, "nut;2;3"].map(Input::value));
+        assert_eq!(rows, [nut, "the separators ',' and ';' both fit this row: set `separator`"]);
+    }
+    let rows = parsed(config, ["nut;2;3", "bolt;1,5;2,5"].map(Input::value));
+    assert_eq!(rows, [nut, r#"{"a":"bolt","b":"1,5","c":"2,5"}"#]);
+    let rows = parsed(r#"{"columns": ["id", "tags"]}"#, ["1,a;b", "c;d", "3,e;f"].map(Input::value));
+    assert_eq!(rows[..2], [r#"{"id":"1","tags":"a;b"}"#, r#"{"id":"3","tags":"e;f"}"#]);
+    assert!(rows[2].contains("also fits an earlier row"), "{rows:?}");
+}
+
+#[test]
+fn a_stated_header_line_that_the_sender_has_missed_is_not_data() {
+    let years = r#"{"columns": ["name", "old", "new"], "numbers": ["old", "new"], "header": true}"#;
+    for (config, named, other, line, row) in [
+        (years, "name,2023,2024", "who,2023,2024", "bob,1,2", r#"{"name":"bob","old":1,"new":2}"#),
+        (r#"{"columns": ["name"], "header": true}"#, "name", "who", "bob", r#"{"name":"bob"}"#),
+    ] {
+        assert_eq!(parsed(config, [named, line].map(Input::value)), [row]);
+        let numbered = [Input::value(line).header("line", "1"), Input::value(other).header("line", "0")];
+        assert_eq!(parsed(config, numbered), [row]);
+        let rows = parsed(config, [other, line, named].map(Input::value));
+        assert_eq!(rows[0], row);
+        assert!(rows[1].starts_with("can't tell") && rows[2] == rows[1], "{rows:?}");
+    }
+}
+
+#[test]
+fn a_row_that_may_be_a_header_line_in_another_order_names_the_remedy() {
+    let config = r#"{"columns": ["a", "b", "c"]}"#;
+    let error = Harness::<CsvLines>::new(config).unwrap().run(["b,a,x"]).unwrap_err();
+    assert!(error.reason().contains("set `header` to false"), "{error:?}");
+    assert!(parsed(config, [below("b,a,x", "b,a,x")])[0].contains("set `header` to false"));
+    let rows = parsed(r#"{"columns": ["a", "b", "c"], "header": false}"#, [Input::value("b,a,x")]);
+    assert_eq!(rows, [r#"{"a":"b","b":"a","c":"x"}"#]);
 }
