@@ -8,6 +8,7 @@ use millstream_sdk::run::directory::Metadata;
 /// Hashes of the directory entry of the file that had a mark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Origin {
+    /// Zero after a listing without this path.
     pub(crate) path: u32,
     pub(crate) id: u32,
     /// Of the size and the time of the last write.
@@ -37,6 +38,13 @@ impl Origin {
     pub(crate) fn of(path: &str, listed: Metadata) -> Self {
         let version = [listed.size.to_le_bytes(), listed.modified.to_le_bytes()];
         Self { path: hash(path), id: hash(listed.id.to_le_bytes()), version: hash(version.as_flattened()) }
+    }
+
+    /// Forgets the path if it is not among `paths`. A file that is created there later is a new one.
+    pub(crate) fn forget_missing_path(&mut self, paths: &HashSet<u32>) {
+        if !paths.contains(&self.path) {
+            self.path = 0;
+        }
     }
 
     /// Returns true if `file` is the same file, or a rotation has made it from this one. `paths` has the hashes of all

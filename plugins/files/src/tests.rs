@@ -180,12 +180,13 @@ fn a_large_followed_file_is_not_read_again_when_it_grows() {
 fn positions_are_kept_while_the_directory_is_empty() {
     let mut logs = Logs::new(&[("a", b"1\n"), ("b", b"2\n")]);
     let unmount: fn(&Path) = |dir| {
-        fs::remove_file(dir.join("a")).unwrap();
+        fs::rename(dir.join("a"), dir.join(".a")).unwrap();
         fs::rename(dir.join("b"), dir.join(".b")).unwrap();
     };
     let mut changes = vec![unmount];
     changes.resize(150, |_| {});
-    changes.push(|dir| append(dir, "a", "1\n3\n"));
+    changes.push(|dir| append(dir, ".a", "3\n"));
+    changes.push(|dir| fs::rename(dir.join(".a"), dir.join("a")).unwrap());
     changes.push(|dir| fs::rename(dir.join(".b"), dir.join("b")).unwrap());
     assert_eq!(logs.follow(&changes, 170), "1 2 3");
 }
@@ -242,6 +243,21 @@ fn a_new_or_replaced_file_is_read_whole() {
         let done = logs.run(RunTest::new().then(move |_| change(&dir)).sleeps(10), FOLLOW);
         assert!(text(&done) == expected, "{path}, followed");
     }
+}
+
+#[test]
+fn a_longer_file_at_a_path_that_was_missing_is_read_whole() {
+    let create: fn(&Path) = |dir| write(dir, "mon", "1\n2\n", 2);
+    assert_eq!(Logs::new(&[("mon", b"1\n")]).follow(&[remove, create], 10), "1 1 2");
+    assert_eq!(Logs::new(&[("mon", b"1\n"), ("x", b"x\n")]).follow(&[remove, create], 10), "1 x 1 2");
+    let mut logs = Logs::new(&[("mon", b"1\n")]);
+    assert_eq!(logs.follow(&[remove], 3), "1");
+    create(logs.dir());
+    assert_eq!(logs.lines(ALL), "1 2");
+    // As rsync does it, the path is never missing.
+    write(logs.dir(), ".next", "1\n2\n3\n", 3);
+    fs::rename(logs.dir().join(".next"), logs.dir().join("mon")).unwrap();
+    assert_eq!(logs.lines(ALL), "3");
 }
 
 #[test]

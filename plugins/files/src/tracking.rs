@@ -133,6 +133,12 @@ impl<'d> Tracker<'d> {
         self.try_each(&new, Self::find_mark_at_end);
         self.try_each(&new, Self::find_mark);
         self.try_each(&new, Self::wait_if_copy);
+        // A file that has moved may be a rotation's copy, which is recognised by the path of its original.
+        if self.moved().is_none() {
+            for origin in self.free.iter_mut().filter_map(|free| free.origin.as_mut()) {
+                origin.forget_missing_path(&self.paths);
+            }
+        }
     }
 
     /// Gives the last file the state that it had in the listing before, unless it has other content now.
