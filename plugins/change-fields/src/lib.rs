@@ -3,6 +3,8 @@
 //! Debezium's envelope has a column in `after`, in `before`, and in the record's key. A plain row has it in the key.
 //! Kafka Connect's JSON converter may wrap the key, the value or both in `{schema, payload}`.
 
+pub mod deletes;
+
 use millstream_sdk::{JsonObject, Record};
 
 /// The JSON that stands for a large value that an UPDATE has left alone. Sinks must still recognize it after a mask.

@@ -52,6 +52,11 @@ impl Csv {
         })
     }
 
+    /// Returns true if a field with this name gets a cell.
+    pub(crate) fn writes(&self, name: &str) -> bool {
+        self.columns.is_empty() || self.columns.contains_key(name)
+    }
+
     /// Returns the header line that a row needs, and the row without a line break.
     pub(crate) fn row(&self, json: &str) -> Result<(Rc<str>, Vec<u8>)> {
         let fields = fields(json)?;

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use change_fields::deletes::{DELETED, deleted_row};
 use millstream_sdk::check_json_nesting;
 use millstream_sdk::prelude::*;
 use serde_json::value::RawValue;
@@ -63,16 +64,22 @@ impl Encoder {
 
     /// Returns the row of a record, or the reason to reject the record.
     pub(crate) fn row(&self, message: &Message) -> Result<Row> {
-        if message.is_tombstone() {
+        let deleted = deleted_row(message);
+        if deleted.is_some() && !self.csv.writes(DELETED) {
+            return Err(Error::reject(format!(
+                "the record is a captured DELETE: add {DELETED} to `columns`"
+            )));
+        }
+        if message.is_tombstone() && deleted.is_none() {
             return Err(Error::reject(
                 "the record is a tombstone, and has no value to write: filter these out",
             ));
         }
-        let value = message.value();
+        let value = deleted.as_ref().map_or(message.value(), String::as_bytes);
         let (header, mut line) = match self.format {
-            Format::Csv => self.csv.row(json(message)?)?,
+            Format::Csv => self.csv.row(json(value)?)?,
             Format::Jsonl => {
-                let mut line = json(message)?.as_bytes().to_vec();
+                let mut line = json(value)?.as_bytes().to_vec();
                 // JSON has line breaks only between its tokens.
                 line.retain(|byte| !matches!(byte, b'\n' | b'\r'));
                 (Rc::clone(&self.no_header), line)
@@ -95,8 +102,9 @@ impl Encoder {
 }
 
 /// Returns the value of a record without blanks around it, if it is JSON.
-fn json(message: &Message) -> Result<&str> {
-    let text = message.text()?.trim_start_matches('\u{feff}');
+fn json(value: &[u8]) -> Result<&str> {
+    let text = str::from_utf8(value).map_err(|_| Error::reject("the value is not UTF-8"))?;
+    let text = text.trim_start_matches('\u{feff}');
     check_json_nesting(text.as_bytes())?;
     let json = serde_json::from_str::<&RawValue>(text);
     Ok(json

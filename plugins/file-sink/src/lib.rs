@@ -15,6 +15,7 @@ mod writer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use change_fields::deletes::is_deleted_row;
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::Partition;
 use millstream_sdk::run::directory::{self, Directory, DirectoryError};
@@ -195,9 +196,10 @@ fn encode(
 ) -> (BTreeMap<Partition, Batch>, Result<()>) {
     let mut batches = BTreeMap::new();
     for message in messages {
-        // The tombstone after a captured DELETE only serves compaction. With `cdc.format`, it is the DELETE.
-        let has_header = |wanted: &str| message.headers().any(|(name, _)| name == wanted);
-        let is_skipped = message.is_tombstone() && has_header("cdc.op") && !has_header("cdc.format");
+        // The tombstone after a captured DELETE only serves compaction.
+        let is_skipped = message.is_tombstone()
+            && message.headers().any(|(name, _)| name == "cdc.op")
+            && !is_deleted_row(&message);
         if is_skipped && let Err(stop) = metrics::counter("tombstones_skipped", 1) {
             return (batches, Err(stop));
         }

@@ -5,13 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use change_fields::deletes::{self, DELETED, is_deleted_row};
 use millstream_sdk::json_members;
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::Partition;
 
 use crate::config::{Config, Tombstones};
-
-const DELETED: &str = "__deleted";
 
 #[derive(Default)]
 pub(crate) struct TombstoneFilter {
@@ -54,17 +53,10 @@ impl TombstoneFilter {
 
 /// Returns the row that stands for the DELETE of a plain row, if the objects can mark it as one.
 pub(crate) fn deleted_row(config: &Config, message: &Message) -> Option<String> {
-    if !is_deleted_row(message) || config.tombstones.is_some() {
-        return None;
-    }
+    let row = deletes::deleted_row(message).filter(|_| config.tombstones.is_none())?;
     let has_column =
         config.columns.as_ref().map_or(config.other_fields.is_none(), |columns| columns.has(DELETED));
-    let fields = str::from_utf8(message.key()?).ok()?.strip_suffix('}')?;
-    has_column.then(|| format!("{fields},\"{DELETED}\":true}}"))
-}
-
-fn is_deleted_row(message: &Message) -> bool {
-    message.is_tombstone() && message.headers().any(|(name, _)| name == "cdc.format")
+    has_column.then_some(row)
 }
 
 fn is_delete(message: &Message) -> bool {

@@ -321,10 +321,11 @@ sinks:
         json!({"value": {"op": "d"}, "headers": {"cdc.op": "d"}}),
         json!({"key": "captured", "tombstone": true, "headers": {"cdc.op": "d"}}),
         json!({"key": "row", "tombstone": true, "headers": {"cdc.op": "d", "cdc.format": "rows"}}),
+        json!({"key": r#"{"id":1}"#, "tombstone": true, "headers": {"cdc.op": "d", "cdc.format": "rows"}}),
         json!({"key": "plain", "tombstone": true}),
         json!({"value": 2}),
     ];
     let rejected = home.pipe(records.map(|record| record.to_string()).join("\n"), &[], 0);
     assert_eq!(String::from_utf8_lossy(&rejected), "row=\nplain=\n");
-    assert_eq!(home.read("job/out/b-0-00000001.jsonl"), "{\"op\":\"d\"}\n2\n");
+    assert_eq!(home.read("job/out/b-0-00000001.jsonl"), "{\"op\":\"d\"}\n{\"id\":1,\"__deleted\":true}\n2\n");
 }
