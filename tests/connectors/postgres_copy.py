@@ -120,6 +120,55 @@ def test_the_sink_stops_before_a_cascade_that_is_out_of_order(node: Node, server
         equal("20", copy.sql("SELECT count(giver) FROM toys"))
 
 
+def copy_spellings(node: Node, server: Postgres, form: str, instances: int) -> None:
+    words = ["'ab' || n", "'Ab' || n", "'AB' || n"]
+    kinds = {
+        "mails": ("extra.citext", words),
+        "names": ("text COLLATE caseless", words),
+        "amounts": ("numeric", ["n", "n * 1.0", "n * 1.00"]),
+    }
+    schema = """CREATE SCHEMA extra; CREATE EXTENSION citext SCHEMA extra;
+        CREATE COLLATION caseless (provider = icu, locale = 'und-u-ks-level2', deterministic = false);"""
+    for table, (kind, _) in kinds.items():
+        schema += f"""CREATE TABLE {table} (id {kind}, n int, topic float8 DEFAULT random(), empty jsonb,
+            twice int GENERATED ALWAYS AS (n * 2) STORED, PRIMARY KEY (id, n));"""
+    fill = "INSERT INTO {table} SELECT {key}, n FROM generate_series(1, 20) n ON CONFLICT DO NOTHING;"
+    respell = "UPDATE {table} SET id = {key}; UPDATE {table} SET topic = random() WHERE n > 15;"
+    delete = "DELETE FROM {table} WHERE n % 2 = 0;"
+    rounds = [[fill, respell, respell], [respell, delete + fill, delete]]
+    if form == "debezium":
+        rounds.append([respell, "TRUNCATE {table};" + fill])
+    with Captured(node, server, schema) as shop:
+        copy = Copy(shop, schema, list(kinds), 3, "postgres")
+        copy.pipeline["plugins"]["changes"]["config"]["format"] = form
+        copy.pipeline["sinks"]["out"]["parallelism"] = instances
+        copy.start()
+        for texts in rounds:
+            for table, (_, keys) in kinds.items():
+                shop.sql("".join(text.format(table=table, key=keys[at]) for at, text in enumerate(texts)))
+            copy.compare()
+        waiting = "SELECT count(*) FROM millstream_offsets WHERE partition = -6"
+        eventually(lambda: copy.sql(waiting) == "0", "no row waits")
+        copy.compare()
+
+
+def test_spellings_of_a_key_need_no_order(node: Node, server: Postgres) -> None:
+    copy_spellings(node, server, "debezium", 1)
+
+
+def long_test_instances_share_the_spellings_of_plain_rows(node: Node, server: Postgres) -> None:
+    copy_spellings(node, server, "rows", 3)
+
+
+def long_test_spellings_stop_the_sink_before_a_cascade(node: Node, server: Postgres) -> None:
+    schema = FAMILY.replace("id int", "id numeric", 1) + ROWS
+    with Captured(node, server, schema + "UPDATE parents SET id = id * 1.0") as shop:
+        copy = Copy(shop, schema, ["parents"], 3, "owner")
+        copy.start()
+        assert "another spelling" in eventually(copy.failure, "the sink stops")
+        equal("20", copy.sql("SELECT count(giver) FROM toys"))
+
+
 def long_test_a_cascade_to_empty_tables_needs_no_order(node: Node, server: Postgres) -> None:
     with Captured(node, server, FAMILY + ROWS) as shop:
         copy = Copy(shop, FAMILY, ["parents"], 3, "owner")

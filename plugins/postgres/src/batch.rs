@@ -13,6 +13,7 @@ use crate::change::{Action, Change, Fields, Key, Origin, header};
 use crate::config::{Config, Mode, OtherFields, Truncate};
 use crate::connect_schema::{self, Meaning};
 use crate::epochs::Journal;
+use crate::spellings::Shelf;
 use crate::table::Table;
 use crate::value::{self, Converter};
 
@@ -46,6 +47,8 @@ pub(crate) struct Shape {
     pub(crate) epoch: Option<Epoch>,
     /// Set for a TRUNCATE with an epoch, and for rows that come before the TRUNCATE of their epoch.
     pub(crate) journal: Option<Journal>,
+    /// Set if two spellings of a key meet in the table.
+    pub(crate) shelf: Option<Rc<Shelf>>,
     /// True if foreign keys and triggers are off.
     pub(crate) is_replica: bool,
     /// True if the statement must turn them off.
@@ -338,8 +341,13 @@ impl<'a, 'm> Encoder<'a, 'm> {
             (None, Some(Key::Value(json))) if table.key.len() == 1 => Some(vec![&**json]),
             (key, _) => key,
         };
-        let missing =
-            || format!("the record deletes a row, but its key does not have {}", table.names(&table.key));
+        let missing = || {
+            format!(
+                "the record deletes a row, but its key does not have {}: set `key` to the columns of the record's \
+                 key. For a captured table with REPLICA IDENTITY USING INDEX, those are the columns of that index",
+                table.names(&table.key)
+            )
+        };
         self.push_key(table, &key.ok_or_else(missing)?)?;
         self.columns.clone_from(&table.key);
         self.push_step(table, Verb::Delete, start);
@@ -472,6 +480,7 @@ impl<'a, 'm> Encoder<'a, 'm> {
                 is_captured,
                 epoch: self.epoch,
                 journal: None,
+                shelf: None,
                 is_replica: false,
                 sets_role: false,
             })

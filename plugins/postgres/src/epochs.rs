@@ -118,7 +118,7 @@ fn lock(connection: &mut Connection, offsets: &Offsets, steps: &[Step]) -> Resul
     Ok(states)
 }
 
-fn scope(offsets: &Offsets, table: &str) -> String {
+pub(crate) fn scope(offsets: &Offsets, table: &str) -> String {
     format!("{} {table}", offsets.group)
 }
 
@@ -167,13 +167,12 @@ impl Journal {
         )
     }
 
-    /// Returns the condition for the rows of `target` that this TRUNCATE deletes.
-    pub(crate) fn is_older(&self, table: &Table) -> String {
+    /// Returns the condition for the rows that this TRUNCATE deletes. `hash` is the SQL for the hash of their key.
+    pub(crate) fn is_older(&self, hash: &str) -> String {
         format!(
-            "NOT EXISTS (SELECT FROM {} journal WHERE progress_key = {} AND topic = {} AND next_offset >= {})",
+            "NOT EXISTS (SELECT FROM {} journal WHERE progress_key = {} AND topic = {hash} AND next_offset >= {})",
             self.offsets,
             self.name(),
-            key_hash(table),
             self.epoch.number
         )
     }
@@ -207,7 +206,7 @@ impl Journal {
 }
 
 /// Returns the SQL for a hash of the key of the row `target`. The key itself may be too long for the journal's index.
-fn key_hash(table: &Table) -> String {
+pub(crate) fn key_hash(table: &Table) -> String {
     let columns: Vec<_> =
         table.key.iter().map(|place| format!("target.{}", table.columns[*place].quoted)).collect();
     format!(

@@ -13,6 +13,7 @@ mod epochs;
 mod moves;
 mod number;
 mod progress;
+mod spellings;
 mod statements;
 mod table;
 mod ties;

@@ -23,6 +23,8 @@ pub(crate) const EPOCH_ROW: i32 = -3;
 pub(crate) const EARLY_KEY_ROW: i32 = -4;
 /// Says that there are such rows without a key.
 pub(crate) const EARLY_INSERT_ROW: i32 = -5;
+/// Has a row whose key is in its table with another spelling: see `spellings`.
+pub(crate) const SHELVED_ROW: i32 = -6;
 
 /// The size of all stored reasons of a transaction. Each is cut to its share.
 const REASONS_BYTES_MAX: usize = 2 * 1024 * 1024;

@@ -6,6 +6,8 @@ use std::fmt::Write as _;
 use std::rc::Rc;
 
 use crate::batch::{Pairs, Shape, Step, Verb};
+use crate::epochs::key_hash;
+use crate::spellings::Shelf;
 use crate::table::Table;
 use crate::ties::{AS_REPLICA, AS_USUAL};
 use crate::value::push_literal;
@@ -51,7 +53,7 @@ impl<'b> Iterator for Requests<'b> {
             let copied = self.copied_steps(&first.shape);
             let (steps, rest) =
                 self.steps.split_at(copied.unwrap_or_else(|| self.shared_steps(&first.shape)));
-            let Shape { table, verb, columns, sets_role, .. } = &*first.shape;
+            let Shape { table, verb, columns, sets_role, shelf, .. } = &*first.shape;
             let sql = &mut request.sql;
             // The client reads no rows before a COPY, so that gets a request of its own.
             if copied.is_some() && !sql.is_empty() {
@@ -60,6 +62,7 @@ impl<'b> Iterator for Requests<'b> {
             if *sets_role {
                 sql.push_str(AS_REPLICA);
             }
+            sql.push_str(&self.shelve(steps, Shelf::before));
             match verb {
                 _ if copied.is_some() => {
                     _ = write!(sql, "COPY {} ({}) FROM STDIN", table.quoted, table.names(columns));
@@ -72,6 +75,7 @@ impl<'b> Iterator for Requests<'b> {
                 Verb::Upsert if sets_fixed_column(&first.shape) => self.update(sql, first),
                 Verb::Insert | Verb::Upsert => self.insert(sql, steps),
                 Verb::Merge | Verb::Update => self.update(sql, first),
+                Verb::Delete if shelf.is_some() => sql.push_str(&self.shelve(steps, Shelf::delete)),
                 Verb::Delete => {
                     _ = write!(
                         sql,
@@ -85,10 +89,11 @@ impl<'b> Iterator for Requests<'b> {
                 Verb::Truncate => truncate(sql, steps),
             }
             sql.push(';');
+            self.keep_journal(sql, steps);
+            sql.push_str(&self.shelve(steps, Shelf::after));
             if *sets_role {
                 sql.push_str(AS_USUAL);
             }
-            self.keep_journal(sql, steps);
             self.steps = rest;
         }
         (!request.sql.is_empty()).then_some(request)
@@ -103,7 +108,7 @@ impl<'b> Requests<'b> {
                 return None;
             }
             Verb::Insert => COPY_ROWS_MIN,
-            Verb::Upsert if self.may_attempt => ATTEMPT_ROWS_MIN,
+            Verb::Upsert if self.may_attempt && shape.shelf.is_none() => ATTEMPT_ROWS_MIN,
             _ => return None,
         };
         // The lines of a COPY must follow each other.
@@ -129,7 +134,7 @@ impl<'b> Requests<'b> {
                 };
                 self.steps.iter().take(ROWS_MAX).take_while(|step| is_tied(&step.shape)).count().max(1)
             }
-            _ if table.is_row_by_row || columns.is_empty() => 1,
+            _ if table.is_row_by_row || shape.shelf.is_some() || columns.is_empty() => 1,
             Verb::Merge | Verb::Update => 1,
             Verb::Upsert if sets_fixed_column(shape) => 1,
             Verb::Insert => alike.take(ROWS_MAX).count(),
@@ -146,6 +151,11 @@ impl<'b> Requests<'b> {
                 alike.take(ROWS_MAX).take_while(|step| keys.insert(key(step))).count()
             }
         }
+    }
+
+    /// Returns the statements of the steps that have a shelf.
+    fn shelve(&self, steps: &[Step], write: fn(&Shelf, &Step, &str) -> String) -> String {
+        steps.iter().filter_map(|step| Some(write(step.shape.shelf.as_ref()?, step, self.lines))).collect()
     }
 
     fn values(&self, step: &Step) -> impl Iterator<Item = &'b str> + use<'b> {
@@ -274,7 +284,7 @@ fn truncate(sql: &mut String, steps: &[Step]) {
         let statement = match journal {
             _ if table.columns.is_empty() => continue,
             Some(journal) if journal.has_entries => {
-                format!("DELETE FROM {name} target WHERE {}", journal.is_older(table))
+                format!("DELETE FROM {name} target WHERE {}", journal.is_older(&key_hash(table)))
             }
             _ if table.ties.exist || !table.takes_copy => format!("DELETE FROM {name}"),
             _ => format!("TRUNCATE {name}"),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use postgres_client::{Connection, Failure, Form, Kind, Result, Row, Types, identifier, literal};
 
 use crate::config::Config;
+use crate::spellings::Comparison;
 use crate::ties::Ties;
 
 /// Changes whenever the table `c` is replaced, or its columns, indexes, triggers or foreign keys are altered.
@@ -13,7 +14,7 @@ const VERSION: &str = "pg_catalog.concat_ws(' ', c.oid, c.xmin, \
     ARRAY(SELECT xmin FROM pg_catalog.pg_index WHERE indrelid = c.oid), \
     ARRAY(SELECT xmin FROM pg_catalog.pg_trigger WHERE tgrelid = c.oid))";
 /// Follows the type of the column `a` through domains and one array. Returns the OID and the modifier of the last type.
-const BASE_TYPE: &str = "WITH RECURSIVE chain (base, modifier, is_item, level) AS ( \
+pub(crate) const BASE_TYPE: &str = "WITH RECURSIVE chain (base, modifier, is_item, level) AS ( \
       SELECT a.atttypid, a.atttypmod, false, 0 \
       UNION ALL SELECT CASE typbasetype WHEN 0 THEN typelem ELSE typbasetype END, GREATEST(modifier, typtypmod), \
         is_item OR typbasetype = 0, level + 1 \
@@ -87,6 +88,8 @@ pub(crate) struct Table {
     /// statement with many rows would then depend on where a batch ends.
     pub(crate) is_row_by_row: bool,
     pub(crate) ties: Ties,
+    /// One for each column, if equal keys can have different spellings.
+    pub(crate) comparisons: Vec<Comparison>,
 }
 
 impl Table {
@@ -123,6 +126,7 @@ impl Table {
         };
         let numbers: Vec<&str> = rows.iter().map(|row| row.text(7)).collect();
         table.find_key(connection, config, oid, &numbers)?;
+        table.comparisons = Comparison::load(connection, oid, &table)?;
         Ok(Some(table))
     }
 

@@ -14,7 +14,7 @@ use crate::progress::{Offsets, Progress};
 use crate::statements::Requests;
 use crate::table::is_equal;
 use crate::ties::{Copies, GRANT, interim_updates};
-use crate::{epochs, moves};
+use crate::{epochs, moves, spellings};
 
 /// The server ends a transaction whose member is silent for this long. Its locks would hold up the next owner.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(45);
@@ -145,6 +145,7 @@ impl<'c> Database<'c> {
         }
         batch.retain(|record| !is_written[record]);
         batch.refused.extend(refused_before);
+        spellings::plan(&mut self.connection, &self.offsets, &mut batch, &messages)?;
         if self.config.truncates() {
             epochs::plan(&mut self.connection, &self.offsets, self.config, &mut batch, &messages)?;
         }
