@@ -120,6 +120,29 @@ def test_the_sink_stops_before_a_cascade_that_is_out_of_order(node: Node, server
         equal("20", copy.sql("SELECT count(giver) FROM toys"))
 
 
+def long_test_the_sink_stops_before_an_update_cascades_out_of_order(node: Node, server: Postgres) -> None:
+    for column in ("id", "code"):
+        schema = f"""CREATE TABLE parents (id int PRIMARY KEY, code int UNIQUE, n int);
+            CREATE TABLE children (id int PRIMARY KEY, parent int REFERENCES parents ({column}) ON UPDATE CASCADE);
+            INSERT INTO parents VALUES (1, 1); INSERT INTO children VALUES (1, 1);"""
+        with Captured(node, server, schema) as shop:
+            copy = Copy(shop, schema, ["parents", "children"], 1, "owner")
+            copy.pipeline = shop.pipeline(*copy.tables)
+            copy.pipeline["topics"] = {topic: {"partitions": 1} for topic in copy.pipeline["topics"]}
+            copy.pipeline["plugins"]["out"] = copy.plugin
+            sink = {"plugin": "out", "on_error": "stop"}
+            copy.pipeline["sinks"] = {name: sink | {"from": shop.topic_of(name)} for name in copy.tables}
+            copy.start()
+            for statement in ("UPDATE children SET parent = NULL", "UPDATE parents SET n = 1"):
+                shop.sql(statement)
+                copy.compare()
+            # The child belongs to the new row, and must not follow the old one.
+            shop.sql("""UPDATE parents SET id = 2, code = 2; INSERT INTO parents VALUES (1, 1);
+                UPDATE children SET parent = 1""")
+            assert "ON UPDATE" in eventually(copy.failure, "the sink stops")
+            equal("1|1|1", copy.sql("TABLE parents"))
+
+
 def copy_spellings(node: Node, server: Postgres, form: str, instances: int) -> None:
     words = ["'ab' || n", "'Ab' || n", "'AB' || n"]
     kinds = {

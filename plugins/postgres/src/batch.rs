@@ -15,6 +15,7 @@ use crate::connect_schema::{self, Meaning};
 use crate::epochs::Journal;
 use crate::spellings::Shelf;
 use crate::table::Table;
+use crate::ties::Pinned;
 use crate::value::{self, Converter};
 
 /// In a table with up to this many columns, an insert has NULL for each missing field. So rows with different fields
@@ -49,6 +50,8 @@ pub(crate) struct Shape {
     pub(crate) journal: Option<Journal>,
     /// Set if two spellings of a key meet in the table.
     pub(crate) shelf: Option<Rc<Shelf>>,
+    /// Set if ON UPDATE of a foreign key could act out of order.
+    pub(crate) pinned: Option<Pinned>,
     /// True if foreign keys and triggers are off.
     pub(crate) is_replica: bool,
     /// True if the statement must turn them off.
@@ -481,6 +484,7 @@ impl<'a, 'm> Encoder<'a, 'm> {
                 epoch: self.epoch,
                 journal: None,
                 shelf: None,
+                pinned: None,
                 is_replica: false,
                 sets_role: false,
             })

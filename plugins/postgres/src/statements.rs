@@ -5,6 +5,8 @@ use std::collections::HashSet;
 use std::fmt::Write as _;
 use std::rc::Rc;
 
+use postgres_client::literal;
+
 use crate::batch::{Pairs, Shape, Step, Verb};
 use crate::epochs::key_hash;
 use crate::spellings::Shelf;
@@ -61,6 +63,9 @@ impl<'b> Iterator for Requests<'b> {
             }
             if *sets_role {
                 sql.push_str(AS_REPLICA);
+            }
+            if copied.is_none() {
+                steps.iter().for_each(|step| self.check_pinned(sql, step));
             }
             sql.push_str(&self.shelve(steps, Shelf::before));
             match verb {
@@ -150,6 +155,26 @@ impl<'b> Requests<'b> {
                 };
                 alike.take(ROWS_MAX).take_while(|step| keys.insert(key(step))).count()
             }
+        }
+    }
+
+    /// Appends a statement that stops the sink if the step would change a pinned column.
+    fn check_pinned(&self, sql: &mut String, step: &Step) {
+        let Shape { table, verb, pinned, .. } = &*step.shape;
+        let (Some(pinned), Verb::Upsert | Verb::Merge | Verb::Update) = (pinned, verb) else { return };
+        let [row, old_key, _] = step.parts(self.lines);
+        for pair in row.iter().filter(|pair| pinned.columns.contains(&pair.0) && !old_key.contains(pair)) {
+            let block = format!(
+                "#variable_conflict use_column\n\
+                 BEGIN IF EXISTS (SELECT FROM {} WHERE {} AND {} IS NOT NULL AND ({}) IS NOT TRUE) \
+                 THEN RAISE SQLSTATE '42000' USING MESSAGE = {}; END IF; END",
+                step.shape.target(),
+                equations(table, &old_key, " AND "),
+                table.columns[pair.0].quoted,
+                equations(table, &[*pair], ""),
+                literal(&pinned.reason)
+            );
+            _ = write!(sql, "DO {};", literal(&block));
         }
     }
 

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_sdk::prelude::*;
-use postgres_client::{Connection, Failure, literal};
+use postgres_client::{Connection, Failure, Row, literal};
 
 use crate::batch::{Batch, Step, Verb, reshape};
 use crate::config::Config;
@@ -61,6 +61,15 @@ pub(crate) struct Enforced {
     is_unordered: bool,
     /// True if a DELETE cascades to a table that has rows or is a copy.
     pub(crate) has_children: bool,
+    /// The columns whose new values cascade to rows that have their changes in other partitions.
+    pinned: BTreeSet<String>,
+}
+
+/// The columns that a step must not change, and the reason with which the sink stops if it would.
+#[derive(Clone, Debug)]
+pub(crate) struct Pinned {
+    pub(crate) columns: Vec<usize>,
+    pub(crate) reason: String,
 }
 
 #[derive(Default)]
@@ -124,6 +133,17 @@ impl Right {
 }
 
 impl Enforced {
+    fn pinned(&self, table: &Table) -> Option<Pinned> {
+        (!self.pinned.is_empty()).then(|| Pinned {
+            columns: self.pinned.iter().filter_map(|name| table.place(name, 0)).collect(),
+            reason: format!(
+                "ON UPDATE of a foreign key to {} could change the wrong rows, because related changes are in other \
+                 partitions. Capture all tables to one topic with one partition, or {}",
+                table.quoted, self.remedy
+            ),
+        })
+    }
+
     /// Returns the error for a DELETE whose actions may not be those at the source.
     pub(crate) fn refusal(&self, table: &Table, cause: &str) -> Error {
         Error::stop(format!(
@@ -182,6 +202,7 @@ impl Copies {
                 return Err(found.refusal(&shape.table, "related changes are in other partitions"));
             }
             reshape(run, |shape| {
+                shape.pinned = found.and_then(|found| found.pinned(&shape.table));
                 shape.is_replica = found.is_none();
                 shape.sets_role = shape.is_replica && right == Right::Granted;
             });
@@ -265,15 +286,24 @@ pub(crate) fn judge(
     };
     let own = copy(&ties.name);
     let mut children = related.iter().filter(|row| row.flag(1)).filter_map(|row| copy(row.text(0)));
-    let is_unordered = children
-        .any(|child| child.flag(2) || own.is_none_or(|own| own.flag(2) || own.text(1) != child.text(1)));
+    let is_apart =
+        |child: &Row| child.flag(2) || own.is_none_or(|own| own.flag(2) || own.text(1) != child.text(1));
+    let is_unordered = children.any(is_apart);
+    let followed = connection.query(&format!(
+        "SELECT {}, attname FROM pg_catalog.pg_constraint \
+           JOIN pg_catalog.pg_attribute ON attrelid = confrelid AND attnum = ANY (confkey) \
+         WHERE confrelid = {family} AND confupdtype IN ('c', 'n', 'd')",
+        root_name("conrelid")
+    ))?;
+    let pinned = followed.iter().filter(|row| copy(row.text(0)).is_some_and(is_apart));
+    let pinned = pinned.map(|row| row.text(1).to_owned()).collect();
     let has_local_children =
         related.iter().any(|row| row.flag(1) && row.flag(2) && copy(row.text(0)).is_none());
     // A row that moves within a partitioned table is an unmarked delete, and an insert that may be anywhere.
     let is_unordered =
         is_unordered || (has_local_children && ties.is_partitioned && own.is_some_and(|own| own.flag(2)));
     let has_children = related.iter().any(|row| row.flag(1) && (row.flag(2) || copy(row.text(0)).is_some()));
-    Ok(Some(Enforced { remedy, has_local_children, is_unordered, has_children }))
+    Ok(Some(Enforced { remedy, has_local_children, is_unordered, has_children, pinned }))
 }
 
 /// Returns the right side of a comparison with the OIDs of a table and its partitions.
