@@ -19,7 +19,6 @@ public final class Compare {
 
     private static final List<Wanted> WANTED = List.of(
         new Wanted(ApiKeys.METADATA, "UNKNOWN_TOPIC_OR_PARTITION, new-", "NONE, new-", "a missing topic is created before the answer"),
-        new Wanted(ApiKeys.INCREMENTAL_ALTER_CONFIGS, "NONE, billing", "INVALID_REQUEST, billing", "groups have no configuration"),
         new Wanted(ApiKeys.ADD_RAFT_VOTER, "DUPLICATE_VOTER", "INVALID_VOTER_KEY", "the voter's directory is checked first"),
         new Wanted(ApiKeys.DESCRIBE_USER_SCRAM_CREDENTIALS, "results[{, CLUSTER_AUTHORIZATION_FAILED", "results[]",
             "the error is that of the request, and needs no result without a user"));
