@@ -105,7 +105,7 @@ pub enum HostGrantError {
 }
 
 impl HostGrant {
-    /// Of two grants that allow a host, the one that allows fewer others has the higher number.
+    /// Ranks grants: an exact host is highest, and a longer wildcard suffix beats a shorter one.
     pub(super) fn precision(&self) -> usize {
         match &self.host {
             GrantedHost::One(_) => usize::MAX,

@@ -179,7 +179,7 @@ async fn recover(metadata: &Metadata, seeds: &Seeds, may_recover: bool) -> Optio
     for id in learners {
         match data_of(metadata, seeds, id).await {
             None => return Some(format!("{loss}: recovery waits until broker {id} answers")),
-            // Of several survivors without a vote, only one may recover.
+            // Only one learner may recover: the longest log wins, and then the lowest id.
             Some(Data::Cluster { last_log_index, .. })
                 if !has_vote && (last_log_index, Reverse(id)) > (own_index, Reverse(metadata.node_id())) =>
             {
