@@ -197,13 +197,16 @@ impl Metadata {
         }
         let addresses = Arc::new(MemberAddresses::new(published.clone()));
         let hello = Hello { cluster_id: Some(identity.cluster_id), from: member, to: None };
-        let network = PeerNetwork::new(Arc::clone(&connector), addresses.clone(), hello);
+        let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
+        let network =
+            PeerNetwork::new(Arc::clone(&connector), addresses.clone(), hello, tasks.clone(), stop.clone());
         let node_id = u64::try_from(config.node_id.0).expect("node.id is not negative");
         let log = LogStore::new(store.clone(), published.clone());
         let raft = Raft::new(node_id, raft_config, network, log, machine).await.map_err(raft_error)?;
         let has_founded = match elect_only_voter(&raft, node_id, &config.address, origin.is_founder).await {
             Ok(has_founded) => has_founded,
             Err(error) => {
+                stop.cancel();
                 if let Err(error) = raft.shutdown().await {
                     tracing::error!(%error, "raft did not stop cleanly");
                 }
@@ -211,7 +214,6 @@ impl Metadata {
             }
         };
 
-        let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
         let (proposals, queue) = mpsc::channel(QUEUE_COMMANDS_MAX);
         tasks.spawn(proposer::run(raft.clone(), queue, stop.clone()));
         let pool = ConnectionPool::new(connector);

@@ -1,8 +1,13 @@
 //! Raft's network: sends its requests to other brokers over connections of [`peer`](crate::peer), and answers theirs.
+//!
+//! Each request has a task of its own, which goes on when Raft stops waiting, and leaves its connection to later
+//! requests. Otherwise a handshake that takes longer than a heartbeat would be cancelled each time.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
 
 use openraft::BasicNode;
 use openraft::error::{
@@ -14,11 +19,18 @@ use openraft::raft::{
     VoteRequest, VoteResponse,
 };
 use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use super::raft::{Raft, TypeConfig};
 use crate::codec::{self, Encoded, Kind, PeerApiKey};
 use crate::ids::BrokerId;
-use crate::peer::{Call, Connect, Connection, Hello, PeerError};
+use crate::peer::{Call, Connect, Connection, ConnectionPool, Hello, PeerError};
+
+/// The time for which a response is awaited beyond Raft's limit. Its connection is then kept as long, which is until
+/// the next election.
+const LATE_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// The response to a snapshot chunk. It contains the error, because Raft sends the snapshot again if a chunk arrives
 /// out of order.
@@ -80,41 +92,73 @@ pub(crate) struct PeerNetwork {
     addresses: Arc<dyn AddressBook>,
     /// The greeting without its receiver.
     hello: Hello,
+    /// The connections to each broker, while Raft or a late request uses them.
+    pools: Arc<Mutex<BTreeMap<u64, Weak<ConnectionPool>>>>,
+    tasks: TaskTracker,
+    stop: CancellationToken,
 }
 
 impl PeerNetwork {
-    pub(crate) fn new(connector: Arc<dyn Connect>, addresses: Arc<dyn AddressBook>, hello: Hello) -> Self {
-        Self { connector, addresses, hello }
+    pub(crate) fn new(
+        connector: Arc<dyn Connect>,
+        addresses: Arc<dyn AddressBook>,
+        hello: Hello,
+        tasks: TaskTracker,
+        stop: CancellationToken,
+    ) -> Self {
+        Self { connector, addresses, hello, pools: Arc::default(), tasks, stop }
+    }
+
+    async fn connect(&self, target: Option<BrokerId>, address: &str) -> Result<Connection, PeerError> {
+        // A broker with another disk may have taken over the address, also during the handshake. Raft would treat the
+        // entries that this disk lacks as lost, and fail.
+        let check_member = || match target.is_some_and(|target| self.addresses.is_removed(target)) {
+            true => Err(unreachable(address, "the broker was removed from the cluster")),
+            false => Ok(()),
+        };
+        check_member()?;
+        let connection =
+            Connection::open(&self.connector, address, &Hello { to: target, ..self.hello.clone() }).await?;
+        check_member()?;
+        Ok(connection)
     }
 }
 
-/// Raft's connection to one broker. It is opened on demand, and again after an error.
+fn unreachable(address: &str, reason: &str) -> PeerError {
+    PeerError::Unreachable { address: address.to_owned(), source: io::Error::other(reason) }
+}
+
+/// Raft's way to one broker. A leader keeps it, and a candidate makes one for each vote.
 pub(crate) struct RaftPeer {
     network: PeerNetwork,
     target: u64,
     address: String,
-    connection: Option<Connection>,
+    pool: Arc<ConnectionPool>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for PeerNetwork {
     type Network = RaftPeer;
 
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> RaftPeer {
-        RaftPeer { network: self.clone(), target, address: node.addr.clone(), connection: None }
+        let mut pools = self.pools.lock().expect("no code panics while it holds this lock");
+        let kept = pools.get(&target).and_then(Weak::upgrade);
+        let pool = kept.unwrap_or_else(|| Arc::new(ConnectionPool::new(Arc::clone(&self.connector))));
+        pools.insert(target, Arc::downgrade(&pool));
+        RaftPeer { network: self.clone(), target, address: node.addr.clone(), pool }
     }
 }
 
 type Answer<T, E> = Result<T, RPCError<u64, BasicNode, E>>;
 
 impl RaftPeer {
-    async fn call<C: Call, E: std::error::Error>(
+    async fn call<C: Call + 'static, E: std::error::Error>(
         &mut self,
         call: C,
         action: RPCTypes,
         option: RPCOption,
     ) -> Answer<C::Response, E> {
         let time_max = option.hard_ttl();
-        match tokio::time::timeout(time_max, self.send(&call)).await {
+        match tokio::time::timeout(time_max, self.send(call, time_max + LATE_TIME_MAX)).await {
             Ok(Ok(response)) => Ok(response),
             // A broker that refuses a request will refuse the next one too. `Unreachable` makes Raft wait before it
             // retries.
@@ -132,32 +176,39 @@ impl RaftPeer {
         }
     }
 
-    async fn send<C: Call>(&mut self, call: &C) -> Result<C::Response, PeerError> {
-        self.connection().await?.call(call).await
-    }
-
-    async fn connection(&mut self) -> Result<&mut Connection, PeerError> {
-        // A cancelled call leaves its response on the connection, which makes it unusable.
-        let usable = self.connection.take().filter(Connection::is_usable);
-        let connection = match usable {
-            Some(connection) => connection,
-            None => self.connect().await?,
-        };
-        Ok(self.connection.insert(connection))
-    }
-
-    async fn connect(&self) -> Result<Connection, PeerError> {
-        let PeerNetwork { connector, addresses, hello } = &self.network;
+    async fn send<C: Call + 'static>(&self, call: C, time_max: Duration) -> Result<C::Response, PeerError> {
+        let PeerNetwork { addresses, tasks, stop, .. } = &self.network;
         let target = i32::try_from(self.target).ok().map(BrokerId);
         let address = target.and_then(|target| addresses.address_of(target));
         let address = address.as_deref().unwrap_or(&self.address);
-        // A broker with another disk may have taken over the address. Raft would treat the entries that this disk
-        // lacks as lost, and fail.
-        if target.is_some_and(|target| addresses.is_removed(target)) {
-            let source = io::Error::other("the broker was removed from the cluster");
-            return Err(PeerError::Unreachable { address: address.to_owned(), source });
-        }
-        Connection::open(connector, address, &Hello { to: target, ..hello.clone() }).await
+        let idle = self.pool.take(address);
+        // Spare connections would die unnoticed, and each would then cost a heartbeat.
+        while self.pool.take(address).is_some() {}
+        let stopped = unreachable(address, "this broker is shutting down");
+        let network = self.network.clone();
+        let pool = Arc::clone(&self.pool);
+        let address = address.to_owned();
+        let (waiter, answer) = oneshot::channel();
+        tasks.spawn(stop.clone().run_until_cancelled_owned(async move {
+            let answered = async {
+                let mut connection = match idle {
+                    Some(connection) => connection,
+                    None => network.connect(target, &address).await?,
+                };
+                // A request that Raft has given up is not sent.
+                let response = match waiter.is_closed() {
+                    true => None,
+                    false => tokio::time::timeout(time_max, connection.call(&call)).await.ok(),
+                };
+                pool.keep(&address, connection);
+                response.transpose()
+            };
+            if answered.await.transpose().is_none_or(|response| waiter.send(response).is_err()) {
+                // This keeps the pool.
+                tokio::time::sleep(LATE_TIME_MAX).await;
+            }
+        }));
+        answer.await.unwrap_or(Err(stopped))
     }
 }
 

@@ -61,17 +61,25 @@ impl ConnectionPool {
             None => Connection::open(&self.connector, address, hello).await?,
         };
         let answered = connection.exchange_within(request, time_max).await;
-        if connection.is_usable() && !(is_new && is_stranger(connection.peer.member.id)) {
+        if !(is_new && is_stranger(connection.peer.member.id)) {
+            self.keep(address, connection);
+        }
+        answered
+    }
+
+    /// Keeps a connection for a later request, if it is usable.
+    pub(crate) fn keep(&self, address: &str, connection: Connection) {
+        if connection.is_usable() {
             let mut idle = self.idle();
             let idle = idle.entry(address.to_owned()).or_default();
             if idle.len() < IDLE_MAX {
                 idle.push(connection);
             }
         }
-        answered
     }
 
-    fn take(&self, address: &str) -> Option<Connection> {
+    /// Returns an idle connection that is still open.
+    pub(crate) fn take(&self, address: &str) -> Option<Connection> {
         let mut all = self.idle();
         let idle = all.get_mut(address)?;
         while let Some(mut connection) = idle.pop() {

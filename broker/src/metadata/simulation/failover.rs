@@ -134,6 +134,20 @@ fn a_controller_that_is_killed_is_replaced_at_once() {
     });
 }
 
+/// TLS handshakes on a busy machine or a long link take more time than Raft gives a heartbeat, or a vote.
+#[test]
+fn slow_handshakes_leave_a_stable_controller() {
+    for handshake_ms in [250, 600] {
+        check(&[3], async |round| {
+            round.world.network.slow_down_handshakes(Duration::from_millis(handshake_ms));
+            round.machine(round.controller).end(End::Power, 3 * PATIENCE);
+            until("a successor", PATIENCE, || round.has_successor() && round.is_fenced(round.controller))
+                .await?;
+            round.expect_failover().await
+        });
+    }
+}
+
 #[test]
 fn a_request_for_leaders_waits_until_the_killed_controller_is_fenced() {
     check(&[3], async |round| {

@@ -45,6 +45,8 @@ struct Link {
     slow_until: Instant,
     /// Until then new connections are refused, as by a firewall.
     refused_until: Instant,
+    /// The additional time that a new connection takes.
+    handshake: Duration,
 }
 
 struct OpenConnection {
@@ -74,6 +76,7 @@ impl Network {
             cut_until: now,
             slow_until: now,
             refused_until: now,
+            handshake: Duration::ZERO,
         };
         let links = pairs.map(|pair| (pair, link())).collect();
         let state = State { listeners: BTreeMap::new(), links, open: Vec::new() };
@@ -101,6 +104,10 @@ impl Network {
         self.link(from, to, |link| link.refused_until = Instant::now() + time);
     }
 
+    pub(super) fn slow_down_handshakes(&self, time: Duration) {
+        self.state().links.values_mut().for_each(|link| link.handshake = time);
+    }
+
     fn link<R>(&self, from: usize, to: usize, look: impl FnOnce(&mut Link) -> R) -> R {
         look(self.state().links.get_mut(&(from, to)).expect("there is a link between any two machines"))
     }
@@ -119,6 +126,7 @@ impl Network {
         let now = Instant::now();
         for link in self.state().links.values_mut() {
             (link.cut_until, link.slow_until, link.refused_until) = (now, now, now);
+            link.handshake = Duration::ZERO;
         }
     }
 
@@ -145,6 +153,7 @@ impl Network {
             return pending().await;
         }
         let to = machine_of(address);
+        sleep(self.link(from.machine, to, |link| link.handshake)).await;
         self.delay(from.machine, to).await;
         let listener = {
             let mut state = self.state();
