@@ -174,6 +174,10 @@ impl Topics for BrokerBackend {
         }
     }
 
+    fn default_partitions(&self) -> Option<i32> {
+        Some(self.0.default_partitions())
+    }
+
     fn is_internal(&self, topic: &str) -> bool {
         is_internal_topic(topic)
     }

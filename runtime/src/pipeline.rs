@@ -29,7 +29,7 @@ mod topics;
 mod validate;
 mod yaml;
 
-pub use diagnostics::{check_connections, stop_warnings};
+pub use diagnostics::{captured_tables, check_connections, load_runners, refusals, stop_warnings};
 pub use enrich::unknown_tables;
 pub use flow::flow_to;
 pub use granted_paths::replace_granted_paths;

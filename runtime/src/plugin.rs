@@ -110,12 +110,13 @@ impl Plugin {
         let pre = match (export.contract, export.interface) {
             (Contract::V0_1, interface) => ComponentPre::V0_1(v0_1::TransformPre::new(pre, interface)?),
             (
-                Contract::V0_2 | Contract::V0_3 | Contract::V0_4 | Contract::V0_5,
+                Contract::V0_2 | Contract::V0_3 | Contract::V0_4 | Contract::V0_5 | Contract::V0_6,
                 Interface::TransformBatch,
             ) => ComponentPre::TransformBatch(bindings::BatchTransformerPre::new(pre)?),
-            (Contract::V0_2 | Contract::V0_3 | Contract::V0_4 | Contract::V0_5, Interface::Transform) => {
-                ComponentPre::Transform(bindings::TransformerPre::new(pre)?)
-            }
+            (
+                Contract::V0_2 | Contract::V0_3 | Contract::V0_4 | Contract::V0_5 | Contract::V0_6,
+                Interface::Transform,
+            ) => ComponentPre::Transform(bindings::TransformerPre::new(pre)?),
         };
         Ok(Self { engine, sha256, needs, has_state, has_timers, reads_schemas, pre: Pre::Component(pre) })
     }
@@ -158,6 +159,7 @@ impl Plugin {
     /// Returns the version of the contract that the plugin was built against, or `None` for a Redpanda module.
     pub fn contract(&self) -> Option<Contract> {
         match &self.pre {
+            Pre::Runner(_) if self.knows_copies() => Some(Contract::V0_6),
             Pre::Runner(_)
                 if self.runner_imports(|name| name.ends_with("@0.5.0")) || self.has_diagnostics() =>
             {
@@ -198,12 +200,16 @@ impl Plugin {
 
     /// True if the plugin is a source or sink that may have a check of its connection, and a warning.
     pub(crate) fn has_diagnostics(&self) -> bool {
-        self.runner().is_some_and(|pre| {
-            pre.instance_pre()
-                .component()
-                .get_export_index(None, "millstream:connector/diagnostics@0.5.0")
-                .is_some()
-        })
+        self.runner_exports("millstream:connector/diagnostics@0.5.0")
+    }
+
+    /// True if the plugin is a source that names its tables, or a sink that may refuse to copy them.
+    pub fn knows_copies(&self) -> bool {
+        self.runner_exports("millstream:copies/tables@0.6.0")
+    }
+
+    fn runner_exports(&self, name: &str) -> bool {
+        self.runner().is_some_and(|pre| pre.instance_pre().component().get_export_index(None, name).is_some())
     }
 
     fn runner_imports(&self, is_wanted: impl Fn(&str) -> bool) -> bool {

@@ -28,6 +28,8 @@ const STATE: &str = "sdk/wit/0.3";
 const DIRECTORIES: &str = "sdk/wit/0.4";
 /// The packages of the contract for schemas, TCP and connectors, each in a folder.
 const CONNECTIONS: &str = "sdk/wit/0.5";
+/// The package of the contract for sources and sinks that copy tables.
+const COPIES: &str = "sdk/wit/0.6/copies";
 
 /// Files of a new project: the path of each in the project, and the file that has its text.
 type Files = Vec<(String, PathBuf)>;
@@ -64,6 +66,7 @@ fn embed(root: &Path, out: &Path) -> Result<(), String> {
     folders.push(("wit".to_owned(), wit));
     let mut runners = Files::new();
     collect(&root.join(DIRECTORIES), "wit/deps/directories", &mut runners)?;
+    collect(&root.join(COPIES), "wit/deps/copies", &mut runners)?;
     for package in ["connector", "tcp"] {
         collect(&root.join(CONNECTIONS).join(package), &format!("wit/deps/{package}"), &mut runners)?;
     }
@@ -99,6 +102,7 @@ fn sdk(root: &Path, out: &Path) -> Result<Files, String> {
     collect(&root.join(STATE), &format!("{VENDOR}/wit/0.3"), &mut files)?;
     collect(&root.join(DIRECTORIES), &format!("{VENDOR}/wit/0.4"), &mut files)?;
     collect(&root.join(CONNECTIONS), &format!("{VENDOR}/wit/0.5"), &mut files)?;
+    collect(&root.join(COPIES), &format!("{VENDOR}/wit/0.6/copies"), &mut files)?;
     let workspace = read_toml(&root.join("Cargo.toml"))?;
     for (home, folder) in CRATES {
         let manifest = manifest(&workspace, &read_toml(&root.join(home).join("Cargo.toml"))?)?;

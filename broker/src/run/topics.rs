@@ -104,6 +104,11 @@ impl RunningBroker {
         described.into_iter().find(|config| config.name == key)?.value
     }
 
+    /// Returns the number of partitions of a new topic that names none.
+    pub fn default_partitions(&self) -> i32 {
+        self.broker.metadata.image().defaults(&self.broker.config).partitions()
+    }
+
     /// Makes `name` a view of the topic `source`, and replaces a view of another source. Returns true if anything
     /// changed. The view can be read when [`view`](crate::hooks::BatchHooks::view) returns a hook for it.
     pub fn put_view<'a>(&'a self, name: &'a str, source: &'a str) -> BoxFuture<'a, Result<bool, TopicError>> {

@@ -20,7 +20,7 @@ use crate::attempts::{ChangeLock, Permit, retry_overtaken, run_to_completion};
 use crate::backend::{DocumentError, Documents, Peers, Topics};
 use crate::bindings::Bindings;
 use crate::check::diagnostics::is_checked_by_apply;
-use crate::check::{Checked, Checker, FileOptions};
+use crate::check::{Checked, Checker, FileOptions, add_problems};
 use crate::cluster_queries::ClusterQueries;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
@@ -92,7 +92,7 @@ impl Applier {
         ApplyParameters { update_topics, if_version }: ApplyParameters,
         permit: Permit<'_>,
     ) -> Result<ApplyOutcome, PipelineError> {
-        retry_overtaken(async || {
+        let check = async || {
             let applying = self.applying.lock().await;
             let options = FileOptions { update_topics, preview: None };
             let mut checked = self.checker.checked_file(request.clone(), options).await?;
@@ -104,6 +104,17 @@ impl Applier {
             // If another broker has changed a pipeline since the check began, this attempt is overtaken.
             permit().map_err(PipelineError::Forbidden)?;
             checked.require_version(if_version)?;
+            Ok::<_, PipelineError>((applying, checked))
+        };
+        retry_overtaken(async || {
+            let (mut applying, mut checked) = check().await?;
+            if let Some(copies) = self.checker.copies(&checked).filter(|_| !checked.is_stored) {
+                // A server that hangs must delay no other change. The file is checked again afterwards.
+                drop(applying);
+                let problems = self.checker.diagnostics.copy_problems(copies).await;
+                (applying, checked) = check().await?;
+                add_problems(&mut checked.validated, problems);
+            }
             let mut sinks = Vec::new();
             if let Some(pipeline) = checked.validated.pipeline.as_ref().filter(|_| !checked.is_stored) {
                 sinks.extend(pipeline.stages.iter().filter(|stage| is_checked_by_apply(stage)).cloned());

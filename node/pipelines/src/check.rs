@@ -2,8 +2,10 @@
 //! that the change would have on state and outputs.
 
 pub(crate) mod aggregates;
+pub(crate) mod copies;
 pub(crate) mod diagnostics;
 pub(crate) mod duplicates;
+mod feeds;
 pub(crate) mod known_topics;
 pub(crate) mod level;
 pub(crate) mod losses;
@@ -31,6 +33,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::backend::{Documents, Peers, Subjects, Topics};
 use crate::check::aggregates::check_changed_aggregates;
+use crate::check::copies::Copies;
 use crate::check::diagnostics::Diagnostics;
 use crate::check::duplicates::check_duplicates;
 use crate::check::known_topics::{KnownTopics, MissingTopics};
@@ -120,6 +123,11 @@ impl Checker {
         };
         add_problems(&mut checked.validated, problems);
         Ok(checked)
+    }
+
+    /// Returns the sinks of a checked file that may refuse the tables which reach them.
+    pub(crate) fn copies(&self, checked: &Checked) -> Option<Copies> {
+        Copies::of(checked, self.documents.snapshot(), &*self.topics)
     }
 
     /// Returns the existing topics that differ from their definitions in a file.
@@ -278,7 +286,7 @@ impl Checker {
 }
 
 /// Adds problems to a check. An error among them refuses the pipeline.
-fn add_problems(validated: &mut Validated, problems: Vec<Problem>) {
+pub(crate) fn add_problems(validated: &mut Validated, problems: Vec<Problem>) {
     validated.pipeline.take_if(|_| problems.iter().any(|problem| problem.severity == Severity::Error));
     validated.problems.extend(problems);
 }

@@ -133,7 +133,12 @@ impl Pipelines {
         request: ApplyRequest,
     ) -> BoxFuture<'_, Result<ConnectionChecks, CheckError>> {
         Box::pin(async move {
-            let validated = self.checker.checked_file(request, FileOptions::default()).await?.validated;
+            let checked = self.checker.checked_file(request, FileOptions::default()).await?;
+            let copies = self.checker.copies(&checked);
+            let mut validated = checked.validated;
+            if let Some(copies) = copies {
+                validated.problems.extend(self.checker.diagnostics.copy_problems(copies).await);
+            }
             let connections = match validated.pipeline {
                 Some(pipeline) => self.checker.diagnostics.connect(pipeline).await?,
                 None => Vec::new(),

@@ -54,6 +54,9 @@ pub enum Contract {
     /// Has the exports of version 0.2, and schemas, TCP or the functions for connectors.
     #[serde(rename = "0.5")]
     V0_5,
+    /// Has the exports of version 0.2, and that for copies of tables.
+    #[serde(rename = "0.6")]
+    V0_6,
 }
 
 /// The exported interface that the host calls.

@@ -1,5 +1,6 @@
-//! Asks the plugins of sources and sinks for their diagnostics: a check of their connections, and their warnings for people
-//! who stop them. These functions run plugins, so call them on a thread that may block, outside of any tokio runtime.
+//! Asks the plugins of sources and sinks for their diagnostics: a check of their connections, the tables that they capture
+//! or refuse, and their warnings for people who stop them. These functions run plugins, so call them on a thread that may
+//! block, outside of any tokio runtime.
 
 use std::io;
 
@@ -13,7 +14,7 @@ use super::validate::{Needs, resolve};
 use crate::clock::SharedClock;
 use crate::environment::Environment;
 use crate::loader::PluginEngine;
-use crate::runner::{self, Finding};
+use crate::runner::{self, CapturedTable, Feed, Finding};
 use crate::stage::StageSpec;
 
 /// Lets these sources and sinks try their connections, all at the same time. Returns the findings of each, or `None` for
@@ -27,25 +28,58 @@ pub fn check_connections(
     block_on(join_all(runners.iter().map(|stage| runner::check_connection(stage, environment, clock))), stop)
 }
 
-/// Returns the names and the warnings of the sources and sinks of `spec` that have one. A plugin that does not start has
-/// none.
-pub fn stop_warnings(
-    spec: &PipelineSpec,
+/// Returns the tables that a source captures.
+pub fn captured_tables(
+    source: &StageSpec,
+    environment: &Environment,
+    clock: &SharedClock,
+    stop: &CancellationToken,
+) -> io::Result<Vec<CapturedTable>> {
+    block_on(runner::captured_tables(source, environment, clock), stop)?
+        .ok_or_else(|| io::Error::other("a source fails to name its tables"))
+}
+
+/// Asks these sinks about their feeds, all at the same time. Returns the refusal of each, or the reason why it can't tell.
+pub fn refusals(
+    sinks: &[(&StageSpec, Vec<Feed>)],
+    environment: &Environment,
+    clock: &SharedClock,
+    stop: &CancellationToken,
+) -> io::Result<Vec<Result<Option<String>, String>>> {
+    block_on(
+        join_all(sinks.iter().map(|(sink, feeds)| runner::refusal(sink, feeds, environment, clock))),
+        stop,
+    )
+}
+
+/// Returns the sources and sinks of `spec` whose plugins load. Loads no other plugins.
+pub fn load_runners(
+    mut spec: PipelineSpec,
     engine: &PluginEngine,
     plugins: &dyn PluginSource,
+    stop: &CancellationToken,
+) -> Vec<StageSpec> {
+    spec.stages.retain(|stage| stage.runner.is_some());
+    let used = spec.stages.iter().flat_map(|stage| &stage.plugins);
+    spec.plugins.retain(|plugin| used.clone().any(|used| used.name == plugin.name));
+    let mut ignored = Problems::new(&spec.file);
+    let loaded = load_plugins(&spec, &Loader { engine, source: plugins, stop }, &mut ignored);
+    spec.stages
+        .iter()
+        .filter_map(|stage| resolve(&spec, stage, &loaded, &mut Needs::default(), &mut ignored))
+        .collect()
+}
+
+/// Returns the names and the warnings of the sources and sinks that have one. A plugin that does not start has none.
+pub fn stop_warnings(
+    runners: &[StageSpec],
     environment: &Environment,
     clock: &SharedClock,
     stop: &CancellationToken,
 ) -> io::Result<Vec<(String, String)>> {
-    let mut ignored = Problems::new(&spec.file);
-    let loaded = load_plugins(spec, &Loader { engine, source: plugins, stop }, &mut ignored);
-    let runners = spec.stages.iter().filter(|stage| stage.runner.is_some());
-    let runners: Vec<StageSpec> = runners
-        .filter_map(|stage| resolve(spec, stage, &loaded, &mut Needs::default(), &mut ignored))
-        .collect();
     let asked = async {
         let mut warnings = Vec::new();
-        for stage in &runners {
+        for stage in runners {
             let warning = runner::stop_warning(stage, environment, clock).await;
             warnings.extend(warning.map(|warning| (stage.name.clone(), warning)));
         }

@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::finding::Finding;
 use super::instance::RunnerInstance;
+use super::instance::copies::{CapturedTable, Feed};
 use super::session::Session;
 use crate::clock::SharedClock;
 use crate::environment::Environment;
@@ -46,6 +47,29 @@ pub(crate) async fn stop_warning(
 ) -> Option<String> {
     let plugin = spec.plugins.first().filter(|plugin| plugin.plugin.has_diagnostics())?;
     start(spec, plugin, environment, clock).await.ok()?.stop_warning().await
+}
+
+/// Returns the tables that a source captures, or `None` if its plugin fails.
+pub(crate) async fn captured_tables(
+    spec: &StageSpec,
+    environment: &Environment,
+    clock: &SharedClock,
+) -> Option<Vec<CapturedTable>> {
+    match spec.plugins.first().filter(|plugin| plugin.plugin.knows_copies()) {
+        Some(plugin) => start(spec, plugin, environment, clock).await.ok()?.captured_tables().await,
+        None => Some(Vec::new()),
+    }
+}
+
+/// Returns the reason why a sink refuses its feeds. The error is the reason why it can't tell.
+pub(crate) async fn refusal(
+    spec: &StageSpec,
+    feeds: &[Feed],
+    environment: &Environment,
+    clock: &SharedClock,
+) -> Result<Option<String>, String> {
+    let Some(plugin) = spec.plugins.first() else { return Ok(None) };
+    start(spec, plugin, environment, clock).await.map_err(|error| error.to_string())?.refusal(feeds).await
 }
 
 async fn start(

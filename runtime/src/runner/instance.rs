@@ -2,6 +2,7 @@
 //! terminated.
 
 mod connector;
+pub(super) mod copies;
 mod directories;
 mod http;
 mod http_calls;

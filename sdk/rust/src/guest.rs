@@ -3,6 +3,7 @@
 mod batch;
 mod bindings;
 pub mod connector;
+pub mod copies;
 pub(crate) mod directories;
 mod http;
 pub mod run;

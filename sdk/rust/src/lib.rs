@@ -221,11 +221,15 @@ macro_rules! __export_typed {
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __export_run {
-    ($config:ty, $run:expr $(, $check:expr, $stop_warning:expr)?) => {
+    ($config:ty, $run:expr $(, $check:expr, $stop_warning:expr)? $(; $captured:expr, $refusal:expr)?) => {
         const _: fn(&$config) -> $crate::Result<()> = $run;
         $(
             const _: fn(&$config) -> Option<$crate::run::connector::Check> = $check;
             const _: fn(&$config) -> Option<String> = $stop_warning;
+        )?
+        $(
+            const _: fn(&$config) -> Vec<$crate::run::copies::Table> = $captured;
+            const _: fn(&[$crate::run::copies::Feed], &$config) -> $crate::Result<Option<String>> = $refusal;
         )?
     };
 }

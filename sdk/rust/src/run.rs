@@ -24,6 +24,7 @@
 //! plugin again later, in a new instance. After any other error, the plugin stays stopped until the cause is fixed.
 
 pub mod connector;
+pub mod copies;
 pub mod directory;
 mod file;
 pub mod http;

@@ -116,6 +116,33 @@ fn a_plugin_shows_its_status_and_warns_when_it_is_stopped() {
 }
 
 #[test]
+fn a_sink_refuses_the_tables_that_reach_it_before_anything_changes() {
+    let node = Node::start();
+    let server = peer();
+    let captured = json!([["s", "t", ""], ["s", "elsewhere", "in"], ["s", "x".repeat(257), ""]]);
+    let attempt = |command: &[&str], refusal: &str| {
+        let sources = json!({"capture": source(&json!({"captured": captured}))});
+        let sinks = json!({
+            "a": {"plugin": "c", "from": "out", "config": {"refusal": refusal}},
+            "b": {"plugin": "c", "from": "out", "config": {}},
+        });
+        let (_dir, file) = file(server, &[], json!({"sources": sources, "sinks": sinks}));
+        let ended = admin(&node, &[command, &[&text(&file)]].concat());
+        (ended.status.success(), ended.stderr)
+    };
+    for command in [&["apply"][..], &["validate", "--connect"]] {
+        let (is_accepted, errors) = attempt(command, "refuse");
+        let feeds = r#"sink "a": [["s","t","out",true,null],["s","t","out",true,"{}"]]"#;
+        assert!(!is_accepted && errors.contains(feeds), "{errors}");
+    }
+    assert_eq!(status(&node)["pipelines"], json!([]));
+    for failure in ["error", "trap"] {
+        let (is_accepted, errors) = attempt(&["apply"], failure);
+        assert!(is_accepted && errors.contains("can't check the captured tables"), "{errors}");
+    }
+}
+
+#[test]
 fn a_progress_key_outlasts_a_pause_but_not_a_reset() {
     let node = Node::start();
     let calls = json!([

@@ -43,6 +43,11 @@ pub trait Topics: Send + Sync {
         false
     }
 
+    /// Returns the number of partitions of a new topic that names none, if this node knows it. Must not block.
+    fn default_partitions(&self) -> Option<i32> {
+        None
+    }
+
     /// Checks whether a new topic could be created. Changes nothing, and may block.
     fn check_new(
         &self,

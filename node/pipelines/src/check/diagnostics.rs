@@ -12,13 +12,15 @@ use millstream_runtime::environment::Environment;
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::pipeline::{
-    Pipeline, PipelineSpec, Problem, Severity, StageDefinition, check_connections, stop_warnings,
+    Pipeline, PipelineSpec, Problem, Severity, StageDefinition, check_connections, load_runners,
+    stop_warnings,
 };
 use millstream_runtime::runner::{Finding, FindingLevel};
 use millstream_runtime::stage::StageSpec;
 use tokio_util::sync::CancellationToken;
 
 use crate::backend::Documents;
+use crate::check::copies::Copies;
 use crate::check_queue::{CheckError, Checks};
 use crate::dependencies::Dependencies;
 use crate::stored::document::{PipelineDocument, problem_of};
@@ -30,10 +32,10 @@ const WARNING_TIME_MAX: Duration = Duration::from_secs(30);
 
 pub(crate) struct Diagnostics {
     documents: Arc<dyn Documents>,
-    engine: Arc<PluginEngine>,
-    clock: SharedClock,
-    environment: Environment,
-    uploads: Arc<Uploads>,
+    pub(super) engine: Arc<PluginEngine>,
+    pub(super) clock: SharedClock,
+    pub(super) environment: Environment,
+    pub(super) uploads: Arc<Uploads>,
     connections: Checks,
     warnings: Checks,
 }
@@ -63,6 +65,21 @@ impl Diagnostics {
             Ok(runners.into_iter().zip(found).map(connection_check).collect())
         };
         self.connections.run(check).await?.map_err(CheckError::Thread)
+    }
+
+    /// Returns an error for each sink that refuses to copy its tables, and warnings for those that can't tell.
+    pub(crate) async fn copy_problems(self: &Arc<Self>, copies: Copies) -> Vec<Problem> {
+        let mut unchecked = copies.unchecked();
+        let state = Arc::clone(self);
+        let asked = self.connections.run(move |stop| copies.ask(&state, stop));
+        let reason = match tokio::time::timeout(WARNING_TIME_MAX, asked).await {
+            Ok(Ok(Ok(problems))) => return problems,
+            Ok(Ok(Err(error))) => error.to_string(),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("there is no answer within {WARNING_TIME_MAX:?}"),
+        };
+        unchecked.message = format!("{}: {reason}", unchecked.message);
+        vec![unchecked]
     }
 
     /// Returns the problems that the checks of these sinks find. They are only warnings: a server may be down for a
@@ -114,13 +131,11 @@ impl Diagnostics {
         if spec.stages.is_empty() {
             return Vec::new();
         }
-        let used: Vec<_> =
-            spec.stages.iter().flat_map(|stage| &stage.plugins).map(|used| used.name.clone()).collect();
-        spec.plugins.retain(|plugin| used.contains(&plugin.name));
         let state = Arc::clone(self);
         let asked = self.warnings.run(move |stop| {
             let plugins = Uploaded { uploads: &state.uploads, document: &document, lent: None };
-            stop_warnings(&spec, &state.engine, &plugins, &state.environment, &state.clock, stop)
+            let runners = load_runners(spec, &state.engine, &plugins, stop);
+            stop_warnings(&runners, &state.environment, &state.clock, stop)
         });
         let warning = |message| problem_of(pipeline, Severity::Warning, message, None);
         match tokio::time::timeout(WARNING_TIME_MAX, asked).await {

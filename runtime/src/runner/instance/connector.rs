@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tokio_util::sync::CancellationToken;
 use wasmtime::Result;
 use wasmtime::component::{HasSelf, Linker};
 
@@ -36,7 +37,7 @@ const FIGURES_MAX: usize = 8;
 const FINDINGS_MAX: usize = 100;
 /// Time after which a check is told to stop, and time after which it is terminated.
 const CHECK_TIME_MAX: Duration = Duration::from_secs(15);
-const CHECK_END: Duration = Duration::from_secs(20);
+pub(super) const CHECK_END: Duration = Duration::from_secs(20);
 
 pub(super) fn link(linker: &mut Linker<StoreData>) -> Result<()> {
     Connector::add_to_linker::<_, HasSelf<RunnerState>>(linker, state_mut)
@@ -110,32 +111,35 @@ impl shutdown::Host for RunnerState {
 impl RunnerInstance {
     /// Lets the plugin try its connection. Returns `None` if it has no check.
     pub(crate) async fn check_connection(&mut self) -> Option<Vec<Finding>> {
-        let state = state_mut(self.store.data_mut());
-        state.http.begin();
-        let (stop, cut_off) = (state.session.stop().clone(), state.session.shutdown().cut_off.clone());
         let exports = match Connector::new(&mut self.store, &self.instance) {
             Ok(exports) => exports,
             Err(error) => return Some(vec![Finding::error(format!("the check can't be called: {error}"))]),
         };
-        let checked = {
-            let call = exports.millstream_connector_diagnostics().call_check(&mut self.store);
-            let told_to_stop = async {
-                tokio::time::sleep(CHECK_TIME_MAX).await;
-                stop.cancel();
-                cut_off.cancel();
-                std::future::pending().await
-            };
-            tokio::select! {
-                checked = timed(CHECK_END, &mut self.place, call) => checked,
-                never = told_to_stop => never,
+        let stops = self.begin_check();
+        let call = exports.millstream_connector_diagnostics().call_check(&mut self.store);
+        let called = within_check_time(stops, timed(CHECK_END, &mut self.place, call)).await;
+        match self.end_check(called) {
+            Ok(findings) => findings.map(|findings| self.shown(findings)),
+            Err(reason) => Some(vec![Finding::error(format!("the check failed: {reason}"))]),
+        }
+    }
+
+    /// Lets the plugin connect. Returns the tokens that tell it to stop.
+    pub(super) fn begin_check(&mut self) -> [CancellationToken; 2] {
+        let state = state_mut(self.store.data_mut());
+        state.http.begin();
+        [state.session.stop().clone(), state.session.shutdown().cut_off.clone()]
+    }
+
+    /// Returns the answer of a check, or the reason why it has none.
+    pub(super) fn end_check<T>(&mut self, called: Call<T>) -> Result<T, String> {
+        match called {
+            Call::Returned(answer) => Ok(answer),
+            Call::Failed(error) => {
+                Err(failed(&error, &mut self.store, self.limits.call_timeout()).to_string())
             }
-        };
-        let reason = match checked {
-            Call::Returned(findings) => return findings.map(|findings| self.shown(findings)),
-            Call::Failed(error) => failed(&error, &mut self.store, self.limits.call_timeout()).to_string(),
-            Call::TimedOut => format!("it did not end within {CHECK_TIME_MAX:?}"),
-        };
-        Some(vec![Finding::error(format!("the check failed: {reason}"))])
+            Call::TimedOut => Err(format!("it did not end within {CHECK_TIME_MAX:?}")),
+        }
     }
 
     fn shown(&self, mut findings: Vec<diagnostics::Finding>) -> Vec<Finding> {
@@ -161,5 +165,18 @@ impl RunnerInstance {
             return None;
         };
         Some(cut(&self.store.data().host().mask(&warning?)))
+    }
+}
+
+/// Waits for a check, and tells it to stop when its time is up.
+pub(super) async fn within_check_time<T>(stops: [CancellationToken; 2], check: impl Future<Output = T>) -> T {
+    let told_to_stop = async {
+        tokio::time::sleep(CHECK_TIME_MAX).await;
+        stops.iter().for_each(CancellationToken::cancel);
+        std::future::pending().await
+    };
+    tokio::select! {
+        checked = check => checked,
+        never = told_to_stop => never,
     }
 }

@@ -1,7 +1,9 @@
 //! A source or sink that makes the calls in its configuration: README.md of the kit describes them. It imports `tcp` and
-//! the interfaces for connectors, and exports `diagnostics`.
+//! the interfaces for connectors, and exports `diagnostics` and `tables`.
 
 #![cfg(target_family = "wasm")]
+
+mod tables;
 
 use conformance_calls::connector_bindings::exports::millstream::connector::diagnostics::{
     Finding, Guest, Level,

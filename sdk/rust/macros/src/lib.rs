@@ -29,7 +29,8 @@ pub fn transform(arguments: TokenStream, item: TokenStream) -> TokenStream {
 /// Exports a function that consumes records as the crate's plugin: `#[sink] fn name(sink: &mut Sink) -> Result<()>`. A
 /// second parameter, `config: &Config`, is the pipeline's configuration.
 ///
-/// The arguments `check = FUNCTION` and `stop_warning = FUNCTION` are described in `millstream_sdk::run::connector`.
+/// The arguments `check = FUNCTION` and `stop_warning = FUNCTION` are described in `millstream_sdk::run::connector`, and
+/// `refusal = FUNCTION` in `millstream_sdk::run::copies`.
 #[proc_macro_attribute]
 pub fn sink(arguments: TokenStream, item: TokenStream) -> TokenStream {
     expand_run("Sink", &arguments.into(), item.into()).unwrap_or_else(Error::into_compile_error).into()
@@ -38,8 +39,9 @@ pub fn sink(arguments: TokenStream, item: TokenStream) -> TokenStream {
 /// Exports a function that produces records as the crate's plugin: `#[source] fn name(source: &mut Source) ->
 /// Result<()>`. A second parameter, `config: &Config`, is the pipeline's configuration.
 ///
-/// The arguments `check = FUNCTION` and `stop_warning = FUNCTION` are described in `millstream_sdk::run::connector`. With
-/// `sink = FUNCTION`, the plugin may also be used under `sinks:`, where that function runs with the same `Config`.
+/// The arguments `check = FUNCTION` and `stop_warning = FUNCTION` are described in `millstream_sdk::run::connector`, and
+/// `captured = FUNCTION` in `millstream_sdk::run::copies`. With `sink = FUNCTION`, the plugin may also be used under
+/// `sinks:`, where that function runs with the same `Config`.
 #[proc_macro_attribute]
 pub fn source(arguments: TokenStream, item: TokenStream) -> TokenStream {
     expand_run("Source", &arguments.into(), item.into()).unwrap_or_else(Error::into_compile_error).into()

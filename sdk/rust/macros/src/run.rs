@@ -11,6 +11,8 @@ use syn::{Error, FnArg, Ident, Item, Path, Type};
 struct Arguments {
     check: Option<Path>,
     stop_warning: Option<Path>,
+    captured: Option<Path>,
+    refusal: Option<Path>,
     /// The function that runs in place of a source's, if the plugin is used as a sink.
     sink: Option<Path>,
 }
@@ -23,10 +25,11 @@ impl Arguments {
                 Some("check") => &mut arguments.check,
                 Some("stop_warning") => &mut arguments.stop_warning,
                 Some("sink") if attribute == "source" => &mut arguments.sink,
+                Some("captured") if attribute == "source" => &mut arguments.captured,
+                Some("refusal") => &mut arguments.refusal,
                 _ => {
-                    let known =
-                        "`check = FUNCTION`, `stop_warning = FUNCTION`, or in a source `sink = FUNCTION`";
-                    return Err(meta.error(format!("expected {known}")));
+                    let known = "`check`, `stop_warning`, `refusal`, or in a source `captured` or `sink`";
+                    return Err(meta.error(format!("expected {known}, as in `check = FUNCTION`")));
                 }
             };
             *function = Some(meta.value()?.parse()?);
@@ -40,7 +43,7 @@ impl Arguments {
 /// `handle` is the type that the function gets from the host.
 pub(crate) fn expand_run(handle: &str, arguments: &Tokens, item: Tokens) -> Result<Tokens, Error> {
     let (attribute, handle) = (handle.to_lowercase(), Ident::new(handle, Span::call_site()));
-    let Arguments { check, stop_warning, sink } = Arguments::parse(&attribute, arguments)?;
+    let Arguments { check, stop_warning, captured, refusal, sink } = Arguments::parse(&attribute, arguments)?;
     let whole = item.span();
     let Item::Fn(function) = syn::parse2(item)? else {
         return Err(Error::new(whole, format!("#[{attribute}] goes on a function")));
@@ -80,11 +83,17 @@ pub(crate) fn expand_run(handle: &str, arguments: &Tokens, item: Tokens) -> Resu
         let warning = stop_warning.map_or(quote!(None), |warning| quote!(#warning(#argument)));
         quote!(, |__config: &#config| #check, |__config: &#config| #warning)
     });
+    let copies = (captured.is_some() || refusal.is_some()).then(|| {
+        let captured = captured.map_or(quote!(Vec::new()), |captured| quote!(#captured(#argument)));
+        let refusal = refusal.map_or(quote!(Ok(None)), |refusal| quote!(#refusal(__feeds, #argument)));
+        let feeds = quote!(&[::millstream_sdk::run::copies::Feed]);
+        quote!(; |__config: &#config| #captured, |__feeds: #feeds, __config: &#config| #refusal)
+    });
     Ok(quote! {
         #function
 
         ::millstream_sdk::__publish_schema!(#config);
-        ::millstream_sdk::__export_run!(#config, |__config: &#config| { #run } #diagnostics);
+        ::millstream_sdk::__export_run!(#config, |__config: &#config| { #run } #diagnostics #copies);
     })
 }
 

@@ -8,6 +8,8 @@ pub mod batch_transformer;
 #[rustfmt::skip]
 pub mod connector;
 #[rustfmt::skip]
+pub mod copier;
+#[rustfmt::skip]
 pub mod directory_user;
 #[rustfmt::skip]
 pub mod runner;

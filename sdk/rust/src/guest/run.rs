@@ -17,7 +17,7 @@ use crate::{Error, Result};
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __export_run {
-    ($config:ty, $run:expr $(, $check:expr, $stop_warning:expr)?) => {
+    ($config:ty, $run:expr $(, $check:expr, $stop_warning:expr)? $(; $captured:expr, $refusal:expr)?) => {
         const _: () = {
             struct Plugin;
 
@@ -56,6 +56,25 @@ macro_rules! __export_run {
                 $crate::guest::connector::export_connector_world!(
                     Plugin with_types_in $crate::guest::connector::bindings
                 );
+            )?
+
+            $(
+                impl $crate::guest::copies::Guest for Plugin {
+                    fn captured() -> Vec<$crate::guest::copies::Table> {
+                        let tables = CONFIG.with_borrow(|config| config.as_ref().map($captured));
+                        $crate::guest::copies::tables(tables.unwrap_or_default())
+                    }
+
+                    fn refusal(feeds: Vec<$crate::guest::copies::Feed>) -> Result<Option<String>, String> {
+                        let answer = CONFIG.with_borrow(|config| match config {
+                            Some(config) => $refusal(&$crate::guest::copies::feeds(feeds), config),
+                            None => Err($crate::Error::stop("refusal was called before init")),
+                        });
+                        answer.map_err($crate::run::connector::__failure)
+                    }
+                }
+
+                $crate::guest::copies::export_copier_world!(Plugin with_types_in $crate::guest::copies::bindings);
             )?
         };
     };

@@ -133,10 +133,8 @@ impl Check {
     /// Runs a plugin's check. If it returns an error, that is the last finding.
     pub fn run(check: impl FnOnce(&mut Self) -> Result<()>) -> Self {
         let mut found = Self::default();
-        match check(&mut found) {
-            Ok(()) => {}
-            Err(Error::Stopping) => found.error("the server did not answer in time"),
-            Err(error) => found.error(error.reason()),
+        if let Err(error) = check(&mut found) {
+            found.error(__failure(error));
         }
         found
     }
@@ -154,5 +152,14 @@ impl Check {
     /// Notes something that is missing. Say how to add it.
     pub fn error(&mut self, text: impl Display) {
         self.findings.push((Level::Error, text.to_string()));
+    }
+}
+
+/// Returns the text for an error that has ended a check.
+#[doc(hidden)]
+pub fn __failure(error: Error) -> String {
+    match error {
+        Error::Stopping => "the server did not answer in time".to_owned(),
+        error => error.reason().to_owned(),
     }
 }

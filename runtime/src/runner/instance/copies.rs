@@ -1,0 +1,46 @@
+//! The export of `sdk/wit/0.6/copies`: the tables that a source captures, and the refusal of a sink to copy them.
+
+use super::RunnerInstance;
+use super::connector::{CHECK_END, within_check_time};
+use crate::outputs::cut;
+use crate::plugin::{Call, timed};
+
+mod bindings {
+    wasmtime::component::bindgen!({
+        path: "../sdk/wit/0.6/copies",
+        world: "copier",
+        exports: { default: async },
+    });
+}
+
+use bindings::Copier;
+pub use bindings::exports::millstream::copies::tables::{Feed, Table as CapturedTable};
+
+const TABLES_MAX: usize = 1000;
+const NAME_BYTES_MAX: usize = 256;
+
+impl RunnerInstance {
+    /// Returns the tables of a source, or `None` if the call fails.
+    pub(crate) async fn captured_tables(&mut self) -> Option<Vec<CapturedTable>> {
+        let exports = Copier::new(&mut self.store, &self.instance).ok()?;
+        let call = exports.millstream_copies_tables().call_captured(&mut self.store);
+        let Call::Returned(tables) = timed(self.limits.call_timeout(), &mut self.place, call).await else {
+            return None;
+        };
+        let is_short = |CapturedTable { schema, name, topic }: &CapturedTable| {
+            [schema, name, topic].iter().all(|text| text.len() <= NAME_BYTES_MAX)
+        };
+        Some(tables.into_iter().filter(is_short).take(TABLES_MAX).collect())
+    }
+
+    /// Returns the reason why a sink refuses its feeds. The error is the reason why it can't tell.
+    pub(crate) async fn refusal(&mut self, feeds: &[Feed]) -> Result<Option<String>, String> {
+        let exports = Copier::new(&mut self.store, &self.instance).map_err(|error| error.to_string())?;
+        let stops = self.begin_check();
+        let call = exports.millstream_copies_tables().call_refusal(&mut self.store, feeds);
+        let called = within_check_time(stops, timed(CHECK_END, &mut self.place, call)).await;
+        let answer = self.end_check(called)?;
+        let shown = |text: String| cut(&self.store.data().host().mask(&text));
+        answer.map(|refusal| refusal.map(shown)).map_err(shown)
+    }
+}
