@@ -143,7 +143,8 @@ fn check_resources(
     }
     let rows = sql.query(
         "SELECT current_setting('max_replication_slots')::int - (SELECT count(*) FROM pg_replication_slots), \
-           has_database_privilege(current_database(), 'CREATE'), current_setting('max_slot_wal_keep_size') = '-1'",
+           has_database_privilege(current_database(), 'CREATE'), current_setting('max_slot_wal_keep_size') = '-1', \
+           current_setting('is_superuser')::boolean",
     )?;
     let row = rows.first().ok_or_else(Failure::malformed)?;
     let (free, needed) = (row.number::<i64>(0)?, i64::from(slot.is_none()) + i64::from(config.snapshot));
@@ -157,6 +158,12 @@ fn check_resources(
         check.error(format!(
             "the user can't create a publication. Run: GRANT CREATE ON DATABASE {database} TO {user}"
         ));
+    }
+    if config.publication.is_none() && !row.flag(3) {
+        check.warning(
+            "the user is not a superuser. Unless it may create event triggers, a captured table that loses its primary \
+             key refuses UPDATE and DELETE until the source has removed it from the publication",
+        );
     }
     if row.flag(2) {
         check.warning("max_slot_wal_keep_size is not set: while the source does not run, WAL can fill the server's disk");
