@@ -1,5 +1,6 @@
 """Captured tables are written to a second database with the same schema, and SQL compares the two."""
 
+import itertools
 import random
 from typing import Any
 
@@ -51,6 +52,17 @@ class Copy:
         assert done.returncode == 0, done.stderr
         self.shop.shows("streaming")
         return done.stderr
+
+    def start_anyway(self, remedy: str = "GRANT SET") -> str:
+        """Checks that `apply` refuses the copy and creates nothing. Then starts it with the option for that."""
+        for command in (["apply"], ["validate", "--connect"]):
+            done = self.shop.node.attempt(*command, self.shop.node.write(self.pipeline))
+            assert done.returncode == 1 and "can't copy the table public.parents" in done.stderr, done.stderr
+            assert remedy in done.stderr, done.stderr
+        equal({}, self.shop.status())
+        equal("", self.shop.sql("TABLE pg_publication"))
+        self.config["unsafe_cascades"] = "stop"
+        return self.start()
 
     def failure(self) -> str:
         stages = [stage for stage in self.shop.node.status()["stages"] if stage["pipeline"] == self.shop.name]
@@ -113,11 +125,45 @@ def test_enforced_foreign_keys_act_as_at_the_source(node: Node, server: Postgres
 def test_the_sink_stops_before_a_cascade_that_is_out_of_order(node: Node, server: Postgres) -> None:
     with Captured(node, server, FAMILY + ROWS) as shop:
         copy = Copy(shop, FAMILY + ROWS, TABLES, 3, "owner")
+        assert "GRANT SET" in copy.start_anyway()
         assert "GRANT SET" in node.run("validate", "--connect", node.write(copy.pipeline))
-        assert "GRANT SET" in copy.start()
         shop.sql("UPDATE parents SET id = id + 100")
         eventually(lambda: "GRANT SET" in copy.failure(), "the sink stops")
         equal("20", copy.sql("SELECT count(giver) FROM toys"))
+
+
+def test_apply_follows_the_tables_of_another_pipeline_through_a_stage(node: Node, server: Postgres) -> None:
+    with Captured(node, server, FAMILY + ROWS) as shop:
+        copy = Copy(shop, FAMILY, TABLES, 1, "owner")
+        passed = f"{shop.name}.passed"
+        topics = {passed: {"partitions": 3}}
+        second = {
+            "pipeline": f"{shop.name}-sink",
+            "topics": topics,
+            "plugins": {"out": copy.pipeline["plugins"].pop("out")},
+            "stages": {"pass": {"from": shop.name, "to": passed}},
+            "sinks": {"out": copy.pipeline.pop("sinks")["out"] | {"from": passed}},
+        }
+        copy.start()
+        done = node.attempt("apply", node.write(second))
+        assert done.returncode == 1 and "can't copy the table public.parents" in done.stderr, done.stderr
+        topics[passed]["partitions"] = 1
+        node.apply(second)
+        shop.sql("UPDATE parents SET id = id + 100")
+        copy.compare()
+        node.run("pipeline", "delete", f"{shop.name}-sink")
+
+
+def long_test_apply_refuses_a_cascade_to_rows_that_are_not_copied(node: Node, server: Postgres) -> None:
+    for schema in (FAMILY, FAMILY.replace(" ON DELETE CASCADE", "").replace(" ON DELETE SET NULL", "")):
+        with Captured(node, server, schema + ROWS) as shop:
+            Copy(shop, schema + ROWS, ["parents"], 3, "postgres").start_anyway("is a copy, too")
+    # These rows are copies, though no sink has written them yet.
+    with Captured(node, server, FAMILY + ROWS) as shop:
+        copy = Copy(shop, FAMILY + ROWS, TABLES, 3, "postgres")
+        copy.start()
+        shop.sql("UPDATE parents SET id = id + 100")
+        copy.compare()
 
 
 def long_test_the_sink_stops_before_an_update_cascades_out_of_order(node: Node, server: Postgres) -> None:
@@ -132,7 +178,7 @@ def long_test_the_sink_stops_before_an_update_cascades_out_of_order(node: Node, 
             copy.pipeline["plugins"]["out"] = copy.plugin
             sink = {"plugin": "out", "on_error": "stop"}
             copy.pipeline["sinks"] = {name: sink | {"from": shop.topic_of(name)} for name in copy.tables}
-            copy.start()
+            copy.start_anyway()
             for statement in ("UPDATE children SET parent = NULL", "UPDATE parents SET n = 1"):
                 shop.sql(statement)
                 copy.compare()
@@ -187,7 +233,7 @@ def long_test_spellings_stop_the_sink_before_a_cascade(node: Node, server: Postg
     schema = FAMILY.replace("id int", "id numeric", 1) + ROWS
     with Captured(node, server, schema + "UPDATE parents SET id = id * 1.0") as shop:
         copy = Copy(shop, schema, ["parents"], 3, "owner")
-        copy.start()
+        copy.start_anyway()
         assert "another spelling" in eventually(copy.failure, "the sink stops")
         equal("20", copy.sql("SELECT count(giver) FROM toys"))
 
@@ -227,9 +273,10 @@ def long_test_a_row_moves_to_another_partition_of_its_table(node: Node, server: 
     parts = """IDENTITY) PARTITION BY RANGE (id); CREATE TABLE high PARTITION OF parents DEFAULT;
         CREATE TABLE low PARTITION OF parents FOR VALUES FROM (0) TO (50);"""
     schema = FAMILY.replace("IDENTITY);", parts, 1)
-    for partitions, user, form in [(1, "owner", "debezium"), (1, "owner", "rows"), (3, "postgres", "debezium")]:
+    cases = [(1, "owner", "debezium"), (1, "owner", "rows"), (3, "postgres", "debezium")]
+    for (partitions, user, form), target in itertools.product(cases, [schema, FAMILY]):
         with Captured(node, server, schema + ROWS) as shop:
-            copy = Copy(shop, schema, TABLES, partitions, user)
+            copy = Copy(shop, target, TABLES, partitions, user)
             copy.pipeline["plugins"]["changes"]["config"]["format"] = form
             copy.start()
             shop.sql("UPDATE parents SET id = id + 100 WHERE id > 5")
@@ -237,7 +284,7 @@ def long_test_a_row_moves_to_another_partition_of_its_table(node: Node, server: 
     for partitions in (1, 3):
         with Captured(node, server, schema + ROWS) as shop:
             copy = Copy(shop, schema + ROWS, ["parents"], partitions, "owner")
-            copy.start()
+            copy.start_anyway()
             shop.sql("UPDATE parents SET n = 1")
             copy.compare()
             shop.sql("UPDATE parents SET id = id + 100")

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_sdk::prelude::*;
-use postgres_client::{Failure, GONE_HEADER, MOVED_HEADER};
+use postgres_client::{Failure, GONE_HEADER, MOVED_HEADER, PARTITIONED_HEADER};
 
 use crate::capture::Capture;
 use crate::config::{Format, OnTruncate};
@@ -37,6 +37,8 @@ struct Transaction {
     records: u32,
     /// True if the current change gives a row another key.
     is_move: bool,
+    /// True if the current change is a DELETE from a partitioned table.
+    may_be_move: bool,
 }
 
 impl Changes {
@@ -135,6 +137,7 @@ impl Changes {
             return Ok(());
         }
         self.transaction.is_move = false;
+        self.transaction.may_be_move = false;
         if let Err(error) = produce(self, capture) {
             // The records before a change that stops the source are valid.
             if matches!(error, Error::Stop(_)) && capture.outbox.has_records() {
@@ -176,6 +179,7 @@ impl Changes {
         }
         let removed = before.filter(|(old, _)| new.as_ref().is_none_or(|new| !layout.has_same_key(old, new)));
         self.transaction.is_move = removed.is_some() && new.is_some();
+        self.transaction.may_be_move = new.is_none() && capture.tables[*at].is_partitioned;
         let mut removed_key = 0;
         let mut added_key = 0;
         if let Some((row, _)) = removed
@@ -312,6 +316,9 @@ impl Transaction {
         }
         if self.is_move {
             record = record.header(MOVED_HEADER, &format!("{}:{}", self.id, self.origin.index));
+        }
+        if self.may_be_move {
+            record = record.header(PARTITIONED_HEADER, "true");
         }
         outbox.send(record)?;
         outbox.position.records = self.records;

@@ -27,6 +27,7 @@ mod history;
 mod json;
 mod layout;
 mod lookup;
+mod names;
 mod outbox;
 mod pgoutput;
 mod position;
@@ -46,7 +47,7 @@ use capture::Capture;
 use check::check;
 use config::Config;
 
-#[source(check = check, stop_warning = stop_warning)]
+#[source(check = check, stop_warning = stop_warning, captured = names::captured)]
 fn postgres_changes(source: &mut Source, config: &Config) -> Result<()> {
     let mut capture = Capture::start(source, config)?;
     let result = run(&mut capture);

@@ -5,6 +5,7 @@ use postgres_client::{Connection, Row, identifier, literal};
 
 use crate::config::{Config, TableConfig};
 use crate::hazard::{Hazard, hazards};
+use crate::names;
 
 /// The condition for the index `i` by which PostgreSQL identifies the rows of the table `c`.
 pub(crate) const IDENTITY_INDEX: &str = "i.indrelid = c.oid AND i.indisvalid AND i.indimmediate \
@@ -66,14 +67,11 @@ impl Table {
             ));
         }
         let (schema, name) = (row.text(1), row.text(2));
-        let topic = wanted.topic.as_ref().or(config.topic.as_ref());
         let mut table = Self {
             oid: row.number(0)?,
             schema: schema.to_owned(),
             name: name.to_owned(),
-            topic: topic.map(|topic| {
-                topic.replace("{schema}", &in_topic(schema)).replace("{table}", &in_topic(name))
-            }),
+            topic: names::topic(config, wanted, schema, name),
             exclude: wanted.exclude.clone(),
             is_partitioned: row.text(3) == "p",
             is_owned: row.flag(5),
@@ -220,9 +218,4 @@ pub(crate) fn check_heirs(sql: &mut Connection, config: &Config) -> Result<()> {
         "table {parent}: the table {heir} inherits from it, and its rows would be missing. Add {heir} to `tables`, or set \
          `only: true` for {parent}"
     )))
-}
-
-/// Replaces the characters that the name of a topic can't have.
-fn in_topic(name: &str) -> String {
-    name.replace(|letter: char| !letter.is_ascii_alphanumeric() && !matches!(letter, '.' | '-'), "_")
 }

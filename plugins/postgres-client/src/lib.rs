@@ -34,6 +34,9 @@ pub const GONE_HEADER: &str = "postgres.gone";
 /// The header of the records of an UPDATE that has changed the key. They have the same value in it.
 pub const MOVED_HEADER: &str = "postgres.moved";
 
+/// The header of a delete from a partitioned table. PostgreSQL also sends one for a row that moves to another partition.
+pub const PARTITIONED_HEADER: &str = "postgres.partitioned";
+
 /// Quotes a text as a constant of SQL. A statement with a zero byte is refused when it is sent.
 pub fn literal(text: &str) -> String {
     postgres_protocol::escape::escape_literal(text)

@@ -4,12 +4,12 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::run::connector::Check;
 use postgres_client::{Connection, literal};
 
-use crate::catalog;
 use crate::config::{Config, Format, Mode};
 use crate::progress::Offsets;
 use crate::table::Table;
 use crate::ties::{GRANT, Right, Ties, judge};
 use crate::transaction::ORDER;
+use crate::{catalog, copied};
 
 pub(crate) fn check(check: &mut Check, config: &Config) -> Result<()> {
     let connection = &mut Connection::open(&config.connection)?;
@@ -88,10 +88,10 @@ fn check_order(check: &mut Check, connection: &mut Connection, config: &Config, 
         return Ok(());
     }
     let right = Right::find(connection)?;
-    let offsets = config.offsets_table();
+    let copied = copied::read(connection, &config.offsets_table())?;
     for row in tied {
         let ties = Ties::load(connection, row.number(1)?)?;
-        if let Some(enforced) = judge(connection, &offsets, config, right, &ties)? {
+        if let Some(enforced) = judge(connection, &copied, config, right, &ties)? {
             check.warning(format!(
                 "the table {} has a foreign key, which needs captured changes in order: from several partitions, they \
                  stop the sink or are rejected. Capture all tables to one topic with one partition, or {}",

@@ -63,6 +63,9 @@ pub(crate) struct Config {
     /// Writes captured changes without foreign keys and triggers. By default, only where all related tables are copies and no trigger is affected.
     #[serde(default)]
     pub(crate) replica: Option<bool>,
+    /// The handling of a foreign key whose ON DELETE or ON UPDATE could act on the wrong rows of a copy.
+    #[serde(default)]
+    pub(crate) unsafe_cascades: UnsafeCascades,
     /// The table in which the sink stores its offsets. By default, millstream_offsets in the schema of `table`.
     #[serde(default)]
     offsets_table: Option<String>,
@@ -145,6 +148,17 @@ pub(crate) enum Truncate {
     Apply,
     /// The rows stay, and the record is counted.
     Skip,
+}
+
+/// The handling of a foreign key that could act on the wrong rows.
+#[derive(Clone, Copy, Default, Deserialize, PartialEq, Eq, ConfigSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum UnsafeCascades {
+    /// The pipeline is not applied.
+    #[default]
+    Refuse,
+    /// The sink runs, and stops before the foreign key would act.
+    Stop,
 }
 
 impl<'de> Deserialize<'de> for Config {

@@ -9,10 +9,12 @@ mod change;
 mod check;
 mod config;
 mod connect_schema;
+mod copied;
 mod epochs;
 mod moves;
 mod number;
 mod progress;
+mod refusal;
 mod spellings;
 mod statements;
 mod table;
@@ -59,7 +61,7 @@ const GATHERED_BYTES_MAX: usize = 8 * 1024 * 1024;
 const GATHERED_RECORDS_MAX: usize = 25_000;
 const GATHER_POLLS_MAX: u32 = 16;
 
-#[sink(check = check)]
+#[sink(check = check, refusal = refusal::refusal)]
 fn postgres(sink: &mut Sink, config: &Config) -> Result<()> {
     connector::finish_on_stop(STOP_TIME);
     let mut database = Database::open(config)?;

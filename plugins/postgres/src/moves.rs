@@ -9,7 +9,7 @@ use postgres_client::MOVED_HEADER;
 
 use crate::batch::{Batch, Shape, Step, Verb};
 use crate::change::{OP_HEADER, Place, header};
-use crate::ties::Enforced;
+use crate::ties::{Enforced, may_have_moved};
 use crate::transaction::is_same_partition;
 
 /// Debezium's headers of the delete and of the insert.
@@ -42,7 +42,7 @@ pub(crate) fn join(
         });
         // PostgreSQL itself sends a DELETE and an INSERT for a row that moves to another partition of its table. After a
         // real DELETE, the changes of the rows that referred to it would lie between the two, if they are captured.
-        let may_be_split = table.ties.is_partitioned && enforced.has_children;
+        let may_be_split = may_have_moved(&table, delete) && enforced.has_children;
         let insert = steps.next_if(|next| {
             let has_key = table.key.iter().all(|place| next.shape.columns.contains(place));
             let is_new =

@@ -8,18 +8,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_sdk::prelude::*;
-use postgres_client::{Connection, Failure, Row, literal};
+use postgres_client::{Connection, Failure, PARTITIONED_HEADER, Row};
 
 use crate::batch::{Batch, Step, Verb, reshape};
+use crate::change::header;
 use crate::config::Config;
-use crate::progress::{COPY_ROW, Offsets};
+use crate::copied::{self, Copied, Origin};
+use crate::progress::Offsets;
 use crate::table::Table;
 
 pub(crate) const AS_REPLICA: &str = "SET LOCAL session_replication_role = replica;";
 pub(crate) const AS_USUAL: &str = "SET LOCAL session_replication_role TO DEFAULT;";
 pub(crate) const GRANT: &str = "GRANT SET ON PARAMETER session_replication_role TO the user";
 const INSUFFICIENT_PRIVILEGE: &str = "42501";
-const UNDEFINED_TABLE: &str = "42P01";
 /// A condition on `pg_constraint`: ON DELETE CASCADE, SET NULL or SET DEFAULT.
 const CASCADES: &str = "confdeltype IN ('c', 'n', 'd')";
 
@@ -59,6 +60,10 @@ pub(crate) struct Enforced {
     pub(crate) has_local_children: bool,
     /// True if a DELETE cascades to rows, and depends on changes in other partitions.
     is_unordered: bool,
+    /// True if the changes of the table itself pass several partitions.
+    is_spread: bool,
+    /// True if an UPDATE cascades to rows that no sink has copied.
+    has_local_followers: bool,
     /// True if a DELETE cascades to a table that has rows or is a copy.
     pub(crate) has_children: bool,
     /// The columns whose new values cascade to rows that have their changes in other partitions.
@@ -133,6 +138,13 @@ impl Right {
 }
 
 impl Enforced {
+    /// Returns true if a deleted or changed key needs an order that the changes don't have.
+    pub(crate) fn lacks_order(&self) -> bool {
+        self.is_unordered
+            || !self.pinned.is_empty()
+            || (self.is_spread && (self.has_local_children || self.has_local_followers))
+    }
+
     fn pinned(&self, table: &Table) -> Option<Pinned> {
         (!self.pinned.is_empty()).then(|| Pinned {
             columns: self.pinned.iter().filter_map(|name| table.place(name, 0)).collect(),
@@ -155,49 +167,64 @@ impl Enforced {
 }
 
 impl Copies {
-    /// Marks the steps that are written as a replica. Returns the other tables with captured changes and ties.
-    pub(crate) fn plan(
+    /// Registers the copies that a batch writes. This comes before its transaction.
+    pub(crate) fn register(
         &mut self,
+        connection: &mut Connection,
+        offsets: &Offsets,
+        config: &Config,
+        batch: &Batch,
+        messages: &[Message],
+    ) -> Result<()> {
+        let steps = batch.steps.iter().filter(|step| is_concerned(step, config));
+        let origins: BTreeSet<_> = steps
+            .map(|step| {
+                (&step.shape.table.ties.name, &messages[step.record].topic, messages[step.record].partition)
+            })
+            .collect();
+        if self.right.is_none() && !origins.is_empty() {
+            self.right = Some(Right::find(connection)?);
+        }
+        if self.right == Some(Right::Denied) && config.replica == Some(true) {
+            return Err(Error::stop(format!("`replica` needs a right: {GRANT}")));
+        }
+        for (table, topic, partition) in origins {
+            if self.registered.insert((table.clone(), topic.clone(), partition)) {
+                copied::register(connection, &offsets.table, table, topic, partition)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Marks the steps that are written as a replica. Returns the other tables with captured changes and ties. No table
+    /// becomes a copy until the open transaction ends.
+    pub(crate) fn plan(
+        &self,
         connection: &mut Connection,
         offsets: &Offsets,
         config: &Config,
         batch: &mut Batch,
         messages: &[Message],
     ) -> Result<BTreeMap<String, Enforced>> {
-        let is_concerned = |step: &Step| {
-            step.shape.is_captured && (step.shape.table.ties.exist || config.replica == Some(true))
-        };
         let mut tables = BTreeMap::new();
-        let mut origins = BTreeSet::new();
-        for step in batch.steps.iter().filter(|step| is_concerned(step)) {
-            let table = &*step.shape.table;
-            tables.insert(&table.quoted, table);
-            origins.insert((&table.ties.name, &messages[step.record].topic, messages[step.record].partition));
+        for step in batch.steps.iter().filter(|step| is_concerned(step, config)) {
+            tables.insert(&step.shape.table.quoted, &*step.shape.table);
         }
         let mut enforced = BTreeMap::new();
-        if tables.is_empty() {
-            return Ok(enforced);
-        }
-        for (table, topic, partition) in origins {
-            if self.registered.insert((table.clone(), topic.clone(), partition)) {
-                register(connection, offsets, table, topic, partition)?;
-            }
-        }
-        let right = self.right.map_or_else(|| Right::find(connection), Ok)?;
-        self.right = Some(right);
-        if right == Right::Denied && config.replica == Some(true) {
-            return Err(Error::stop(format!("`replica` needs a right: {GRANT}")));
-        }
+        let Some(right) = self.right.filter(|_| !tables.is_empty()) else { return Ok(enforced) };
+        let copied = copied::hold(connection, &offsets.table)?;
         for (name, Table { ties, .. }) in tables {
-            let found = judge(connection, &offsets.table, config, right, ties)?;
+            let found = judge(connection, &copied, config, right, ties)?;
             enforced.extend(found.map(|found| (name.clone(), found)));
         }
-        for run in batch.steps.chunk_by_mut(Step::has_shape_of).filter(|run| is_concerned(&run[0])) {
+        for run in batch.steps.chunk_by_mut(Step::has_shape_of).filter(|run| is_concerned(&run[0], config)) {
             let shape = &run[0].shape;
             let found = enforced.get(&shape.table.quoted);
+            // The insert of a row that has moved may be in any partition.
+            let may_move = || run.iter().any(|step| may_have_moved(&shape.table, &messages[step.record]));
             if let Some(found) = found
-                && found.is_unordered
                 && matches!(shape.verb, Verb::Delete | Verb::Truncate)
+                && (found.is_unordered || (found.is_spread && found.has_local_children && may_move()))
             {
                 return Err(found.refusal(&shape.table, "related changes are in other partitions"));
             }
@@ -229,28 +256,20 @@ pub(crate) fn interim_updates(batch: &Batch) -> BTreeSet<usize> {
     interim
 }
 
-/// Stores that a table is a copy, with its topic and the highest partition so far. This precedes its first row.
-fn register(
-    connection: &mut Connection,
-    offsets: &Offsets,
-    table: &str,
-    topic: &str,
-    partition: u32,
-) -> Result<()> {
-    connection.execute(&format!(
-        "INSERT INTO {} AS stored (progress_key, topic, partition, next_offset, refused) \
-         VALUES ('copy', {}, {COPY_ROW}, {partition}, {}) ON CONFLICT (progress_key, topic, partition) DO UPDATE \
-         SET refused = excluded.refused, \
-           next_offset = GREATEST({partition}, CASE stored.refused WHEN excluded.refused THEN stored.next_offset END)",
-        offsets.table, literal(table), literal(topic)
-    ))?;
-    Ok(())
+fn is_concerned(step: &Step, config: &Config) -> bool {
+    step.shape.is_captured && (step.shape.table.ties.exist || config.replica == Some(true))
 }
 
-/// Looks at the related tables. Returns `None` if the table is written as a replica. `offsets` is the table of offsets.
+/// Returns true if a delete may be the first half of an UPDATE that has moved its row within a partitioned table. Only
+/// `builtin:postgres-changes` marks such a table; for other sources, the copy is taken to have the same form.
+pub(crate) fn may_have_moved(table: &Table, delete: &Message) -> bool {
+    table.ties.is_partitioned || header(delete, PARTITIONED_HEADER).is_some()
+}
+
+/// Looks at the related tables. Returns `None` if the table is written as a replica.
 pub(crate) fn judge(
     connection: &mut Connection,
-    offsets: &str,
+    copied: &Copied,
     config: &Config,
     right: Right,
     ties: &Ties,
@@ -268,17 +287,9 @@ pub(crate) fn judge(
         root_name("other"),
         with_partitions("other")
     ))?;
-    // This comes second, so it has each copy in which the first query has seen rows.
-    let copies = connection.query(&format!(
-        "SELECT topic, refused, next_offset > 0 FROM {offsets} WHERE progress_key = 'copy' AND partition = {COPY_ROW}"
-    ));
-    let copies = match copies {
-        // A check may come before the sink has created that table.
-        Err(failure) if failure.code == UNDEFINED_TABLE => Vec::new(),
-        copies => copies?,
-    };
-    let copy = |name: &str| copies.iter().find(|row| row.text(0) == name);
-    let local = related.iter().find(|row| row.flag(2) && copy(row.text(0)).is_none());
+    let copy = |name: &str| copied.get(name);
+    let is_local = |row: &&Row| row.flag(2) && copy(row.text(0)).is_none();
+    let local = related.iter().find(is_local);
     let remedy = match (right.obstacle(config, ties), local) {
         (Some(remedy), _) => remedy.to_owned(),
         (None, Some(local)) => format!("set `replica: true` if {} is a copy, too", local.text(0)),
@@ -286,8 +297,7 @@ pub(crate) fn judge(
     };
     let own = copy(&ties.name);
     let mut children = related.iter().filter(|row| row.flag(1)).filter_map(|row| copy(row.text(0)));
-    let is_apart =
-        |child: &Row| child.flag(2) || own.is_none_or(|own| own.flag(2) || own.text(1) != child.text(1));
+    let is_apart = |child: &Origin| own.is_none_or(|own| !own.is_in_order_with(child));
     let is_unordered = children.any(is_apart);
     let followed = connection.query(&format!(
         "SELECT {}, attname FROM pg_catalog.pg_constraint \
@@ -297,13 +307,16 @@ pub(crate) fn judge(
     ))?;
     let pinned = followed.iter().filter(|row| copy(row.text(0)).is_some_and(is_apart));
     let pinned = pinned.map(|row| row.text(1).to_owned()).collect();
-    let has_local_children =
-        related.iter().any(|row| row.flag(1) && row.flag(2) && copy(row.text(0)).is_none());
-    // A row that moves within a partitioned table is an unmarked delete, and an insert that may be anywhere.
-    let is_unordered =
-        is_unordered || (has_local_children && ties.is_partitioned && own.is_some_and(|own| own.flag(2)));
-    let has_children = related.iter().any(|row| row.flag(1) && (row.flag(2) || copy(row.text(0)).is_some()));
-    Ok(Some(Enforced { remedy, has_local_children, is_unordered, has_children, pinned }))
+    let follows = |row: &Row| followed.iter().any(|child| child.text(0) == row.text(0));
+    Ok(Some(Enforced {
+        remedy,
+        has_local_children: related.iter().filter(is_local).any(|row| row.flag(1)),
+        is_unordered,
+        is_spread: own.is_some_and(|own| own.is_spread),
+        has_local_followers: related.iter().filter(is_local).any(follows),
+        has_children: related.iter().any(|row| row.flag(1) && (row.flag(2) || copy(row.text(0)).is_some())),
+        pinned,
+    }))
 }
 
 /// Returns the right side of a comparison with the OIDs of a table and its partitions.
@@ -312,7 +325,7 @@ fn with_partitions(oid: &str) -> String {
 }
 
 /// Returns the SQL for the name of a table, or of the table whose partition it is.
-fn root_name(oid: &str) -> String {
+pub(crate) fn root_name(oid: &str) -> String {
     format!(
         "(pg_catalog.pg_identify_object('pg_catalog.pg_class'::regclass, \
          coalesce(pg_catalog.pg_partition_root({oid}::oid)::oid, {oid}::oid), 0)).identity"

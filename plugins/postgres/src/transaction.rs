@@ -128,9 +128,10 @@ impl<'c> Database<'c> {
         may_wait: bool,
     ) -> Result<Begun> {
         batch.sources.iter().try_for_each(|source| self.offsets.claim(&mut self.connection, source))?;
+        self.copies.register(&mut self.connection, &self.offsets, self.config, &batch, &messages)?;
+        self.offsets.lock(&mut self.connection, &self.begin, &mut progress)?;
         let enforced =
             self.copies.plan(&mut self.connection, &self.offsets, self.config, &mut batch, &messages)?;
-        self.offsets.lock(&mut self.connection, &self.begin, &mut progress)?;
         #[expect(clippy::disallowed_methods, reason = "in a plugin, this is the host's clock")]
         let begun = Instant::now();
         let mut is_written = Vec::with_capacity(messages.len());
