@@ -83,8 +83,12 @@ pub(super) fn permit_topics(node: &AdminParts, caller: &Caller, pipeline: &str) 
 /// Returns the refusal if the client may not let a plugin use these secrets, files, directories and hosts.
 pub(super) fn permit_grants(node: &AdminParts, caller: &Caller, grants: &Grants) -> Result<(), Refused> {
     let files: Vec<String> = grants.files.values().map(|path| node.pipelines.file_name(path)).collect();
-    let hosts: Vec<String> =
-        grants.http.iter().map(ToString::to_string).chain(grants.tcp.iter().map(TcpGrant::host)).collect();
+    let hosts: Vec<String> = grants
+        .http
+        .iter()
+        .map(ToString::to_string)
+        .chain(grants.tcp.iter().flat_map(TcpGrant::hosts))
+        .collect();
     let resources = (grants.used_secrets().into_iter().map(|name| Resource::Secret(name)))
         .chain(files.iter().map(|name| Resource::File(name)))
         .chain(hosts.iter().map(|name| Resource::Host(name)));

@@ -25,6 +25,14 @@ impl TcpGrant {
         self.host.to_string()
     }
 
+    /// Returns the hosts that access control entries must allow. TLS that accepts a stranger's certificate protects no
+    /// better than a plain connection, so it needs that permission, too.
+    pub fn hosts(&self) -> Vec<String> {
+        let host = self.host();
+        let plain = self.options.accepts_strangers().then(|| host.replacen("tls://", "tcp://", 1));
+        [host].into_iter().chain(plain).collect()
+    }
+
     /// True if the grant has options for TLS.
     pub fn has_options(&self) -> bool {
         !self.options.is_empty()

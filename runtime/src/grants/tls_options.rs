@@ -78,6 +78,15 @@ impl TlsOptions {
         }
     }
 
+    /// True if a server needs neither the host's name nor a certificate of an authority that the node has configured.
+    pub(crate) fn accepts_strangers(&self) -> bool {
+        match self.mode() {
+            TlsMode::Require => true,
+            TlsMode::VerifyCa => false,
+            TlsMode::VerifyFull => self.server_name.is_some() && self.authorities.is_none(),
+        }
+    }
+
     pub(crate) fn secrets(&self) -> impl Iterator<Item = &String> {
         [&self.authorities, &self.certificate, &self.key, &self.key_password].into_iter().flatten()
     }

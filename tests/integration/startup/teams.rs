@@ -296,6 +296,11 @@ fn tls_options_need_the_permissions_for_their_host_and_their_secrets() {
     shared.refuses(&with_tls_options("servername=db"), "READ on host tls://localhost:1");
     shared.allow("--host tls://localhost:1 --secret shop.key");
     shared.refuses(&with_tls_options("sslcert=shop.key&sslkey=bank.key"), "READ on secret bank.key");
+    for weak in ["servername=db", "sslmode=require"] {
+        shared.refuses(&with_tls_options(weak), "READ on host tcp://localhost:1");
+    }
+    shared.accepts(&with_tls_options("sslmode=verify-full"));
+    shared.allow("--host tcp://localhost:1");
     shared.accepts(&with_tls_options("servername=db"));
 }
 
