@@ -12,7 +12,7 @@ use crate::backend::Snapshot;
 use crate::client_ids::{PRINCIPAL, RESET_CLIENT_ID};
 use crate::offsets::partitions_of;
 use crate::stored::history::History;
-use crate::stored::parts::{Flow, Part, PartKind, SINK_OUTPUT};
+use crate::stored::parts::{Flow, Part, PartKind, SINK_OUTPUT, SOURCE_INPUT};
 
 /// A part of the new file that would repeat the work of another one.
 struct Repeat<'a> {
@@ -80,12 +80,13 @@ fn repeats<'a>(part: &'a Part, file: &'a [Part], applied: &'a [Part], former: &'
         let is_replaced = |earlier: &&'a Part| {
             let ended =
                 earlier.from.iter().filter(|from| !next().any(|other| reads(other, &earlier.group, from)));
+            let shared = &old_flow.upstream(ended) & &origins;
             earlier.has_progress()
-                && !old_flow.upstream(ended).is_disjoint(&origins)
+                && !shared.is_empty()
                 && old_flow.downstream(&earlier.to).intersection(&reached).any(|output| {
                     // The same plugins at both ends say nothing about a source of another pipeline: it can read
                     // another database, and its sink can write another table.
-                    part.kind != PartKind::Source
+                    shared.iter().any(|origin| !origin.starts_with(SOURCE_INPUT))
                         || earlier.pipeline == part.pipeline
                         || !output.starts_with(SINK_OUTPUT)
                 })
@@ -206,6 +207,21 @@ mod tests {
 
     const ONE: &str = "p stages: {a: {from: in, to: out}}";
     const TWO: &str = "p stages: {a: {from: in, to: mid}, b: {from: mid, to: out}}";
+
+    #[test]
+    fn a_sink_does_not_repeat_one_behind_another_source_with_the_same_plugin() {
+        let parts = |name: &str, parts: &str| {
+            Part::all_of(
+                &parse("p.yaml", &format!("pipeline: {name}\nplugins: {{f: f.wasm}}\n{parts}")).unwrap(),
+            )
+        };
+        let former = parts("old", "sources: {s: {plugin: f, to: a}}\nsinks: {w: {plugin: f, from: a}}");
+        let applied = parts("source", "sources: {s: {plugin: f, to: b}}");
+        for (input, count) in [("a", 1), ("b", 0)] {
+            let file = parts("sink", &format!("sinks: {{w: {{plugin: f, from: {input}}}}}"));
+            assert_eq!(repeats(&file[0], &file, &applied, &former).len(), count);
+        }
+    }
 
     #[test]
     fn a_warning_names_the_line_that_continues_the_work() {

@@ -13,6 +13,8 @@ use crate::stored::applied_specs;
 
 /// The beginning of the name of the outside that a sink writes.
 pub(crate) const SINK_OUTPUT: &str = "sink ";
+/// The same for the outside that a source reads.
+pub(crate) const SOURCE_INPUT: &str = "source ";
 
 /// A source, stage, sink, ingest or view. A stage with `by` is one part, without its repartition topics.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -91,7 +93,7 @@ impl Part {
         let mut group = halves().map(|half| &half.group).min().unwrap_or(&stage.group).clone();
         let kind = match (stage.runner, stage.position) {
             (Some(RunnerKind::Source), _) => {
-                from.push(format!("source {file}"));
+                from.push(format!("{SOURCE_INPUT}{file}"));
                 group = stored_as.to_string();
                 PartKind::Source
             }
