@@ -38,6 +38,7 @@ class Copy:
         self.pipeline["sources"]["capture"]["to"] = list(self.pipeline["topics"])
         connection = shop.server.connection(self.database) | {"user": user}
         self.config: dict[str, Any] = {"connection": connection, "table": "{table}", "max_records": 23}
+        self.config["cascades"] = "in_order"
         self.plugin = {"file": "builtin:postgres", "config": self.config, "grants": shop.server.grants()}
         self.pipeline["plugins"]["out"] = self.plugin
         sink = {"from": shop.name, "plugin": "out", "on_error": "stop", "parallelism": min(partitions, 2)}
@@ -61,7 +62,7 @@ class Copy:
             assert remedy in done.stderr, done.stderr
         equal({}, self.shop.status())
         equal("", self.shop.sql("TABLE pg_publication"))
-        self.config["unsafe_cascades"] = "stop"
+        self.config["cascades"] = "stop"
         return self.start()
 
     def failure(self) -> str:
@@ -130,6 +131,38 @@ def test_the_sink_stops_before_a_cascade_that_is_out_of_order(node: Node, server
         shop.sql("UPDATE parents SET id = id + 100")
         eventually(lambda: "GRANT SET" in copy.failure(), "the sink stops")
         equal("20", copy.sql("SELECT count(giver) FROM toys"))
+
+
+def test_order_alone_lets_no_foreign_key_act(node: Node, server: Postgres) -> None:
+    with Captured(node, server, FAMILY + ROWS) as shop:
+        copy = Copy(shop, FAMILY, TABLES, 1, "owner")
+        del copy.config["cascades"]
+        copy.start_anyway()
+        copy.compare()
+        shop.sql("""WITH gone AS (DELETE FROM parents WHERE id = 2 RETURNING id)
+            UPDATE children SET parent = 3 WHERE parent IN (TABLE gone)""")
+        assert "could destroy" in eventually(copy.failure, "the sink stops")
+        equal("20", copy.sql("SELECT count(*) FROM toys"))
+
+
+def test_a_foreign_key_may_span_the_schemas_of_two_sinks(node: Node, server: Postgres) -> None:
+    schema = """CREATE SCHEMA a; CREATE SCHEMA b; CREATE TABLE a.parents (id int PRIMARY KEY);
+        CREATE TABLE b.children (id int PRIMARY KEY, parent int REFERENCES a.parents ON UPDATE CASCADE);"""
+    rows = "INSERT INTO a.parents SELECT generate_series(1, 20); INSERT INTO b.children SELECT id, id FROM a.parents"
+    with Captured(node, server, schema + rows) as shop:
+        copy = Copy(shop, schema, ["a.parents", "b.children"], 3, "postgres")
+        del copy.config["cascades"]
+        shop.topic = {"partitions": 3}
+        copy.pipeline = shop.pipeline(*({"name": name, "topic": shop.topic_of(name)} for name in copy.tables))
+        copy.pipeline["plugins"]["out"] = copy.plugin
+        copy.pipeline["sinks"] = {
+            name[0]: {"from": shop.topic_of(name), "plugin": "out", "config": copy.config | {"table": name}}
+            for name in copy.tables
+        }
+        copy.start()
+        copy.compare()
+        shop.sql("UPDATE a.parents SET id = id + 100")
+        copy.compare()
 
 
 def test_apply_follows_the_tables_of_another_pipeline_through_a_stage(node: Node, server: Postgres) -> None:
@@ -308,7 +341,7 @@ def long_test_triggers_fire_unless_the_sink_is_a_replica(node: Node, server: Pos
         CREATE TRIGGER mark BEFORE INSERT OR UPDATE ON parents FOR EACH ROW EXECUTE FUNCTION mark()"""
     with Captured(node, server, FAMILY + ROWS) as shop:
         copy = Copy(shop, FAMILY + trigger, ["parents"], 1, "postgres")
-        copy.start()
+        assert "has a trigger" in copy.start()
         eventually(lambda: copy.sql("SELECT sum(n) FROM parents") == "140", "the trigger fires")
         shop.pause()
         copy.config["replica"] = True

@@ -31,7 +31,7 @@ pub(crate) fn check(check: &mut Check, config: &Config) -> Result<()> {
     }
     let name = config.table_name();
     if name.contains('{') {
-        check.warning("the tables are not checked, because their names depend on the records");
+        check.warning("the keys and privileges of the tables are not checked, because their names depend on the records");
         let same_schema = format!(
             "indrelid = pg_catalog.to_regclass({} || (SELECT pg_catalog.quote_ident(relname) \
              FROM pg_catalog.pg_class WHERE oid = indrelid AND relnamespace <> 'pg_catalog'::regnamespace))",
@@ -73,15 +73,24 @@ fn check_table(check: &mut Check, connection: &mut Connection, config: &Config, 
     Ok(())
 }
 
-/// Warns about a constraint that ties rows with different keys together. `tables` is a condition on `pg_index`.
+/// Warns about a trigger, and a constraint that ties rows with different keys together. `tables` is a condition on `pg_index`.
 fn check_order(check: &mut Check, connection: &mut Connection, config: &Config, tables: &str) -> Result<()> {
     let found = connection.query(&format!(
         "SELECT indrelid::regclass, indrelid, count(*) > 1, \
-           EXISTS (SELECT FROM pg_catalog.pg_constraint WHERE contype = 'f' AND indrelid IN (conrelid, confrelid)) \
+           EXISTS (SELECT FROM pg_catalog.pg_constraint WHERE contype = 'f' AND indrelid IN (conrelid, confrelid)), \
+           EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = indrelid AND NOT tgisinternal AND tgenabled = 'O' \
+             AND pg_catalog.current_setting('session_replication_role') <> 'replica') \
          FROM pg_catalog.pg_index WHERE indisunique AND {tables} GROUP BY indrelid"
     ))?;
     if let Some(row) = found.iter().find(|row| row.flag(2)) {
         check.warning(format!("the table {} has a second unique index. {ORDER}", row.text(0)));
+    }
+    if let Some(row) = found.iter().find(|row| row.flag(4) && config.replica.is_none()) {
+        check.warning(format!(
+            "the table {} has a trigger, which also fires for captured changes. If it has fired at the source, set \
+             `replica: true`; otherwise `replica: false`",
+            row.text(0)
+        ));
     }
     let tied: Vec<_> = found.iter().filter(|row| row.flag(3)).collect();
     if tied.is_empty() {
@@ -94,7 +103,8 @@ fn check_order(check: &mut Check, connection: &mut Connection, config: &Config, 
         if let Some(enforced) = judge(connection, &copied, config, right, &ties)? {
             check.warning(format!(
                 "the table {} has a foreign key, which needs captured changes in order: from several partitions, they \
-                 stop the sink or are rejected. Capture all tables to one topic with one partition, or {}",
+                 stop the sink or are rejected. Capture all tables to one topic with one partition, with parents first in \
+                 `tables`, or {}",
                 row.text(0),
                 enforced.remedy
             ));

@@ -65,7 +65,7 @@ pub(crate) struct Config {
     pub(crate) replica: Option<bool>,
     /// The handling of a foreign key whose ON DELETE or ON UPDATE could act on the wrong rows of a copy.
     #[serde(default)]
-    pub(crate) unsafe_cascades: UnsafeCascades,
+    pub(crate) cascades: Cascades,
     /// The table in which the sink stores its offsets. By default, millstream_offsets in the schema of `table`.
     #[serde(default)]
     offsets_table: Option<String>,
@@ -152,13 +152,15 @@ pub(crate) enum Truncate {
 
 /// The handling of a foreign key that could act on the wrong rows.
 #[derive(Clone, Copy, Default, Deserialize, PartialEq, Eq, ConfigSchema)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum UnsafeCascades {
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Cascades {
     /// The pipeline is not applied.
     #[default]
     Refuse,
     /// The sink runs, and stops before the foreign key would act.
     Stop,
+    /// It acts if all changes arrive in order. The source must have the same foreign key, and no statement there may change both tables.
+    InOrder,
 }
 
 impl<'de> Deserialize<'de> for Config {

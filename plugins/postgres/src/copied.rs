@@ -1,4 +1,4 @@
-//! The list of the tables that get captured changes. All sinks with one table of offsets share it.
+//! The list of the tables that get captured changes. It is stored in the tables of offsets.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,8 @@ use postgres_client::{Connection, Row, literal};
 
 use crate::progress::COPY_ROW;
 
-const UNDEFINED_TABLE: &str = "42P01";
+/// The advisory lock on the list.
+const LOCK: i64 = 7_883_951_835_605_972_083;
 
 /// The copies, by their names with the schema.
 pub(crate) type Copied = BTreeMap<String, Origin>;
@@ -32,45 +33,63 @@ impl Origin {
     }
 }
 
-/// Stores that a table is a copy, with its topic and the highest partition so far. This precedes its first row, and
-/// waits for the transactions that [`hold`] the list.
+/// Stores that tables are copies, each with its topic and the highest partition so far. This precedes their first rows,
+/// and waits for the transactions that [`hold`] the list.
 pub(crate) fn register(
     connection: &mut Connection,
     offsets: &str,
-    table: &str,
-    topic: &str,
-    partition: u32,
+    origins: &[(String, String, u32)],
 ) -> Result<()> {
-    connection.execute(&format!(
-        "SELECT pg_catalog.pg_advisory_xact_lock({}); \
-         INSERT INTO {offsets} AS stored (progress_key, topic, partition, next_offset, refused) \
-         VALUES ('copy', {}, {COPY_ROW}, {partition}, {}) ON CONFLICT (progress_key, topic, partition) DO UPDATE \
-         SET refused = excluded.refused, \
-           next_offset = GREATEST({partition}, CASE stored.refused WHEN excluded.refused THEN stored.next_offset END)",
-        lock_key(offsets), literal(table), literal(topic)
-    ))?;
+    if origins.is_empty() {
+        return Ok(());
+    }
+    let known = read(connection, offsets)?;
+    let is_new = |(table, topic, partition): &&(String, String, u32)| {
+        known.get(table).is_none_or(|known| known.topic != *topic || (*partition > 0 && !known.is_spread))
+    };
+    let insert = |(table, topic, partition): &(String, String, u32)| {
+        format!(
+            "INSERT INTO {offsets} AS stored (progress_key, topic, partition, next_offset, refused) \
+             VALUES ('copy', {}, {COPY_ROW}, {partition}, {}) ON CONFLICT (progress_key, topic, partition) DO UPDATE \
+             SET refused = excluded.refused, \
+               next_offset = GREATEST({partition}, CASE stored.refused WHEN excluded.refused THEN stored.next_offset END);",
+            literal(table),
+            literal(topic)
+        )
+    };
+    let inserts: String = origins.iter().filter(is_new).map(insert).collect();
+    if !inserts.is_empty() {
+        connection.execute(&format!("SELECT pg_catalog.pg_advisory_xact_lock({LOCK}); {inserts}"))?;
+    }
     Ok(())
 }
 
 /// Returns the list, and keeps it unchanged until the transaction ends.
 pub(crate) fn hold(connection: &mut Connection, offsets: &str) -> Result<Copied> {
-    connection.execute(&format!("SELECT pg_catalog.pg_advisory_xact_lock_shared({})", lock_key(offsets)))?;
+    connection.execute(&format!("SELECT pg_catalog.pg_advisory_xact_lock_shared({LOCK})"))?;
     read(connection, offsets)
 }
 
-/// Returns the list in the table `offsets`.
+/// Returns the list in the table `offsets`, and in the user's tables with that name in schemas that have a foreign key to
+/// or from another. A check may come before any of them exists.
 pub(crate) fn read(connection: &mut Connection, offsets: &str) -> Result<Copied> {
-    let rows = connection.query(&format!(
-        "SELECT topic, refused, next_offset > 0 FROM {offsets} WHERE progress_key = 'copy' AND partition = {COPY_ROW}"
-    ));
+    let tables = connection.query(&format!(
+        "SELECT c.oid::regclass FROM pg_catalog.pg_class c, pg_catalog.to_regclass({0}) own, pg_catalog.parse_ident({0}) parts \
+         WHERE relname = parts[cardinality(parts)]::name AND (c.oid = own OR relkind = 'r' \
+           AND pg_catalog.pg_get_userbyid(relowner) = current_user AND pg_catalog.has_schema_privilege(relnamespace, 'USAGE') \
+           AND relnamespace IN (SELECT unnest(ARRAY[connamespace, parent.relnamespace]) FROM pg_catalog.pg_constraint \
+             JOIN pg_catalog.pg_class parent ON parent.oid = confrelid WHERE parent.relnamespace <> connamespace)) \
+         ORDER BY c.oid = own",
+        literal(offsets)
+    ))?;
     let origin = |row: &Row| Origin { topic: row.text(1).to_owned(), sequence: None, is_spread: row.flag(2) };
-    match rows {
-        // A check may come before the sink has created that table.
-        Err(failure) if failure.code == UNDEFINED_TABLE => Ok(Copied::new()),
-        rows => Ok(rows?.iter().map(|row| (row.text(0).to_owned(), origin(row))).collect()),
+    let mut copied = Copied::new();
+    for table in tables {
+        let rows = connection.query(&format!(
+            "SELECT topic, refused, next_offset > 0 FROM {} WHERE progress_key = 'copy' AND partition = {COPY_ROW}",
+            table.text(0)
+        ))?;
+        copied.extend(rows.iter().map(|row| (row.text(0).to_owned(), origin(row))));
     }
-}
-
-fn lock_key(offsets: &str) -> String {
-    format!("{}::regclass::oid::int, {COPY_ROW}", literal(offsets))
+    Ok(copied)
 }

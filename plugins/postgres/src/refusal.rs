@@ -4,12 +4,12 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::run::copies::{Feed, Table};
 use postgres_client::{Connection, literal};
 
-use crate::config::{Config, Mode, UnsafeCascades, is_name};
+use crate::config::{Cascades, Config, Mode, is_name};
 use crate::copied::{self, Copied, Origin};
-use crate::ties::{Right, Ties, judge, root_name};
+use crate::ties::{MAY_DIFFER, Right, Ties, judge, root_name};
 
 pub(crate) fn refusal(feeds: &[Feed], config: &Config) -> Result<Option<String>> {
-    if config.mode == Some(Mode::Insert) || config.unsafe_cascades == UnsafeCascades::Stop {
+    if config.mode == Some(Mode::Insert) || config.cascades == Cascades::Stop {
         return Ok(None);
     }
     let connection = &mut Connection::open(&config.connection)?;
@@ -44,24 +44,18 @@ pub(crate) fn refusal(feeds: &[Feed], config: &Config) -> Result<Option<String>>
     for parent in parents {
         let ties = Ties::load(connection, parent.number(0)?)?;
         let Some(enforced) = judge(connection, &copied, config, right, &ties)? else { continue };
-        let (cause, remedy) = if ties.is_partitioned && enforced.has_local_children {
-            (
-                "a row that moves between the table's partitions is captured as a delete",
-                "Capture the tables that refer to it",
-            )
-        } else if enforced.lacks_order() {
-            (
-                "related changes pass different partitions",
-                "Capture all tables to one topic with one partition, for one sink",
-            )
+        let (cause, remedies) = if ties.is_partitioned && enforced.has_local_children {
+            let cause = "a row that moves between the table's partitions is captured as a delete";
+            (cause, format!("Drop that foreign key from the copy, or {}", enforced.remedy))
+        } else if enforced.is_unsafe() {
+            (MAY_DIFFER, enforced.remedies())
         } else {
             continue;
         };
         return Ok(Some(format!(
             "can't copy the table {}: ON DELETE or ON UPDATE of a foreign key to it could change the wrong rows, because \
-             {cause}. {remedy}, or {}. If no key is ever deleted or changed, set `unsafe_cascades: stop`",
-            parent.text(1),
-            enforced.remedy
+             {cause}. {remedies}. If no key is ever deleted or changed, set `cascades: stop`",
+            parent.text(1)
         )));
     }
     Ok(None)

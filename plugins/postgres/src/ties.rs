@@ -12,7 +12,7 @@ use postgres_client::{Connection, Failure, PARTITIONED_HEADER, Row};
 
 use crate::batch::{Batch, Step, Verb, reshape};
 use crate::change::header;
-use crate::config::Config;
+use crate::config::{Cascades, Config};
 use crate::copied::{self, Copied, Origin};
 use crate::progress::Offsets;
 use crate::table::Table;
@@ -20,6 +20,7 @@ use crate::table::Table;
 pub(crate) const AS_REPLICA: &str = "SET LOCAL session_replication_role = replica;";
 pub(crate) const AS_USUAL: &str = "SET LOCAL session_replication_role TO DEFAULT;";
 pub(crate) const GRANT: &str = "GRANT SET ON PARAMETER session_replication_role TO the user";
+pub(crate) const MAY_DIFFER: &str = "the changes of the rows that refer to it may come earlier or later";
 const INSUFFICIENT_PRIVILEGE: &str = "42501";
 /// A condition on `pg_constraint`: ON DELETE CASCADE, SET NULL or SET DEFAULT.
 const CASCADES: &str = "confdeltype IN ('c', 'n', 'd')";
@@ -58,15 +59,15 @@ pub(crate) struct Enforced {
     pub(crate) remedy: String,
     /// True if a DELETE cascades to rows that no sink has copied.
     pub(crate) has_local_children: bool,
-    /// True if a DELETE cascades to rows, and depends on changes in other partitions.
-    is_unordered: bool,
+    /// True if a DELETE cascades to copied rows that the source may have kept.
+    endangers_copies: bool,
     /// True if the changes of the table itself pass several partitions.
     is_spread: bool,
     /// True if an UPDATE cascades to rows that no sink has copied.
     has_local_followers: bool,
     /// True if a DELETE cascades to a table that has rows or is a copy.
     pub(crate) has_children: bool,
-    /// The columns whose new values cascade to rows that have their changes in other partitions.
+    /// The columns whose new values cascade to copied rows that may not have followed at the source.
     pinned: BTreeSet<String>,
 }
 
@@ -138,20 +139,29 @@ impl Right {
 }
 
 impl Enforced {
-    /// Returns true if a deleted or changed key needs an order that the changes don't have.
-    pub(crate) fn lacks_order(&self) -> bool {
-        self.is_unordered
+    /// Returns true if a deleted or changed key could cascade to the wrong rows.
+    pub(crate) fn is_unsafe(&self) -> bool {
+        self.endangers_copies
             || !self.pinned.is_empty()
             || (self.is_spread && (self.has_local_children || self.has_local_followers))
+    }
+
+    /// Returns the ways out for a foreign key with an action.
+    pub(crate) fn remedies(&self) -> String {
+        format!(
+            "Drop that foreign key from the copy, or {}. To let it act, send all tables through one partition to one \
+             sink, and set `cascades: in_order`",
+            self.remedy
+        )
     }
 
     fn pinned(&self, table: &Table) -> Option<Pinned> {
         (!self.pinned.is_empty()).then(|| Pinned {
             columns: self.pinned.iter().filter_map(|name| table.place(name, 0)).collect(),
             reason: format!(
-                "ON UPDATE of a foreign key to {} could change the wrong rows, because related changes are in other \
-                 partitions. Capture all tables to one topic with one partition, or {}",
-                table.quoted, self.remedy
+                "ON UPDATE of a foreign key to {} could change the wrong rows, because {MAY_DIFFER}. {}",
+                table.quoted,
+                self.remedies()
             ),
         })
     }
@@ -159,9 +169,9 @@ impl Enforced {
     /// Returns the error for a DELETE whose actions may not be those at the source.
     pub(crate) fn refusal(&self, table: &Table, cause: &str) -> Error {
         Error::stop(format!(
-            "ON DELETE of a foreign key to {} could destroy other rows, because {cause}. Capture all tables to one \
-             topic with one partition, or {}",
-            table.quoted, self.remedy
+            "ON DELETE of a foreign key to {} could destroy other rows, because {cause}. {}",
+            table.quoted,
+            self.remedies()
         ))
     }
 }
@@ -188,12 +198,10 @@ impl Copies {
         if self.right == Some(Right::Denied) && config.replica == Some(true) {
             return Err(Error::stop(format!("`replica` needs a right: {GRANT}")));
         }
-        for (table, topic, partition) in origins {
-            if self.registered.insert((table.clone(), topic.clone(), partition)) {
-                copied::register(connection, &offsets.table, table, topic, partition)?;
-            }
-        }
-        Ok(())
+        let new =
+            origins.into_iter().map(|(table, topic, partition)| (table.clone(), topic.clone(), partition));
+        let new: Vec<_> = new.filter(|origin| self.registered.insert(origin.clone())).collect();
+        copied::register(connection, &offsets.table, &new)
     }
 
     /// Marks the steps that are written as a replica. Returns the other tables with captured changes and ties. No table
@@ -224,9 +232,9 @@ impl Copies {
             let may_move = || run.iter().any(|step| may_have_moved(&shape.table, &messages[step.record]));
             if let Some(found) = found
                 && matches!(shape.verb, Verb::Delete | Verb::Truncate)
-                && (found.is_unordered || (found.is_spread && found.has_local_children && may_move()))
+                && (found.endangers_copies || (found.is_spread && found.has_local_children && may_move()))
             {
-                return Err(found.refusal(&shape.table, "related changes are in other partitions"));
+                return Err(found.refusal(&shape.table, MAY_DIFFER));
             }
             reshape(run, |shape| {
                 shape.pinned = found.and_then(|found| found.pinned(&shape.table));
@@ -297,21 +305,25 @@ pub(crate) fn judge(
     };
     let own = copy(&ties.name);
     let mut children = related.iter().filter(|row| row.flag(1)).filter_map(|row| copy(row.text(0)));
-    let is_apart = |child: &Origin| own.is_none_or(|own| !own.is_in_order_with(child));
-    let is_unordered = children.any(is_apart);
+    // Order alone is not enough. A statement that deletes a parent and gives its children another one sends the delete
+    // first, and the source may not have the action at all.
+    let is_at_risk = |child: &Origin| {
+        config.cascades != Cascades::InOrder || own.is_none_or(|own| !own.is_in_order_with(child))
+    };
+    let endangers_copies = children.any(is_at_risk);
     let followed = connection.query(&format!(
         "SELECT {}, attname FROM pg_catalog.pg_constraint \
            JOIN pg_catalog.pg_attribute ON attrelid = confrelid AND attnum = ANY (confkey) \
          WHERE confrelid = {family} AND confupdtype IN ('c', 'n', 'd')",
         root_name("conrelid")
     ))?;
-    let pinned = followed.iter().filter(|row| copy(row.text(0)).is_some_and(is_apart));
+    let pinned = followed.iter().filter(|row| copy(row.text(0)).is_some_and(is_at_risk));
     let pinned = pinned.map(|row| row.text(1).to_owned()).collect();
     let follows = |row: &Row| followed.iter().any(|child| child.text(0) == row.text(0));
     Ok(Some(Enforced {
         remedy,
         has_local_children: related.iter().filter(is_local).any(|row| row.flag(1)),
-        is_unordered,
+        endangers_copies,
         is_spread: own.is_some_and(|own| own.is_spread),
         has_local_followers: related.iter().filter(is_local).any(follows),
         has_children: related.iter().any(|row| row.flag(1) && (row.flag(2) || copy(row.text(0)).is_some())),
