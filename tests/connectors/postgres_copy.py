@@ -191,10 +191,17 @@ def long_test_apply_refuses_a_cascade_to_rows_that_are_not_copied(node: Node, se
     for schema in (FAMILY, FAMILY.replace(" ON DELETE CASCADE", "").replace(" ON DELETE SET NULL", "")):
         with Captured(node, server, schema + ROWS) as shop:
             Copy(shop, schema + ROWS, ["parents"], 3, "postgres").start_anyway("is a copy, too")
-    # These rows are copies, though no sink has written them yet.
+
+
+def long_test_a_copy_that_was_loaded_before_must_be_declared(node: Node, server: Postgres) -> None:
     with Captured(node, server, FAMILY + ROWS) as shop:
         copy = Copy(shop, FAMILY + ROWS, TABLES, 3, "postgres")
+        copy.pipeline["plugins"]["changes"]["config"]["snapshot"] = False
+        copy.start_anyway("set `replica: true`")
+        copy.config["replica"] = True
+        del copy.config["cascades"]
         copy.start()
+        shop.sql("UPDATE children SET parent = 3 WHERE parent = 2; DELETE FROM parents WHERE id = 2")
         shop.sql("UPDATE parents SET id = id + 100")
         copy.compare()
 

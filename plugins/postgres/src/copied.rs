@@ -21,6 +21,8 @@ pub(crate) struct Origin {
     pub(crate) sequence: Option<u32>,
     /// True if the changes pass several partitions.
     pub(crate) is_spread: bool,
+    /// False if it is only planned. Until its first change, a running sink can't tell its rows from local ones.
+    pub(crate) is_registered: bool,
 }
 
 impl Origin {
@@ -82,7 +84,12 @@ pub(crate) fn read(connection: &mut Connection, offsets: &str) -> Result<Copied>
          ORDER BY c.oid = own",
         literal(offsets)
     ))?;
-    let origin = |row: &Row| Origin { topic: row.text(1).to_owned(), sequence: None, is_spread: row.flag(2) };
+    let origin = |row: &Row| Origin {
+        topic: row.text(1).to_owned(),
+        sequence: None,
+        is_spread: row.flag(2),
+        is_registered: true,
+    };
     let mut copied = Copied::new();
     for table in tables {
         let rows = connection.query(&format!(

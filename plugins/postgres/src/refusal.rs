@@ -25,6 +25,7 @@ pub(crate) fn refusal(feeds: &[Feed], config: &Config) -> Result<Option<String>>
         root_name("found"),
         names.join(", ")
     ))?;
+    let mut copied = copied::read(connection, &config.offsets_table())?;
     let mut planned = Copied::new();
     let mut parents = Vec::new();
     for (feed, table) in feeds.iter().zip(&tables).filter(|(_, table)| table.get(0).is_some()) {
@@ -32,6 +33,7 @@ pub(crate) fn refusal(feeds: &[Feed], config: &Config) -> Result<Option<String>>
             topic: feed.table.topic.clone(),
             sequence: feed.sequence,
             is_spread: false,
+            is_registered: copied.contains_key(table.text(1)),
         });
         origin.is_spread |= feed.sequence.is_none() || feed.sequence != origin.sequence;
         if feed.other_sink.is_none() && table.flag(2) {
@@ -39,7 +41,6 @@ pub(crate) fn refusal(feeds: &[Feed], config: &Config) -> Result<Option<String>>
         }
     }
     let right = Right::find(connection)?;
-    let mut copied = copied::read(connection, &config.offsets_table())?;
     copied.extend(planned);
     for parent in parents {
         let ties = Ties::load(connection, parent.number(0)?)?;

@@ -125,6 +125,10 @@ impl Right {
         }
     }
 
+    fn is_always_replica(self, config: &Config) -> bool {
+        self == Self::Always || config.replica == Some(true)
+    }
+
     /// Returns the way to write a table as a replica, if the user or the table itself rules that out.
     fn obstacle(self, config: &Config, ties: &Ties) -> Option<&'static str> {
         match (self, config.replica) {
@@ -220,7 +224,10 @@ impl Copies {
         }
         let mut enforced = BTreeMap::new();
         let Some(right) = self.right.filter(|_| !tables.is_empty()) else { return Ok(enforced) };
-        let copied = copied::hold(connection, &offsets.table)?;
+        let copied = match right.is_always_replica(config) {
+            true => Copied::new(),
+            false => copied::hold(connection, &offsets.table)?,
+        };
         for (name, Table { ties, .. }) in tables {
             let found = judge(connection, &copied, config, right, ties)?;
             enforced.extend(found.map(|found| (name.clone(), found)));
@@ -282,7 +289,7 @@ pub(crate) fn judge(
     right: Right,
     ties: &Ties,
 ) -> Result<Option<Enforced>> {
-    if right == Right::Always || config.replica == Some(true) {
+    if right.is_always_replica(config) {
         return Ok(None);
     }
     let family = with_partitions(&ties.oid.to_string());
@@ -297,7 +304,8 @@ pub(crate) fn judge(
     ))?;
     let copy = |name: &str| copied.get(name);
     let is_local = |row: &&Row| row.flag(2) && copy(row.text(0)).is_none();
-    let local = related.iter().find(is_local);
+    let local =
+        related.iter().find(|row| row.flag(2) && !copy(row.text(0)).is_some_and(|copy| copy.is_registered));
     let remedy = match (right.obstacle(config, ties), local) {
         (Some(remedy), _) => remedy.to_owned(),
         (None, Some(local)) => format!("set `replica: true` if {} is a copy, too", local.text(0)),
@@ -310,22 +318,30 @@ pub(crate) fn judge(
     let is_at_risk = |child: &Origin| {
         config.cascades != Cascades::InOrder || own.is_none_or(|own| !own.is_in_order_with(child))
     };
-    let endangers_copies = children.any(is_at_risk);
+    let is_spread = own.is_some_and(|own| own.is_spread);
+    let has_local_children = related.iter().filter(is_local).any(|row| row.flag(1));
+    // Rows that look local may be a copy that has had no change yet.
+    let spares_local =
+        config.cascades == Cascades::Stop || (is_spread && config.cascades == Cascades::Refuse);
+    let endangers_copies = children.any(is_at_risk) || (has_local_children && spares_local);
     let followed = connection.query(&format!(
         "SELECT {}, attname FROM pg_catalog.pg_constraint \
            JOIN pg_catalog.pg_attribute ON attrelid = confrelid AND attnum = ANY (confkey) \
          WHERE confrelid = {family} AND confupdtype IN ('c', 'n', 'd')",
         root_name("conrelid")
     ))?;
-    let pinned = followed.iter().filter(|row| copy(row.text(0)).is_some_and(is_at_risk));
+    let is_local_child =
+        |child: &Row| related.iter().filter(is_local).any(|row| row.text(0) == child.text(0));
+    let pinned = followed
+        .iter()
+        .filter(|row| copy(row.text(0)).map_or(spares_local && is_local_child(row), is_at_risk));
     let pinned = pinned.map(|row| row.text(1).to_owned()).collect();
-    let follows = |row: &Row| followed.iter().any(|child| child.text(0) == row.text(0));
     Ok(Some(Enforced {
         remedy,
-        has_local_children: related.iter().filter(is_local).any(|row| row.flag(1)),
+        has_local_children,
         endangers_copies,
-        is_spread: own.is_some_and(|own| own.is_spread),
-        has_local_followers: related.iter().filter(is_local).any(follows),
+        is_spread,
+        has_local_followers: followed.iter().any(is_local_child),
         has_children: related.iter().any(|row| row.flag(1) && (row.flag(2) || copy(row.text(0)).is_some())),
         pinned,
     }))
