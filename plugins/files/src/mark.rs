@@ -12,8 +12,10 @@ const POSITION_BYTES_MAX: usize = 64 * 1024;
 const EDGES_FORMAT: &[u8] = b"files 1\n";
 /// Begins a position that has no room for origins.
 const SHORT_FORMAT: &[u8] = b"files 2\n";
+/// Begins a position whose origins lack the stem. They are ignored.
+const STEMLESS_FORMAT: &[u8] = b"files 3\n";
 /// Begins a position in which each mark is followed by its origin, or by zeros.
-const FORMAT: &[u8] = b"files 3\n";
+const FORMAT: &[u8] = b"files 4\n";
 
 /// A mark, and the file that had it if that is known.
 pub(crate) type SavedMark = (Mark, Option<Origin>);
@@ -85,7 +87,8 @@ fn encode_as(format: &[u8], marks: &[SavedMark]) -> Option<Vec<u8>> {
         position.extend([distance as u8, head]);
         position.extend(hash.to_le_bytes());
         if format == FORMAT {
-            let hashes = origin.map_or([0; 3], |Origin { path, id, version }| [path, id, version]);
+            let hashes =
+                origin.map_or([0; 4], |Origin { path, id, version, stem }| [path, id, version, stem]);
             position.extend(hashes.into_iter().flat_map(u32::to_le_bytes));
         }
         before = offset;
@@ -95,9 +98,10 @@ fn encode_as(format: &[u8], marks: &[SavedMark]) -> Option<Vec<u8>> {
 
 pub(crate) fn decode(position: &[u8]) -> Result<Vec<SavedMark>> {
     let marks = || {
-        let mut rest = [FORMAT, SHORT_FORMAT, EDGES_FORMAT]
-            .into_iter()
-            .find_map(|format| position.strip_prefix(format))?;
+        let (mut rest, hashes_bytes) =
+            [(FORMAT, 20), (STEMLESS_FORMAT, 16), (SHORT_FORMAT, 4), (EDGES_FORMAT, 4)]
+                .into_iter()
+                .find_map(|(format, bytes)| Some((position.strip_prefix(format)?, bytes)))?;
         let mut marks = Vec::new();
         let mut offset = 0_u64;
         while !rest.is_empty() {
@@ -105,11 +109,12 @@ pub(crate) fn decode(position: &[u8]) -> Result<Vec<SavedMark>> {
             let distance = varint.iter().rev().fold(0, |sum, byte| sum << 7 | u64::from(byte & 0x7f));
             offset = offset.checked_add(distance)?;
             let (&head, after) = after.split_first()?;
-            let (hashes, after) =
-                after.split_at_checked(if position.starts_with(FORMAT) { 16 } else { 4 })?;
+            let (hashes, after) = after.split_at_checked(hashes_bytes)?;
             let hashes: Vec<u32> = hashes.as_chunks().0.iter().copied().map(u32::from_le_bytes).collect();
             let origin = match hashes[1..] {
-                [path, id, version] if [path, id, version] != [0; 3] => Some(Origin { path, id, version }),
+                [path, id, version, stem] if [path, id, version, stem] != [0; 4] => {
+                    Some(Origin { path, id, version, stem })
+                }
                 _ => None,
             };
             marks.push((Mark { offset, head, hash: hashes[0] }, origin));

@@ -13,6 +13,8 @@ pub(crate) struct Origin {
     pub(crate) id: u32,
     /// Of the size and the time of the last write.
     pub(crate) version: u32,
+    /// Of the part of the name that a rotation keeps.
+    pub(crate) stem: u32,
 }
 
 /// A file that has the bytes before a mark.
@@ -37,7 +39,12 @@ pub(crate) fn hash(bytes: impl AsRef<[u8]>) -> u32 {
 impl Origin {
     pub(crate) fn of(path: &str, listed: Metadata) -> Self {
         let version = [listed.size.to_le_bytes(), listed.modified.to_le_bytes()];
-        Self { path: hash(path), id: hash(listed.id.to_le_bytes()), version: hash(version.as_flattened()) }
+        Self {
+            path: hash(path),
+            id: hash(listed.id.to_le_bytes()),
+            version: hash(version.as_flattened()),
+            stem: hash(stem(path)),
+        }
     }
 
     /// Forgets the path if it is not among `paths`. A file that is created there later is a new one.
@@ -51,8 +58,10 @@ impl Origin {
     /// paths that exist now.
     pub(crate) fn continues_in(self, file: &Successor<'_>, paths: &HashSet<u32>) -> bool {
         let now = Self::of(file.path, file.listed);
+        let is_related =
+            now.stem == self.stem || prefixes(name(file.path)).any(|prefix| hash(prefix) == self.stem);
         // The id stays when a file is renamed, and the version when it is moved or mounted elsewhere.
-        if now.id == self.id || now.version == self.version || file.is_compressed {
+        if now.id == self.id || now.version == self.version || (file.is_compressed && is_related) {
             return true;
         }
         if now.path == self.path {
@@ -60,7 +69,27 @@ impl Origin {
             return file.is_longer;
         }
         // The copy of a rotation has a suffix, or its original still exists with other content.
-        let mut stems = file.path.match_indices(['.', '-', '_']).map(|(at, _)| &file.path[..at]);
-        paths.contains(&self.path) || stems.any(|stem| hash(stem) == self.path)
+        (is_related && paths.contains(&self.path))
+            || prefixes(file.path).any(|prefix| hash(prefix) == self.path)
     }
+}
+
+fn name(path: &str) -> &str {
+    path.rsplit_once('/').map_or(path, |(_, name)| name)
+}
+
+/// Returns `app` for `app.log`, `app.log.1.gz` and `app.1.log`.
+fn stem(path: &str) -> &str {
+    let name = without_number(name(path.strip_suffix(".gz").unwrap_or(path)));
+    without_number(name.rsplit_once('.').map_or(name, |(stem, _)| stem))
+}
+
+fn without_number(name: &str) -> &str {
+    let numbered = name.rsplit_once('.').filter(|(_, end)| end.len() <= 3 && end.parse::<u16>().is_ok());
+    numbered.map_or(name, |(stem, _)| stem)
+}
+
+/// Returns the beginnings of a name to which a rotation may have added a suffix.
+fn prefixes(name: &str) -> impl Iterator<Item = &str> {
+    name.match_indices(['.', '-', '_']).map(|(at, _)| &name[..at])
 }

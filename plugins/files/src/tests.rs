@@ -246,6 +246,25 @@ fn a_new_or_replaced_file_is_read_whole() {
 }
 
 #[test]
+fn only_a_file_with_a_related_name_continues_another() {
+    for (old, new, lines) in [
+        ("mon.csv", "tue.csv.gz", "1 2"),
+        ("stock.mon.csv", "stock.tue.csv", "1 2"),
+        ("stock-01.csv", "stock-02.csv.gz", "1 2"),
+        ("app.log.1", "app.log.2.gz", "2"),
+        ("app.1.log", "app.2.log.gz", "2"),
+        ("app.log", "app-2026-01-02.log.gz", "2"),
+        ("app.log", "app.1.log", "2"),
+    ] {
+        let mut logs = Logs::new(&[(old, b"1\n")]);
+        assert_eq!(logs.lines(ALL), "1");
+        append(logs.dir(), new, if new.ends_with(".gz") { gzip("1\n2\n") } else { b"1\n2\n".to_vec() });
+        write(logs.dir(), old, "", 2);
+        assert_eq!(logs.lines(ALL), lines, "{new}");
+    }
+}
+
+#[test]
 fn a_longer_file_at_a_path_that_was_missing_is_read_whole() {
     let create: fn(&Path) = |dir| write(dir, "mon", "1\n2\n", 2);
     assert_eq!(Logs::new(&[("mon", b"1\n")]).follow(&[remove, create], 10), "1 1 2");
@@ -303,11 +322,11 @@ fn a_position_without_checksums_continues_and_gets_them() {
 
 #[test]
 fn a_position_has_room_for_the_most_files() {
-    let origin = Some(origin::Origin { path: 1, id: 2, version: 3 });
+    let origin = Some(origin::Origin { path: 1, id: 2, version: 3, stem: 4 });
     let mark = |file| {
         mark::Head::new(b"").mark(&line_records::Trail { offset: file * 100_000, ..Default::default() })
     };
-    for (count, kept) in [(3000, origin), (mark::FILES_MAX as u64, None)] {
+    for (count, kept) in [(2700, origin), (mark::FILES_MAX as u64, None)] {
         let position = mark::encode((0..count).map(|file| (mark(file), origin)).collect()).unwrap();
         assert!(mark::decode(&position).unwrap().into_iter().eq((0..count).map(|file| (mark(file), kept))));
     }
