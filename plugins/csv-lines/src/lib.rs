@@ -80,8 +80,13 @@ impl Transform for CsvLines {
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
         // In a table with one column, an empty line is a row without a value.
+        let is_empty = matches!(record.value(), Some(b"" | b"\r"));
+        if is_empty && self.config.header != Some(false) && record.header("columns").is_some() {
+            // A bad header line is reported for the next row.
+            let _ = self.read_header(&record);
+        }
         let mut layouts = self.in_order.iter().chain(self.last.as_ref().map(|last| &last.layout));
-        if layouts.all(|layout| layout.width > 1) && matches!(record.value(), Some(b"" | b"\r")) {
+        if layouts.all(|layout| layout.width > 1) && is_empty {
             return Ok(());
         }
         let has_header = self.config.header != Some(false) && self.read_header(&record)?;

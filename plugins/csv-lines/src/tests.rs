@@ -123,6 +123,16 @@ fn parsed(config: &str, inputs: impl IntoIterator<Item = Input>) -> Vec<String> 
     outcome.outputs.iter().map(|output| output.text()).chain(reasons).collect()
 }
 
+#[test]
+fn the_first_row_of_a_single_column_may_be_empty() {
+    let rows = parsed("{}", ["", "1", ""].map(|line| Input::value(line).header("columns", "a")));
+    assert_eq!(rows, [r#"{"a":""}"#, r#"{"a":"1"}"#, r#"{"a":""}"#]);
+    assert_eq!(
+        parsed("{}", ["", "1;2"].map(|line| Input::value(line).header("columns", "a;b"))),
+        [r#"{"a":"1","b":"2"}"#]
+    );
+}
+
 fn below(header: &str, line: &str) -> Input {
     Input::value(line).header("csv-header", header)
 }
