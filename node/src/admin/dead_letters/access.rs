@@ -115,9 +115,13 @@ impl Access {
             };
             input.writer = writer(caller);
             input.is_own = if is_applied { may_alter(caller) } else { input.writer.is_some() };
+            let may_read = |user: &Caller| {
+                let mut topics = input.sources.iter().chain([&input.topic]);
+                topics.any(|topic| user.may(host, Operation::Read, Resource::Topic(topic)))
+            };
             let trust = |author: &Caller| match writer(author) {
                 Some(_) => Trust::Full,
-                None if author.may(host, Operation::Read, Resource::Topic(&input.topic)) => Trust::None,
+                None if may_read(author) => Trust::None,
                 None => Trust::IfStored,
             };
             input.trust = authors.iter().map(trust).min().unwrap_or(Trust::Full);
