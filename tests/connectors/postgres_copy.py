@@ -234,6 +234,7 @@ def copy_spellings(node: Node, server: Postgres, form: str, instances: int) -> N
     kinds = {
         "mails": ("extra.citext", words),
         "names": ("text COLLATE caseless", words),
+        "codes": ("bpchar", ["n", "n || ' '", "n || '  '"]),
         "amounts": ("numeric", ["n", "n * 1.0", "n * 1.00"]),
     }
     schema = """CREATE SCHEMA extra; CREATE EXTENSION citext SCHEMA extra;

@@ -180,10 +180,14 @@ impl Shelf {
             );
             return format!("DO {};", literal(&block));
         }
-        let fields = table
-            .columns
-            .iter()
-            .map(|column| format!("{}, {}::text COLLATE \"C\"", literal(&column.name), column.quoted));
+        // A cast to text would drop the spaces at the end of a `bpchar`.
+        let fields = table.columns.iter().map(|column| {
+            format!(
+                "{}, CASE WHEN {1}::text IS NOT NULL THEN pg_catalog.format('%s', {1}) COLLATE \"C\" END",
+                literal(&column.name),
+                column.quoted
+            )
+        });
         format!(
             "WITH taken AS (DELETE FROM {rival} RETURNING *) \
              INSERT INTO {offsets} (progress_key, topic, partition, consumer_group, next_offset, refused) \
