@@ -1,5 +1,7 @@
 """The publications of builtin:postgres-changes: the user's statements work, and no change is left out silently."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 from captured import Captured
 from checks import IS_GATE, equal, eventually, run_tests
 from node import Node
@@ -102,6 +104,23 @@ def test_the_guard_lets_a_transaction_replace_the_key(node: Node, server: Postgr
             equal("r" + "cuud" * 4, "".join(value["op"] for value in shop.values("items") if value))
 
 
+def test_two_transactions_replace_the_keys_of_two_tables(node: Node, server: Postgres) -> None:
+    waits = "SELECT FROM pg_locks WHERE NOT granted"
+    hold = f"DO $$BEGIN FOR n IN 1..600 LOOP EXIT WHEN EXISTS ({waits}); PERFORM pg_sleep(0.05); END LOOP; END$$;"
+    with Captured(node, server, ITEMS + ITEMS.replace("items", "others")) as shop, ThreadPoolExecutor() as pool:
+        shop.start("items", "others")
+        shop.pause()
+        first = pool.submit(shop.sql, f"BEGIN; {NO_KEY} {KEY} {hold} COMMIT")
+        sleeps = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
+        eventually(lambda: shop.sql(sleeps) or first.done(), "the first migration is open")
+        shop.sql(f"BEGIN; {NO_KEY} {KEY} COMMIT; {WRITE}".replace("items", "others"))
+        first.result()
+        shop.command("resume")
+        shop.sql(WRITE)
+        shop.compare("items")
+        shop.compare("others")
+
+
 def test_writes_while_the_guard_has_removed_the_table(node: Node, server: Postgres) -> None:
     insert = "INSERT INTO items VALUES (5, 5);"
     for schema, statements in [
@@ -160,6 +179,7 @@ def main() -> None:
         test_without_a_superuser_the_running_source_removes_the_table,
         test_the_guard_outlasts_the_pipeline_but_not_the_publication,
         test_the_guard_lets_a_transaction_replace_the_key,
+        test_two_transactions_replace_the_keys_of_two_tables,
         test_writes_while_the_guard_has_removed_the_table,
         test_leftovers_of_release_0_3_are_repaired,
         test_partitions_need_a_primary_key,

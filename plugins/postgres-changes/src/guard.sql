@@ -2,7 +2,7 @@
 CREATE SCHEMA {guard};
 
 CREATE FUNCTION {guard}.guard() RETURNS event_trigger LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp SET jit = off SET client_min_messages = warning AS $guard$
+SET search_path = pg_catalog, pg_temp SET jit = off SET lock_timeout = 0 SET client_min_messages = warning AS $guard$
 -- Millstream: takes a table out of the publication while PostgreSQL would refuse its UPDATEs and DELETEs.
 DECLARE
     publication_oid oid;
@@ -26,6 +26,9 @@ BEGIN
             WHERE value ->> 'removed_by' = pg_current_xact_id_if_assigned()::text AND relpersistence = 'p')
         SELECT * FROM watched WHERE (entry_oid IS NOT NULL) = (relid IN (SELECT root::oid FROM ({hazards}) hazards))
     LOOP
+        -- The lock of this statement lets migrations take turns with the notes.
+        COMMENT ON FUNCTION {guard}.guard() IS NULL;
+        notes := {notes};
         -- A TRUNCATE resets the counters and makes a new file. A new file without writes is empty, or a rewrite.
         SELECT md5(array_agg((relid, changes, pg_relation_size(relid) = 0,
             CASE WHEN changes > 0 THEN pg_relation_filenode(relid) END) ORDER BY relid)::text) INTO writes
@@ -50,7 +53,8 @@ BEGIN
         EXECUTE format('COMMENT ON SCHEMA {guard} IS %L', notes);
     END LOOP;
 EXCEPTION WHEN OTHERS THEN
-    RAISE WARNING 'Millstream can''t update the publication {publication}: %', SQLERRM;
+    RAISE WARNING 'Millstream can''t update the publication {publication}: %', SQLERRM
+        USING HINT = 'If UPDATE fails, run: ALTER PUBLICATION "{publication}" DROP TABLE ...';
 END
 $guard$;
 
