@@ -48,8 +48,8 @@ fn standbys_take_over_without_waiting_for_a_timeout() {
         apply(&cluster, 1);
         let (all, mut dice): (Vec<i32>, _) = ((1..=BROKERS).collect(), dice());
         let copies = copy_during(&mut cluster, counted, |cluster, progress| {
+            let before = places(cluster, &all);
             for _ in 0..rounds(1) {
-                let before = places(cluster, &all);
                 let victim = all[usize::try_from(dice.below(all.len() as u64)).expect("there are few")];
                 let others: Vec<i32> = all.iter().copied().filter(|broker| *broker != victim).collect();
                 progress.wait_for_copies();
@@ -61,6 +61,8 @@ fn standbys_take_over_without_waiting_for_a_timeout() {
                 }
                 cluster.broker(victim).restart();
                 cluster.wait_until_healthy();
+                // Partitions return with the rebalance, and standbys up to a second later.
+                assert!(until(|| places(cluster, &all) == before), "{:?}", places(cluster, &all));
             }
         });
         for broker in all {
