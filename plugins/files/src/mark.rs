@@ -87,9 +87,7 @@ fn encode_as(format: &[u8], marks: &[SavedMark]) -> Option<Vec<u8>> {
         position.extend([distance as u8, head]);
         position.extend(hash.to_le_bytes());
         if format == FORMAT {
-            let hashes =
-                origin.map_or([0; 4], |Origin { path, id, version, stem }| [path, id, version, stem]);
-            position.extend(hashes.into_iter().flat_map(u32::to_le_bytes));
+            position.extend(origin.map_or_else(|| vec![0; Origin::BYTES], Origin::to_bytes));
         }
         before = offset;
     }
@@ -98,8 +96,8 @@ fn encode_as(format: &[u8], marks: &[SavedMark]) -> Option<Vec<u8>> {
 
 pub(crate) fn decode(position: &[u8]) -> Result<Vec<SavedMark>> {
     let marks = || {
-        let (mut rest, hashes_bytes) =
-            [(FORMAT, 20), (STEMLESS_FORMAT, 16), (SHORT_FORMAT, 4), (EDGES_FORMAT, 4)]
+        let (mut rest, origin_bytes) =
+            [(FORMAT, Origin::BYTES), (STEMLESS_FORMAT, 12), (SHORT_FORMAT, 0), (EDGES_FORMAT, 0)]
                 .into_iter()
                 .find_map(|(format, bytes)| Some((position.strip_prefix(format)?, bytes)))?;
         let mut marks = Vec::new();
@@ -109,15 +107,9 @@ pub(crate) fn decode(position: &[u8]) -> Result<Vec<SavedMark>> {
             let distance = varint.iter().rev().fold(0, |sum, byte| sum << 7 | u64::from(byte & 0x7f));
             offset = offset.checked_add(distance)?;
             let (&head, after) = after.split_first()?;
-            let (hashes, after) = after.split_at_checked(hashes_bytes)?;
-            let hashes: Vec<u32> = hashes.as_chunks().0.iter().copied().map(u32::from_le_bytes).collect();
-            let origin = match hashes[1..] {
-                [path, id, version, stem] if [path, id, version, stem] != [0; 4] => {
-                    Some(Origin { path, id, version, stem })
-                }
-                _ => None,
-            };
-            marks.push((Mark { offset, head, hash: hashes[0] }, origin));
+            let (&hash, after) = after.split_first_chunk()?;
+            let (origin, after) = after.split_at_checked(origin_bytes)?;
+            marks.push((Mark { offset, head, hash: u32::from_le_bytes(hash) }, Origin::from_bytes(origin)));
             rest = after;
         }
         Some(marks)

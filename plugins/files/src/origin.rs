@@ -11,9 +11,9 @@ pub(crate) struct Origin {
     /// Zero after a listing without this path.
     pub(crate) path: u32,
     pub(crate) id: u32,
-    /// Of the size and the time of the last write.
+    /// The hash of the size and the time of the last write.
     pub(crate) version: u32,
-    /// Of the part of the name that a rotation keeps.
+    /// The hash of the file's name without its extension and rotation number.
     pub(crate) stem: u32,
 }
 
@@ -36,14 +36,39 @@ pub(crate) fn hash(bytes: impl AsRef<[u8]>) -> u32 {
     folded(hashed(HASH_START, bytes.as_ref()))
 }
 
+/// Returns 24 bits, for values that are compared only among files with the same content.
+fn short_hash(bytes: impl AsRef<[u8]>) -> u32 {
+    hash(bytes) >> 8
+}
+
 impl Origin {
+    pub(crate) const BYTES: usize = 13;
+
+    pub(crate) fn to_bytes(self) -> Vec<u8> {
+        let short = [self.id, self.version, self.stem].map(|hash| hash.to_le_bytes().into_iter().take(3));
+        self.path.to_le_bytes().into_iter().chain(short.into_iter().flatten()).collect()
+    }
+
+    /// Returns `None` for zeros, and for bytes of another length.
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        let (path, rest) = bytes.split_first_chunk().filter(|_| bytes != [0; Self::BYTES])?;
+        let (&[id, version, stem], []) = rest.as_chunks() else { return None };
+        let short = |[low, middle, high]: [u8; 3]| u32::from_le_bytes([low, middle, high, 0]);
+        Some(Self {
+            path: u32::from_le_bytes(*path),
+            id: short(id),
+            version: short(version),
+            stem: short(stem),
+        })
+    }
+
     pub(crate) fn of(path: &str, listed: Metadata) -> Self {
         let version = [listed.size.to_le_bytes(), listed.modified.to_le_bytes()];
         Self {
             path: hash(path),
-            id: hash(listed.id.to_le_bytes()),
-            version: hash(version.as_flattened()),
-            stem: hash(stem(path)),
+            id: short_hash(listed.id.to_le_bytes()),
+            version: short_hash(version.as_flattened()),
+            stem: short_hash(stem(path)),
         }
     }
 
@@ -59,7 +84,7 @@ impl Origin {
     pub(crate) fn continues_in(self, file: &Successor<'_>, paths: &HashSet<u32>) -> bool {
         let now = Self::of(file.path, file.listed);
         let is_related =
-            now.stem == self.stem || prefixes(name(file.path)).any(|prefix| hash(prefix) == self.stem);
+            now.stem == self.stem || prefixes(name(file.path)).any(|prefix| short_hash(prefix) == self.stem);
         // The id stays when a file is renamed, and the version when it is moved or mounted elsewhere.
         if now.id == self.id || now.version == self.version || (file.is_compressed && is_related) {
             return true;

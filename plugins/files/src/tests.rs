@@ -326,7 +326,7 @@ fn a_position_has_room_for_the_most_files() {
     let mark = |file| {
         mark::Head::new(b"").mark(&line_records::Trail { offset: file * 100_000, ..Default::default() })
     };
-    for (count, kept) in [(2700, origin), (mark::FILES_MAX as u64, None)] {
+    for (count, kept) in [(3000, origin), (mark::FILES_MAX as u64, None)] {
         let position = mark::encode((0..count).map(|file| (mark(file), origin)).collect()).unwrap();
         assert!(mark::decode(&position).unwrap().into_iter().eq((0..count).map(|file| (mark(file), kept))));
     }
