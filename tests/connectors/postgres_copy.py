@@ -296,6 +296,65 @@ def long_test_a_deferred_foreign_key_waits_for_other_partitions(node: Node, serv
         copy.compare()
 
 
+def copy_out_of_order(node: Node, server: Postgres, timing: str, has_own_sinks: bool) -> None:
+    schema = f"""CREATE TABLE parents (id int PRIMARY KEY, boss int REFERENCES parents);
+        CREATE TABLE children (id int PRIMARY KEY, parent int REFERENCES parents {timing});"""
+    rows = """INSERT INTO parents SELECT n, nullif(n / 10 * 10 + 9, n) FROM generate_series(0, 59) n;
+        INSERT INTO children SELECT 59 - id, id FROM parents;"""
+    move = """WITH moved AS (UPDATE parents SET id = id + 100, boss = boss + 100)
+        UPDATE children SET parent = parent + 100;"""
+    with Captured(node, server, schema + rows) as shop:
+        copy = Copy(shop, schema, ["children", "parents"], 3, "owner")
+        del copy.config["cascades"], copy.config["max_records"]
+        if has_own_sinks:
+            shop.topic = {"partitions": 3}
+            copy.pipeline = shop.pipeline(*copy.tables)
+            copy.pipeline["plugins"]["out"] = copy.plugin
+            sink = {"plugin": "out", "on_error": "stop"}
+            copy.pipeline["sinks"] = {name: sink | {"from": shop.topic_of(name)} for name in copy.tables}
+        copy.start()
+        copy.compare()
+        shop.sql(move * 2)
+        copy.compare()
+        shop.sql(f"TRUNCATE parents, children; {rows} {move} DELETE FROM children WHERE id < 9")
+        copy.compare()
+
+
+def long_test_sinks_that_wait_for_each_other_write_out_of_order(node: Node, server: Postgres) -> None:
+    copy_out_of_order(node, server, "DEFERRABLE INITIALLY DEFERRED", True)
+
+
+def long_test_instances_that_wait_for_each_other_write_out_of_order(node: Node, server: Postgres) -> None:
+    copy_out_of_order(node, server, "", False)
+
+
+def long_test_rows_that_were_written_ahead_are_not_repeated_after_a_crash(node: Node, server: Postgres) -> None:
+    with Piped(node, "postgres", server.grants()) as piped:
+        server.sql(f"CREATE TABLE {piped.name} (id int PRIMARY KEY, boss int UNIQUE REFERENCES {piped.name})")
+        rows = [{"id": key, "boss": boss} for key, boss in [(1, 4), (2, 9), (3, 3), (3, None), (4, 3)]]
+        piped.produce((None, {"op": "c", "source": {}, "after": row}) for row in rows)
+        node.apply(piped.pipeline(connection=server.connection(), table=piped.name, replica=False))
+        query = f"TABLE {piped.name} ORDER BY id"
+        eventually(lambda: server.sql(query) == "1|4\n3|\n4|3", "the rows are written ahead")
+        equal([], piped.letters())
+        node.kill()
+        node.start()
+        piped.catch_up()
+        equal("1|4\n3|\n4|3", server.sql(query))
+        equal([True], ["(boss)=(9)" in reason for _, reason in piped.letters()])
+
+
+def long_test_the_sink_stops_if_apply_could_not_check_the_order(node: Node, server: Postgres) -> None:
+    with Captured(node, server, FAMILY + ROWS) as shop:
+        copy = Copy(shop, FAMILY + ROWS, TABLES, 3, "owner")
+        server.sql(f"ALTER DATABASE {copy.database} CONNECTION LIMIT 0")
+        assert "can't check the captured tables" in copy.start()
+        server.sql(f"ALTER DATABASE {copy.database} CONNECTION LIMIT -1")
+        shop.sql("UPDATE parents SET id = id + 100")
+        assert "GRANT SET" in eventually(copy.failure, "the sink stops")
+        equal("20", copy.sql("SELECT count(giver) FROM toys"))
+
+
 def long_test_tables_that_are_not_copied_follow_their_parent(node: Node, server: Postgres) -> None:
     for form in ("debezium", "rows"):
         with Captured(node, server, FAMILY + ROWS) as shop:

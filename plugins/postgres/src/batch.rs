@@ -61,6 +61,7 @@ pub(crate) struct Shape {
 /// Values, each with the index of its column.
 pub(crate) type Pairs<'l> = Vec<(usize, &'l str)>;
 
+#[derive(Clone)]
 pub(crate) struct Step {
     /// The index of its record.
     pub(crate) record: usize,

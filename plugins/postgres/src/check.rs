@@ -103,7 +103,7 @@ fn check_order(check: &mut Check, connection: &mut Connection, config: &Config, 
         if let Some(enforced) = judge(connection, &copied, config, right, &ties)? {
             check.warning(format!(
                 "the table {} has a foreign key, which needs captured changes in order: from several partitions, they \
-                 stop the sink or are rejected. Capture all tables to one topic with one partition, with parents first in \
+                 are slow, and may be rejected. Capture all tables to one topic with one partition, with parents first in \
                  `tables`, or {}",
                 row.text(0),
                 enforced.remedy

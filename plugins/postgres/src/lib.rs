@@ -15,6 +15,7 @@ mod moves;
 mod number;
 mod progress;
 mod refusal;
+mod reorder;
 mod spellings;
 mod statements;
 mod table;
@@ -24,7 +25,7 @@ mod transaction;
 mod value;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::Partition;
@@ -37,7 +38,7 @@ use check::check;
 use config::Config;
 use progress::Progress;
 use table::Table;
-use transaction::{Begun, Database, Transaction, Written, is_same_partition, partition_of};
+use transaction::{Begun, Database, OnBreach, Transaction, Written, is_same_partition, partition_of};
 
 const POLL_TIME: Duration = Duration::from_secs(1);
 /// The time to finish a transaction after the sink is told to stop.
@@ -60,6 +61,8 @@ const GATHER_TIME: Duration = Duration::from_secs(5);
 const GATHERED_BYTES_MAX: usize = 8 * 1024 * 1024;
 const GATHERED_RECORDS_MAX: usize = 25_000;
 const GATHER_POLLS_MAX: u32 = 16;
+/// The wait for another sink or instance to write a row that a foreign key needs.
+const REORDER_TIME: Duration = Duration::from_secs(30);
 
 #[sink(check = check, refusal = refusal::refusal)]
 fn postgres(sink: &mut Sink, config: &Config) -> Result<()> {
@@ -115,32 +118,53 @@ impl Writer<'_> {
             // This moves the offsets past the markers of transactions.
             return sink.commit().map(drop);
         }
-        match self.write(sink, messages, true)? {
+        match self.write(sink, messages, OnBreach::Wait)? {
             Some(incomplete) => self.gather(sink, incomplete),
             None => Ok(()),
         }
     }
 
-    /// Adds records to incomplete ones until they satisfy the constraints. If none do, the bad rows are rejected.
+    /// Adds records to incomplete ones until they satisfy the constraints.
     fn gather(&mut self, sink: &mut Sink, mut messages: Vec<Message>) -> Result<()> {
         for _ in 0..GATHER_POLLS_MAX {
             if let Some(start) = start_of_last_transaction(&messages) {
                 self.held = messages.split_off(start);
-                let Some(incomplete) = self.write(sink, messages, true)? else { return Ok(()) };
+                let Some(incomplete) = self.write(sink, messages, OnBreach::Wait)? else { return Ok(()) };
                 messages = incomplete;
                 messages.append(&mut self.held);
             }
-            let bytes: usize = messages.iter().map(size_of_record).sum();
-            if bytes > GATHERED_BYTES_MAX
-                || messages.len() > GATHERED_RECORDS_MAX
-                || !poll_more(sink, &mut messages)?
-            {
+            if !has_room(&messages) || !poll_more(sink, &mut messages, GATHER_TIME)? {
                 break;
             }
-            let Some(incomplete) = self.write(sink, messages, true)? else { return Ok(()) };
+            let Some(incomplete) = self.write(sink, messages, OnBreach::Wait)? else { return Ok(()) };
             messages = incomplete;
         }
-        self.write(sink, messages, false).map(drop)
+        self.reorder(sink, messages)
+    }
+
+    /// Writes incomplete records in any order, while the rows that they wait for keep coming. Then rejects the rest.
+    #[expect(clippy::disallowed_methods, reason = "in a plugin, this is the host's clock")]
+    fn reorder(&mut self, sink: &mut Sink, mut messages: Vec<Message>) -> Result<()> {
+        let mut last_waiting = BTreeSet::new();
+        let mut last_progress = None;
+        loop {
+            let Some(incomplete) = self.write(sink, messages, OnBreach::Reorder)? else { return Ok(()) };
+            messages = incomplete;
+            let waiting = self.database.waiting().clone();
+            match last_progress.filter(|_| last_waiting.is_subset(&waiting)) {
+                None => last_progress = Some(Instant::now()),
+                Some(since) if waiting.is_empty() || since.elapsed() > REORDER_TIME => break,
+                Some(_) => {
+                    let figure = Figure::count("rows", waiting.len() as u64);
+                    connector::set_status("waiting for the other end of a foreign key", &[figure]);
+                    if !has_room(&messages) || !poll_more(sink, &mut messages, Duration::ZERO)? {
+                        sink.sleep(POLL_TIME)?;
+                    }
+                }
+            }
+            last_waiting = waiting;
+        }
+        self.write(sink, messages, OnBreach::Reject).map(drop)
     }
 
     /// Commits the open transaction, and begins one for these records. Returns them if they are incomplete.
@@ -148,7 +172,7 @@ impl Writer<'_> {
         &mut self,
         sink: &mut Sink,
         messages: Vec<Message>,
-        may_wait: bool,
+        on_breach: OnBreach,
     ) -> Result<Option<Vec<Message>>> {
         let progress = self.partitions(sink, &messages)?;
         let batch = self.encode(&messages);
@@ -167,7 +191,7 @@ impl Writer<'_> {
         if self.config.truncate.is_none() && self.find_spread_topics(sink, &messages, &batch)? {
             batch = self.encode(&messages)?;
         }
-        let begun = self.database.begin(messages, batch, progress, may_wait);
+        let begun = self.database.begin(messages, batch, progress, on_breach);
         self.commit(sink, written)?;
         match begun? {
             Begun::Open(transaction) => self.open = Some(*transaction),
@@ -256,9 +280,14 @@ impl Writer<'_> {
     }
 }
 
+fn has_room(gathered: &[Message]) -> bool {
+    gathered.len() <= GATHERED_RECORDS_MAX
+        && gathered.iter().map(size_of_record).sum::<usize>() <= GATHERED_BYTES_MAX
+}
+
 /// Appends at most as many records as there are. Returns false if none arrive.
-fn poll_more(sink: &mut Sink, messages: &mut Vec<Message>) -> Result<bool> {
-    let more = sink.poll(messages.len() as u32, GATHER_TIME)?;
+fn poll_more(sink: &mut Sink, messages: &mut Vec<Message>, timeout: Duration) -> Result<bool> {
+    let more = sink.poll(messages.len() as u32, timeout)?;
     let owned = sink.assignment();
     for last in messages.chunk_by(is_same_partition).filter_map(<[Message]>::last) {
         let next = more.iter().find(|next| is_same_partition(last, next));

@@ -26,6 +26,9 @@ pub(crate) const EARLY_INSERT_ROW: i32 = -5;
 /// Has a row whose key is in its table with another spelling: see `spellings`.
 pub(crate) const SHELVED_ROW: i32 = -6;
 
+/// Stands in the place of a reason, for a record that was written before earlier ones: see `reorder`.
+pub(crate) const WRITTEN_AHEAD: &str = "written";
+
 /// The size of all stored reasons of a transaction. Each is cut to its share.
 const REASONS_BYTES_MAX: usize = 2 * 1024 * 1024;
 
@@ -35,7 +38,7 @@ pub(crate) struct Progress {
     pub(crate) key: String,
     /// All records before this offset are written or refused.
     pub(crate) next: i64,
-    /// The reasons for the refused records, by offset.
+    /// The reasons for the refused records, or [`WRITTEN_AHEAD`], by offset.
     pub(crate) refused: BTreeMap<i64, String>,
 }
 

@@ -37,6 +37,8 @@ pub(crate) struct Ties {
     pub(crate) is_referenced: bool,
     /// True if a DELETE changes the rows that refer to the deleted one.
     pub(crate) cascade: bool,
+    /// True if a foreign key to or from the table has an action for ON DELETE or ON UPDATE.
+    has_actions: bool,
     /// True if other triggers or rules would fire for a replica.
     has_triggers: bool,
     pub(crate) is_partitioned: bool,
@@ -67,6 +69,8 @@ pub(crate) struct Enforced {
     has_local_followers: bool,
     /// True if a DELETE cascades to a table that has rows or is a copy.
     pub(crate) has_children: bool,
+    /// True if a table at the other end of a foreign key is a copy, or is empty and may become one.
+    pub(crate) may_await_copies: bool,
     /// The columns whose new values cascade to copied rows that may not have followed at the source.
     pinned: BTreeSet<String>,
 }
@@ -93,7 +97,8 @@ impl Ties {
                EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = {family} AND NOT tgisinternal \
                  AND tgenabled IN ('O', 'R')) OR EXISTS (SELECT FROM pg_catalog.pg_rewrite WHERE ev_class = {oid}), \
                EXISTS (SELECT FROM pg_catalog.pg_partitioned_table WHERE partrelid = {oid}), \
-               EXISTS (SELECT FROM pg_catalog.pg_inherits WHERE inhparent = {oid}) \
+               EXISTS (SELECT FROM pg_catalog.pg_inherits WHERE inhparent = {oid}), \
+               bool_or(ARRAY[confdeltype, confupdtype] && '{{c,n,d}}') \
              FROM pg_catalog.pg_constraint \
              WHERE confrelid = {family} OR conrelid = {family} AND (contype = 'f' OR condeferrable)",
             root_name(&oid.to_string())
@@ -105,10 +110,16 @@ impl Ties {
             exist: row.flag(1),
             is_referenced: row.flag(2),
             cascade: row.flag(3),
+            has_actions: row.flag(7),
             has_triggers: row.flag(4),
             is_partitioned: row.flag(5),
             has_separate_heirs: row.flag(6) && !row.flag(5) && !row.flag(4),
         })
+    }
+
+    /// Returns true if a statement may change other rows than those that it names.
+    pub(crate) fn has_side_effects(&self) -> bool {
+        self.has_actions || self.has_triggers
     }
 }
 
@@ -343,6 +354,7 @@ pub(crate) fn judge(
         is_spread,
         has_local_followers: followed.iter().any(is_local_child),
         has_children: related.iter().any(|row| row.flag(1) && (row.flag(2) || copy(row.text(0)).is_some())),
+        may_await_copies: related.iter().any(|row| !is_local(&row)),
         pinned,
     }))
 }

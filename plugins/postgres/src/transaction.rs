@@ -10,11 +10,11 @@ use postgres_client::{Connection, Failure, GONE_HEADER, Kind};
 
 use crate::batch::{Batch, Shape, Step, Verb};
 use crate::config::Config;
-use crate::progress::{Offsets, Progress};
+use crate::progress::{Offsets, Progress, WRITTEN_AHEAD};
 use crate::statements::Requests;
 use crate::table::is_equal;
 use crate::ties::{Copies, GRANT, interim_updates};
-use crate::{epochs, moves, spellings};
+use crate::{epochs, moves, reorder, spellings};
 
 /// The server ends a transaction whose member is silent for this long. Its locks would hold up the next owner.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(45);
@@ -48,6 +48,8 @@ pub(crate) struct Database<'c> {
     last_delete: String,
     /// The records of this transaction that a foreign key has refused.
     dangling: BTreeSet<usize>,
+    /// The numbers of the rows that were written and deleted ahead of the next transaction.
+    rows_ahead: [u64; 2],
 }
 
 /// A transaction whose last request may still be under way.
@@ -61,9 +63,19 @@ pub(crate) struct Transaction {
     begun: Instant,
 }
 
+/// What happens to captured changes that break a constraint between rows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OnBreach {
+    /// Nothing is written.
+    Wait,
+    /// The other changes are written, if their order does not matter.
+    Reorder,
+    Reject,
+}
+
 pub(crate) enum Begun {
     Open(Box<Transaction>),
-    /// Nothing is written, because these records break a constraint that later ones may satisfy.
+    /// The offsets stay, because these records break a constraint that later ones may satisfy.
     Incomplete(Vec<Message>),
 }
 
@@ -114,19 +126,20 @@ impl<'c> Database<'c> {
             pause: 0,
             last_pause: 0,
             dangling: BTreeSet::new(),
+            rows_ahead: [0; 2],
             last_delete: String::new(),
         })
     }
 
     /// Begins a transaction, and sends the rows that are not written yet. `progress` has the key of each partition.
-    /// Without `may_wait`, the records are never incomplete.
     pub(crate) fn begin(
         &mut self,
         messages: Vec<Message>,
         mut batch: Batch,
         mut progress: BTreeMap<Partition, Progress>,
-        may_wait: bool,
+        on_breach: OnBreach,
     ) -> Result<Begun> {
+        let may_wait = on_breach != OnBreach::Reject;
         batch.sources.iter().try_for_each(|source| self.offsets.claim(&mut self.connection, source))?;
         self.copies.register(&mut self.connection, &self.offsets, self.config, &batch, &messages)?;
         self.offsets.lock(&mut self.connection, &self.begin, &mut progress)?;
@@ -134,19 +147,9 @@ impl<'c> Database<'c> {
             self.copies.plan(&mut self.connection, &self.offsets, self.config, &mut batch, &messages)?;
         #[expect(clippy::disallowed_methods, reason = "in a plugin, this is the host's clock")]
         let begun = Instant::now();
-        let mut is_written = Vec::with_capacity(messages.len());
-        let mut refused_before = Vec::new();
-        for part in messages.chunk_by(is_same_partition) {
-            let Progress { next, refused, .. } = &progress[&partition_of(&part[0])];
-            for message in part {
-                refused_before
-                    .extend(refused.get(&message.offset).map(|reason| (is_written.len(), reason.clone())));
-                is_written.push(message.offset < *next);
-            }
-        }
-        batch.retain(|record| !is_written[record]);
-        batch.refused.extend(refused_before);
+        skip_written(&mut batch, &messages, &progress);
         spellings::plan(&mut self.connection, &self.offsets, &mut batch, &messages)?;
+        let may_reorder = on_breach == OnBreach::Reorder && reorder::prepare(&mut batch, &enforced);
         if self.config.truncates() {
             epochs::plan(&mut self.connection, &self.offsets, self.config, &mut batch, &messages)?;
         }
@@ -154,16 +157,50 @@ impl<'c> Database<'c> {
         self.connection.execute("SAVEPOINT steps")?;
         self.dangling.clear();
         self.pause = self.pause.saturating_sub(1);
+        let candidates = if may_reorder { reorder::candidates(&batch, &enforced) } else { Vec::new() };
         let is_settled = !enforced.is_empty()
             && moves::join(&mut batch, &messages, &enforced, may_wait)?
             && self.write_deferred(&mut batch, may_wait)?;
         if !enforced.is_empty() && !is_settled && may_wait {
-            self.connection.execute("ROLLBACK")?;
+            self.write_ahead(Batch { steps: candidates, ..batch }, &messages, progress)?;
             return Ok(Begun::Incomplete(messages));
         }
         let steps = if is_settled { &[] } else { &batch.steps[..] };
         let sent = self.send(Requests { steps, lines: &batch.lines, may_attempt: self.pause == 0 });
         Ok(Begun::Open(Box::new(Transaction { messages, batch, progress, sent, begun })))
+    }
+
+    /// Ends the transaction. Commits the steps that the server accepts, and notes their records as written.
+    fn write_ahead(
+        &mut self,
+        mut batch: Batch,
+        messages: &[Message],
+        mut progress: BTreeMap<Partition, Progress>,
+    ) -> Result<()> {
+        self.dangling.clear();
+        if batch.steps.is_empty() {
+            return Ok(self.connection.execute("ROLLBACK").map(drop)?);
+        }
+        let sent = self.send(Requests { steps: &batch.steps, lines: &batch.lines, may_attempt: false });
+        self.settle(sent, &batch.steps, &batch.lines, &mut batch.refused)?;
+        reorder::forgive_replaced(&mut batch);
+        // Another refusal, such as that of a unique value, may also end when a waiting row has passed.
+        if !self.dangling.is_empty() {
+            self.dangling = batch.refused.keys().copied().collect();
+        }
+        for step in batch.steps.iter().filter(|step| !batch.refused.contains_key(&step.record)) {
+            let message = &messages[step.record];
+            let progress = progress.get_mut(&partition_of(message)).expect("each partition is locked");
+            progress.refused.insert(message.offset, WRITTEN_AHEAD.to_owned());
+        }
+        self.offsets.commit(&mut self.connection, &progress)?;
+        self.rows_ahead = self.count(&batch);
+        Ok(())
+    }
+
+    /// Returns the indexes of the incomplete records that wait for other copied rows, after [`OnBreach::Reorder`].
+    pub(crate) fn waiting(&self) -> &BTreeSet<usize> {
+        &self.dangling
     }
 
     /// Writes the steps, and checks deferrable constraints after the last one. Returns false, and writes nothing, if
@@ -210,7 +247,9 @@ impl<'c> Database<'c> {
             }
             messages.truncate(end);
             batch.retain(|record| record < end);
-            let Begun::Open(before) = self.begin(messages, batch, progress, false)? else { return Err(stop) };
+            let Begun::Open(before) = self.begin(messages, batch, progress, OnBreach::Reject)? else {
+                return Err(stop);
+            };
             return Ok(Written { stop: Some(stop), ..self.finish(sink, *before)? });
         }
         advance(&mut progress, &messages, &batch.refused);
@@ -223,7 +262,7 @@ impl<'c> Database<'c> {
 
     /// Returns the numbers of the rows that are written and deleted. The tombstone after a delete does not count.
     fn count(&mut self, batch: &Batch) -> [u64; 2] {
-        let mut rows = [0; 2];
+        let mut rows = std::mem::take(&mut self.rows_ahead);
         for step in batch.steps.iter().filter(|step| !batch.refused.contains_key(&step.record)) {
             if matches!(step.shape.verb, Verb::Delete | Verb::Truncate) {
                 let delete = format!("{} {}", step.shape.table.quoted, &batch.lines[step.line.clone()]);
@@ -273,10 +312,9 @@ impl<'c> Database<'c> {
         let failure = match sent.and_then(|mut sent| self.wait(&mut sent).map(|()| sent.missing)) {
             Ok(missing) => {
                 self.last_pause /= if is_attempt { 2 } else { 1 };
-                let known = missing
-                    .into_iter()
-                    .filter(|(record, _)| steps.binary_search_by_key(record, |step| step.record).is_ok());
-                refused.extend(known.map(|(record, reason)| (record, reason.to_owned())));
+                let missing = BTreeMap::from_iter(missing);
+                let known = steps.iter().filter_map(|step| missing.get_key_value(&step.record));
+                refused.extend(known.map(|(record, reason)| (*record, (*reason).to_owned())));
                 return Ok(());
             }
             Err(failure) if is_caused_by_rows(&failure, steps.len()) => failure,
@@ -338,6 +376,23 @@ impl<'c> Database<'c> {
             None => reason,
         })
     }
+}
+
+/// Removes the steps that an earlier transaction has written, and repeats its refusals.
+fn skip_written(batch: &mut Batch, messages: &[Message], progress: &BTreeMap<Partition, Progress>) {
+    let mut is_written = Vec::with_capacity(messages.len());
+    let mut refused_before = Vec::new();
+    for part in messages.chunk_by(is_same_partition) {
+        let Progress { next, refused, .. } = &progress[&partition_of(&part[0])];
+        for message in part {
+            let note = refused.get(&message.offset);
+            let reason = note.filter(|note| *note != WRITTEN_AHEAD);
+            refused_before.extend(reason.map(|reason| (is_written.len(), reason.clone())));
+            is_written.push(message.offset < *next || note.is_some());
+        }
+    }
+    batch.retain(|record| !is_written[record]);
+    batch.refused.extend(refused_before);
 }
 
 /// Counts the updates whose rows are missing here and at the source. The deletes of those rows follow.
