@@ -81,7 +81,13 @@ impl Transform for CsvLines {
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
         // In a table with one column, an empty line is a row without a value.
         let is_empty = matches!(record.value(), Some(b"" | b"\r"));
-        if is_empty && self.config.header != Some(false) && record.header("columns").is_some() {
+        let is_clear = |header: &[u8]| {
+            self.config.separator.is_some() || !separator::depends_on_row(&String::from_utf8_lossy(header))
+        };
+        if is_empty
+            && self.config.header != Some(false)
+            && record.header("columns").and_then(|header| header.value).is_some_and(is_clear)
+        {
             // A bad header line is reported for the next row.
             let _ = self.read_header(&record);
         }

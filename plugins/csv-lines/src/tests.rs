@@ -133,6 +133,13 @@ fn the_first_row_of_a_single_column_may_be_empty() {
     );
 }
 
+#[test]
+fn an_empty_line_does_not_choose_the_separator() {
+    let rows =
+        |lines: &[&str]| parsed("{}", lines.iter().map(|line| Input::value(*line).header("columns", "a; b")));
+    assert_eq!(rows(&["", "1; 2", ""]), [r#"{"a":"1","b":"2"}"#]);
+}
+
 fn below(header: &str, line: &str) -> Input {
     Input::value(line).header("csv-header", header)
 }
