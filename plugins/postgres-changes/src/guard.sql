@@ -52,7 +52,10 @@ BEGIN
         notes := notes || jsonb_build_object(target, note);
         EXECUTE format('COMMENT ON SCHEMA {guard} IS %L', notes);
     END LOOP;
-EXCEPTION WHEN OTHERS THEN
+-- A migration that PostgreSQL has chosen to end a deadlock must not commit with its table still published.
+EXCEPTION WHEN deadlock_detected THEN
+    RAISE;
+WHEN OTHERS THEN
     RAISE WARNING 'Millstream can''t update the publication {publication}: %', SQLERRM
         USING HINT = 'If UPDATE fails, run: ALTER PUBLICATION "{publication}" DROP TABLE ...';
 END
