@@ -344,6 +344,22 @@ def long_test_rows_that_were_written_ahead_are_not_repeated_after_a_crash(node: 
         equal([True], ["(boss)=(9)" in reason for _, reason in piped.letters()])
 
 
+def long_test_a_row_that_was_written_ahead_may_take_a_unique_value(node: Node, server: Postgres) -> None:
+    with Piped(node, "postgres", server.grants()) as piped:
+        server.sql(f"CREATE TABLE {piped.name} (id int PRIMARY KEY, n int UNIQUE, boss int REFERENCES {piped.name})")
+        rows = [{"id": key, "n": n, "boss": boss} for key, n, boss in [(1, 5, 9), (1, 6, 9), (2, 5, None)]]
+        piped.produce((None, {"op": "c", "source": {}, "after": row}) for row in rows)
+        node.apply(piped.pipeline(connection=server.connection(), table=piped.name, replica=False))
+        query = f"TABLE {piped.name} ORDER BY id"
+        eventually(lambda: server.sql(query) == "2|5|", "the row is written ahead")
+        node.kill()
+        server.sql(f"INSERT INTO {piped.name} VALUES (9)")
+        node.start()
+        piped.catch_up()
+        equal("1|6|9\n2|5|\n9||", server.sql(query))
+        equal([], piped.letters())
+
+
 def long_test_the_sink_stops_if_apply_could_not_check_the_order(node: Node, server: Postgres) -> None:
     with Captured(node, server, FAMILY + ROWS) as shop:
         copy = Copy(shop, FAMILY + ROWS, TABLES, 3, "owner")

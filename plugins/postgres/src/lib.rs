@@ -152,8 +152,12 @@ impl Writer<'_> {
             messages = incomplete;
             let waiting = self.database.waiting().clone();
             match last_progress.filter(|_| last_waiting.is_subset(&waiting)) {
-                None => last_progress = Some(Instant::now()),
-                Some(since) if waiting.is_empty() || since.elapsed() > REORDER_TIME => break,
+                None => last_progress = Some((Instant::now(), messages.len())),
+                Some((since, count)) if waiting.is_empty() || since.elapsed() > REORDER_TIME => {
+                    // The records that have come meanwhile get their own wait.
+                    self.held = messages.split_off(count);
+                    return self.write(sink, messages, OnBreach::Reject).map(drop);
+                }
                 Some(_) => {
                     let figure = Figure::count("rows", waiting.len() as u64);
                     connector::set_status("waiting for the other end of a foreign key", &[figure]);
@@ -164,7 +168,6 @@ impl Writer<'_> {
             }
             last_waiting = waiting;
         }
-        self.write(sink, messages, OnBreach::Reject).map(drop)
     }
 
     /// Commits the open transaction, and begins one for these records. Returns them if they are incomplete.

@@ -50,6 +50,12 @@ pub(crate) struct Offsets {
     sources: BTreeSet<(String, String)>,
 }
 
+impl Progress {
+    pub(crate) fn has_rows_ahead(&self) -> bool {
+        self.refused.range(self.next..).next().is_some()
+    }
+}
+
 impl Offsets {
     pub(crate) fn exists(connection: &mut Connection, table: &str) -> Result<bool> {
         let found =

@@ -158,9 +158,10 @@ impl<'c> Database<'c> {
         self.dangling.clear();
         self.pause = self.pause.saturating_sub(1);
         let candidates = if may_reorder { reorder::candidates(&batch, &enforced) } else { Vec::new() };
+        let is_reordered = may_reorder || progress.values().any(Progress::has_rows_ahead);
         let is_settled = !enforced.is_empty()
             && moves::join(&mut batch, &messages, &enforced, may_wait)?
-            && self.write_deferred(&mut batch, may_wait)?;
+            && self.write_deferred(&mut batch, may_wait, is_reordered)?;
         if !enforced.is_empty() && !is_settled && may_wait {
             self.write_ahead(Batch { steps: candidates, ..batch }, &messages, progress)?;
             return Ok(Begun::Incomplete(messages));
@@ -188,14 +189,16 @@ impl<'c> Database<'c> {
         if !self.dangling.is_empty() {
             self.dangling = batch.refused.keys().copied().collect();
         }
-        for step in batch.steps.iter().filter(|step| !batch.refused.contains_key(&step.record)) {
-            let message = &messages[step.record];
+        let records = batch.steps.iter().map(|step| step.record);
+        let written: BTreeSet<usize> = records.filter(|record| !batch.refused.contains_key(record)).collect();
+        for message in written.iter().map(|record| &messages[*record]) {
             let progress = progress.get_mut(&partition_of(message)).expect("each partition is locked");
             progress.refused.insert(message.offset, WRITTEN_AHEAD.to_owned());
         }
         self.offsets.commit(&mut self.connection, &progress)?;
         self.rows_ahead = self.count(&batch);
-        Ok(())
+        let mut counted = batch.counted.iter().filter(|(record, _)| written.contains(record));
+        counted.try_for_each(|(_, counter)| metrics::counter(counter, 1))
     }
 
     /// Returns the indexes of the incomplete records that wait for other copied rows, after [`OnBreach::Reorder`].
@@ -204,8 +207,9 @@ impl<'c> Database<'c> {
     }
 
     /// Writes the steps, and checks deferrable constraints after the last one. Returns false, and writes nothing, if
-    /// that check fails, or if `may_wait` and another foreign key refuses a row.
-    fn write_deferred(&mut self, batch: &mut Batch, may_wait: bool) -> Result<bool> {
+    /// that check fails, or if `may_wait` and another foreign key refuses a row. If `is_reordered`, any refusal counts:
+    /// a later row may have taken a unique value.
+    fn write_deferred(&mut self, batch: &mut Batch, may_wait: bool, is_reordered: bool) -> Result<bool> {
         self.connection.execute("SAVEPOINT whole; SET CONSTRAINTS ALL DEFERRED; SAVEPOINT steps")?;
         let sent = self.send(Requests { steps: &batch.steps, lines: &batch.lines, may_attempt: false });
         let mut refused = BTreeMap::new();
@@ -214,7 +218,8 @@ impl<'c> Database<'c> {
             let interim = interim_updates(batch);
             refused.retain(|record, _| !(interim.contains(record) && self.dangling.remove(record)));
         }
-        if self.dangling.is_empty() || !may_wait {
+        let is_incomplete = !self.dangling.is_empty() || (is_reordered && !refused.is_empty());
+        if !is_incomplete || !may_wait {
             match self.connection.execute("SET CONSTRAINTS ALL IMMEDIATE") {
                 Ok(_) => {
                     batch.refused.extend(refused);
