@@ -12,11 +12,12 @@ use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
 /// The crates of the SDK, each with its folder in a new project.
-const CRATES: [(&str, &str); 4] = [
+const CRATES: [(&str, &str); 5] = [
     ("sdk/rust", "sdk"),
     ("sdk/rust/macros", "sdk-macros"),
     ("sdk/record", "record"),
     ("sdk/units", "units"),
+    ("sdk/value", "value"),
 ];
 /// The folder of a new project that holds the crates of the SDK.
 const VENDOR: &str = "millstream";

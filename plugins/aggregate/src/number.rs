@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::f64::consts::LOG2_10;
 use std::fmt::{self, Write as _};
 
-use millstream_sdk::Decimal;
+use millstream_sdk::{Decimal, json_number};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 use serde_json::value::RawValue;
 
@@ -31,57 +31,29 @@ pub(crate) struct Number {
 impl Number {
     pub(crate) const ONE: Self = Self { digits: 1, exponent: 0 };
 
-    /// Parses a JSON number. Returns `None` for other JSON, and for exponents beyond 32 bits.
-    pub(crate) fn parse(json: &str) -> Option<Self> {
+    /// Parses a number. Returns `None` for other texts, and for exponents beyond 32 bits.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         // Most numbers are small and whole, and WebAssembly is slow with 128 bits.
-        if let (Ok(digits), false) = (json.parse::<i64>(), json.starts_with('+')) {
+        if let Ok(digits) = text.parse::<i64>() {
             return Some(Self { digits: digits.into(), exponent: 0 });
         }
-        let (is_negative, unsigned) = match json.strip_prefix('-') {
-            Some(unsigned) => (true, unsigned),
-            None => (false, json),
+        let exact = millstream_sdk::Number::parse(text)?;
+        let surplus = exact.digit_count().saturating_sub(DIGITS_MAX as usize);
+        let digits = if exact.digit_count() <= u64::MAX.ilog10() as usize {
+            exact.digits().fold(0, |sum, digit| sum * 10 + u64::from(digit)).into()
+        } else {
+            let mut digits = exact.digits();
+            let kept =
+                digits.by_ref().take(DIGITS_MAX as usize).fold(0, |sum, digit| sum * 10 + u128::from(digit));
+            kept + u128::from(digits.next() >= Some(5))
         };
-        let (mantissa, exponent) = match unsigned.find(['e', 'E']) {
-            Some(at) => (&unsigned[..at], unsigned[at + 1..].parse::<i32>().ok()?),
-            None => (unsigned, 0),
-        };
-        let mut digits: u128 = 0;
-        let mut shift: i32 = 0;
-        let mut is_fraction = false;
-        let mut is_full = false;
-        for byte in mantissa.bytes() {
-            match byte {
-                b'0'..=b'9' if !is_full => {
-                    let next = digits * 10 + u128::from(byte - b'0');
-                    if next < LIMIT {
-                        digits = next;
-                        shift -= i32::from(is_fraction);
-                        continue;
-                    }
-                    is_full = true;
-                    digits += u128::from(byte >= b'5');
-                    shift += i32::from(!is_fraction);
-                }
-                b'0'..=b'9' => shift = shift.checked_add(i32::from(!is_fraction))?,
-                b'.' if !is_fraction => is_fraction = true,
-                _ => return None,
-            }
-        }
-        if mantissa.is_empty() || mantissa == "." {
-            return None;
-        }
-        let number = Self::rounded(digits, exponent.checked_add(shift)?)?;
-        Some(if is_negative { Self { digits: -number.digits, ..number } } else { number })
+        let number = Self::rounded(digits, i32::try_from(exact.exponent + surplus as i64).ok()?)?;
+        Some(if exact.is_negative { Self { digits: -number.digits, ..number } } else { number })
     }
 
     /// Parses a JSON number, or a text that has one.
     pub(crate) fn of_field(json: &str) -> Option<Self> {
-        if !json.starts_with('"') {
-            return Self::parse(json);
-        }
-        let text: String = serde_json::from_str(json).ok()?;
-        let text = text.trim();
-        Self::parse(text.strip_prefix('+').filter(|rest| !rest.starts_with('-')).unwrap_or(text))
+        if json.starts_with('"') { Self::parse(&json_number(json)?) } else { Self::parse(json) }
     }
 
     pub(crate) fn is_zero(self) -> bool {

@@ -34,6 +34,7 @@ const SHARED_SOURCES: &[&str] = &[
     "sdk/rust/macros",
     "sdk/rust/src",
     "sdk/units",
+    "sdk/value",
     "sdk/wit",
 ];
 

@@ -34,8 +34,9 @@ impl<'a> Cell<'a> {
         let mut json = text
             .parse::<i64>()
             .map_or_else(|_| serde_json::Value::from(value).to_string(), |n| n.to_string());
-        if let Some(exact) =
-            Decimal::parse(&text).filter(|exact| Decimal::parse(&json).as_ref() != Some(exact))
+        if let Some(exact) = millstream_sdk::Number::parse(&text)
+            .map(Decimal::from)
+            .filter(|exact| Decimal::parse(&json).as_ref() != Some(exact))
         {
             json = exact.to_string();
         }

@@ -17,7 +17,7 @@ mod key_form;
 use key_form::{FieldKey, KeyForm};
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
-use millstream_sdk::{Decimal, Expected, JsonObject, check_json_nesting};
+use millstream_sdk::{Decimal, Expected, FieldPath, JsonObject, check_json_nesting};
 use serde::Deserialize;
 
 /// The pipeline's `config:`.
@@ -139,10 +139,18 @@ impl Enrich {
 /// Returns the key that a field has.
 fn key_in(object: &mut JsonObject<'_>, path: &str) -> Result<Option<FieldKey>> {
     let mut found = None;
+    let mut count = 0;
     object.change_path(path, |object, name| {
+        count += 1;
         found = found.take().or_else(|| object.get(name).map(str::to_owned));
         Ok(())
     })?;
+    // Among several fields, a direct one counts.
+    if count > 1
+        && let Ok(path) = FieldPath::new(path)
+    {
+        found = path.all(object.to_string().as_bytes())?.first().map(|json| (*json).to_owned());
+    }
     let Some(json) = found.filter(|json| json != "null") else { return Ok(None) };
     if json.starts_with(['{', '[']) {
         return Err(Error::reject(format!("{path} is neither text nor a number, so it can't be a key")));

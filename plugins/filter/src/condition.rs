@@ -1,10 +1,11 @@
 //! A condition, and the operand that it compares.
 
 use std::borrow::Cow;
+use std::cmp::Ordering;
 
-use millstream_sdk::Decimal;
+use millstream_sdk::Number;
 use regex_lite::Regex;
-use serde_json::{Number, Value};
+use serde_json::Value;
 
 /// The value of the header or field that the conditions compare.
 #[derive(Debug)]
@@ -28,10 +29,34 @@ pub(crate) enum Condition {
     StartsWith(String),
     Regex(Regex),
     Exists(bool),
-    Greater(f64),
-    GreaterOrEqual(f64),
-    Less(f64),
-    LessOrEqual(f64),
+    /// Holds if the order of the operand and the limit passes the test.
+    Compare(Limit, fn(Ordering) -> bool),
+}
+
+/// A number of the configuration.
+#[derive(Clone, Debug)]
+pub(crate) struct Limit {
+    nearest: f64,
+    /// `None` for a fraction without quotes, whose digits the reader of the configuration has rounded.
+    exact: Option<String>,
+}
+
+impl Limit {
+    pub(crate) fn of(value: &Value) -> Option<Self> {
+        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let text = number_in(&text)?;
+        Some(Self { nearest: text.parse().ok()?, exact: (!value.is_f64()).then(|| text.to_owned()) })
+    }
+
+    /// Compares a number with this one.
+    fn order_of(&self, number: &str) -> Option<Ordering> {
+        match (number.parse::<f64>().ok()?.partial_cmp(&self.nearest)?, &self.exact) {
+            (Ordering::Equal, Some(exact)) if exact != number => {
+                Some(Number::parse(number)?.cmp(&Number::parse(exact)?))
+            }
+            (order, _) => Some(order),
+        }
+    }
 }
 
 impl Condition {
@@ -43,11 +68,15 @@ impl Condition {
             Self::StartsWith(prefix) => operand.text().is_some_and(|text| text.starts_with(prefix.as_str())),
             Self::Regex(regex) => operand.text().is_some_and(|text| regex.is_match(text)),
             Self::Exists(exists) => *exists != matches!(operand, Operand::Nothing),
-            Self::Greater(limit) => operand.number().is_some_and(|number| number > *limit),
-            Self::GreaterOrEqual(limit) => operand.number().is_some_and(|number| number >= *limit),
-            Self::Less(limit) => operand.number().is_some_and(|number| number < *limit),
-            Self::LessOrEqual(limit) => operand.number().is_some_and(|number| number <= *limit),
+            Self::Compare(limit, test) => {
+                operand.number().and_then(|number| limit.order_of(number)).is_some_and(test)
+            }
         }
+    }
+
+    /// Returns true if it must hold for each value of a field, and not for one of them.
+    pub(crate) fn is_denial(&self) -> bool {
+        matches!(self, Self::NotEquals(_))
     }
 
     /// Returns the only kind of operand for which the condition can hold, if there is one.
@@ -55,9 +84,7 @@ impl Condition {
         match self {
             Self::Equals(_) | Self::NotEquals(_) | Self::In(_) | Self::Exists(_) => None,
             Self::StartsWith(_) | Self::Regex(_) => Some(Kind::Text),
-            Self::Greater(_) | Self::GreaterOrEqual(_) | Self::Less(_) | Self::LessOrEqual(_) => {
-                Some(Kind::Number)
-            }
+            Self::Compare(..) => Some(Kind::Number),
         }
     }
 }
@@ -89,7 +116,7 @@ impl<'a> Operand<'a> {
     pub(crate) fn has_kind(&self, kind: Kind) -> bool {
         match kind {
             Kind::Text => self.text().is_some(),
-            Kind::Number => matches!(self, Self::Number(_)) || self.number().is_some(),
+            Kind::Number => self.number().is_some(),
         }
     }
 
@@ -121,17 +148,15 @@ impl<'a> Operand<'a> {
         }
     }
 
-    fn number(&self) -> Option<f64> {
+    fn number(&self) -> Option<&str> {
         match self {
-            Self::Header(text) => text.as_deref()?.trim().parse().ok(),
-            Self::Number(json) => json.parse().ok(),
-            Self::Field(value) => number_in(value.as_str()?)?.parse().ok(),
-            Self::Nothing | Self::Nested => None,
+            Self::Number(json) => Some(json),
+            _ => number_in(self.text()?),
         }
     }
 }
 
-fn is_number(found: &str, value: &Number) -> bool {
+fn is_number(found: &str, value: &serde_json::Number) -> bool {
     if value.is_f64() {
         return found.parse().ok() == value.as_f64();
     }
@@ -139,12 +164,10 @@ fn is_number(found: &str, value: &Number) -> bool {
 }
 
 fn are_equal(one: &str, other: &str) -> bool {
-    one == other || Decimal::parse(one).is_some_and(|one| Some(one) == Decimal::parse(other))
+    one == other || Number::parse(one).is_some_and(|one| Some(one) == Number::parse(other))
 }
 
-/// Returns the number that a text is, without blanks and a plus sign. Words like `inf` and `NaN` are not numbers.
-pub(crate) fn number_in(text: &str) -> Option<&str> {
-    let text = text.trim();
-    let is_number = text.bytes().any(|byte| byte.is_ascii_digit()) && text.parse::<f64>().is_ok();
-    is_number.then(|| text.trim_start_matches('+'))
+/// Returns the number that a text is, without blanks.
+fn number_in(text: &str) -> Option<&str> {
+    Some(text.trim()).filter(|text| Number::parse(text).is_some())
 }

@@ -1,13 +1,14 @@
 //! The pipeline's `config:`.
 
-use millstream_sdk::ConfigSchema;
-use millstream_sdk::JsonFields;
+use std::cmp::Ordering;
+
+use millstream_sdk::{ConfigSchema, FieldPath, JsonFields};
 use regex_lite::Regex;
 use serde::Deserialize;
 use serde_json::Value;
 
 use crate::Subject;
-use crate::condition::{Condition, number_in};
+use crate::condition::{Condition, Limit};
 
 /// The keys are described on the crate's page.
 #[derive(Clone, Debug, Deserialize, ConfigSchema)]
@@ -70,8 +71,9 @@ impl Config {
             (Some(name), None) => Subject::Header(name.clone()),
             (None, Some(path)) => {
                 let mut field = JsonFields::default();
-                field.add(path).map_err(|error| format!("`field`: {error}"))?;
-                Subject::Field(field)
+                let path = FieldPath::new(path).map_err(|error| format!("`field`: {error}"))?;
+                field.add_path(path.clone());
+                Subject::Field(field, path)
             }
             (Some(_), Some(_)) => {
                 return Err("both `header` and `field` are given: use one of them".to_owned());
@@ -86,10 +88,10 @@ impl Config {
             self.matches.clone().map(Condition::StartsWith),
             self.regex.as_deref().map(regex).transpose()?.map(Condition::Regex),
             self.exists.map(Condition::Exists),
-            limit("gt", self.gt.as_ref())?.map(Condition::Greater),
-            limit("gte", self.gte.as_ref())?.map(Condition::GreaterOrEqual),
-            limit("lt", self.lt.as_ref())?.map(Condition::Less),
-            limit("lte", self.lte.as_ref())?.map(Condition::LessOrEqual),
+            limit("gt", self.gt.as_ref(), Ordering::is_gt)?,
+            limit("gte", self.gte.as_ref(), Ordering::is_ge)?,
+            limit("lt", self.lt.as_ref(), Ordering::is_lt)?,
+            limit("lte", self.lte.as_ref(), Ordering::is_le)?,
         ]
         .into_iter()
         .flatten()
@@ -116,10 +118,10 @@ fn regex(pattern: &str) -> Result<Regex, String> {
 }
 
 /// Reads the number of `gt` and the like, which may be in quotes.
-fn limit(name: &str, value: Option<&Value>) -> Result<Option<f64>, String> {
+fn limit(name: &str, value: Option<&Value>, test: fn(Ordering) -> bool) -> Result<Option<Condition>, String> {
     let Some(value) = value else { return Ok(None) };
-    let number = value.as_f64().or_else(|| number_in(value.as_str()?)?.parse().ok());
-    number.map(Some).ok_or_else(|| format!("`{name}` is {value}: use a number"))
+    let limit = Limit::of(value).ok_or_else(|| format!("`{name}` is {value}: use a number"))?;
+    Ok(Some(Condition::Compare(limit, test)))
 }
 
 /// Returns `Some` for a null in the configuration, for which an `Option` would be `None`.

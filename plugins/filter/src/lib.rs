@@ -29,7 +29,7 @@ mod config;
 use condition::{Condition, Kind, Operand};
 use config::{Action, Config};
 use millstream_sdk::prelude::*;
-use millstream_sdk::{Expected, JsonFields};
+use millstream_sdk::{Expected, FieldPath, JsonFields};
 
 struct Filter {
     subject: Subject,
@@ -43,8 +43,8 @@ struct Filter {
 /// The part of a record that the conditions compare.
 enum Subject {
     Header(String),
-    /// One field.
-    Field(JsonFields),
+    /// One field, and its path for records in which it has several values.
+    Field(JsonFields, FieldPath),
 }
 
 #[cfg_attr(not(feature = "typed"), transform)]
@@ -67,29 +67,46 @@ impl Transform for Filter {
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
-        let operand = match &self.subject {
-            Subject::Header(name) => match record.header(name) {
+        let is_match = match &self.subject {
+            Subject::Header(name) => self.matches(&match record.header(name) {
                 Some(header) => Operand::Header(header.value.map(String::from_utf8_lossy)),
                 None => Operand::Nothing,
-            },
-            Subject::Field(field) => {
+            }),
+            Subject::Field(field, path) => {
                 let mut found = [None];
-                field.find_into(record.value(), &mut found)?;
-                let operand = found[0].map_or(Ok(Operand::Nothing), Operand::field);
-                operand.map_err(|error| format!("the value is not JSON: {error}"))?
+                match field.find_into(record.value(), &mut found) {
+                    Ok(()) => self.matches(&found[0].map_or(Ok(Operand::Nothing), operand)?),
+                    Err(_) => self.matches_one_of(&path.all(record.bytes()?)?)?,
+                }
             }
         };
-        let exists = !matches!(operand, Operand::Nothing);
-        self.expected_subject.note(exists);
-        if exists && let Some((kind, expected)) = &self.expected_kind {
-            expected.note(operand.has_kind(*kind));
-        }
-        let is_match = self.conditions.iter().all(|condition| condition.holds(&operand));
         if is_match == (self.action == Action::Keep) {
             out.keep(&record);
         }
         Ok(())
     }
+}
+
+impl Filter {
+    fn matches(&self, operand: &Operand<'_>) -> bool {
+        let exists = !matches!(operand, Operand::Nothing);
+        self.expected_subject.note(exists);
+        if exists && let Some((kind, expected)) = &self.expected_kind {
+            expected.note(operand.has_kind(*kind));
+        }
+        self.conditions.iter().all(|condition| condition.holds(operand))
+    }
+
+    fn matches_one_of(&self, values: &[&str]) -> Result<bool> {
+        let operands = values.iter().copied().map(operand).collect::<Result<Vec<_>>>()?;
+        let mut denials = self.conditions.iter().filter(|condition| condition.is_denial());
+        Ok(operands.iter().any(|operand| self.matches(operand))
+            && denials.all(|denial| operands.iter().all(|operand| denial.holds(operand))))
+    }
+}
+
+fn operand(json: &str) -> Result<Operand<'_>> {
+    Operand::field(json).map_err(|error| format!("the value is not JSON: {error}").into())
 }
 
 #[cfg(test)]

@@ -168,3 +168,19 @@ fn an_invalid_configuration_is_refused() {
     let deep = ["a"; 33].join(".");
     check_refused(&format!(r#"{{"field":"{deep}","exists":true}}"#), "`field`: a field has 33 names");
 }
+
+#[test]
+fn one_element_must_match_and_none_may_be_the_denied_value() {
+    let order = r#"{"items":[{"n":1},{"n":9},{}],"http.status":404}"#;
+    check_field(r#"{"field":"items.n","equals":9}"#, order, true);
+    check_field(r#"{"field":"items.n","not_equals":9}"#, order, false);
+    check_field(r#"{"field":"items.n","gt":2,"lt":8}"#, order, false);
+    check_field(r#"{"field":"items.n","exists":false}"#, order, false);
+    check_field(r#"{"field":"http.status","gte":400}"#, order, true);
+}
+
+#[test]
+fn limits_are_compared_with_all_digits() {
+    check_field(r#"{"field":"id","gt":9007199254740992}"#, r#"{"id":9007199254740993}"#, true);
+    check_field(r#"{"field":"id","lte":"0.1"}"#, r#"{"id":"0.10000000000000000001"}"#, false);
+}

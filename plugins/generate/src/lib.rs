@@ -16,6 +16,7 @@ mod template;
 use std::time::{Duration, SystemTime};
 
 use jiff::Timestamp;
+use millstream_sdk::FieldPath;
 use millstream_sdk::prelude::*;
 use millstream_sdk::window::configured_time;
 use random::Random;
@@ -75,8 +76,8 @@ struct Generator {
 }
 
 enum Key {
-    /// A JSON Pointer into the value.
-    Field(String),
+    /// A field of the value, with its path as it is written.
+    Field(String, FieldPath),
     Template(Template),
 }
 
@@ -121,9 +122,8 @@ impl Generator {
         let default = json!({"id": "$sequence", "time": "$time"});
         let value = Template::new(config.value.as_ref().unwrap_or(&default), "value")?;
         let key = match &config.key {
-            Some(Value::String(path)) if path.starts_with('/') => Some(Key::Field(path.clone())),
             Some(Value::String(path)) if !path.starts_with('$') => {
-                Some(Key::Field(format!("/{}", path.replace('.', "/"))))
+                Some(Key::Field(path.clone(), FieldPath::new(path)?))
             }
             Some(template) => Some(Key::Template(Template::new(template, "key")?)),
             None => None,
@@ -150,15 +150,20 @@ impl Generator {
         let time = ms.and_then(|ms| Timestamp::from_millisecond(ms).ok());
         let time = time.ok_or("the time is past the year 9999: use a shorter `step`")?;
         let mut draw = Draw { index, time, random: Random::new(self.seed, index) };
-        let value = self.value.make(&mut draw);
+        let value = template::text(self.value.make(&mut draw));
         let key = match &self.key {
-            Some(Key::Field(pointer)) => Some(value.pointer(pointer).cloned().ok_or_else(|| {
-                format!("`key` names the field {}, which `value` does not have: add it there", &pointer[1..])
-            })?),
-            Some(Key::Template(template)) => Some(template.make(&mut draw)),
+            Some(Key::Field(name, path)) => {
+                let found = if value.starts_with(['{', '[']) { path.one(value.as_bytes())? } else { None };
+                let json = found.ok_or_else(|| {
+                    format!("`key` names the field {name}, which `value` does not have: add it there")
+                })?;
+                (json != "null").then(|| serde_json::from_str(json).unwrap_or_else(|_| json.to_owned()))
+            }
+            Some(Key::Template(template)) => {
+                Some(template.make(&mut draw)).filter(|key| !key.is_null()).map(template::text)
+            }
             None => None,
         };
-        let (key, value) = (key.filter(|key| !key.is_null()).map(template::text), template::text(value));
         let bytes = value.len() + key.as_ref().map_or(0, String::len);
         let record = Outgoing::new(value).timestamp(time.as_millisecond());
         Ok((key.into_iter().fold(record, Outgoing::key), bytes))

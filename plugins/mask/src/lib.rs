@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 
 use change_fields::{Field, UNCHANGED};
 use millstream_sdk::prelude::*;
-use millstream_sdk::{Decimal, Expected, JsonObject};
+use millstream_sdk::{Decimal, Expected, JsonObject, Number, json_number};
 use serde::Deserialize;
 
 /// The pipeline's `config:`.
@@ -112,12 +112,18 @@ impl Change {
 
 fn round(object: &mut JsonObject<'_>, name: &str, places: u32) -> Result<()> {
     let Some(json) = object.get(name).filter(|json| *json != "null") else { return Ok(()) };
-    let number = Decimal::parse(json).ok_or_else(|| Error::reject(format!("{name} is not a number")))?;
+    let number = json_number(json).and_then(|text| Number::parse(&text).map(Decimal::from));
+    let number = number.ok_or_else(|| Error::reject(format!("{name} is not a number")))?;
     let rounded = number.rounded(places);
-    let mut text = if rounded == number { json.to_owned() } else { rounded.to_string() };
+    let mut text = rounded.to_string();
     // Readers may distinguish whole numbers from others by the point.
-    if rounded != number && places > 0 && !text.contains(['.', 'e']) {
+    if places > 0 && !text.contains(['.', 'e']) {
         text.push_str(".0");
+    }
+    if rounded == number {
+        json.clone_into(&mut text);
+    } else if json.starts_with('"') {
+        text = format!("\"{text}\"");
     }
     object.set_json(name, &text)
 }
@@ -184,6 +190,17 @@ mod tests {
         assert_eq!(
             outcome.outputs[0].text(),
             r#"{"id": 1, "user": {"email": "***"}, "items": [{"price": 3}, {"price": 3}]}"#
+        );
+    }
+
+    #[test]
+    fn elements_are_masked_by_their_numbers_and_numbers_keep_their_quotes() {
+        let config = r#"{"hide": ["cards.0.n"], "remove": ["tags.0", "tags.1"], "round": {"a": 1}}"#;
+        let order = r#"{"cards": [{"n": 1}, {"n": 2}], "tags": [3, 4, 5], "a": "12.55"}"#;
+        let outcome = Harness::<Mask>::new(config).unwrap().run([order]).unwrap();
+        assert_eq!(
+            outcome.outputs[0].text(),
+            r#"{"cards": [{"n": "***"}, {"n": 2}], "tags": [null, null, 5], "a": "12.6"}"#
         );
     }
 

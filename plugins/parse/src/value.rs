@@ -104,13 +104,8 @@ impl Type {
 
 /// Returns the JSON of numbers like `+7`, `007`, `.5` and `5.`, too. No digit is lost.
 fn number(text: &str) -> Option<String> {
-    let (sign, digits) = match text.strip_prefix('-') {
-        Some(digits) => ("-", digits),
-        None => ("", text.strip_prefix('+').unwrap_or(text)),
-    };
-    let digits = digits.strip_suffix('.').filter(|whole| !whole.contains('.')).unwrap_or(digits);
-    let is_begun = digits.starts_with(|first: char| first.is_ascii_digit() || first == '.');
-    Decimal::parse(&format!("{sign}0{digits}")).filter(|_| is_begun).map(|number| number.to_string())
+    let number = millstream_sdk::Number::parse(text).filter(|number| i32::try_from(number.exponent).is_ok());
+    number.map(|number| Decimal::from(number).to_string())
 }
 
 fn boolean(text: &str) -> Option<bool> {

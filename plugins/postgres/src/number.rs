@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use millstream_sdk::Decimal;
 use millstream_sdk::prelude::*;
+use millstream_sdk::{Decimal, Number};
 use serde::Deserialize;
 
 /// The largest decimal in base64 that is read. It has over 2,400 digits.
@@ -75,15 +75,13 @@ pub(crate) fn as_integer(text: Cow<'_, str>) -> Cow<'_, str> {
 
 /// Returns the decimal places that a number needs: 1 for `1.50`, and -2 for `100`. Zero and other texts have none.
 pub(crate) fn places(text: &str) -> Option<i64> {
-    let text = text.trim_ascii().as_bytes();
-    let end = text.iter().position(|byte| matches!(byte, b'e' | b'E')).unwrap_or(text.len());
-    let exponent: i64 = match text.get(end + 1..) {
-        Some(exponent) => str::from_utf8(exponent).ok()?.parse().ok()?,
-        None => 0,
-    };
-    let last = text[..end].iter().rposition(|byte| matches!(byte, b'1'..=b'9'))? as i64;
-    let point = text[..end].iter().position(|byte| *byte == b'.').unwrap_or(end) as i64;
-    Some((last - point + i64::from(last < point)).saturating_sub(exponent))
+    // The server also reads `1_000.5`, and `$1,000.50` as money.
+    let is_plain = |letter: &char| letter.is_ascii_digit() || ".eE+-".contains(*letter);
+    let places = |number: Number<'_>| (!number.is_zero()).then(|| -number.significant().exponent);
+    Number::parse(text).map_or_else(
+        || places(Number::parse(text.chars().filter(is_plain).collect::<String>().trim_matches(['+', '-']))?),
+        places,
+    )
 }
 
 /// Returns true for an integer that a floating-point column changes. A fraction always takes the nearest value.

@@ -122,9 +122,7 @@ fn scaled(number: &str, scale: u8) -> Option<i128> {
     if let Ok(whole) = number.parse::<i64>() {
         return i128::from(whole).checked_mul(10_i128.pow(scale.into()));
     }
-    let (plain, scale) = (plain(number)?, usize::from(scale));
-    let (whole, places) = plain.split_once('.').unwrap_or((&plain, ""));
-    (places.len() <= scale).then(|| format!("{whole}{places:0<scale$}").parse().ok())?
+    millstream_sdk::Number::parse(number)?.times_ten_to(scale.into())
 }
 
 /// Returns a float that gives the same number if it is printed again. Any number of up to `digits` digits does.

@@ -1,19 +1,17 @@
 //! Reads the time of a record from a field of its JSON value: `time:` of a stage.
 
-use std::collections::HashMap;
-
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::fmt::strtime::{self, BrokenDownTime};
 use jiff::tz::TimeZone;
-use serde_json::value::RawValue;
+use millstream_value::{FieldPath, Number};
 
 /// Begins the reason for which a record without a time is rejected.
 pub(crate) const NO_TIME: &str = "it has no readable time";
 
-/// Formats of numbers, with the nanoseconds of their unit.
-const UNITS: [(&str, i128); 4] =
-    [("seconds", 1_000_000_000), ("milliseconds", 1_000_000), ("microseconds", 1_000), ("nanoseconds", 1)];
+/// Formats of numbers, with the power of ten that makes milliseconds of them.
+const UNITS: [(&str, i32); 4] =
+    [("seconds", 3), ("milliseconds", 0), ("microseconds", -3), ("nanoseconds", -6)];
 /// Without a format, a number has the unit with which it is in these milliseconds, from 1973 to 2100. No two units are.
 const USUAL_MS: std::ops::Range<i64> = 100_000_000_000..4_102_444_800_000;
 /// Characters of a value that a reason shows.
@@ -24,7 +22,7 @@ const EXAMPLE: &str = "%Y/%m/%d %H:%M:%S%.f";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TimeField {
     path: String,
-    steps: Vec<String>,
+    field: FieldPath,
     format: Option<String>,
     /// The zone of times that name none.
     zone: Option<TimeZone>,
@@ -33,21 +31,16 @@ pub struct TimeField {
 impl TimeField {
     /// `path` is `a.b.0` or a JSON Pointer, as for `by`. The error has a message and a remedy.
     pub fn new(path: &str, format: Option<&str>, zone: Option<&str>) -> Result<Self, (String, String)> {
-        let steps: Vec<String> = match path.strip_prefix('/') {
-            Some(pointer) => {
-                pointer.split('/').map(|step| step.replace("~1", "/").replace("~0", "~")).collect()
-            }
-            None => path.split('.').map(str::to_owned).collect(),
-        };
-        if !path.starts_with('/') && steps.iter().any(String::is_empty) {
-            return Err((format!("{path:?} is not a field"), "use names with dots between them".to_owned()));
-        }
+        let field = FieldPath::new(path).map_err(|reason| {
+            let (message, remedy) = reason.rsplit_once(": ").unwrap_or((&reason, ""));
+            (message.to_owned(), remedy.to_owned())
+        })?;
         let zone = zone.map(|name| {
             let remedy = "use a name like Asia/Tokyo or UTC, or an offset like \"+09:00\"";
             zone_of(name).ok_or_else(|| (format!("{name:?} is not a time zone"), remedy.to_owned()))
         });
         let field =
-            Self { path: path.to_owned(), steps, format: format.map(str::to_owned), zone: zone.transpose()? };
+            Self { path: path.to_owned(), field, format: format.map(str::to_owned), zone: zone.transpose()? };
         if let Some(format) = format.filter(|format| UNITS.iter().all(|(unit, _)| unit != format)) {
             let written =
                 strtime::format(format, &Timestamp::constant(1_700_000_000, 0).to_zoned(TimeZone::UTC));
@@ -77,35 +70,22 @@ impl TimeField {
     fn find<'j>(&self, value: Option<&'j [u8]>) -> Result<&'j str, String> {
         let missing = || format!("the field {} is missing", self.path);
         let value = value.ok_or_else(missing)?;
-        let mut json = value.strip_prefix(b"\xef\xbb\xbf").unwrap_or(value).trim_ascii_start();
-        let mut found = "";
-        for (depth, step) in self.steps.iter().enumerate() {
-            let inner = match json.first() {
-                Some(b'[') => serde_json::from_slice::<Vec<&RawValue>>(json)
-                    .map(|list| list.get(step.parse::<usize>().ok()?).copied()),
-                Some(b'{') => serde_json::from_slice::<HashMap<String, &RawValue>>(json)
-                    .map(|fields| fields.get(step).copied()),
-                _ if depth == 0 => return Err("the value is not a JSON object".to_owned()),
-                _ => Ok(None),
-            };
-            found =
-                inner.map_err(|error| format!("the value is not JSON: {error}"))?.ok_or_else(missing)?.get();
-            json = found.as_bytes();
+        let json = value.strip_prefix(b"\xef\xbb\xbf").unwrap_or(value).trim_ascii_start();
+        if !matches!(json.first(), Some(b'{' | b'[')) {
+            return Err("the value is not a JSON object".to_owned());
         }
-        Ok(found)
+        self.field.one(json)?.ok_or_else(missing)
     }
 
     fn parse(&self, text: &str) -> Result<i64, String> {
         if let Some(format) = &self.format {
             return match UNITS.iter().find(|(unit, _)| unit == format) {
-                Some((unit, nanoseconds)) => {
-                    number(text, *nanoseconds).ok_or_else(|| format!("not a number of {unit}"))
-                }
+                Some((unit, power)) => number(text, *power).ok_or_else(|| format!("not a number of {unit}")),
                 None => self.with_format(format, text).map_err(|_| format!("it does not match {format:?}")),
             };
         }
-        if number(text, 1).is_some() {
-            let mut times = UNITS.iter().filter_map(|(_, nanoseconds)| number(text, *nanoseconds));
+        if UNITS.iter().any(|(_, power)| number(text, *power).is_some()) {
+            let mut times = UNITS.iter().filter_map(|(_, power)| number(text, *power));
             let advice = "its unit is not clear: add \"format: seconds\" or \"format: milliseconds\"";
             return times.find(|ms| USUAL_MS.contains(ms)).ok_or_else(|| advice.to_owned());
         }
@@ -146,15 +126,8 @@ fn zone_of(name: &str) -> Option<TimeZone> {
 
 /// Returns a decimal number of a unit in milliseconds. It is read exactly: floating point would move times over the end of a
 /// window.
-fn number(text: &str, unit_nanoseconds: i128) -> Option<i64> {
-    let (digits, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
-    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    let fraction = fraction.get(..fraction.len().min(18))?;
-    let digits: i128 = format!("{whole}{fraction}").parse().ok()?;
-    let exponent = exponent.parse::<i32>().ok()?.checked_sub(i32::try_from(fraction.len()).ok()? + 6)?;
-    let (scaled, power) =
-        (digits.checked_mul(unit_nanoseconds)?, 10_i128.checked_pow(exponent.unsigned_abs())?);
-    i64::try_from(if exponent < 0 { scaled.div_euclid(power) } else { scaled.checked_mul(power)? }).ok()
+fn number(text: &str, power: i32) -> Option<i64> {
+    Number::parse(text)?.floor_times_ten_to(power)?.try_into().ok()
 }
 
 #[cfg(test)]

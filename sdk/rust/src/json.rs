@@ -1,21 +1,19 @@
 //! JSON objects in which a plugin changes some fields and leaves the others as they are, and fields that it only reads.
 
-mod decimal;
 mod fields;
 mod inner;
 mod nesting;
-mod scan;
 mod writer;
 
 use std::borrow::Cow;
 use std::fmt;
 use std::ops::Range;
 
+use millstream_value::scan::{self, unquoted};
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-pub use decimal::Decimal;
 pub use fields::JsonFields;
 pub use nesting::{JSON_LEVELS_MAX, check_json_nesting};
 pub use writer::JsonWriter;
@@ -79,6 +77,17 @@ pub fn json_text(json: &str) -> Result<Option<Cow<'_, str>>> {
             Err(_) => Err("the string has half of a surrogate pair, which is not Unicode".into()),
         },
     }
+}
+
+/// Returns the text of a JSON value that counts as a [`Number`](crate::Number). A number in quotes counts, too, as CSV
+/// files and databases write it: `"12.50"`, `" +7 "`.
+#[must_use]
+pub fn json_number(json: &str) -> Option<Cow<'_, str>> {
+    let text = match json_text(json).ok()?.unwrap_or(json.into()) {
+        Cow::Borrowed(text) => Cow::Borrowed(text.trim()),
+        Cow::Owned(text) => Cow::Owned(text.trim().to_owned()),
+    };
+    crate::Number::parse(&text).is_some().then_some(text)
 }
 
 impl<'a> JsonObject<'a> {
@@ -272,18 +281,41 @@ fn place_of(part: &str, text: &str) -> Range<usize> {
     start..start + part.len()
 }
 
-fn unquoted(name: &str) -> Cow<'_, str> {
-    let plain = name.trim_matches('"');
-    if !name.contains('\\') {
-        return Cow::Borrowed(plain);
-    }
-    // An invalid escape is part of the name.
-    serde_json::from_str(name).map_or(Cow::Borrowed(plain), Cow::Owned)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Returns valid texts, and all that differ from them in one byte or end early.
+    pub(super) fn near_json() -> Vec<Vec<u8>> {
+        let texts = [
+            r#"{"a":{"b":[1,{"c":"x"},null]},"n":-0.5e+3,"t":true,"a":{"b":[false,1e999]},"é":"a long text, é\n"}"#,
+            r#" { "\u0061" : { "b" : [ ] , "c" : { } } , "n" : "\ud800\"\\" , "t" : 10 } "#,
+            r#"[[0,"b"],{"n":1E2}]"#,
+            "-12.5",
+        ];
+        let mut all = Vec::new();
+        for text in texts.map(str::as_bytes) {
+            for at in 0..text.len() {
+                let (before, after) = (&text[..at], &text[at + 1..]);
+                all.extend([text[..=at].to_vec(), [before, after].concat()]);
+                for byte in b"\"\\{}[],: \t\x0c\x00\x7f\xff01-+.eun" {
+                    all.extend([
+                        [before, &[*byte], after].concat(),
+                        [before, &[*byte], &text[at..]].concat(),
+                    ]);
+                }
+            }
+        }
+        all
+    }
+
+    #[test]
+    fn the_same_texts_are_valid_as_for_serde_json() {
+        for text in near_json().iter().filter_map(|text| str::from_utf8(text).ok()) {
+            let expect = serde_json::from_str(text).ok().map(RawValue::get);
+            assert_eq!(scan::trimmed(text), expect, "{text}");
+        }
+    }
 
     #[track_caller]
     fn check(text: &str, change: impl FnOnce(&mut JsonObject<'_>), expect: &str) {
@@ -341,7 +373,7 @@ mod tests {
 
     #[test]
     fn the_scan_finds_the_fields_that_serde_json_finds() {
-        for text in scan::tests::near_json().iter().filter_map(|text| str::from_utf8(text).ok()) {
+        for text in near_json().iter().filter_map(|text| str::from_utf8(text).ok()) {
             let expect = JsonObject::read_fields(text).ok();
             assert_eq!(format!("{:?}", scan_fields(text)), format!("{expect:?}"), "{text}");
         }

@@ -126,7 +126,8 @@
 //! | --- | --- |
 //! | check the configuration, or keep fields between records | `#[transform] impl Transform for …`: see [`Transform`] |
 //! | change some fields of a JSON value, and leave the others as they are | [`Record::json_object`] |
-//! | find fields that the configuration names, and report one that no record has | [`JsonFields`], [`Expected`] |
+//! | find fields that the configuration names, and report one that no record has | [`JsonFields`], [`FieldPath`], [`Expected`] |
+//! | read and compare numbers with all their digits | [`json_number`], [`Number`], [`Decimal`] |
 //! | parse text fast | [`JsonWriter`], [`find_byte`] |
 //! | remember values by key, or be called again at a later time | [`state`] |
 //! | group records by their time | [`window`] |
@@ -172,7 +173,6 @@ mod json;
 mod output;
 mod payload;
 mod record;
-mod search;
 mod transform;
 
 #[cfg(target_family = "wasm")]
@@ -182,15 +182,17 @@ pub mod guest;
 pub use error::{Error, Result};
 pub use expected::Expected;
 pub use json::{
-    Decimal, JSON_LEVELS_MAX, JsonFields, JsonObject, JsonWriter, check_json_nesting, json_members, json_text,
+    JSON_LEVELS_MAX, JsonFields, JsonObject, JsonWriter, check_json_nesting, json_members, json_number,
+    json_text,
 };
 pub use millstream_sdk_macros::{ConfigSchema, sink, source, transform};
+pub use millstream_value::search::find_byte;
+pub use millstream_value::{Decimal, FieldPath, Number};
 pub use output::{Output, RecordBuilder};
 pub use payload::Payload;
 pub use record::{Header, Headers, Position, Record};
 pub use run::{Message, Outgoing, Sink, Source, secret};
 pub use schema::ConfigSchema;
-pub use search::find_byte;
 pub use state::{Clock, State, Timer, Timers};
 pub use transform::{NoConfig, Transform};
 

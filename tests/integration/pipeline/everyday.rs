@@ -95,3 +95,41 @@ fn the_results_are_those_of_a_plain_computation_after_a_crash() {
     assert_eq!(written, [totals]);
     assert!(node.stop().status.success());
 }
+
+const PATHS: &str = "
+pipeline: p
+topics: {orders: {partitions: 1}, kept: {partitions: 3}, totals: {config: {retention.ms: -1}}}
+sources:
+  orders:
+    plugin: builtin:generate
+    config:
+      count: 12
+      key: shop.name
+      value: {shop.name: a, log.at: 1700000000, items: [{n: $sequence, price: '1.25'}, {tag: x}]}
+    to: orders
+stages:
+  keep:
+    from: orders
+    plugins:
+      - {plugin: builtin:filter, config: {field: items.n, gt: 2}}
+      - {plugin: builtin:mask, config: {hide: [items.1.tag], round: {items.0.price: 1}}}
+    to: kept
+  totals:
+    from: kept
+    time: log.at
+    plugin: builtin:aggregate
+    config: {by: [shop.name], window: 1s, values: {sum: {sum: items.price}, tag: {last: items.tag}}}
+    to: totals
+";
+
+#[test]
+fn a_path_means_the_same_for_plugins_and_the_host() {
+    let node = Node::start();
+    let (_dir, file) = pipeline_file(PATHS);
+    succeed(&apply(&node, &file));
+    assert!(until(|| read(&node, "kept").len() == 10), "{:#}\n{}", status(&node), node.stderr());
+    succeed(&admin(&node, &["pipeline", "flush", "p", "--json"]));
+    let totals = r#"{"shop.name":"a","start":1700000000000,"end":1700000001000,"sum":13,"tag":"***"}"#;
+    assert_eq!(read(&node, "totals"), [totals]);
+    assert!(node.stop().status.success());
+}

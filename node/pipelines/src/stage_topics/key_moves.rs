@@ -14,6 +14,7 @@ use millstream_runtime::partitioner::Partitioner;
 use millstream_runtime::pipeline::{BUILTIN, Pipeline, PipelineSpec, Repartition, Severity, StageDefinition};
 use millstream_runtime::stage::{PortError, REPARTITION_PREFIX, TopicPartition};
 use millstream_runtime::state::{Changelog, Changelogs, StateError};
+use millstream_value::FieldPath;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -255,14 +256,11 @@ impl Evidence<'_> {
 
 /// Returns the key that `builtin:rekey` makes of texts, whole numbers and booleans. None for anything else.
 fn new_key(fields: &[Value], value: Option<&[u8]>) -> Option<Vec<u8>> {
-    let value: Value = serde_json::from_slice(value?).ok()?;
     let find = |field: &Value| {
-        let path = field.as_str()?;
-        let found = match path.starts_with('/') {
-            true => value.pointer(path),
-            false => path.split('.').try_fold(&value, Value::get),
-        };
-        found.filter(|found| found.is_string() || found.is_i64() || found.is_boolean()).cloned()
+        let json = FieldPath::new(field.as_str()?).ok()?.one(value?).ok()??;
+        serde_json::from_str(json)
+            .ok()
+            .filter(|found: &Value| found.is_string() || found.is_i64() || found.is_boolean())
     };
     let key = match fields.iter().map(find).collect::<Option<Vec<Value>>>()?.as_slice() {
         [Value::String(text)] => text.clone(),

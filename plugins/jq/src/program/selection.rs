@@ -6,7 +6,7 @@
 use jaq_core::load::parse::BinaryOp;
 use jaq_core::ops::{Cmp, Math};
 use jaq_core::path::{Opt, Part};
-use millstream_sdk::JsonFields;
+use millstream_sdk::{FieldPath, JsonFields};
 
 use super::constants::constant;
 use super::tree::{Term, listed, literal_text};
@@ -165,8 +165,7 @@ impl Builder<'_> {
     }
 
     fn field(&mut self, names: &[String]) -> Option<usize> {
-        let steps = names.iter().map(|name| format!("/{}", name.replace('~', "~0").replace('/', "~1")));
-        let number = self.fields.add(&steps.collect::<String>()).ok()?;
+        let number = self.fields.add_path(FieldPath::direct(names.to_vec()).ok()?);
         self.count = self.count.max(number + 1);
         (self.count <= FIELDS_MAX).then_some(number)
     }

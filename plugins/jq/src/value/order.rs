@@ -2,6 +2,8 @@
 
 use std::cmp::Ordering;
 
+use millstream_sdk::Number;
+
 use super::{Member, Value};
 
 impl Value {
@@ -36,8 +38,7 @@ impl Value {
         if number == 0.0 || matches!((self, other), (Self::Number(_), Self::Number(_))) {
             return Ordering::Equal;
         }
-        let order = magnitude(&self.to_json()).cmp(&magnitude(&other.to_json()));
-        if number < 0.0 { order.reverse() } else { order }
+        Number::parse(&self.to_json()).cmp(&Number::parse(&other.to_json()))
     }
 
     fn rank(&self) -> u8 {
@@ -82,14 +83,4 @@ fn order_of_lists<'v, I: ExactSizeIterator<Item = &'v Value>>(
 ) -> Ordering {
     let lengths = one.len().cmp(&other.len());
     one.zip(other).map(|(one, other)| one.order(other)).find(|order| order.is_ne()).unwrap_or(lengths)
-}
-
-/// Returns the place of a JSON number's first digit, and its digits without zeros at their ends.
-fn magnitude(json: &str) -> (i64, String) {
-    let (digits, exponent) = json.trim_start_matches('-').split_once(['e', 'E']).unwrap_or((json, "0"));
-    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    let digits = [whole, fraction].concat();
-    let digits = digits.trim_start_matches(['-', '0']);
-    let place = digits.len() as i64 - fraction.len() as i64;
-    (exponent.parse().unwrap_or(i64::MAX).saturating_add(place), digits.trim_end_matches('0').to_owned())
 }

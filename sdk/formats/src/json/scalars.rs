@@ -8,8 +8,8 @@ use serde_json::ser::{CompactFormatter, Formatter};
 
 use super::append::{append, append_front};
 use super::document::Json;
-use super::number::Number;
 use crate::error::{ValueError, shortened};
+use millstream_value::Number;
 
 /// Returns the error for a value of another kind. It shows no string, which may be personal data.
 #[cold]
@@ -191,7 +191,7 @@ where
     if double.is_infinite() || (double == 0.0 && !number.is_zero()) {
         return Err(ValueError::new(format!("{} is out of the range of {name}", shortened(text))));
     }
-    let is_written_as = |other: &str| Number::parse(other).is_some_and(|other| other.equals(&number));
+    let is_written_as = |other: &str| Number::parse(other) == Some(number);
     let is_shortest_form = || {
         let mut shortest = Vec::new();
         write(float, &mut shortest);

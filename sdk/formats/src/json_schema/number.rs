@@ -15,19 +15,11 @@ pub(super) struct Number {
 impl Number {
     /// `text` is a number of JSON.
     pub(super) fn new(text: &str) -> Self {
-        let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
-        let beyond = if exponent.starts_with('-') { i32::MIN } else { i32::MAX };
-        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-        let all = [whole.trim_start_matches('-'), fraction].concat();
-        let significant = all.trim_start_matches('0');
-        if significant.is_empty() {
-            return Self::default();
-        }
+        let number = millstream_value::Number::parse(text).unwrap_or_default().significant();
         Self {
-            is_negative: text.starts_with('-'),
-            digits: significant.trim_end_matches('0').to_owned(),
-            point: significant.len() as i64 - fraction.len() as i64
-                + i64::from(exponent.parse().unwrap_or(beyond)),
+            is_negative: number.is_negative,
+            digits: number.digits().map(|digit| char::from(b'0' + digit)).collect(),
+            point: number.digit_count() as i64 + number.exponent,
         }
     }
 

@@ -1,5 +1,6 @@
 //! Changes of fields that belong to objects inside an object.
 
+use millstream_value::Ways;
 use serde_json::value::RawValue;
 
 use super::{Change, JsonObject, place_of};
@@ -10,9 +11,8 @@ type FieldChange<'f> = dyn FnMut(&mut JsonObject<'_>, &str) -> Result<()> + 'f;
 
 impl JsonObject<'_> {
     /// Calls `change` for each field to which `path` leads, with the object that has the field, and the field's name
-    /// there. The path is a name, or names with dots or slashes between them, such as `user.email` or `/user/email`. In
-    /// an array, it leads to the field of each element. Names can have dots and slashes, too. If the path begins with a
-    /// slash, `~1` also stands for a slash, and `~0` for a tilde, as in a JSON Pointer (RFC 6901).
+    /// there. These are all fields that the [path](crate::FieldPath) can mean, also beside a direct one. An element of an
+    /// array comes as the only field of an object. If it is removed, it becomes null, so the others keep their numbers.
     ///
     /// ```
     /// # use millstream_sdk::JsonObject;
@@ -26,60 +26,61 @@ impl JsonObject<'_> {
         path: &str,
         mut change: impl FnMut(&mut JsonObject<'_>, &str) -> Result<()>,
     ) -> Result<()> {
-        self.change_fields(path, &mut change)?;
-        let Some(pointer) = path.strip_prefix('/') else { return Ok(()) };
-        self.change_fields(pointer, &mut change)?;
-        let unescaped = pointer.replace("~1", "/").replace("~0", "~");
-        if unescaped == pointer { Ok(()) } else { self.change_fields(&unescaped, &mut change) }
+        if Ways::is_one_name(path) {
+            return if self.get(path).is_some() { change(self, path) } else { Ok(()) };
+        }
+        Ways::of(path, |ways| self.change_fields(ways, &mut change))
     }
 
-    fn change_fields(&mut self, path: &str, change: &mut FieldChange<'_>) -> Result<()> {
-        if self.get(path).is_some() {
-            change(self, path)?;
-        }
-        let text = self.text;
-        for (at, _) in path.match_indices(['.', '/']) {
-            let (name, rest) = (&path[..at], &path[at + 1..]);
-            for field in self.fields.iter_mut().filter(|field| field.name == name && field.is_kept()) {
-                let json: &str = match &field.change {
-                    Change::Set(json) => json,
-                    Change::None | Change::Remove => &text[field.value.clone()],
-                };
-                if let Some(changed) = changed(json, rest, change)? {
-                    field.change = Change::Set(changed);
-                }
+    fn change_fields(&mut self, ways: &Ways<'_>, change: &mut FieldChange<'_>) -> Result<()> {
+        for name in ways.last_names() {
+            if self.get(name).is_some() {
+                change(self, name)?;
             }
-            for (_, json) in self.added.iter_mut().filter(|(added, _)| added == name) {
-                if let Some(changed) = changed(json, rest, change)? {
-                    *json = changed;
-                }
+        }
+        for field in self.fields.iter_mut().filter(|field| field.is_kept()) {
+            let json: &str = match &field.change {
+                Change::Set(json) => json,
+                Change::None | Change::Remove => &self.text[field.value.clone()],
+            };
+            if json.starts_with(['{', '['])
+                && let Some(changed) = changed(json, &ways.in_field(&field.name), change)?
+            {
+                field.change = Change::Set(changed);
+            }
+        }
+        for (name, json) in &mut self.added {
+            if let Some(changed) = changed(json, &ways.in_field(name), change)? {
+                *json = changed;
             }
         }
         Ok(())
     }
 }
 
-/// Returns a value after the change of the fields to which `path` leads, or `None` if it stays as it is.
-fn changed(json: &str, path: &str, change: &mut FieldChange<'_>) -> Result<Option<String>> {
-    if json.starts_with('[') {
-        return changed_array(json, path, change);
-    }
-    if !json.starts_with('{') {
+/// Returns a value after the change of the fields to which `ways` lead, or `None` if it stays as it is.
+fn changed(json: &str, ways: &Ways<'_>, change: &mut FieldChange<'_>) -> Result<Option<String>> {
+    if ways.is_empty() || !json.starts_with(['{', '[']) {
         return Ok(None);
     }
+    if json.starts_with('[') {
+        return changed_array(json, ways, change);
+    }
     let mut object = JsonObject::parse(json)?;
-    object.change_fields(path, change)?;
+    object.change_fields(ways, change)?;
     let text = object.to_string();
     Ok((text != json).then_some(text))
 }
 
-fn changed_array(json: &str, path: &str, change: &mut FieldChange<'_>) -> Result<Option<String>> {
+fn changed_array(json: &str, ways: &Ways<'_>, change: &mut FieldChange<'_>) -> Result<Option<String>> {
     let elements: Vec<&RawValue> = serde_json::from_str(json)
         .map_err(|error| Error::reject(format!("the value is not the JSON it should be: {error}")))?;
     let mut text = String::new();
     let mut copied_to = 0;
-    for element in elements {
-        if let Some(changed) = changed(element.get(), path, change)? {
+    for (index, element) in elements.into_iter().enumerate() {
+        let whole = ways.ends_at(index).then(|| changed_element(element.get(), index, change)).transpose()?;
+        let inside = changed(whole.as_deref().unwrap_or(element.get()), &ways.in_element(index), change)?;
+        if let Some(changed) = inside.or(whole) {
             let place = place_of(element.get(), json);
             text.push_str(&json[copied_to..place.start]);
             text.push_str(&changed);
@@ -88,6 +89,14 @@ fn changed_array(json: &str, path: &str, change: &mut FieldChange<'_>) -> Result
     }
     text.push_str(&json[copied_to..]);
     Ok((copied_to > 0).then_some(text))
+}
+
+fn changed_element(json: &str, index: usize, change: &mut FieldChange<'_>) -> Result<String> {
+    let name = index.to_string();
+    let text = format!(r#"{{"{name}":{json}}}"#);
+    let mut object = JsonObject::parse(&text)?;
+    change(&mut object, &name)?;
+    Ok(object.get(&name).unwrap_or("null").to_owned())
 }
 
 #[cfg(test)]
@@ -107,8 +116,9 @@ mod tests {
             assert_eq!(hidden(text, path), text.replace("1.0", r#""*""#), "{path}");
         }
         assert_eq!(hidden(text, "a.e"), text.replace("[2]", r#""*""#));
+        assert_eq!(hidden(text, "a.e.0"), text.replace("[2]", r#"["*"]"#));
         assert_eq!(hidden(text, "/f"), text.replace("g.h", "*"));
-        for path in ["", "/", ".", "b", "a.d", "a.", "a.e.0", "f.g", "f.g.h"] {
+        for path in ["", "/", ".", "b", "a.d", "a.", "a.e.1", "f.g", "f.g.h"] {
             assert_eq!(hidden(text, path), text, "{path}");
         }
     }

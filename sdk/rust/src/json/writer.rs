@@ -1,7 +1,8 @@
 //! Writes a flat JSON object without serde.
 
+use millstream_value::search::{CONTROL_OR_NOT_ASCII, first};
+
 use crate::Payload;
-use crate::search::{CONTROL_OR_NOT_ASCII, first};
 
 /// Writes a flat JSON object field by field. For long texts, this is several times as fast as
 /// [`RecordBuilder::json`](crate::RecordBuilder::json), and the bytes are the same.

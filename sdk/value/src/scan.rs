@@ -4,22 +4,42 @@
 //! `None` for invalid JSON. The caller then lets serde_json read the text, so that results and errors are its own. As in
 //! the values that serde_json skips, strings need not be UTF-8, and may have half of a surrogate pair.
 
+use std::borrow::Cow;
 use std::ops::Range;
 
-use super::JSON_LEVELS_MAX;
+use crate::nesting::JSON_LEVELS_MAX;
 use crate::search::{CONTROL, CONTROL_OR_NOT_ASCII, first};
 
 /// The name of a member.
-pub(super) struct Name {
+#[derive(Debug)]
+pub struct Name {
     /// With its quotes.
-    pub(super) place: Range<usize>,
+    pub place: Range<usize>,
     /// True if it is ASCII without escapes.
-    pub(super) is_plain: bool,
+    pub is_plain: bool,
+}
+
+impl Name {
+    /// Returns the name without its quotes and escapes, or `None` if it is not UTF-8.
+    #[must_use]
+    pub fn text(self, json: &[u8]) -> Option<Cow<'_, str>> {
+        str::from_utf8(json.get(self.place)?).ok().map(unquoted)
+    }
+}
+
+/// Returns the text of a name in quotes. An invalid escape is part of the name.
+#[must_use]
+pub fn unquoted(name: &str) -> Cow<'_, str> {
+    let plain = name.trim_matches('"');
+    if !name.contains('\\') {
+        return Cow::Borrowed(plain);
+    }
+    serde_json::from_str(name).map_or(Cow::Borrowed(plain), Cow::Owned)
 }
 
 /// Returns the place of the only value of a text, without the blanks around it. `value` returns its end.
 #[inline(always)]
-pub(super) fn whole(json: &[u8], value: impl FnOnce(usize) -> Option<usize>) -> Option<Range<usize>> {
+pub fn whole(json: &[u8], value: impl FnOnce(usize) -> Option<usize>) -> Option<Range<usize>> {
     let start = after_blanks(json, 0);
     let end = value(start)?;
     (after_blanks(json, end) == json.len()).then_some(start..end)
@@ -27,13 +47,13 @@ pub(super) fn whole(json: &[u8], value: impl FnOnce(usize) -> Option<usize>) -> 
 
 /// Returns valid JSON without the blanks around it.
 #[cfg_attr(target_family = "wasm", target_feature(enable = "simd128"))]
-pub(super) fn trimmed(text: &str) -> Option<&str> {
+pub fn trimmed(text: &str) -> Option<&str> {
     text.get(whole(text.as_bytes(), |at| value_end(text.as_bytes(), at, 0))?)
 }
 
 /// Skips a value that lies in `level` arrays and objects.
 #[inline(always)]
-pub(super) fn value_end(json: &[u8], at: usize, level: usize) -> Option<usize> {
+pub fn value_end(json: &[u8], at: usize, level: usize) -> Option<usize> {
     let rest = json.get(at..)?;
     match rest.first()? {
         b'"' => Some(string_end(json, at)?.0),
@@ -57,7 +77,7 @@ fn container_end(json: &[u8], at: usize, level: usize) -> Option<usize> {
 
 /// Calls `member` with each name of an object and the position of its value. `member` returns the value's end.
 #[inline(always)]
-pub(super) fn object_end(
+pub fn object_end(
     json: &[u8],
     at: usize,
     mut member: impl FnMut(Name, usize) -> Option<usize>,
@@ -81,11 +101,7 @@ pub(super) fn object_end(
 
 /// Calls `element` with the position of each element of an array. `element` returns its end.
 #[inline(always)]
-pub(super) fn array_end(
-    json: &[u8],
-    at: usize,
-    mut element: impl FnMut(usize) -> Option<usize>,
-) -> Option<usize> {
+pub fn array_end(json: &[u8], at: usize, mut element: impl FnMut(usize) -> Option<usize>) -> Option<usize> {
     let mut at = after_blanks(json, at + 1);
     if *json.get(at)? == b']' {
         return Some(at + 1);
@@ -163,43 +179,4 @@ fn digits_end(json: &[u8], start: usize) -> Option<usize> {
         at += 1;
     }
     (at > start).then_some(at)
-}
-
-#[cfg(test)]
-pub(super) mod tests {
-    use serde_json::value::RawValue;
-
-    use super::*;
-
-    /// Returns valid texts, and all that differ from them in one byte or end early.
-    pub(in crate::json) fn near_json() -> Vec<Vec<u8>> {
-        let texts = [
-            r#"{"a":{"b":[1,{"c":"x"},null]},"n":-0.5e+3,"t":true,"a":{"b":[false,1e999]},"é":"a long text, é\n"}"#,
-            r#" { "\u0061" : { "b" : [ ] , "c" : { } } , "n" : "\ud800\"\\" , "t" : 10 } "#,
-            r#"[[0,"b"],{"n":1E2}]"#,
-            "-12.5",
-        ];
-        let mut all = Vec::new();
-        for text in texts.map(str::as_bytes) {
-            for at in 0..text.len() {
-                let (before, after) = (&text[..at], &text[at + 1..]);
-                all.extend([text[..=at].to_vec(), [before, after].concat()]);
-                for byte in b"\"\\{}[],: \t\x0c\x00\x7f\xff01-+.eun" {
-                    all.extend([
-                        [before, &[*byte], after].concat(),
-                        [before, &[*byte], &text[at..]].concat(),
-                    ]);
-                }
-            }
-        }
-        all
-    }
-
-    #[test]
-    fn the_same_texts_are_valid_as_for_serde_json() {
-        for text in near_json().iter().filter_map(|text| str::from_utf8(text).ok()) {
-            let expect = serde_json::from_str(text).ok().map(RawValue::get);
-            assert_eq!(trimmed(text), expect, "{text}");
-        }
-    }
 }

@@ -2,10 +2,12 @@
 //!
 //! The host checks a call's time limit in each round of a loop, so a loop over single bytes is slow in a plugin.
 
-/// Kinds of bytes that a search can stop at, beside those that it names.
-pub(crate) const NO_KIND: u8 = 0;
-pub(crate) const CONTROL: u8 = 1;
-pub(crate) const CONTROL_OR_NOT_ASCII: u8 = 2;
+/// A kind of bytes at which a search stops, beside those that it names: none.
+pub const NO_KIND: u8 = 0;
+/// The bytes before the space.
+pub const CONTROL: u8 = 1;
+/// Those, and the bytes from 128 on.
+pub const CONTROL_OR_NOT_ASCII: u8 = 2;
 
 const BLOCK: usize = 16;
 const HALF: usize = BLOCK / 2;
@@ -14,7 +16,8 @@ const HALF: usize = BLOCK / 2;
 /// [`Iterator::position`].
 ///
 /// ```
-/// assert_eq!(millstream_sdk::find_byte(b"GET /search?q=mill HTTP/1.1", *b"?#"), Some(11));
+/// # use millstream_value::search::find_byte;
+/// assert_eq!(find_byte(b"GET /search?q=mill HTTP/1.1", *b"?#"), Some(11));
 /// ```
 #[must_use]
 #[inline]
@@ -26,7 +29,8 @@ pub fn find_byte<const N: usize>(bytes: &[u8], wanted: [u8; N]) -> Option<usize>
 /// Returns the position of the first byte that is one of `wanted`, or of the kind. The function into which it is
 /// inlined should enable `simd128`: otherwise each block costs a call.
 #[inline(always)]
-pub(crate) fn first<const N: usize, const KIND: u8>(bytes: &[u8], wanted: [u8; N]) -> Option<usize> {
+#[must_use]
+pub fn first<const N: usize, const KIND: u8>(bytes: &[u8], wanted: [u8; N]) -> Option<usize> {
     let Some(last) = bytes.len().checked_sub(BLOCK) else { return first_of_few::<N, KIND>(bytes, wanted) };
     // Most searches end in the first block. Before the loop, it costs no check of the time limit.
     if let Some(found) = first_in_block::<N, KIND>(word(bytes)?, word(&bytes[HALF..])?, wanted) {

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::Number;
+
 /// Most zeros that are written. A number with more of them gets an exponent.
 const ZEROS_MAX: i64 = 1000;
 
@@ -19,23 +21,10 @@ impl Decimal {
     /// Parses a number. Returns `None` if `json` is not one.
     #[must_use]
     pub fn parse(json: &str) -> Option<Self> {
-        let (is_negative, unsigned) = match json.strip_prefix('-') {
-            Some(unsigned) => (true, unsigned),
-            None => (false, json),
-        };
-        let (mantissa, exponent) = match unsigned.split_once(['e', 'E']) {
-            Some((mantissa, exponent)) => (mantissa, exponent.parse::<i64>().ok()?),
-            None => (unsigned, 0),
-        };
-        let (whole, fraction) = match mantissa.split_once('.') {
-            Some((_, "")) => return None,
-            Some(parts) => parts,
-            None => (mantissa, ""),
-        };
-        let is_number =
-            !whole.is_empty() && whole.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit());
-        let exponent = exponent.checked_sub(i64::try_from(fraction.len()).ok()?)?;
-        is_number.then(|| Self::new(is_negative, &format!("{whole}{fraction}"), exponent))
+        let number = Number::parse(json)?;
+        let has_digit = |text: &str| text.starts_with(|first: char| first.is_ascii_digit());
+        let is_json = json.trim_start_matches('-').split('.').all(has_digit);
+        (is_json && number.exponent.abs() < Number::EXPONENT_MAX / 2).then(|| number.into())
     }
 
     fn new(is_negative: bool, digits: &str, exponent: i64) -> Self {
@@ -60,6 +49,14 @@ impl Decimal {
         let is_up = rest.as_bytes().first().is_some_and(|digit| *digit >= b'5');
         let digits = if is_up { successor(kept) } else { kept.to_owned() };
         Self::new(self.is_negative, &digits, last)
+    }
+}
+
+impl From<Number<'_>> for Decimal {
+    fn from(number: Number<'_>) -> Self {
+        let number = number.significant();
+        let digits = number.digits().map(|digit| char::from(b'0' + digit)).collect();
+        Self { is_negative: number.is_negative, digits, exponent: number.exponent }
     }
 }
 

@@ -1,0 +1,15 @@
+//! The meaning of a field's path and of a number. The node, the SDK and the built-in plugins share it.
+
+pub mod nesting;
+pub mod scan;
+pub mod search;
+
+mod decimal;
+mod number;
+mod path;
+mod ways;
+
+pub use decimal::Decimal;
+pub use number::Number;
+pub use path::FieldPath;
+pub use ways::Ways;
