@@ -57,7 +57,7 @@ pub(crate) enum Amount {
     Max(Option<Number>),
     Histogram(Histogram),
     Members(Box<Members>),
-    /// The time and the value of the earliest record. Among equal times, this is the least value.
+    /// The time and the value of the earliest record. Among equal times, this is the one that was read first.
     First(Option<(i64, Json)>),
     Last(Option<(i64, Json)>),
     /// It was not kept for all records. The store does not have it.
@@ -143,8 +143,12 @@ impl Amount {
             (Self::Max(max), Self::Max(other)) => *max = (*max).max(other),
             (Self::Histogram(histogram), Self::Histogram(other)) => histogram.merge(other),
             (Self::Members(members), Self::Members(other)) => members.joined.push(*other),
-            (Self::First(first), Self::First(other)) => *first = first.take().into_iter().chain(other).min(),
-            (Self::Last(last), Self::Last(other)) => *last = last.take().max(other),
+            (Self::First(first), Self::First(other)) => {
+                *first = first.take().into_iter().chain(other).min_by_key(|(at, _)| *at)
+            }
+            (Self::Last(last), Self::Last(other)) => {
+                *last = last.take().into_iter().chain(other).max_by_key(|(at, _)| *at)
+            }
             (amount, _) => *amount = Self::Unknown,
         }
     }

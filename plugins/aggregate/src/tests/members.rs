@@ -18,8 +18,10 @@ fn computed(records: &[(i64, i64, i64)]) -> Value {
         sums.sort_by_key(|(x, sum)| (-sum, *x));
         Vec::from_iter(sums.iter().take(length).map(|(x, sum)| json!({"value": x, name: sum})))
     };
+    let mut by_time = records.to_vec();
+    by_time.sort_by_key(|(time, ..)| *time);
     json!({"n": top(usize::MAX, "", |_| 1).len(), "top": top(3, "count", |_| 1), "heavy": top(2, "sum", |w| w),
-        "first": records.iter().min().unwrap().1, "last": records.iter().max().unwrap().1})
+        "first": by_time[0].1, "last": by_time.last().unwrap().1})
 }
 
 #[test]
@@ -63,8 +65,8 @@ fn equal_values_are_one_and_ties_have_a_fixed_order() {
     let top = ["9", "10", r#""a""#, r#""a b""#, r#"{"a":2,"b":1}"#]
         .map(|x| format!(r#"{{"value":{x},"count":1}}"#));
     check_value(r#"{"top":9,"of":"x"}"#, &values, &format!("[{}]", top.join(",")));
-    check_value(r#"{"first":"x"}"#, &values, "9");
-    check_value(r#"{"last":"x"}"#, &values, r#"{"a":2,"b":1}"#);
+    check_value(r#"{"first":"x"}"#, &values, r#""a b""#);
+    check_value(r#"{"last":"x"}"#, &values, "9");
     for (function, none) in
         [(r#"{"distinct":"x"}"#, "0"), (r#"{"top":1,"of":"x"}"#, "[]"), (r#"{"last":"x"}"#, "null")]
     {
