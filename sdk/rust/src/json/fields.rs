@@ -226,6 +226,39 @@ mod tests {
     }
 
     #[test]
+    fn the_scan_finds_the_fields_that_serde_json_finds() {
+        use std::collections::BTreeMap;
+
+        use serde_json::value::RawValue;
+
+        fn inner<'j>(json: &'j str, step: &str) -> serde_json::Result<Option<&'j RawValue>> {
+            Ok(match json.as_bytes()[0] {
+                b'{' => serde_json::from_str::<BTreeMap<String, _>>(json)?.remove(step),
+                b'[' => {
+                    serde_json::from_str::<Vec<_>>(json)?.get(step.parse().unwrap_or(usize::MAX)).copied()
+                }
+                _ => None,
+            })
+        }
+        let paths = ["n", "é", "a", "a.b", "a.b.1", "a.b.1.c", "a.c", "t.x", "1.n", "0.1"];
+        let mut fields = JsonFields::default();
+        for path in paths {
+            fields.add_path(FieldPath::direct(path.split('.').map(str::to_owned).collect()).unwrap());
+        }
+        for text in crate::json::tests::near_json().iter().filter_map(|json| str::from_utf8(json).ok()) {
+            let find = |path: &str| {
+                let top: &RawValue = serde_json::from_str(text)?;
+                let found = path
+                    .split('.')
+                    .try_fold(Some(top), |json, step| json.map_or(Ok(None), |json| inner(json.get(), step)));
+                found.map(|found| found.map(RawValue::get))
+            };
+            let expect: serde_json::Result<Vec<_>> = paths.into_iter().map(find).collect();
+            assert_eq!(fields.find(Some(text.as_bytes())).ok(), expect.ok(), "{text}");
+        }
+    }
+
+    #[test]
     fn reading_and_changing_find_the_same_fields() {
         let mut texts = vec!["7".to_owned()];
         for _ in 0..4 {
