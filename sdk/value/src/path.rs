@@ -10,6 +10,8 @@ use crate::{nesting, scan};
 
 /// Most names in a path.
 const STEPS_MAX: usize = 32;
+/// The longest path. It is read again for each element of an array, and the host has no limit of CPU time for that.
+const BYTES_MAX: usize = 1024;
 
 /// The path of a field in JSON: names with dots between them, or a JSON Pointer (RFC 6901).
 ///
@@ -39,6 +41,9 @@ pub struct FieldPath {
 impl FieldPath {
     /// Reads a path.
     pub fn new(path: &str) -> Result<Self, String> {
+        if path.len() > BYTES_MAX {
+            return Err(format!("the path of a field has {} bytes: use up to {BYTES_MAX}", path.len()));
+        }
         let steps: Vec<_> = match path.strip_prefix('/') {
             Some(pointer) => pointer.split('/').map(unescape).collect(),
             None => path.split('.').map(str::to_owned).collect(),
@@ -208,6 +213,12 @@ mod tests {
                 "{path} in {json}"
             );
         }
+    }
+
+    #[test]
+    fn a_path_beyond_the_limit_is_refused() {
+        assert!(FieldPath::new(&"a".repeat(BYTES_MAX)).is_ok());
+        assert!(FieldPath::new(&"a".repeat(BYTES_MAX + 1)).unwrap_err().contains("1025 bytes"));
     }
 
     #[test]
