@@ -63,7 +63,7 @@ pub(crate) struct Transaction {
     begun: Instant,
 }
 
-/// What happens to captured changes that break a constraint between rows.
+/// The sink's policy for captured changes that violate a foreign key or a deferred constraint.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OnBreach {
     /// Nothing is written.
