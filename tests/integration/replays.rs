@@ -219,6 +219,20 @@ fn teams_that_share_a_topic_replay_and_dismiss_only_their_own_letters() {
 }
 
 #[test]
+fn a_replay_sends_one_record_for_a_letter_and_another_teams_copies() {
+    let (node, operator) = teams();
+    let admin = Http { node: &node, user: "admin" };
+    apply(&operator, "bank", "from: bank.in", REJECT);
+    send(&admin, "bank.in", [json!(7), json!(7)]);
+    await_waiting(&admin, 2);
+    operator.succeeds("pipeline pause bank.p");
+    produce(&node, "dead", ["bank.p.s", "other"].map(|stage| letter(stage, "bank.in", 1, now_ms(), "7")));
+    let outcome = replay(&admin);
+    assert_eq!((&outcome["to"], &outcome["unreplayable"]), (&json!({"bank.in": 2}), &json!(2)), "{outcome}");
+    assert_eq!(values(&admin, "bank.in").len(), 4);
+}
+
+#[test]
 fn a_replay_keeps_the_order_of_a_partition_and_stops_exactly_at_a_refused_letter() {
     let node = Node::start();
     let http = Http { node: &node, user: "anybody" };

@@ -1,6 +1,6 @@
 //! Turns letters into records, and writes them. No record is written after one of the same partition that has failed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::http::StatusCode;
@@ -22,6 +22,7 @@ pub(super) const ONE: Room = Room { records: 1, bytes: usize::MAX };
 
 const UNVERIFIED: &str = "users who may not write to its topic can write letters, and that topic does not have its \
     record: if you trust the letter, use `millstream dlq replay` with --partition, --offset and --to";
+const REPEATED: &str = "this replay has sent its record already, for another letter";
 const DELETED: &str = "users who may not write to that topic can write letters, and it has deleted the record, so the \
     letter can't be verified: if you trust the letters, name their topic with `millstream dlq replay --to`, or else \
     dismiss this one";
@@ -65,13 +66,23 @@ pub(super) struct Delivery {
     request: Arc<ReplayRequest>,
     correction: Option<RecordBytes>,
     targets: BTreeMap<(String, Writer), Arc<Target>>,
+    /// The topic, partition and offset of each record that was taken from an input. A team that shares the dead letter
+    /// topic can copy a letter any number of times.
+    taken: BTreeSet<(String, i32, i64)>,
     pub(super) outcome: ReplayOutcome,
 }
 
 impl Delivery {
     pub(super) fn new(access: Access, request: Arc<ReplayRequest>, correction: Option<RecordBytes>) -> Self {
         let access = Arc::new(access);
-        Self { access, request, correction, targets: BTreeMap::new(), outcome: ReplayOutcome::default() }
+        Self {
+            access,
+            request,
+            correction,
+            targets: BTreeMap::new(),
+            taken: BTreeSet::new(),
+            outcome: ReplayOutcome::default(),
+        }
     }
 
     /// Sends or dismisses letters up to the first failure, and sets their fates.
@@ -168,7 +179,12 @@ impl Delivery {
             // Nothing of such a letter is written: it only points to a record that the topic has taken before.
             Some(origin) if origin.input.trust != Trust::Full => {
                 match stored(&target.reader, origin).await? {
-                    Stored::Record(record) if record.value == letter.value => record,
+                    Stored::Record(record) if record.value == letter.value => {
+                        if !self.taken.insert((origin.input.topic.clone(), origin.partition, origin.offset)) {
+                            return Ok(Step::PassOver(REPEATED));
+                        }
+                        record
+                    }
                     // The letter may be the last copy, so it must not count as done. A filtered replay marks none.
                     Stored::Deleted if self.request.filter.is_none() => {
                         return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, DELETED));
