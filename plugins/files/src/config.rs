@@ -22,6 +22,9 @@ pub(crate) struct Config {
     /// If true, the source waits for more lines and more files.
     #[serde(default)]
     pub(crate) follow: bool,
+    /// For a gzip file that may be new or the rotation of a deleted one: true continues that one, false reads it whole.
+    #[serde(default)]
+    pub(crate) rotated: Option<bool>,
     /// With `follow`, a last line without a line break is sent when its file has not changed for this time.
     #[serde(default = "last_line_wait_ms", deserialize_with = "millstream_sdk::units::milliseconds")]
     pub(crate) last_line_wait_ms: u64,

@@ -35,7 +35,7 @@ fn files(source: &mut Source, config: &Config) -> Result<()> {
     let directory = Directory::to_read(config.dir.as_deref())?;
     let mut search = Search::new(config, &directory)?;
     let saved = source.load_position()?;
-    let tracker = Tracker::new(&directory, config.follow, saved.as_deref().map(mark::decode).transpose()?);
+    let tracker = Tracker::new(&directory, config, saved.as_deref().map(mark::decode).transpose()?);
     let mut sender = Sender { source, config, tracker, saved, queued_bytes: 0 };
     let mut listings = 0_u32;
     loop {
@@ -54,8 +54,9 @@ fn files(source: &mut Source, config: &Config) -> Result<()> {
         }
         if !config.follow && moved.is_none() {
             let Some(first) = damaged.first() else { return Ok(()) };
+            let repair = if first.ends_with(tracking::UNCLEAR) { "" } else { "repair the file, " };
             return Err(Error::stop(format!(
-                "{first}; repair the file, or name it in `exclude`, and apply the pipeline again (damaged files: {}; \
+                "{first}; {repair}or name it in `exclude`, and apply the pipeline again (damaged files: {}; \
                  all others are read)",
                 damaged.len()
             )));

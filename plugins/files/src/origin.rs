@@ -79,23 +79,34 @@ impl Origin {
         }
     }
 
-    /// Returns true if `file` is the same file, or a rotation has made it from this one. `paths` has the hashes of all
-    /// paths that exist now.
-    pub(crate) fn continues_in(self, file: &Successor<'_>, paths: &HashSet<u32>) -> bool {
+    /// Returns true if `file` is the same file, or a rotation has made it from this one, and `None` if it may as well be a
+    /// new one. `paths` has the hashes of all paths that exist now.
+    pub(crate) fn continues_in(self, file: &Successor<'_>, paths: &HashSet<u32>) -> Option<bool> {
         let now = Self::of(file.path, file.listed);
-        let is_related =
-            now.stem == self.stem || prefixes(name(file.path)).any(|prefix| short_hash(prefix) == self.stem);
         // The id stays when a file is renamed, and the version when it is moved or mounted elsewhere.
-        if now.id == self.id || now.version == self.version || (file.is_compressed && is_related) {
-            return true;
+        if now.id == self.id || now.version == self.version {
+            return Some(true);
         }
         if now.path == self.path {
             // A log that has grown has another id on another broker, and after each run of rsync.
-            return file.is_longer;
+            return Some(file.is_longer || file.is_compressed);
+        }
+        let name = name(file.path);
+        let has_suffix = prefixes(file.path).any(|prefix| hash(prefix) == self.path);
+        let is_related =
+            now.stem == self.stem || prefixes(name).any(|prefix| short_hash(prefix) == self.stem);
+        if !has_suffix && !is_related {
+            return Some(false);
         }
         // The copy of a rotation has a suffix, or its original still exists with other content.
-        (is_related && paths.contains(&self.path))
-            || prefixes(file.path).any(|prefix| hash(prefix) == self.path)
+        let is_copy = has_suffix || paths.contains(&self.path);
+        if is_copy || !file.is_compressed {
+            return Some(is_copy);
+        }
+        // `stock.csv.2.gz` stems from `stock.csv`, but `stock-2.csv.gz` may be the next list.
+        let plain = name.trim_end_matches(".gz").trim_end_matches(|end: char| !end.is_alphabetic());
+        let (before, extension) = plain.rsplit_once('.').unwrap_or((plain, ""));
+        (extension == "log" || short_hash(before) == self.stem).then_some(true)
     }
 }
 

@@ -265,6 +265,34 @@ fn only_a_file_with_a_related_name_continues_another() {
 }
 
 #[test]
+fn the_user_decides_on_a_file_that_may_be_new_or_rotated() {
+    let replaced = |old: &str, new: &str| {
+        let mut logs = Logs::new(&[(old, b"1\n")]);
+        assert_eq!(logs.lines(ALL), "1");
+        append(logs.dir(), new, gzip("1\n2\n"));
+        fs::remove_file(logs.dir().join(old)).unwrap();
+        logs
+    };
+    for (old, new) in [("stock.csv", "stock-2.csv.gz"), ("stock.1.csv", "stock.2.csv.gz")] {
+        for (rotated, lines) in [(true, "2"), (false, "1 2")] {
+            let mut logs = replaced(old, new);
+            let done = logs.run(RunTest::new(), ALL);
+            assert_eq!(text(&done), "");
+            assert!(done.result.unwrap_err().reason().contains("set `rotated`"));
+            assert_eq!(logs.lines(&format!(r#"{{"pattern": "*", "rotated": {rotated}}}"#)), lines, "{new}");
+        }
+    }
+    for (old, new) in [("a.csv.1", "a.csv.2.gz"), ("syslog.1", "syslog.2.gz"), ("a.log", "a-0301.log.gz")] {
+        assert_eq!(replaced(old, new).lines(ALL), "2", "{new}");
+    }
+    let pack: fn(&Path) = |dir| {
+        append(dir, "stock.1.csv.gz", gzip("1\n2\n"));
+        fs::remove_file(dir.join("stock.1.csv")).unwrap();
+    };
+    assert_eq!(Logs::new(&[("stock.1.csv", b"1\n")]).follow(&[pack], 12), "1 2");
+}
+
+#[test]
 fn a_longer_file_at_a_path_that_was_missing_is_read_whole() {
     let create: fn(&Path) = |dir| write(dir, "mon", "1\n2\n", 2);
     assert_eq!(Logs::new(&[("mon", b"1\n")]).follow(&[remove, create], 10), "1 1 2");

@@ -11,6 +11,7 @@ use line_records::{EDGE_BYTES, Pace, Trail};
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::directory::{Directory, Metadata, Reader};
 
+use crate::config::Config;
 use crate::content::{Content, Encoding, Failure, Raw};
 use crate::mark::{self, Head, Mark, SavedMark};
 use crate::origin::{self, Origin, Successor};
@@ -25,6 +26,8 @@ const ALWAYS_COMPARED_BYTES: u64 = 64 * 1024 * 1024;
 const SETTLE_CHECKS: u64 = 6;
 /// A free mark is forgotten, and a damaged file is tried again, after this many listings.
 const LONG_CHECKS: u64 = 120;
+pub(crate) const UNCLEAR: &str = "it begins with all lines of a file that was read and is gone: set `rotated` to true to skip them, \
+    or to false to read them";
 
 #[derive(PartialEq, Eq)]
 pub(crate) enum Status {
@@ -64,6 +67,7 @@ struct FreeMark {
 pub(crate) struct Tracker<'d> {
     directory: &'d Directory,
     follow: bool,
+    rotated: Option<bool>,
     /// In the order in which they are read.
     pub(crate) files: Vec<File>,
     /// The hashes of their paths.
@@ -90,10 +94,11 @@ impl File {
 }
 
 impl<'d> Tracker<'d> {
-    pub(crate) fn new(directory: &'d Directory, follow: bool, saved: Option<Vec<SavedMark>>) -> Self {
+    pub(crate) fn new(directory: &'d Directory, config: &Config, saved: Option<Vec<SavedMark>>) -> Self {
         let free =
             saved.into_iter().flatten().map(|(mark, origin)| FreeMark { mark, origin, freed: 0 }).collect();
-        Self { directory, follow, files: Vec::new(), paths: HashSet::new(), free, checks: 0 }
+        let Config { follow, rotated, .. } = *config;
+        Self { directory, follow, rotated, files: Vec::new(), paths: HashSet::new(), free, checks: 0 }
     }
 
     /// Opens a file, unless another one has taken its name.
@@ -135,8 +140,11 @@ impl<'d> Tracker<'d> {
         self.try_each(&new, Self::wait_if_copy);
         // A file that has moved may be a rotation's copy, which is recognised by the path of its original.
         if self.moved().is_none() {
+            let waiting = self.files.iter().filter(|file| file.status == Status::New);
+            let packed = waiting.filter_map(|file| file.path.strip_suffix(".gz")).map(origin::hash);
+            let paths = packed.chain(self.paths.iter().copied()).collect();
             for origin in self.free.iter_mut().filter_map(|free| free.origin.as_mut()) {
-                origin.forget_missing_path(&self.paths);
+                origin.forget_missing_path(&paths);
             }
         }
     }
@@ -218,7 +226,7 @@ impl<'d> Tracker<'d> {
     }
 
     /// Lets a file continue at `progress`, if a free mark is there. `encoding` is that of the bytes before the mark, and
-    /// `is_longer` is true if more follow.
+    /// `is_longer` is true if more follow. Returns false if the file is still new.
     fn claim(&mut self, at: usize, progress: Progress, encoding: Encoding, is_longer: bool) -> bool {
         let file = &mut self.files[at];
         let is_compressed = encoding == Encoding::Gzip;
@@ -229,16 +237,23 @@ impl<'d> Tracker<'d> {
         let last_freed = of_path.map(|free| free.freed).max();
         let fits = |free: &FreeMark| match free.origin {
             // A file that returns to its content of the time before last is read again.
-            Some(origin) if origin.path == own.path && Some(free.freed) < last_freed => false,
-            Some(origin) => Some(free.mark) == progress.mark && origin.continues_in(&successor, &self.paths),
+            Some(origin) if origin.path == own.path && Some(free.freed) < last_freed => Some(false),
+            Some(_) if Some(free.mark) != progress.mark => Some(false),
+            Some(origin) => origin.continues_in(&successor, &self.paths).or(self.rotated),
             // An older release may have saved it.
-            None => [progress.mark, progress.edge_mark].contains(&Some(free.mark)),
+            None => Some([progress.mark, progress.edge_mark].contains(&Some(free.mark))),
         };
         // Files with equal content each take their own mark.
         let distance =
             |free: &FreeMark| free.origin.map(|origin| (origin.id != own.id, origin.path != own.path));
-        let fitting = self.free.iter().enumerate().filter(|(_, free)| fits(free));
-        let Some((place, _)) = fitting.min_by_key(|(_, free)| distance(free)) else { return false };
+        let fitting = self.free.iter().enumerate().filter(|(_, free)| fits(free) == Some(true));
+        let Some((place, _)) = fitting.min_by_key(|(_, free)| distance(free)) else {
+            let is_unclear = self.free.iter().any(|free| fits(free).is_none());
+            if is_unclear {
+                file.status = file.report(UNCLEAR.to_owned());
+            }
+            return is_unclear;
+        };
         self.free.remove(place);
         file.progress = progress;
         file.status = if is_longer || encoding != Encoding::Plain { Status::Unread } else { Status::Read };
