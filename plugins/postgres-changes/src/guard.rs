@@ -27,8 +27,9 @@ pub(crate) fn install(sql: &mut Connection, publication: &str) -> Result<()> {
     match sql.execute(&statements) {
         Ok(_) => {}
         Err(failure) if failure.kind == Kind::Retry || failure.code.is_empty() => return Err(failure.into()),
-        Err(failure) => log::info(format!(
-            "only a running source protects the UPDATEs and DELETEs of a table that loses its replica identity: {}",
+        Err(failure) => log::warn(format!(
+            "can't create the event trigger: {}. While the source does not run, PostgreSQL refuses UPDATE and DELETE on a \
+             captured table that loses its primary key: run ALTER PUBLICATION \"{publication}\" DROP TABLE first",
             failure.message
         )),
     }
