@@ -34,7 +34,7 @@ use std::borrow::Cow;
 
 use config::{Config, Form, Totals};
 use layout::{Layout, can_be_row, places, shown, used};
-use millstream_csv::{HEADER, TITLE, candidates, fields, is_same_name};
+use millstream_csv::{FIRST, HEADER, TITLE, candidates, fields, is_same_name};
 use millstream_sdk::Position;
 use millstream_sdk::prelude::*;
 use row::{Row, check_width, total_label};
@@ -206,7 +206,7 @@ impl CsvLines {
     ) -> Result<()> {
         let row = Row::new(layout, fields, self.config.decimal)?;
         // A guess may have the values of other rows. Only the line that has proved to be the header line is passed on.
-        let mut made = out.record(record).remove_header(HEADER);
+        let mut made = out.record(record).remove_header(HEADER).remove_header(FIRST);
         if let Form::Json = self.config.output {
             made = made.json(&row);
         } else if let Some(last) = self.last.as_ref().filter(|_| layout.has_header)
@@ -233,13 +233,14 @@ fn is_stated_header(layout: &Layout, fields: &[Cow<'_, str>], record: &Record<'_
     let line = record.header("line").and_then(|header| header.value);
     // The first record of a partition need not be the first line of its file.
     let may_be_first = line.is_none() && record.position() == Position::Stream && record.offset() == 0;
+    let may_be_first = may_be_first || record.header(FIRST).is_some();
     if matches!(line, Some(b"0")) || (may_be_first && has_name) {
         return Ok(true);
     }
     if may_be_first || has_name {
         return Err(Error::reject(
             "can't tell whether this is the header line, because its sender has not marked one: write `columns` with the \
-             names of the header line, or remove that line and set `header` to false",
+             names of the header line, or remove or skip that line and set `header` to false",
         ));
     }
     Ok(false)

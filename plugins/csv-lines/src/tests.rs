@@ -364,6 +364,9 @@ fn a_stated_header_line_that_the_sender_has_missed_is_not_data() {
         assert_eq!(parsed(config, [named, line].map(Input::value)), [row]);
         let numbered = [Input::value(line).header("line", "1"), Input::value(other).header("line", "0")];
         assert_eq!(parsed(config, numbered), [row]);
+        let below_title = |line| [Input::value(line).header("line", "2").header("csv-first", "")];
+        assert!(parsed(config, below_title(named)).is_empty());
+        assert!(parsed(config, below_title(other))[0].starts_with("can't tell"));
         let rows = parsed(config, [other, line, named].map(Input::value));
         assert_eq!(rows[0], row);
         assert!(rows[1].starts_with("can't tell") && rows[2] == rows[1], "{rows:?}");

@@ -144,6 +144,14 @@ fn an_unreadable_file_or_position_is_reported() {
 }
 
 #[test]
+fn the_first_line_after_skipped_and_blank_ones_is_marked() {
+    let done =
+        run(RunTest::new().file("f", "Sales\n\n2025,2026\n1,2\n"), r#"{"file": "f", "skip_lines": 1}"#);
+    let first = Outgoing::new("2025,2026").header("line", "2").header("csv-first", "");
+    assert_eq!(done.written[1..], [first, Outgoing::new("1,2").header("line", "3")]);
+}
+
+#[test]
 fn lines_may_end_with_a_carriage_return_alone() {
     let done = run(RunTest::new().file("f", "a,b\r1,\"2\n3\"\r4,5\r"), r#"{"file": "f", "header": true}"#);
     assert_eq!(lines(&done), ["1,\"2\n3\"", "4,5"]);

@@ -1,6 +1,6 @@
 //! Turns lines into records: leaves out those that are not data, and adds the header line of a table to the others.
 
-use millstream_csv::{ELEMENT, Framing, HEADER, Head, Header, JsonValues, OneLineArray, TITLE};
+use millstream_csv::{ELEMENT, FIRST, Framing, HEADER, Head, Header, JsonValues, OneLineArray, TITLE};
 use millstream_sdk::prelude::*;
 
 use crate::lines::{Line, Lines};
@@ -34,6 +34,8 @@ pub struct Records {
     header_line: u64,
     /// True if a later line has replaced it, as where two files were joined.
     is_header_replaced: bool,
+    /// The number of the line that gets the header [`FIRST`].
+    first_line: Option<u64>,
 }
 
 impl Options {
@@ -48,7 +50,14 @@ impl Options {
 
 impl Records {
     pub fn new(options: Options) -> Self {
-        Self { options, framing: None, header: None, header_line: 0, is_header_replaced: false }
+        Self {
+            options,
+            framing: None,
+            header: None,
+            header_line: 0,
+            is_header_replaced: false,
+            first_line: None,
+        }
     }
 
     /// Returns the bytes that the header line adds to each record.
@@ -111,6 +120,11 @@ impl Records {
         lines.at_returns = head.ends_at_returns && (is_table || !follow);
         lines.quotes = quotes.unwrap_or(is_table && !follow);
         self.header_line = guess.as_ref().map_or(0, |(number, _)| *number as u64);
+        let is_above = |(number, line): (u64, &[u8])| number < skip_lines || line.trim_ascii().is_empty();
+        let is_first_sent =
+            |first: &usize| (0..).zip(bytes.split(|byte| *byte == b'\n')).take(*first).all(is_above);
+        let first = head.first_line.filter(|first| *first > 0 && header.is_none() && !self.is_json());
+        self.first_line = first.filter(is_first_sent).map(|first| first as u64);
         let mut text = guess.map(|(_, text)| text);
         if header == Some(true) {
             self.header_line = self.header_line.max(skip_lines);
@@ -174,6 +188,8 @@ impl Records {
             if number < self.header_line {
                 message = message.header(TITLE, "");
             }
+        } else if self.first_line == Some(number) {
+            message = message.header(FIRST, "");
         }
         Ok(Some(message))
     }

@@ -21,6 +21,8 @@ pub struct Head {
     /// The number, from 0, and the text of the line that looks like the header line of a table. If the next lines could
     /// be the header line as well, the text has them all, with line feeds between them.
     pub header: Option<(usize, Vec<u8>)>,
+    /// The number of the first line that has as many fields as the rows of a table.
+    pub first_line: Option<usize>,
 }
 
 impl Head {
@@ -36,11 +38,16 @@ impl Head {
         let texts: Vec<_> = lines.iter().map(|line| String::from_utf8_lossy(line)).collect();
         let tables = SEPARATORS.into_iter().rev().filter_map(|separator| Table::of(&texts, separator));
         let table = tables.max_by_key(|table| (table.rows, table.width));
+        let first_line = table.as_ref().and_then(Table::first_line);
         let header = table.and_then(|table| {
             let at = table.header()?;
             Some((at, lines[at..=table.last_with_names(at)].join(&b'\n')))
         });
-        Self { ends_at_returns, header: header.filter(|(_, text)| text.len() <= HEADER_BYTES_MAX) }
+        Self {
+            ends_at_returns,
+            first_line,
+            header: header.filter(|(_, text)| text.len() <= HEADER_BYTES_MAX),
+        }
     }
 }
 
@@ -76,6 +83,11 @@ impl<'a> Table<'a> {
         let width = widths.iter().copied().filter(|width| *width > 1).max_by_key(|width| count(*width))?;
         let below_titles = widths.iter().skip_while(|other| **other != width).count();
         (2 * count(width) >= below_titles).then(|| Self { width, rows: count(width), lines })
+    }
+
+    /// Leaves out titles that a spreadsheet has filled up with empty fields.
+    fn first_line(&self) -> Option<usize> {
+        self.lines.iter().position(|line| line.len() == self.width && used(line) > 1)
     }
 
     /// Returns the number of the header line.
@@ -209,7 +221,8 @@ mod tests {
     #[test]
     fn lines_end_with_carriage_returns_only_if_line_feeds_do_not_end_them() {
         for text in ["a,b\r1,2\r", "a,b\r1,2\r\n", "a,b\r\"1\n2\",3\r4,5", "a,b\r1,\"2\n3\"\r"] {
-            let expect = Head { ends_at_returns: true, header: Some((0, b"a,b".to_vec())) };
+            let expect =
+                Head { ends_at_returns: true, first_line: Some(0), header: Some((0, b"a,b".to_vec())) };
             assert_eq!(Head::of(text.as_bytes()), expect, "{text:?}");
         }
         for text in ["a,b\r", "a,b\r\n", "a,b\r\n1,2\r\n", "10%\r20%\ndone\n", "a\n10%\r20%", "\"a\rb\",c"] {

@@ -20,6 +20,8 @@ pub use lines::{Quote, first_line};
 pub const HEADER: &str = "csv-header";
 /// The record header that marks a line above the header line.
 pub const TITLE: &str = "csv-title";
+/// The record header that marks the first line of a table that begins below line 0, if no header line was recognised.
+pub const FIRST: &str = "csv-first";
 /// The record header that marks an element of a [`Framing::LoneArray`], for a reader that expects the whole array.
 pub const ELEMENT: &str = "json-element";
 /// The usual separators.

@@ -34,7 +34,7 @@ impl Rows {
     pub(super) fn start(source: &mut dyn Read) -> io::Result<(Self, Vec<u8>)> {
         let mut bytes = Vec::new();
         source.take(HEAD_BYTES.into()).read_to_end(&mut bytes)?;
-        let Head { ends_at_returns, header } = Head::of(&bytes);
+        let Head { ends_at_returns, header, .. } = Head::of(&bytes);
         let (titles_left, text) = header.unzip();
         let (shared, header) = (text.as_deref().map(Arc::from), text.map(Header::new));
         Ok((Self { ends_at_returns, header, shared, titles_left: titles_left.unwrap_or(0) }, bytes))
