@@ -12,9 +12,10 @@ use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
 /// The crates of the SDK, each with its folder in a new project.
-const CRATES: [(&str, &str); 5] = [
+const CRATES: [(&str, &str); 6] = [
     ("sdk/rust", "sdk"),
     ("sdk/rust/macros", "sdk-macros"),
+    ("sdk/description", "description"),
     ("sdk/record", "record"),
     ("sdk/units", "units"),
     ("sdk/value", "value"),
@@ -31,6 +32,8 @@ const DIRECTORIES: &str = "sdk/wit/0.4";
 const CONNECTIONS: &str = "sdk/wit/0.5";
 /// The package of the contract for sources and sinks that copy tables.
 const COPIES: &str = "sdk/wit/0.6/copies";
+/// The package of the contract with which a plugin describes itself.
+const PLAN: &str = "sdk/wit/0.6/plan";
 
 /// Files of a new project: the path of each in the project, and the file that has its text.
 type Files = Vec<(String, PathBuf)>;
@@ -104,6 +107,7 @@ fn sdk(root: &Path, out: &Path) -> Result<Files, String> {
     collect(&root.join(DIRECTORIES), &format!("{VENDOR}/wit/0.4"), &mut files)?;
     collect(&root.join(CONNECTIONS), &format!("{VENDOR}/wit/0.5"), &mut files)?;
     collect(&root.join(COPIES), &format!("{VENDOR}/wit/0.6/copies"), &mut files)?;
+    collect(&root.join(PLAN), &format!("{VENDOR}/wit/0.6/plan"), &mut files)?;
     let workspace = read_toml(&root.join("Cargo.toml"))?;
     for (home, folder) in CRATES {
         let manifest = manifest(&workspace, &read_toml(&root.join(home).join("Cargo.toml"))?)?;

@@ -43,7 +43,11 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("broker/registry", "broker/client broker/wire runtime/port sdk/formats sdk/record", "openssl tokio"),
     ("broker/client", "broker/auth broker/wire runtime/port sdk/record", "openssl tokio"),
     // The runtime knows no Kafka protocol and no storage.
-    ("runtime", "broker/auth runtime/port sdk/record sdk/units sdk/value", "openssl tokio wasmtime"),
+    (
+        "runtime",
+        "broker/auth runtime/port sdk/description sdk/record sdk/units sdk/value",
+        "openssl tokio wasmtime",
+    ),
     ("broker/auth", "broker/base", "openssl tokio"),
     ("broker/log", "broker/base sdk/record", "redb tokio"),
     ("broker/base", "", "tokio"),
@@ -74,13 +78,14 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("tests/guests/*", "sdk/rust", ""),
     ("sdk/conformance/*", "sdk/conformance/calls", ""),
     ("sdk/conformance/calls", "", ""),
-    ("sdk/rust", "sdk/rust/macros sdk/record sdk/units sdk/value", ""),
+    ("sdk/rust", "sdk/rust/macros sdk/description sdk/record sdk/units sdk/value", ""),
     ("sdk/rust/macros", "", ""),
     ("sdk/formats", "sdk/value", ""),
     ("sdk/csv", "", ""),
     ("sdk/record", "", ""),
     ("sdk/units", "", ""),
     ("sdk/value", "", ""),
+    ("sdk/description", "", ""),
 ];
 
 fn matches(pattern: &str, folder: &str) -> bool {

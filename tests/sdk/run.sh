@@ -11,7 +11,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 . tests/clients/lib.sh
 unset RUSTC_WORKSPACE_WRAPPER CARGO_TARGET_DIR
 
-crates=(millstream-units millstream-value millstream-record millstream-sdk-macros millstream-sdk)
+crates=(millstream-units millstream-value millstream-description millstream-record millstream-sdk-macros millstream-sdk)
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 work=$(mktemp -d)
 node=

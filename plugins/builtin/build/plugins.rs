@@ -35,6 +35,7 @@ const SHARED_SOURCES: &[&str] = &[
     "sdk/rust/src",
     "sdk/units",
     "sdk/value",
+    "sdk/description",
     "sdk/wit",
 ];
 

@@ -4,6 +4,7 @@ mod batch;
 mod bindings;
 pub mod connector;
 pub mod copies;
+pub mod description;
 pub(crate) mod directories;
 mod http;
 pub mod run;

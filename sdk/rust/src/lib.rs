@@ -185,7 +185,8 @@ pub use json::{
     JSON_LEVELS_MAX, JsonFields, JsonObject, JsonWriter, check_json_nesting, json_members, json_number,
     json_text,
 };
-pub use millstream_sdk_macros::{ConfigSchema, sink, source, transform};
+pub use millstream_description as description;
+pub use millstream_sdk_macros::{ConfigSchema, describe, sink, source, transform};
 pub use millstream_value::search::find_byte;
 pub use millstream_value::{Decimal, FieldPath, Number};
 pub use output::{Output, RecordBuilder};
@@ -240,3 +241,14 @@ macro_rules! __export_run {
 #[cfg(not(target_family = "wasm"))]
 #[doc(hidden)]
 pub const fn __is_transform<T: Transform>() {}
+
+#[cfg(not(target_family = "wasm"))]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __export_description {
+    ($describe:ident) => {
+        const _: () = {
+            let _: fn(_) -> $crate::Result<$crate::description::Description> = $describe;
+        };
+    };
+}

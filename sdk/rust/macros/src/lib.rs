@@ -47,6 +47,16 @@ pub fn source(arguments: TokenStream, item: TokenStream) -> TokenStream {
     expand_run("Source", &arguments.into(), item.into()).unwrap_or_else(Error::into_compile_error).into()
 }
 
+/// Exports the description of the crate's plugin: `#[describe] fn name(config: Config) -> Result<Description>`. See the
+/// module `millstream_sdk::description`.
+#[proc_macro_attribute]
+pub fn describe(arguments: TokenStream, item: TokenStream) -> TokenStream {
+    syn::parse_macro_input!(arguments as syn::parse::Nothing);
+    let function = syn::parse_macro_input!(item as ItemFn);
+    let name = &function.sig.ident;
+    quote!(#function ::millstream_sdk::__export_description!(#name);).into()
+}
+
 /// Derives the JSON Schema of a plugin's configuration: see the module `millstream_sdk::schema`.
 #[proc_macro_derive(ConfigSchema, attributes(schema, serde))]
 pub fn config_schema(item: TokenStream) -> TokenStream {

@@ -10,6 +10,8 @@ pub mod connector;
 #[rustfmt::skip]
 pub mod copier;
 #[rustfmt::skip]
+pub mod described;
+#[rustfmt::skip]
 pub mod directory_user;
 #[rustfmt::skip]
 pub mod runner;

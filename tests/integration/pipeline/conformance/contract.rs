@@ -27,7 +27,8 @@ struct Contract {
 }
 
 /// The folders of the packages that belong to the current contract.
-const PACKAGES: [&str; 7] = ["0.2", "0.3", "0.4", "0.5/connector", "0.5/schemas", "0.5/tcp", "0.6/copies"];
+const PACKAGES: [&str; 8] =
+    ["0.2", "0.3", "0.4", "0.5/connector", "0.5/schemas", "0.5/tcp", "0.6/copies", "0.6/plan"];
 
 impl Contract {
     fn read() -> Self {
@@ -42,8 +43,8 @@ impl Contract {
         let (package, _) = resolve.push_dir(&dir).expect("the contract is well-formed");
         for (name, interface) in &resolve.packages[package].interfaces {
             let interface = &resolve.interfaces[*interface];
-            let is_exported =
-                ["diagnostics", "run", "tables", "transform", "transform-batch"].contains(&name.as_str());
+            let is_exported = ["description", "diagnostics", "run", "tables", "transform", "transform-batch"]
+                .contains(&name.as_str());
             let functions = if is_exported { &mut self.exported } else { &mut self.imported };
             for function in interface.functions.keys() {
                 // The function of a resource is named like `[method]file.read`.
@@ -85,6 +86,7 @@ fn the_kit_names_every_function_and_every_error_of_the_contract() {
 
     let uses = |component: &str| cases.iter().any(|case| case.component == component && case.state.is_some());
     let exported = [
+        "description.describe",
         "diagnostics.check",
         "diagnostics.stop-warning",
         "run.init",

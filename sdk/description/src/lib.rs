@@ -1,0 +1,168 @@
+//! The description that a plugin gives the planner of a pipeline. From it follow the shuffles of the plugin's stage, and the
+//! handling of rows that change. It crosses the contract as JSON, and grants nothing.
+
+use serde::{Deserialize, Serialize};
+
+/// The header of a captured record: `c` for a new row, `u`, `d`, `r` for a row that is read again, or `t` for a TRUNCATE.
+pub const CHANGE_HEADER: &str = "cdc.op";
+/// Marks the records that a transform with [`Takes::Rows`] gets from a table.
+pub const ROW_HEADER: &str = "millstream.row";
+/// In a tombstone whose key is a list of values: a JSON object with the same values by their names.
+pub const KEY_FIELDS_HEADER: &str = "millstream.key";
+/// Marks the tombstone that the host writes for a row that a plugin has dropped.
+pub const DROPPED_HEADER: &str = "millstream.dropped";
+/// The JSON that stands for a large value that an UPDATE has left alone.
+pub const UNCHANGED: &str = r#""__debezium_unavailable_value""#;
+/// Marks a captured row whose large values are unknown, because its delete follows.
+pub const GONE_HEADER: &str = "postgres.gone";
+
+/// The behaviour of a plugin with one configuration. The default is a transform that may change or drop each record.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Description {
+    /// The records that must meet in one partition.
+    #[serde(skip_serializing_if = "is_default")]
+    pub groups: Option<Groups>,
+    /// The keys of its outputs.
+    #[serde(skip_serializing_if = "is_default")]
+    pub keys: Keys,
+    /// The inputs on which its results are right.
+    #[serde(skip_serializing_if = "is_default")]
+    pub takes: Takes,
+    /// The meaning of its outputs, if it is not that of its input.
+    #[serde(skip_serializing_if = "is_default")]
+    pub writes: Option<Kind>,
+    /// True if each output has [`CHANGE_HEADER`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub marks_changes: bool,
+    /// True if each record that it does not reject has exactly one output, and that of a tombstone is a tombstone.
+    #[serde(skip_serializing_if = "is_default")]
+    pub keeps_records: bool,
+    /// True if it changes no value.
+    #[serde(skip_serializing_if = "is_default")]
+    pub keeps_values: bool,
+    /// True if it takes no timestamps from the data.
+    #[serde(skip_serializing_if = "is_default")]
+    pub keeps_time: bool,
+    /// Its use of event time.
+    #[serde(skip_serializing_if = "is_default")]
+    pub waits: Waits,
+    /// The most event time for which it holds an output back.
+    #[serde(skip_serializing_if = "is_default")]
+    pub delay_ms: u64,
+    /// The table of its stage that it reads, if it has no other state.
+    #[serde(skip_serializing_if = "is_default")]
+    pub looks_up: Option<String>,
+    /// True if it converts records to JSON, so that it runs before its stage's `by` reads fields.
+    #[serde(skip_serializing_if = "is_default")]
+    pub decodes: bool,
+    /// True if it reads lines of CSV, so that `builtin:stdin` sends them with their header line.
+    #[serde(skip_serializing_if = "is_default")]
+    pub reads_csv: bool,
+    /// True if a call should have at most 256 records.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_slow: bool,
+    /// True for a sink that writes each record once. Its dead letters are then written in its commits.
+    #[serde(skip_serializing_if = "is_default")]
+    pub writes_once: bool,
+    /// True if it imports stores or timers. The host sets this itself.
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_state: bool,
+}
+
+/// The records that must meet in one partition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Groups {
+    /// Those with the same key.
+    Key,
+    /// Those with equal fields; without fields, all records. Events arrive with their group as their key.
+    Fields(Vec<GroupField>),
+    /// Those with equal fields, `$key` or `$value`. They arrive with their own keys.
+    Equal(Vec<String>),
+}
+
+/// A field that the records of a group have in common. A missing one counts as null.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum GroupField {
+    /// The field with this path.
+    Whole(String),
+    /// The beginning of a text.
+    Start {
+        /// The number of characters.
+        first: usize,
+        /// The path of the field.
+        of: String,
+    },
+}
+
+/// The keys of a plugin's outputs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Keys {
+    /// Those of the records.
+    #[default]
+    Kept,
+    /// Each key has one new form of its own, also in tombstones.
+    Converted,
+    /// New ones.
+    Changed,
+    /// New ones, and even an output with an unchanged key goes to the partition of its hash.
+    Hashed,
+}
+
+/// The inputs on which a plugin's results are right.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Takes {
+    /// Events and tables: it treats each record by itself.
+    #[default]
+    Any,
+    /// Only events. A table is refused, unless its changes are marked: then the plugin must stop at one.
+    Events,
+    /// It takes the changes of a table as events, on purpose.
+    Changes,
+    /// Events, and tables whose rows it keeps. A transform needs `groups` for this. It gets each row with its own key and
+    /// [`ROW_HEADER`] in the partition of its group, and a tombstone there when the row leaves the group.
+    Rows,
+    /// For a sink that keeps rows only if their changes are marked, and appends others.
+    MarkedRows,
+}
+
+/// The meaning of the records in a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Kind {
+    /// Each is a new fact.
+    Events,
+    /// Each replaces the row of its key, and a tombstone deletes it.
+    Table,
+    /// They replace earlier ones, but the keys don't tell which.
+    Updates,
+}
+
+/// A plugin's use of event time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Waits {
+    /// None.
+    #[default]
+    Never,
+    /// It sorts records, and can still judge a late one. The stage's default of `idle` is then 2 s.
+    ForOrder,
+    /// It closes windows.
+    ForTime,
+}
+
+impl Description {
+    /// Returns true if an output's key may not follow from its record's key.
+    #[must_use]
+    pub fn changes_keys(&self) -> bool {
+        matches!(self.keys, Keys::Changed | Keys::Hashed)
+    }
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
