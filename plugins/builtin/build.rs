@@ -39,6 +39,7 @@ const BUILTIN: Plugins = Plugins {
         "postgres",
         "postgres-changes",
         "pseudonymize",
+        "regroup",
         "rekey",
         "s3",
         "sample",

@@ -31,7 +31,7 @@ pub(crate) struct Config {
     emit: Option<Emit>,
     /// "drop", the default, or "reject": records whose window is closed.
     late: Option<Late>,
-    /// "stop", the default, or "count": records of change data capture that update or delete a row.
+    /// "count" takes each change of a table as a record. With "stop", the default, the totals are the table's, or the stage stops.
     changes: Option<Changes>,
     /// Names, each with count, or {sum: FIELD}, or min, max, average, count, distinct, first, last, or {percentile: 99,
     /// of: FIELD}, or {top: 10, of: FIELD}.
@@ -196,7 +196,7 @@ impl Config {
             }
             names.push(name);
         }
-        let is_by_operation = by.iter().flatten().any(|field| field.path == "op");
+        let is_by_operation = by.iter().flatten().any(|field| matches!(&*field.path, "op" | "payload.op"));
         let changes = self.changes.unwrap_or(if is_by_operation { Changes::Count } else { Changes::Stop });
         Ok(Plan { by, window, emit, changes, values })
     }

@@ -4,6 +4,8 @@ use std::f64::consts::LOG10_2;
 use std::fmt;
 use std::rc::Rc;
 
+use crate::number::Number;
+
 /// The bits of a floating point number behind those that choose its bucket. So 64 buckets lie between a number and its
 /// double, and the middle of a bucket is within 1% of all its numbers.
 const LOW_BITS: u32 = 46;
@@ -39,6 +41,24 @@ pub(crate) struct Histogram {
 }
 
 impl Histogram {
+    pub(crate) fn add_number(&mut self, number: Number) {
+        match number.huge_log2() {
+            Some(log2) => self.add_huge(log2, number < Number::default()),
+            None => self.add(number.approximate()),
+        }
+    }
+
+    /// Takes back a number that was added. The buckets keep their width.
+    pub(crate) fn remove_number(&mut self, number: Number) {
+        self.count_recent();
+        let mut alone = Self { doublings: self.doublings, ..Self::default() };
+        alone.add_number(number);
+        Rc::make_mut(&mut self.buckets).retain_mut(|(bucket, count)| {
+            *count -= u64::from(*bucket == alone.recent[0]);
+            *count > 0
+        });
+    }
+
     pub(crate) fn add(&mut self, number: f64) {
         let bucket = i32::try_from(number.abs().to_bits() >> (LOW_BITS + self.doublings)).unwrap_or(i32::MAX);
         self.add_to(if number < 0.0 { -bucket } else { bucket });

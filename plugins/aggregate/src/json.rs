@@ -15,6 +15,15 @@ use crate::number::Number;
 pub(crate) struct Json(pub(crate) Rc<str>);
 
 impl Json {
+    /// Returns bytes that sort as the values do, and differ for different ones.
+    pub(crate) fn order(&self) -> Vec<u8> {
+        match (Number::parse(&self.0), self.text()) {
+            (Some(number), _) => [&number.order(), self.0.as_bytes()].concat(),
+            (None, Some(text)) => [b"t", text.as_bytes()].concat(),
+            (None, None) => [b"z", self.0.as_bytes()].concat(),
+        }
+    }
+
     fn text(&self) -> Option<std::borrow::Cow<'_, str>> {
         let inner = self.0.strip_prefix('"')?.strip_suffix('"')?;
         let unescaped = inner.contains('\\').then(|| serde_json::from_str::<String>(&self.0).ok());

@@ -21,6 +21,7 @@
 //! record's JSON is read once, by [`JsonFields`].
 
 mod config;
+mod description;
 mod groups;
 mod histogram;
 mod json;
@@ -28,21 +29,25 @@ mod made_with;
 mod members;
 mod number;
 mod summary;
+mod table;
 mod totals;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::rc::Rc;
 
+use change_fields::envelope::Envelopes;
 use config::{Changes, Config, Emit, Function, Late, Plan, Span, WindowPlan};
 use groups::Groups;
 use made_with::MadeWith;
 use members::Sets;
+use millstream_sdk::description::{CHANGE_HEADER, KEY_FIELDS_HEADER, ROW_HEADER};
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::{Format, Value};
 use millstream_sdk::window::{Window, Windows};
 use millstream_sdk::{Expected, JsonFields};
 use summary::Summary;
+use table::Table;
 use totals::Totals;
 
 /// Most bytes of a value in a store.
@@ -53,9 +58,6 @@ const SESSIONS_TOGETHER: usize = 8;
 
 /// The format of the stores. Format 0 had totals as one text, and no settings.
 const FORMAT: u32 = 1;
-
-/// The header of a captured record. It is `c` for a new row, and another letter for one that is updated or deleted.
-const CHANGE_HEADER: &str = "cdc.op";
 
 const WINDOWS: &str = "windows";
 const TOTALS: &str = "totals";
@@ -68,6 +70,10 @@ struct Aggregate {
     summary: Rc<Summary>,
     memory: Memory,
     sets: Sets,
+    table: Table,
+    envelopes: Envelopes,
+    /// True if a path leads into an envelope.
+    expects_envelopes: bool,
     made_with: MadeWith,
     emit: Emit,
     changes: Changes,
@@ -117,10 +123,15 @@ impl Transform for Aggregate {
         }
         let summary = Rc::new(summary);
         let mut expected = BTreeMap::new();
+        let mut paths = BTreeMap::new();
         let of_groups = by.iter().flatten().map(|field| field.path.as_str());
         for path in of_groups.chain(values.values().flat_map(Function::paths)) {
-            expected.insert(fields.add(path).map_err(Error::stop)?, Expected::field(path));
+            let field = fields.add(path).map_err(Error::stop)?;
+            expected.insert(field, Expected::field(path));
+            paths.insert(path, field);
         }
+        let expects_envelopes = paths.keys().any(|path| path.split(['.', '/']).any(|step| step == "after"));
+        let table = Table::open(by.as_deref(), &summary, paths)?;
         let unused = open(if window.is_some() { TOTALS } else { WINDOWS })?;
         let made_with = MadeWith::open(by, window.is_some(), emit, unused)?;
         let memory = match window {
@@ -135,6 +146,9 @@ impl Transform for Aggregate {
             summary,
             memory,
             sets,
+            table,
+            envelopes: Envelopes::new()?,
+            expects_envelopes,
             made_with,
             emit,
             changes,
@@ -144,24 +158,23 @@ impl Transform for Aggregate {
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
-        let has_held_back = self.made_with.check()?;
+        if matches!(self.memory, Memory::Always(_)) && record.header(ROW_HEADER).is_some() {
+            return self.replace_row(&record, out);
+        }
+        let has_held_back = self.made_with.check(&self.table)?;
         match record.timer().map(|timer| timer.clock) {
             Some(Clock::Event) => return self.close(&record, has_held_back, out),
             Some(Clock::Wall) => return self.sets.delete_some(),
             None => {}
         }
-        let is_change = || record.header(CHANGE_HEADER).is_some_and(|header| header.value != Some(b"c"));
-        if self.changes == Changes::Stop && is_change() {
+        if self.changes == Changes::Stop && self.is_change(&record) {
             return Err(Error::stop(
-                "the record updates or deletes a row of a captured table, but an aggregate can only add records, so its \
-                 totals would not be those of the table: set `changes: count` to count each change as a record, or see \
-                 \"Totals and look-ups\" in docs/plugins/postgres.md",
+                "the record updates or deletes a row of a captured table, but the stage reads events, so its totals would \
+                 not be those of the table: add `read: table` to a stage without a window, and reset it; or set \
+                 `changes: count` to count each change as a record",
             ));
         }
-        let found = self.fields.find(record.value())?;
-        for (field, expected) in &self.expected {
-            expected.note(found[*field].is_some());
-        }
+        let found = self.find(&record)?;
         let key = self.groups.key_of(&record, &found)?;
         let reading = self.summary.read(record.timestamp(), &found)?;
         let is_written = has_held_back && self.emit == Emit::Change;
@@ -194,6 +207,54 @@ impl Transform for Aggregate {
 }
 
 impl Aggregate {
+    #[inline]
+    fn find<'r>(&self, record: &Record<'r>) -> Result<Vec<Option<&'r str>>> {
+        let found = self.fields.find(record.value())?;
+        for (field, expected) in &self.expected {
+            expected.note(found[*field].is_some());
+        }
+        Ok(found)
+    }
+
+    /// Returns true if a record updates or deletes a captured row.
+    fn is_change(&self, record: &Record<'_>) -> bool {
+        if let Some(header) = record.header(CHANGE_HEADER) {
+            return header.value != Some(b"c");
+        }
+        let value =
+            record.value().filter(|value| self.expects_envelopes || Envelopes::begins_like_one(value));
+        value
+            .and_then(|value| self.envelopes.read(value))
+            .is_some_and(|change| !matches!(change.op, b'c' | b'r'))
+    }
+
+    /// Takes a row of a table, or its tombstone. A group without rows gets a tombstone, unless it is that of all rows.
+    fn replace_row(&mut self, record: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        if self.made_with.is_used()? {
+            return Err(made_with::changed("`read: events`"));
+        }
+        let found = record.value().map(|_| self.find(record)).transpose()?;
+        let group = found.as_ref().map(|found| self.groups.key_of(record, found)).transpose()?;
+        let fields = if let Groups::Fields(fields) = &self.groups { fields.len() } else { 1 };
+        for (group, totals) in
+            self.table.replace(record, group.as_deref(), &found.unwrap_or_default(), &self.summary)?
+        {
+            if totals.is_some() || fields == 0 {
+                self.put(record, &group, None, self.summary.open(totals), out)?;
+                continue;
+            }
+            let key = self.groups.begin_output(&group, &mut String::new());
+            let key = key.ok_or_else(|| made_with::changed("another `by`"))?;
+            let tombstone = out.record(record).key(&*key).null_value().clear_headers();
+            if fields > 1 {
+                tombstone.header(KEY_FIELDS_HEADER, &group[..]).emit()?
+            } else {
+                tombstone.emit()?
+            }
+        }
+        Ok(())
+    }
+
     /// Writes the windows that a timer closes, unless their last change was written.
     fn close(&mut self, timer: &Record<'_>, has_held_back: bool, out: &mut Output<'_>) -> Result<()> {
         let Memory::Windows(windows) = &mut self.memory else { return Ok(()) };

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::FORMAT;
 use crate::config::{Emit, GroupBy};
+use crate::table::Table;
 
 /// The name of the store, and its only key.
 const SETTINGS: &str = "settings";
@@ -42,8 +43,13 @@ impl MadeWith {
         Ok(Self { present, store: State::open_format(SETTINGS, Format::new(FORMAT))?, unused })
     }
 
+    /// Returns true if the partition has had events.
+    pub(crate) fn is_used(&self) -> Result<bool> {
+        Ok(self.store.get(SETTINGS)?.is_some())
+    }
+
     /// Stops the stage if its state can't go on with the present settings. Returns true if `emit` is or was `close`.
-    pub(crate) fn check(&mut self) -> Result<bool> {
+    pub(crate) fn check(&mut self, table: &Table) -> Result<bool> {
         let present = &self.present;
         let other_window = || changed(if present.has_window { "no `window`" } else { "a `window`" });
         match self.store.get(SETTINGS)? {
@@ -52,6 +58,7 @@ impl MadeWith {
             Some(Shared(stored)) if stored.has_held_back || !present.has_held_back => {
                 return Ok(stored.has_held_back);
             }
+            None if table.is_used()? => return Err(changed("`read: table`")),
             None if self.unused.scan("")?.next().transpose()?.is_some() => return Err(other_window()),
             Some(_) | None => {}
         }

@@ -97,6 +97,25 @@ impl Number {
         Self { digits: rounded.digits * sum.signum(), ..rounded }
     }
 
+    pub(crate) fn negated(self) -> Self {
+        Self { digits: -self.digits, ..self }
+    }
+
+    /// Returns `None` if the sum would be rounded.
+    pub(crate) fn exactly_plus(self, other: Self) -> Option<Self> {
+        let sum = self.plus(other);
+        (sum.plus(other.negated()) == self && sum.plus(self.negated()) == other).then_some(sum)
+    }
+
+    /// Returns 25 bytes that sort as the numbers do. The first is 1, 2 or 3.
+    pub(crate) fn order(self) -> Vec<u8> {
+        let magnitude = if self.is_zero() { 0 } else { i64::from(self.exponent) + i64::from(self.length()) };
+        let digits = self.digits.abs() * power(DIGITS_MAX - self.length());
+        let bytes = (magnitude ^ i64::MIN).to_be_bytes().into_iter().chain(digits.to_be_bytes());
+        let sign = 1 + u8::from(self.digits >= 0) + u8::from(self.digits > 0);
+        [sign].into_iter().chain(bytes.map(|byte| if self.digits < 0 { !byte } else { byte })).collect()
+    }
+
     /// Divides by a count. A quotient that is not exact has [`QUOTIENT_DIGITS`].
     pub(crate) fn divided_by(self, count: u64) -> Self {
         let zeros = DIGITS_MAX - self.length();

@@ -1,5 +1,7 @@
 //! The values of an output, and what is kept to know them.
 
+pub(crate) mod ranks;
+
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -259,10 +261,7 @@ impl Summary {
                 }
                 (Amount::Min(min), Some(number)) => *min = Some(min.map_or(number, |min| min.min(number))),
                 (Amount::Max(max), Some(number)) => *max = Some(max.map_or(number, |max| max.max(number))),
-                (Amount::Histogram(histogram), Some(number)) => match number.huge_log2() {
-                    Some(log2) => histogram.add_huge(log2, number < Number::default()),
-                    None => histogram.add(number.approximate()),
-                },
+                (Amount::Histogram(histogram), Some(number)) => histogram.add_number(number),
                 (Amount::Unknown, _) | (_, None) => {}
             }
         }

@@ -2,6 +2,7 @@
 
 mod changes;
 mod members;
+mod table;
 
 use millstream_sdk::testing::{Harness, Input, Outcome};
 

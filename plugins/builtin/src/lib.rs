@@ -42,7 +42,7 @@ fn with_prefix<S: Serializer>(name: &str, serializer: S) -> Result<S::Ok, S::Err
 }
 
 /// All built-in plugins, sorted by name. This is a static, because each use of a constant may copy the components.
-pub static BUILTINS: [Builtin; 28] = [
+pub static BUILTINS: [Builtin; 29] = [
     Builtin {
         name: "access-log-errors",
         role: "transform",
@@ -196,6 +196,13 @@ pub static BUILTINS: [Builtin; 28] = [
         description: "replaces fields of JSON values by pseudonyms that depend on a secret key",
         compressed: include_bytes!(env!("GUEST_PSEUDONYMIZE")),
         sha256: env!("SHA256_PSEUDONYMIZE"),
+    },
+    Builtin {
+        name: "regroup",
+        role: "transform",
+        description: "brings the rows of a table to the partitions of their groups",
+        compressed: include_bytes!(env!("GUEST_REGROUP")),
+        sha256: env!("SHA256_REGROUP"),
     },
     Builtin {
         name: "rekey",

@@ -4,12 +4,12 @@
 //! Kafka Connect's JSON converter may wrap the key, the value or both in `{schema, payload}`.
 
 pub mod deletes;
+pub mod envelope;
 
 use millstream_sdk::{JsonObject, Record};
 
-/// The JSON that stands for a large value that an UPDATE has left alone. Sinks must still recognize it after a mask.
-pub const UNCHANGED: &str = r#""__debezium_unavailable_value""#;
-
+/// Sinks must still recognize this value after a mask.
+pub use millstream_sdk::description::UNCHANGED;
 /// The header of all records of `builtin:postgres-changes`, also after a plugin has flattened their envelope.
 const OP_HEADER: &str = "cdc.op";
 

@@ -1,0 +1,34 @@
+//! Tells the planner what an aggregate groups by, takes and writes.
+
+use millstream_sdk::description::{Description, GroupField, Groups, Kind, Takes, Waits};
+use millstream_sdk::{Error, Result, describe};
+
+use crate::config::{Changes, Config, Emit, Function, GroupBy, Plan};
+
+#[describe]
+fn description(config: Config) -> Result<Description> {
+    let Plan { by, window, emit, changes, values } = config.check().map_err(Error::stop)?;
+    let field = |GroupBy { path, first }| match first {
+        Some(first) => GroupField::Start { first: first.get(), of: path },
+        None => GroupField::Whole(path),
+    };
+    Ok(Description {
+        groups: Some(by.map_or(Groups::Key, |by| Groups::Fields(by.into_iter().map(field).collect()))),
+        takes: match (changes, &window) {
+            (Changes::Count, _) => Takes::Changes,
+            (Changes::Stop, Some(_)) => Takes::Events,
+            (Changes::Stop, None) => Takes::Rows,
+        },
+        writes: Some(match (emit, &window) {
+            (Emit::Close, _) => Kind::Events,
+            // The key of a result does not name its window.
+            (Emit::Change, Some(_)) => Kind::Updates,
+            (Emit::Change, None) => Kind::Table,
+        }),
+        keeps_time: true,
+        waits: Waits::ForTime,
+        delay_ms: window.map_or(0, |window| window.grace.as_millis().try_into().unwrap_or(u64::MAX)),
+        is_slow: values.values().any(|value| matches!(value, Function::Distinct(_) | Function::Top { .. })),
+        ..Description::default()
+    })
+}
