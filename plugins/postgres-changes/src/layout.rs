@@ -1,7 +1,7 @@
 //! Builds the records of a table, from pieces of JSON that are prepared once.
 
 use millstream_sdk::{Error, Outgoing, Result};
-use postgres_client::{Connection, Failure, Form, TABLE_HEADER, Types, UNAVAILABLE};
+use postgres_client::{CHANGED_TABLE_HEADER, Connection, Failure, Form, TABLE_HEADER, Types, UNAVAILABLE};
 
 use crate::config::{Config, Format};
 use crate::hash::{hash, spread};
@@ -218,6 +218,8 @@ impl Layout {
         };
         if needs_header {
             record = record.header(TABLE_HEADER, self.label.as_bytes());
+        } else {
+            record = record.header(CHANGED_TABLE_HEADER, self.label.as_bytes());
         }
         record = record.header(OP_HEADER, vec![op]);
         if op == b'd' && self.format == Format::Rows {

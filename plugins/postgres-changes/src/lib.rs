@@ -41,11 +41,21 @@ mod table;
 mod verdict;
 mod watch;
 
+use millstream_sdk::description::{Description, Kind};
 use millstream_sdk::prelude::*;
 
 use capture::Capture;
 use check::check;
 use config::Config;
+
+#[millstream_sdk::describe]
+fn description(config: Config) -> Result<Description> {
+    let topics: std::collections::BTreeSet<_> =
+        names::captured(&config).into_iter().map(|table| table.topic).collect();
+    // Two tables in one topic can have equal keys.
+    let kind = if topics.len() == config.tables.len() { Kind::Table } else { Kind::Updates };
+    Ok(Description { writes: Some(kind), marks_changes: true, ..Description::default() })
+}
 
 #[source(check = check, stop_warning = stop_warning, captured = names::captured)]
 fn postgres_changes(source: &mut Source, config: &Config) -> Result<()> {

@@ -27,6 +27,8 @@ pub const UNAVAILABLE: &str = "__debezium_unavailable_value";
 
 /// The header that names the table, as `SCHEMA.TABLE`, in records whose value does not.
 pub const TABLE_HEADER: &str = "postgres.table";
+/// The same in an envelope. A stage that drops the envelope makes a tombstone with its headers.
+pub const CHANGED_TABLE_HEADER: &str = "cdc.table";
 
 /// The header of a record that has [`UNAVAILABLE`] because its row no longer exists. The row's delete follows.
 pub const GONE_HEADER: &str = "postgres.gone";

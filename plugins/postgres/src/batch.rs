@@ -9,7 +9,7 @@ use millstream_sdk::prelude::*;
 use postgres_client::Epoch;
 
 use crate::catalog::Tables;
-use crate::change::{Action, Change, Fields, Key, Origin, header};
+use crate::change::{Action, Change, Fields, Key, Origin, header, is_dropped};
 use crate::config::{Config, Mode, OtherFields, Truncate};
 use crate::connect_schema::{self, Meaning};
 use crate::epochs::Journal;
@@ -220,7 +220,9 @@ impl<'a, 'm> Encoder<'a, 'm> {
         self.read_epoch(message);
         let name = match change.table(message, config.table_name()) {
             // Debezium's tombstone names no table. It follows a delete, which does.
-            Err(_) if message.is_tombstone() && change.origin == Origin::Debezium => return Ok(()),
+            Err(_) if message.is_tombstone() && change.origin == Origin::Debezium && !is_dropped(message) => {
+                return Ok(());
+            }
             name => name?,
         };
         let Some(Some(table)) = tables.get(&*name) else {

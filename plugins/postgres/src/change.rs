@@ -2,9 +2,10 @@
 
 use std::borrow::Cow;
 
+use millstream_sdk::description::{DROPPED_HEADER, KEY_FIELDS_HEADER};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{json_members, json_text};
-use postgres_client::TABLE_HEADER;
+use postgres_client::{CHANGED_TABLE_HEADER, TABLE_HEADER};
 
 use crate::config::{Config, Format, is_name};
 use crate::table::is_equal;
@@ -79,6 +80,7 @@ impl Origin {
     fn of(message: &Message, config: &Config) -> Self {
         let named = message.headers().find_map(|(key, _)| match key {
             TABLE_HEADER => Some(Self::Capture),
+            DROPPED_HEADER if header(message, OP_HEADER).is_some() => Some(Self::Capture),
             _ => key.starts_with(DEBEZIUM_HEADERS).then_some(Self::Debezium),
         });
         named.unwrap_or(if config.format == Some(Format::Debezium) { Self::Debezium } else { Self::Other })
@@ -181,7 +183,8 @@ impl<'m> Change<'m> {
 impl<'m> Key<'m> {
     /// Reads the key of a record: a JSON object, a JSON string, or any other text.
     pub(crate) fn read(message: &'m Message) -> Option<Self> {
-        let text = str::from_utf8(message.key()?).ok()?;
+        let fields = header(message, KEY_FIELDS_HEADER).filter(|_| message.is_tombstone());
+        let text = str::from_utf8(fields.or(message.key())?).ok()?;
         if let Ok((fields, schema)) = members(text).and_then(without_schema) {
             return Some(match (fields.len(), get(&fields, "schema"), get(&fields, "payload")) {
                 (2, Some(schema), Some(value)) if schema.starts_with('{') => Self::Value(value.into()),
@@ -195,9 +198,15 @@ impl<'m> Key<'m> {
     }
 }
 
+/// Returns true for the tombstone of a row that a stage has dropped.
+pub(crate) fn is_dropped(message: &Message) -> bool {
+    header(message, DROPPED_HEADER).is_some()
+}
+
 /// Returns the schema and the table that capture has put into a header.
 fn table_of_header(message: &Message) -> Option<(&str, &str)> {
-    str::from_utf8(header(message, TABLE_HEADER)?).ok()?.split_once('.')
+    let of_dropped = || header(message, CHANGED_TABLE_HEADER).filter(|_| message.is_tombstone());
+    str::from_utf8(header(message, TABLE_HEADER).or_else(of_dropped)?).ok()?.split_once('.')
 }
 
 pub(crate) fn header<'m>(message: &'m Message, name: &str) -> Option<&'m [u8]> {

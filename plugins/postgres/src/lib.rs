@@ -27,6 +27,7 @@ mod value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use millstream_sdk::description::{Description, Takes};
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::Partition;
 use millstream_sdk::run::connector::{self, Figure};
@@ -63,6 +64,16 @@ const GATHERED_RECORDS_MAX: usize = 25_000;
 const GATHER_POLLS_MAX: u32 = 16;
 /// The wait for another sink or instance to write a row that a foreign key needs.
 const REORDER_TIME: Duration = Duration::from_secs(30);
+
+#[millstream_sdk::describe]
+fn description(config: Config) -> Result<Description> {
+    let takes = match config.mode {
+        _ if config.upserts_plain_rows() => Takes::Rows,
+        None => Takes::MarkedRows,
+        Some(_) => Takes::Changes,
+    };
+    Ok(Description { takes, writes_once: true, ..Description::default() })
+}
 
 #[sink(check = check, refusal = refusal::refusal)]
 fn postgres(sink: &mut Sink, config: &Config) -> Result<()> {

@@ -11,7 +11,7 @@ use millstream_sdk::prelude::*;
 use postgres_client::{Connection, Failure, PARTITIONED_HEADER, Row};
 
 use crate::batch::{Batch, Step, Verb, reshape};
-use crate::change::header;
+use crate::change::{OP_HEADER, header, is_dropped};
 use crate::config::{Cascades, Config};
 use crate::copied::{self, Copied, Origin};
 use crate::progress::Offsets;
@@ -253,6 +253,16 @@ impl Copies {
                 && (found.endangers_copies || (found.is_spread && found.has_local_children && may_move()))
             {
                 return Err(found.refusal(&shape.table, MAY_DIFFER));
+            }
+            if let Some(found) = found.filter(|found| found.has_children)
+                && run
+                    .iter()
+                    .map(|step| &messages[step.record])
+                    .any(|of| is_dropped(of) && header(of, OP_HEADER) != Some(b"d"))
+            {
+                return Err(
+                    found.refusal(&shape.table, "a stage has dropped a row that the source may still have")
+                );
             }
             reshape(run, |shape| {
                 shape.pinned = found.and_then(|found| found.pinned(&shape.table));
