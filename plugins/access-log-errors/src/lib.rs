@@ -15,6 +15,7 @@ mod counts;
 use std::borrow::Cow;
 
 use counts::Counts;
+use millstream_sdk::description::{Description, Kind, Takes, Waits};
 use millstream_sdk::prelude::*;
 use serde::{Deserialize, Serialize};
 
@@ -59,6 +60,17 @@ impl Default for Config {
     fn default() -> Self {
         Self { min_status: 400, paths_max: 10_000 }
     }
+}
+
+#[millstream_sdk::describe]
+fn description(_: Config) -> Result<Description> {
+    Ok(Description {
+        keeps_time: true,
+        takes: Takes::Changes,
+        writes: Some(Kind::Events),
+        waits: Waits::ForTime,
+        ..Description::default()
+    })
 }
 
 #[transform]

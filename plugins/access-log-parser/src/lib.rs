@@ -30,6 +30,7 @@ mod start;
 mod time;
 
 use entry::Entry;
+use millstream_sdk::description::{Description, Keys};
 use millstream_sdk::prelude::*;
 use serde::Deserialize;
 
@@ -49,6 +50,11 @@ enum Timestamp {
     #[default]
     Record,
     Request,
+}
+
+#[millstream_sdk::describe]
+fn description(_: Config) -> Result<Description> {
+    Ok(Description { keys: Keys::Changed, ..Description::default() })
 }
 
 #[transform]

@@ -36,6 +36,7 @@ use config::{Config, Form, Totals};
 use layout::{Layout, can_be_row, places, shown, used};
 use millstream_csv::{FIRST, HEADER, TITLE, candidates, fields, is_same_name};
 use millstream_sdk::Position;
+use millstream_sdk::description::{Description, Keys};
 use millstream_sdk::prelude::*;
 use row::{Row, check_width, total_label};
 
@@ -59,6 +60,16 @@ struct LastHeader {
     /// The lines of a guess that are no rows: the header line, and the titles above it.
     dropped: Vec<Vec<u8>>,
     layout: Layout,
+}
+
+#[millstream_sdk::describe]
+fn description(config: Config) -> Result<Description> {
+    Ok(Description {
+        keys: if config.key.is_some() { Keys::Changed } else { Keys::Kept },
+        keeps_time: true,
+        reads_csv: true,
+        ..Description::default()
+    })
 }
 
 #[transform]

@@ -12,6 +12,7 @@ mod reader;
 mod version;
 
 use millstream_formats::{Decoder, Format};
+use millstream_sdk::description::{Description, Keys};
 use millstream_sdk::prelude::*;
 use record_schemas::{Cache, Part};
 use serde::Deserialize;
@@ -49,6 +50,17 @@ struct Decode {
     has_key_schemas: bool,
     key: Vec<u8>,
     value: Vec<u8>,
+}
+
+#[millstream_sdk::describe]
+fn description(_: Config) -> Result<Description> {
+    Ok(Description {
+        keys: Keys::Converted,
+        keeps_records: true,
+        decodes: true,
+        keeps_time: true,
+        ..Description::default()
+    })
 }
 
 #[transform]

@@ -7,6 +7,7 @@
 //! The records of a group that pass are at least `within` apart. So a slot of that size has at most one of them, and a
 //! record is compared with those of three slots.
 
+use millstream_sdk::description::Description;
 use millstream_sdk::prelude::*;
 use millstream_sdk::window::configured_time;
 use record_gate::{Candidate, Failing, Gate, Late, Memory, Rule, Settings, Slot, Verdict, milliseconds};
@@ -34,6 +35,14 @@ struct Config {
 }
 
 struct Dedupe(Gate<Within>);
+
+#[millstream_sdk::describe]
+fn description(config: Config) -> Result<Description> {
+    record_gate::description(
+        config.by.map_or_else(|| vec!["$key".to_owned()], By::paths),
+        config.grace.as_ref(),
+    )
+}
 
 #[transform]
 impl Transform for Dedupe {

@@ -11,6 +11,7 @@
 //! subject already. A record is rejected if a field does not fit, is missing, or is not in the schema.
 
 use millstream_formats::{Counting, Frame, Schema, SchemaId, write_prefix};
+use millstream_sdk::description::{Description, Keys};
 use millstream_sdk::prelude::*;
 use millstream_sdk::registry;
 use record_schemas::{Cache, Part, Subject, unregistered};
@@ -58,6 +59,11 @@ struct Encoder {
     /// The last schema's id, and the path of `message` in it.
     path: Option<(u32, Vec<u32>)>,
     bytes: Vec<u8>,
+}
+
+#[millstream_sdk::describe]
+fn description(_: Config) -> Result<Description> {
+    Ok(Description { keys: Keys::Converted, keeps_records: true, keeps_time: true, ..Description::default() })
 }
 
 #[transform]

@@ -15,6 +15,7 @@
 mod key_form;
 
 use key_form::{FieldKey, KeyForm};
+use millstream_sdk::description::Description;
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
 use millstream_sdk::{Decimal, Expected, FieldPath, JsonObject, check_json_nesting};
@@ -56,6 +57,16 @@ struct Enrich {
     /// Unknown until a key is missing in a table that has others.
     form: Option<KeyForm>,
     has_warned: bool,
+}
+
+#[millstream_sdk::describe]
+fn description(config: Config) -> Result<Description> {
+    Ok(Description {
+        keeps_records: !matches!(config.missing, Missing::Drop),
+        looks_up: Some(config.table),
+        keeps_time: true,
+        ..Description::default()
+    })
 }
 
 #[transform]

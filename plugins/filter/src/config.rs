@@ -58,6 +58,16 @@ pub(crate) enum Action {
 }
 
 impl Config {
+    /// Returns true if it looks at the kind or the origin of a captured change, and not at the row as it is now.
+    pub(crate) fn selects_changes(&self) -> bool {
+        let mut steps = self.field.iter().flat_map(|path| path.split(['.', '/']));
+        let first = steps.find(|step| !matches!(*step, "" | "payload"));
+        matches!(
+            (first, steps.next()),
+            (Some("op" | "__op" | "before"), _) | (Some("source"), Some(_)) | (Some("after"), None)
+        ) || self.header.as_deref() == Some(millstream_sdk::description::CHANGE_HEADER)
+    }
+
     /// Returns the subject as a warning names it.
     pub(crate) fn subject_name(&self) -> String {
         match &self.header {

@@ -28,6 +28,7 @@ mod config;
 
 use condition::{Condition, Kind, Operand};
 use config::{Action, Config};
+use millstream_sdk::description::{Description, Takes};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Expected, FieldPath, JsonFields};
 
@@ -45,6 +46,16 @@ enum Subject {
     Header(String),
     /// One field, and its path for records in which it has several values.
     Field(JsonFields, FieldPath),
+}
+
+#[millstream_sdk::describe]
+fn description(config: Config) -> Result<Description> {
+    Ok(Description {
+        takes: if config.selects_changes() { Takes::Changes } else { Takes::Any },
+        keeps_values: true,
+        keeps_time: true,
+        ..Description::default()
+    })
 }
 
 #[cfg_attr(not(feature = "typed"), transform)]

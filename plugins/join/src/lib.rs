@@ -23,6 +23,7 @@ mod waiting;
 
 use config::{Config, Late, Plan};
 use deleted::Deleted;
+use millstream_sdk::description::{Description, Groups, Kind, Waits};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Clock, metrics};
 use room::Room;
@@ -41,6 +42,18 @@ struct Join {
     deleted: Deleted,
     timers: Timers,
     room: Room,
+}
+
+#[millstream_sdk::describe]
+fn description(config: Config) -> Result<Description> {
+    Ok(Description {
+        groups: Some(Groups::Key),
+        writes: Some(Kind::Events),
+        waits: Waits::ForTime,
+        delay_ms: config.check().map_err(Error::stop)?.wait_ms.unsigned_abs(),
+        keeps_time: true,
+        ..Description::default()
+    })
 }
 
 #[transform]

@@ -18,6 +18,7 @@ mod value;
 mod variables;
 
 use config::{Config, Tombstones};
+use millstream_sdk::description::{Description, Keys, Takes};
 use millstream_sdk::prelude::*;
 use output::Writer;
 use program::{ArrayUse, Program};
@@ -32,6 +33,20 @@ struct Jq {
     /// Their values for the current record.
     values: Vec<Value>,
     json: String,
+}
+
+#[millstream_sdk::describe]
+fn description(config: Config) -> Result<Description> {
+    let ends_name = |rest: &str| !rest.starts_with(|next: char| next.is_alphanumeric() || next == '_');
+    let reads = |field: &str| config.program.split(field).skip(1).any(ends_name);
+    let handles_changes =
+        reads(".op") || reads(".before") || !matches!(config.tombstones, None | Some(Tombstones::Keep));
+    Ok(Description {
+        keys: if reads("emit") { Keys::Changed } else { Keys::Kept },
+        takes: if handles_changes { Takes::Changes } else { Takes::Any },
+        is_slow: true,
+        ..Description::default()
+    })
 }
 
 #[transform]

@@ -16,6 +16,7 @@
 use std::collections::BTreeMap;
 
 use change_fields::{Field, UNCHANGED};
+use millstream_sdk::description::Description;
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Decimal, Expected, JsonObject, Number, json_number};
 use serde::Deserialize;
@@ -43,6 +44,11 @@ enum Change {
     Hide,
     Remove,
     Round(u32),
+}
+
+#[millstream_sdk::describe]
+fn description(_: Config) -> Result<Description> {
+    Ok(Description { keeps_records: true, keeps_time: true, ..Description::default() })
 }
 
 #[transform]

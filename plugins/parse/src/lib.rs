@@ -15,6 +15,7 @@ mod value;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use millstream_sdk::description::{Description, Keys};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Expected, JsonFields};
 use pattern::Patterns;
@@ -69,6 +70,16 @@ struct Parse {
     field: Option<(String, JsonFields)>,
     types: Vec<(String, Type, Expected)>,
     key: Option<String>,
+}
+
+#[millstream_sdk::describe]
+fn description(config: Config) -> Result<Description> {
+    Ok(Description {
+        keys: if config.key.is_some() { Keys::Changed } else { Keys::Kept },
+        keeps_time: true,
+        is_slow: true,
+        ..Description::default()
+    })
 }
 
 #[transform]

@@ -23,6 +23,7 @@ mod compact;
 
 use change_fields::{Field, UNCHANGED};
 use hmac::{Hmac, KeyInit, Mac};
+use millstream_sdk::description::{Description, Keys};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Expected, JsonObject};
 use serde::Deserialize;
@@ -49,6 +50,11 @@ fn key_name() -> String {
 struct Pseudonymize {
     fields: Vec<(Expected, Field)>,
     mac: Hmac<Sha256>,
+}
+
+#[millstream_sdk::describe]
+fn description(_: Config) -> Result<Description> {
+    Ok(Description { keys: Keys::Converted, keeps_records: true, keeps_time: true, ..Description::default() })
 }
 
 #[transform]

@@ -13,6 +13,7 @@ mod memory;
 mod waiting;
 
 pub use memory::{Memory, Slot};
+use millstream_sdk::description::{Description, Groups, Waits};
 use millstream_sdk::prelude::*;
 use millstream_sdk::window::configured_time;
 use record_identity::{Identity, Missing, first_bits, hex, sha256};
@@ -243,6 +244,18 @@ impl<R: Rule> Gate<R> {
     fn wake_after(&mut self, at: i64) -> Result<()> {
         self.timers.set(Clock::Event, WAKE, at + self.settings.grace_ms.unwrap_or(0) + 1)
     }
+}
+
+/// Describes a gate with these options.
+pub fn description(by: Vec<String>, grace: Option<&Value>) -> Result<Description> {
+    Ok(Description {
+        groups: Some(Groups::Equal(by)),
+        waits: if grace.is_some() { Waits::ForTime } else { Waits::ForOrder },
+        delay_ms: grace_ms(grace)?.unwrap_or(0).unsigned_abs(),
+        keeps_time: true,
+        is_slow: true,
+        ..Description::default()
+    })
 }
 
 /// Reads the option `grace`. Returns none for the word `none`.

@@ -20,6 +20,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use millstream_sdk::description::{Description, Keys};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Decimal, JsonFields};
 use record_identity::{By as Paths, Identity, Missing};
@@ -82,6 +83,11 @@ enum Part {
         field: usize,
         first: Option<usize>,
     },
+}
+
+#[millstream_sdk::describe]
+fn description(_: Config) -> Result<Description> {
+    Ok(Description { keys: Keys::Hashed, keeps_time: true, ..Description::default() })
 }
 
 #[transform]

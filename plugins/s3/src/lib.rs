@@ -22,6 +22,7 @@ mod writer;
 
 use std::time::Duration;
 
+use millstream_sdk::description::Description;
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::connector::{self, Check};
 
@@ -31,6 +32,11 @@ use writer::Writer;
 
 /// The time to write the waiting records after the sink is told to stop.
 const STOP_TIME: Duration = Duration::from_secs(25);
+
+#[millstream_sdk::describe]
+fn description(_: Config) -> Result<Description> {
+    Ok(Description { writes_once: true, ..Description::default() })
+}
 
 #[sink(check = check)]
 fn s3(sink: &mut Sink, config: &Config) -> Result<()> {

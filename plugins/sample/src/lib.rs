@@ -9,6 +9,7 @@
 
 use std::collections::HashSet;
 
+use millstream_sdk::description::Description;
 use millstream_sdk::prelude::*;
 use record_identity::{By, Identity, Missing, first_bits, sha256};
 use serde::Deserialize;
@@ -53,6 +54,11 @@ enum Unit {
     Record(HashSet<u64>, usize),
     Offset,
     Group(Identity),
+}
+
+#[millstream_sdk::describe]
+fn description(_: Config) -> Result<Description> {
+    Ok(Description { keeps_time: true, ..Description::default() })
 }
 
 #[transform]

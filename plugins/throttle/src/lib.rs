@@ -6,6 +6,7 @@
 
 use std::num::NonZeroU64;
 
+use millstream_sdk::description::Description;
 use millstream_sdk::prelude::*;
 use millstream_sdk::window::configured_time;
 use record_gate::{Candidate, Failing, Gate, Late, Memory, Rule, Settings, Slot, Verdict, milliseconds};
@@ -35,6 +36,11 @@ struct Config {
 }
 
 struct Throttle(Gate<Limit>);
+
+#[millstream_sdk::describe]
+fn description(config: Config) -> Result<Description> {
+    record_gate::description(config.by.map(By::paths).unwrap_or_default(), config.grace.as_ref())
+}
 
 #[transform]
 impl Transform for Throttle {

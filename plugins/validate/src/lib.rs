@@ -10,6 +10,7 @@
 //! matches the latest version, which must be a JSON Schema. Nulls pass. No record is changed.
 
 use millstream_formats::{Format, Schema, SchemaId};
+use millstream_sdk::description::Description;
 use millstream_sdk::prelude::*;
 use millstream_sdk::registry;
 use record_schemas::{Cache, Part, Subject, unregistered};
@@ -40,6 +41,11 @@ struct Checker {
     /// False if anything passes while the subject has no schema.
     is_required: bool,
     subject: Subject,
+}
+
+#[millstream_sdk::describe]
+fn description(_: Config) -> Result<Description> {
+    Ok(Description { keeps_records: true, keeps_time: true, ..Description::default() })
 }
 
 #[transform]
