@@ -288,17 +288,17 @@ async fn apply(
     {
         return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, refusal));
     }
-    let permit = || {
-        // A file that can't be parsed is not applied either.
-        let spec = (caller.login != Login::Open).then(|| node.pipelines.spec_of(&request)).flatten();
-        spec.map_or(Ok(()), |spec| plan::permit_apply(&node, &caller, &spec, parameters))
+    let permit = |spec: &_| match caller.login {
+        Login::Open => Ok(()),
+        _ => plan::permit_apply(&node, &caller, spec, parameters),
     };
     // The check of the file starts its plugins. Afterwards, it may inherit from a pipeline that was applied meanwhile.
-    permit()?;
+    // A file that can't be parsed is not applied either.
+    node.pipelines.spec_of(&request).map_or(Ok(()), |spec| permit(&spec))?;
     let hidden = HiddenNames::of(&node, &caller, &request.text);
     let applied = node
         .pipelines
-        .apply_if(&request, parameters, Box::new(|| permit().map_err(|refused| refused.1)))
+        .apply_if(&request, parameters, Box::new(|spec| permit(spec).map_err(|refused| refused.1)))
         .await;
     Ok(HiddenNames::hide_in_answer(hidden, applied.map(Json).map_err(pipeline_failed)).await)
 }

@@ -1,14 +1,13 @@
 //! Pipelines: YAML files that users write. A file is checked as a whole before any part of it runs.
 //!
 //! ```text
-//! text -> node (YAML with the position of every value) -> PipelineSpec -> validate -> Pipeline
+//! text -> node (YAML with the position of every value) -> PipelineSpec -> plan -> validate -> Pipeline
 //!                              problems are collected, each with file, line, column and remedy;
 //!                              the check includes the other applied pipelines
 //! ```
 
 mod config_place;
 mod diagnostics;
-mod enrich;
 mod fields;
 mod flow;
 mod granted_paths;
@@ -17,9 +16,11 @@ mod invisible;
 mod keys;
 mod level;
 mod load;
+mod look_ups;
 mod node;
 mod passwords;
 mod patterns;
+mod plan;
 mod problem;
 mod relations;
 mod schema;
@@ -30,20 +31,22 @@ mod validate;
 mod yaml;
 
 pub use diagnostics::{captured_tables, check_connections, load_runners, refusals, stop_warnings};
-pub use enrich::unknown_tables;
 pub use flow::flow_to;
 pub use granted_paths::replace_granted_paths;
 pub use level::needs_of_level_2;
 pub use load::{DirPlugins, OCI, PluginSource, PluginVersion, Versions};
+pub use look_ups::unknown_tables;
+pub use millstream_description::Groups;
 pub use node::file_values;
 pub use passwords::{PASSWORD_REMEDY, refuse_passwords};
+pub use plan::{Plan, Planned, Reading, Step, make_plan};
 pub use problem::{Place, Problem, Severity, did_you_mean};
 pub use schema::json_schema;
 pub use schema_files::{SchemaFile, schema_files};
 pub use spec::{
     BUILTIN, InlineOptions, OnErrorSpec, PipelineSpec, PluginSpec, PluginUse, ReferenceSpec, Repartition,
     SchemaSpec, StageDefinition, StdioConfig, StdioPart, TopicSpec, builtin_of, parse, parse_level_1,
-    parse_yaml_1_1, unknown_builtin,
+    parse_planned, parse_yaml_1_1, unknown_builtin,
 };
 pub use topics::TopicCatalogue;
 pub use validate::{Validated, World, validate};

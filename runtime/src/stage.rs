@@ -48,8 +48,8 @@ pub use observe::reports::{Figure, FigureUnit, Report, Retry};
 pub use observe::tap::{Tap, TapError, TapFate, TapFilter, TapNews, TapRecord, TapSide};
 pub use output::repartition::{KEY_HEADER, REPARTITION_PREFIX, SOURCE_HEADER, repartition_topic};
 pub use spec::{
-    KeyUse, OnError, PLUGINS_MAX, Previous, RetryPolicy, RunnerSpec, StagePlugin, StageSpec, TOPICS_MAX,
-    plugin_principal,
+    Deletes, KeyUse, OnError, PLUGINS_MAX, Previous, RetryPolicy, RunnerSpec, StagePlugin, StageSpec,
+    TOPICS_MAX, plugin_principal,
 };
 pub use status::{CanaryStatus, PluginStatus, StageEvent, StageFailure, StageState, StageStatus};
 pub use task::grown_input::GrownInput;

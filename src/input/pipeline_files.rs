@@ -86,15 +86,17 @@ pub(crate) fn duplicate_of(file: &PipelineFile, files: &[PipelineFile]) -> Optio
     ))
 }
 
-/// Puts each file behind those that define the topics which it uses. Otherwise the order stays.
-pub(crate) fn in_order(mut files: Vec<PipelineFile>) -> Vec<PipelineFile> {
+/// Puts each file behind those that define the topics which it uses, and if possible behind those that write its inputs.
+/// Otherwise the order stays.
+pub(crate) fn in_order<F: std::borrow::Borrow<PipelineFile>>(mut files: Vec<F>) -> Vec<F> {
     let mut ordered = Vec::new();
     while !files.is_empty() {
-        let waits = |file: &PipelineFile| {
-            let is_defined_later = |topic: &str| files.iter().any(|other| defines(&other.spec, topic));
-            topics_of(&file.spec).any(|topic| !defines(&file.spec, topic) && is_defined_later(topic))
+        let specs = || files.iter().map(|file| &file.borrow().spec);
+        let waits = |spec: &PipelineSpec| {
+            topics_of(spec).any(|topic| !defines(spec, topic) && specs().any(|other| defines(other, topic)))
         };
-        let next = files.iter().position(|file| !waits(file)).unwrap_or(0);
+        let ready = specs().position(|spec| !waits(spec) && !specs().any(|other| other.feeds(spec)));
+        let next = ready.or_else(|| specs().position(|spec| !waits(spec))).unwrap_or(0);
         ordered.push(files.remove(next));
     }
     ordered

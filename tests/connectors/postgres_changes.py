@@ -149,21 +149,20 @@ def test_masks_and_unchanged_values(node: Node, server: Postgres) -> None:
 
 
 def test_totals_and_look_ups(node: Node, server: Postgres) -> None:
-    """The stages of the manual give the totals of SQL. An aggregate of the changes themselves stops."""
+    """The stages of the manual give the totals of SQL. An aggregate that reads the changes as events stops."""
     manual = (Path(__file__).parents[2] / "docs/plugins/postgres.md").read_text()
     stages = yaml.safe_load(manual.split("### Totals and look-ups")[1].split("```")[1].removeprefix("yaml"))["stages"]
     schema = """CREATE TABLE users AS SELECT n AS id, 'user ' || n AS name FROM generate_series(0, 6) n;
         ALTER TABLE users ADD PRIMARY KEY (id);
-        CREATE TABLE orders (id int PRIMARY KEY, user_id int, status text, total numeric(10, 2));
-        ALTER TABLE orders REPLICA IDENTITY FULL;"""
+        CREATE TABLE orders (id int PRIMARY KEY, user_id int, status text, total numeric(10, 2));"""
     with Captured(node, server, schema) as shop:
         shop.topic = {"partitions": 3}
         pipeline, orders = shop.pipeline("users", "orders"), shop.topic_of("orders")
-        pipeline["topics"] |= dict.fromkeys(["differences", "totals", "counts", "enriched"], shop.topic)
-        stages["differences"]["from"] = orders
+        pipeline["topics"] |= dict.fromkeys(["totals", "counts", "enriched"], shop.topic)
+        stages["totals"]["from"] = orders
         count = {"plugin": "builtin:aggregate", "config": {"by": ["after.status"], "values": {"n": "count"}}}
         enrich = {"plugin": "builtin:enrich", "config": {"table": "user", "by": "after.user_id"}}
-        stages["count"] = count | {"from": orders, "to": "counts"}
+        stages["count"] = count | {"from": orders, "to": "counts", "read": "events"}
         stages["enrich"] = enrich | {"from": orders, "to": "enriched", "tables": {"user": shop.topic_of("users")}}
         node.apply(pipeline | {"stages": stages})
         shop.shows("streaming")

@@ -34,6 +34,9 @@ pub struct AppliedFile {
     pub deployed: BTreeMap<String, String>,
     /// The version of the stored pipeline, for the parameter `if_version`. Each deployment changes it, too.
     pub pipeline_version: u64,
+    /// The stored plan, for commands of the same release. Its form may change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub plan: Option<String>,
     /// The ways in which `text` may not mean what runs.
     pub warnings: Vec<String>,
 }

@@ -16,7 +16,7 @@ use millstream_runtime::runtime::Applied;
 use tokio::sync::OwnedMutexGuard;
 use tokio_util::task::TaskTracker;
 
-use crate::attempts::{ChangeLock, Permit, retry_overtaken, run_to_completion};
+use crate::attempts::{ChangeLock, FilePermit, retry_overtaken, run_to_completion};
 use crate::backend::{DocumentError, Documents, Peers, Topics};
 use crate::bindings::Bindings;
 use crate::check::diagnostics::is_checked_by_apply;
@@ -90,7 +90,7 @@ impl Applier {
         self: &Arc<Self>,
         request: &ApplyRequest,
         ApplyParameters { update_topics, if_version }: ApplyParameters,
-        permit: Permit<'_>,
+        permit: FilePermit<'_>,
     ) -> Result<ApplyOutcome, PipelineError> {
         let check = async || {
             let applying = self.applying.lock().await;
@@ -102,7 +102,9 @@ impl Applier {
                 checked.is_stored = !self.planner.restarts_a_part(&checked).await;
             }
             // If another broker has changed a pipeline since the check began, this attempt is overtaken.
-            permit().map_err(PipelineError::Forbidden)?;
+            if let Some(Ok(spec)) = checked.document.as_ref().map(PipelineDocument::spec) {
+                permit(&spec).map_err(PipelineError::Forbidden)?;
+            }
             checked.require_version(if_version)?;
             Ok::<_, PipelineError>((applying, checked))
         };

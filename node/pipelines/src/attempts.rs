@@ -18,6 +18,9 @@ pub(crate) const RETRY_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Checks the permissions of a client again, under the lock for changes. The error is the refusal's message.
 pub type Permit<'a> = Box<dyn Fn() -> Result<(), String> + Send + Sync + 'a>;
+/// The same for a file. It gets the planned pipeline, which may use more groups than the file shows.
+pub type FilePermit<'a> =
+    Box<dyn Fn(&millstream_runtime::pipeline::PipelineSpec) -> Result<(), String> + Send + Sync + 'a>;
 
 /// The lock that lets one change of pipelines run at a time on this node. Clones share it.
 #[derive(Clone, Default)]

@@ -11,6 +11,7 @@ pub(crate) mod level;
 pub(crate) mod losses;
 mod new_grants;
 pub(crate) mod new_topics;
+mod planning;
 mod schemas;
 pub(crate) mod topic_updates;
 mod undecoded;
@@ -154,7 +155,10 @@ impl Checker {
         }
         let state = Arc::clone(self);
         let is_file = matches!(wanted, Wanted::File(_));
-        let mut checked = self.checks.run(move |stop| state.check(wanted, &options, stop)).await?;
+        let mut checked = self
+            .checks
+            .run(move |stop| state.check(wanted, &options, stop).unwrap_or_else(Checked::refused))
+            .await?;
         let mut of_topics = Vec::new();
         let spec = checked.document.as_ref().filter(|_| is_file).and_then(|document| document.spec().ok());
         if let (Some(spec), Validated { pipeline: Some(pipeline), problems, .. }) =
@@ -175,30 +179,35 @@ impl Checker {
         Ok(checked)
     }
 
-    fn check(&self, wanted: Wanted, options: &FileOptions, stop: &CancellationToken) -> Checked {
+    fn check(
+        &self,
+        wanted: Wanted,
+        options: &FileOptions,
+        stop: &CancellationToken,
+    ) -> Result<Checked, Vec<Problem>> {
         let missing =
             if matches!(wanted, Wanted::File(_)) { MissingTopics::Refused } else { MissingTopics::Awaited };
         let snapshot = self.documents.snapshot();
         let below = BelowLevel2::of(&*self.peers);
-        let mut spec = match wanted.spec(below.as_ref()) {
-            Ok(spec) => spec,
-            Err(problems) => return Checked::refused(problems),
+        let mut spec = wanted.spec(below.as_ref())?;
+        let (mut kept, _compiled) = match &wanted {
+            Wanted::File(request) => self
+                .plan_file(&mut spec, request.clone(), &snapshot, options, stop)
+                .map(|of| (of.problems, of.plugins))?,
+            Wanted::Document { .. } => Default::default(),
         };
-        let (mut kept, mut is_stored) = (Vec::new(), false);
+        let mut is_stored = false;
         let (document, basis, uploaded) = match wanted {
             Wanted::File(mut request) => {
                 let names = stored_names(&spec, &snapshot);
                 spec = spec.with_stored_names(&names);
-                if let Err(problem) =
-                    self.uploads.add_builtins(&spec, &mut request.plugins, options.preview.is_none())
-                {
-                    return Checked::refused(vec![problem]);
-                }
+                let added = self.uploads.add_builtins(&spec, &mut request.plugins, options.preview.is_none());
+                added.map_err(|problem| vec![problem])?;
                 let (before, replaces) = PipelineDocument::find(&snapshot, &spec.name);
                 // A document that can't be read is replaced, like a missing one.
                 let before = before.ok().flatten();
                 if let Some(below) = &below {
-                    kept = below.keep_builtins(&spec, before.as_ref(), &mut request.plugins);
+                    kept.extend(below.keep_builtins(&spec, before.as_ref(), &mut request.plugins));
                 }
                 let uploaded = request.plugins.values().cloned().collect();
                 let mut document =
@@ -212,14 +221,10 @@ impl Checker {
                 (document, Basis { replaces: read, newest: None }, BTreeSet::new())
             }
         };
-        if let Some(Err(problems)) = below.map(|below| below.check_components(&spec, &document)) {
-            return Checked::refused(problems);
-        }
+        below.map_or(Ok(()), |below| below.check_components(&spec, &document))?;
         let known = KnownTopics::new(snapshot, &*self.topics, missing);
-        let (mut validated, topics) = match self.check_parts(&spec, &document, known, options, stop) {
-            Ok(checked) => checked,
-            Err(problem) => return Checked::refused(vec![problem]),
-        };
+        let (mut validated, topics) =
+            self.check_parts(&spec, &document, known, options, stop).map_err(|problem| vec![problem])?;
         new_grants::check_level(&*self.peers, &spec, &document, &mut validated);
         // A pipeline that was applied before had its changelogs then.
         if let (Some(pipeline), MissingTopics::Refused) = (&validated.pipeline, missing) {
@@ -237,7 +242,7 @@ impl Checker {
             add_problems(&mut validated, problems);
         }
         let schemas = DeclaredSchemas::default();
-        Checked { validated, document: Some(document), basis, uploaded, topics, schemas, is_stored }
+        Ok(Checked { validated, document: Some(document), basis, uploaded, topics, schemas, is_stored })
     }
 
     /// Checks the parts of a pipeline against its topics, its plugins and the other pipelines.

@@ -149,6 +149,8 @@ pub enum ResetError {
         "stage {0:?} has state, which can only be deleted as a whole: to go back, reset all of its topics and partitions"
     )]
     PartOfState(String),
+    #[error("the totals of a table need all its rows: reset {0}, which resets this stage too")]
+    HalfOfTable(String),
     #[error("this reset would give wrong results: {0}")]
     Grown(String),
     #[error(

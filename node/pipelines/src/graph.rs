@@ -127,6 +127,7 @@ fn keys(by: &Value) -> String {
             topics.iter().map(|(topic, by)| format!("{} of {topic}", keys(by))).collect::<Vec<_>>().join(", ")
         }
         Value::String(field) => field.clone(),
+        Value::Null => "$key".to_owned(),
         other => other.to_string(),
     }
 }

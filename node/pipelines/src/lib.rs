@@ -73,7 +73,7 @@ mod trial;
 mod uploads;
 mod versions;
 
-pub use self::attempts::Permit;
+pub use self::attempts::{FilePermit, Permit};
 pub use self::bindings::{Bindings, IngestState};
 pub use self::check::topic_updates::TopicDifference;
 pub use self::check_queue::CheckError;

@@ -32,7 +32,7 @@ use millstream_runtime::pipeline::{PipelineSpec, Problem, StageDefinition};
 use millstream_runtime::schemas::SchemaSource;
 
 use crate::apply::Applier;
-use crate::attempts::{ChangeLock, Permit};
+use crate::attempts::{ChangeLock, FilePermit, Permit};
 use crate::backend::Documents;
 use crate::check::topic_updates::TopicDifference;
 use crate::check::{Checker, FileOptions};
@@ -190,7 +190,7 @@ impl Pipelines {
     /// nothing changes. Once a change has begun, it is completed.
     pub fn apply(&self, request: ApplyRequest) -> BoxFuture<'_, Result<ApplyOutcome, PipelineError>> {
         Box::pin(
-            async move { self.apply_if(&request, ApplyParameters::default(), Box::new(|| Ok(()))).await },
+            async move { self.apply_if(&request, ApplyParameters::default(), Box::new(|_| Ok(()))).await },
         )
     }
 
@@ -199,7 +199,7 @@ impl Pipelines {
         &'a self,
         request: &'a ApplyRequest,
         parameters: ApplyParameters,
-        permit: Permit<'a>,
+        permit: FilePermit<'a>,
     ) -> BoxFuture<'a, Result<ApplyOutcome, PipelineError>> {
         Box::pin(self.applier.apply_if(request, parameters, permit))
     }

@@ -128,6 +128,9 @@ impl Resets {
         replay.skip_rewritten(&mut planned, request.to).await?;
         note_duplicates(&*self.documents, &mut replay, &planned).await?;
         let writer = spec.stages.iter().find(|writer| stage.is_some() && writer.repartitions_for(stages[0]));
+        if let Some(writer) = writer.filter(|writer| writer.reading.is_regrouped) {
+            return Err(ResetError::HalfOfTable(format!("{pipeline}/{}", writer.name)).into());
+        }
         if let Some(writer) = writer.filter(|_| request.to != Position::End) {
             replay.warn_of_reader(stages[0], writer);
         }
@@ -238,11 +241,15 @@ impl Resets {
         state_deleted: bool,
     ) -> Result<ResetStage, ResetError> {
         let failed = |error: String| ResetError::RecordsRemain { stage: writer.name.clone(), error };
-        self.stage_topics.repartition.empty(writer).await.map_err(|error| failed(error.to_string()))?;
         let keeps_state = !state_deleted
             && offsets.iter().any(|offset| offset.from.is_some())
             && has_changelog(&self.documents.snapshot(), pipeline, &reader.name);
-        if let Some(topic) = writer.repartition_topic().filter(|_| keeps_state) {
+        // The writer of a table has noted the rows that wait, and would not send their tombstones again.
+        let is_emptied = !(keeps_state && writer.reading.is_regrouped);
+        if is_emptied {
+            self.stage_topics.repartition.empty(writer).await.map_err(|error| failed(error.to_string()))?;
+        }
+        if let Some(topic) = writer.repartition_topic().filter(|_| keeps_state && is_emptied) {
             let begun = self.stage_topics.repartition.begin_with_state(&reader.group, topic).await;
             begun.map_err(|error| failed(error.to_port_error().to_string()))?;
         }

@@ -87,6 +87,7 @@ impl Passage {
             return Err(format!("stage {name:?} has fewer than {skip_plugins} plugins"));
         }
         first.plugins.drain(..skipped);
+        first.keys.deletes.rotate_left(skipped);
         let has_state = |stage: &StageSpec| stage.plugins.iter().position(|link| link.plugin.has_state());
         let mut not_run = Vec::new();
         if let Some((at, index)) =

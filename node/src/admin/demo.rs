@@ -78,7 +78,7 @@ async fn start(State(node): Node, Extension(caller): Extension<Caller>) -> Resul
         _ => permit_file(&node, &caller, &spec).map_err(|refused| refused.1),
     };
     let hidden = HiddenNames::of(&node, &caller, &file.text);
-    let applied = node.pipelines.apply_if(&file, ApplyParameters::default(), Box::new(permit)).await;
+    let applied = node.pipelines.apply_if(&file, ApplyParameters::default(), Box::new(|_| permit())).await;
     let demo = applied.map(|applied| {
         Json(Demo { pipeline: applied.pipeline, topics: applied.created_topics, kept_topics: Vec::new() })
     });

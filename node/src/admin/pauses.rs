@@ -126,7 +126,8 @@ pub(super) fn reset_failed(error: &ResetError) -> StatusCode {
         | ResetError::Source(_)
         | ResetError::NoPartition(_)
         | ResetError::Grown(_)
-        | ResetError::PartOfState(_) => StatusCode::UNPROCESSABLE_ENTITY,
+        | ResetError::PartOfState(_)
+        | ResetError::HalfOfTable(_) => StatusCode::UNPROCESSABLE_ENTITY,
         ResetError::OffsetsRemain { .. } | ResetError::RecordsRemain { .. } => {
             StatusCode::INTERNAL_SERVER_ERROR
         }

@@ -88,7 +88,7 @@ pub fn stop_warnings(
     block_on(asked, stop)
 }
 
-fn block_on<T>(work: impl Future<Output = T>, stop: &CancellationToken) -> io::Result<T> {
+pub(super) fn block_on<T>(work: impl Future<Output = T>, stop: &CancellationToken) -> io::Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let done = runtime.block_on(stop.run_until_cancelled(work));
     // A DNS look-up that hangs must not delay the answer.

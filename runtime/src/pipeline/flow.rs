@@ -2,32 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
+use millstream_description::Description;
 
 use super::problem::Problems;
-use super::spec::{GATES, PipelineSpec, StageDefinition, builtin_of, changes_keys};
+use super::spec::{PipelineSpec, StageDefinition};
 use crate::batch::Position;
 use crate::time::{Flow, FlowInput, FlowStage, Timing};
-
-/// Built-in plugins whose records keep their timestamps. Those with timers get them as they are.
-const KEEPING: [&str; 16] = [
-    "access-log-errors",
-    "aggregate",
-    "csv-lines",
-    "decode",
-    "dedupe",
-    "encode",
-    "enrich",
-    "filter",
-    "join",
-    "mask",
-    "parse",
-    "pseudonymize",
-    "rekey",
-    "sample",
-    "throttle",
-    "validate",
-];
 
 /// A stage with its pipeline.
 type Part<'a> = (&'a PipelineSpec, &'a StageDefinition);
@@ -75,21 +55,12 @@ fn add(
         let writers = writers(parts, topic).filter_map(|writer| add(parts, writer, added, flow)).collect();
         inputs.push(FlowInput { topic: topic.as_str().into(), writers });
     }
-    let plugins = || builtins((pipeline, stage));
     let timing = match stage.time.field {
         Some(_) => Timing::Sets,
-        None if plugins().all(|(name, _)| KEEPING.contains(&name)) => Timing::Keeps,
+        None if stage.descriptions().all(|plugin| plugin.keeps_time) => Timing::Keeps,
         None => Timing::Unknown,
     };
-    let waits = plugins().flat_map(|(name, config)| match name {
-        "aggregate" | "join" => vec![&config["within"], &config["grace"]],
-        _ if GATES.contains(&name) => vec![&config["grace"]],
-        _ => Vec::new(),
-    });
-    let delay_ms: u128 = waits
-        .filter_map(|wait| millstream_units::duration(wait.as_str()?).ok())
-        .map(|wait| wait.as_millis())
-        .sum();
+    let delay_ms: u128 = stage.descriptions().map(|plugin| u128::from(plugin.delay_ms)).sum();
     flow.stages.push(FlowStage {
         pipeline: pipeline.name.clone(),
         name: stage.name.clone(),
@@ -101,11 +72,6 @@ fn add(
     });
     added.insert(at, Some(flow.stages.len() - 1));
     added[&at]
-}
-
-/// Returns the name and the configuration of each plugin of a stage. The name is empty unless the plugin is built in.
-fn builtins<'a>((pipeline, stage): Part<'a>) -> impl Iterator<Item = (&'a str, &'a Value)> {
-    stage.plugins.iter().map(|used| builtin_of(used, &pipeline.plugins))
 }
 
 /// Warns about `time` on a stage whose input another stage has mixed.
@@ -131,7 +97,7 @@ fn mixer<'a>(parts: &[Part<'a>], stage: &StageDefinition, seen: &mut BTreeSet<us
         if !seen.insert(at) || writer.time.field.is_some() {
             return None;
         }
-        let mixes = writer.from.len() > 1 || builtins(part).any(|(name, config)| changes_keys(name, config));
+        let mixes = writer.from.len() > 1 || writer.descriptions().any(Description::changes_keys);
         mixer(parts, writer, seen).or(mixes.then_some(part))
     })
 }

@@ -68,7 +68,7 @@ impl PipelineSpec {
     }
 
     /// The topic of a table must keep the last value of each key, however old it is.
-    fn config_for(&self, topic: &str) -> BTreeMap<String, String> {
+    pub(super) fn config_for(&self, topic: &str) -> BTreeMap<String, String> {
         let is_table = self.stages.iter().flat_map(|part| &part.tables).any(|table| table.topic == topic);
         let inputs = self.stages.iter().flat_map(|part| &part.from);
         let printed = self.stdio.iter().filter(|part| !part.is_input).flat_map(|part| &part.topics);

@@ -78,6 +78,7 @@ fn topic() -> Value {
         "additionalProperties": false,
         "properties": {
             "partitions": { "type": "integer", "minimum": 1, "description": "Number of partitions; default: the broker's num.partitions" },
+            "kind": { "enum": ["events", "table"], "description": "With table, a record replaces the row of its key; default: that of its writers, or table if it is compacted" },
             "schema": { "$ref": "#/$defs/recordSchema", "description": "Schema of the values, which is registered as TOPIC-value" },
             "key_schema": { "$ref": "#/$defs/recordSchema", "description": "Schema of the keys, which is registered as TOPIC-key" },
             "config": {
@@ -342,6 +343,7 @@ fn stage() -> Value {
             "time": time(),
             "idle": { "type": "string", "pattern": "^(never|[0-9]+ *(ms|s|m|h|d|w))$", "default": format!("{}s", IDLE.as_secs()),
                 "description": "Time after which a producer's partition without new records no longer holds event time back" },
+            "read": { "enum": ["events", "table"], "description": "Meaning of the input; default: the kind of its topic" },
             "standby": { "type": "integer", "minimum": 0, "maximum": STANDBY_MAX, "default": 0,
                 "description": "Number of other brokers that keep a copy of each partition's state, to take over at once" },
             "was": was(),

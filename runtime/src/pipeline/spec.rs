@@ -2,8 +2,10 @@
 //! `validate`.
 
 mod builtin;
+mod chain;
 mod inlines;
 mod names;
+mod planning;
 mod renames;
 mod repartition;
 mod runners;
@@ -13,30 +15,35 @@ mod time;
 mod topics;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_description::Kind;
 use millstream_record::Compression;
 use serde_saphyr::Options;
 
 pub use self::builtin::{BUILTIN, builtin_of, unknown_builtin};
+use self::chain::plugin_uses;
 pub use self::inlines::InlineOptions;
 pub(super) use self::inlines::{BUDGET_MS_MAX, INGEST_BUDGET_MS, VIEW_BUDGET_MS};
 use self::names::{check_group, check_name, check_topic_name};
+use self::planning::Planning;
+pub use self::planning::parse_planned;
 pub use self::repartition::Repartition;
 use self::repartition::Splitter;
-pub(super) use self::repartition::{GATES, changes_keys};
 pub(super) use self::schemas::{COMPATIBILITY_LEVELS, SCHEMA_KEYS};
 pub use self::schemas::{ReferenceSpec, SchemaSpec};
 pub use self::stdio::{StdioConfig, StdioPart};
 use super::fields::{Fields, string, strings};
 use super::invisible;
 use super::node::{self, Node, Value};
+use super::plan::{Plan, Reading, Step};
 use super::problem::{Place, Problem, Problems};
 use super::yaml::{yaml_1_1_options, yaml_options};
 use crate::batch::Position;
 use crate::grants::{Grants, RunnerKind};
 use crate::limits::{PARALLELISM_MAX, PluginLimits};
-use crate::stage::{Delivery, PLUGINS_MAX, RetryPolicy, StoredName, TOPICS_MAX};
+use crate::stage::{Delivery, RetryPolicy, StoredName, TOPICS_MAX};
 use crate::state::check_store;
 use crate::time::StageTime;
 
@@ -58,7 +65,11 @@ pub struct PipelineSpec {
     /// The cluster level whose meaning the file has. At level 1, only a stage's own `by` repartitions its records, and
     /// `builtin:rekey` leaves a record with an unchanged key in its partition.
     pub level: u8,
+    /// `None` if its stages are split as release 0.3 does it.
+    pub plan: Option<Arc<Plan>>,
     pub topics: Vec<TopicSpec>,
+    /// The kinds that the file declares, by topic.
+    pub kinds: BTreeMap<String, Kind>,
     /// The schemas of the topics. Each comes after those that it refers to.
     pub schemas: Vec<SchemaSpec>,
     pub plugins: Vec<PluginSpec>,
@@ -117,6 +128,7 @@ pub struct PluginUse {
     pub place: Place,
     /// `None` selects the configuration of the plugin.
     pub config: Option<serde_json::Value>,
+    pub step: Step,
 }
 
 #[derive(Debug, Clone)]
@@ -135,6 +147,7 @@ pub struct StageDefinition {
     /// Only set for the two stages that were made of one with `by`.
     pub repartition: Option<Repartition>,
     pub from: Vec<(String, Place)>,
+    pub reading: Reading,
     pub plugins: Vec<PluginUse>,
     /// Only stages have tables.
     pub tables: Vec<TableDefinition>,
@@ -172,23 +185,29 @@ pub enum OnErrorSpec {
 
 /// Parses a pipeline file. Returns all problems if there is an error.
 pub fn parse(file: &str, text: &str) -> Result<PipelineSpec, Vec<Problem>> {
-    parse_with(file, text, yaml_options(), 2)
+    parse_with(file, text, yaml_options(), 2, Planning::Release0_3)
 }
 
 /// Parses a pipeline file as brokers of cluster level 1 do.
 pub fn parse_level_1(file: &str, text: &str) -> Result<PipelineSpec, Vec<Problem>> {
-    parse_with(file, text, yaml_options(), 1)
+    parse_with(file, text, yaml_options(), 1, Planning::Release0_3)
 }
 
 /// Parses a pipeline that an older release has applied, as that release did: as YAML 1.1, in which `no` means false.
 pub fn parse_yaml_1_1(file: &str, text: &str) -> Result<PipelineSpec, Vec<Problem>> {
-    parse_with(file, text, yaml_1_1_options(), 1)
+    parse_with(file, text, yaml_1_1_options(), 1, Planning::Release0_3)
 }
 
-fn parse_with(file: &str, text: &str, options: Options, level: u8) -> Result<PipelineSpec, Vec<Problem>> {
+fn parse_with(
+    file: &str,
+    text: &str,
+    options: Options,
+    level: u8,
+    planning: Planning<'_>,
+) -> Result<PipelineSpec, Vec<Problem>> {
     let mut problems = Problems::new(file);
     let root = node::parse(text, options, &mut problems);
-    let spec = root.and_then(|root| pipeline(file, &root, level, &mut problems));
+    let spec = root.and_then(|root| pipeline(file, &root, level, planning, &mut problems));
     match spec {
         Some(spec) if problems.error_count() == 0 => {
             Ok(PipelineSpec { text: text.to_owned(), invisible: invisible::find(text), ..spec })
@@ -197,7 +216,13 @@ fn parse_with(file: &str, text: &str, options: Options, level: u8) -> Result<Pip
     }
 }
 
-fn pipeline(file: &str, root: &Node, level: u8, problems: &mut Problems) -> Option<PipelineSpec> {
+fn pipeline(
+    file: &str,
+    root: &Node,
+    level: u8,
+    planning: Planning<'_>,
+    problems: &mut Problems,
+) -> Option<PipelineSpec> {
     let mut fields = Fields::of(root, "the pipeline", problems)?;
     let name = fields.require("pipeline", problems);
     let name = name.and_then(|node| {
@@ -210,25 +235,27 @@ fn pipeline(file: &str, root: &Node, level: u8, problems: &mut Problems) -> Opti
         problems.error(node.place, "a node does not replace variables", Some(remedy));
     }
     let mut schemas = Vec::new();
+    let mut kinds = BTreeMap::new();
     let topics = entries(fields.take("topics"), "topics", problems, |name, place, node, problems| {
-        topics::topic(name, place, node, &mut schemas, problems)
+        topics::topic(name, place, node, &mut schemas, &mut kinds, problems)
     });
     let mut plugins = entries(fields.take("plugins"), "plugins", problems, plugin);
     let pipeline = name.unwrap_or_default();
     let parts =
         ["sources", "stages", "sinks", "ingests", "views"].map(|section| (section, fields.take(section)));
-    let splitter = Splitter { pipeline: &pipeline, plugins: &plugins, level };
+    let splitter = Splitter { pipeline: &pipeline, plugins: &plugins, level, planning };
     let mut stages = Vec::new();
     for (section, node) in parts {
         let read = entries(node, section, problems, |name, place, node, problems| {
-            let part = match section {
+            let mut part = match section {
                 "ingests" => inlines::ingest(name, place, node, problems),
                 "sources" => runners::runner(RunnerKind::Source, &pipeline, name, place, node, problems),
                 "sinks" => runners::runner(RunnerKind::Sink, &pipeline, name, place, node, problems),
                 "views" => inlines::view(name, place, node, problems),
                 _ => return stage(&splitter, name, place, node, problems),
-            };
-            part.map(|part| vec![part])
+            }?;
+            planning.describe(name, &mut part.plugins, &plugins);
+            Some(vec![part])
         });
         stages.extend(read.into_iter().flatten());
     }
@@ -238,7 +265,7 @@ fn pipeline(file: &str, root: &Node, level: u8, problems: &mut Problems) -> Opti
         problems.error(place, "the pipeline has no sources, stages, sinks, ingests or views", Some(remedy));
     }
     builtin::declare(&mut plugins, &mut stages, problems);
-    runners::commit_dead_letters_once(&plugins, &mut stages);
+    runners::commit_dead_letters_once(&mut stages);
     check_unique(&stages, problems);
     let stdio = stdio::take(&mut plugins, &mut stages, problems);
     fields.finish(problems);
@@ -247,7 +274,9 @@ fn pipeline(file: &str, root: &Node, level: u8, problems: &mut Problems) -> Opti
         text: String::new(),
         name: pipeline,
         level,
+        plan: None,
         topics,
+        kinds,
         schemas,
         plugins,
         stages,
@@ -367,11 +396,13 @@ fn stage(
     let mut fields = Fields::of(node, &what, problems)?;
     let from = topics_of(&mut fields, "from", &what, problems);
     let by = fields.take("by");
-    let plugins = plugin_uses(&mut fields, &what, problems);
+    let reading = Reading { stated: planning::kind(&mut fields, "read", problems), ..Reading::default() };
+    let mut plugins = plugin_uses(&mut fields, &what, problems);
+    splitter.planning.describe(name, &mut plugins, splitter.plugins);
     let to = topics_of(&mut fields, "to", &what, problems);
     let tables = entries(fields.take("tables"), "tables", problems, table);
     let standby = fields.number("standby", 0, STANDBY_MAX, problems).unwrap_or(0);
-    let waits_only_for_order = time::waits_only_for_order(&plugins, splitter.plugins);
+    let waits_only_for_order = time::waits_only_for_order(&plugins);
     let time = time::stage_time(&mut fields, waits_only_for_order, &what, problems);
     let was = renames::was(&mut fields, pipeline, problems);
     let group = fields.string("group", problems);
@@ -394,6 +425,7 @@ fn stage(
         inline: None,
         runner: None,
         repartition: None,
+        reading,
         from,
         plugins,
         tables,
@@ -478,55 +510,6 @@ fn topics_of(
         }
     }
     topics
-}
-
-fn plugin_uses(fields: &mut Fields<'_>, what: &str, problems: &mut Problems) -> Vec<PluginUse> {
-    let one = fields.string("plugin", problems);
-    let config = fields.take("config");
-    let several = fields.take("plugins");
-    match (one, config, several) {
-        (Some((name, place)), config, None) => {
-            vec![PluginUse { name, place, config: config.map(Node::to_json) }]
-        }
-        (Some((_, place)), _, Some(_)) => {
-            let remedy = "put the plugin into the list".to_owned();
-            problems.error(place, format!("{what} has both \"plugin\" and \"plugins\""), Some(remedy));
-            Vec::new()
-        }
-        (None, Some(config), _) => {
-            let remedy = "put it under a plugin: \"plugins: [{plugin: NAME, config: ...}]\"".to_owned();
-            problems.error(config.place, format!("\"config\" of {what} belongs to no plugin"), Some(remedy));
-            Vec::new()
-        }
-        (None, None, None) => Vec::new(),
-        (None, None, Some(list)) => plugin_list(list, what, problems),
-    }
-}
-
-fn plugin_list(node: &Node, what: &str, problems: &mut Problems) -> Vec<PluginUse> {
-    let Value::List(list) = &node.value else {
-        let names = strings(node, &format!("\"plugins\" of {what}"), problems);
-        return names.into_iter().map(|(name, place)| PluginUse { name, place, config: None }).collect();
-    };
-    if list.len() > PLUGINS_MAX {
-        problems.error(node.place, format!("{what} has more than {PLUGINS_MAX} plugins"), None);
-    }
-    let one = |node: &Node, problems: &mut Problems| {
-        if !matches!(node.value, Value::Map(_)) {
-            let name = string(node, &format!("a plugin of {what}"), problems)?;
-            return Some(PluginUse { name, place: node.place, config: None });
-        }
-        let mut fields = Fields::of(node, &format!("a plugin of {what}"), problems)?;
-        let name = fields.require("plugin", problems);
-        let name = name.and_then(|node| {
-            Some((string(node, &format!("\"plugin\" of a plugin of {what}"), problems)?, node.place))
-        });
-        let config = fields.take("config").map(Node::to_json);
-        fields.finish(problems);
-        let (name, place) = name?;
-        Some(PluginUse { name, place, config })
-    };
-    list.iter().filter_map(|node| one(node, problems)).collect()
 }
 
 fn on_error(node: &Node, what: &str, problems: &mut Problems) -> Option<OnErrorSpec> {

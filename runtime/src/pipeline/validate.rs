@@ -9,9 +9,11 @@ use tokio_util::sync::CancellationToken;
 use super::Pipeline;
 use super::config_place::locate;
 use super::flow::check_times;
-use super::keys::key_use;
+use super::keys::{SLOW_RECORDS_MAX, key_use};
 use super::load::{GIVEN_UP, Loaded, LoadedVersion, Loader, PluginSource, load_plugins};
+use super::look_ups::check_look_up;
 use super::patterns::check_patterns;
+use super::plan::check_description;
 use super::problem::{Place, Problem, Problems, did_you_mean};
 use super::relations::{
     check_cycles, check_dead_letters, check_groups, check_inlines, check_repartition_topics,
@@ -96,7 +98,12 @@ pub fn validate(
         check_canaries(spec, definition, &loaded, topics, &mut problems);
         let Some(stage) = resolve(spec, definition, &loaded, &mut needs, &mut problems) else { continue };
         check_patterns(spec, definition, &stage, &mut problems);
-        resolved.push((definition, stage.clone()));
+        resolved.push((definition, stage));
+    }
+    if problems.error_count() == 0 {
+        check_configs(spec, &mut resolved, clock, environment, formats, stop, &mut problems);
+    }
+    for (definition, stage) in resolved {
         match &definition.inline {
             None => stages.push(stage),
             Some(InlineOptions { budget_ms, on_failure }) => inlines.push(InlineSpec {
@@ -108,9 +115,6 @@ pub fn validate(
         }
     }
     let pipeline = Pipeline { name: spec.name.clone(), topics: spec.topics.clone(), stages, inlines };
-    if problems.error_count() == 0 {
-        check_configs(&spec.text, &resolved, clock, environment, formats, stop, &mut problems);
-    }
     let errors = problems.error_count();
     let pipeline = if errors == 0 { Some(pipeline) } else { None };
     let needs = if errors == needs.errors { needs.by_plugin } else { BTreeMap::new() };
@@ -202,7 +206,7 @@ pub(super) fn resolve(
         position: stage.position,
         runner,
         from: names(&stage.from),
-        keys: key_use(spec, stage, &plugins, problems),
+        keys: key_use(spec, stage),
         plugins,
         canary,
         tables: stage.tables.iter().map(table).collect(),
@@ -346,8 +350,8 @@ fn check_role(
 
 /// Starts every plugin with its configuration, in the same way as the stage will.
 fn check_configs(
-    file: &str,
-    stages: &[(&StageDefinition, StageSpec)],
+    spec: &PipelineSpec,
+    stages: &mut [(&StageDefinition, StageSpec)],
     clock: &SharedClock,
     environment: &Environment,
     formats: &dyn Fn(&str, &str) -> UsedFormats,
@@ -357,12 +361,16 @@ fn check_configs(
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_time().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            problems.error(Place::default(), format!("cannot start a thread's timers: {error}"), None);
-            return;
+            return problems.error(
+                Place::default(),
+                format!("cannot start a thread's timers: {error}"),
+                None,
+            );
         }
     };
     for (definition, stage) in stages {
         let what = part_name(definition.runner, stage.position);
+        let mut is_slow = definition.reading.is_regrouped;
         let canary = stage.canary.iter().map(|canary| (&canary.plugin, &definition.plugins[canary.index]));
         for (plugin, used) in stage.plugins.iter().zip(&definition.plugins).chain(canary) {
             let started = async {
@@ -388,15 +396,28 @@ fn check_configs(
                 return problems.error(used.place, message, Some(GIVEN_UP.to_owned()));
             };
             if let Err(StartError::ConfigRefused { reason }) = &started
-                && let Some((place, reason)) = locate(file, used, &plugin.config, reason)
+                && let Some((place, reason)) = locate(&spec.text, used, &plugin.config, reason)
             {
                 let message = format!("plugin {:?} in {what} {:?}: {reason}", plugin.name, stage.name);
                 problems.error(place, message, None);
             } else if let Err(error) = started {
                 let message = format!("plugin {:?} in {what} {:?}: {error}", plugin.name, stage.name);
                 problems.error(used.place, message, Some(start_remedy(&error).to_owned()));
+            } else {
+                let checked =
+                    check_description(spec, (definition, used), (stage, plugin), environment, clock);
+                match runtime.block_on(checked) {
+                    Ok(actual) => {
+                        is_slow |= actual.is_slow;
+                        if actual.looks_up != used.step.description.looks_up {
+                            check_look_up(definition, used, actual.looks_up.as_deref(), problems);
+                        }
+                    }
+                    Err((message, remedy)) => problems.error(used.place, message, Some(remedy.to_owned())),
+                }
             }
         }
+        stage.keys.call_records_max = is_slow.then_some(SLOW_RECORDS_MAX);
     }
 }
 

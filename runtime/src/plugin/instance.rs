@@ -226,7 +226,7 @@ async fn call_component(
     Ok(())
 }
 
-fn store(engine: &EngineState, config: InstanceConfig, ticks: Ticks) -> Store<StoreData> {
+pub(super) fn store(engine: &EngineState, config: InstanceConfig, ticks: Ticks) -> Store<StoreData> {
     let limits = config.limits.clone();
     let state = HostState::new(&engine.memory, config, ticks);
     let mut store = Store::new(&engine.engine, StoreData::Transform(Box::new(state)));

@@ -26,6 +26,16 @@ pub(crate) async fn check(
     start(spec, plugin, environment, clock).await.map(drop)
 }
 
+/// Returns the description of a source or sink, or the reason why it gives none.
+pub(crate) async fn describe(
+    spec: &StageSpec,
+    plugin: &StagePlugin,
+    environment: &Environment,
+    clock: &SharedClock,
+) -> Result<millstream_description::Description, String> {
+    start(spec, plugin, environment, clock).await.map_err(|error| error.to_string())?.describe().await
+}
+
 /// Lets the plugin of a source or sink try its connection. Returns `None` if it has no check.
 pub(crate) async fn check_connection(
     spec: &StageSpec,

@@ -124,6 +124,12 @@ impl RunnerInstance {
         Err((Box::new(into_state(store.into_data()).session), error))
     }
 
+    pub(crate) async fn describe(
+        &mut self,
+    ) -> std::result::Result<millstream_description::Description, String> {
+        crate::plugin::describe(&mut self.store, &self.instance, &mut self.place, &self.limits).await
+    }
+
     /// Calls the plugin's `run`. The guest yields at every tick, so this future can be dropped.
     pub(crate) async fn run(&mut self) -> RunEnd {
         let state = state_mut(self.store.data_mut());

@@ -1,6 +1,7 @@
 //! The chain of a stage's plugins: the outputs of each are the input of the next.
 
 pub(super) mod crash_lines;
+mod deletes;
 mod stamps;
 
 use std::ops::Range;
@@ -9,6 +10,7 @@ use std::sync::Arc;
 use millstream_record::varint::{put_varint, put_varlong, varint_bytes, varlong_bytes};
 
 use self::crash_lines::CrashLines;
+use self::deletes::Deleter;
 use self::stamps::Stamps;
 use super::deployment::track_record::TrackRecord;
 use super::rejection::Rejection;
@@ -58,6 +60,7 @@ struct Link {
     record: Arc<TrackRecord>,
     lines: Arc<CrashLines>,
     out: Transformed,
+    deleter: Deleter,
     plugin: Arc<Plugin>,
     config: InstanceConfig,
 }
@@ -128,6 +131,7 @@ impl Chain {
                 record,
                 lines,
                 out,
+                deleter: Deleter::new(&shared.spec.keys, index),
                 plugin,
                 config,
             });
@@ -295,6 +299,7 @@ impl Chain {
                 self.changes = changes;
             }
             link.record.add(link.out.outputs.len() as u64);
+            link.deleter.complete(current, &mut link.out).map_err(|why| (index, PluginError::Stop(why)))?;
             for rejected in &link.out.rejected {
                 let origin = lineage(current, rejected.index).origin;
                 let record = current.fields(&current.records[rejected.index as usize]);

@@ -166,6 +166,24 @@ pub struct KeyUse {
     pub partitioner: Partitioner,
     /// The most records of a call, if a plugin needs so long for each that a large batch would exceed its time limit.
     pub call_records_max: Option<usize>,
+    /// For each plugin, and for the one that a shuffle adds.
+    pub deletes: [Deletes; PLUGINS_MAX + 1],
+    /// True if its input has passed a compacted topic.
+    pub is_compacted: bool,
+}
+
+/// The handling of the rows of a table that a plugin drops.
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
+)]
+#[serde(rename_all = "lowercase")]
+pub enum Deletes {
+    #[default]
+    Ignored,
+    /// Each becomes a tombstone.
+    Written,
+    /// Also, the stage stops unless each row has at most one output, with its key.
+    Checked,
 }
 
 /// A stage, ready to run: its plugins are compiled and have accepted their configuration.
@@ -237,7 +255,10 @@ impl StageSpec {
             KeysFrom::Producers
         };
         let (inputs, by_key) = (self.from.clone(), self.keys.has_state_by_key);
-        KeyCheck::new(backend.clone(), Arc::clone(clock), inputs, &self.tables, keys_from, by_key)
+        let mut check =
+            KeyCheck::new(backend.clone(), Arc::clone(clock), inputs, &self.tables, keys_from, by_key);
+        check.is_before_shuffle = self.to.iter().any(|topic| topic.starts_with(REPARTITION_PREFIX));
+        check
     }
 
     fn principal(&self, plugin: Option<&StagePlugin>) -> String {

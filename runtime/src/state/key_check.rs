@@ -41,6 +41,8 @@ pub(crate) struct KeyCheck {
     clock: SharedClock,
     inputs: Vec<Arc<str>>,
     keys_from: KeysFrom,
+    /// True if the state comes before the stage's own shuffle, so that a `by` would not help.
+    pub(crate) is_before_shuffle: bool,
     /// True if the plugin is meant to have one state for each key. Others may have one for each key in each partition.
     is_strict: bool,
     /// True once the plugin is known to keep state by key.
@@ -68,6 +70,7 @@ impl KeyCheck {
             is_strict: has_state_by_key || inputs.len() > 1 || keys_from == KeysFrom::Plugin,
             inputs,
             keys_from,
+            is_before_shuffle: false,
             uses_keys: AtomicBool::new(has_state_by_key),
             tables: tables.iter().filter(|table| table.is_partitioned).cloned().collect(),
             surveys: Mutex::default(),
@@ -166,6 +169,9 @@ impl KeyCheck {
 
     fn remedy(&self) -> &'static str {
         match self.keys_from {
+            _ if self.is_before_shuffle => {
+                "write the rows to a new topic with one partitioner, and read that in a new stage"
+            }
             KeysFrom::Plugin => {
                 "add \"by: $key\" to the stage; if an earlier plugin of it changes keys, move that one to a stage of its own"
             }

@@ -16,6 +16,7 @@ use crate::admin::client::{AdminClient, refuse_errors, report_warnings};
 use crate::cli::pipeline::{pull, upload};
 use crate::input::oci::Puller;
 use crate::input::pipeline_file::{PipelineFile, warn_of_unused};
+use crate::input::pipeline_files::in_order;
 use crate::input::variables::VariableArgs;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::print_error;
@@ -59,6 +60,18 @@ impl Files {
             files.entries.push(Entry { path: path.clone(), file, watched, seen: Vec::new() });
         }
         Ok(files)
+    }
+
+    /// Splits the stages of each file as the node has planned them. A worker's pipeline may have another file by now.
+    pub(super) fn adopt_plans(&mut self, client: &AdminClient) -> Result<(), Failure> {
+        for Entry { file, .. } in &mut self.entries {
+            let plan = client.call(&route::GetPipelineFile::request(&file.spec.name))?.plan;
+            let plan = plan.and_then(|json| serde_json::from_str(&json).ok());
+            if let Some(Ok(planned)) = plan.map(|plan| file.spec.with_plan(&plan)) {
+                file.spec = planned;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the versions that run.
@@ -188,7 +201,7 @@ impl Applier<'_> {
 
     /// Applies all files. A file may need topics that a later one declares, so it is tried again after the others.
     pub(super) fn apply_all(&self, files: &Files) -> Result<Vec<ApplyOutcome>, Failure> {
-        let mut left: Vec<&PipelineFile> = files.loaded().collect();
+        let mut left = in_order(files.loaded().collect());
         let mut outcomes = Vec::new();
         loop {
             let applied_before = outcomes.len();

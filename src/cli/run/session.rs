@@ -62,7 +62,7 @@ impl<'a> Session<'a> {
     /// Applies the files, and begins to read stdin.
     pub(super) fn start(
         mode: Mode,
-        files: Files,
+        mut files: Files,
         applier: Applier<'a>,
         kafka: Kafka,
     ) -> Result<Self, Failure> {
@@ -80,6 +80,16 @@ impl<'a> Session<'a> {
                 applier.holding(&held, || applier.apply_all(&files))?
             }
         };
+        files.adopt_plans(applier.client)?;
+        let were_held: Vec<Part> = ending.held(&parts).into_iter().map(|(_, part)| part.clone()).collect();
+        let parts = Parts::of(files.loaded().map(|file| &file.spec));
+        let ending = Ending::new(&parts, mode.until_end);
+        // The plan may have moved the tables of a stage before its shuffle.
+        for (at, part) in parts.0.iter().enumerate().filter(|_| applier.is_shared) {
+            if !ending.is_held(at) && were_held.iter().any(|held| held.is_named_as(part)) {
+                applier.client.call(&route::ResumeStage::request(&part.pipeline, &part.name))?;
+            }
+        }
         // The last run with this data directory has paused its pipelines.
         let was_paused =
             !applier.is_shared && outcomes.iter().any(|outcome| !outcome.stages.paused.is_empty());
@@ -303,6 +313,7 @@ impl<'a> Session<'a> {
         if old.spec.name != self.files.get(at).spec.name {
             report_warnings(&self.client.call(&route::DeletePipeline::request(&old.spec.name))?.warnings);
         }
+        self.files.adopt_plans(self.client)?;
         let parts = Parts::of(self.files.loaded().map(|file| &file.spec));
         let before = std::mem::replace(&mut self.parts, parts);
         let was_held = self.ending.held(&before);

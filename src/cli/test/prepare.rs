@@ -10,8 +10,8 @@ use millstream_runtime::batch::Position;
 use millstream_runtime::clock::SystemClock;
 use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::pipeline::{
-    BUILTIN, DirPlugins, OnErrorSpec, Pipeline, PipelineSpec, Place, PluginSource, Severity, TopicCatalogue,
-    TopicSpec, World, did_you_mean, unknown_tables, validate,
+    BUILTIN, DirPlugins, OnErrorSpec, Pipeline, PipelineSpec, Place, Planned, PluginSource, Problem,
+    Severity, TopicCatalogue, TopicSpec, World, did_you_mean, make_plan, unknown_tables, validate,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -91,7 +91,9 @@ impl Preparer {
         self.warn(&file);
         self.known.extend(file.variables.iter().cloned());
         case.set.keys().try_for_each(|name| check_name("variable", name, file.variables.iter()))?;
-        let mut spec = with_all_topics(&file.spec, &case.partitions)?;
+        let planned = self.plan(&file).map_err(text_of)?;
+        let split = file.spec.with_plan(&planned.plan).map_err(|problems| self.errors(&file, problems))?;
+        let mut spec = with_all_topics(&split, &case.partitions)?;
         let granted: Vec<_> = spec.plugins.iter().flat_map(|plugin| &plugin.grants.secrets).collect();
         case.secrets.keys().try_for_each(|name| check_name("secret", name, granted.iter()))?;
         let sunk = sunk_topics(&spec);
@@ -105,9 +107,8 @@ impl Preparer {
                 "the pipeline needs the secret {name:?}: add `secrets: {{{name}: TEXT}}` to the case"
             ));
         }
-        pull(&file, &spec.plugins).map_err(text_of)?;
         let grants = GrantsDir::new(&case.secrets, &BTreeMap::new())?;
-        let pipeline = self.validate(&file, &spec, &grants)?;
+        let pipeline = self.validate(&file, &spec, &grants, &planned)?;
         Ok(Prepared { file, spec, pipeline, sunk, grants })
     }
 
@@ -122,14 +123,49 @@ impl Preparer {
         file: &PipelineFile,
         spec: &PipelineSpec,
         grants: &GrantsDir,
+        planned: &Planned,
     ) -> Result<Pipeline, String> {
         let (environment, formats) = (grants.environment(), |_: &str, _: &str| Default::default());
         let world = World { topics: &NoTopics, others: &[], environment: &environment, formats: &formats };
         let plugins = LocalPlugins(DirPlugins { dir: file.dir.clone() }, file.puller.clone());
         let validated =
             validate(spec, &self.engine, &plugins, &world, &SystemClock::shared(), &CancellationToken::new());
+        let errors =
+            self.errors(file, [validated.problems, planned.problems.clone(), unknown_tables(spec)].concat());
+        validated.pipeline.filter(|_| errors.is_empty()).ok_or(errors)
+    }
+
+    /// Plans the file as a node does. Sources and sinks don't run, so only those with a description are compiled.
+    fn plan(&self, file: &PipelineFile) -> Result<Planned, Failure> {
+        const EXPORT: &str = "millstream:plan/description";
+        let mut spec = file.spec.unsplit();
+        let plugins = LocalPlugins(DirPlugins { dir: file.dir.clone() }, file.puller.clone());
+        let transforms =
+            spec.stages.iter().filter(|part| part.runner.is_none()).flat_map(|part| &part.plugins);
+        spec.plugins.retain(|plugin| {
+            transforms.clone().any(|used| used.name == plugin.name)
+                || plugins
+                    .read(&plugin.file)
+                    .is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(EXPORT))
+        });
+        pull(file, &spec.plugins)?;
+        let formats = |_: &str, _: &str| Default::default();
+        let world =
+            World { topics: &NoTopics, others: &[], environment: &Default::default(), formats: &formats };
+        Ok(make_plan(
+            &spec,
+            &self.engine,
+            &plugins,
+            &world,
+            &SystemClock::shared(),
+            &CancellationToken::new(),
+        ))
+    }
+
+    /// Prints the warnings, and returns the errors.
+    fn errors(&mut self, file: &PipelineFile, problems: Vec<Problem>) -> String {
         let mut errors = Vec::new();
-        for mut problem in validated.problems.into_iter().chain(unknown_tables(spec)) {
+        for mut problem in problems {
             problem.place = file.original_place(problem.place);
             match problem.severity {
                 Severity::Error => errors.push(problem.to_string()),
@@ -137,7 +173,7 @@ impl Preparer {
                 Severity::Warning => {}
             }
         }
-        validated.pipeline.filter(|_| errors.is_empty()).ok_or_else(|| errors.join("\n"))
+        errors.join("\n")
     }
 }
 

@@ -217,7 +217,7 @@ impl Follower<'_> {
         }
         let parameters = ApplyParameters { update_topics: self.args.update_topics, if_version };
         let problems = |found: Vec<FileProblem>| all_problems(file, found, Vec::new());
-        match self.node.pipelines.apply_if(&request, parameters, Box::new(|| Ok(()))).await {
+        match self.node.pipelines.apply_if(&request, parameters, Box::new(|_| Ok(()))).await {
             Ok(ApplyOutcome {
                 pipeline,
                 pipeline_version: version,

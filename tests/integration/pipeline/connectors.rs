@@ -143,6 +143,26 @@ fn a_sink_refuses_the_tables_that_reach_it_before_anything_changes() {
 }
 
 #[test]
+fn a_bad_description_refuses_its_pipeline() {
+    let node = Node::start();
+    for (description, expected) in [
+        (&*" ".repeat(9000), "9000 bytes, more than 8192"),
+        (r#"{"grants": 1}"#, "unknown field `grants`"),
+        ("error", "no description"),
+        ("trap", "unreachable"),
+    ] {
+        let (_dir, file) =
+            file(peer(), &[], json!({"sources": {"s": source(&json!({"description": description}))}}));
+        let errors = admin(&node, &["apply", &text(&file)]).stderr;
+        assert!(
+            errors.contains("the description of plugin \"c\" is invalid") && errors.contains(expected),
+            "{errors}"
+        );
+    }
+    assert_eq!(status(&node)["pipelines"], json!([]));
+}
+
+#[test]
 fn a_progress_key_outlasts_a_pause_but_not_a_reset() {
     let node = Node::start();
     let calls = json!([

@@ -329,3 +329,27 @@ sinks:
     assert_eq!(String::from_utf8_lossy(&rejected), "row=\nplain=\n");
     assert_eq!(home.read("job/out/b-0-00000001.jsonl"), "{\"op\":\"d\"}\n{\"id\":1,\"__deleted\":true}\n2\n");
 }
+
+#[test]
+fn built_in_plugins_give_the_same_totals_as_files_with_other_names() {
+    let home = Home::new(
+        "pipeline: p
+topics: {in: {partitions: 3}}
+plugins: {first: first.wasm, second: second.wasm}
+sources: {in: {plugin: builtin:stdin, to: in}}
+stages:
+  spread: {from: in, plugin: first, config: {by: id}, to: spread}
+  shops: {from: spread, to: shops, plugins: [{plugin: first, config: {by: shop}}, {plugin: second, config: {values: {n: count}}}]}
+  all: {from: shops, plugin: second, config: {by: [], values: {shops: count, total: {sum: n}, least: {min: n}}}, to: out}
+sinks: {out: {plugin: builtin:stdout, from: out}}
+",
+    );
+    for (file, name) in [("job/first.wasm", "rekey"), ("job/second.wasm", "aggregate")] {
+        home.write(file, millstream_builtin::find(name).unwrap().component());
+    }
+    let orders: String = (0..24).map(|id| format!("{}\n", json!({"id": id, "shop": id % 2}))).collect();
+    assert_eq!(
+        documents(&home.pipe(orders, &[], 0)).pop(),
+        Some(json!({"shops": 2, "total": 24, "least": 12}))
+    );
+}

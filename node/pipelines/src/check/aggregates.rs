@@ -48,6 +48,9 @@ pub(crate) fn check_changed_aggregates(
         let formats = runtime.state_formats(&spec.name, name);
         match change.without_settings(&formats, before.sha256 != after.sha256).filter(|_| !is_rollback) {
             Some(problem) => problems.push(problem),
+            None if stage.reading.is_regrouped => {
+                problems.extend(change.groups().or_else(|| change.values_of_table()))
+            }
             None => {
                 problems.extend([change.groups(), change.windows(), change.values()].into_iter().flatten())
             }
@@ -157,6 +160,17 @@ impl Change<'_> {
             names.join(", ")
         );
         Some(self.warning(message))
+    }
+
+    fn values_of_table(&self) -> Option<Problem> {
+        let [before, after] = [self.before, self.after].map(|config| {
+            Some(config["values"].as_object()?.values().flat_map(totals).collect::<BTreeSet<_>>())
+        });
+        let message = format!(
+            "\"values\" of stage {:?} has changed: it stops if its state was made with others",
+            self.stage
+        );
+        (before != after).then(|| self.warning(message))
     }
 
     fn changes(&self, key: &str) -> bool {

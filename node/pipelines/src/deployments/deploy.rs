@@ -13,9 +13,8 @@ use millstream_api::plugins::{DeployOutcome, DeployRequest, RejectRequest, Rollb
 use millstream_base::ids::BrokerId;
 use millstream_runtime::grants::Grants;
 use millstream_runtime::passwords::has_password;
-use millstream_runtime::pipeline::{PipelineSpec, unknown_tables};
+use millstream_runtime::pipeline::PipelineSpec;
 use millstream_runtime::stage::{RolledBack, StageEvent};
-use serde_json::Value;
 use tokio::sync::OwnedMutexGuard;
 
 use super::Deployments;
@@ -23,7 +22,7 @@ use crate::attempts::{Permit, retry_overtaken, retry_until_possible};
 use crate::check::Checked;
 use crate::error::PipelineError;
 use crate::stored::document::{Basis, PipelineDocument};
-use crate::stored::{find_spec, read_document};
+use crate::stored::read_document;
 use crate::versions::{Content, PluginVersions, Version, VersionError, Versions, WaitingVersion};
 
 /// The longest time for which a deployment waits to see whether the version crashes.
@@ -123,9 +122,8 @@ impl Deployments {
     ) -> Result<DeployOutcome, PipelineError> {
         let now_ms = self.clock.wall_ms();
         let applying = self.applier.applying.lock().await;
-        if let Some(config) = &request.wanted.config {
+        if request.wanted.config.is_some() {
             self.check_config_has_effect(pipeline, plugin)?;
-            self.check_tables(pipeline, plugin, config)?;
         }
         let change = |versions: &mut Versions| {
             let content = request.content(versions.active())?;
@@ -326,19 +324,6 @@ impl Deployments {
         }
         let parts = uses.iter().map(|(stage, _)| stage.name.clone()).collect();
         Err(PipelineError::OwnConfig { pipeline: pipeline.to_owned(), plugin: plugin.to_owned(), parts })
-    }
-
-    /// Returns an error if a configuration names a table that a stage of the plugin does not have.
-    fn check_tables(&self, pipeline: &str, plugin: &str, config: &Value) -> Result<(), PipelineError> {
-        let Some(mut spec) = find_spec(&self.documents.snapshot(), pipeline) else { return Ok(()) };
-        for declared in spec.plugins.iter_mut().filter(|declared| declared.name == plugin) {
-            declared.config.clone_from(config);
-        }
-        for stage in &mut spec.stages {
-            stage.plugins.retain(|used| used.name == plugin && used.config.is_none());
-        }
-        let problems = unknown_tables(&spec);
-        if problems.is_empty() { Ok(()) } else { Err(PipelineError::Problems(problems)) }
     }
 
     async fn finish_change(

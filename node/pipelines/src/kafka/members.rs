@@ -102,6 +102,7 @@ impl KafkaBackend {
                 file: file.clone(),
                 replaces: applies.then_some(version),
                 dead_since_ms: None,
+                level: Some(super::messages::LEVEL),
             };
             let ((id, replaces), newest) = (free_place(&state, joining.home), state.newest_document(WORKER));
             match self.put_compared(WORKER, &id.to_string(), to_json(&registration), replaces, newest).await {

@@ -26,7 +26,9 @@ const ANSWER_CHUNKS_MAX: usize = 128;
 /// The limit for queries that a worker answers at a time. Further ones get no answer.
 const ANSWERS_MAX: usize = 32;
 /// Workers exist since this cluster level, so all of them understand it.
-const LEVEL: i32 = 3;
+const FIRST_LEVEL: i32 = 3;
+/// The level of this release.
+pub(super) const LEVEL: i32 = 4;
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -177,7 +179,9 @@ impl Peers for KafkaBackend {
     }
 
     fn cluster_level(&self) -> ClusterLevel {
-        ClusterLevel { current: LEVEL, remedy: "upgrade all workers".to_owned() }
+        let state = self.state();
+        let levels = state.live_workers().map(|worker| worker.registration.level.unwrap_or(FIRST_LEVEL));
+        ClusterLevel { current: levels.fold(LEVEL, i32::min), remedy: "upgrade all workers".to_owned() }
     }
 
     /// All stages of a worker use its login, whoever has applied them.

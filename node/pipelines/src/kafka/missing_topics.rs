@@ -40,7 +40,7 @@ impl KafkaBackend {
                     ..repartition::definition(&snapshot, self, name, &inputs, &topics)
                 });
             }
-            if needs::has_state(spec, stage, checked) {
+            if needs::has_state(stage, checked) {
                 let partitions = inputs.first().and_then(|input| {
                     let defined = || topics.iter().find(|topic| topic.name == *input)?.partitions;
                     snapshot.partition_count(input).or_else(defined)

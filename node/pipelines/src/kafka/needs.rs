@@ -14,8 +14,6 @@ use millstream_runtime::stage::Delivery;
 use super::KafkaBackend;
 use crate::client_ids::TRANSACTIONAL_ID_PREFIX;
 
-/// The built-in plugins that are known to have state before they are compiled.
-const WITH_STATE: [&str; 5] = ["aggregate", "dedupe", "enrich", "join", "throttle"];
 /// The remedy for a cluster in which only administrators create topics.
 const WITHOUT_CREATE: &str = "Instead of granting Create, an administrator can create these topics:
   __millstream.*.documents, __millstream.*.plugins and __plugin_positions: 1 partition, cleanup.policy=compact
@@ -79,19 +77,17 @@ pub(super) fn topics_of(spec: &PipelineSpec) -> BTreeSet<String> {
 }
 
 /// True if a stage has state. Without the `checked` pipeline, that is known only of built-in plugins.
-pub(super) fn has_state(spec: &PipelineSpec, stage: &StageDefinition, checked: Option<&Pipeline>) -> bool {
+pub(super) fn has_state(stage: &StageDefinition, checked: Option<&Pipeline>) -> bool {
     if let Some(checked) = checked {
         return checked.stages.iter().any(|of| of.name == stage.name && of.has_state());
     }
-    plugin_files(spec, stage)
-        .filter_map(|file| file.strip_prefix(BUILTIN))
-        .any(|name| WITH_STATE.contains(&name))
+    stage.descriptions().any(|plugin| plugin.has_state)
 }
 
 /// True if only the compiled plugins of a stage can show whether it has state.
 pub(super) fn may_have_state(spec: &PipelineSpec, stage: &StageDefinition) -> bool {
     stage.runner.is_none()
-        && !has_state(spec, stage, None)
+        && !has_state(stage, None)
         && plugin_files(spec, stage).any(|file| !file.starts_with(BUILTIN))
 }
 
@@ -133,7 +129,7 @@ impl KafkaBackend {
                 Some(RunnerKind::Source) => rights.topic(exact(POSITIONS_TOPIC), &own),
                 _ => rights.group(exact(&stage.group), &[Read]),
             }
-            if has_state(spec, stage, checked) {
+            if has_state(stage, checked) {
                 rights.topic(exact(&stored.changelog()), &own);
             }
             if stage.delivery == Delivery::ExactlyOnce {

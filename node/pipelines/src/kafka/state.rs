@@ -30,6 +30,8 @@ pub(super) struct Registration {
     pub(super) replaces: Option<u64>,
     /// Set when another worker has missed its heartbeats.
     pub(super) dead_since_ms: Option<i64>,
+    /// The cluster level of its release. Workers of level 3 write none.
+    pub(super) level: Option<i32>,
 }
 
 pub(super) struct Worker {

@@ -24,8 +24,6 @@ use crate::stored::document::{PIPELINE, PipelineDocument, problem_of};
 use crate::stored::parts::{Flow, Part};
 use crate::stored::{applied_specs, find_spec, has_changelog};
 
-/// The plugin that is known to have no state of its own.
-const ENRICH: &str = "builtin:enrich";
 /// The sink whose rows depend on the order of a key's records, and the source whose records make it update them.
 const ROW_SINK: &str = "builtin:postgres";
 const ROW_SOURCE: &str = "builtin:postgres-changes";
@@ -110,9 +108,7 @@ impl Growth {
                 }
                 None => has_changelog(&snapshot, &spec.name, &stage.name),
             };
-            has_state
-                && !self.runtime.is_stateless(&spec.name, &stage.name)
-                && !only_reads_tables(spec, stage)
+            has_state && !self.runtime.is_stateless(&spec.name, &stage.name) && !only_reads_tables(stage)
         };
         // Views have the partitions of their topic.
         let id = snapshot.topic(topic).map(|topic| topic.id);
@@ -171,7 +167,7 @@ impl Growth {
 
     async fn grow_changelogs_of(&self, snapshot: &Snapshot) -> Result<(), TopicError> {
         for spec in applied_specs(snapshot) {
-            for stage in spec.stages.iter().filter(|stage| only_reads_tables(&spec, stage)) {
+            for stage in spec.stages.iter().filter(|stage| only_reads_tables(stage)) {
                 if let Some(GrownInput { partitions, .. }) = larger_input(snapshot, &spec, stage)
                     && let Some(changelog) = snapshot.topic(&stage.stored_name(&spec.name).changelog())
                 {
@@ -188,13 +184,14 @@ pub fn grows_with_input(snapshot: &Snapshot, pipeline: &str, stage: &str) -> boo
     let document = snapshot.document(PIPELINE, pipeline);
     document
         .and_then(|document| PipelineDocument::spec_in(document.bytes))
-        .is_some_and(|spec| spec.stages.iter().any(|of| of.name == stage && only_reads_tables(&spec, of)))
+        .is_some_and(|spec| spec.stages.iter().any(|of| of.name == stage && only_reads_tables(of)))
 }
 
 /// True if the results of the stage don't depend on the partition that a record is in.
-fn only_reads_tables(spec: &PipelineSpec, stage: &StageDefinition) -> bool {
+fn only_reads_tables(stage: &StageDefinition) -> bool {
     // Only one plugin of a stage can have state.
-    config_of(spec, stage, ENRICH).is_some() && !stage.tables.iter().any(|table| table.is_partitioned)
+    stage.descriptions().any(|plugin| plugin.looks_up.is_some())
+        && !stage.tables.iter().any(|table| table.is_partitioned)
 }
 
 /// Returns a warning for each sink that updates rows with the records of `topic`. `grown` are that and its views.
@@ -255,7 +252,7 @@ fn topics_behind<'a>(topics: &BTreeSet<&'a str>, stages: &[&'a StageDefinition])
 }
 
 fn outgrown(snapshot: &Snapshot, spec: &PipelineSpec, stage: &StageDefinition) -> Option<GrownInput> {
-    larger_input(snapshot, spec, stage).filter(|_| !only_reads_tables(spec, stage))
+    larger_input(snapshot, spec, stage).filter(|_| !only_reads_tables(stage))
 }
 
 /// Returns an input that has more partitions than the stage's changelog, or that the pipeline creates with more.

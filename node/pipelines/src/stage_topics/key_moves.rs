@@ -11,7 +11,7 @@ use millstream_client::{ClientError, Cluster, ClusterChangelogs, Connector, high
 use millstream_record::{RecordBatch, RecordIter};
 use millstream_runtime::batch::UNCOMPRESSED_BYTES_MAX;
 use millstream_runtime::partitioner::Partitioner;
-use millstream_runtime::pipeline::{BUILTIN, Pipeline, PipelineSpec, Repartition, Severity, StageDefinition};
+use millstream_runtime::pipeline::{Groups, Pipeline, PipelineSpec, Repartition, Severity, StageDefinition};
 use millstream_runtime::stage::{PortError, REPARTITION_PREFIX, TopicPartition};
 use millstream_runtime::state::{Changelog, Changelogs, StateError};
 use millstream_value::FieldPath;
@@ -130,7 +130,11 @@ impl KeyMoves {
         (spec, reader): (&PipelineSpec, &StageDefinition),
         topic: &str,
     ) -> Result<Option<Partitioner>, String> {
-        let groups = groups_of(spec, reader);
+        let groups = groups_of(reader);
+        // Rows don't continue the state of events, and events not that of rows.
+        if old.reading.is_regrouped != reader.reading.is_regrouped {
+            return Ok(Some(partitioner_of(&self.documents.snapshot(), topic)));
+        }
         let unchanged = if old.repartition.is_some() {
             partitioner_of(&self.documents.snapshot(), topic)
         } else {
@@ -139,7 +143,7 @@ impl KeyMoves {
         // State by key belongs to the same partition with any `by`. Other groups don't use the old state.
         let stays = old.repartition.is_some()
             && (groups.is_none() || key_fields(applied, old) == key_fields(spec, reader));
-        if stays || groups != groups_of(applied, old) || builtin(applied, old, "enrich").is_some() {
+        if stays || groups != groups_of(old) || old.descriptions().any(|plugin| plugin.looks_up.is_some()) {
             return Ok(Some(unchanged));
         }
         let snapshot = self.documents.snapshot();
@@ -280,19 +284,12 @@ fn fields_in(rekey: &Value) -> &Value {
     rekey.get("by").unwrap_or(&rekey["groups"])
 }
 
-/// Returns the `by` of the stage's `builtin:aggregate`, as a list.
-fn groups_of<'a>(spec: &'a PipelineSpec, stage: &'a StageDefinition) -> Option<&'a [Value]> {
-    let by = builtin(spec, stage, "aggregate")?.get("by").filter(|by| !by.is_null())?;
-    Some(by.as_array().map_or(std::slice::from_ref(by), Vec::as_slice))
-}
-
-/// Returns the configuration of a built-in plugin, if the stage has it.
-fn builtin<'a>(spec: &'a PipelineSpec, stage: &'a StageDefinition, name: &str) -> Option<&'a Value> {
-    stage.plugins.iter().find_map(|used| {
-        let declared = spec.plugins.iter().find(|plugin| plugin.name == used.name)?;
-        (declared.file.strip_prefix(BUILTIN) == Some(name))
-            .then(|| used.config.as_ref().unwrap_or(&declared.config))
-    })
+/// Returns the groups of the stage's plugin, if they are made of fields.
+fn groups_of(stage: &StageDefinition) -> Option<&Groups> {
+    stage
+        .descriptions()
+        .filter_map(|plugin| plugin.groups.as_ref())
+        .find(|groups| matches!(groups, Groups::Fields(_)))
 }
 
 fn refusal(pipeline: &str, old: &StageDefinition, is_applied: bool) -> PipelineError {

@@ -28,6 +28,7 @@ pub(crate) fn applied_file(document: &PipelineDocument, version: u64) -> Applied
         deployed: deployed(document, &plugins),
         plugins,
         pipeline_version: version,
+        plan: document.plan.as_ref().and_then(|plan| serde_json::to_string(plan).ok()),
         warnings: warnings.into_iter().filter(|(holds, _)| *holds).map(|(_, text)| text.to_owned()).collect(),
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use millstream_api::pipelines::ApplyRequest;
 use millstream_runtime::grants::Grants;
 use millstream_runtime::pipeline::{
-    PipelineSpec, Place, Problem, Severity, parse, parse_level_1, parse_yaml_1_1,
+    PipelineSpec, Place, Plan, Problem, Severity, parse, parse_level_1, parse_planned, parse_yaml_1_1,
 };
 use millstream_runtime::stage::StoredName;
 use serde::{Deserialize, Serialize};
@@ -39,6 +39,9 @@ pub struct PipelineDocument {
     /// The stored names of renamed parts, by their names in the file. Older releases refuse this field, and `was`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub stored_as: BTreeMap<String, StoredName>,
+    /// `None` if the file was applied below cluster level 4, whose nodes refuse this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<Box<Plan>>,
 }
 
 /// The versions of the documents from which a new document was made. If these have changed, the new one is outdated.
@@ -96,9 +99,10 @@ impl PipelineDocument {
             text: String,
             #[serde(default)]
             stored_as: BTreeMap<String, StoredName>,
+            plan: Option<Plan>,
         }
-        let PipelineFile { file, text, stored_as } = serde_json::from_slice(bytes).ok()?;
-        Some(parse_stored(&file, &text).ok()?.with_stored_names(&stored_as))
+        let PipelineFile { file, text, stored_as, plan } = serde_json::from_slice(bytes).ok()?;
+        Some(parse_stored(&file, &text, plan.as_ref()).ok()?.with_stored_names(&stored_as))
     }
 
     /// Returns the text as it was applied. The flag is true if an older release has given it another meaning.
@@ -112,7 +116,7 @@ impl PipelineDocument {
     }
 
     pub fn spec(&self) -> Result<PipelineSpec, Vec<Problem>> {
-        Ok(parse_stored(&self.file, &self.text)?.with_stored_names(&self.stored_as))
+        Ok(parse_stored(&self.file, &self.text, self.plan.as_deref())?.with_stored_names(&self.stored_as))
     }
 
     /// Returns the document for a file that is applied in the place of `before`. A plugin gets a new version if its
@@ -144,7 +148,14 @@ impl PipelineDocument {
         let in_file = spec.stages.iter().filter(|stage| stage.name == stage.name_in_file());
         let stored_as =
             in_file.filter_map(|stage| Some((stage.name.clone(), stage.stored_as.clone()?))).collect();
-        Self { file, text: format!("{YAML_1_2}{level}{text}"), plugins, versions, stored_as }
+        Self {
+            file,
+            text: format!("{YAML_1_2}{level}{text}"),
+            plugins,
+            versions,
+            stored_as,
+            plan: spec.plan.as_deref().cloned().map(Box::new),
+        }
     }
 
     /// True if writing this document in the place of `stored` would change nothing but the name of its file. `shipped`
@@ -166,11 +177,13 @@ impl PipelineDocument {
 }
 
 /// Parses the text of a document. After an upgrade, a pipeline keeps its meaning until its file is applied again.
-fn parse_stored(file: &str, text: &str) -> Result<PipelineSpec, Vec<Problem>> {
-    remembered(file, text, || match text.strip_prefix(YAML_1_2) {
-        Some(text) => {
-            text.strip_prefix(LEVEL_2).map_or_else(|| parse_level_1(file, text), |text| parse(file, text))
-        }
+fn parse_stored(file: &str, text: &str, plan: Option<&Plan>) -> Result<PipelineSpec, Vec<Problem>> {
+    remembered(file, text, plan, || match text.strip_prefix(YAML_1_2) {
+        Some(text) => match (text.strip_prefix(LEVEL_2), plan) {
+            (Some(text), Some(plan)) => parse_planned(file, text, plan),
+            (Some(text), None) => parse(file, text),
+            (None, _) => parse_level_1(file, text),
+        },
         None => parse_yaml_1_1(file, text),
     })
 }
@@ -248,6 +261,7 @@ mod tests {
         let request = ApplyRequest { file, text, plugins };
         let ApplyRequest { file, text, plugins } = request.clone();
         let older = PipelineDocument {
+            plan: None,
             file,
             text,
             plugins,
@@ -271,7 +285,7 @@ mod tests {
                 ApplyRequest { file: "p.yaml".to_owned(), text: text.to_owned(), plugins: BTreeMap::new() };
             PipelineDocument::applied(request, &spec, None, 1).spec().unwrap().stages.len()
         };
-        assert_eq!(parse_stored("p.yaml", &format!("{YAML_1_2}{text}")).unwrap().stages.len(), 1);
+        assert_eq!(parse_stored("p.yaml", &format!("{YAML_1_2}{text}"), None).unwrap().stages.len(), 1);
         assert_eq!(stages(parse_level_1("p.yaml", text).unwrap()), 1);
         assert_eq!(stages(parse("p.yaml", text).unwrap()), 2);
     }

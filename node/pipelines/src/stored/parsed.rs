@@ -1,12 +1,12 @@
 //! Remembers the pipelines that stored texts were parsed to. Most changes look at all applied pipelines several times, and to
 //! parse one takes a hundred times as long as to copy it.
 //!
-//! The result depends only on the file's name and text, so all nodes of a process can share it.
+//! The result depends only on the file's name, text and plan, so all nodes of a process can share it.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use millstream_runtime::pipeline::{PipelineSpec, Problem};
+use millstream_runtime::pipeline::{PipelineSpec, Plan, Problem};
 
 /// Texts that may be remembered beyond two for each applied pipeline.
 const SPARE_TEXTS: usize = 8;
@@ -24,10 +24,11 @@ fn parsed() -> MutexGuard<'static, Parsed> {
 pub(super) fn remembered(
     file: &str,
     text: &str,
+    plan: Option<&Plan>,
     parse: impl FnOnce() -> Result<PipelineSpec, Vec<Problem>>,
 ) -> Result<PipelineSpec, Vec<Problem>> {
     let key = (text.to_owned(), file.to_owned());
-    if let Some(spec) = parsed().get(&key) {
+    if let Some(spec) = parsed().get(&key).filter(|spec| spec.plan.as_deref() == plan) {
         return Ok(spec.clone());
     }
     let spec = parse()?;

@@ -13,6 +13,8 @@ pub(super) struct Input {
     pub(super) topic: String,
     /// For a repartition topic: the topics that its records come from.
     pub(super) sources: Vec<String>,
+    /// True if its records are rows of a table with totals.
+    has_rows: bool,
     /// The one who writes the records; none if the caller may not have them written.
     pub(super) writer: Option<Writer>,
     /// True if the caller may alter the pipeline.
@@ -68,6 +70,10 @@ pub(super) enum Withheld {
          you trust the letter, name its topic with `millstream dlq replay --to`"
     )]
     ReadOnly(String),
+    #[error(
+        "its row may have changed since: write the present row to the table's topic, and dismiss the letter"
+    )]
+    Row,
 }
 
 /// Returns the inputs of the parts with this dead letter topic, for a caller who may do everything.
@@ -85,6 +91,7 @@ pub(super) fn inputs_of(specs: &[PipelineSpec], letter_topic: &str) -> Vec<Input
             stage: format!("{}.{}", spec.name, stage.name),
             topic: topic.clone(),
             sources: sources.clone(),
+            has_rows: stage.reading.is_regrouped,
             writer: Some(Writer::Caller),
             is_own: true,
             trust: Trust::Full,
@@ -122,6 +129,9 @@ pub(super) fn origin_of<'a>(
         Some((input, (partition, offset))) => Origin { input, partition, offset },
         None => Origin { input, partition: error.partition, offset: error.offset },
     };
+    if origin.input.has_rows {
+        return Err(Withheld::Row);
+    }
     if origin.input.writer.is_none() {
         return Err(Withheld::NotWritable(origin.input.topic.clone()));
     }

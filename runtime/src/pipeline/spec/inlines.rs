@@ -109,6 +109,7 @@ fn finish(
         inline: Some(InlineOptions { budget_ms: budget_ms.unsigned_abs(), on_failure }),
         runner: None,
         repartition: None,
+        reading: super::Reading::default(),
         from: vec![topic.clone()],
         plugins,
         tables: Vec::new(),

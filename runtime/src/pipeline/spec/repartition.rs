@@ -10,16 +10,18 @@
 //! The first one has the group of the file, because it reads the topics of the file. So if a stage gets or loses its `by`,
 //! it continues there where it was.
 //!
-//! `builtin:aggregate` with `by` in its configuration splits its stage, too. The plugins before it go to the first stage,
-//! because they may make the fields of its groups. So do `builtin:dedupe` and `builtin:throttle`, whose records get their
-//! own keys back in the second stage.
+//! A plugin that describes groups splits its stage, too. The plugins before it go to the first stage, because they may make
+//! the fields of its groups. For a table, `regroup` takes the place of `rekey`.
 
+use millstream_description::{Description, Groups, Keys};
 use serde_json::{Value as Json, json};
 
 use super::super::fields::strings;
 use super::super::node::{Node, Value};
+use super::super::plan::Step;
 use super::super::problem::{Place, Problems, did_you_mean};
 use super::builtin::builtin_of;
+use super::planning::Planning;
 use super::{
     BUILTIN, GROUP_BYTES_MAX, NAME_BYTES_MAX, PluginSpec, PluginUse, StageDefinition, check_group, check_name,
 };
@@ -30,9 +32,6 @@ use crate::time::StageTime;
 const OWN_KEY: &str = "$key";
 /// Ends the name of the first stage, and the group of the second.
 const SUFFIX: &str = ".by";
-
-/// The built-in plugins that let some records of each group pass unchanged.
-pub(in crate::pipeline) const GATES: [&str; 2] = ["dedupe", "throttle"];
 
 /// The role of a stage that was made of one with `by`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,11 +72,12 @@ pub(super) struct Splitter<'a> {
     pub(super) plugins: &'a [PluginSpec],
     /// See [`PipelineSpec::level`](super::PipelineSpec::level).
     pub(super) level: u8,
+    pub(super) planning: Planning<'a>,
 }
 
 /// The work of a writer.
 struct Writing {
-    /// The configuration of `builtin:rekey`.
+    /// The configuration of `builtin:rekey` or `builtin:regroup`.
     rekey: Json,
     /// The number of the stage's plugins that run before it.
     plugins: usize,
@@ -89,7 +89,7 @@ impl Splitter<'_> {
     /// that key.
     pub(super) fn split(
         &self,
-        stage: StageDefinition,
+        mut stage: StageDefinition,
         by: Option<&Node>,
         problems: &mut Problems,
     ) -> Vec<StageDefinition> {
@@ -102,6 +102,12 @@ impl Splitter<'_> {
             })
         } else {
             let by = by.map(|by| (keys(by, &stage, &what, problems), by.place));
+            stage.reading.changes_keys = by.as_ref().is_some_and(|(by, _)| *by != json!([OWN_KEY]));
+            stage.reading.is_regrouped = match self.planning {
+                Planning::Unsplit => return vec![stage],
+                Planning::Release0_3 => false,
+                Planning::Planned(plan) => plan.is_regrouped(&stage.name),
+            };
             self.writing(&stage, by, problems)
         };
         match writing {
@@ -116,7 +122,6 @@ impl Splitter<'_> {
         by: Option<(Json, Place)>,
         problems: &mut Problems,
     ) -> Option<Writing> {
-        let builtins: Vec<_> = stage.plugins.iter().map(|used| builtin_of(used, self.plugins)).collect();
         let by_keys = |by: Json, plugins, place| {
             let mut rekey = json!({ "by": by });
             if stage.from.len() > 1 {
@@ -124,52 +129,52 @@ impl Splitter<'_> {
             }
             Writing { rekey, plugins, place }
         };
-        let has_groups = |name: &str| matches!(name, "aggregate" | "join") || GATES.contains(&name);
-        let Some(at) = builtins.iter().position(|(name, _)| has_groups(name)) else {
+        let mut grouping =
+            stage.descriptions().enumerate().filter_map(|(at, of)| Some((at, of.groups.as_ref()?)));
+        let Some((at, groups)) = grouping.next() else {
             return by.map(|(by, place)| by_keys(by, 0, place));
         };
-        let ((name, config), place) = (builtins[at], stage.plugins[at].place);
-        let groups = config.get("by").filter(|by| name == "aggregate" && !by.is_null()).map(groups);
+        let mut before = stage.descriptions().take(at);
+        let place = stage.plugins[at].place;
+        let name = self.label(&stage.plugins[at]);
+        let fields = if let Groups::Fields(fields) = groups { json!(fields) } else { Json::Null };
+        let by_groups = Writing { rekey: json!({ "groups": fields }), plugins: at, place };
         let writing = match (by, groups) {
-            (Some((by, place)), _) if GATES.contains(&name) => {
-                if at > 0 || compared(name, config) != [OWN_KEY] {
-                    report_by_of_gate(stage, name, place, problems);
+            _ if stage.reading.is_regrouped => by_groups,
+            (Some((by, place)), Groups::Equal(compared)) => {
+                if at > 0 || *compared != [OWN_KEY] {
+                    report_by_of_gate(stage, &name, place, problems);
                 }
                 return Some(by_keys(by, 0, place));
             }
-            (None, _) if GATES.contains(&name) => {
-                let mut writing = by_keys(compared(name, config).into(), at, place);
+            (None, Groups::Equal(compared)) => {
+                let mut writing = by_keys(json!(compared), at, place);
                 writing.rekey["key_header"] = KEY_HEADER.into();
                 writing
             }
-            (Some((by, place)), None) => return Some(by_keys(by, 0, place)),
+            (Some((by, place)), Groups::Key) => return Some(by_keys(by, 0, place)),
             // Other plugins may change the fields of the groups.
-            (Some((by, place)), Some(groups))
-                if is_within(&by, &groups) && builtins[..at].iter().all(|(name, _)| *name == "filter") =>
-            {
+            (Some((by, place)), _) if is_within(&by, &fields) && before.all(|plugin| plugin.keeps_values) => {
                 return Some(by_keys(by, 0, place));
             }
-            (Some((by, place)), Some(groups)) if at > 0 && !is_within(&by, &groups) => {
+            (Some((by, place)), _) if at > 0 && !is_within(&by, &fields) => {
                 let message = format!(
-                    "\"by\" of stage {:?} would spread each group of builtin:aggregate over several partitions",
+                    "\"by\" of stage {:?} would spread each group of {name} over several partitions",
                     stage.name
                 );
-                problems.error(
-                    place,
-                    message,
-                    Some("delete it: the \"by\" in \"config\" is enough".to_owned()),
-                );
+                let remedy = "delete it: the \"by\" in \"config\" is enough";
+                problems.error(place, message, Some(remedy.to_owned()));
                 return None;
             }
-            (_, Some(groups)) => Writing { rekey: json!({ "groups": groups }), plugins: at, place },
-            (None, None) if builtins[..at].iter().any(|(name, config)| changes_keys(name, config)) => {
+            (_, Groups::Fields(_)) => by_groups,
+            (None, Groups::Key) if before.any(Description::changes_keys) => {
                 by_keys(json!([OWN_KEY]), at, place)
             }
-            (None, None) => return None,
+            (None, Groups::Key) => return None,
         };
         if at > 0 && stage.to.len() > 1 {
             let message = format!(
-                "the records of stage {:?} change partitions before builtin:{name}, so the plugins before it can't choose \
+                "the records of stage {:?} change partitions before {name}, so the plugins before it can't choose \
                  among the topics of \"to\"",
                 stage.name
             );
@@ -179,6 +184,13 @@ impl Splitter<'_> {
         Some(writing)
     }
 
+    fn label(&self, used: &PluginUse) -> String {
+        match builtin_of(used, self.plugins).0 {
+            "" => format!("plugin {:?}", used.name),
+            name => format!("{BUILTIN}{name}"),
+        }
+    }
+
     fn writer_and_reader(
         &self,
         mut stage: StageDefinition,
@@ -186,19 +198,28 @@ impl Splitter<'_> {
         problems: &mut Problems,
     ) -> Vec<StageDefinition> {
         let Writing { rekey, plugins, place } = writing;
-        // The plugins that stay read no tables.
-        let tables = if plugins > 0 { std::mem::take(&mut stage.tables) } else { Vec::new() };
+        // In release 0.3, the plugins that stay read no tables.
+        let reads_tables =
+            |plugin: &Description| plugin.has_state || matches!(self.planning, Planning::Release0_3);
+        let has_tables = stage.descriptions().take(plugins).any(reads_tables);
+        let tables = if has_tables { std::mem::take(&mut stage.tables) } else { Vec::new() };
         // `by` names fields of JSON, so records are decoded before they get their keys.
-        let decoding = stage.plugins.iter().take_while(|used| builtin_of(used, self.plugins).0 == "decode");
-        let plugins = plugins.max(decoding.count());
-        let rekey = PluginUse { name: format!("{BUILTIN}rekey"), place, config: Some(rekey) };
+        let plugins =
+            plugins.max(stage.descriptions().take_while(|of| of.decodes && of.groups.is_none()).count());
+        let has_state = stage.reading.is_regrouped;
+        let groups = has_state.then_some(Groups::Key);
+        let description =
+            Description { groups, keys: Keys::Hashed, keeps_time: true, has_state, ..Description::default() };
+        let name = format!("{BUILTIN}{}", if has_state { "regroup" } else { "rekey" });
+        let rekey =
+            PluginUse { name, place, config: Some(rekey), step: Step { description, ..Step::default() } };
         let plugins = stage.plugins.drain(..plugins).chain([rekey]).collect();
         let topic = (repartition_topic(self.pipeline, &stage.name), place);
         let writer = StageDefinition {
             name: format!("{}{SUFFIX}", stage.name),
             plugins,
             tables,
-            standby: 0,
+            standby: if has_state { stage.standby } else { 0 },
             to: vec![topic.clone()],
             repartition: Some(Repartition::Writer),
             ..stage.clone()
@@ -224,24 +245,8 @@ impl Splitter<'_> {
     }
 }
 
-/// True if a built-in plugin gives records new keys.
-pub(in crate::pipeline) fn changes_keys(name: &str, config: &Json) -> bool {
-    ["rekey", "access-log-parser"].contains(&name)
-        || (["csv-lines", "parse"].contains(&name) && !config["key"].is_null())
-        || (name == "jq" && config["program"].as_str().is_some_and(|program| program.contains("emit")))
-}
-
-/// Returns the fields by which one of the [`GATES`] compares records. The plugin reports entries that are no fields.
-fn compared<'a>(name: &str, config: &'a Json) -> Vec<&'a str> {
-    match &config["by"] {
-        Json::Null if name == "dedupe" => vec![OWN_KEY],
-        Json::Array(fields) => fields.iter().filter_map(Json::as_str).collect(),
-        field => field.as_str().into_iter().collect(),
-    }
-}
-
 fn report_by_of_gate(stage: &StageDefinition, plugin: &str, place: Place, problems: &mut Problems) {
-    let message = format!("\"by\" of stage {:?} does not group the records of builtin:{plugin}", stage.name);
+    let message = format!("\"by\" of stage {:?} does not group the records of {plugin}", stage.name);
     problems.error(place, message, Some("move it into the plugin's \"config\"".to_owned()));
 }
 
@@ -291,22 +296,12 @@ fn fields(node: &Node, what: &str, problems: &mut Problems) -> Vec<String> {
     strings(node, what, problems).into_iter().map(|(field, _)| field).collect()
 }
 
-/// Returns the fields in the `by` of `builtin:aggregate`. Entries of other forms are left to the plugin: a group stays in one
-/// partition without them, too.
-fn groups(by: &Json) -> Vec<Json> {
-    let entries = by.as_array().map_or(std::slice::from_ref(by), Vec::as_slice);
-    let field = |entry: &Json| match (entry, entry["first"].as_u64(), &entry["of"]) {
-        (Json::String(_), _, _) => Some(entry.clone()),
-        (_, Some(first), Json::String(of)) => Some(json!({ "first": first, "of": of })),
-        _ => None,
-    };
-    entries.iter().filter_map(field).collect()
-}
-
 /// True if the records of a group have equal values in all fields of these keys.
-fn is_within(keys: &Json, groups: &[Json]) -> bool {
+fn is_within(keys: &Json, groups: &Json) -> bool {
     match keys {
-        Json::Array(fields) => fields.iter().all(|field| groups.contains(field)),
+        Json::Array(fields) => {
+            fields.iter().all(|field| groups.as_array().is_some_and(|all| all.contains(field)))
+        }
         Json::Object(topics) => {
             topics.values().all(|keys| is_within(keys, groups) && Some(keys) == topics.values().next())
         }

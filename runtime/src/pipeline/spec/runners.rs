@@ -6,9 +6,8 @@ use std::str::FromStr;
 use super::super::fields::{Fields, string, strings};
 use super::super::node::Node;
 use super::super::problem::{Place, Problems};
-use super::builtin::builtin_of;
 use super::{
-    OnErrorSpec, PluginSpec, StageDefinition, check_group, check_name, compression, delivery, entries,
+    OnErrorSpec, StageDefinition, check_group, check_name, compression, delivery, entries,
     on_error as on_error_of, plugin_uses, topics_of,
 };
 use crate::batch::Position;
@@ -92,6 +91,7 @@ pub(super) fn runner(
         inline: None,
         runner: Some(kind),
         repartition: None,
+        reading: super::Reading::default(),
         from,
         plugins,
         tables: Vec::new(),
@@ -107,12 +107,11 @@ pub(super) fn runner(
     })
 }
 
-/// Lets a sink with `builtin:postgres` or `builtin:s3` commit in transactions if it has dead letters. Each is then written
+/// Lets a sink that writes each record once commit in transactions if it has dead letters. Each is then written
 /// in the commit of its record, so a crash repeats none.
-pub(super) fn commit_dead_letters_once(plugins: &[PluginSpec], stages: &mut [StageDefinition]) {
+pub(super) fn commit_dead_letters_once(stages: &mut [StageDefinition]) {
     for sink in stages.iter_mut().filter(|stage| stage.runner == Some(RunnerKind::Sink)) {
-        let is_exact =
-            sink.plugins.iter().any(|used| matches!(builtin_of(used, plugins).0, "postgres" | "s3"));
+        let is_exact = sink.descriptions().any(|plugin| plugin.writes_once);
         if is_exact && matches!(sink.on_error, OnErrorSpec::DeadLetter { .. }) {
             sink.delivery = Delivery::ExactlyOnce;
         }

@@ -104,7 +104,7 @@ pub(super) fn take(
     for input in parts.iter_mut().filter(|part| part.is_input) {
         let reads_csv = |stage: &StageDefinition| {
             stage.from.iter().any(|(topic, _)| *topic == input.topics[0].0)
-                && stage.plugins.iter().any(|used| builtin_of(used, plugins).0 == "csv-lines")
+                && stage.descriptions().any(|plugin| plugin.reads_csv)
         };
         let is_csv = stages.iter().any(reads_csv);
         input.config.csv.get_or_insert(is_csv);

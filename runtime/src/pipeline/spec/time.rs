@@ -2,26 +2,21 @@
 
 use std::time::Duration;
 
+use millstream_description::Waits;
+
 use super::super::fields::{Fields, string};
 use super::super::node::{Node, Value};
 use super::super::problem::Problems;
-use super::builtin::builtin_of;
-use super::repartition::GATES;
-use super::{PluginSpec, PluginUse};
+use super::PluginUse;
 use crate::time::{IDLE, StageTime, TimeField};
 
-/// The default of `idle` for a stage in which only `builtin:dedupe` or `builtin:throttle` wait, without a `grace`. Each
+/// The default of `idle` for a stage whose plugins wait only to sort records. Each
 /// record of a quiet topic waits this long. A record that comes later is still judged, which a closed window can't do.
 const GATE_IDLE: Duration = Duration::from_secs(2);
 
-/// True if, of these plugins, only `builtin:dedupe` or `builtin:throttle` wait, without a `grace`.
-pub(super) fn waits_only_for_order(used: &[PluginUse], plugins: &[PluginSpec]) -> bool {
-    let builtins = || used.iter().map(|used| builtin_of(used, plugins));
-    // A plugin that is not built in has no name here, and may have windows.
-    let needs_time = builtins().any(|(name, config)| {
-        matches!(name, "" | "access-log-errors" | "aggregate" | "join") || !config["grace"].is_null()
-    });
-    !needs_time && builtins().any(|(name, _)| GATES.contains(&name))
+pub(super) fn waits_only_for_order(chain: &[PluginUse]) -> bool {
+    let has = |waits| chain.iter().any(|used| used.step.description.waits == waits);
+    has(Waits::ForOrder) && !has(Waits::ForTime)
 }
 
 pub(super) fn stage_time(

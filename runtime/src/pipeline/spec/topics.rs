@@ -5,16 +5,17 @@ use std::collections::BTreeMap;
 use super::super::fields::{Fields, string, with_suffix};
 use super::super::node::{Node, Value};
 use super::super::problem::{Place, Problems};
-use super::{SchemaSpec, TopicSpec, check_topic_name, entries, schemas};
+use super::{Kind, SchemaSpec, TopicSpec, check_topic_name, entries, planning, schemas};
 
 const PARTITIONS_MAX: i64 = 100_000;
 
-/// Reads a topic, and adds its schemas to `declared`.
+/// Reads a topic, and adds its schemas to `declared`, and its kind to `kinds`.
 pub(super) fn topic(
     name: &str,
     place: Place,
     node: &Node,
     declared: &mut Vec<SchemaSpec>,
+    kinds: &mut BTreeMap<String, Kind>,
     problems: &mut Problems,
 ) -> Option<TopicSpec> {
     check_topic_name(name, place, problems);
@@ -31,6 +32,7 @@ pub(super) fn topic(
         config.insert(key, value);
     }
     schemas::of_topic(name, &mut fields, declared, problems);
+    kinds.extend(planning::kind(&mut fields, "kind", problems).map(|kind| (name.to_owned(), kind)));
     fields.finish(problems);
     let partitions = partitions.and_then(|partitions| i32::try_from(partitions).ok());
     Some(TopicSpec { name: name.to_owned(), place, partitions, config })

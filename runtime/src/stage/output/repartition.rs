@@ -75,11 +75,11 @@ fn source_in(headers: Headers<'_>) -> Option<(&str, i32, i64)> {
     Some((words.next()?, words.next()?.parse().ok()?, words.next()?.parse().ok()?))
 }
 
-fn put_bytes(payload: &mut Vec<u8>, bytes: Option<&[u8]>) {
+pub(in crate::stage) fn put_bytes(payload: &mut Vec<u8>, bytes: Option<&[u8]>) {
     put_varint(payload, bytes.map_or(-1, |bytes| length(bytes.len())));
     payload.extend_from_slice(bytes.unwrap_or_default());
 }
 
-fn length(length: usize) -> i32 {
+pub(in crate::stage) fn length(length: usize) -> i32 {
     i32::try_from(length).expect("it was read from a record")
 }

@@ -29,6 +29,10 @@ impl GrownInput {
 
     /// Returns the remedy for a stage whose input has not grown yet.
     pub fn remedy_for(pipeline: &str, stage: &str, has_by: bool) -> String {
+        // The state comes before the stage's own shuffle, as for a table, whose changes have lost their order.
+        if stage.ends_with(".by") {
+            return "write the rows to a new topic, and read that in a stage with a new name".to_owned();
+        }
         let by = if has_by { "" } else { "add \"by: $key\" to the stage, apply the file, and " };
         format!(
             "to compute its state and its outputs again, {by}run `millstream pipeline pause {pipeline}`, `millstream \

@@ -1,0 +1,77 @@
+//! Plans a file that a client applies.
+
+use millstream_api::pipelines::ApplyRequest;
+use millstream_runtime::pipeline::{PipelineSpec, Planned, Problem, Severity, World, make_plan};
+use tokio_util::sync::CancellationToken;
+
+use super::known_topics::{KnownTopics, MissingTopics};
+use super::{Checker, FileOptions};
+use crate::backend::{ClusterLevel, Snapshot};
+use crate::stored::applied_specs;
+use crate::stored::document::{PipelineDocument, problem_of};
+use crate::uploads::Uploaded;
+
+/// Nodes of lower levels can't read a document with a plan.
+const LEVEL: i32 = 4;
+
+impl Checker {
+    /// Replaces `spec` by the planned pipeline, if all nodes can run that.
+    pub(super) fn plan_file(
+        &self,
+        spec: &mut PipelineSpec,
+        mut request: ApplyRequest,
+        snapshot: &Snapshot,
+        FileOptions { update_topics, preview }: &FileOptions,
+        stop: &CancellationToken,
+    ) -> Result<Planned, Vec<Problem>> {
+        let written = spec.unsplit();
+        self.uploads
+            .add_builtins(&written, &mut request.plugins, preview.is_none())
+            .map_err(|problem| vec![problem])?;
+        let document = PipelineDocument::applied(request, &written, None, 0);
+        let lent = preview.as_ref().map(|preview| &preview.components);
+        let plugins = Uploaded { uploads: &self.uploads, document: &document, lent };
+        self.runtime.check_capacity(spec, &plugins).map_err(|problem| vec![problem])?;
+        let mut topics = KnownTopics::new(snapshot.clone(), &*self.topics, MissingTopics::Refused);
+        let mut others = applied_specs(snapshot);
+        for earlier in preview.iter().flat_map(|preview| &preview.earlier) {
+            topics.assume_applied(earlier, *update_topics);
+            // An earlier file comes without its plugins, so its applied plan says more.
+            if others.iter().all(|other| other.name != earlier.name) {
+                others.push(earlier.clone());
+            }
+        }
+        let formats = |_: &str, _: &str| Default::default();
+        let world =
+            World { topics: &topics, others: &others, environment: &self.environment, formats: &formats };
+        let mut planned = make_plan(&written, &self.engine, &plugins, &world, &self.clock, stop);
+        let ClusterLevel { current, remedy } = self.peers.cluster_level();
+        let split = spec.with_plan(&planned.plan);
+        if current >= LEVEL {
+            *spec = split?;
+            return Ok(planned);
+        }
+        // The warnings are about a plan that is not used.
+        planned.problems.retain(|problem| problem.severity == Severity::Error);
+        planned.problems.iter_mut().for_each(|problem| problem.severity = Severity::Warning);
+        let (severity, what) =
+            if !spec.kinds.is_empty() || spec.stages.iter().any(|of| of.reading.stated.is_some()) {
+                (Severity::Error, "\"read\" and \"kind\"")
+            } else if planned.plan.has_tables() {
+                let applied =
+                    others.iter().find(|other| other.name == spec.name).and_then(|other| other.plan.as_ref());
+                (
+                    if applied.is_some() { Severity::Error } else { Severity::Warning },
+                    "right results on rows that change",
+                )
+            } else if spec.level > 1 && split.is_ok_and(|split| split.stages.len() > spec.stages.len()) {
+                (Severity::Error, "the groups of a plugin that is not built in")
+            } else {
+                return Ok(planned);
+            };
+        let message = format!("{what} need cluster level {LEVEL}, and the cluster has level {current}");
+        let remedy = format!("{remedy}; then apply the file again");
+        planned.problems.push(problem_of(&spec.name, severity, message, Some(remedy)));
+        Ok(planned)
+    }
+}

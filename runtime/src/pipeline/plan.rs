@@ -1,0 +1,116 @@
+//! The plan of a pipeline: the descriptions of its plugins, and the decisions that follow from them.
+//!
+//! ```text
+//! file ──> parts as written ──> facts (asks plugins and cluster) ──> planner (pure) ──> Plan
+//! file + Plan ──> PipelineSpec, with its shuffles
+//! ```
+//!
+//! `apply` stores the plan with the file, so neither an upgrade nor a changed topic plans a running pipeline again.
+
+mod edge;
+mod facts;
+mod planner;
+pub(super) mod release_0_3;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millstream_description::{Description, Kind};
+use serde::{Deserialize, Serialize};
+
+use self::edge::Edge;
+pub(super) use self::facts::check_description;
+pub use self::facts::{Planned, make_plan};
+use crate::stage::Deletes;
+
+/// The version of the rules by which a plan splits the stages of its file.
+const VERSION: u32 = 1;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Plan {
+    version: u32,
+    facts: Facts,
+    /// By the names in the file.
+    parts: BTreeMap<String, PartPlan>,
+}
+
+/// All that the planner knows beside the file.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Facts {
+    /// Those of each part's plugins.
+    descriptions: BTreeMap<String, Vec<Description>>,
+    /// The outputs of other pipelines' parts, by topic.
+    foreign: BTreeMap<String, Vec<Edge>>,
+    /// The kinds that this file or another one declares, by topic.
+    kinds: BTreeMap<String, Kind>,
+    compacted: BTreeSet<String>,
+    /// The stages whose state was made of events.
+    on_events: BTreeSet<String>,
+    /// The sinks that have run without a plan.
+    old_sinks: BTreeSet<String>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PartPlan {
+    /// For each plugin.
+    deletes: Vec<Deletes>,
+    deletes_behind_compaction: bool,
+    is_regrouped: bool,
+    writes: Edge,
+}
+
+/// The plan for one plugin of a part.
+#[derive(Debug, Clone, Default)]
+pub struct Step {
+    pub description: Description,
+    pub(super) deletes: Deletes,
+    /// Its place among the part's plugins in the file. `None` if the plan has added it.
+    pub(super) index: Option<usize>,
+}
+
+/// The way in which a stage reads its input.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Reading {
+    /// The stage's `read`.
+    pub stated: Option<Kind>,
+    /// True if its `by` gives records other keys.
+    pub(super) changes_keys: bool,
+    /// True if the rows of a table are brought to the partitions of their groups.
+    pub is_regrouped: bool,
+}
+
+impl Plan {
+    pub(super) fn is_known(&self) -> bool {
+        self.version == VERSION
+    }
+
+    pub(super) fn step(&self, part: &str, index: usize) -> Option<Step> {
+        Some(Step {
+            description: self.facts.descriptions.get(part)?.get(index)?.clone(),
+            deletes: *self.parts.get(part)?.deletes.get(index)?,
+            index: Some(index),
+        })
+    }
+
+    pub(super) fn is_regrouped(&self, part: &str) -> bool {
+        self.parts.get(part).is_some_and(|part| part.is_regrouped)
+    }
+
+    pub(super) fn deletes_behind_compaction(&self, part: &str) -> bool {
+        self.parts.get(part).is_some_and(|part| part.deletes_behind_compaction)
+    }
+
+    /// True if a stage treats its input as a table.
+    pub fn has_tables(&self) -> bool {
+        self.parts.values().zip(self.facts.descriptions.values()).any(|(part, plugins)| {
+            let mut steps = part.deletes.iter().zip(plugins);
+            part.is_regrouped
+                || steps.any(|(deletes, plugin)| *deletes != Deletes::Ignored && !plugin.keeps_records)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

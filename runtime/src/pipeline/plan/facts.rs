@@ -1,0 +1,279 @@
+//! Gathers the facts of a plan from the plugins, the topics and the other pipelines.
+
+use std::sync::Arc;
+
+use millstream_description::{Description, Takes, Waits};
+use tokio_util::sync::CancellationToken;
+
+use super::super::diagnostics::block_on;
+use super::super::load::{Loader, PluginSource, load_plugins};
+use super::super::problem::{Problem, Problems};
+use super::super::spec::{PipelineSpec, PluginUse, StageDefinition};
+use super::super::validate::{Needs, World, resolve};
+use super::edge::{Edge, may_drop};
+use super::planner::{decide, writes};
+use super::{Facts, Plan, VERSION};
+use crate::clock::SharedClock;
+use crate::environment::Environment;
+use crate::loader::PluginEngine;
+use crate::plugin::{Capabilities, Plugin};
+use crate::runner;
+use crate::stage::{StagePlugin, StageSpec};
+
+pub struct Planned {
+    pub plan: Plan,
+    pub problems: Vec<Problem>,
+    /// As long as these exist, the check of the pipeline need not compile them again.
+    pub plugins: Vec<Arc<Plugin>>,
+}
+
+/// Plans a pipeline whose stages are [not split](PipelineSpec::unsplit). The others of `world` may include its applied
+/// version. It runs plugins, as [`validate`](super::super::validate) does, which reports those that fail.
+pub fn make_plan(
+    spec: &PipelineSpec,
+    engine: &PluginEngine,
+    source: &dyn PluginSource,
+    world: &World<'_>,
+    clock: &SharedClock,
+    stop: &CancellationToken,
+) -> Planned {
+    let mut ignored = Problems::new(&spec.file);
+    let loaded = load_plugins(spec, &Loader { engine, source, stop }, &mut ignored);
+    let mut facts = of_cluster(spec, world);
+    let mut plugins = Vec::new();
+    for part in &spec.stages {
+        let mut descriptions = vec![Description::default(); part.plugins.len()];
+        if let Some(stage) = resolve(spec, part, &loaded, &mut Needs::default(), &mut ignored) {
+            for (description, plugin) in descriptions.iter_mut().zip(&stage.plugins) {
+                let given = block_on(describe(&stage, plugin, world.environment, clock), stop);
+                *description = given.ok().and_then(Result::ok).unwrap_or_else(|| undescribed(plugin));
+                plugins.push(Arc::clone(&plugin.plugin));
+            }
+        }
+        facts.descriptions.insert(part.name.clone(), descriptions);
+    }
+    // Only the stages for which it matters are noted, so that a second apply of a file gives the same plan.
+    let mut on_events = std::mem::take(&mut facts.on_events);
+    let anew = decide(spec, &facts, &mut ignored);
+    facts.on_events.clone_from(&on_events);
+    let mut problems = Problems::new(&spec.file);
+    let parts = decide(spec, &facts, &mut problems);
+    on_events.retain(|name| anew[name].is_regrouped);
+    for part in
+        spec.stages.iter().filter(|part| on_events.contains(&part.name) && parts[&part.name].is_regrouped)
+    {
+        let message = format!(
+            "stage {:?} now reads a table, so it stops if it has state that was made of events",
+            part.name
+        );
+        let remedy = format!(
+            "pause the pipeline and run `millstream pipeline reset {}/{}.by --to beginning`; or write \"read: events\" in the stage",
+            spec.name, part.name
+        );
+        problems.warning(part.place, message, Some(remedy));
+    }
+    facts.on_events.retain(|name| anew[name].is_regrouped && !parts[name].is_regrouped);
+    let plan = Plan { version: VERSION, facts, parts };
+    check_earlier_readers(spec, &plan, world, &mut problems);
+    Planned { plan, problems: problems.into_sorted(), plugins }
+}
+
+impl PipelineSpec {
+    /// True if this pipeline writes an input of another one, and so should be planned first.
+    pub fn feeds(&self, other: &Self) -> bool {
+        let mut inputs = other.stages.iter().flat_map(|part| &part.from);
+        self.name != other.name && inputs.any(|(topic, _)| self.stages.iter().any(|part| writes(part, topic)))
+    }
+}
+
+fn undescribed(plugin: &StagePlugin) -> Description {
+    Description { waits: Waits::ForTime, has_state: plugin.plugin.has_state(), ..Description::default() }
+}
+
+async fn describe(
+    stage: &StageSpec,
+    plugin: &StagePlugin,
+    environment: &Environment,
+    clock: &SharedClock,
+) -> Result<Description, String> {
+    let description = match stage.runner {
+        _ if !plugin.plugin.has_description() => undescribed(plugin),
+        Some(_) => runner::describe(stage, plugin, environment, clock).await?,
+        None => plugin.plugin.describe(plugin.instance_config(stage, clock, Capabilities::default())).await?,
+    };
+    Ok(Description { has_state: plugin.plugin.has_state(), ..description })
+}
+
+fn of_cluster(spec: &PipelineSpec, world: &World<'_>) -> Facts {
+    const POLICY: &str = "cleanup.policy";
+    let mut facts = Facts::default();
+    for (topic, _) in spec.stages.iter().flat_map(|part| part.from.iter().chain(&part.to)) {
+        let declared = spec.topics.iter().find(|declared| declared.name == *topic);
+        let policy = declared
+            .and_then(|of| of.config.get(POLICY).cloned())
+            .or_else(|| world.topics.config_of(topic, POLICY));
+        // The topic of a table is created as a compacted one.
+        let is_implied = || {
+            spec.implied_topics().iter().any(|(name, _)| name == topic)
+                && spec.config_for(topic).contains_key(POLICY)
+        };
+        if policy.is_some_and(|policy| policy.contains("compact")) && !is_implied() {
+            facts.compacted.insert(topic.clone());
+        }
+        let others = world.others.iter().filter(|other| other.name != spec.name);
+        let edges: Vec<Edge> = others.flat_map(|other| outputs_in(other, topic)).collect();
+        let mut declaring =
+            [spec].into_iter().chain(world.others.iter().filter(|other| other.name != spec.name));
+        facts.kinds.extend(declaring.find_map(|of| of.kinds.get(topic)).map(|kind| (topic.clone(), *kind)));
+        if !edges.is_empty() {
+            facts.foreign.insert(topic.clone(), edges);
+        }
+    }
+    let Some(applied) = world.others.iter().find(|other| other.name == spec.name) else { return facts };
+    let sinks = applied.stages.iter().filter(|old| old.runner.is_some()).map(|old| old.name.clone());
+    facts.old_sinks =
+        applied.plan.as_ref().map_or_else(|| sinks.collect(), |plan| plan.facts.old_sinks.clone());
+    for old in applied.stages.iter().filter(|old| adds_events(old)) {
+        facts
+            .on_events
+            .extend(spec.stages.iter().filter(|part| continues(part, old)).map(|part| part.name.clone()));
+    }
+    facts
+}
+
+/// True if the results of a planned stage are right only on events.
+fn adds_events(stage: &StageDefinition) -> bool {
+    let mut takes = stage.plugins.iter().map(|used| used.step.description.takes);
+    stage.runner.is_none()
+        && !stage.reading.is_regrouped
+        && takes.any(|of| matches!(of, Takes::Events | Takes::Rows))
+}
+
+/// Returns what the parts of an applied pipeline write to a topic.
+fn outputs_in(other: &PipelineSpec, topic: &str) -> Vec<Edge> {
+    let unplanned = |edge: Edge, plugin: &Description| match edge.has_changes() && may_drop(plugin) {
+        true => Edge { dropped_by: Some(String::new()), ..edge.broken("") },
+        false => edge.after(plugin, ""),
+    };
+    let output =
+        |part: &StageDefinition| match other.plan.as_ref().and_then(|plan| plan.parts.get(&part.name)) {
+            Some(planned) => planned.writes.clone(),
+            None => lineage(other, part)
+                .into_iter()
+                .rev()
+                .flat_map(StageDefinition::descriptions)
+                .fold(Edge::default(), unplanned),
+        };
+    other.stages.iter().filter(|part| writes(part, topic)).map(|part| output(part).foreign(topic)).collect()
+}
+
+/// Returns a part, a writer of its input, a writer of that one's, and so on.
+fn lineage<'a>(spec: &'a PipelineSpec, part: &'a StageDefinition) -> Vec<&'a StageDefinition> {
+    let writer = |of: &&'a StageDefinition| {
+        spec.stages.iter().find(|before| of.from.iter().any(|(topic, _)| writes(before, topic)))
+    };
+    std::iter::successors(Some(part), writer).take(spec.stages.len()).collect()
+}
+
+/// Checks the stages that are applied already: they have state, or were planned for another kind of input.
+fn check_earlier_readers(spec: &PipelineSpec, plan: &Plan, world: &World<'_>, problems: &mut Problems) {
+    for (other, reader) in
+        world.others.iter().flat_map(|other| other.stages.iter().map(move |of| (other, of)))
+    {
+        if reader.name != reader.name_in_file() || !(reader.reading.is_regrouped || adds_events(reader)) {
+            continue;
+        }
+        let first = other.stages.iter().find(|writer| writer.repartitions_for(reader)).unwrap_or(reader);
+        let inputs = || first.from.iter().map(|(topic, _)| topic);
+        if other.name == spec.name {
+            let mut heirs =
+                spec.stages.iter().filter(|part| continues(part, reader) && plan.is_regrouped(&part.name));
+            let moved = heirs
+                .find(|part| reader.reading.is_regrouped && inputs().ne(part.from.iter().map(|of| &of.0)));
+            if let Some(part) = moved {
+                let message = format!(
+                    "stage {:?} would mix the rows of its old input with those of the new one",
+                    part.name
+                );
+                problems.error(part.place, message, Some("give it a new name, without \"was\"".to_owned()));
+            }
+            continue;
+        }
+        let passes = |part: &&StageDefinition| {
+            part.reading.stated.is_none() && part.descriptions().all(|of| of.writes.is_none())
+        };
+        let before: Vec<_> = lineage(other, first).into_iter().skip(1).take_while(passes).collect();
+        let inputs = || inputs().chain(before.iter().flat_map(|part| &part.from).map(|(topic, _)| topic));
+        let is_stated =
+            reader.reading.stated.is_some() || inputs().any(|topic| other.kinds.contains_key(topic));
+        let is_misread = |edge: &Edge| match reader.reading.is_regrouped {
+            true => edge.dropped_by.is_some() || (!is_stated && edge.has_changes() && !edge.is_table()),
+            false => !is_stated && edge.has_changes() && !edge.is_marked,
+        };
+        let mut writers = spec.stages.iter().filter(|part| inputs().any(|topic| writes(part, topic)));
+        if let Some(writer) = writers.find(|part| is_misread(&plan.parts[&part.name].writes)) {
+            let message = format!(
+                "{}/{} gives wrong totals for the updates of {:?}",
+                other.name, reader.name, writer.name
+            );
+            problems.warning(writer.place, message, Some(format!("apply pipeline {} again", other.name)));
+        }
+    }
+}
+
+fn continues(part: &StageDefinition, old: &StageDefinition) -> bool {
+    part.name == old.name || part.was.as_ref().is_some_and(|was| was.stage == old.name)
+}
+
+/// Returns the description of a version that is to run. It is an error if that would need another plan.
+pub(in super::super) async fn check_description(
+    spec: &PipelineSpec,
+    (part, used): (&StageDefinition, &PluginUse),
+    (stage, plugin): (&StageSpec, &StagePlugin),
+    environment: &Environment,
+    clock: &SharedClock,
+) -> Result<Description, (String, &'static str)> {
+    const OTHER_BY: &str =
+        "has another \"by\" than the file, so its groups would be spread over several partitions";
+    let planned = &used.step.description;
+    let refusal =
+        |what: &str, remedy| Err((format!("this version of plugin {:?} {what}", used.name), remedy));
+    let actual = match (&spec.plan, used.step.index) {
+        (None, Some(_)) => {
+            let config = serde_json::from_str(&plugin.config).unwrap_or_default();
+            super::release_0_3::description(super::super::builtin_of(used, &spec.plugins).0, &config)
+        }
+        (Some(_), Some(_)) if plugin.plugin.has_description() || part.reading.is_regrouped => {
+            describe(stage, plugin, environment, clock).await.map_err(|reason| {
+                (
+                    format!("the description of plugin {:?} is invalid: {reason}", used.name),
+                    "correct its `describe`",
+                )
+            })?
+        }
+        _ => return Ok(planned.clone()),
+    };
+    if spec.level > 1 && actual.groups != planned.groups {
+        return refusal(OTHER_BY, "change \"by\" in the file, and apply it");
+    }
+    if let Some((plan, index)) = spec.plan.as_ref().zip(used.step.index).filter(|_| actual != *planned) {
+        let mut facts = plan.facts.clone();
+        if let Some(description) =
+            facts.descriptions.get_mut(part.name_in_file()).and_then(|all| all.get_mut(index))
+        {
+            description.clone_from(&actual);
+        }
+        let mut problems = Problems::new("");
+        let parts = decide(&spec.unsplit(), &facts, &mut problems);
+        let mut pairs = parts.values().zip(plan.parts.values());
+        if problems.error_count() > 0
+            || pairs.any(|(new, old)| new.deletes != old.deletes || new.is_regrouped != old.is_regrouped)
+        {
+            return refusal(
+                "treats tables in another way than the one that was applied",
+                "put it into the file, and apply that",
+            );
+        }
+    }
+    Ok(actual)
+}

@@ -1,0 +1,90 @@
+//! Tests the planner's decisions.
+
+use serde_json::json;
+
+use super::super::problem::Problems;
+use super::super::{PluginUse, parse};
+use super::planner::decide;
+use super::{Deletes, Facts};
+
+/// Compares the decisions and the problems. The topic `rows` is compacted, and the stage `old` has state of events.
+#[track_caller]
+fn check(parts: &str, expected: &str) {
+    let spec = parse("p.yaml", &format!("{{pipeline: p, {parts}}}")).unwrap().unsplit();
+    let known = json!({
+        "drop": {},
+        "move": {"keys": "changed"},
+        "sum": {"groups": {"fields": ["a"]}, "takes": "rows", "writes": "table", "has_state": true},
+        "window": {"groups": "key", "takes": "events", "writes": "events", "has_state": true},
+        "capture": {"writes": "table", "marks_changes": true},
+        "upsert": {"takes": "rows"},
+        "copy": {"takes": "marked_rows"},
+    });
+    let describe = |used: &PluginUse| serde_json::from_value(known[&used.name].clone()).unwrap();
+    let facts = Facts {
+        descriptions: spec
+            .stages
+            .iter()
+            .map(|of| (of.name.clone(), of.plugins.iter().map(describe).collect()))
+            .collect(),
+        compacted: ["rows".to_owned()].into(),
+        on_events: ["old".to_owned()].into(),
+        ..Facts::default()
+    };
+    let mut problems = Problems::new("");
+    let mut found = Vec::new();
+    for (name, part) in decide(&spec, &facts, &mut problems) {
+        found.extend(
+            part.deletes.iter().filter(|of| **of != Deletes::Ignored).map(|of| format!("{name} {of:?}")),
+        );
+        found.extend(part.is_regrouped.then(|| format!("{name} regroups")));
+    }
+    found.extend(problems.list.iter().map(|problem| format!("{:?}", problem.severity)));
+    assert_eq!(found.join(", "), expected, "{:?}", problems.list);
+}
+
+#[test]
+fn totals_regroup_a_table_or_refuse_it() {
+    for (stage, expected) in [
+        ("from: in, plugin: sum", ""),
+        ("from: in, read: table, plugin: sum", "s regroups"),
+        ("from: rows, read: events, plugin: sum", ""),
+        ("from: rows, plugins: [drop, sum]", "s Checked, s regroups"),
+        ("from: rows, plugins: [move, sum]", "Error"),
+        ("from: [rows, in], plugin: sum", "Error"),
+        ("from: rows, time: at, plugin: sum", "Error"),
+        ("from: rows, plugin: window", "Error"),
+    ] {
+        check(&format!("stages: {{s: {{{stage}, to: out}}}}"), expected);
+    }
+    check("stages: {b: {from: x, plugin: sum, to: y}, a: {from: in, plugin: sum, to: x}}", "b regroups");
+    check(
+        "stages: {a: {from: in, plugin: drop, to: x}, b: {from: x, read: table, plugin: sum, to: y}}",
+        "b regroups, Warning",
+    );
+    check("stages: {a: {from: in, plugin: window, to: rows}, b: {from: rows, plugin: sum, to: y}}", "");
+}
+
+#[test]
+fn rows_are_deleted_only_for_readers_that_keep_them() {
+    let source = "sources: {c: {plugin: capture, to: in}}";
+    let filter = "{f: {from: in, plugin: drop, to: x}}";
+    let copy = "s: {from: x, plugin: copy, config: 1}";
+    let alert = "t: {from: x, plugin: drop}";
+    check(&format!("{source}, stages: {filter}, sinks: {{{copy}}}"), "f Written");
+    check(&format!("{source}, stages: {filter}, sinks: {{{alert}}}"), "");
+    check(&format!("{source}, stages: {filter}, sinks: {{{copy}, {alert}}}"), "f Written, Warning");
+    check(
+        &format!("{source}, stages: {filter}, sinks: {{{copy}, t: {{from: y, plugin: copy, config: 1}}}}"),
+        "Warning",
+    );
+    let upsert = "sinks: {s: {from: x, plugin: upsert}}";
+    check(&format!("stages: {{f: {{from: rows, plugin: drop, to: x}}}}, {upsert}"), "Warning");
+    check(&format!("stages: {{f: {{from: rows, read: table, plugin: drop, to: x}}}}, {upsert}"), "f Checked");
+    check(&format!("{source}, views: {{x: {{from: in, plugin: drop}}}}, sinks: {{{copy}}}"), "Warning");
+    check(&format!("{source}, stages: {{old: {{from: in, plugin: sum, to: x}}}}"), "");
+    check(
+        &format!("{source}, stages: {{old: {{from: in, read: table, plugin: sum, to: x}}}}"),
+        "old regroups",
+    );
+}

@@ -1,0 +1,74 @@
+//! Gives the parts of a file their steps of a plan, and reads the keys with which a file states kinds.
+
+use std::sync::Arc;
+
+use millstream_description::Kind;
+
+use super::super::fields::Fields;
+use super::super::plan::{Plan, Step, release_0_3};
+use super::super::problem::{Place, Problem, Problems};
+use super::super::yaml::yaml_options;
+use super::{PipelineSpec, PluginSpec, PluginUse, builtin_of, parse_with};
+
+/// The source of the plugins' descriptions.
+#[derive(Clone, Copy)]
+pub(super) enum Planning<'a> {
+    Release0_3,
+    /// There is none, and each stage stays as it is written.
+    Unsplit,
+    Planned(&'a Plan),
+}
+
+impl Planning<'_> {
+    pub(super) fn describe(self, part: &str, chain: &mut [PluginUse], plugins: &[PluginSpec]) {
+        for (index, used) in chain.iter_mut().enumerate() {
+            used.step = match self {
+                Self::Release0_3 => {
+                    let (name, config) = builtin_of(used, plugins);
+                    Step {
+                        description: release_0_3::description(name, config),
+                        index: Some(index),
+                        ..Step::default()
+                    }
+                }
+                Self::Unsplit => Step::default(),
+                Self::Planned(plan) => plan.step(part, index).unwrap_or_default(),
+            };
+        }
+    }
+}
+
+/// Parses a file, and splits its stages as its plan says.
+pub fn parse_planned(file: &str, text: &str, plan: &Plan) -> Result<PipelineSpec, Vec<Problem>> {
+    if !plan.is_known() {
+        let mut problems = Problems::new(file);
+        let remedy = "upgrade this node, or apply the file again".to_owned();
+        problems.error(Place::default(), "a later release has planned this pipeline", Some(remedy));
+        return Err(problems.into_sorted());
+    }
+    let spec = parse_with(file, text, yaml_options(), 2, Planning::Planned(plan))?;
+    Ok(PipelineSpec { plan: Some(Arc::new(plan.clone())), ..spec })
+}
+
+impl PipelineSpec {
+    /// Returns the pipeline with its stages as they are written.
+    #[must_use]
+    pub fn unsplit(&self) -> Self {
+        parse_with(&self.file, &self.text, yaml_options(), 2, Planning::Unsplit)
+            .unwrap_or_else(|_| self.clone())
+    }
+
+    pub fn with_plan(&self, plan: &Plan) -> Result<Self, Vec<Problem>> {
+        parse_planned(&self.file, &self.text, plan)
+    }
+}
+
+/// Reads `kind` of a topic, or `read` of a stage.
+pub(super) fn kind(fields: &mut Fields<'_>, key: &'static str, problems: &mut Problems) -> Option<Kind> {
+    let (word, place) = fields.string(key, problems)?;
+    let kind = [("events", Kind::Events), ("table", Kind::Table)].into_iter().find(|(name, _)| *name == word);
+    if kind.is_none() {
+        problems.error(place, format!("{key:?} is {word:?}"), Some("write events or table".to_owned()));
+    }
+    kind.map(|(_, kind)| kind)
+}

@@ -1,0 +1,75 @@
+//! The export of `sdk/wit/0.6/plan`: a plugin's description of itself.
+
+use millstream_description::Description;
+use wasmtime::Store;
+use wasmtime::component::{Instance, InstancePre};
+
+use super::call::{Call, classify, timed};
+use super::instance::{InstanceConfig, store};
+use super::{ComponentPre, Plugin, Pre, StoreData, Ticks};
+use crate::engine::Place;
+use crate::limits::PluginLimits;
+use crate::outputs::cut;
+
+mod bindings {
+    wasmtime::component::bindgen!({
+        path: "../sdk/wit/0.6/plan",
+        world: "described",
+        exports: { default: async },
+    });
+}
+
+const EXPORT: &str = "millstream:plan/description@0.6.0";
+const BYTES_MAX: usize = 8192;
+
+impl Plugin {
+    /// True if the plugin exports a description.
+    pub fn has_description(&self) -> bool {
+        self.instance_pre().is_some_and(|pre| pre.component().get_export_index(None, EXPORT).is_some())
+    }
+
+    /// Returns the description of a transform, or the reason why it gives none.
+    pub(crate) async fn describe(&self, config: InstanceConfig) -> Result<Description, String> {
+        let pre = self.instance_pre().filter(|_| self.runner().is_none()).ok_or("it is not a transform")?;
+        let limits = config.limits.clone();
+        let budget = limits.init_timeout();
+        let mut place = self.engine.cores.place();
+        let mut store = store(&self.engine, config, Ticks::new(place.held(), budget));
+        match timed(budget, &mut place, pre.instantiate_async(&mut store)).await {
+            Call::Returned(instance) => describe(&mut store, &instance, &mut place, &limits).await,
+            failed => Err(classify(failed.into_failure(), &mut store, budget).to_string()),
+        }
+    }
+
+    fn instance_pre(&self) -> Option<&InstancePre<StoreData>> {
+        match &self.pre {
+            Pre::Component(ComponentPre::TransformBatch(pre)) => Some(pre.instance_pre()),
+            Pre::Component(ComponentPre::Transform(pre)) => Some(pre.instance_pre()),
+            Pre::Runner(pre) => Some(pre.instance_pre()),
+            Pre::Component(ComponentPre::V0_1(_)) | Pre::Redpanda(_) => None,
+        }
+    }
+}
+
+pub(crate) async fn describe(
+    store: &mut Store<StoreData>,
+    instance: &Instance,
+    place: &mut Place,
+    limits: &PluginLimits,
+) -> Result<Description, String> {
+    let exports =
+        bindings::Described::new(&mut *store, instance).map_err(|error| cut(&format!("{error:#}")))?;
+    let config = store.data().host().config.to_string();
+    let budget = limits.init_timeout();
+    let call = exports.millstream_plan_description().call_describe(&mut *store, &config);
+    let read = match timed(budget, place, call).await {
+        Call::Returned(Ok(json)) if json.len() > BYTES_MAX => {
+            Err(format!("it has {} bytes, more than {BYTES_MAX}", json.len()))
+        }
+        Call::Returned(json) => {
+            json.and_then(|json| serde_json::from_str(&json).map_err(|error| error.to_string()))
+        }
+        failed => Err(classify(failed.into_failure(), store, budget).to_string()),
+    };
+    read.map_err(|reason| cut(&store.data().host().mask(&reason)))
+}

@@ -1,0 +1,104 @@
+//! Keeps a table right behind a plugin that knows nothing of tables. A row that it drops may replace one that it has
+//! passed, so it becomes a tombstone. Tombstones and TRUNCATEs pass whatever the plugin says.
+
+use millstream_description::{CHANGE_HEADER, DROPPED_HEADER, GONE_HEADER, UNCHANGED};
+use millstream_record::RecordBody;
+use millstream_record::varint::put_varint;
+
+use crate::batch::{InputBatch, Span};
+use crate::outputs::{OutputRecord, Transformed};
+use crate::stage::output::repartition::{length, put_bytes};
+use crate::stage::spec::{Deletes, KeyUse};
+
+/// Adds the deletes of one plugin.
+pub(super) struct Deleter {
+    deletes: Deletes,
+    is_compacted: bool,
+    has_changed_keys: bool,
+    has_dropped: bool,
+}
+
+impl Deleter {
+    pub(super) fn new(keys: &KeyUse, index: usize) -> Self {
+        let deletes = keys.deletes.get(index).copied().unwrap_or_default();
+        Self { deletes, is_compacted: keys.is_compacted, has_changed_keys: false, has_dropped: false }
+    }
+
+    /// Completes the outputs of a call. Returns the reason if they can't be those of a table.
+    pub(super) fn complete(&mut self, input: &InputBatch, out: &mut Transformed) -> Result<(), String> {
+        if self.deletes == Deletes::Ignored {
+            return Ok(());
+        }
+        let is_checked = self.deletes == Deletes::Checked;
+        let mut is_rejected = vec![false; input.len()];
+        out.rejected.iter().for_each(|rejected| is_rejected[rejected.index as usize] = true);
+        let mut made = std::mem::take(&mut out.outputs);
+        made.sort_by_key(|output| output.index);
+        let mut rest = &made[..];
+        for ((index, record), is_rejected) in (0..).zip(&input.records).zip(&mut is_rejected) {
+            let (own, later) = rest.split_at(rest.partition_point(|output| output.index == index));
+            rest = later;
+            if is_checked && own.len() > 1 {
+                return Err(failure("has made several records of one row"));
+            }
+            let (key, value, mut headers) = input.fields(record).fields();
+            let mut bodies =
+                own.iter().filter_map(|output| RecordBody::parse(output.body?.of(&out.payload)).ok());
+            self.has_changed_keys |= bodies.any(|body| body.fields().0 != key);
+            let mark =
+                headers.find(|header| header.key == CHANGE_HEADER.as_bytes()).and_then(|header| header.value);
+            let is_tombstone = key.is_some() && value.is_none();
+            // Compaction may have removed the delete before an insert.
+            let is_new = mark == Some(b"c") && !self.is_compacted;
+            let unchanged = OutputRecord { index, topic: None, partition: None, timestamp: None, body: None };
+            if mark == Some(b"t") || (is_tombstone && (own.is_empty() || is_checked)) {
+                *is_rejected = false;
+                self.has_dropped |= is_tombstone;
+                out.outputs.push(unchanged);
+            } else if !own.is_empty() || *is_rejected || is_new {
+                out.outputs.extend(own);
+            } else {
+                self.has_dropped = true;
+                let body = Some(put_tombstone(input.fields(record), &mut out.payload)?);
+                out.outputs.push(OutputRecord { body, ..unchanged });
+            }
+        }
+        out.rejected.retain(|rejected| is_rejected[rejected.index as usize]);
+        if self.has_changed_keys && (is_checked || self.has_dropped) {
+            return Err(failure("has changed the key of a row"));
+        }
+        Ok(())
+    }
+}
+
+fn put_tombstone(dropped: RecordBody<'_>, payload: &mut Vec<u8>) -> Result<Span, String> {
+    let (key, value, headers) = dropped.fields();
+    if key.is_none() {
+        return Err(failure("has dropped a change that has no key"));
+    }
+    if str::from_utf8(value.unwrap_or_default()).is_ok_and(|json| json.contains(UNCHANGED))
+        && headers.clone().all(|header| header.key != GONE_HEADER.as_bytes())
+    {
+        return Err("it has dropped a row with the placeholder of a large value, which may still match: capture the table \
+                    with REPLICA IDENTITY FULL, or add `read: events` to the stage to keep such rows"
+            .to_owned());
+    }
+    let start = payload.len();
+    put_bytes(payload, key);
+    put_bytes(payload, None);
+    put_varint(payload, length(headers.len() + 1));
+    for (name, value) in
+        headers.map(|of| (of.key, of.value)).chain([(DROPPED_HEADER.as_bytes(), Some(&[][..]))])
+    {
+        put_bytes(payload, Some(name));
+        put_bytes(payload, value);
+    }
+    Ok(Span::new(start, payload.len()))
+}
+
+fn failure(what: &str) -> String {
+    format!(
+        "it reads a table and {what}, so the results behind it would be wrong: write at most one record with the key of \
+         each row, or add `read: events` to the stage if no row ever changes"
+    )
+}
