@@ -42,7 +42,7 @@ struct Facts {
     descriptions: BTreeMap<String, Vec<Description>>,
     /// The outputs of other pipelines' parts, by topic.
     foreign: BTreeMap<String, Vec<Edge>>,
-    /// The kinds that this file or another one declares, by topic.
+    /// The kinds that this file or that of a writer declares, by topic.
     kinds: BTreeMap<String, Kind>,
     compacted: BTreeSet<String>,
     /// The stages whose state was made of events.

@@ -122,8 +122,11 @@ fn of_cluster(spec: &PipelineSpec, world: &World<'_>) -> Facts {
         }
         let others = world.others.iter().filter(|other| other.name != spec.name);
         let edges: Vec<Edge> = others.flat_map(|other| outputs_in(other, topic)).collect();
-        let mut declaring =
-            [spec].into_iter().chain(world.others.iter().filter(|other| other.name != spec.name));
+        // A team that may only read a topic must not decide what it means to others.
+        let is_writer = |other: &&PipelineSpec| {
+            other.name != spec.name && other.stages.iter().any(|part| writes(part, topic))
+        };
+        let mut declaring = [spec].into_iter().chain(world.others.iter().filter(is_writer));
         facts.kinds.extend(declaring.find_map(|of| of.kinds.get(topic)).map(|kind| (topic.clone(), *kind)));
         if !edges.is_empty() {
             facts.foreign.insert(topic.clone(), edges);
