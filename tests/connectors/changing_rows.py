@@ -140,8 +140,25 @@ def test_a_filtered_copy_and_its_totals_equal_their_queries(node: Node, server: 
         eventually(lambda: "the table was truncated" in json.dumps(node.status()), "the totals stop")
 
 
+def test_neither_a_reader_nor_a_header_changes_what_records_mean(node: Node, _: Postgres) -> None:
+    topics: Row = {name: {"partitions": 1} for name in ("kept", "plain", "copied", "rows", "events")}
+    topics["kept"] |= {"kind": "events", "config": {"cleanup.policy": "compact"}}
+    node.apply({"pipeline": "reader", "topics": topics, "stages": {"s": {"from": "kept", "to": "copied"}}})
+    chain = [builtin("filter", field="x", gte=0), builtin("aggregate", by=[], values={"x": {"sum": "x"}})]
+    stages = {to: {"from": of, "plugins": chain, "to": to} for of, to in [("kept", "rows"), ("plain", "events")]}
+    node.apply({"pipeline": "owner", "stages": stages})
+    producer = Producer({"bootstrap.servers": node.bootstrap})
+    for topic in ("kept", "plain"):
+        for x in (1, 2):
+            producer.produce(topic, key="k", value=json.dumps({"x": x}), headers={"millstream.row": ""})
+    assert producer.flush(120) == 0
+    expected = [[("[]", '{"x":1}'), ("[]", last)] for last in ('{"x":2}', '{"x":3}')]
+    eventually(lambda: [node.records(to) for to in stages] == expected, "only the table's row is replaced")
+
+
 def main() -> None:
-    tests = [test_a_filtered_copy_and_its_totals_equal_their_queries, test_random_pipelines_equal_sqlite]
+    tests = [test_neither_a_reader_nor_a_header_changes_what_records_mean]
+    tests += [test_a_filtered_copy_and_its_totals_equal_their_queries, test_random_pipelines_equal_sqlite]
     with Postgres() as server, Node() as node:
         node.secret("postgres", server.PASSWORD)
         run_tests(tests, node, server)

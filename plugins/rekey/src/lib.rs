@@ -20,7 +20,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use millstream_sdk::description::{Description, Keys};
+use millstream_sdk::description::{Description, Keys, ROW_HEADER};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Decimal, JsonFields};
 use record_identity::{By as Paths, Identity, Missing};
@@ -28,8 +28,8 @@ use serde::Deserialize;
 
 /// Stands for the record's own key in the place of a field.
 const OWN_KEY: &str = "$key";
-/// In a repartition topic, the host takes a record's key and source from these headers. So no producer may set them.
-const HOST_HEADERS: [&str; 2] = ["__by.key", "__by.source"];
+/// In a repartition topic, these headers give a record's key and source, and mark a row. So no producer may set them.
+const HOST_HEADERS: [&str; 3] = ["__by.key", "__by.source", ROW_HEADER];
 
 /// The host sets `groups`, `key_header` and `source_header` in the stages that write its repartition topics.
 #[derive(Deserialize, ConfigSchema)]

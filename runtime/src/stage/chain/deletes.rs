@@ -51,7 +51,7 @@ impl Deleter {
             // Compaction may have removed the delete before an insert.
             let is_new = mark == Some(b"c") && !self.is_compacted;
             let unchanged = OutputRecord { index, topic: None, partition: None, timestamp: None, body: None };
-            if mark == Some(b"t") || (is_tombstone && (own.is_empty() || is_checked)) {
+            if (key.is_none() && mark == Some(b"t")) || (is_tombstone && (own.is_empty() || is_checked)) {
                 *is_rejected = false;
                 self.has_dropped |= is_tombstone;
                 out.outputs.push(unchanged);
