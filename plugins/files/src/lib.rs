@@ -54,9 +54,8 @@ fn files(source: &mut Source, config: &Config) -> Result<()> {
         }
         if !config.follow && moved.is_none() {
             let Some(first) = damaged.first() else { return Ok(()) };
-            let repair = if first.ends_with(tracking::UNCLEAR) { "" } else { "repair the file, " };
             return Err(Error::stop(format!(
-                "{first}; {repair}or name it in `exclude`, and apply the pipeline again (damaged files: {}; \
+                "{first}; correct that, or name the file in `exclude`, and apply the pipeline again (damaged files: {}; \
                  all others are read)",
                 damaged.len()
             )));

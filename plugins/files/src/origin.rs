@@ -92,7 +92,8 @@ impl Origin {
             return Some(file.is_longer || file.is_compressed);
         }
         let name = name(file.path);
-        let has_suffix = prefixes(file.path).any(|prefix| hash(prefix) == self.path);
+        let has_suffix = prefixes(file.path)
+            .any(|prefix| hash(prefix) == self.path && is_of_rotation(&file.path[prefix.len()..]));
         let is_related =
             now.stem == self.stem || prefixes(name).any(|prefix| short_hash(prefix) == self.stem);
         if !has_suffix && !is_related {
@@ -103,10 +104,11 @@ impl Origin {
         if is_copy || !file.is_compressed {
             return Some(is_copy);
         }
-        // `stock.csv.2.gz` stems from `stock.csv`, but `stock-2.csv.gz` may be the next list.
+        // `stock.csv.2.gz` stems from `stock.csv`, but `stock-2.csv.gz` and `stock.tue.gz` may be the next list.
         let plain = name.trim_end_matches(".gz").trim_end_matches(|end: char| !end.is_alphabetic());
         let (before, extension) = plain.rsplit_once('.').unwrap_or((plain, ""));
-        (extension == "log" || short_hash(before) == self.stem).then_some(true)
+        let is_numbered = plain != name.trim_end_matches(".gz");
+        (extension == "log" || (is_numbered && short_hash(before) == self.stem)).then_some(true)
     }
 }
 
@@ -128,4 +130,11 @@ fn without_number(name: &str) -> &str {
 /// Returns the beginnings of a name to which a rotation may have added a suffix.
 fn prefixes(name: &str) -> impl Iterator<Item = &str> {
     name.match_indices(['.', '-', '_']).map(|(at, _)| &name[..at])
+}
+
+/// Returns true for a suffix like `.1.gz`, `-2026-03-01T10` or `.old`.
+fn is_of_rotation(suffix: &str) -> bool {
+    suffix
+        .split(|of: char| !of.is_alphabetic())
+        .all(|word| ["", "gz", "log", "old", "bak", "T", "Z"].contains(&word))
 }

@@ -133,7 +133,7 @@ fn a_truncated_gzip_file_is_reported_and_continued_when_it_is_whole() {
     let mut logs = Logs::new(&[("a.gz", first), ("b", b"b\n")]);
     let done = logs.run(RunTest::new(), ALL);
     let before = text(&done);
-    assert!(done.result.unwrap_err().reason().starts_with("a.gz: the gzip file is truncated; repair"));
+    assert!(done.result.unwrap_err().reason().starts_with("a.gz: the gzip file is truncated; correct"));
     assert_eq!(text(&logs.run(RunTest::new(), ALL)), "");
     append(logs.dir(), "a.gz", second);
     let all = format!("{} {} ", before.strip_suffix(" b").unwrap(), logs.lines(ALL));
@@ -273,7 +273,12 @@ fn the_user_decides_on_a_file_that_may_be_new_or_rotated() {
         fs::remove_file(logs.dir().join(old)).unwrap();
         logs
     };
-    for (old, new) in [("stock.csv", "stock-2.csv.gz"), ("stock.1.csv", "stock.2.csv.gz")] {
+    for (old, new) in [
+        ("stock.csv", "stock-2.csv.gz"),
+        ("stock.1.csv", "stock.2.csv.gz"),
+        ("stock.csv", "stock.tue.gz"),
+        ("stock", "stock-tue.gz"),
+    ] {
         for (rotated, lines) in [(true, "2"), (false, "1 2")] {
             let mut logs = replaced(old, new);
             let done = logs.run(RunTest::new(), ALL);

@@ -26,7 +26,7 @@ const ALWAYS_COMPARED_BYTES: u64 = 64 * 1024 * 1024;
 const SETTLE_CHECKS: u64 = 6;
 /// A free mark is forgotten, and a damaged file is tried again, after this many listings.
 const LONG_CHECKS: u64 = 120;
-pub(crate) const UNCLEAR: &str = "it begins with all lines of a file that was read and is gone: set `rotated` to true to skip them, \
+const UNCLEAR: &str = "it begins with all lines of a file that was read and is gone: set `rotated` to true to skip them, \
     or to false to read them";
 
 #[derive(PartialEq, Eq)]
