@@ -19,6 +19,12 @@ pub(crate) struct Config {
     /// Writes outputs that are strings without quotes, like `jq -r`.
     #[serde(default)]
     pub(crate) raw_output: bool,
+    /// The arithmetic: `float` rounds as jq does, and `exact` keeps all digits of decimals and long integers.
+    #[serde(default)]
+    pub(crate) numbers: Numbers,
+    /// The handling of an offset that `strptime` reads with `%z`: `ignore` as jq does, or `apply`.
+    #[serde(default)]
+    pub(crate) strptime_offset: StrptimeOffset,
     /// The handling of records without a value: `keep` by default, or `reject` if the program sets keys or topics.
     pub(crate) tombstones: Option<Tombstones>,
     /// Most rounds of loops and calls of the program's own functions for one record.
@@ -37,6 +43,26 @@ pub(crate) enum Tombstones {
     Reject,
     /// Runs the program on null. An output of null is a tombstone again.
     Run,
+}
+
+#[derive(Clone, Copy, Debug, Default, Deserialize, ConfigSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Numbers {
+    /// Computes with 64-bit floating point numbers, as jq does.
+    #[default]
+    Float,
+    /// Computes with decimals of up to 1,000 digits. A longer result is an error.
+    Exact,
+}
+
+#[derive(Clone, Copy, Debug, Default, Deserialize, ConfigSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum StrptimeOffset {
+    /// Returns the date and time as they are written, as jq does.
+    #[default]
+    Ignore,
+    /// Converts the date and time to UTC.
+    Apply,
 }
 
 fn default_steps_max() -> u64 {

@@ -12,6 +12,7 @@
 mod config;
 mod functions;
 mod limits;
+mod mode;
 mod output;
 mod program;
 mod value;
@@ -54,6 +55,7 @@ impl Transform for Jq {
     type Config = Config;
 
     fn new(config: Config) -> Result<Self> {
+        mode::set(&config);
         let (names, variables): (Vec<_>, Vec<_>) =
             variables::all(&config.args).map_err(Error::stop)?.into_iter().unzip();
         let names: Vec<_> = names.iter().map(String::as_str).collect();
@@ -92,6 +94,7 @@ impl Jq {
                  the source (`--split-json` of produce) to false for the array, or to true for its elements",
             ));
         }
+        mode::set(&self.config);
         limits::begin(steps_max);
         self.values.clear();
         for variable in &self.variables {

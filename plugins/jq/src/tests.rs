@@ -1,6 +1,7 @@
 //! Tests of the plugin: records, configuration, mistakes and limits.
 
 mod like_jq;
+mod options;
 
 use millstream_sdk::testing::{Harness, Input, Outcome};
 use serde_json::json;

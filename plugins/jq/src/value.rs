@@ -5,6 +5,7 @@
 
 mod arithmetic;
 mod engine;
+pub(crate) mod exact;
 mod order;
 mod paths;
 mod read;

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use millstream_sdk::{Header, Record};
+use millstream_sdk::{Header, Number, Record};
 
+use crate::mode;
 use crate::value::{Member, Text, Value};
 
 pub(crate) enum Variable {
@@ -34,6 +35,12 @@ pub(crate) fn all(args: &BTreeMap<String, serde_json::Value>) -> Result<Vec<(Str
                 "`args` has {name}, but every program has {variable} already: choose another name"
             ));
         }
+        if mode::is_exact() && may_be_rounded(value) {
+            return Err(format!(
+                "{name} of `args` has a number of more than 15 digits, which may have been rounded: put the number \
+                 in quotes, and read it with `tonumber`"
+            ));
+        }
         let value = Value::parse(&value.to_string())?;
         named.push((Text::from(name.as_str()), value.clone()));
         all.push((variable, Variable::Constant(value)));
@@ -41,6 +48,16 @@ pub(crate) fn all(args: &BTreeMap<String, serde_json::Value>) -> Result<Vec<(Str
     let args = Value::object_of([("positional", Value::array(Vec::new())), ("named", Value::object(named))]);
     all.push(("$ARGS".to_owned(), Variable::Constant(args)));
     Ok(all)
+}
+
+/// The configuration holds numbers as floating point numbers, unless they are integers of 64 bits.
+fn may_be_rounded(value: &serde_json::Value) -> bool {
+    let is_long = |number: Number<'_>| number.significant().digit_count() > f64::DIGITS as usize;
+    match value {
+        serde_json::Value::Array(elements) => elements.iter().any(may_be_rounded),
+        serde_json::Value::Object(members) => members.values().any(may_be_rounded),
+        _ => value.is_f64() && Number::parse(&value.to_string()).is_some_and(is_long),
+    }
 }
 
 impl Variable {

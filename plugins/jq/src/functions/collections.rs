@@ -46,12 +46,8 @@ fn length(input: &Value) -> Result {
         Value::String(text) => text.chars().count(),
         Value::Array(array) => array.items().len(),
         Value::Object(object) => object.items().len(),
-        _ => {
-            return input
-                .as_number()
-                .map(|number| number.abs().into())
-                .ok_or_else(|| input.error("has no length"));
-        }
+        Value::Number(_) | Value::Digits(_) => return input.with_sign(false),
+        _ => return Err(input.error("has no length")),
     }))
 }
 

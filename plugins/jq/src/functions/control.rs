@@ -7,8 +7,8 @@ use jaq_core::native::{Fun, v};
 use jaq_core::{Bind, Cv, Exn, Native, ValX, ValXs};
 
 use super::Data;
-use crate::limits;
 use crate::value::{Error, Value};
+use crate::{limits, mode};
 
 pub(super) fn all() -> impl Iterator<Item = Fun<Data>> {
     let filter = || Box::from([Bind::Fun(())]);
@@ -49,13 +49,25 @@ fn step<'a, T>(input: T) -> ValX<'a, T, Value> {
 }
 
 fn range(mut call: Cv<'_, Data>) -> ValXs<'_, Value> {
-    let [Some(by), Some(end), Some(start)] = [(); 3].map(|()| call.0.pop_var().as_number()) else {
+    let arguments = [(); 3].map(|()| call.0.pop_var());
+    let [Some(by), Some(end), Some(start)] = arguments.each_ref().map(Value::as_number) else {
         return raise("Range bounds must be numeric".into());
     };
+    if mode::is_exact() && ![by, end, start].into_iter().any(f64::is_nan) {
+        return exact_range(arguments);
+    }
     let numbers = iter::successors(Some(start), move |number| Some(number + by));
     let numbers =
         numbers.take_while(move |number| (by > 0.0 && *number < end) || (by < 0.0 && *number > end));
     Box::new(numbers.map(|number| step(number.into())))
+}
+
+fn exact_range<'a>([by, end, start]: [Value; 3]) -> ValXs<'a, Value> {
+    let direction = by.order(&Value::count(0));
+    let is_inside = move |number: &Value| direction.is_ne() && end.order(number) == direction;
+    let numbers = iter::successors(Some(Ok(start)), move |number| Some(number.clone().ok()? + by.clone()));
+    let numbers = numbers.take_while(move |number| number.as_ref().map_or(true, &is_inside));
+    Box::new(numbers.map(|number| step(number?)))
 }
 
 /// Replaces the value at each path by the first output of a filter. Values without an output are deleted at the end.

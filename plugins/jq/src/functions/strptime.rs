@@ -19,8 +19,8 @@ const MONTHS: [&str; 12] = [
 ];
 const WEEKDAYS: [&str; 7] = ["sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday"];
 
-/// Returns `None` if the text does not have the format.
-pub(super) fn parse(text: &str, format: &str) -> Option<Fields> {
+/// Returns the fields and their offset from UTC in seconds, or `None` if the text does not have the format.
+pub(super) fn parse(text: &str, format: &str) -> Option<(Fields, f64)> {
     let mut reader = Reader { rest: text, fields: [1900.0, 0.0, 0.0, 0.0, 0.0, 0.0], ..Reader::default() };
     reader.read(format)?;
     if reader.has_12_hours && reader.is_afternoon {
@@ -32,7 +32,8 @@ pub(super) fn parse(text: &str, format: &str) -> Option<Fields> {
         reader.fields[1] = (date.month() - 1).into();
         reader.fields[2] = date.day().into();
     }
-    reader.rest.chars().next().is_none_or(char::is_whitespace).then_some(reader.fields)
+    let offset = if reader.is_unix_time { 0.0 } else { reader.offset_seconds };
+    reader.rest.chars().next().is_none_or(char::is_whitespace).then_some((reader.fields, offset))
 }
 
 #[derive(Default)]
@@ -42,6 +43,9 @@ struct Reader<'t> {
     day_of_year: Option<f64>,
     has_12_hours: bool,
     is_afternoon: bool,
+    offset_seconds: f64,
+    /// The fields come from `%s`, so they are in UTC whatever the offset is.
+    is_unix_time: bool,
 }
 
 impl Reader<'_> {
@@ -78,6 +82,7 @@ impl Reader<'_> {
             'M' => self.fields[4] = self.number(2, 0, 59)?,
             'S' => self.fields[5] = self.number(2, 0, 61)?,
             's' => {
+                self.is_unix_time = true;
                 let time = jiff::Timestamp::from_second(self.number(18, 0, u64::MAX)? as i64).ok()?;
                 let time = jiff::tz::Offset::UTC.to_datetime(time);
                 let rest = [time.month() - 1, time.day(), time.hour(), time.minute(), time.second()];
@@ -118,18 +123,18 @@ impl Reader<'_> {
         Some(at)
     }
 
-    /// Skips an offset: jq leaves the fields as they are written.
     fn offset(&mut self) -> Option<()> {
         self.rest = self.rest.trim_start();
         if let Some(rest) = self.rest.strip_prefix('Z') {
             self.rest = rest;
             return Some(());
         }
+        let sign = if self.rest.starts_with('-') { -1.0 } else { 1.0 };
         self.rest = self.rest.strip_prefix(['+', '-'])?;
-        self.number(2, 0, 99)?;
+        self.offset_seconds = sign * 3600.0 * self.number(2, 0, 99)?;
         self.rest = self.rest.strip_prefix(':').unwrap_or(self.rest);
         if self.rest.starts_with(|c: char| c.is_ascii_digit()) {
-            self.number(2, 0, 59)?;
+            self.offset_seconds += sign * 60.0 * self.number(2, 0, 59)?;
         }
         Some(())
     }

@@ -8,6 +8,7 @@ use jiff::tz::{Offset, TimeZone};
 
 use super::strptime::{self, Fields};
 use super::{Function, functions};
+use crate::mode;
 use crate::value::{Error, Result, Value};
 
 pub(super) const ALL: &[Function] = functions! {
@@ -76,9 +77,12 @@ fn parse(input: &Value, format: &Value) -> Result {
     let Some((text, format)) = input.as_text().zip(format.as_text()) else {
         return Err(Error::str("strptime/1 requires string inputs and arguments"));
     };
-    let fields = strptime::parse(text, format).ok_or_else(|| {
+    let (fields, offset) = strptime::parse(text, format).ok_or_else(|| {
         Error::str(format_args!("date \"{}\" does not match format \"{}\"", &**text, &**format))
     })?;
+    if offset != 0.0 && mode::applies_offset() {
+        return gmtime(&(from_fields(fields)?.as_second() as f64 - offset).into());
+    }
     let [year, month, day, ..] = fields;
     let date = Offset::UTC.to_datetime(from_fields([year, month, day, 0.0, 0.0, 0.0])?).date();
     Ok(broken_down(fields, date))

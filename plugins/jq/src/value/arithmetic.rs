@@ -1,9 +1,11 @@
-//! The operators `+`, `-`, `*`, `/` and `%`. They compute with 64-bit floating point numbers, as jq does.
+//! The operators `+`, `-`, `*`, `/` and `%`. By default they compute with 64-bit floating point numbers, as jq does.
 
 use std::ops::{Add, Div, Mul, Neg, Rem, Sub};
 
-use super::{Result, Value};
-use crate::limits;
+use jaq_core::ops::Math;
+
+use super::{Result, Value, exact};
+use crate::{limits, mode};
 
 impl Add for Value {
     type Output = Result;
@@ -21,6 +23,7 @@ impl Add for Value {
                 Self::array([one.items(), other.items()].concat())
             }
             (Self::Object(one), Self::Object(other)) => Self::object([one.items(), other.items()].concat()),
+            _ if are_exact(&self, &other) => exact::binary(&self, Math::Add, &other)?,
             _ => numbers(&self, &other, "cannot be added").map(|(one, other)| one + other)?.into(),
         })
     }
@@ -32,6 +35,7 @@ impl Sub for Value {
     fn sub(self, other: Self) -> Result {
         Ok(match self.as_array().zip(other.as_array()) {
             Some((one, other)) => one.iter().filter(|element| !other.contains(element)).cloned().collect(),
+            None if are_exact(&self, &other) => exact::binary(&self, Math::Sub, &other)?,
             None => numbers(&self, &other, "cannot be subtracted").map(|(one, other)| one - other)?.into(),
         })
     }
@@ -48,6 +52,7 @@ impl Mul for Value {
                 is_valid.then(|| text.repeat(times as usize)).into()
             }
             (None, Self::Object(_), Self::Object(_)) => merged(&self, &other),
+            _ if are_exact(&self, &other) => exact::binary(&self, Math::Mul, &other)?,
             _ => numbers(&self, &other, "cannot be multiplied").map(|(one, other)| one * other)?.into(),
         })
     }
@@ -64,6 +69,9 @@ impl Div for Value {
                 false => text.split(&**separator).map(part).collect(),
             });
         }
+        if are_exact(&self, &other) {
+            return exact::binary(&self, Math::Div, &other);
+        }
         let (dividend, divisor) = numbers(&self, &other, "cannot be divided")?;
         if divisor == 0.0 {
             return Err(self.error_with(&other, "cannot be divided because the divisor is zero"));
@@ -76,6 +84,9 @@ impl Rem for Value {
     type Output = Result;
 
     fn rem(self, other: Self) -> Result {
+        if are_exact(&self, &other) {
+            return exact::binary(&self, Math::Rem, &other);
+        }
         let (dividend, divisor) = numbers(&self, &other, "cannot be divided (remainder)")?;
         if dividend.is_nan() || divisor.is_nan() {
             return Ok(f64::NAN.into());
@@ -91,8 +102,24 @@ impl Neg for Value {
     type Output = Result;
 
     fn neg(self) -> Result {
+        if exact::applies_to(&self) {
+            return exact::binary(&Self::count(0), Math::Sub, &self);
+        }
         self.as_number().map(|number| Self::Number(-number)).ok_or_else(|| self.error("cannot be negated"))
     }
+}
+
+impl Value {
+    /// Returns this number with the given sign.
+    pub(crate) fn with_sign(&self, is_negative: bool) -> Result {
+        let number = self.as_number().ok_or_else(|| self.error("number required"))?;
+        let value = if mode::is_exact() { self.clone() } else { number.into() };
+        if number.is_sign_negative() == is_negative { Ok(value) } else { -value }
+    }
+}
+
+fn are_exact(one: &Value, other: &Value) -> bool {
+    mode::is_exact() && [one, other].iter().all(|value| matches!(value, Value::Number(_) | Value::Digits(_)))
 }
 
 fn numbers(one: &Value, other: &Value, problem: &str) -> Result<(f64, f64)> {

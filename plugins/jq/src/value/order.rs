@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use millstream_sdk::Number;
 
 use super::{Member, Value};
+use crate::mode;
 
 impl Value {
     /// Returns the order for sorting. It is total: NaN equals itself, and comes before all other numbers.
@@ -35,10 +36,16 @@ impl Value {
 
     /// Orders two numbers that are rounded to the same `number`, such as long ids.
     fn order_of_digits(&self, other: &Self, number: f64) -> Ordering {
-        if number == 0.0 || matches!((self, other), (Self::Number(_), Self::Number(_))) {
+        if (number == 0.0 && !mode::is_exact()) || matches!((self, other), (Self::Number(_), Self::Number(_)))
+        {
             return Ordering::Equal;
         }
-        Number::parse(&self.to_json()).cmp(&Number::parse(&other.to_json()))
+        let is_beyond_floats = number.is_infinite() && mode::is_exact();
+        match (self, other) {
+            (Self::Number(_), _) if is_beyond_floats => number.total_cmp(&0.0),
+            (_, Self::Number(_)) if is_beyond_floats => number.total_cmp(&0.0).reverse(),
+            _ => Number::parse(&self.to_json()).cmp(&Number::parse(&other.to_json())),
+        }
     }
 
     fn rank(&self) -> u8 {
@@ -53,12 +60,14 @@ impl Value {
     }
 }
 
-/// The order of `<` and `==`. Only numbers that are both as they were written are compared with all their digits.
+/// The order of `<` and `==`. Without `numbers: exact`, only numbers that are both as they were written are
+/// compared with all their digits.
 impl PartialOrd for Value {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         let is_computed = matches!(self, Self::Number(_)) || matches!(other, Self::Number(_));
         Some(match is_computed.then(|| self.as_number().zip(other.as_number())).flatten() {
             Some((one, _)) if one.is_nan() => Ordering::Less,
+            Some((one, two)) if mode::is_exact() && one == two => self.order_of_digits(other, one),
             Some((one, other)) => one.partial_cmp(&other).unwrap_or(Ordering::Greater),
             None => self.order(other),
         })

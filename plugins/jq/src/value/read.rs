@@ -4,10 +4,12 @@ use std::cell::OnceCell;
 use std::fmt;
 use std::rc::Rc;
 
+use millstream_sdk::Number;
 use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::{Container, Item, Member, Text, Value, without_duplicates};
+use super::{Container, Item, Member, Text, Value, exact, without_duplicates};
+use crate::mode;
 
 impl Value {
     /// Checks all of the JSON, and parses its first level.
@@ -40,12 +42,16 @@ impl Value {
         }
     }
 
-    /// Reads a number. Forms that JSON lacks, like `+1`, `007` and `.5`, lose their digits.
+    /// Reads a number. Forms that JSON lacks, like `+1`, `007` and `.5`, keep their digits only with `numbers: exact`.
     pub(crate) fn parse_number(text: &str) -> Option<Self> {
         let number = text.parse().ok()?;
         Some(match serde_json::from_str(text) {
             Ok(IgnoredAny) => Self::from_valid(text, |digits| digits.into()),
-            Err(_) => Self::Number(number),
+            Err(_) => match mode::is_exact().then(|| Number::parse(text)).flatten() {
+                Some(digits) if digits.exponent.abs() > Number::EXPONENT_MAX / 2 => return None,
+                Some(digits) => exact::from_digits(digits),
+                None => Self::Number(number),
+            },
         })
     }
 }
