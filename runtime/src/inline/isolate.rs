@@ -54,7 +54,7 @@ impl CrashingRecords {
         let rejection = |(origin, record)| {
             let place = (Arc::clone(&input.topic), input.partition, input.offset(record));
             let (plugin, reason) = found.reasons.get(&place)?.clone();
-            Some(Rejection { origin, plugin: Some(plugin), reason })
+            Some(Rejection { origin, plugin: Some(plugin), reason, output: None })
         };
         (0..).zip(&input.records).filter_map(rejection).collect()
     }
@@ -125,8 +125,12 @@ impl Worker {
                 whole.rejected += range.len();
                 if writes_letters {
                     let origins = (0..input.count()).skip(range.start).take(range.len());
-                    let rejection =
-                        |origin| Rejection { origin, plugin: Some(plugin), reason: Arc::clone(&reason) };
+                    let rejection = |origin| Rejection {
+                        origin,
+                        plugin: Some(plugin),
+                        reason: Arc::clone(&reason),
+                        output: None,
+                    };
                     rejections.extend(origins.map(rejection));
                 }
                 last_rejection = Some(reason);

@@ -304,7 +304,10 @@ impl Chain {
                 let origin = lineage(current, rejected.index).origin;
                 let record = current.fields(&current.records[rejected.index as usize]);
                 let reason = with_remedy(&rejected.reason, record, &link.plugin).into();
-                self.rejected.push(Rejection { origin, plugin: Some(index), reason });
+                let at = current.records[rejected.index as usize].timestamp;
+                let output =
+                    (self.timers_ms.is_some() && states.is_none()).then(|| (at, record.as_bytes().into()));
+                self.rejected.push(Rejection { origin, plugin: Some(index), reason, output });
             }
             self.last = Some(index);
         }
@@ -338,6 +341,10 @@ impl Chain {
 }
 
 impl ChainOutput<'_> {
+    pub(super) fn is_of_timers(&self) -> bool {
+        self.timers_ms.is_some()
+    }
+
     /// Calls `take` with each record that leaves the chain, in order.
     pub(crate) fn for_each<E>(
         &self,

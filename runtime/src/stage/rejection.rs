@@ -8,6 +8,7 @@ pub(super) mod undecoded;
 
 use std::sync::Arc;
 
+use super::chain::ChainRecord;
 use crate::batch::InputBatch;
 
 /// A rejected record of the stage's input.
@@ -18,12 +19,24 @@ pub(crate) struct Rejection {
     /// output.
     pub(crate) plugin: Option<usize>,
     pub(crate) reason: Arc<str>,
+    /// The timestamp and body of a timer's output, which is rejected alone. The others can stand for unrelated records.
+    pub(crate) output: Option<(i64, Arc<[u8]>)>,
 }
 
 impl Rejection {
+    /// True if an output is left out because of this rejection.
+    pub(super) fn drops(&self, record: &ChainRecord<'_>) -> bool {
+        let is_same = |(at, body): &(i64, Arc<[u8]>)| {
+            self.plugin.is_none() && (*at, &**body) == (record.timestamp, record.body)
+        };
+        self.origin == record.origin && self.output.as_ref().is_none_or(is_same)
+    }
+
     /// Returns rejections of all records of a batch, for the same reason.
     pub(crate) fn of_all(input: &InputBatch, plugin: Option<usize>, reason: &Arc<str>) -> Vec<Self> {
-        (0..input.count()).map(|origin| Self { origin, plugin, reason: Arc::clone(reason) }).collect()
+        (0..input.count())
+            .map(|origin| Self { origin, plugin, reason: Arc::clone(reason), output: None })
+            .collect()
     }
 }
 
@@ -36,12 +49,14 @@ impl Rejections {
     /// Keeps only the first rejection of each record.
     pub(crate) fn new(mut found: Vec<Rejection>) -> Self {
         found.sort_by_key(|rejection| rejection.origin);
-        found.dedup_by_key(|rejection| rejection.origin);
+        found.dedup_by(|next, first| next.origin == first.origin && first.output.is_none());
         Self(found)
     }
 
     pub(super) fn contains(&self, origin: u32) -> bool {
-        self.0.binary_search_by_key(&origin, |rejection| rejection.origin).is_ok()
+        self.0
+            .binary_search_by_key(&origin, |rejection| rejection.origin)
+            .is_ok_and(|at| self.0[at].output.is_none())
     }
 
     pub(crate) fn into_inner(self) -> Vec<Rejection> {

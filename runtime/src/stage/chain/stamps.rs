@@ -53,8 +53,9 @@ impl Stamps {
                 return Some((index, None));
             }
             let read = field.read(batch.fields(record).fields().1);
-            let read = read
-                .map_err(|reason| rejected.push(Rejection { origin, plugin: None, reason: reason.into() }));
+            let read = read.map_err(|reason| {
+                rejected.push(Rejection { origin, plugin: None, reason: reason.into(), output: None })
+            });
             Some((index, Some(read.ok()?)))
         };
         with_times(batch, (0..).zip(&batch.records).filter_map(time))

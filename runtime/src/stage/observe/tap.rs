@@ -177,7 +177,8 @@ impl Taps {
         let each = |take: &mut dyn FnMut(&ChainRecord<'_>)| {
             let Some(output) = batch.output else { return };
             let Ok(()) = output.for_each(|record| {
-                if rejection(record.origin).is_none() {
+                if rejection(record.origin).is_none() || !batch.rejections.iter().any(|of| of.drops(&record))
+                {
                     take(&record);
                 }
                 Ok::<(), std::convert::Infallible>(())

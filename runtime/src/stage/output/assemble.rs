@@ -75,16 +75,24 @@ impl Assembler {
     pub(in crate::stage) fn check(&self, output: &ChainOutput<'_>, now_ms: i64) -> Vec<Rejection> {
         let mut refused = Vec::new();
         let Ok(()) = output.for_each(|record| {
-            let topic = usize::from(record.topic);
-            let taken = self.has_partition(topic, record.partition);
-            let taken = taken.and_then(|()| self.takes(topic, record.timestamp, record.body, now_ms));
-            if let Err(refusal) = taken {
+            if let Err(refusal) = self.takes_output(&record, now_ms) {
+                let output = output.is_of_timers().then(|| (record.timestamp, record.body.into()));
                 let reason = refusal.to_string().into();
-                refused.push(Rejection { origin: record.origin, plugin: None, reason });
+                refused.push(Rejection { origin: record.origin, plugin: None, reason, output });
             }
             Ok::<(), Infallible>(())
         });
         refused
+    }
+
+    pub(in crate::stage) fn takes_output(
+        &self,
+        record: &ChainRecord<'_>,
+        now_ms: i64,
+    ) -> Result<(), Refusal> {
+        let topic = usize::from(record.topic);
+        self.has_partition(topic, record.partition)?;
+        self.takes(topic, record.timestamp, record.body, now_ms)
     }
 
     /// Returns an error if a plugin has chosen a partition that the topic does not have.

@@ -47,6 +47,14 @@ impl<'a> Original<'a> {
         }
     }
 
+    /// Puts the rejected output of a timer in the place of the timer, which has no value.
+    pub(in crate::stage) fn or_output(self, output: Option<(i64, &'a [u8])>) -> Self {
+        let Some((timestamp, body)) = output else { return self };
+        let Ok(body) = millstream_record::RecordBody::parse(body) else { return self };
+        let (key, value, headers) = body.fields();
+        Self { timestamp, key, value, headers: Some(headers), ..self }
+    }
+
     /// Returns a record that a producer sends, which is not stored yet.
     pub(crate) fn unstored(input: &'a InputBatch, index: u32) -> Self {
         Self { offset: NO_OFFSET, ..Self::record(input, &input.records[index as usize]) }

@@ -50,7 +50,9 @@ impl BatchProcessor {
         }
         let assembler = &mut self.unit.assembler;
         let Ok(()) = output.for_each(|record| {
-            if !rejections.contains(record.origin) {
+            if !rejections.contains(record.origin)
+                && (refused.is_empty() || assembler.takes_output(&record, now_ms).is_ok())
+            {
                 assembler.push(input, placing, &record);
             }
             Ok::<(), std::convert::Infallible>(())

@@ -101,6 +101,8 @@ impl BatchProcessor {
     }
 
     async fn call_with_timers(&mut self, topology: &Topology, input: &InputBatch) -> Result<(), Halt> {
+        // A single timer without a time continues the work for many records, so it can't be skipped.
+        let is_needed = input.records.iter().filter(|timer| timer.timestamp == 0).count() == 1;
         match self.transform(input).await {
             Ok(()) => {
                 let rejected = self.append(topology, input)?;
@@ -109,7 +111,7 @@ impl BatchProcessor {
                 Ok(())
             }
             Err(Unmapped::Halt(halt)) => Err(halt),
-            Err(Unmapped::Bad(plugin, error)) if self.shared.spec.on_error == OnError::Stop => {
+            Err(Unmapped::Bad(plugin, error)) if is_needed || self.shared.spec.on_error == OnError::Stop => {
                 Err(self.stopped(input.partition, plugin, error))
             }
             Err(Unmapped::Bad(plugin, error)) => {
