@@ -39,7 +39,7 @@ pub use look_ups::unknown_tables;
 pub use millstream_description::Groups;
 pub use node::file_values;
 pub use passwords::{PASSWORD_REMEDY, refuse_passwords};
-pub use plan::{Plan, Planned, Reading, Step, make_plan};
+pub use plan::{Plan, Planned, Reading, Shuffle, Step, make_plan};
 pub use problem::{Place, Problem, Severity, did_you_mean};
 pub use schema::json_schema;
 pub use schema_files::{SchemaFile, schema_files};

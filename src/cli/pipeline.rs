@@ -5,6 +5,7 @@ mod connect;
 mod flush;
 mod graph;
 mod new;
+pub(super) mod offline;
 mod pauses;
 mod plan;
 mod pulled;

@@ -2,7 +2,7 @@
 
 use millstream_description::{Groups, Keys};
 
-use super::spec::{PipelineSpec, StageDefinition};
+use super::spec::{PipelineSpec, Repartition, StageDefinition};
 use crate::stage::KeyUse;
 
 /// The most records of a call to a plugin that reads state or runs a pattern for each record.
@@ -13,6 +13,7 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
         spec.plan.as_ref().is_some_and(|plan| plan.deletes_behind_compaction(stage.name_in_file()));
     // Records that got their own keys back must not stay in the partitions of their groups.
     let mut keys = KeyUse { is_always_hashed: stage.reading.is_regrouped, is_compacted, ..KeyUse::default() };
+    keys.broadcasts = stage.reading.is_regrouped && stage.repartition == Some(Repartition::Writer);
     for (used, deletes) in stage.plugins.iter().zip(&mut keys.deletes) {
         let plugin = &used.step.description;
         *deletes = used.step.deletes;

@@ -11,15 +11,18 @@ mod edge;
 mod facts;
 mod planner;
 pub(super) mod release_0_3;
+mod shuffle;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millstream_description::{Description, Kind};
+use millstream_description::{Description, Growth, Kind};
 use serde::{Deserialize, Serialize};
 
 use self::edge::Edge;
 pub(super) use self::facts::check_description;
 pub use self::facts::{Planned, make_plan};
+pub(super) use self::planner::writes;
+pub use self::shuffle::Shuffle;
 use crate::stage::Deletes;
 
 /// The version of the rules by which a plan splits the stages of its file.
@@ -32,6 +35,9 @@ pub struct Plan {
     facts: Facts,
     /// By the names in the file.
     parts: BTreeMap<String, PartPlan>,
+    /// The known kinds of the file's topics.
+    #[serde(default)]
+    kinds: BTreeMap<String, Kind>,
 }
 
 /// All that the planner knows beside the file.
@@ -81,6 +87,22 @@ pub struct Reading {
     pub is_regrouped: bool,
 }
 
+impl super::StageDefinition {
+    /// Names the things with which the state of a planned stage grows.
+    pub fn state_grows_with(&self) -> Option<&'static str> {
+        let plugin = self.descriptions().find(|plugin| plugin.has_state)?;
+        if self.reading.is_regrouped || plugin.looks_up.is_some() {
+            return Some("rows");
+        }
+        Some(match plugin.grows_with? {
+            Growth::Groups => "groups",
+            Growth::Windows => "open windows",
+            Growth::RecentRecords => "recent records",
+            Growth::Versions => "versions of rows",
+        })
+    }
+}
+
 impl Plan {
     pub(super) fn is_known(&self) -> bool {
         self.version == VERSION
@@ -100,6 +122,15 @@ impl Plan {
 
     pub(super) fn deletes_behind_compaction(&self, part: &str) -> bool {
         self.parts.get(part).is_some_and(|part| part.deletes_behind_compaction)
+    }
+
+    /// Returns `table` or `updates` for a topic whose records replace earlier ones.
+    pub fn kind_of(&self, topic: &str) -> Option<&'static str> {
+        match self.kinds.get(topic)? {
+            Kind::Events => None,
+            Kind::Table => Some("table"),
+            Kind::Updates => Some("updates"),
+        }
     }
 
     /// True if a stage treats its input as a table.

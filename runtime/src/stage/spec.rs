@@ -170,6 +170,8 @@ pub struct KeyUse {
     pub deletes: [Deletes; PLUGINS_MAX + 1],
     /// True if its input has passed a compacted topic.
     pub is_compacted: bool,
+    /// True for the shuffle of a table: an output without a key goes to all partitions.
+    pub broadcasts: bool,
 }
 
 /// The handling of the rows of a table that a plugin drops.

@@ -1,11 +1,15 @@
 //! The description that a plugin gives the planner of a pipeline. From it follow the shuffles of the plugin's stage, and the
 //! handling of rows that change. It crosses the contract as JSON, and grants nothing.
 
+mod origin;
+
 use serde::{Deserialize, Serialize};
+
+pub use origin::Origin;
 
 /// The header of a captured record: `c` for a new row, `u`, `d`, `r` for a row that is read again, or `t` for a TRUNCATE.
 pub const CHANGE_HEADER: &str = "cdc.op";
-/// Marks the records that a transform with [`Takes::Rows`] gets from a table.
+/// Marks the records that a transform with [`Takes::Rows`] gets from a table. Its value is `PARTITION OFFSET`.
 pub const ROW_HEADER: &str = "millstream.row";
 /// In a tombstone whose key is a list of values: a JSON object with the same values by their names.
 pub const KEY_FIELDS_HEADER: &str = "millstream.key";
@@ -15,6 +19,10 @@ pub const DROPPED_HEADER: &str = "millstream.dropped";
 pub const UNCHANGED: &str = r#""__debezium_unavailable_value""#;
 /// Marks a captured row whose large values are unknown, because its delete follows.
 pub const GONE_HEADER: &str = "postgres.gone";
+/// The gauge that a source sets to 1 whenever it has [caught up](Description::catches_up).
+pub const CAUGHT_UP_GAUGE: &str = "caught_up";
+/// The store in which a transform can count the records that it holds back. `millstream status` shows its first value.
+pub const WAITING_STORE: &str = "millstream.waiting";
 
 /// The behaviour of a plugin with one configuration. The default is a transform that may change or drop each record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +58,16 @@ pub struct Description {
     /// The most event time for which it holds an output back.
     #[serde(skip_serializing_if = "is_default")]
     pub delay_ms: u64,
+    /// The most event time for which a record waits; by default, `delay_ms`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub wait_ms: Option<u64>,
+    /// With [`Groups::Equal`]: true if the records of a key must stay in one partition, too, and so in their order.
+    #[serde(skip_serializing_if = "is_default")]
+    pub keeps_order: bool,
+    /// True for a source that ends or sets [`CAUGHT_UP_GAUGE`] when it has written all that existed at its start. Look-ups
+    /// in its records wait for that.
+    #[serde(skip_serializing_if = "is_default")]
+    pub catches_up: bool,
     /// The table of its stage that it reads, if it has no other state.
     #[serde(skip_serializing_if = "is_default")]
     pub looks_up: Option<String>,
@@ -65,6 +83,9 @@ pub struct Description {
     /// True for a sink that writes each record once. Its dead letters are then written in its commits.
     #[serde(skip_serializing_if = "is_default")]
     pub writes_once: bool,
+    /// The measure of the size of its state on events, for the graph of its pipeline.
+    #[serde(skip_serializing_if = "is_default")]
+    pub grows_with: Option<Growth>,
     /// True if it imports stores or timers. The host sets this itself.
     #[serde(skip_serializing_if = "is_default")]
     pub has_state: bool,
@@ -80,6 +101,12 @@ pub enum Groups {
     Fields(Vec<GroupField>),
     /// Those with equal fields, `$key` or `$value`. They arrive with their own keys.
     Equal(Vec<String>),
+    /// The rows of several tables whose keys have equal values, like `7` and `{"id":7}`. It needs [`Takes::Rows`], and
+    /// events are refused.
+    Tables {
+        /// The topic whose rows go to all partitions.
+        everywhere: Option<String>,
+    },
 }
 
 /// A field that the records of a group have in common. A missing one counts as null.
@@ -124,7 +151,8 @@ pub enum Takes {
     /// It takes the changes of a table as events, on purpose.
     Changes,
     /// Events, and tables whose rows it keeps. A transform needs `groups` for this. It gets each row with its own key and
-    /// [`ROW_HEADER`] in the partition of its group, and a tombstone there when the row leaves the group.
+    /// [`ROW_HEADER`] in the partition of its group, and a tombstone there when the row leaves the group. A TRUNCATE
+    /// has no key, and reaches all partitions: [`Origin`] tells which rows it deletes.
     Rows,
     /// For a sink that keeps rows only if their changes are marked, and appends others.
     MarkedRows,
@@ -149,13 +177,34 @@ pub enum Waits {
     /// None.
     #[default]
     Never,
-    /// It sorts records, and can still judge a late one. The stage's default of `idle` is then 2 s.
+    /// It sorts records, and can still judge a late one. No record waits while all inputs are idle. Without `wait_ms`,
+    /// the stage's default of `idle` is 2 s.
     ForOrder,
     /// It closes windows.
     ForTime,
 }
 
+/// The things that a state has an entry for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Growth {
+    /// All groups so far.
+    Groups,
+    /// The groups of each open window.
+    Windows,
+    /// The records of a span of time.
+    RecentRecords,
+    /// All versions of the rows of a table.
+    Versions,
+}
+
 impl Description {
+    /// Returns true if it has [`Groups::Tables`].
+    #[must_use]
+    pub fn joins_tables(&self) -> bool {
+        matches!(self.groups, Some(Groups::Tables { .. }))
+    }
+
     /// Returns true if an output's key may not follow from its record's key.
     #[must_use]
     pub fn changes_keys(&self) -> bool {

@@ -37,6 +37,15 @@ impl Decimal {
         Self { is_negative, digits, exponent: exponent.saturating_add(zeros) }
     }
 
+    /// Returns bytes that sort as the numbers do. Those of one number never begin those of another.
+    #[must_use]
+    pub fn order(&self) -> Vec<u8> {
+        let magnitude = self.exponent.saturating_add_unsigned(self.digits.len() as u64);
+        let sign = u8::from(!self.is_negative) * (1 + u8::from(!self.digits.is_empty()));
+        let bytes = (magnitude ^ i64::MIN).to_be_bytes().into_iter().chain(self.digits.bytes()).chain([0]);
+        [sign].into_iter().chain(bytes.map(|byte| if self.is_negative { !byte } else { byte })).collect()
+    }
+
     /// Rounds to at most `places` decimal places. A number in the middle is rounded away from zero.
     #[must_use]
     pub fn rounded(&self, places: u32) -> Self {

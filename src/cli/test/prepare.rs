@@ -1,22 +1,21 @@
 //! Loads and checks the pipeline of a case, without its sources and sinks. Cases with the same settings share the result.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use millstream_pipelines::is_node_topic;
 use millstream_runtime::batch::Position;
 use millstream_runtime::clock::SystemClock;
 use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::pipeline::{
-    BUILTIN, DirPlugins, OnErrorSpec, Pipeline, PipelineSpec, Place, Planned, PluginSource, Problem,
-    Severity, TopicCatalogue, TopicSpec, World, did_you_mean, make_plan, unknown_tables, validate,
+    OnErrorSpec, Pipeline, PipelineSpec, Place, Planned, Problem, Severity, TopicSpec, World, did_you_mean,
+    unknown_tables, validate,
 };
 use tokio_util::sync::CancellationToken;
 
 use super::case::Case;
 use crate::admin::client::report_warnings;
+use crate::cli::pipeline::offline::{self, LocalPlugins, NoTopics};
 use crate::cli::pipeline::pull;
 use crate::cli::plugin::compile;
 use crate::cli::plugin::test::grants::GrantsDir;
@@ -127,7 +126,7 @@ impl Preparer {
     ) -> Result<Pipeline, String> {
         let (environment, formats) = (grants.environment(), |_: &str, _: &str| Default::default());
         let world = World { topics: &NoTopics, others: &[], environment: &environment, formats: &formats };
-        let plugins = LocalPlugins(DirPlugins { dir: file.dir.clone() }, file.puller.clone());
+        let plugins = LocalPlugins::of(file);
         let validated =
             validate(spec, &self.engine, &plugins, &world, &SystemClock::shared(), &CancellationToken::new());
         let errors =
@@ -137,29 +136,15 @@ impl Preparer {
 
     /// Plans the file as a node does. Sources and sinks don't run, so only those with a description are compiled.
     fn plan(&self, file: &PipelineFile) -> Result<Planned, Failure> {
-        const EXPORT: &str = "millstream:plan/description";
         let mut spec = file.spec.unsplit();
-        let plugins = LocalPlugins(DirPlugins { dir: file.dir.clone() }, file.puller.clone());
+        let plugins = LocalPlugins::of(file);
         let transforms =
             spec.stages.iter().filter(|part| part.runner.is_none()).flat_map(|part| &part.plugins);
         spec.plugins.retain(|plugin| {
-            transforms.clone().any(|used| used.name == plugin.name)
-                || plugins
-                    .read(&plugin.file)
-                    .is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(EXPORT))
+            transforms.clone().any(|used| used.name == plugin.name) || plugins.is_described(&plugin.file)
         });
         pull(file, &spec.plugins)?;
-        let formats = |_: &str, _: &str| Default::default();
-        let world =
-            World { topics: &NoTopics, others: &[], environment: &Default::default(), formats: &formats };
-        Ok(make_plan(
-            &spec,
-            &self.engine,
-            &plugins,
-            &world,
-            &SystemClock::shared(),
-            &CancellationToken::new(),
-        ))
+        Ok(offline::plan(file, &spec, &self.engine))
     }
 
     /// Prints the warnings, and returns the errors.
@@ -240,49 +225,4 @@ fn sunk_topics(spec: &PipelineSpec) -> BTreeSet<String> {
     let sinks = spec.stages.iter().filter(|part| part.runner.is_some());
     let printed = spec.stdio.iter().filter(|part| !part.is_input).flat_map(|part| &part.topics);
     sinks.flat_map(|sink| &sink.from).chain(printed).map(|(topic, _)| topic.clone()).collect()
-}
-
-/// A cluster without topics, which accepts any new one.
-struct NoTopics;
-
-impl TopicCatalogue for NoTopics {
-    fn partitions_of(&self, _: &str) -> Option<i32> {
-        None
-    }
-
-    fn names(&self) -> Vec<String> {
-        Vec::new()
-    }
-
-    fn is_internal(&self, topic: &str) -> bool {
-        is_node_topic(topic)
-    }
-
-    fn is_view(&self, _: &str) -> bool {
-        false
-    }
-
-    fn config_of(&self, _: &str, _: &str) -> Option<String> {
-        None
-    }
-
-    fn check_new(&self, _: &TopicSpec) -> Result<(), String> {
-        Ok(())
-    }
-}
-
-/// The built-in plugins, the files beside the pipeline, and the plugins that were pulled.
-struct LocalPlugins(DirPlugins, Puller);
-
-impl PluginSource for LocalPlugins {
-    fn read(&self, file: &str) -> io::Result<Vec<u8>> {
-        match file.strip_prefix(BUILTIN).and_then(millstream_builtin::find) {
-            Some(builtin) => Ok(builtin.component()),
-            None => self.1.pulled(file).map_or_else(|| self.0.read(file), |artifact| Ok(artifact.wasm)),
-        }
-    }
-
-    fn builtins(&self) -> Vec<&str> {
-        millstream_builtin::names()
-    }
 }

@@ -1,7 +1,11 @@
 //! Plans a file that a client applies.
 
+use std::collections::BTreeMap;
+
 use millstream_api::pipelines::ApplyRequest;
-use millstream_runtime::pipeline::{PipelineSpec, Planned, Problem, Severity, World, make_plan};
+use millstream_runtime::pipeline::{
+    PipelineSpec, Planned, Problem, Repartition, Severity, Shuffle, StageDefinition, World, make_plan,
+};
 use tokio_util::sync::CancellationToken;
 
 use super::known_topics::{KnownTopics, MissingTopics};
@@ -9,6 +13,9 @@ use super::{Checker, FileOptions};
 use crate::backend::{ClusterLevel, Snapshot};
 use crate::stored::applied_specs;
 use crate::stored::document::{PipelineDocument, problem_of};
+use crate::stored::history::History;
+use crate::stored::parts::Part;
+use crate::stored::renames::stored_names;
 use crate::uploads::Uploaded;
 
 /// Nodes of lower levels can't read a document with a plan.
@@ -44,7 +51,8 @@ impl Checker {
         let formats = |_: &str, _: &str| Default::default();
         let world =
             World { topics: &topics, others: &others, environment: &self.environment, formats: &formats };
-        let mut planned = make_plan(&written, &self.engine, &plugins, &world, &self.clock, stop);
+        let shuffles = earlier_shuffles(spec, snapshot);
+        let mut planned = make_plan(&written, &self.engine, &plugins, &world, &shuffles, &self.clock, stop);
         let ClusterLevel { current, remedy } = self.peers.cluster_level();
         let split = spec.with_plan(&planned.plan);
         if current >= LEVEL {
@@ -57,6 +65,8 @@ impl Checker {
         let (severity, what) =
             if !spec.kinds.is_empty() || spec.stages.iter().any(|of| of.reading.stated.is_some()) {
                 (Severity::Error, "\"read\" and \"kind\"")
+            } else if spec.level > 1 && split.is_ok_and(|split| needs_new_shuffle(spec, &split)) {
+                (Severity::Error, "the groups of a plugin that release 0.3 does not know")
             } else if planned.plan.has_tables() {
                 let applied =
                     others.iter().find(|other| other.name == spec.name).and_then(|other| other.plan.as_ref());
@@ -64,8 +74,6 @@ impl Checker {
                     if applied.is_some() { Severity::Error } else { Severity::Warning },
                     "right results on rows that change",
                 )
-            } else if spec.level > 1 && split.is_ok_and(|split| split.stages.len() > spec.stages.len()) {
-                (Severity::Error, "the groups of a plugin that is not built in")
             } else {
                 return Ok(planned);
             };
@@ -74,4 +82,27 @@ impl Checker {
         planned.problems.push(problem_of(&spec.name, severity, message, Some(remedy)));
         Ok(planned)
     }
+}
+
+/// True if a plugin needs other groups than the rules of release 0.3 give it.
+fn needs_new_shuffle(old: &PipelineSpec, planned: &PipelineSpec) -> bool {
+    planned.stages.iter().filter(|stage| stage.repartition == Some(Repartition::Reader)).any(|stage| {
+        let before = old.stages.iter().find(|before| before.name == stage.name);
+        let is_known = |before: &StageDefinition| {
+            before.repartition.is_some()
+                || (stage.reading.is_regrouped && before.descriptions().any(|plugin| plugin.groups.is_some()))
+        };
+        !before.is_some_and(is_known) || stage.descriptions().any(|plugin| plugin.joins_tables())
+    })
+}
+
+/// Returns the shuffle of each stage that continues an applied one, or a removed one whose state is left.
+fn earlier_shuffles(spec: &PipelineSpec, snapshot: &Snapshot) -> BTreeMap<String, Shuffle> {
+    let mut removed = History::of_all(snapshot).parts;
+    removed.retain(|part| snapshot.topic(&part.stored_as.changelog()).is_some());
+    let known = [Part::applied(snapshot), removed].concat();
+    let parts = Part::all_of(&spec.clone().with_stored_names(&stored_names(spec, snapshot)));
+    let shuffle =
+        |part: Part| Some((part.name, known.iter().find(|old| old.stored_as == part.stored_as)?.shuffle));
+    parts.into_iter().filter_map(shuffle).collect()
 }

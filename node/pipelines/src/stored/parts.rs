@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use millstream_runtime::batch::Position;
 use millstream_runtime::grants::RunnerKind;
-use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec, Place, Repartition, StageDefinition};
+use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec, Place, Repartition, Shuffle, StageDefinition};
 use millstream_runtime::stage::{Delivery, REPARTITION_PREFIX, StoredName};
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +34,8 @@ pub(crate) struct Part {
     pub(crate) is_transactional: bool,
     #[serde(default)]
     pub(crate) is_repartitioned: bool,
+    #[serde(default)]
+    pub(crate) shuffle: Shuffle,
     /// The topics of its tables.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) tables: Vec<String>,
@@ -115,6 +117,7 @@ impl Part {
         Self {
             pipeline: spec.name.clone(),
             is_repartitioned: stage.repartition.is_some(),
+            shuffle: Shuffle::of(stage),
             name: stage.name.clone(),
             kind,
             stored_as,

@@ -1,5 +1,6 @@
 //! Gathers the facts of a plan from the plugins, the topics and the other pipelines.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millstream_description::{Description, Takes, Waits};
@@ -11,7 +12,8 @@ use super::super::problem::{Problem, Problems};
 use super::super::spec::{PipelineSpec, PluginUse, StageDefinition};
 use super::super::validate::{Needs, World, resolve};
 use super::edge::{Edge, may_drop};
-use super::planner::{decide, writes};
+use super::planner::{decide, kinds, writes};
+use super::shuffle::{Shuffle, keep_shuffles};
 use super::{Facts, Plan, VERSION};
 use crate::clock::SharedClock;
 use crate::environment::Environment;
@@ -28,12 +30,15 @@ pub struct Planned {
 }
 
 /// Plans a pipeline whose stages are [not split](PipelineSpec::unsplit). The others of `world` may include its applied
-/// version. It runs plugins, as [`validate`](super::super::validate) does, which reports those that fail.
+/// version, and `shuffles` has those of the stages that continue an earlier one.
+///
+/// It runs plugins, as [`validate`](super::super::validate) does, which reports those that fail.
 pub fn make_plan(
     spec: &PipelineSpec,
     engine: &PluginEngine,
     source: &dyn PluginSource,
     world: &World<'_>,
+    shuffles: &BTreeMap<String, Shuffle>,
     clock: &SharedClock,
     stop: &CancellationToken,
 ) -> Planned {
@@ -52,11 +57,12 @@ pub fn make_plan(
         }
         facts.descriptions.insert(part.name.clone(), descriptions);
     }
+    let mut problems = Problems::new(&spec.file);
+    keep_shuffles(spec, shuffles, &mut facts, &mut problems);
     // Only the stages for which it matters are noted, so that a second apply of a file gives the same plan.
     let mut on_events = std::mem::take(&mut facts.on_events);
     let anew = decide(spec, &facts, &mut ignored);
     facts.on_events.clone_from(&on_events);
-    let mut problems = Problems::new(&spec.file);
     let parts = decide(spec, &facts, &mut problems);
     on_events.retain(|name| anew[name].is_regrouped);
     for part in
@@ -73,7 +79,7 @@ pub fn make_plan(
         problems.warning(part.place, message, Some(remedy));
     }
     facts.on_events.retain(|name| anew[name].is_regrouped && !parts[name].is_regrouped);
-    let plan = Plan { version: VERSION, facts, parts };
+    let plan = Plan { version: VERSION, kinds: kinds(spec, &facts, &parts), facts, parts };
     check_earlier_readers(spec, &plan, world, &mut problems);
     Planned { plan, problems: problems.into_sorted(), plugins }
 }

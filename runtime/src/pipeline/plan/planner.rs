@@ -38,11 +38,23 @@ pub(super) fn decide(
     for part in &spec.stages {
         planner.output_of(part);
     }
+    spec.stages.iter().for_each(|part| planner.check_look_ups(part));
     planner.parts
 }
 
+/// Returns the known kinds of a file's topics, after the decisions for its parts.
+pub(super) fn kinds(
+    spec: &PipelineSpec,
+    facts: &Facts,
+    parts: &BTreeMap<String, PartPlan>,
+) -> BTreeMap<String, Kind> {
+    let mut planner = Planner { spec, facts, parts: parts.clone(), problems: &mut Problems::new("") };
+    let topics = spec.stages.iter().flat_map(|part| part.from.iter().chain(&part.to));
+    topics.filter_map(|(topic, _)| Some((topic.clone(), planner.topic(topic).kind?))).collect()
+}
+
 /// True if the records of a topic or view are outputs of this part.
-pub(super) fn writes(part: &StageDefinition, topic: &str) -> bool {
+pub(in super::super) fn writes(part: &StageDefinition, topic: &str) -> bool {
     match part.position {
         Position::Stream => part.to.iter().any(|(to, _)| to == topic),
         Position::View => part.name == topic,
@@ -89,14 +101,46 @@ impl<'a> Planner<'a> {
         let states = self.plugins_of(part).iter().filter(|plugin| plugin.has_state).count();
         let obstacles = [
             (states > 1, "has two plugins with state, which need two stages for a table"),
-            (part.from.len() > 1, "reads several topics, whose keys may be equal"),
+            (
+                part.from.len() > 1 && !self.joins_tables(part),
+                "reads several topics, whose keys may be equal",
+            ),
             (part.time.field.is_some(), "has \"time\", which a tombstone lacks"),
             (part.reading.changes_keys && !has_own_groups, "changes the keys of a table with its \"by\""),
         ];
         obstacles.into_iter().find_map(|(holds, obstacle)| holds.then_some(obstacle))
     }
 
+    fn joins_tables(&self, part: &StageDefinition) -> bool {
+        self.plugins_of(part).iter().any(Description::joins_tables)
+    }
+
+    /// Returns the inputs of a join as one table, or else one that is no table.
+    fn tables_of(&mut self, part: &StageDefinition) -> Edge {
+        let mut all = Edge { kind: Some(Kind::Table), ..Edge::default() };
+        for (topic, _) in &part.from {
+            let edge = part
+                .reading
+                .stated
+                .into_iter()
+                .fold(self.topic(topic), |edge, kind| edge.stated(kind, String::new()));
+            if !edge.has_changes() {
+                return Edge { cause: format!("topic {topic} has events"), ..edge };
+            }
+            if !edge.is_table() {
+                return edge;
+            }
+            all.is_compacted |= edge.is_compacted;
+            all.filtered_by = all.filtered_by.or(edge.filtered_by);
+        }
+        all
+    }
+
     fn input_of(&mut self, part: &StageDefinition) -> Edge {
+        if self.joins_tables(part) {
+            let obstacle = self.obstacle(part).map(|obstacle| format!("{} {obstacle}", self.label(part)));
+            return obstacle.iter().fold(self.tables_of(part), |edge, obstacle| edge.broken(obstacle));
+        }
         let inputs = part.from.iter().filter(|_| part.position != Position::Ingest);
         let edges = inputs.map(|(topic, _)| self.topic(topic)).collect();
         let obstacle = self.obstacle(part).map(|obstacle| format!("{} {obstacle}", self.label(part)));
@@ -135,6 +179,8 @@ impl<'a> Planner<'a> {
                     );
                     self.problems.warning(used.place, message, Some(choice(stage)));
                 }
+            } else if plugin.joins_tables() {
+                self.refuse_join(part, used, &edge);
             } else if !maps_rows(plugin) {
                 self.check_events(part, used, plugin, &edge);
             } else if edge.is_table() && plugin.keys == Keys::Kept {
@@ -177,7 +223,8 @@ impl<'a> Planner<'a> {
     fn regroups(&self, part: &StageDefinition, plugin: &Description, edge: &Edge) -> bool {
         let continues =
             edge.is_marked && part.reading.stated.is_none() && self.facts.on_events.contains(&part.name);
-        let has_groups = matches!(plugin.groups, Some(Groups::Key | Groups::Fields(_)));
+        let has_groups =
+            matches!(plugin.groups, Some(Groups::Key | Groups::Fields(_) | Groups::Tables { .. }));
         edge.is_table() && plugin.takes == Takes::Rows && has_groups && !continues
     }
 
@@ -246,8 +293,44 @@ impl<'a> Planner<'a> {
         (is_safe && others.all(|other| config(other) != config(sink))).then_some(Deletes::Written)
     }
 
+    fn refuse_join(&mut self, part: &StageDefinition, used: &PluginUse, edge: &Edge) {
+        let message =
+            format!("plugin {:?} of stage {:?} joins tables, but {}", used.name, part.name, edge.cause);
+        let remedy = match &edge.dropped_by {
+            Some(stage) => deleting(stage),
+            None if part.reading.changes_keys => {
+                "move \"by\" into the plugin's \"config\", as a foreign key".to_owned()
+            }
+            None => {
+                "if each key has one row, write \"read: table\" here; or else join within a time".to_owned()
+            }
+        };
+        self.problems.error(used.place, message, Some(remedy));
+    }
+
+    /// Warns of a look-up that reads only some partitions of a captured table, whose TRUNCATEs are in one.
+    fn check_look_ups(&mut self, part: &StageDefinition) {
+        for table in part.tables.iter().filter(|table| table.is_partitioned) {
+            let edge = self.topic(&table.topic);
+            if edge.is_marked && !edge.is_compacted {
+                let message =
+                    format!("table {:?} of stage {:?} keeps rows after a TRUNCATE", table.name, part.name);
+                self.problems.warning(part.place, message, Some("delete \"partitioned\"".to_owned()));
+            }
+        }
+    }
+
     /// Refuses a plugin that would take updates as new records.
     fn check_events(&mut self, part: &StageDefinition, used: &PluginUse, plugin: &Description, edge: &Edge) {
+        let makes_events = plugin.takes == Takes::Any && plugin.writes == Some(Kind::Events);
+        if makes_events && edge.has_changes() && part.reading.stated.is_none() {
+            let message = format!(
+                "plugin {:?} of stage {:?} takes each change of a table as an event, unless compaction has removed it",
+                used.name, part.name
+            );
+            let remedy = "if that is meant, write \"read: events\" in this stage".to_owned();
+            self.problems.warning(used.place, message, Some(remedy));
+        }
         if !edge.has_changes() || !matches!(plugin.takes, Takes::Events | Takes::Rows) {
             return;
         }

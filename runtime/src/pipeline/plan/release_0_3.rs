@@ -61,6 +61,7 @@ pub(in super::super) fn description(name: &str, config: &Value) -> Description {
         is_slow: is_gate || has_members || matches!(name, "jq" | "parse"),
         writes_once: matches!(name, "postgres" | "s3"),
         has_state: is_gate || matches!(name, "aggregate" | "enrich" | "join"),
+        ..Description::default()
     }
 }
 

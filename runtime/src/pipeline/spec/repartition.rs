@@ -11,7 +11,7 @@
 //! it continues there where it was.
 //!
 //! A plugin that describes groups splits its stage, too. The plugins before it go to the first stage, because they may make
-//! the fields of its groups. For a table, `regroup` takes the place of `rekey`.
+//! the fields of its groups. For the groups of a table, `regroup` takes the place of `rekey`.
 
 use millstream_description::{Description, Groups, Keys};
 use serde_json::{Value as Json, json};
@@ -140,6 +140,10 @@ impl Splitter<'_> {
         let fields = if let Groups::Fields(fields) = groups { json!(fields) } else { Json::Null };
         let by_groups = Writing { rekey: json!({ "groups": fields }), plugins: at, place };
         let writing = match (by, groups) {
+            (_, Groups::Tables { everywhere }) => {
+                let rekey = json!({ "by": [OWN_KEY], "everywhere": everywhere.as_slice(), "source_header": SOURCE_HEADER });
+                Writing { rekey, plugins: at, place }
+            }
             _ if stage.reading.is_regrouped => by_groups,
             (Some((by, place)), Groups::Equal(compared)) => {
                 if at > 0 || *compared != [OWN_KEY] {
@@ -148,7 +152,10 @@ impl Splitter<'_> {
                 return Some(by_keys(by, 0, place));
             }
             (None, Groups::Equal(compared)) => {
-                let mut writing = by_keys(json!(compared), at, place);
+                // Equal records of different keys meet in order only if all records are in one partition.
+                let keeps_order = stage.plugins[at].step.description.keeps_order;
+                let by: Vec<_> = compared.iter().filter(|path| !keeps_order || *path == OWN_KEY).collect();
+                let mut writing = by_keys(json!(by), at, place);
                 writing.rekey["key_header"] = KEY_HEADER.into();
                 writing
             }
@@ -206,7 +213,7 @@ impl Splitter<'_> {
         // `by` names fields of JSON, so records are decoded before they get their keys.
         let plugins =
             plugins.max(stage.descriptions().take_while(|of| of.decodes && of.groups.is_none()).count());
-        let has_state = stage.reading.is_regrouped;
+        let has_state = stage.reading.is_regrouped && !stage.descriptions().any(Description::joins_tables);
         let groups = has_state.then_some(Groups::Key);
         let description =
             Description { groups, keys: Keys::Hashed, keeps_time: true, has_state, ..Description::default() };

@@ -40,6 +40,8 @@ pub(in crate::stage) struct Placing {
     /// In a topic with this number of partitions, a record with an unchanged key keeps its partition.
     pub(in crate::stage) stays_with: Option<i32>,
     pub(in crate::stage) partitioner: Partitioner,
+    /// True if a record without a key goes to all partitions.
+    pub(in crate::stage) broadcasts: bool,
 }
 
 struct Open {
@@ -166,7 +168,12 @@ impl Assembler {
             open.input = Some(Arc::clone(&input.topic));
             (0..open.topic.partitions).for_each(|partition| self.close(topic, partition));
         }
-        self.append(topic, partition, record.timestamp, record.body);
+        let is_for_all = placing.broadcasts && parsed(record.body).fields().0.is_none();
+        for partition in
+            if is_for_all { 0..self.topics[topic].topic.partitions } else { partition..partition + 1 }
+        {
+            self.append(topic, partition, record.timestamp, record.body);
+        }
     }
 
     /// Returns the topic and the partition of one record of a checked batch.

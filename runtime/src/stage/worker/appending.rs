@@ -29,10 +29,11 @@ impl BatchProcessor {
         let refused = self.unit.assembler.check(&output, now_ms);
         let rejections = Rejections::new([output.rejected, &refused].concat());
         let letters = self.apply_on_error(topology, input, rejections.as_slice(), now_ms)?;
-        let KeyUse { is_always_hashed, partitioner, .. } = self.shared.spec.keys;
+        let KeyUse { is_always_hashed, partitioner, broadcasts, .. } = self.shared.spec.keys;
         let placing = Placing {
             stays_with: (!is_always_hashed).then(|| topology.partitions_behind(input)),
             partitioner,
+            broadcasts,
         };
         if self.shared.taps.is_open() {
             let batch = TappedBatch {

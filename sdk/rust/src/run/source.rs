@@ -40,6 +40,12 @@ impl Source {
         host::save_position(position.as_ref())
     }
 
+    /// Says that all data that existed at the start is sent, and its position saved. Call it whenever that holds, and
+    /// describe the source with [`catches_up`](crate::description::Description::catches_up).
+    pub fn caught_up(&mut self) -> Result<()> {
+        crate::metrics::gauge(crate::description::CAUGHT_UP_GAUGE, 1.0)
+    }
+
     /// Waits for `time`.
     pub fn sleep(&mut self, time: Duration) -> Result<()> {
         host::sleep(time)

@@ -1,0 +1,86 @@
+//! Plans a pipeline file without a node.
+
+use std::io;
+
+use millstream_pipelines::is_node_topic;
+use millstream_runtime::clock::SystemClock;
+use millstream_runtime::loader::PluginEngine;
+use millstream_runtime::pipeline::{
+    BUILTIN, DirPlugins, PipelineSpec, Planned, PluginSource, TopicCatalogue, TopicSpec, World, make_plan,
+};
+use tokio_util::sync::CancellationToken;
+
+use crate::input::oci::Puller;
+use crate::input::pipeline_file::PipelineFile;
+
+/// `spec` is that of the file, unsplit. A plugin that can't be loaded counts as one without a description.
+pub(in crate::cli) fn plan(file: &PipelineFile, spec: &PipelineSpec, engine: &PluginEngine) -> Planned {
+    let formats = |_: &str, _: &str| Default::default();
+    let world = World { topics: &NoTopics, others: &[], environment: &Default::default(), formats: &formats };
+    make_plan(
+        spec,
+        engine,
+        &LocalPlugins::of(file),
+        &world,
+        &Default::default(),
+        &SystemClock::shared(),
+        &CancellationToken::new(),
+    )
+}
+
+/// A cluster without topics, which accepts any new one.
+pub(in crate::cli) struct NoTopics;
+
+impl TopicCatalogue for NoTopics {
+    fn partitions_of(&self, _: &str) -> Option<i32> {
+        None
+    }
+
+    fn names(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn is_internal(&self, topic: &str) -> bool {
+        is_node_topic(topic)
+    }
+
+    fn is_view(&self, _: &str) -> bool {
+        false
+    }
+
+    fn config_of(&self, _: &str, _: &str) -> Option<String> {
+        None
+    }
+
+    fn check_new(&self, _: &TopicSpec) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+/// The built-in plugins, the files beside the pipeline, and the plugins that were pulled.
+pub(in crate::cli) struct LocalPlugins(DirPlugins, Puller);
+
+impl LocalPlugins {
+    pub(in crate::cli) fn of(file: &PipelineFile) -> Self {
+        Self(DirPlugins { dir: file.dir.clone() }, file.puller.clone())
+    }
+
+    /// Tells without compiling it whether a plugin may describe itself.
+    pub(in crate::cli) fn is_described(&self, file: &str) -> bool {
+        self.read(file)
+            .is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains("millstream:plan/description"))
+    }
+}
+
+impl PluginSource for LocalPlugins {
+    fn read(&self, file: &str) -> io::Result<Vec<u8>> {
+        match file.strip_prefix(BUILTIN).and_then(millstream_builtin::find) {
+            Some(builtin) => Ok(builtin.component()),
+            None => self.1.pulled(file).map_or_else(|| self.0.read(file), |artifact| Ok(artifact.wasm)),
+        }
+    }
+
+    fn builtins(&self) -> Vec<&str> {
+        millstream_builtin::names()
+    }
+}
