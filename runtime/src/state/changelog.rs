@@ -1,12 +1,13 @@
 //! Changes as records of the changelog, and back.
 
 use bytes::Bytes;
+use millstream_description::{CHANGE_HEADER, Origin};
 use millstream_port::StateError;
 use millstream_record::{AppendError, BatchBuilder, Compression, Header, RecordBatch, RecordIter};
 
 use super::changes::Changes;
 use super::entry::Entry;
-use super::table_rows::encode_row;
+use super::table_rows::{TRUNCATE, encode_row, is_truncate, key_of_series};
 use crate::batch::UNCOMPRESSED_BYTES_MAX;
 
 /// The largest key and value together. A batch with one such record fits the default of `max.message.bytes`.
@@ -91,14 +92,23 @@ pub(super) fn decode(
     let mut row = Vec::new();
     for record in RecordIter::new(&section) {
         let record = record.map_err(|error| unreadable(error.to_string()))?;
-        // A record without a key isn't ours.
-        let Some(key) = record.key else { continue };
+        let header = |name: &str| record.headers.clone().last_of(name.as_bytes())?.value;
+        let truncate =
+            || (form == Form::Table && is_truncate(header(CHANGE_HEADER), record.value)).then_some(TRUNCATE);
+        // Any other record without a key isn't ours.
+        let Some(key) = record.key.or_else(truncate) else { continue };
         if batch.offset_of(&record) < from {
             continue;
         }
         if form == Form::Table {
-            encode_row(record.value, batch.timestamp_of(&record), &mut row);
-            changes.put(key, &Entry { bytes: &row, format: 0, expires_ms: None });
+            // The copy knows its partition.
+            let origin = Origin::new(0, batch.offset_of(&record), batch.timestamp_of(&record), header);
+            encode_row(record.key.and(record.value), &origin, &mut row);
+            let entry = Entry { bytes: &row[..], format: 0, expires_ms: None };
+            changes.put(key, &entry);
+            if record.key.is_none() {
+                changes.put(&key_of_series(&origin), &entry);
+            }
             continue;
         }
         let Some(bytes) = record.value else {

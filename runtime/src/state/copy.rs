@@ -105,8 +105,8 @@ impl LocalCopy {
         bounds: &ChangelogBounds,
         clock: &SharedClock,
     ) -> Result<Self, StateError> {
-        // Earlier releases have stored tables without timestamps. Neither they nor this one continue the other's stores.
-        let id = format!("{}{}", bounds.topic_id, if form == Form::Table { "/rows" } else { "" });
+        // Earlier releases have stored tables without origins. Neither they nor this one continue the other's stores.
+        let id = format!("{}{}", bounds.topic_id, if form == Form::Table { "/origins" } else { "" });
         let open = || Self::new(of.clone(), form, bounds, stores.open(of, &id)?, stores.budget(), clock);
         match open() {
             Ok(copy) if copy.can_continue(bounds) => return Ok(copy),

@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
+use millstream_description::Origin;
 use millstream_port::{Changelog, Placement, StateError, TABLE_SEPARATOR};
 use serde::Serialize;
 use tokio_util::task::TaskTracker;
@@ -318,7 +319,7 @@ impl Table {
         keys: &[Vec<u8>],
         bytes_max: usize,
     ) -> Result<Option<Vec<Option<Entry>>>, StateError> {
-        self.with_copies(|copies| table_rows::look_up(copies, keys, bytes_max))
+        self.with_copies(|copies| table_rows::look_up(copies, &self.truncates(), keys, bytes_max))
     }
 
     /// Returns an error if the table must be opened again.
@@ -336,7 +337,11 @@ impl Table {
         each: &mut dyn FnMut(&[u8], &Entry) -> ControlFlow<()>,
     ) -> Result<(), StateError> {
         let range = start.to_vec()..end.map_or_else(behind_all, <[u8]>::to_vec);
-        self.with_copies(|copies| table_rows::scan(copies, range, expected, each))
+        self.with_copies(|copies| table_rows::scan(copies, &self.truncates(), range, expected, each))
+    }
+
+    fn truncates(&self) -> Vec<Origin> {
+        lock(&self.parts).iter().flat_map(|part| part.truncates.borrow().clone()).collect()
     }
 
     fn with_copies<T>(&self, read: impl FnOnce(&[&LocalCopy]) -> T) -> T {

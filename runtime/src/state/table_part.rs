@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use millstream_description::Origin;
 use millstream_port::{Changelog, ChangelogBounds, Changelogs, StateError};
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -12,6 +13,7 @@ use tokio_util::task::TaskTracker;
 
 use super::blocking::blocking;
 use super::copy::LocalCopy;
+use super::table_rows::truncates;
 
 /// The time without progress after which a wait for a copy looks for the cause.
 const STALL_TIME: Duration = Duration::from_secs(1);
@@ -24,6 +26,8 @@ pub(super) struct TablePart {
     changelogs: Arc<dyn Changelogs>,
     /// The copy has all records before this offset. The channel closes if the copy fails.
     next_offset: watch::Receiver<i64>,
+    /// The last TRUNCATE of each table before that offset.
+    pub(super) truncates: watch::Receiver<Vec<Origin>>,
     /// The highest offset that somebody has waited for.
     wanted: AtomicI64,
     _following: DropGuard,
@@ -37,13 +41,15 @@ impl TablePart {
         tasks: &TaskTracker,
     ) -> Result<Self, StateError> {
         let (reached, next_offset) = watch::channel(copy.next_offset().await?);
+        let (truncated, truncates) = watch::channel(truncates_of(&copy, Vec::new()).await?);
         let stop = CancellationToken::new();
-        let following = follow(Arc::clone(changelogs), Arc::clone(&copy), reached);
+        let following = follow(Arc::clone(changelogs), Arc::clone(&copy), (reached, truncated));
         tasks.spawn(stop.clone().run_until_cancelled_owned(following));
         Ok(Self {
             copy,
             changelogs: Arc::clone(changelogs),
             next_offset,
+            truncates,
             wanted: AtomicI64::new(0),
             _following: stop.drop_guard(),
         })
@@ -103,8 +109,16 @@ impl TablePart {
     }
 }
 
+/// The senders of a part's `next_offset` and `truncates`.
+type Reached = (watch::Sender<i64>, watch::Sender<Vec<Origin>>);
+
+async fn truncates_of(copy: &Arc<LocalCopy>, known: Vec<Origin>) -> Result<Vec<Origin>, StateError> {
+    let copy = Arc::clone(copy);
+    blocking(move || truncates(&copy, known)).await
+}
+
 /// Adds new records to the copy, until they can't be read any more.
-async fn follow(changelogs: Arc<dyn Changelogs>, copy: Arc<LocalCopy>, reached: watch::Sender<i64>) {
+async fn follow(changelogs: Arc<dyn Changelogs>, copy: Arc<LocalCopy>, reached: Reached) {
     let error = loop {
         match read_on(&*changelogs, &copy, &reached).await {
             Err(StateError::Unavailable(reason)) if copy.next_offset().await.is_ok() => {
@@ -126,11 +140,15 @@ async fn fail(copy: Arc<LocalCopy>, error: StateError) -> StateError {
 async fn read_on(
     changelogs: &dyn Changelogs,
     copy: &Arc<LocalCopy>,
-    reached: &watch::Sender<i64>,
+    (reached, truncated): &Reached,
 ) -> Result<Infallible, StateError> {
     let mut from = copy.next_offset().await?;
     loop {
         from = copy.read_from(changelogs, from).await?;
+        if from != *reached.borrow() {
+            let known = truncated.borrow().clone();
+            truncated.send_replace(truncates_of(copy, known).await?);
+        }
         // The stage need not wait for the disk.
         reached.send_if_modified(|reached| std::mem::replace(reached, from) != from);
         copy.save_in_time().await?;

@@ -2,12 +2,17 @@
 //!
 //! A key can be in several partitions: its producer may have been replaced by one with another partitioner, or partitions
 //! were added. In each partition the last record of the key counts, and among these the one with the latest timestamp. So
-//! a copy has a *row* for each key: the value or the tombstone, with its timestamp.
+//! a copy has a *row* for each key: the value or the tombstone, with its origin. Rows from before the last TRUNCATE stay
+//! in the copy, and are not shown.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 use std::ops::{ControlFlow, Range};
 
+use bytes::Buf as _;
+use millstream_description::Origin;
 use millstream_port::StateError;
+use millstream_value::FieldPath;
 
 use super::copy::LocalCopy;
 use super::entry::Entry;
@@ -15,15 +20,58 @@ use super::lookup::Lookup;
 use super::scan::SCAN_BYTES_MAX;
 use crate::partitioner::partition_of_key;
 
-/// The last byte of a row. Before it are the value, and the timestamp in big-endian order.
+/// The last byte of a row. Before it are the value, and the numbers of the origin in big-endian order.
 const VALUE: u8 = 1;
 const TOMBSTONE: u8 = 0;
+const ORIGIN_BYTES: usize = 28;
+/// The key of a tombstone that stands for the last TRUNCATE of a partition. It also begins those for each series.
+pub(super) const TRUNCATE: &[u8] = b"\xff\0millstream.truncate";
+
+/// True if a record without a key is a TRUNCATE, by its mark or by Debezium's envelope.
+pub(crate) fn is_truncate(mark: Option<&[u8]>, value: Option<&[u8]>) -> bool {
+    mark.map_or_else(|| is_envelope(value, r#""t""#), |mark| mark == b"t")
+}
+
+/// True if a value is Debezium's envelope with this JSON as its `op`.
+pub(crate) fn is_envelope(value: Option<&[u8]>, op: &str) -> bool {
+    let has = |prefix: &str| {
+        let field = |name: &str| FieldPath::new(&format!("{prefix}/{name}")).ok()?.one(value?).ok()?;
+        field("op") == Some(op) && field("source").or_else(|| field("before")).is_some()
+    };
+    str::from_utf8(value.unwrap_or_default()).is_ok_and(|json| json.contains(op))
+        && (has("") || has("/payload"))
+}
+
+/// Returns the key for the last TRUNCATE of one captured table. Several can share a topic.
+pub(super) fn key_of_series(truncate: &Origin) -> Vec<u8> {
+    [TRUNCATE, b"/", &truncate.epoch.map_or(0, |(series, _)| series.get()).to_be_bytes()].concat()
+}
+
+/// Returns the last TRUNCATE of each series in a copy. `known` is the answer before.
+pub(super) fn truncates(copy: &LocalCopy, known: Vec<Origin>) -> Result<Vec<Origin>, StateError> {
+    if last_truncate(copy)?.is_none_or(|last| known.contains(&last)) {
+        return Ok(known);
+    }
+    let page = Page::read(&[copy], &([TRUNCATE, b"/"].concat()..[TRUNCATE, b"0"].concat()), usize::MAX)?;
+    Ok(page.rows.into_values().map(|row| row.origin).collect())
+}
+
+fn last_truncate(copy: &LocalCopy) -> Result<Option<Origin>, StateError> {
+    let mut lookup = Lookup::new(vec![TRUNCATE], usize::MAX);
+    let wanted = lookup.all();
+    copy.look_up(&mut lookup, wanted)?;
+    lookup.take_values().next().map(|(_, entry)| Ok(Row::decode(entry, copy)?.origin)).transpose()
+}
 
 /// Replaces the content of `row` by the row of a record.
-pub(super) fn encode_row(value: Option<&[u8]>, timestamp: i64, row: &mut Vec<u8>) {
+pub(super) fn encode_row(value: Option<&[u8]>, origin: &Origin, row: &mut Vec<u8>) {
     row.clear();
     row.extend_from_slice(value.unwrap_or_default());
-    row.extend_from_slice(&timestamp.to_be_bytes());
+    let (series, number) = origin.epoch.map_or((0, 0), |(series, number)| (series.get(), number));
+    row.extend([origin.at, origin.offset].map(i64::to_be_bytes).as_flattened());
+    row.extend(
+        [origin.table.map_or(0, NonZeroU32::get), series, number].map(u32::to_be_bytes).as_flattened(),
+    );
     row.push(if value.is_some() { VALUE } else { TOMBSTONE });
 }
 
@@ -31,25 +79,38 @@ pub(super) fn encode_row(value: Option<&[u8]>, timestamp: i64, row: &mut Vec<u8>
 struct Row {
     /// None for a tombstone.
     value: Option<Entry>,
-    timestamp: i64,
-    partition: i32,
+    origin: Origin,
 }
 
 impl Row {
     fn decode(mut entry: Entry, of: &LocalCopy) -> Result<Self, StateError> {
-        let Some((value, &[timestamp @ .., kind])) = entry.bytes.split_last_chunk::<9>() else {
-            return Err(StateError::Damaged("it has a row without a timestamp".to_owned()));
+        let Some((value, &[numbers @ .., kind])) = entry.bytes.split_last_chunk::<{ ORIGIN_BYTES + 1 }>()
+        else {
+            return Err(StateError::Damaged("it has a row without an origin".to_owned()));
         };
         let value_bytes = value.len();
         entry.bytes.truncate(value_bytes);
         let value = (kind == VALUE).then_some(entry);
-        Ok(Self { value, timestamp: i64::from_be_bytes(timestamp), partition: of.of().partition })
+        let mut numbers = &numbers[..];
+        let (at, offset, table) = (numbers.get_i64(), numbers.get_i64(), NonZeroU32::new(numbers.get_u32()));
+        let epoch = NonZeroU32::new(numbers.get_u32()).map(|series| (series, numbers.get_u32()));
+        Ok(Self { value, origin: Origin { partition: of.of().partition, offset, at, table, epoch } })
+    }
+
+    /// Returns the value, unless a TRUNCATE has deleted it.
+    fn present(self, truncates: &[Origin]) -> Result<Option<Entry>, StateError> {
+        for truncate in truncates.iter().filter(|_| self.value.is_some()) {
+            if self.origin.is_deleted_by(truncate).map_err(|why| StateError::Fatal(why.to_owned()))? {
+                return Ok(None);
+            }
+        }
+        Ok(self.value)
     }
 
     /// With equal timestamps, the partition that Kafka's default partitioner chooses now wins, and then the higher one.
     fn is_newer_than(&self, other: &Self, key: &[u8], partitions: usize) -> bool {
         let home = partition_of_key(key, i32::try_from(partitions).unwrap_or(i32::MAX));
-        let rank = |row: &Self| (row.timestamp, row.partition == home, row.partition);
+        let rank = |row: &Self| (row.origin.at, row.origin.partition == home, row.origin.partition);
         rank(self) > rank(other)
     }
 
@@ -61,6 +122,7 @@ impl Row {
 /// Returns the newest value of each key, in the order of the keys. None if they have more than `bytes_max`.
 pub(super) fn look_up(
     copies: &[&LocalCopy],
+    truncates: &[Origin],
     keys: &[Vec<u8>],
     bytes_max: usize,
 ) -> Result<Option<Vec<Option<Entry>>>, StateError> {
@@ -76,23 +138,27 @@ pub(super) fn look_up(
             }
         }
     }
-    Ok(lookup.into_values().map(|_| newest.into_iter().map(|row| row?.value).collect()))
+    let values = newest.into_iter().map(|row| row.map_or(Ok(None), |row| row.present(truncates)));
+    lookup.into_values().map(|_| values.collect()).transpose()
 }
 
 /// Passes the newest values of a range to `each`, in the order of their keys. `expected` is the number that it will take.
 pub(super) fn scan(
     copies: &[&LocalCopy],
+    truncates: &[Origin],
     mut range: Range<Vec<u8>>,
     mut expected: usize,
     each: &mut dyn FnMut(&[u8], &Entry) -> ControlFlow<()>,
 ) -> Result<(), StateError> {
     loop {
         let Page { rows, next } = Page::read(copies, &range, expected)?;
-        let mut values = rows.iter().filter_map(|(key, row)| Some((key, row.value.as_ref()?)));
-        match (values.try_for_each(|(key, value)| each(key, value)), next) {
-            (ControlFlow::Continue(()), Some(next)) => range.start = next,
-            _ => return Ok(()),
+        for (key, row) in rows {
+            if row.present(truncates)?.is_some_and(|value| each(&key, &value).is_break()) {
+                return Ok(());
+            }
         }
+        let Some(next) = next else { return Ok(()) };
+        range.start = next;
         // Tombstones have taken some of the room.
         expected = expected.saturating_mul(2);
     }

@@ -9,6 +9,7 @@ use crate::batch::{InputBatch, Span};
 use crate::outputs::{OutputRecord, Transformed};
 use crate::stage::output::repartition::{length, put_bytes};
 use crate::stage::spec::{Deletes, KeyUse};
+use crate::state::{is_envelope, is_truncate};
 
 /// Adds the deletes of one plugin.
 pub(super) struct Deleter {
@@ -44,18 +45,25 @@ impl Deleter {
             let (key, value, mut headers) = input.fields(record).fields();
             let mut bodies =
                 own.iter().filter_map(|output| RecordBody::parse(output.body?.of(&out.payload)).ok());
-            self.has_changed_keys |= bodies.any(|body| body.fields().0 != key);
+            self.has_changed_keys |= bodies.clone().any(|body| body.fields().0 != key);
             let mark =
                 headers.find(|header| header.key == CHANGE_HEADER.as_bytes()).and_then(|header| header.value);
+            // Without a mark, only the envelope says that the row is deleted.
+            let is_delete = |value| is_envelope(value, r#""d""#);
+            let has_lost_delete = key.is_some()
+                && mark.is_none()
+                && is_delete(value)
+                && bodies.any(|body| !is_delete(body.fields().1));
             let is_tombstone = key.is_some() && value.is_none();
             // Compaction may have removed the delete before an insert.
             let is_new = mark == Some(b"c") && !self.is_compacted;
             let unchanged = OutputRecord { index, topic: None, partition: None, timestamp: None, body: None };
-            if (key.is_none() && mark == Some(b"t")) || (is_tombstone && (own.is_empty() || is_checked)) {
+            if (key.is_none() && is_truncate(mark, value)) || (is_tombstone && (own.is_empty() || is_checked))
+            {
                 *is_rejected = false;
                 self.has_dropped |= is_tombstone;
                 out.outputs.push(unchanged);
-            } else if !own.is_empty() || *is_rejected || is_new {
+            } else if !(own.is_empty() || has_lost_delete) || *is_rejected || is_new {
                 out.outputs.extend(own);
             } else {
                 self.has_dropped = true;
