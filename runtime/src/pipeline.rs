@@ -31,7 +31,7 @@ mod validate;
 mod yaml;
 
 pub use diagnostics::{captured_tables, check_connections, load_runners, refusals, stop_warnings};
-pub use flow::flow_to;
+pub use flow::{flow_to, table_writers};
 pub use granted_paths::replace_granted_paths;
 pub use level::needs_of_level_2;
 pub use load::{DirPlugins, OCI, PluginSource, PluginVersion, Versions};

@@ -43,7 +43,7 @@ pub struct StageTime {
     pub field: Option<TimeField>,
     /// The time after which an origin without new records no longer holds event time back.
     pub idle: Duration,
-    /// True if records wait only for their order, so that a live one can pass when all origins are idle.
+    /// True if records wait only for their order, so that they can pass when all origins are idle.
     pub waits_only_for_order: bool,
 }
 

@@ -48,6 +48,8 @@ pub struct Stage {
     pub records_out: u64,
     pub records_rejected: u64,
     pub records_late: u64,
+    /// The records that are read, and that its plugin holds back.
+    pub records_waiting: u64,
     pub bytes_in: u64,
     pub bytes_out: u64,
     pub batches_in: u64,

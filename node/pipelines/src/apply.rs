@@ -31,7 +31,7 @@ use crate::run::Runner;
 use crate::stage_topics::{StageTopics, is_source};
 use crate::stored::document::{Basis, PIPELINE, PipelineDocument};
 use crate::stored::history::remember_parts;
-use crate::stored::{applied_specs, find_spec};
+use crate::stored::{applied_specs, caught_up, find_spec};
 use crate::to_api;
 use crate::uploads::Uploads;
 
@@ -178,6 +178,9 @@ impl Applier {
             state.uploads.share(uploaded).await;
             if basis.replaces == 0 {
                 state.pauser.forget(&pipeline.name).await?;
+                caught_up::forget(&*state.documents, &pipeline.name, None)
+                    .await
+                    .map_err(PipelineError::Write)?;
             }
             let before = find_spec(&state.documents.snapshot(), &pipeline.name);
             if let (Some(before), Ok(after)) = (&before, document.spec()) {
@@ -237,6 +240,9 @@ impl Applier {
             if let Err(error) = state.pauser.forget(&name).await {
                 // The next pipeline of that name deletes them before it starts.
                 tracing::warn!(pipeline = name, %error, "can't delete the pauses of a deleted pipeline");
+            }
+            if let Err(error) = caught_up::forget(&*state.documents, &name, None).await {
+                tracing::warn!(pipeline = name, %error, "can't forget that its sources have caught up");
             }
             state.bindings.release(&name, &applied_specs(&state.documents.snapshot()));
             state.runner.update_views().await;

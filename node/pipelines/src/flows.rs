@@ -2,6 +2,7 @@
 //! their records.
 
 mod faults;
+mod loading;
 mod watch;
 
 use std::sync::{Arc, Mutex, PoisonError};
@@ -200,6 +201,24 @@ impl Flows for NodeFlows {
             let offsets = offsets.map_err(|error| error.to_port_error().to_string())?;
             Ok(partitions.iter().map(|of| TimeNote::of_metadata(&offsets.get(of)?.1)).collect())
         })
+    }
+
+    fn note_caught_up<'a>(
+        &'a self,
+        pipeline: &'a str,
+        source: &'a str,
+        topics: &'a [Arc<str>],
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(self.store_caught_up(pipeline, source, topics))
+    }
+
+    fn until_loaded<'a>(
+        &'a self,
+        pipeline: &'a str,
+        stage: &'a str,
+        report: &'a (dyn Fn(String) + Sync),
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(self.wait_for_tables(pipeline, stage, report))
     }
 
     fn next_flush(&self) -> BoxFuture<'_, ()> {

@@ -15,7 +15,7 @@ use millstream_api::position::Position;
 use millstream_client::{ClientError, ClientPort, Cluster, Connector, GroupClient, PortConfig, retry};
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::grants::RunnerKind;
-use millstream_runtime::pipeline::StageDefinition;
+use millstream_runtime::pipeline::{Severity, StageDefinition};
 use millstream_runtime::runner::{POSITIONS_TOPIC, position_tombstone};
 use millstream_runtime::runtime::Pauses;
 use millstream_runtime::stage::{Commit, PortError, StagePort as _, TopicPartition};
@@ -31,8 +31,8 @@ use crate::offsets::{RETRY_TIME_MAX, commit, partitions_of, reset_targets};
 use crate::pauses::{Pauser, stages};
 use crate::reset::replay::{note_duplicates, plan_replay};
 use crate::stage_topics::StageTopics;
-use crate::stored::document::pauses_version;
-use crate::stored::{applied_spec, has_changelog, pauses_of};
+use crate::stored::document::{pauses_version, problem_of};
+use crate::stored::{applied_spec, caught_up, has_changelog, pauses_of};
 use crate::to_api;
 
 /// The reset of a stage.
@@ -133,6 +133,12 @@ impl Resets {
         }
         if let Some(writer) = writer.filter(|_| request.to != Position::End) {
             replay.warn_of_reader(stages[0], writer);
+        }
+        for reader in planned.iter().flat_map(|of| &of.reader).filter(|of| of.reading.is_regrouped) {
+            let message =
+                format!("old results of stage {:?} can stay although their rows are gone", reader.name);
+            let remedy = "before you resume, let it write to an empty topic".to_owned();
+            replay.warnings.push(problem_of(pipeline, Severity::Warning, message, Some(remedy)));
         }
         let (state, pipeline) = (Arc::clone(self), pipeline.to_owned());
         let made = run_to_completion(&self.tasks, async move {
@@ -305,6 +311,8 @@ impl Resets {
 
     /// Deletes the position of a source, which then starts from the beginning when it is resumed.
     async fn delete_position(&self, pipeline: &str, source: &StageDefinition) -> Result<(), PortError> {
+        let forgotten = caught_up::forget(&*self.documents, pipeline, Some(&source.name)).await;
+        forgotten.map_err(|error| PortError::Unavailable(error.to_string()))?;
         let snapshot = self.documents.snapshot();
         // Without this topic, no source has ever stored a position.
         let Some(topic) = snapshot.topic(POSITIONS_TOPIC) else { return Ok(()) };

@@ -1,6 +1,7 @@
 //! Reads the applied pipelines from their documents in a snapshot.
 
 pub(crate) mod applied_file;
+pub(crate) mod caught_up;
 pub(crate) mod document;
 pub(crate) mod history;
 pub(crate) mod lineage;

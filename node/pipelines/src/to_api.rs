@@ -78,6 +78,7 @@ pub fn state_partitions(runtime: &Runtime, pipeline: &str, stage: &str) -> Vec<P
 pub fn stage(runtime: &Runtime, status: StageStatus) -> Stage {
     let (state, reason, failure) = stage_state(status.state);
     let mut stage = Stage {
+        records_waiting: runtime.records_waiting(&status.pipeline, &status.stage),
         state_partitions: state_partitions(runtime, &status.pipeline, &status.stage),
         tables: runtime.table_copies(&status.pipeline, &status.stage).into_iter().map(table_copy).collect(),
         brokers: Vec::new(),

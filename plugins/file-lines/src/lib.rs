@@ -32,6 +32,7 @@ mod reading;
 
 use std::time::Duration;
 
+use millstream_sdk::description::Description;
 use millstream_sdk::prelude::*;
 
 use config::Config;
@@ -40,6 +41,11 @@ use reading::Reading;
 
 /// Time between two checks of a file that is followed.
 const CHECK_INTERVAL_MS: u64 = 200;
+
+#[millstream_sdk::describe]
+fn description(_: Config) -> Result<Description> {
+    Ok(Description { catches_up: true, ..Description::default() })
+}
 
 #[source]
 fn file_lines(source: &mut Source, config: &Config) -> Result<()> {
@@ -60,6 +66,9 @@ fn file_lines(source: &mut Source, config: &Config) -> Result<()> {
             continue;
         }
         if config.follow {
+            if !reading.is_old {
+                source.caught_up()?;
+            }
             reading.find_next_file(source)?;
             source.sleep(Duration::from_millis(CHECK_INTERVAL_MS))?;
             reading.pass(CHECK_INTERVAL_MS);

@@ -18,7 +18,7 @@ pub(crate) struct Reading<'c> {
     config: &'c Config,
     file: File,
     /// True if another file has the configured name now. This file is still read to its end.
-    is_old: bool,
+    pub(crate) is_old: bool,
     /// The first file that had the configured name after this one. It may be renamed, too, before its turn comes.
     next_file: Option<File>,
     /// The number of the next line.

@@ -15,6 +15,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use millstream_csv::OneLineArray;
+use millstream_sdk::description::Description;
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::directory::Directory;
 
@@ -28,6 +29,11 @@ use tracking::{CHECK_INTERVAL_MS, Status, Tracker};
 const LISTINGS_MAX: u32 = 20;
 /// The position is saved after this many bytes of records. The host splits a transaction of more than 8 MiB.
 const SAVE_BYTES: usize = 1024 * 1024;
+
+#[millstream_sdk::describe]
+fn description(_: Config) -> Result<Description> {
+    Ok(Description { catches_up: true, ..Description::default() })
+}
 
 #[source]
 fn files(source: &mut Source, config: &Config) -> Result<()> {
@@ -59,6 +65,15 @@ fn files(source: &mut Source, config: &Config) -> Result<()> {
                  all others are read)",
                 damaged.len()
             )));
+        }
+        // A file that keeps growing may always end within a line.
+        let is_overdue = u64::from(listings.saturating_sub(2)) * CHECK_INTERVAL_MS > config.last_line_wait_ms;
+        if sender.tracker.files.iter().all(|file| {
+            file.status == Status::Read
+                || file.listed.size == 0
+                || (is_overdue && file.status == Status::InLastLine)
+        }) {
+            sender.source.caught_up()?;
         }
         sender.source.sleep(Duration::from_millis(CHECK_INTERVAL_MS))?;
     }

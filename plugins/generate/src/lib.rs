@@ -17,6 +17,7 @@ use std::time::{Duration, SystemTime};
 
 use jiff::Timestamp;
 use millstream_sdk::FieldPath;
+use millstream_sdk::description::Description;
 use millstream_sdk::prelude::*;
 use millstream_sdk::window::configured_time;
 use random::Random;
@@ -79,6 +80,11 @@ enum Key {
     /// A field of the value, with its path as it is written.
     Field(String, FieldPath),
     Template(Template),
+}
+
+#[millstream_sdk::describe]
+fn description(config: Config) -> Result<Description> {
+    Ok(Description { catches_up: config.count.is_some() && config.rate.is_none(), ..Description::default() })
 }
 
 #[source]

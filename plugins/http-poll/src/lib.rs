@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use http_endpoint::{Answer, Backoff, is_temporary, url};
+use millstream_sdk::description::Description;
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::http;
 
@@ -22,6 +23,12 @@ use split::{Item, Split, split};
 const BAD_ANSWERS_MAX: u32 = 5;
 const FOREIGN_POSITION: &str = "the saved position was not written by this plugin: pause the source, and \
     delete the position with `millstream pipeline reset`";
+
+#[millstream_sdk::describe]
+fn description(config: Config) -> Result<Description> {
+    // With a cursor, each further request can bring more.
+    Ok(Description { catches_up: config.cursor.is_none(), ..Description::default() })
+}
 
 #[source]
 fn http_poll(source: &mut Source, config: &Config) -> Result<()> {
@@ -150,6 +157,9 @@ impl Poller<'_> {
         if must_save {
             source.save_position(serde_json::to_vec(&self.position)?)?;
             self.saved.clone_from(&self.position);
+        }
+        if cursor.is_none() && wait == self.interval {
+            source.caught_up()?;
         }
         Ok(wait)
     }

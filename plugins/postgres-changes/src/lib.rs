@@ -54,7 +54,7 @@ fn description(config: Config) -> Result<Description> {
         names::captured(&config).into_iter().map(|table| table.topic).collect();
     // Two tables in one topic can have equal keys.
     let kind = if topics.len() == config.tables.len() { Kind::Table } else { Kind::Updates };
-    Ok(Description { writes: Some(kind), marks_changes: true, ..Description::default() })
+    Ok(Description { writes: Some(kind), marks_changes: true, catches_up: true, ..Description::default() })
 }
 
 #[source(check = check, stop_warning = stop_warning, captured = names::captured)]

@@ -30,7 +30,7 @@ impl Measured {
 }
 
 pub(crate) struct Outbox<'a> {
-    source: &'a mut Source,
+    pub(crate) source: &'a mut Source,
     pub(crate) position: Position,
     /// The place in the last position that was saved. Only this may be confirmed to the server.
     pub(crate) saved: Lsn,

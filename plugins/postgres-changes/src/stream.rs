@@ -62,6 +62,9 @@ pub(crate) fn follow(capture: &mut Capture<'_>, end: Option<Lsn>) -> Result<()> 
     };
     // The slot is locked now, so nobody can move it after this check.
     capture.report(&status, None)?;
+    let written =
+        capture.sql.query("SELECT pg_current_wal_flush_lsn()")?.pop().ok_or_else(Failure::malformed)?;
+    let written = Lsn::parse(written.text(0))?;
     let mut stream = Stream::default();
     loop {
         let lingers = capture.outbox.has_records() && !stream.is_in_transaction;
@@ -90,6 +93,9 @@ pub(crate) fn follow(capture: &mut Capture<'_>, end: Option<Lsn>) -> Result<()> 
             }
         }
         if must_report || next == Next::Confirm {
+            if end.is_none() && !capture.outbox.has_records() && capture.outbox.position.lsn >= written {
+                capture.outbox.source.caught_up()?;
+            }
             replication.connection.send_data(&pgoutput::confirmation(
                 capture.outbox.saved,
                 stream.now_ms,
@@ -98,6 +104,7 @@ pub(crate) fn follow(capture: &mut Capture<'_>, end: Option<Lsn>) -> Result<()> 
         }
         if must_report {
             stream.reported_ms = stream.now_ms;
+
             capture.report(&status, None)?;
         }
     }

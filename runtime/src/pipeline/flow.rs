@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_description::Description;
 
+use super::plan::writes;
 use super::problem::Problems;
 use super::spec::{PipelineSpec, StageDefinition};
 use crate::batch::Position;
@@ -19,6 +20,48 @@ pub fn flow_to(pipelines: &[PipelineSpec], pipeline: &str, stage: &str) -> Optio
     let mut flow = Flow::default();
     add(&parts, parts.iter().position(is_meant)?, &mut BTreeMap::new(), &mut flow);
     Some(flow)
+}
+
+/// Returns the sources and stages that fill the tables of a stage, each with its topic and behind those that fill its inputs.
+/// Parts that need the stage's own outputs are left out.
+pub fn table_writers<'a>(
+    pipelines: &'a [PipelineSpec],
+    pipeline: &str,
+    stage: &str,
+) -> Vec<(Part<'a>, &'a str)> {
+    let parts: Vec<Part<'a>> = parts(pipelines.iter()).collect();
+    let Some(own) = parts.iter().position(|part| part.0.name == pipeline && part.1.name == stage) else {
+        return Vec::new();
+    };
+    let upstream = |topics: Vec<&'a String>| {
+        let (mut seen, mut found) = (BTreeSet::new(), Vec::new());
+        topics.into_iter().for_each(|topic| add_upstream(&parts, topic, &mut seen, &mut found));
+        found
+    };
+    let tables = parts[own].1.tables.iter().map(|table| upstream(vec![&table.topic]));
+    let is_independent = |at: usize| {
+        at != own && upstream(inputs(parts[at].1).collect()).iter().all(|(before, _)| *before != own)
+    };
+    tables.flatten().filter(|(at, _)| is_independent(*at)).map(|(at, topic)| (parts[at], topic)).collect()
+}
+
+fn inputs(part: &StageDefinition) -> impl Iterator<Item = &String> {
+    part.from.iter().map(|(topic, _)| topic).chain(part.tables.iter().map(|table| &table.topic))
+}
+
+fn add_upstream<'a>(
+    parts: &[Part<'a>],
+    topic: &'a str,
+    seen: &mut BTreeSet<&'a str>,
+    found: &mut Vec<(usize, &'a str)>,
+) {
+    if !seen.insert(topic) {
+        return;
+    }
+    for (at, (_, part)) in parts.iter().enumerate().filter(|(_, (_, part))| writes(part, topic)) {
+        inputs(part).for_each(|input| add_upstream(parts, input, seen, found));
+        found.push((at, topic));
+    }
 }
 
 fn parts<'a>(pipelines: impl Iterator<Item = &'a PipelineSpec>) -> impl Iterator<Item = Part<'a>> {
@@ -60,14 +103,16 @@ fn add(
         None if stage.descriptions().all(|plugin| plugin.keeps_time) => Timing::Keeps,
         None => Timing::Unknown,
     };
-    let delay_ms: u128 = stage.descriptions().map(|plugin| u128::from(plugin.delay_ms)).sum();
+    let sum =
+        |time: fn(&Description) -> u64| stage.descriptions().map(time).fold(0, i64::saturating_add_unsigned);
     flow.stages.push(FlowStage {
         pipeline: pipeline.name.clone(),
         name: stage.name.clone(),
         group: stage.group.clone(),
         inputs,
         timing,
-        delay_ms: i64::try_from(delay_ms).unwrap_or(i64::MAX),
+        delay_ms: sum(|plugin| plugin.delay_ms),
+        wait_ms: sum(|plugin| plugin.wait_ms.unwrap_or(plugin.delay_ms)),
         is_paused: false,
     });
     added.insert(at, Some(flow.stages.len() - 1));

@@ -402,8 +402,7 @@ fn stage(
     let to = topics_of(&mut fields, "to", &what, problems);
     let tables = entries(fields.take("tables"), "tables", problems, table);
     let standby = fields.number("standby", 0, STANDBY_MAX, problems).unwrap_or(0);
-    let waits_only_for_order = time::waits_only_for_order(&plugins);
-    let time = time::stage_time(&mut fields, waits_only_for_order, &what, problems);
+    let time = time::stage_time(&mut fields, &plugins, &what, problems);
     let was = renames::was(&mut fields, pipeline, problems);
     let group = fields.string("group", problems);
     if let Some((group, place)) = &group {

@@ -121,7 +121,10 @@ impl Runner {
                     }
                     self.backoff = (self.backoff * 2).min(BACKOFF_MAX);
                 }
-                Next::End(StageState::Finished) => return self.shared.finished(),
+                Next::End(StageState::Finished) => {
+                    self.stop.run_until_cancelled(self.shared.note_caught_up()).await;
+                    return self.shared.finished();
+                }
                 Next::End(state) => {
                     if let StageState::Failed(failure) = &state {
                         failure.log(&self.shared.spec);

@@ -46,6 +46,11 @@ impl Runtime {
         self.states(pipeline, stage).map(|states| states.partitions()).unwrap_or_default()
     }
 
+    /// Returns the number of records that the plugin of a stage holds back on this node. Blocks.
+    pub fn records_waiting(&self, pipeline: &str, stage: &str) -> u64 {
+        self.states(pipeline, stage).map_or(0, |states| states.records_waiting())
+    }
+
     /// Returns this node's copies of a stage's tables. Blocks.
     pub fn table_copies(&self, pipeline: &str, stage: &str) -> Vec<TableCopy> {
         self.states(pipeline, stage).map(|states| states.table_copies()).unwrap_or_default()

@@ -64,6 +64,7 @@ pub(crate) async fn run_stage(
     task: u32,
     stop: CancellationToken,
 ) {
+    stop.run_until_cancelled(shared.until_loaded()).await;
     let mut backoff = REOPEN_BACKOFF_MIN;
     let mut owned = Vec::new();
     loop {

@@ -401,6 +401,15 @@ impl StageStates {
         found.into_iter().map(describe).collect()
     }
 
+    /// Returns the number of records that the plugin holds back, if it counts them. Blocks.
+    pub(crate) fn records_waiting(&self) -> u64 {
+        let count = |partition| {
+            let entry = self.scan(millstream_description::WAITING_STORE, partition, b"", 1).ok()??.pop()?;
+            serde_json::from_slice(&entry.value).ok()
+        };
+        self.numbers().into_iter().filter_map(count).fold(0, u64::saturating_add)
+    }
+
     /// Returns the copies of partitions that other nodes work on.
     pub(crate) fn standbys(&self) -> Vec<StateStandby> {
         let describe = |(partition, slot): (&i32, &Slot)| match slot {

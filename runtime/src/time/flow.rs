@@ -21,8 +21,10 @@ pub struct FlowStage {
     pub group: String,
     pub inputs: Vec<FlowInput>,
     pub timing: Timing,
-    /// How far its outputs lie behind its event time, by the configuration of a built-in plugin.
+    /// How far its outputs lie behind its event time, by the descriptions of its plugins.
     pub delay_ms: i64,
+    /// How long its plugins let records wait.
+    pub wait_ms: i64,
     pub is_paused: bool,
 }
 
@@ -85,6 +87,26 @@ pub trait Flows: Send + Sync + 'static {
 
     /// Returns the number of the flush that waits for a stage to close its windows.
     fn flush(&self, pipeline: &str, stage: &str) -> Option<u64>;
+
+    /// Notes that a source has written all that existed at its start to these topics.
+    fn note_caught_up<'a>(
+        &'a self,
+        _pipeline: &'a str,
+        _source: &'a str,
+        _topics: &'a [Arc<str>],
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async {})
+    }
+
+    /// Ends when the tables of a stage are loaded. Until then, `report` gets the reason from time to time.
+    fn until_loaded<'a>(
+        &'a self,
+        _pipeline: &'a str,
+        _stage: &'a str,
+        _report: &'a (dyn Fn(String) + Sync),
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async {})
+    }
 
     /// Ends when a flush is requested after this call.
     fn next_flush(&self) -> BoxFuture<'_, ()> {

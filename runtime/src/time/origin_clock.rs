@@ -7,7 +7,7 @@ const AHEAD_MS: i64 = 5_000;
 /// A record that is further ahead of the node's clock counts with the node's time, however many confirm it.
 const FUTURE_MS: i64 = 5 * 60_000;
 /// A record is fresh if it is read within this time.
-pub(super) const FRESH_MS: i64 = 60_000;
+const FRESH_MS: i64 = 60_000;
 /// Records in a row that confirm a jump. Each jump that is not confirmed doubles this for the next one, since a fast clock
 /// sends again.
 const CONFIRMING_MIN: usize = 5;

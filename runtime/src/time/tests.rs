@@ -25,6 +25,7 @@ impl Row {
             }],
             timing: *timing,
             delay_ms: 0,
+            wait_ms: 0,
             is_paused: false,
         };
         let flow = Flow { stages: timings.iter().enumerate().map(stage).collect() };
@@ -61,9 +62,9 @@ impl Row {
 }
 
 #[test]
-fn a_live_record_after_a_backlog_passes_if_it_waits_only_for_its_order() {
+fn the_last_records_of_idle_inputs_pass_if_they_wait_only_for_their_order() {
     for (waits_only_for_order, latest, expected) in
-        [(true, WALL_MS, WALL_MS + 1), (false, WALL_MS, 900), (true, 5000, 900), (true, i64::MAX, 900)]
+        [(true, WALL_MS, WALL_MS + 1), (false, WALL_MS, 900), (true, 5000, 5001), (true, i64::MAX, 901)]
     {
         let mut row = Row::new(&[Timing::Keeps]);
         row.settings.waits_only_for_order = waits_only_for_order;

@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use super::flow::{Flow, Reading, Readings, Timing};
 use super::note::{Basis, TimeNote};
-use super::origin_clock::FRESH_MS;
 use super::{StageTime, retry_time};
 
 /// Cuts that wait at a time. In a longer backlog, every second one is dropped.
@@ -183,7 +182,8 @@ impl Tracker {
             },
         };
         let lets_pass = settings.waits_only_for_order && slowest.is_none();
-        let time = time.max(readings.last().filter(|_| lets_pass).and_then(|own| after_live(own, idle, now)));
+        let own = readings.last().zip(flow.stages.last()).filter(|_| lets_pass);
+        let time = time.max(own.and_then(|(own, stage)| end_of_waits(own, time, stage.wait_ms, idle, now)));
         if let Some(time) = time.filter(|time| self.cuts.back().is_none_or(|cut| cut.clocks < *time)) {
             self.add(Cut { clocks: time, time, made: now.monotonic, stage: 0, ends: None });
         }
@@ -319,12 +319,20 @@ impl Cut {
     }
 }
 
-/// Returns the time just after the latest record, if that was live before the inputs became idle. After a backlog, one such
-/// record does not move the clocks.
-fn after_live(inputs: &[Vec<Reading>], idle: Duration, now: Now) -> Option<i64> {
-    let age_max = i64::try_from(idle.as_millis()).ok()?.saturating_add(FRESH_MS);
-    let live = now.wall_ms.saturating_sub(age_max)..=now.wall_ms;
-    notes(inputs).filter_map(|note| note.latest).filter(|latest| live.contains(latest)).max().map(|at| at + 1)
+/// Returns the time at which no record of the past waits any more, when all inputs are idle at `time`. A live record
+/// waits for `wait_ms` all the same.
+fn end_of_waits(
+    inputs: &[Vec<Reading>],
+    time: Option<i64>,
+    wait_ms: i64,
+    idle: Duration,
+    now: Now,
+) -> Option<i64> {
+    let past = |latest: i64| if latest <= now.wall_ms { Some(latest) } else { time };
+    let end =
+        notes(inputs).filter_map(|note| past(note.latest?)).max()?.saturating_add(wait_ms).saturating_add(1);
+    let idle_since = now.wall_ms.saturating_sub(i64::try_from(idle.as_millis()).ok()?);
+    Some(if wait_ms > 0 { end.min(idle_since) } else { end })
 }
 
 fn notes(inputs: &[Vec<Reading>]) -> impl Iterator<Item = &TimeNote> {

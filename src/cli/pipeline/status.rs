@@ -175,6 +175,9 @@ fn stage_remarks(stage: &Stage, output: &mut Output) -> Result<(), Failure> {
     if let Some(time) = event_time(stage.event_time_ms, stage.held_back_by.as_deref()) {
         output.line(format_args!("{name}: {time}; {} late record(s)", stage.records_late))?;
     }
+    if stage.records_waiting > 0 {
+        output.line(format_args!("{name}: {} record(s) wait for the event time", stage.records_waiting))?;
+    }
     if let Some(rollback) = &stage.last_rollback {
         output.line(format_args!("{name}: {rollback}"))?;
     }

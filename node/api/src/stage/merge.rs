@@ -91,6 +91,7 @@ impl Stage {
             records_out,
             records_rejected,
             records_late,
+            records_waiting,
             bytes_in,
             bytes_out,
             batches_in,
@@ -116,6 +117,7 @@ impl Stage {
         self.records_out = self.records_out.saturating_add(records_out);
         self.records_rejected = self.records_rejected.saturating_add(records_rejected);
         self.records_late = self.records_late.saturating_add(records_late);
+        self.records_waiting = self.records_waiting.saturating_add(records_waiting);
         self.bytes_in = self.bytes_in.saturating_add(bytes_in);
         self.bytes_out = self.bytes_out.saturating_add(bytes_out);
         self.batches_in = self.batches_in.saturating_add(batches_in);

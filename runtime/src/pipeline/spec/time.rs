@@ -14,14 +14,14 @@ use crate::time::{IDLE, StageTime, TimeField};
 /// record of a quiet topic waits this long. A record that comes later is still judged, which a closed window can't do.
 const GATE_IDLE: Duration = Duration::from_secs(2);
 
-pub(super) fn waits_only_for_order(chain: &[PluginUse]) -> bool {
+fn waits_only_for_order(chain: &[PluginUse]) -> bool {
     let has = |waits| chain.iter().any(|used| used.step.description.waits == waits);
     has(Waits::ForOrder) && !has(Waits::ForTime)
 }
 
 pub(super) fn stage_time(
     fields: &mut Fields<'_>,
-    waits_only_for_order: bool,
+    chain: &[PluginUse],
     what: &str,
     problems: &mut Problems,
 ) -> StageTime {
@@ -38,7 +38,9 @@ pub(super) fn stage_time(
         }
         idle
     });
-    let idle = idle.unwrap_or(if waits_only_for_order { GATE_IDLE } else { IDLE });
+    let waits_only_for_order = waits_only_for_order(chain);
+    let has_wait = chain.iter().any(|used| used.step.description.wait_ms.is_some());
+    let idle = idle.unwrap_or(if waits_only_for_order && !has_wait { GATE_IDLE } else { IDLE });
     StageTime { field, idle, waits_only_for_order }
 }
 

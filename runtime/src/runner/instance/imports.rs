@@ -80,6 +80,10 @@ impl metrics::Host for RunnerState {
 
     async fn gauge(&mut self, name: String, value: f64) -> Result<(), metrics::Error> {
         self.begin_short_call().await;
+        if name == millstream_description::CAUGHT_UP_GAUGE && value > 0.0 {
+            self.session.note_caught_up().await;
+            self.begin_call().await;
+        }
         metrics::Host::gauge(&mut self.host, name, value).await
     }
 

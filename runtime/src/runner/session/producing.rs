@@ -59,6 +59,14 @@ impl Session {
         self.write(None, Vec::new()).await
     }
 
+    /// Lets look-ups begin, unless messages are still to be written.
+    pub(crate) async fn note_caught_up(&mut self) {
+        self.flush_before_wait().await;
+        if self.has_begun && self.output.is_empty() {
+            self.stop.run_until_cancelled(self.shared.note_caught_up()).await;
+        }
+    }
+
     pub(crate) async fn load_position(&mut self) -> Result<Option<Vec<u8>>> {
         self.check_running()?;
         let (key, partition) = self.position_place().await?;

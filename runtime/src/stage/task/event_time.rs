@@ -9,7 +9,7 @@ use millstream_port::{PortError, TopicPartition, on_beat};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::stage::status::StageShared;
+use crate::stage::status::{StageShared, StageState};
 use crate::time::{Flows, Now, TimeNote, Tracker};
 
 /// The interval at which the flow is read. Under load, event time lags by one interval for each stage of the flow.
@@ -80,6 +80,23 @@ impl EventTime {
 }
 
 impl StageShared {
+    /// Lets the stages start that look up the records of this source.
+    pub(crate) async fn note_caught_up(&self) {
+        if let Some(EventTime { flows, .. }) = &self.event_time {
+            flows.note_caught_up(&self.spec.pipeline, &self.spec.name, &self.spec.to).await;
+        }
+    }
+
+    /// Waits until the parts that fill the tables of this stage have caught up.
+    pub(super) async fn until_loaded(&self) {
+        if let Some(EventTime { flows, .. }) = &self.event_time
+            && !self.spec.tables.is_empty()
+        {
+            let report = |reason| self.set_state(StageState::Waiting { reason });
+            flows.until_loaded(&self.spec.pipeline, &self.spec.name, &report).await;
+        }
+    }
+
     /// Returns the notes with which the last owner has left these partitions.
     pub(in crate::stage) async fn committed_notes(
         &self,
@@ -153,7 +170,7 @@ impl StageShared {
             }
             held_by.send_replace(tracker.held_by.clone());
         }
-        let delay_ms = flow.and_then(|flow| Some(flow.stages.last()?.delay_ms)).unwrap_or(0);
+        let delay_ms = flow.and_then(|flow| Some(flow.stages.last()?.wait_ms)).unwrap_or(0);
         let next = Moment { time: tracker.time, flush: flush.map(|number| Flush { number, delay_ms }) };
         moment.send_if_modified(|moment| std::mem::replace(moment, next) != next);
         is_used
