@@ -10,7 +10,9 @@
 use millstream_sdk::description::Description;
 use millstream_sdk::prelude::*;
 use millstream_sdk::window::configured_time;
-use record_gate::{Candidate, Failing, Gate, Late, Memory, Rule, Settings, Slot, Verdict, milliseconds};
+use record_gate::{
+    Candidate, Failing, Gate, Late, Memory, Order, Rule, Settings, Slot, Verdict, milliseconds,
+};
 use record_identity::{By, Missing};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -32,6 +34,9 @@ struct Config {
     missing: Missing,
     /// For records whose time is forgotten: `keep`, the default, `drop`, or `reject`.
     late: Option<Late>,
+    /// `key`, the default, keeps the order of each key's records. `any` lets several tasks share the groups.
+    #[serde(default)]
+    order: Order,
 }
 
 struct Dedupe(Gate<Within>);
@@ -41,6 +46,7 @@ fn description(config: Config) -> Result<Description> {
     record_gate::description(
         config.by.map_or_else(|| vec!["$key".to_owned()], By::paths),
         config.grace.as_ref(),
+        config.order,
     )
 }
 
@@ -100,7 +106,7 @@ impl Rule for Within {
             Passed { at, hash, last: at }.store(memory, group, self.ms)?;
             return Ok(Verdict::Passes);
         };
-        if !record.precedes(passed.at, passed.hash) {
+        if at >= passed.at {
             if at > passed.last {
                 Passed { last: at, ..passed }.store(memory, group, size)?;
             }

@@ -74,7 +74,20 @@ fn without_a_wait_a_record_is_late_only_if_the_order_has_changed_the_answer() {
 }
 
 #[test]
-fn by_default_the_answer_does_not_depend_on_the_order() {
+fn records_with_equal_times_keep_their_order() {
+    let mut harness = harness(r#"{"within":"1h","by":"id","missing":"keep"}"#);
+    let values = [r#"{"id":4}"#, r#"{"id":3}"#, "{}", r#"{"id":2}"#, r#"{"id":1}"#, r#"{"id":3,"again":1}"#];
+    assert!(passed(&mut harness, values.map(|value| at(5, value))).is_empty());
+    let outputs = harness.advance_event_time(6).unwrap().outputs.into_iter();
+    assert_eq!(
+        outputs.map(|of| String::from_utf8(of.value.unwrap()).unwrap()).collect::<Vec<_>>(),
+        values[..5]
+    );
+    assert!(harness.state("millstream.waiting").is_empty());
+}
+
+#[test]
+fn by_default_the_answer_does_not_depend_on_the_order_of_different_times() {
     let record = |number: i64| {
         let record = Input::value(number.to_string()).timestamp(number / 9).null_header("n").header("h", "x");
         record.key((number % 7).to_string())
@@ -82,7 +95,9 @@ fn by_default_the_answer_does_not_depend_on_the_order() {
     let run = |step: i64| -> Vec<Emitted> {
         let mut harness = harness(r#"{"within":"10ms"}"#);
         harness.hold_event_time();
-        assert!(passed(&mut harness, (0..6002).map(|number| record(number * step % 3001))).is_empty());
+        let mut numbers: Vec<i64> = (0..6002).map(|number| number % 3001).collect();
+        numbers.sort_by_key(|number| number / 9 * step % 3001);
+        assert!(passed(&mut harness, numbers.into_iter().map(record)).is_empty());
         let outputs = harness.advance_event_time(1000).unwrap().outputs;
         assert_eq!((harness.state("held").len(), harness.state("passed").len()), (0, 0));
         assert_eq!((harness.counter("dropped_records"), harness.counter("late_records")), (6002 - 7 * 34, 0));

@@ -3,6 +3,7 @@
 //! The right answer is that of records in the order of their times, but partitions are read in any order.
 //!
 //! - By default, and with a grace, records wait until event time has passed them, and the rule gets them in order.
+//!   Those with equal times keep the order of their arrival.
 //! - With `grace: none`, the rule gets each record at once, and reports if that has changed the answer. Such a record is counted
 //!   as late.
 //!
@@ -13,14 +14,14 @@ mod memory;
 mod waiting;
 
 pub use memory::{Memory, Slot};
-use millstream_sdk::description::{Description, Groups, Waits};
+use millstream_sdk::description::{Description, Groups, Growth, Waits};
 use millstream_sdk::prelude::*;
 use millstream_sdk::window::configured_time;
 use record_identity::{Identity, Missing, first_bits, hex, sha256};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use waiting::{Held, Waiting};
+pub use waiting::{Held, Waiting};
 
 const DROPPED_RECORDS: &str = "dropped_records";
 const LATE_RECORDS: &str = "late_records";
@@ -54,14 +55,17 @@ pub struct Candidate<'a> {
     pub at: i64,
     /// The beginning of the hash of its value.
     pub hash: u64,
-    orders_ties: bool,
 }
 
-impl Candidate<'_> {
-    /// True if this record should have been judged before one with that time and hash.
-    pub fn precedes(&self, at: i64, hash: u64) -> bool {
-        self.at < at || (self.orders_ties && self.at == at && self.hash < hash)
-    }
+/// Chooses between the order of records and several tasks.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, ConfigSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Order {
+    /// The records of a key keep their order.
+    #[default]
+    Key,
+    /// Only those of a group do.
+    Any,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -141,11 +145,17 @@ impl<R: Rule> Gate<R> {
             Some(_) => return self.timers.set(Clock::Event, WORK, 0),
             None => {}
         }
-        let Some(identity) = self.identity.of(record)? else {
+        // A record without a group passes, but does not overtake the others.
+        let group = self
+            .identity
+            .of(record)?
+            .map(|of| [self.group_prefix.as_bytes(), &of].concat())
+            .unwrap_or_default();
+        let at = record.timestamp();
+        if group.is_empty() && !(0..=TIME_MAX).contains(&at) {
             out.keep(record);
             return Ok(());
-        };
-        let (group, at) = ([self.group_prefix.as_bytes(), &identity].concat(), record.timestamp());
+        }
         if !(0..=TIME_MAX).contains(&at) {
             return Err("it has no valid timestamp: give the stage a `time`".into());
         }
@@ -171,8 +181,10 @@ impl<R: Rule> Gate<R> {
 
     /// Returns true if a record passes, and true if it begins a new span of time, so that older ones may expire.
     fn judge(&mut self, group: &[u8], at: i64, value: Option<&[u8]>) -> Result<(bool, bool)> {
-        let orders_ties = self.settings.grace_ms.is_some();
-        let candidate = Candidate { group, at, hash: first_bits(&sha256(value)), orders_ties };
+        if group.is_empty() {
+            return Ok((true, false));
+        }
+        let candidate = Candidate { group, at, hash: first_bits(&sha256(value)) };
         self.memory.begin()?;
         let passes = match self.rule.judge(&mut self.memory, &candidate)? {
             Verdict::Passes if self.memory.has_forgotten(at) => {
@@ -247,12 +259,17 @@ impl<R: Rule> Gate<R> {
 }
 
 /// Describes a gate with these options.
-pub fn description(by: Vec<String>, grace: Option<&Value>) -> Result<Description> {
+pub fn description(by: Vec<String>, grace: Option<&Value>, order: Order) -> Result<Description> {
+    let wait_ms = grace_ms(grace)?.map(i64::unsigned_abs);
+    let delay_ms = wait_ms.unwrap_or(0);
     Ok(Description {
         groups: Some(Groups::Equal(by)),
-        waits: if grace.is_some() { Waits::ForTime } else { Waits::ForOrder },
-        delay_ms: grace_ms(grace)?.unwrap_or(0).unsigned_abs(),
+        waits: if wait_ms.is_some() { Waits::ForOrder } else { Waits::ForTime },
+        delay_ms,
+        wait_ms: grace.and(wait_ms),
+        keeps_order: order == Order::Key,
         keeps_time: true,
+        grows_with: Some(Growth::RecentRecords),
         is_slow: true,
         ..Description::default()
     })

@@ -1,12 +1,12 @@
 //! The records that wait for earlier ones, in the order in which they are judged.
 //!
-//! A key has the record's time, the hash of its value, and the hash of everything. So the order does not depend on that of
-//! arrival, and equal records share an entry. A value has the number of these copies, and then the parts of the record.
+//! A key has the record's time and the number of its arrival. A value has a number of copies, and then the parts of the
+//! record. Release 0.3 wrote hashes in the place of the number, and only its entries have several copies.
 
 use millstream_sdk::RecordBuilder;
+use millstream_sdk::description::WAITING_STORE;
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
-use record_identity::{hex, sha256};
 
 /// Most bytes of a record that waits. An entry of a store has up to 1,000,000.
 const RECORD_BYTES_MAX: usize = 999_000;
@@ -16,23 +16,32 @@ const TIME_DIGITS: usize = 19;
 /// Stands for null in the place of a part's length.
 const NULL: u32 = u32::MAX;
 
-pub(crate) struct Waiting(State<Bytes>);
+/// Begins the number of an arrival. It sorts behind the hashes.
+const NUMBERED: char = '~';
+/// The number of numbered records that wait, and that of the last arrival.
+const COUNT: &str = "count";
+const LAST: &str = "last";
+
+pub struct Waiting {
+    held: State<Bytes>,
+    numbers: State<u64>,
+}
 
 /// Equal records that wait.
-pub(crate) struct Held {
+pub struct Held {
     key: Vec<u8>,
-    pub(crate) at: i64,
-    pub(crate) copies: u64,
+    pub at: i64,
+    pub copies: u64,
     /// The group, the value, the key, and the name and the value of each header: each behind its length.
     parts: Vec<u8>,
 }
 
 impl Waiting {
-    pub(crate) fn open() -> Result<Self> {
-        State::open("held").map(Self)
+    pub fn open() -> Result<Self> {
+        Ok(Self { held: State::open("held")?, numbers: State::open(WAITING_STORE)? })
     }
 
-    pub(crate) fn add(&mut self, record: &Record<'_>, group: &[u8]) -> Result<()> {
+    pub fn add(&mut self, record: &Record<'_>, group: &[u8]) -> Result<()> {
         let headers = record.headers().flat_map(|header| [Some(header.key), header.value]);
         let mut parts = Vec::new();
         for part in [Some(group), record.value(), record.key()].into_iter().chain(headers) {
@@ -42,29 +51,35 @@ impl Waiting {
         if parts.len() > RECORD_BYTES_MAX {
             return Err(format!(
                 "it has {} bytes, and a record that waits for `grace` can have {RECORD_BYTES_MAX}: make it smaller, \
-                 or set `grace: none`",
+                 or for dedupe and throttle set `grace: none`",
                 parts.len()
             )
             .into());
         }
-        let (at, value, all) = (record.timestamp(), sha256(record.value()), sha256([&parts[..]]));
-        let key = format!("{at:0TIME_DIGITS$} {} {}", hex(&value[..8]), hex(&all[..16])).into_bytes();
-        let before = self.0.get(&key)?.map(|stored| Held::read(key.clone(), &stored)).transpose()?;
-        self.put(Held { key, at, copies: before.map_or(0, |held| held.copies) + 1, parts })
+        self.numbers.update(COUNT, |count| count.unwrap_or(0) + 1)?;
+        let (at, number) = (record.timestamp(), self.numbers.update(LAST, |last| last.unwrap_or(0) + 1)?);
+        let key = format!("{at:0TIME_DIGITS$} {NUMBERED}{number:016x}").into_bytes();
+        self.put(Held { key, at, copies: 1, parts })
     }
 
     /// Stores records, or deletes their entry if no copy is left.
-    pub(crate) fn put(&mut self, held: Held) -> Result<()> {
-        match held.copies {
-            0 => self.0.delete(held.key),
-            copies => self.0.put(held.key, Bytes([&copies.to_be_bytes()[..], &held.parts].concat())),
+    pub fn put(&mut self, held: Held) -> Result<()> {
+        if held.copies > 0 {
+            return self.held.put(held.key, Bytes([&held.copies.to_be_bytes()[..], &held.parts].concat()));
         }
+        if held.key.contains(&(NUMBERED as u8))
+            && self.numbers.update(COUNT, |count| count.unwrap_or(0).saturating_sub(1))? == 0
+        {
+            self.numbers.delete(COUNT)?;
+            self.numbers.delete(LAST)?;
+        }
+        self.held.delete(held.key)
     }
 
     /// Returns the first records before a time: up to `count_max`, and about `bytes_max`.
-    pub(crate) fn before(&self, time: i64, count_max: usize, bytes_max: usize) -> Result<Vec<Held>> {
+    pub fn before(&self, time: i64, count_max: usize, bytes_max: usize) -> Result<Vec<Held>> {
         let (mut due, mut bytes) = (Vec::new(), 0);
-        for entry in self.0.range("", format!("{time:0TIME_DIGITS$}"))?.take(count_max) {
+        for entry in self.held.range("", format!("{time:0TIME_DIGITS$}"))?.take(count_max) {
             let (key, stored) = entry?;
             due.push(Held::read(key, &stored)?);
             bytes += stored.len();
@@ -76,8 +91,8 @@ impl Waiting {
     }
 
     /// Returns the time of the first record.
-    pub(crate) fn earliest(&self) -> Result<Option<i64>> {
-        let first = self.0.scan("")?.next().transpose()?;
+    pub fn earliest(&self) -> Result<Option<i64>> {
+        let first = self.held.scan("")?.next().transpose()?;
         first.map(|(key, stored)| Ok(Held::read(key, &stored)?.at)).transpose()
     }
 }
@@ -102,16 +117,16 @@ impl Held {
         })
     }
 
-    pub(crate) fn group(&self) -> &[u8] {
+    pub fn group(&self) -> &[u8] {
         self.parts().next().flatten().unwrap_or_default()
     }
 
-    pub(crate) fn value(&self) -> Option<&[u8]> {
+    pub fn value(&self) -> Option<&[u8]> {
         self.parts().nth(1).flatten()
     }
 
     /// Makes the record of a timer's output, which has no value and no headers so far.
-    pub(crate) fn restore<'o, 'r>(&'r self, output: RecordBuilder<'o, 'r>) -> RecordBuilder<'o, 'r> {
+    pub fn restore<'o, 'r>(&'r self, output: RecordBuilder<'o, 'r>) -> RecordBuilder<'o, 'r> {
         let mut output = output.timestamp(self.at).null_key();
         let mut parts = self.parts().skip(1);
         if let Some(value) = parts.next().flatten() {

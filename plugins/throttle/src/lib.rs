@@ -9,7 +9,9 @@ use std::num::NonZeroU64;
 use millstream_sdk::description::Description;
 use millstream_sdk::prelude::*;
 use millstream_sdk::window::configured_time;
-use record_gate::{Candidate, Failing, Gate, Late, Memory, Rule, Settings, Slot, Verdict, milliseconds};
+use record_gate::{
+    Candidate, Failing, Gate, Late, Memory, Order, Rule, Settings, Slot, Verdict, milliseconds,
+};
 use record_identity::{By, Missing};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -33,13 +35,20 @@ struct Config {
     missing: Missing,
     /// For records whose window is forgotten: `drop`, the default, `keep`, or `reject`.
     late: Option<Late>,
+    /// `key`, the default, keeps the order of each key's records. `any` lets several tasks share the groups.
+    #[serde(default)]
+    order: Order,
 }
 
 struct Throttle(Gate<Limit>);
 
 #[millstream_sdk::describe]
 fn description(config: Config) -> Result<Description> {
-    record_gate::description(config.by.map(By::paths).unwrap_or_default(), config.grace.as_ref())
+    record_gate::description(
+        config.by.map(By::paths).unwrap_or_default(),
+        config.grace.as_ref(),
+        config.order,
+    )
 }
 
 #[transform]
@@ -88,7 +97,7 @@ impl Rule for Limit {
         let window = Slot::at(record.at, self.per_ms);
         let Passed { count, latest } = memory.get(window, record.group)?.unwrap_or_default();
         if count >= self.records.get() {
-            return Ok(if record.precedes(latest.0, latest.1) { Verdict::Overtaken } else { Verdict::Fails });
+            return Ok(if record.at < latest.0 { Verdict::Overtaken } else { Verdict::Fails });
         }
         let passed = Passed { count: count + 1, latest: latest.max((record.at, record.hash)) };
         memory.put(window, record.group, passed, window.start + window.size)?;
