@@ -28,6 +28,12 @@ pub struct GraphNode {
     /// The fields by which a stage repartitions its records.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
+    /// `table` or `updates`, for a topic whose records replace earlier ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub records: Option<String>,
+    /// The things with which the state of a stage grows, like `rows`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub state_grows_with: Option<String>,
     /// The records that a topic got per second, in the newest interval of the history.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub records_per_s: Option<f64>,

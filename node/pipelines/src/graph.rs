@@ -24,6 +24,9 @@ pub fn graph_of(spec: &PipelineSpec) -> Graph {
         let id = shape.node(Kind::Topic, &topic.name);
         shape.nodes[id].partitions = topic.partitions;
     }
+    for node in shape.nodes.iter_mut().filter(|node| node.kind == Kind::Topic) {
+        node.records = spec.plan.as_ref().and_then(|plan| plan.kind_of(&node.name)).map(str::to_owned);
+    }
     Graph { pipeline: spec.name.clone(), nodes: shape.nodes, edges: shape.edges, is_demo: false }
 }
 
@@ -48,6 +51,8 @@ impl Shape {
                 partitions: None,
                 plugins: Vec::new(),
                 by: None,
+                records: None,
+                state_grows_with: None,
                 records_per_s: None,
             });
             id
@@ -70,6 +75,7 @@ impl Shape {
         if let Some(config) = rekey.first().and_then(|rekey| rekey.config.as_ref()) {
             self.nodes[id].by = config.get("by").or(config.get("groups")).map(keys);
         }
+        self.nodes[id].state_grows_with = part.state_grows_with().map(str::to_owned);
         let is_named = |topic: &&String| Some(topic.as_str()) != part.repartition_topic();
         for topic in
             part.from.iter().map(|(topic, _)| topic).filter(is_named).filter(|_| kind != Kind::Ingest)

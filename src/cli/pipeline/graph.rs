@@ -7,7 +7,9 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use millstream_pipelines::graph_of;
 
+use super::offline::{self, LocalPlugins};
 use crate::admin::client::report_warnings;
+use crate::cli::plugin::compile;
 use crate::input::pipeline_file::PipelineFile;
 use crate::input::variables::VariableArgs;
 use crate::terminal::failure::Failure;
@@ -38,7 +40,10 @@ enum Format {
 pub(super) fn run(args: &PipelineGraphArgs, output: &mut Output) -> Result<(), Failure> {
     let file = PipelineFile::load(&args.file, &args.variables)?;
     report_warnings(&file.warnings);
-    let shape = graph_of(&file.spec);
+    let mut written = file.spec.unsplit();
+    written.plugins.retain(|plugin| LocalPlugins::of(&file).is_described(&plugin.file));
+    let planned = file.spec.with_plan(&offline::plan(&file, &written, &compile::engine()).plan);
+    let shape = graph_of(planned.as_ref().unwrap_or(&file.spec));
     if output.json() {
         return output.document(&shape);
     }

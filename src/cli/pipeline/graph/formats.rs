@@ -101,7 +101,12 @@ fn node_label(node: &Node) -> (String, Option<String>) {
         node.by.as_ref().map(|by| format!("by {by}")),
     ];
     let details: Vec<String> = details.into_iter().flatten().collect();
-    (format!("{kind} {}", node.name), (!details.is_empty()).then(|| details.join(" ")))
+    let growth = node.state_grows_with.as_ref().map(|what| format!("state grows with {what}"));
+    let notes = [(!details.is_empty()).then(|| details.join(" ")), node.records.clone(), growth];
+    (
+        format!("{kind} {}", node.name),
+        notes.into_iter().flatten().reduce(|all, next| format!("{all}; {next}")),
+    )
 }
 
 fn edge_label(carries: &Carries) -> Option<String> {

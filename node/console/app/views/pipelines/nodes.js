@@ -31,7 +31,8 @@ const cornerOf = (box) => `translate(${box.x - box.width / 2} ${box.y - box.heig
 /** @param {{part: Part, box: Box, link: object}} props */
 export function TopicNode({ part, box, link }) {
   const isLetters = part.role === 'dead letters';
-  const parts = part.role === 'topic' && part.partitions ? count(part.partitions, 'partition') : part.role;
+  const size = part.role === 'topic' && part.partitions ? count(part.partitions, 'partition') : part.role;
+  const parts = part.records ? `${part.records} · ${size}` : size;
   const room = box.width - TOPIC_TEXT_LEFT - 8;
   const details = part.showsRate && part.records_per_s ? `${parts} · ${rate(part.records_per_s)}` : parts;
   return html`<a
@@ -79,7 +80,8 @@ export function PartNode({ part, box, pipeline, isSelected, link, onFiles }) {
   const column = (width - 2 * PADDING + 4) / figures.length;
   const eventTime = part.eventTime !== null && shortTime(part.eventTime);
   const plugins = (part.plugins ?? []).join(' › ') || 'copies';
-  const note = [part.kind !== 'stage' && part.kind, plugins, part.by && `by ${part.by}`].filter(Boolean).join(' · ');
+  const planned = [part.by && `by ${part.by}`, part.state_grows_with && `state grows with ${part.state_grows_with}`];
+  const note = [part.kind !== 'stage' && part.kind, plugins, ...planned].filter(Boolean).join(' · ');
   const flag = drop.isOver ? 'Drop to deploy' : (part.holdup?.label ?? (state === 'running' ? '' : part.state));
   const tone = drop.isOver ? 'accent' : (part.holdup?.tone ?? toneOf(state));
   const spoken = [`${part.kind} ${part.name}`, part.holdup?.verb ?? state, ...figures.map(([a, b]) => `${a} ${b}`)];
