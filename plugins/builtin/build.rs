@@ -44,6 +44,7 @@ const BUILTIN: Plugins = Plugins {
         "s3",
         "sample",
         "throttle",
+        "top",
         "validate",
         "webhook",
     ],

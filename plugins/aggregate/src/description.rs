@@ -1,6 +1,6 @@
 //! Tells the planner what an aggregate groups by, takes and writes.
 
-use millstream_sdk::description::{Description, GroupField, Groups, Kind, Takes, Waits};
+use millstream_sdk::description::{Description, GroupField, Groups, Growth, Kind, Takes, Waits};
 use millstream_sdk::{Error, Result, describe};
 
 use crate::config::{Changes, Config, Emit, Function, GroupBy, Plan};
@@ -26,6 +26,7 @@ fn description(config: Config) -> Result<Description> {
             (Emit::Change, None) => Kind::Table,
         }),
         keeps_time: true,
+        grows_with: Some(if window.is_some() { Growth::Windows } else { Growth::Groups }),
         waits: Waits::ForTime,
         delay_ms: window.map_or(0, |window| window.grace.as_millis().try_into().unwrap_or(u64::MAX)),
         is_slow: values.values().any(|value| matches!(value, Function::Distinct(_) | Function::Top { .. })),

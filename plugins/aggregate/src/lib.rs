@@ -47,7 +47,8 @@ use millstream_sdk::state::{Format, Value};
 use millstream_sdk::window::{Window, Windows};
 use millstream_sdk::{Expected, JsonFields};
 use summary::Summary;
-use table::Table;
+use table::{Outcome, Table};
+use table_rows::{WORK, changed};
 use totals::Totals;
 
 /// Most bytes of a value in a store.
@@ -161,6 +162,11 @@ impl Transform for Aggregate {
         if matches!(self.memory, Memory::Always(_)) && record.header(ROW_HEADER).is_some() {
             return self.replace_row(&record, out);
         }
+        if matches!(self.memory, Memory::Always(_)) && record.timer().is_some() && record.key() == Some(WORK)
+        {
+            let (at, outcomes) = self.table.truncate(&self.summary)?;
+            return self.put_groups(&record, at, outcomes, out);
+        }
         let has_held_back = self.made_with.check(&self.table)?;
         match record.timer().map(|timer| timer.clock) {
             Some(Clock::Event) => return self.close(&record, has_held_back, out),
@@ -188,16 +194,22 @@ impl Transform for Aggregate {
         };
         match &mut self.memory {
             Memory::Windows(windows) => {
-                let changed = windows.update(&*key, record.timestamp(), add)?;
+                let updated = windows.update(&*key, record.timestamp(), add)?;
                 if self.emit == Emit::Change {
-                    for window in changed {
-                        self.put(&record, &key, Some((window.start, window.end)), window.value, out)?;
+                    for window in updated {
+                        self.put(
+                            (&record, record.timestamp()),
+                            &key,
+                            Some((window.start, window.end)),
+                            window.value,
+                            out,
+                        )?;
                     }
                 }
             }
             Memory::Always(totals) => {
                 let totals = totals.update(&*key, add)?;
-                self.put(&record, &key, None, totals, out)?;
+                self.put((&record, record.timestamp()), &key, None, totals, out)?;
             }
         }
         // An error discards the record's outputs and changes.
@@ -228,24 +240,35 @@ impl Aggregate {
             .is_some_and(|change| !matches!(change.op, b'c' | b'r'))
     }
 
-    /// Takes a row of a table, or its tombstone. A group without rows gets a tombstone, unless it is that of all rows.
+    /// Takes a row of a table, its tombstone, or a TRUNCATE.
     fn replace_row(&mut self, record: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
         if self.made_with.is_used()? {
-            return Err(made_with::changed("`read: events`"));
+            return Err(changed("`read: events`"));
         }
         let found = record.value().map(|_| self.find(record)).transpose()?;
         let group = found.as_ref().map(|found| self.groups.key_of(record, found)).transpose()?;
+        let outcomes =
+            self.table.replace(record, group.as_deref(), &found.unwrap_or_default(), &self.summary)?;
+        self.put_groups(record, record.timestamp(), outcomes, out)
+    }
+
+    /// A group without rows gets a tombstone, unless it is that of all rows.
+    fn put_groups(
+        &mut self,
+        record: &Record<'_>,
+        at: i64,
+        outcomes: Vec<Outcome>,
+        out: &mut Output<'_>,
+    ) -> Result<()> {
         let fields = if let Groups::Fields(fields) = &self.groups { fields.len() } else { 1 };
-        for (group, totals) in
-            self.table.replace(record, group.as_deref(), &found.unwrap_or_default(), &self.summary)?
-        {
+        for (group, totals) in outcomes {
             if totals.is_some() || fields == 0 {
-                self.put(record, &group, None, self.summary.open(totals), out)?;
+                self.put((record, at), &group, None, self.summary.open(totals), out)?;
                 continue;
             }
             let key = self.groups.begin_output(&group, &mut String::new());
-            let key = key.ok_or_else(|| made_with::changed("another `by`"))?;
-            let tombstone = out.record(record).key(&*key).null_value().clear_headers();
+            let key = key.ok_or_else(|| changed("another `by`"))?;
+            let tombstone = out.record(record).key(&*key).null_value().clear_headers().timestamp(at);
             if fields > 1 {
                 tombstone.header(KEY_FIELDS_HEADER, &group[..]).emit()?
             } else {
@@ -261,7 +284,13 @@ impl Aggregate {
         for Window { start, end, value } in windows.closed(timer)? {
             value.sets().into_iter().try_for_each(|set| self.sets.discard(set))?;
             if self.emit == Emit::Close || (has_held_back && !value.is_written) {
-                self.put(timer, timer.key().unwrap_or_default(), Some((start, end)), value, out)?;
+                self.put(
+                    (timer, timer.timestamp()),
+                    timer.key().unwrap_or_default(),
+                    Some((start, end)),
+                    value,
+                    out,
+                )?;
             }
         }
         Ok(())
@@ -270,7 +299,7 @@ impl Aggregate {
     /// Writes the result of a group.
     fn put(
         &mut self,
-        record: &Record<'_>,
+        (record, at): (&Record<'_>, i64),
         key: &[u8],
         window: Option<(i64, i64)>,
         totals: Totals,
@@ -278,7 +307,7 @@ impl Aggregate {
     ) -> Result<()> {
         let json = &mut self.json;
         json.clear();
-        let key = self.groups.begin_output(key, json).ok_or_else(|| made_with::changed("another `by`"))?;
+        let key = self.groups.begin_output(key, json).ok_or_else(|| changed("another `by`"))?;
         if let Some((start, end)) = window {
             if !json.ends_with('{') {
                 json.push(',');
@@ -291,6 +320,7 @@ impl Aggregate {
         match window {
             // The time of a result belongs to its window, so that it can be aggregated again.
             Some((_, end)) if record.timestamp() >= end => output.timestamp(end - 1).emit(),
+            _ if at != record.timestamp() => output.timestamp(at).emit(),
             _ => output.emit(),
         }
     }

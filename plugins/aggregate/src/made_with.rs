@@ -5,6 +5,7 @@ use std::rc::Rc;
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::{Bytes, Format, Value};
 use serde::{Deserialize, Serialize};
+use table_rows::changed;
 
 use crate::FORMAT;
 use crate::config::{Emit, GroupBy};
@@ -65,14 +66,6 @@ impl MadeWith {
         self.store.put(SETTINGS, Shared(Rc::new(present.clone())))?;
         Ok(present.has_held_back)
     }
-}
-
-/// Returns the error for state that was made with this setting.
-pub(crate) fn changed(setting: &str) -> Error {
-    Error::stop(format!(
-        "the state was made with {setting}, so the results would miss records: go back to that setting, or pause the \
-         pipeline and compute the results again with `millstream pipeline reset PIPELINE --to beginning`"
-    ))
 }
 
 impl Value for Shared {

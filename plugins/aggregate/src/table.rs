@@ -2,28 +2,25 @@
 
 use std::collections::BTreeMap;
 
-use change_fields::UNCHANGED;
+use millstream_sdk::description::Origin;
 use millstream_sdk::prelude::*;
-use millstream_sdk::state::Format;
-use record_identity::{hex, sha256};
 use serde::{Deserialize, Serialize};
+use table_rows::{MadeWith, Truncates, begin_work, check_whole, origin_of};
 
 use crate::config::GroupBy;
-use crate::made_with::changed;
 use crate::summary::Summary;
 use crate::summary::ranks::{Group, Ranks, Step};
 use crate::totals::Totals;
 
-/// The name of a store, and its only key.
-const TABLE: &str = "table";
+const ROWS: &str = "table.rows";
 
 pub(crate) struct Table {
     /// The numbers of all fields, in the order of their paths.
     fields: Vec<usize>,
-    /// The hash of the settings on which the state depends.
-    settings: String,
-    /// That hash, and the number of groups.
-    made_with: State<(String, u64)>,
+    /// It counts the groups.
+    made_with: MadeWith,
+    truncates: Truncates,
+    timers: Timers,
     rows: State<Row>,
     groups: State<Group>,
     ranks: Ranks,
@@ -35,13 +32,15 @@ struct Row {
     group: Option<String>,
     at: i64,
     offset: i64,
+    #[serde(default)]
+    origin: Origin,
     /// Differs between two versions in a row, which are both counted for a moment.
     is_odd: bool,
     fields: Vec<Option<String>>,
 }
 
 /// The key of a group, and its totals if it has rows.
-type Outcome = (Vec<u8>, Option<Totals>);
+pub(crate) type Outcome = (Vec<u8>, Option<Totals>);
 
 impl Table {
     /// `fields` has the number of each path.
@@ -50,20 +49,19 @@ impl Table {
         summary: &Summary,
         fields: BTreeMap<&str, usize>,
     ) -> Result<Self> {
-        let settings = serde_json::to_vec(&(by, summary.names()))?;
         Ok(Self {
             fields: fields.into_values().collect(),
-            settings: hex(&sha256([&settings[..]])[..8]),
-            // A release without tables refuses this format, and so does not count the rows as events.
-            made_with: State::open_format(TABLE, Format::new(crate::FORMAT))?,
-            rows: State::open("table.rows")?,
+            made_with: MadeWith::open(&(by, summary.names()))?,
+            truncates: Truncates::open(ROWS)?,
+            timers: Timers::open()?,
+            rows: State::open(ROWS)?,
             groups: State::open("table.groups")?,
             ranks: Ranks::open()?,
         })
     }
 
     pub(crate) fn is_used(&self) -> Result<bool> {
-        Ok(self.made_with.get(TABLE)?.is_some())
+        self.made_with.is_used()
     }
 
     /// Replaces the row of a record, or without a `group` deletes it. Returns the groups that have changed.
@@ -74,23 +72,43 @@ impl Table {
         found: &[Option<&str>],
         summary: &Summary,
     ) -> Result<Vec<Outcome>> {
-        if self.made_with.get(TABLE)?.is_some_and(|(settings, _)| settings != self.settings) {
-            return Err(changed("another `by` or other `values`"));
-        }
-        if found.contains(&Some(UNCHANGED)) {
-            return Err(Error::stop(
-                "a field has a placeholder for a large value that is unchanged: capture the table with REPLICA IDENTITY FULL",
-            ));
-        }
-        let key = record.key().ok_or("a row has no key")?;
+        found.iter().flatten().try_for_each(|json| check_whole(json))?;
+        let origin = origin_of(record);
+        let Some(key) = record.key() else {
+            return self.truncates.add(origin, &mut self.timers).map(|()| Vec::new());
+        };
+        let group = if group.is_some() && self.truncates.have_deleted(&origin)? { None } else { group };
         let old = self.rows.get(key)?;
         let new = group.map(|group| Row {
             group: (group != key).then(|| String::from_utf8_lossy(group).into_owned()),
             at: record.timestamp(),
             offset: record.offset(),
+            origin,
             is_odd: old.as_ref().is_some_and(|old| !old.is_odd),
             fields: self.fields.iter().map(|field| found[*field].map(str::to_owned)).collect(),
         });
+        self.swap(key, old, new, summary)
+    }
+
+    /// Deletes some rows of a TRUNCATE. Returns its time, and the groups that have changed.
+    pub(crate) fn truncate(&mut self, summary: &Summary) -> Result<(i64, Vec<Outcome>)> {
+        begin_work(&mut self.timers)?;
+        let (mut time, mut outcomes) = (0, BTreeMap::new());
+        for (key, at) in self.truncates.next_rows(&self.rows, &mut self.timers, |row| row.origin)? {
+            time = at;
+            outcomes.extend(self.swap(&key, self.rows.get(&key)?, None, summary)?);
+        }
+        Ok((time, outcomes.into_iter().collect()))
+    }
+
+    fn swap(
+        &mut self,
+        key: &[u8],
+        old: Option<Row>,
+        new: Option<Row>,
+        summary: &Summary,
+    ) -> Result<Vec<Outcome>> {
+        self.made_with.check("another `by` or other `values`")?;
         let mut outcomes: Vec<Outcome> = Vec::new();
         // In this order, a maximum that rises needs no search for the next one.
         for (row, is_added) in [(&new, true), (&old, false)] {
@@ -116,13 +134,7 @@ impl Table {
         let step = Step { group: name, row: key, offset: row.offset, is_odd: row.is_odd, is_added };
         let group =
             self.ranks.count(summary, self.groups.get(name)?, &summary.read(row.at, &found)?, &step)?;
-        if group.rows == u64::from(is_added) {
-            let groups = self.made_with.get(TABLE)?.map_or(0, |(_, groups)| groups);
-            match step.counted(groups) {
-                0 => self.made_with.delete(TABLE)?,
-                groups => self.made_with.put(TABLE, (self.settings.clone(), groups))?,
-            }
-        }
+        self.made_with.count(!is_added || group.rows > 1, group.rows > 0)?;
         let totals = (group.rows > 0).then(|| group.totals.clone());
         if totals.is_some() {
             self.groups.put(name, group)?

@@ -42,7 +42,7 @@ fn with_prefix<S: Serializer>(name: &str, serializer: S) -> Result<S::Ok, S::Err
 }
 
 /// All built-in plugins, sorted by name. This is a static, because each use of a constant may copy the components.
-pub static BUILTINS: [Builtin; 29] = [
+pub static BUILTINS: [Builtin; 30] = [
     Builtin {
         name: "access-log-errors",
         role: "transform",
@@ -144,7 +144,7 @@ pub static BUILTINS: [Builtin; 29] = [
     Builtin {
         name: "join",
         role: "transform",
-        description: "joins the records of two topics that have the same key and nearly the same time",
+        description: "joins two tables, or the records of two topics by their keys and times",
         compressed: include_bytes!(env!("GUEST_JOIN")),
         sha256: env!("SHA256_JOIN"),
     },
@@ -231,6 +231,13 @@ pub static BUILTINS: [Builtin; 29] = [
         description: "lets at most so many records pass in a time, overall or for each key or fields",
         compressed: include_bytes!(env!("GUEST_THROTTLE")),
         sha256: env!("SHA256_THROTTLE"),
+    },
+    Builtin {
+        name: "top",
+        role: "transform",
+        description: "keeps the first rows of each group, by an order",
+        compressed: include_bytes!(env!("GUEST_TOP")),
+        sha256: env!("SHA256_TOP"),
     },
     Builtin {
         name: "validate",

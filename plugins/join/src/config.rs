@@ -3,24 +3,29 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use millstream_sdk::ConfigSchema;
 use millstream_sdk::schema::{Either, OneOrMany};
 use millstream_sdk::window::configured_time;
+use millstream_sdk::{ConfigSchema, Error, Record, Result, metrics};
+use record_identity::By;
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::LATE_RECORDS;
 use crate::waiting::Json;
 
-/// The keys are described on the crate's page.
 #[derive(Debug, Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
     /// The two topics, or {NAME: TOPIC, NAME: TOPIC} with names for the output.
     #[schema(Either<Vec<String>, BTreeMap<String, String>>)]
     topics: Value,
-    /// The longest time between two records that belong together, like 10m.
-    #[schema(String)]
-    within: Value,
+    /// The longest time between two records that belong together, like 10m. Without it, two tables are joined.
+    #[schema(Option<String>)]
+    within: Option<Value>,
+    /// For tables: {NAME: FIELD}, the foreign key with which the rows of one refer to the other. It can be a list.
+    by: Option<BTreeMap<String, By>>,
+    /// The name whose records are versions of rows. Each record of the other topic gets the version of its time.
+    as_of: Option<String>,
     /// How far records may be out of order; 0s by default.
     #[schema(Option<String>)]
     grace: Option<Value>,
@@ -43,10 +48,23 @@ pub(crate) enum Late {
     Reject,
 }
 
+#[derive(Clone, Debug)]
+pub(crate) enum Mode {
+    Window,
+    AsOf,
+    /// `by` is empty for a join by the keys of both.
+    Tables {
+        by: Vec<String>,
+    },
+}
+
 /// A checked configuration.
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub(crate) sides: [Side; 2],
+    pub(crate) mode: Mode,
+    /// The side whose records look up those of the other.
+    pub(crate) main: usize,
     /// The longest time between two records that belong together.
     pub(crate) within_ms: i64,
     /// The time after which a record no longer waits for another one.
@@ -75,25 +93,90 @@ impl Config {
             let (first, second) = (&first.0, &second.0);
             return Err(format!("`unmatched` names {unknown:?}: use {first:?}, {second:?} or both"));
         }
+        let (mode, main) = self.mode([&first, &second], &unmatched)?;
         let side = |(name, topic): (String, String)| Side {
             topic,
             writes_unmatched: unmatched.contains(&name),
             name: Value::from(name).to_string(),
         };
-        let within_ms = time("within", &self.within)?;
+        let within_ms = self.within.as_ref().map_or(Ok(0), |within| time("within", within))?;
         let grace_ms = self.grace.as_ref().map_or(Ok(0), |grace| time("grace", grace))?;
         Ok(Plan {
             sides: [side(first), side(second)],
             within_ms,
             wait_ms: within_ms.saturating_add(grace_ms),
             late: self.late,
+            mode,
+            main,
         })
+    }
+
+    fn mode(&self, sides: [&(String, String); 2], unmatched: &[String]) -> Result<(Mode, usize), String> {
+        let side_of = |key: &str, name: &String| {
+            let side = sides.iter().position(|side| side.0 == *name);
+            side.ok_or_else(|| format!("`{key}` names {name:?}: use {:?} or {:?}", sides[0].0, sides[1].0))
+        };
+        self.by.iter().flatten().try_for_each(|(name, _)| side_of("by", name).map(drop))?;
+        let by: Vec<_> = self
+            .by
+            .iter()
+            .flatten()
+            .map(|(name, by)| (name, by.clone().paths()))
+            .filter(|(_, by)| *by != ["$key"])
+            .collect();
+        let (mode, main) = match (&self.within, &self.as_of, &by[..]) {
+            (Some(_), None, []) => return Ok((Mode::Window, 0)),
+            (None, Some(name), []) => (Mode::AsOf, 1 - side_of("as_of", name)?),
+            (Some(_), Some(_), _) => {
+                return Err("`within` and `as_of` are two kinds of join: delete one".into());
+            }
+            (None, None, _) if self.grace.is_some() => return Err("`grace` needs `within` or `as_of`".into()),
+            (None, None, []) => return Ok((Mode::Tables { by: Vec::new() }, 0)),
+            (None, None, [(name, by)]) if !by.is_empty() => {
+                (Mode::Tables { by: by.clone() }, side_of("by", name)?)
+            }
+            (None, None, _) => {
+                return Err("`by` must name fields of one table, like {order: customer_id}".into());
+            }
+            _ => return Err("with `within` or `as_of`, move `by` from `config` to the stage".into()),
+        };
+        if unmatched.contains(&sides[1 - main].0) {
+            return Err(format!("with `by` or `as_of`, `unmatched` can only be {:?}", sides[main].0));
+        }
+        Ok((mode, main))
     }
 }
 
 impl Plan {
     pub(crate) fn side_of(&self, topic: &str) -> Option<usize> {
         self.sides.iter().position(|side| side.topic == topic)
+    }
+
+    pub(crate) fn side_of_record(&self, record: &Record<'_>) -> Result<usize> {
+        let topic = record.topic();
+        self.side_of(topic)
+            .ok_or_else(|| Error::stop(format!("the stage reads {topic:?}, which is not in `topics`")))
+    }
+
+    /// Returns the side of a record that needs a timestamp.
+    pub(crate) fn side_of_timed(&self, record: &Record<'_>) -> Result<usize> {
+        let side = self.side_of_record(record)?;
+        if record.timestamp() < 0 {
+            return Err(Error::reject("it has no timestamp, so it belongs to no other record"));
+        }
+        Ok(side)
+    }
+
+    /// Counts a late record with this timestamp. Returns false if it is dropped.
+    pub(crate) fn takes_late(&self, at: i64) -> Result<bool> {
+        metrics::counter(LATE_RECORDS, 1)?;
+        match self.late {
+            Late::Join => Ok(true),
+            Late::Drop => Ok(false),
+            Late::Reject => Err(Error::reject(format!(
+                "it is late: records that may belong to its time {at} no longer wait; a longer `grace` keeps them"
+            ))),
+        }
     }
 
     /// Returns the timestamps of the records that belong to one with the timestamp `at`.

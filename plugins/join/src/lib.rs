@@ -1,58 +1,67 @@
-//! Joins the records of two topics that have the same key and nearly the same time.
+//! Joins two topics. `docs/plugins/joins.md` is the manual.
 //!
-//! ```yaml
-//! config:
-//!   topics: {order: orders, payment: payments}    # names in the output, and the topics; or only [orders, payments]
-//!   within: 10m             # the longest time between two records that belong together
-//!   grace: 30s              # how long to wait for records that are out of order; none by default
-//!   unmatched: [order]      # the records that are also written without a partner; none by default
-//!   late: join              # a late record gets the partners that still wait (the default); or `drop` or `reject` it
-//! ```
+//! | configuration | module | joins |
+//! | --- | --- | --- |
+//! | `within` | `window` | records with the same key and nearly the same time |
+//! | `as_of` | `as_of` | each record with the version of a row at its time |
+//! | neither | `tables` | the present rows of two tables |
 //!
-//! The output has the common key, and a value like `{"order":{"id":7},"payment":{"amount":12}}`.
-//!
-//! A record is joined with the waiting ones of the other topic, and then waits itself, until event time has
-//! passed its timestamp, `within` and `grace`. So each pair is written by the record that begins to wait later. If the
-//! pairs of a record are more than a call has room for, the record is *unfinished*: timers write the rest, and
-//! no record of its key is deleted until then.
+//! An output has a value like `{"order":{"id":7},"payment":{"amount":12}}`.
 
+mod as_of;
 mod config;
 mod deleted;
 mod room;
+mod tables;
 mod waiting;
+mod window;
 
-use config::{Config, Late, Plan};
-use deleted::Deleted;
-use millstream_sdk::description::{Description, Groups, Kind, Waits};
+use as_of::AsOf;
+use config::{Config, Mode};
+use millstream_sdk::description::{Description, Groups, Growth, Kind, Takes, Waits};
 use millstream_sdk::prelude::*;
-use millstream_sdk::{Clock, metrics};
-use room::Room;
-use waiting::{Held, Json, Place, Queues, Unfinished, Waiting};
+use table_rows::changed;
+use tables::Tables;
+use window::Window;
 
 /// The counter of records that can't have a partner, because their key or value is null.
 const IGNORED_RECORDS: &str = "ignored_records";
 /// The counter of records that may have missed a partner.
 const LATE_RECORDS: &str = "late_records";
-/// The counter of records that waited when their topic was removed from `topics`.
-const ABANDONED_RECORDS: &str = "abandoned_records";
 
-struct Join {
-    plan: Plan,
-    waiting: Waiting,
-    deleted: Deleted,
-    timers: Timers,
-    room: Room,
+enum Join {
+    Window(Box<Window>),
+    AsOf(Box<AsOf>),
+    Tables(Box<Tables>),
 }
 
 #[millstream_sdk::describe]
 fn description(config: Config) -> Result<Description> {
-    Ok(Description {
+    let plan = config.check().map_err(Error::stop)?;
+    // A pair has the time of its later record. Only a record without a partner is written when it is old.
+    let is_inner = plan.sides.iter().all(|side| !side.writes_unmatched);
+    let timed = Description {
         groups: Some(Groups::Key),
         writes: Some(Kind::Events),
         waits: Waits::ForTime,
-        delay_ms: config.check().map_err(Error::stop)?.wait_ms.unsigned_abs(),
+        delay_ms: (plan.wait_ms - if is_inner { plan.within_ms } else { 0 }).unsigned_abs(),
+        wait_ms: Some(plan.wait_ms.unsigned_abs()),
         keeps_time: true,
+        grows_with: Some(Growth::RecentRecords),
         ..Description::default()
+    };
+    Ok(match &plan.mode {
+        Mode::Window => timed,
+        Mode::AsOf => Description { waits: Waits::ForOrder, grows_with: Some(Growth::Versions), ..timed },
+        Mode::Tables { by } => Description {
+            groups: Some(Groups::Tables {
+                everywhere: (!by.is_empty()).then(|| plan.sides[1 - plan.main].topic.clone()),
+            }),
+            takes: Takes::Rows,
+            writes: Some(Kind::Table),
+            keeps_time: true,
+            ..Description::default()
+        },
     })
 }
 
@@ -61,221 +70,23 @@ impl Transform for Join {
     type Config = Config;
 
     fn new(config: Config) -> Result<Self> {
-        Ok(Self {
-            plan: config.check().map_err(Error::stop)?,
-            waiting: Waiting::open()?,
-            deleted: Deleted::open()?,
-            timers: Timers::open()?,
-            room: Room::default(),
+        let plan = config.check().map_err(Error::stop)?;
+        Ok(match plan.mode.clone() {
+            Mode::Window => Self::Window(Window::open(plan)?.into()),
+            Mode::AsOf => Self::AsOf(AsOf::open(plan)?.into()),
+            Mode::Tables { by } => Self::Tables(Tables::open(plan, &by)?.into()),
         })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
-        self.room.begin_record(out);
-        if record.timer().is_some() {
-            return self.on_timer(&record, out);
-        }
-        let topic = record.topic();
-        let Some(side) = self.plan.side_of(topic) else {
-            return Err(Error::stop(format!("the stage reads {topic:?}, which is not in `topics`")));
-        };
-        if record.timestamp() < 0 {
-            return Err(Error::reject("it has no timestamp, so it belongs to no other record"));
-        }
-        match (record.key(), record.value()) {
-            (Some(key), Some(value)) => self.on_record(&record, side, (key, Json::new(value)?), out),
-            (None, Some(value)) if self.plan.sides[side].writes_unmatched => {
-                let value = self.plan.output(side, &Json::new(value)?, None);
-                out.record(&record).value(value).emit()
+        match self {
+            Self::Window(_) if record.timer().is_some() && record.key() == Some(as_of::WAKE) => {
+                Err(changed("`as_of`"))
             }
-            _ => metrics::counter(IGNORED_RECORDS, 1),
+            Self::Window(join) => join.record(record, out),
+            Self::AsOf(join) => join.record(&record, out),
+            Self::Tables(join) => join.record(&record, out),
         }
-    }
-}
-
-impl Join {
-    /// Writes a record with each of its partners, and lets it wait for further ones.
-    fn on_record(
-        &mut self,
-        record: &Record<'_>,
-        side: usize,
-        (key, value): (&[u8], Json),
-        out: &mut Output<'_>,
-    ) -> Result<()> {
-        let at = record.timestamp();
-        let is_late = self.is_late(side, at)?;
-        if is_late {
-            metrics::counter(LATE_RECORDS, 1)?;
-            match self.plan.late {
-                Late::Join => {}
-                Late::Drop => return Ok(()),
-                Late::Reject => {
-                    return Err(Error::reject(format!(
-                        "it is late: records that may belong to its time {at} no longer wait; a longer `grace` \
-                         keeps them"
-                    )));
-                }
-            }
-        }
-        let mut queues = self.queues(key)?;
-        queues.check_room(key, &self.plan.sides[side].topic, &value)?;
-        if queues.earliest().is_none_or(|earliest| at < earliest) {
-            self.timers.set(Clock::Event, key, self.plan.end_of_wait(at))?;
-        }
-        let mut new = Unfinished { held: Held { at, value, matched: is_late }, next: Place::default() };
-        let is_finished = self.write_pairs(record, side, &mut queues, &mut new, out)?;
-        let topic = &self.plan.sides[side].topic;
-        if is_finished {
-            self.waiting.add((key, topic), &mut queues, new.held)?;
-        } else {
-            self.waiting.add_unfinished((key, topic), &mut queues, new)?;
-            self.continue_at_once(key)?;
-        }
-        self.waiting.put(key, queues)
-    }
-
-    /// True if a record's own wait is over, or if a partner may have been deleted. Neither holds within `grace`.
-    fn is_late(&mut self, side: usize, at: i64) -> Result<bool> {
-        let waits_from = self.waits_from()?;
-        let kept_from = self.deleted.before(&self.plan.sides[1 - side].topic, waits_from)?;
-        // The other topic's first record may come long after this one.
-        self.deleted.before(&self.plan.sides[side].topic, waits_from)?;
-        Ok(at < waits_from || at.saturating_sub(self.plan.within_ms).max(0) < kept_from)
-    }
-
-    /// Writes the next pairs of a record. Returns false if there was no room for all of them.
-    fn write_pairs(
-        &mut self,
-        cause: &Record<'_>,
-        side: usize,
-        queues: &mut Queues,
-        Unfinished { held, next }: &mut Unfinished,
-        out: &mut Output<'_>,
-    ) -> Result<bool> {
-        let Self { plan, waiting, room, .. } = self;
-        let partners = (cause.key().unwrap_or_default(), plan.sides[1 - side].topic.as_str());
-        waiting.visit(partners, queues, &plan.partner_times(held.at), next, |partner| {
-            if !room.take(out) {
-                return Ok(false);
-            }
-            held.matched = true;
-            partner.matched = true;
-            let pair = plan.output(side, &held.value, Some(&partner.value));
-            out.record(cause).value(pair).timestamp(held.at.max(partner.at)).emit()?;
-            Ok(true)
-        })
-    }
-
-    /// Does the work that is due for a key, and sets its next timer. The clock of the timer does not matter.
-    fn on_timer(&mut self, timer: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
-        let Some(key) = timer.key() else { return Ok(()) };
-        let mut queues = self.queues(key)?;
-        if self.finish_records(timer, key, &mut queues, out)? {
-            self.end_waits(timer, key, &mut queues, out)?;
-            if let Some(earliest) = queues.earliest() {
-                self.timers.set(Clock::Event, key, self.plan.end_of_wait(earliest))?;
-            }
-        } else {
-            self.continue_at_once(key)?;
-        }
-        self.waiting.put(key, queues)
-    }
-
-    /// Writes further pairs of the unfinished records of a key. Returns true if none is left.
-    fn finish_records(
-        &mut self,
-        timer: &Record<'_>,
-        key: &[u8],
-        queues: &mut Queues,
-        out: &mut Output<'_>,
-    ) -> Result<bool> {
-        for topic in queues.topics() {
-            while let Some(mut first) = self.waiting.first_unfinished((key, &topic), queues)? {
-                if let Some(side) = self.plan.side_of(&topic)
-                    && !self.write_pairs(timer, side, queues, &mut first, out)?
-                {
-                    self.waiting.put_first_unfinished((key, &topic), queues, first)?;
-                    return Ok(false);
-                }
-                self.waiting.finish_first((key, &topic), queues, first.held)?;
-            }
-        }
-        Ok(true)
-    }
-
-    /// Deletes the records of a key whose time is over, and writes the unmatched ones, as far as there is room.
-    fn end_waits(
-        &mut self,
-        timer: &Record<'_>,
-        key: &[u8],
-        queues: &mut Queues,
-        out: &mut Output<'_>,
-    ) -> Result<()> {
-        let waits_from = self.waits_from()?;
-        let Self { plan, waiting, deleted, room, .. } = self;
-        for topic in queues.topics() {
-            let side = plan.side_of(&topic);
-            let written_side = side.filter(|side| plan.sides[*side].writes_unmatched);
-            let (mut count, mut latest) = (0, None);
-            waiting.delete_before((key, &topic), queues, waits_from, |held| {
-                if let Some(side) = written_side.filter(|_| !held.matched) {
-                    if !room.take(out) {
-                        return Ok(false);
-                    }
-                    out.record(timer)
-                        .value(plan.output(side, &held.value, None))
-                        .timestamp(held.at)
-                        .emit()?;
-                }
-                count += 1;
-                latest = latest.max(Some(held.at));
-                Ok(true)
-            })?;
-            let Some(latest) = latest else { continue };
-            deleted.note(&topic, latest, waits_from)?;
-            if side.is_none() {
-                metrics::counter(ABANDONED_RECORDS, count)?;
-                log::warn(format!(
-                    "deleted {count} waiting records of topic {topic:?}, which is no longer in `topics`; to write \
-                     them, run `millstream pipeline flush` before such a change"
-                ));
-            }
-        }
-        Ok(())
-    }
-
-    /// Sets a timer that is due. One of event time comes before the stage's time moves on, but needs a known time.
-    fn continue_at_once(&mut self, key: &[u8]) -> Result<()> {
-        if self.timers.event_time()?.is_none() {
-            self.timers.set(Clock::Wall, key, 0)?;
-        }
-        self.timers.set(Clock::Event, key, 0)
-    }
-
-    /// Reads the records of a key. Older releases noted partners only for the topics of `unmatched`, so a topic that
-    /// may be new there gets these notes now.
-    fn queues(&mut self, key: &[u8]) -> Result<Queues> {
-        let mut queues = self.waiting.queues(key)?;
-        for (side, other) in [(0, 1), (1, 0)] {
-            let (side, other) = (&self.plan.sides[side], &self.plan.sides[other]);
-            if !side.writes_unmatched || queues.begin_notes(&side.topic) {
-                continue;
-            }
-            let mut times = Vec::new();
-            self.waiting.visit_all((key, &other.topic), &mut queues, |held| times.push(held.at))?;
-            times.sort_unstable();
-            self.waiting.visit_all((key, &side.topic), &mut queues, |held| {
-                let wanted = self.plan.partner_times(held.at);
-                let first = times.get(times.partition_point(|at| at < wanted.start()));
-                held.matched |= first.is_some_and(|at| wanted.contains(at));
-            })?;
-        }
-        Ok(queues)
-    }
-
-    /// Returns the earliest timestamp whose wait is not over.
-    fn waits_from(&self) -> Result<i64> {
-        Ok(self.timers.event_time()?.map_or(0, |now| now.saturating_sub(self.plan.wait_ms).max(0)))
     }
 }
 

@@ -232,7 +232,9 @@ fn mistakes_in_the_configuration_are_explained() {
     };
     check(r#"{"topics": ["a"], "within": "1s"}"#, "use two topics");
     check(r#"{"topics": ["a", "a"], "within": "1s"}"#, "twice");
-    check(r#"{"topics": ["a", "b"]}"#, "`within`");
+    check(r#"{"topics": ["a", "b"], "grace": "1s"}"#, "`within`");
+    check(r#"{"topics": ["a", "b"], "by": {"a": "x", "b": "y"}}"#, "fields of one table");
+    check(r#"{"topics": ["a", "b"], "as_of": "b", "unmatched": "b"}"#, "can only be \"a\"");
     check(r#"{"topics": ["a", "b"], "within": 10}"#, "write a time like");
     check(
         r#"{"topics": {"x": "a", "y": "b"}, "within": "1s", "unmatched": "a"}"#,

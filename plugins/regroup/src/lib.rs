@@ -4,17 +4,13 @@
 //! one. All records of a row come from one partition, so each group sees them in their order.
 
 use change_fields::envelope::{Envelope, Envelopes};
-use millstream_sdk::description::{
-    CHANGE_HEADER, Description, GONE_HEADER, GroupField, Groups, Keys, ROW_HEADER,
-};
+use millstream_sdk::description::{Description, GroupField, Groups, Keys};
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
 use millstream_sdk::{JsonFields, describe, json_text};
 use record_identity::{canonical, hex, sha256};
 use serde::Deserialize;
-
-/// The host puts this header back as the key, behind a repartition topic.
-const KEY_HEADER: &str = "__by.key";
+use table_rows::shuffle::{self, Change};
 
 #[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
@@ -66,17 +62,10 @@ impl Transform for Regroup {
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
-        let value = record.value().filter(|value| value.trim_ascii() != b"null");
-        let envelope = value.and_then(|value| self.envelopes.read(value));
-        let mark = record.header(CHANGE_HEADER).and_then(|header| header.value?.first().copied());
-        let op = mark.or(envelope.map(|envelope| envelope.op));
-        if op == Some(b't') {
-            return Err(Error::stop(
-                "the table was truncated, and its rows in other partitions can't be taken back: capture it again into an \
-                 empty topic, and reset this stage",
-            ));
+        let Change { envelope, mark, is_truncate, exists } = Change::of(&record, &self.envelopes);
+        if is_truncate {
+            return shuffle::output(&record, None, false, out.record(&record)).emit();
         }
-        let exists = value.is_some() && op != Some(b'd') && record.header(GONE_HEADER).is_none();
         match (record.key(), envelope, mark) {
             (Some(key), ..) => self.place(&record, key, exists, out),
             (None, Some(envelope), _) if mark != Some(b'r') => self.place_by_content(&record, envelope, out),
@@ -149,8 +138,7 @@ impl Regroup {
 }
 
 fn send(record: &Record<'_>, row: &[u8], group: &[u8], exists: bool, out: &mut Output<'_>) -> Result<()> {
-    let output = out.record(record).key(group).header(ROW_HEADER, "").header(KEY_HEADER, row);
-    if exists { output.emit() } else { output.null_value().emit() }
+    shuffle::output(record, Some(row), exists, out.record(record)).key(group).emit()
 }
 
 #[cfg(test)]
@@ -185,6 +173,7 @@ mod tests {
         let changes = [create, create, update, update].map(Input::value);
         assert_eq!(moves(&mut harness, changes), "+[1]+[1]-[1]+[2]-[1]+[2]");
         assert!(harness.run([update]).unwrap_err().reason().contains("is no row"));
-        assert!(harness.run([r#"{"op":"t","source":{}}"#]).unwrap_err().reason().contains("truncated"));
+        let truncate = harness.run([r#"{"op":"t","source":{}}"#]).unwrap().outputs.remove(0);
+        assert_eq!((truncate.key, truncate.value), (None, None));
     }
 }

@@ -22,16 +22,18 @@ use std::collections::BTreeMap;
 
 use millstream_sdk::description::{Description, Keys, ROW_HEADER};
 use millstream_sdk::prelude::*;
-use millstream_sdk::{Decimal, JsonFields};
+use millstream_sdk::{Decimal, FieldPath, JsonFields};
 use record_identity::{By as Paths, Identity, Missing};
 use serde::Deserialize;
+use table_rows::plain_key;
+use table_rows::shuffle::{self, Change, Envelopes, KEY_HEADER};
 
 /// Stands for the record's own key in the place of a field.
 const OWN_KEY: &str = "$key";
 /// In a repartition topic, these headers give a record's key and source, and mark a row. So no producer may set them.
-const HOST_HEADERS: [&str; 3] = ["__by.key", "__by.source", ROW_HEADER];
+const HOST_HEADERS: [&str; 3] = [KEY_HEADER, "__by.source", ROW_HEADER];
 
-/// The host sets `groups`, `key_header` and `source_header` in the stages that write its repartition topics.
+/// The host sets `groups`, `everywhere`, `key_header` and `source_header` in the stages that write its repartition topics.
 #[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
@@ -39,6 +41,8 @@ struct Config {
     by: Option<By>,
     /// In place of `by`: the `by` of builtin:aggregate, which takes a missing field as null.
     groups: Option<Vec<Group>>,
+    /// Takes the records as rows of tables, and leaves those of these topics without a key.
+    everywhere: Option<Vec<String>>,
     /// The name of a header that gets the record's own key. The fields of `by` are then compared as builtin:dedupe does it.
     key_header: Option<String>,
     /// The name of a header that gets `TOPIC PARTITION OFFSET`.
@@ -64,6 +68,8 @@ struct Rekey {
     keys: Vec<(Option<String>, Key)>,
     /// Replaces `keys`, with the name of the header for the record's own key.
     identity: Option<(Identity, String)>,
+    everywhere: Option<Vec<String>>,
+    envelopes: Envelopes,
     source_header: Option<String>,
 }
 
@@ -77,6 +83,8 @@ struct Key {
 
 enum Part {
     OwnKey,
+    /// A field of the own key, which a tombstone has, too.
+    InKey(FieldPath),
     /// With `first`, only so many characters of a text count.
     Field {
         path: String,
@@ -111,7 +119,13 @@ impl Transform for Rekey {
             (None, Some(groups)) => vec![(None, Key::of_groups(groups)?)],
             (None, None) => return Err(Error::stop("missing field `by`")),
         };
-        Ok(Self { keys, identity, source_header: config.source_header })
+        Ok(Self {
+            keys,
+            identity,
+            everywhere: config.everywhere,
+            envelopes: Envelopes::new()?,
+            source_header: config.source_header,
+        })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
@@ -121,6 +135,17 @@ impl Transform for Rekey {
         let key =
             match (&self.identity, self.keys.iter().find(|(of, _)| of.as_ref().is_none_or(|of| of == topic)))
             {
+                _ if self.everywhere.is_some() => {
+                    let change = Change::of(&record, &self.envelopes);
+                    if record.key().is_none() && !change.is_truncate {
+                        return Err(Error::stop(
+                            "a row of the table has no key: write its records with keys",
+                        ));
+                    }
+                    output = shuffle::output(&record, record.key(), change.exists, output);
+                    let is_everywhere = self.everywhere.iter().flatten().any(|of| of == topic);
+                    record.key().filter(|_| !is_everywhere).map(|key| plain_key(key, true)).transpose()?
+                }
                 (Some((identity, name)), _) => {
                     output = match record.key() {
                         Some(key) => output.header(name.as_str(), key),
@@ -154,7 +179,11 @@ impl Key {
         }
         let mut key = Self::default();
         for path in paths {
-            if path == OWN_KEY { key.parts.push(Part::OwnKey) } else { key.add(path, None)? }
+            match path.strip_prefix("$key.") {
+                Some(inner) => key.parts.push(Part::InKey(FieldPath::new(inner).map_err(Error::stop)?)),
+                None if path == OWN_KEY => key.parts.push(Part::OwnKey),
+                None => key.add(path, None)?,
+            }
         }
         Ok(key)
     }
@@ -198,6 +227,10 @@ impl Key {
         found: &[Option<&'j str>],
     ) -> Result<Cow<'j, str>> {
         let quoted = |text: &str| Cow::Owned(serde_json::Value::from(text).to_string());
+        if let Part::InKey(path) = part {
+            let json = record.key().and_then(|key| path.one(key).ok()?).filter(|json| *json != "null");
+            return Ok(json.ok_or("its key lacks the field that `by` names")?.to_owned().into());
+        }
         let Part::Field { path, field, first } = part else {
             let key = record.key().and_then(|key| std::str::from_utf8(key).ok());
             return Ok(quoted(

@@ -1,0 +1,116 @@
+//! Gives each record the version that a row had at the record's time.
+//!
+//! A record waits until event time has passed it, so that all earlier versions have arrived. Versions are never deleted,
+//! so a record of any age gets the right one.
+
+use millstream_sdk::prelude::*;
+use record_gate::{Held, Waiting};
+use table_rows::shuffle::{Change, Envelopes};
+use table_rows::{MadeWith, STEP_BYTES, STEP_ROWS, WORK, changed, check_whole, prefix_of};
+
+use crate::IGNORED_RECORDS;
+use crate::config::Plan;
+use crate::waiting::Json;
+
+/// The key of the timers that end a wait.
+pub(crate) const WAKE: &[u8] = b"\0as-of";
+
+pub(crate) struct AsOf {
+    plan: Plan,
+    made_with: MadeWith,
+    waiting: Waiting,
+    envelopes: Envelopes,
+    /// By key, the latest first. `None` is a delete.
+    versions: State<Option<Json>>,
+    /// By key, the latest time for which a version was looked up.
+    answered: State<i64>,
+    timers: Timers,
+}
+
+impl AsOf {
+    pub(crate) fn open(plan: Plan) -> Result<Self> {
+        Ok(Self {
+            made_with: MadeWith::open(&plan.sides[1 - plan.main].topic)?,
+            plan,
+            waiting: Waiting::open()?,
+            envelopes: Envelopes::new()?,
+            versions: State::open("versions")?,
+            answered: State::open("answered")?,
+            timers: Timers::open()?,
+        })
+    }
+
+    pub(crate) fn record(&mut self, record: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        self.made_with.check("another `as_of`")?;
+        match record.timer().and(record.key()) {
+            Some(WAKE) => return self.timers.set(Clock::Event, WORK, 0),
+            Some(WORK) => return self.release(record, out),
+            Some(_) => return Err(changed("`within`")),
+            None => self.made_with.count(self.made_with.is_used()?, true)?,
+        }
+        let (is_main, at) = (self.plan.side_of_timed(record)? == self.plan.main, record.timestamp());
+        let value = record.value().map(Json::new).transpose()?;
+        match record.key() {
+            key if is_main && value.is_some() => {
+                self.waiting.add(record, &key.map(prefix_of).unwrap_or_default())?;
+                self.timers.set(Clock::Event, WAKE, self.plan.end_of_wait(at))
+            }
+            Some([b'{', b'"', ..]) if !is_main => {
+                Err(Error::stop("its key is an object: name its field in the stage's `by`, like $key.id"))
+            }
+            Some(key) if !is_main => {
+                let value = value.filter(|_| Change::of(record, &self.envelopes).exists);
+                value.iter().try_for_each(|json| check_whole(json.text()))?;
+                let prefix = prefix_of(key);
+                if self.answered.get(&prefix)? >= Some(at) && !self.plan.takes_late(at)? {
+                    return Ok(());
+                }
+                self.versions.put(version_key(&prefix, at), value)
+            }
+            None if !is_main && Change::of(record, &self.envelopes).is_truncate => Err(Error::stop(
+                "`as_of` can't follow a TRUNCATE: filter it out, to keep the versions before it",
+            )),
+            _ => metrics::counter(IGNORED_RECORDS, 1),
+        }
+    }
+
+    fn release(&mut self, timer: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        let waits_from =
+            self.timers.event_time()?.map_or(0, |now| now.saturating_sub(self.plan.wait_ms).max(0));
+        for mut held in self.waiting.before(waits_from, STEP_ROWS, STEP_BYTES)? {
+            if out.bytes() >= STEP_BYTES {
+                break;
+            }
+            let version = self.version_for(&held)?;
+            if version.is_some() || self.plan.sides[self.plan.main].writes_unmatched {
+                let pair = self.plan.output(
+                    self.plan.main,
+                    &Json::new(held.value().unwrap_or_default())?,
+                    version.as_ref(),
+                );
+                held.restore(out.record(timer)).value(pair).emit()?;
+            }
+            held.copies = 0;
+            self.waiting.put(held)?;
+        }
+        match self.waiting.earliest()? {
+            Some(at) if at < waits_from => self.timers.set(Clock::Event, WORK, 0),
+            Some(at) => self.timers.set(Clock::Event, WAKE, self.plan.end_of_wait(at)),
+            None => Ok(()),
+        }
+    }
+
+    fn version_for(&mut self, held: &Held) -> Result<Option<Json>> {
+        let prefix = held.group();
+        if prefix.is_empty() {
+            return Ok(None);
+        }
+        self.answered.update(prefix, |latest| held.at.max(latest.unwrap_or(0)))?;
+        let mut earlier = self.versions.range(version_key(prefix, held.at), [prefix, b"!"].concat())?;
+        Ok(earlier.next().transpose()?.and_then(|(_, version)| version))
+    }
+}
+
+fn version_key(prefix: &[u8], at: i64) -> Vec<u8> {
+    [prefix, format!(" {:016x}", !at).as_bytes()].concat()
+}

@@ -1,0 +1,230 @@
+//! Joins the present rows of two tables.
+//!
+//! A result has the key of its row in the main table, and that key decides its partition. So only one task ever writes it,
+//! even if its foreign key changes. For that, each partition has all rows of a table that a foreign key refers to.
+
+use millstream_sdk::description::{Origin, ROW_HEADER};
+use millstream_sdk::prelude::*;
+use millstream_sdk::{Expected, JsonFields};
+use serde::{Deserialize, Serialize};
+use table_rows::{
+    MadeWith, STEP_BYTES, STEP_ROWS, Truncates, WORK, begin_work, check_whole, continue_at_once,
+    key_of_values, origin_of, plain_key, prefix_of,
+};
+
+use crate::config::Plan;
+use crate::waiting::Json;
+
+/// The indexes of the tables, and the names of their stores.
+const MAIN: usize = 0;
+const OTHER: usize = 1;
+const STORES: [&str; 2] = ["rows", "partners"];
+
+pub(crate) struct Tables {
+    plan: Plan,
+    fields: JsonFields,
+    /// The fields of the foreign key.
+    by: Vec<(usize, Expected)>,
+    made_with: MadeWith,
+    rows: [State<Row>; 2],
+    truncates: [Truncates; 2],
+    /// The prefix of a foreign key, a slash, and the key of a row that has it.
+    references: State<()>,
+    /// By the prefix of a partner that has changed: its time, and the first reference whose result is outdated.
+    outdated: State<(i64, Vec<u8>)>,
+    /// The keys that have a result.
+    written: State<()>,
+    /// The keys for whose result a call had no room, each with its time.
+    postponed: State<i64>,
+    timers: Timers,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Row {
+    origin: Origin,
+    value: Json,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    foreign_key: Option<String>,
+}
+
+/// The record or timer that changes results, and their time.
+type Cause<'a> = (&'a Record<'a>, i64);
+
+impl Tables {
+    pub(crate) fn open(plan: Plan, by: &[String]) -> Result<Self> {
+        let mut fields = JsonFields::default();
+        let sides = plan.sides.each_ref().map(|side| (&side.topic, &side.name, side.writes_unmatched));
+        let field = |path: &String| Ok((fields.add(path).map_err(Error::stop)?, Expected::field(path)));
+        Ok(Self {
+            made_with: MadeWith::open(&(sides, plan.main, by))?,
+            by: by.iter().map(field).collect::<Result<_>>()?,
+            plan,
+            fields,
+            rows: [State::open(STORES[MAIN])?, State::open(STORES[OTHER])?],
+            truncates: [Truncates::open(STORES[MAIN])?, Truncates::open(STORES[OTHER])?],
+            references: State::open("references")?,
+            outdated: State::open("outdated")?,
+            written: State::open("written")?,
+            postponed: State::open("postponed")?,
+            timers: Timers::open()?,
+        })
+    }
+
+    pub(crate) fn record(&mut self, record: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        self.made_with.check("other `topics`, `by` or `unmatched`")?;
+        if record.timer().is_some() {
+            return self.work(record, out);
+        }
+        if record.header(ROW_HEADER).is_none() {
+            return Err(Error::stop(
+                "a join of tables needs a pipeline that is applied at cluster level 4; for events, add `within`",
+            ));
+        }
+        let table = if self.plan.side_of_record(record)? == self.plan.main { MAIN } else { OTHER };
+        let origin = origin_of(record);
+        let Some(key) = record.key() else { return self.truncates[table].add(origin, &mut self.timers) };
+        let key = match (self.by.is_empty(), table) {
+            (false, MAIN) => key.to_vec(),
+            (false, _) if key.starts_with(b"\0") || str::from_utf8(key).is_err() => {
+                return Err(Error::stop(
+                    "its key is not text, so no foreign key can equal it: decode the keys first",
+                ));
+            }
+            _ => plain_key(key, self.by.is_empty())?,
+        };
+        if let Some(old) = self.rows[table].get(&key)?.filter(|old| old.origin.partition != origin.partition)
+        {
+            return Err(Error::stop(format!(
+                "its key is in the partitions {} and {}, so the order of its changes is unknown: write the rows to a new \
+                 topic with one partitioner, and read that in a new stage",
+                old.origin.partition, origin.partition
+            )));
+        }
+        let row = match record.value() {
+            Some(value) if !self.truncates[table].have_deleted(&origin)? => {
+                let foreign_key =
+                    if table == MAIN && !self.by.is_empty() { self.foreign_key(value)? } else { None };
+                let value = Json::new(value)?;
+                check_whole(value.text())?;
+                Some(Row { origin, value, foreign_key })
+            }
+            _ => None,
+        };
+        self.replace(table, &key, row, (record, record.timestamp()), out)
+    }
+
+    /// Returns `None` if a part of it is null or missing.
+    fn foreign_key(&self, value: &[u8]) -> Result<Option<String>> {
+        let found = self.fields.find(Some(value))?;
+        self.by.iter().for_each(|(field, expected)| expected.note(found[*field].is_some()));
+        let values: Option<Vec<&str>> =
+            self.by.iter().map(|(field, _)| found[*field].filter(|json| *json != "null")).collect();
+        let key = |values: Vec<&str>| match values[..] {
+            [object] if object.starts_with('{') => {
+                Ok(String::from_utf8(plain_key(object.as_bytes(), false)?)?)
+            }
+            _ => key_of_values(&values),
+        };
+        values.map(key).transpose()
+    }
+
+    fn replace(
+        &mut self,
+        table: usize,
+        key: &[u8],
+        row: Option<Row>,
+        cause: Cause<'_>,
+        out: &mut Output<'_>,
+    ) -> Result<()> {
+        let old = self.rows[table].get(key)?;
+        if old.is_none() && row.is_none() {
+            return Ok(());
+        }
+        self.made_with.count(old.is_some(), row.is_some())?;
+        let [before, now] = [&old, &row].map(|row| {
+            Some([&prefix_of(row.as_ref()?.foreign_key.as_ref()?.as_bytes())[..], b"/", key].concat())
+        });
+        if before != now {
+            before.into_iter().try_for_each(|reference| self.references.delete(reference))?;
+            now.into_iter().try_for_each(|reference| self.references.put(reference, ()))?;
+        }
+        match row {
+            Some(row) => self.rows[table].put(key, row)?,
+            None => self.rows[table].delete(key)?,
+        }
+        if table == MAIN || self.by.is_empty() {
+            return self.write(key, cause, out);
+        }
+        self.outdated.put(prefix_of(key), (cause.1, Vec::new()))?;
+        continue_at_once(&mut self.timers, WORK)
+    }
+
+    /// Writes the present result of a key, or a tombstone if it has ended.
+    fn write(&mut self, key: &[u8], (cause, at): Cause<'_>, out: &mut Output<'_>) -> Result<()> {
+        if out.bytes() >= STEP_BYTES {
+            self.postponed.put(key, at)?;
+            return continue_at_once(&mut self.timers, WORK);
+        }
+        let row = self.rows[MAIN].get(key)?;
+        let foreign_key = row.as_ref().and_then(|row| row.foreign_key.as_ref()).map(String::as_bytes);
+        let partner_key = if self.by.is_empty() { Some(key) } else { foreign_key };
+        let partner = partner_key.map_or(Ok(None), |key| self.rows[OTHER].get(key))?;
+        let plan = &self.plan;
+        let alone = |side: usize, row: Row| {
+            plan.sides[side].writes_unmatched.then(|| plan.output(side, &row.value, None))
+        };
+        let result = match (row, partner) {
+            (Some(row), Some(partner)) => Some(plan.output(plan.main, &row.value, Some(&partner.value))),
+            (Some(row), None) => alone(plan.main, row),
+            (None, partner) => partner.and_then(|partner| alone(1 - plan.main, partner)),
+        };
+        match (self.written.get(key)?, &result) {
+            (None, None) => return Ok(()),
+            (None, Some(_)) => self.written.put(key, ())?,
+            (Some(()), None) => self.written.delete(key)?,
+            (Some(()), Some(_)) => {}
+        }
+        let output = out.record(cause).key(key).clear_headers().timestamp(at);
+        match result {
+            Some(value) => output.value(value).emit(),
+            None => output.null_value().emit(),
+        }
+    }
+
+    /// Deletes some truncated rows, and writes some outdated results again.
+    fn work(&mut self, timer: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        begin_work(&mut self.timers)?;
+        for table in [MAIN, OTHER] {
+            for (key, at) in
+                self.truncates[table].next_rows(&self.rows[table], &mut self.timers, |row| row.origin)?
+            {
+                self.replace(table, &key, None, (timer, at), out)?;
+            }
+        }
+        for (key, at) in self.postponed.scan("")?.take(STEP_ROWS).collect::<Result<Vec<_>>>()? {
+            continue_at_once(&mut self.timers, WORK)?;
+            self.postponed.delete(&key)?;
+            self.write(&key, (timer, at), out)?;
+        }
+        let partners = self.outdated.scan("")?.take(STEP_ROWS).collect::<Result<Vec<_>>>()?;
+        if !partners.is_empty() {
+            continue_at_once(&mut self.timers, WORK)?;
+        }
+        let mut room = STEP_ROWS;
+        for (prefix, (at, first)) in partners {
+            // A zero is the character behind the slash.
+            let references =
+                self.references.range([&prefix[..], b"/", &first].concat(), [&prefix[..], b"0"].concat())?;
+            for (reference, ()) in references.take(room + 1).collect::<Result<Vec<_>>>()? {
+                let key = &reference[prefix.len() + 1..];
+                if room == 0 || out.bytes() >= STEP_BYTES {
+                    return self.outdated.put(prefix, (at, key.to_vec()));
+                }
+                room -= 1;
+                self.write(key, (timer, at), out)?;
+            }
+            self.outdated.delete(prefix)?;
+        }
+        Ok(())
+    }
+}

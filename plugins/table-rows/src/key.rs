@@ -1,0 +1,54 @@
+//! One form for the keys that mean the same row.
+
+use millstream_sdk::{Result, check_json_nesting, json_members, json_text};
+use record_identity::{canonical, hex, sha256};
+use serde::de::IgnoredAny;
+
+/// Returns `7` for `"7"` and `{"id":7}`, and `["a",7]` for `{"shop":"a","id":7}`. Other keys stay as they are.
+/// With `keeps_names`, an object with several fields stays one, in which their order does not matter.
+pub fn plain_key(key: &[u8], keeps_names: bool) -> Result<Vec<u8>> {
+    let is_json = matches!(key, [b'{' | b'[' | b'"', ..])
+        && check_json_nesting(key).is_ok()
+        && serde_json::from_slice::<IgnoredAny>(key).is_ok();
+    let Some(json) = str::from_utf8(key).ok().filter(|_| is_json) else { return Ok(key.to_vec()) };
+    let (names, values): (Vec<_>, Vec<_>) =
+        if json.starts_with('{') { json_members(json)?.unzip() } else { (Vec::new(), vec![json.trim_end()]) };
+    match values[..] {
+        [_, payload] if names == ["schema", "payload"] => plain_key(payload.as_bytes(), keeps_names),
+        [_, _, ..] if keeps_names => Ok(canonical(json)?.as_bytes().to_vec()),
+        _ => key_of_values(&values).map(String::into_bytes),
+    }
+}
+
+/// Returns the plain key that has these JSON values.
+pub fn key_of_values(values: &[&str]) -> Result<String> {
+    match values {
+        [text] if text.starts_with('"') => Ok(json_text(text)?.unwrap_or_default().into_owned()),
+        [only] => Ok(canonical(only)?.into_owned()),
+        _ => Ok(canonical(&format!("[{}]", values.join(",")))?.into_owned()),
+    }
+}
+
+/// Returns the beginning for a key's entries in a store. That of no other key begins with it.
+pub fn prefix_of(key: &[u8]) -> Vec<u8> {
+    match key.len() {
+        length @ ..64 => [format!("{length}:").as_bytes(), key].concat(),
+        _ => format!("#{}", hex(&sha256([key])[..16])).into_bytes(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::plain_key;
+
+    #[test]
+    fn keys_with_one_meaning_have_one_form() {
+        let plain = |key: &str, names| String::from_utf8(plain_key(key.as_bytes(), names).unwrap()).unwrap();
+        for key in ["7", r#""7""#, r#"{"id": 7.0}"#, r#"{"schema":{},"payload":{"id":"7"}}"#] {
+            assert_eq!(plain(key, true), "7");
+        }
+        assert_eq!(plain(r#"{"y":1, "x":2}"#, true), r#"{"x":2,"y":1}"#);
+        assert_eq!(plain(r#"{"y":1, "x":2}"#, false), "[1,2]");
+        assert_eq!(plain("{no JSON", false), "{no JSON");
+    }
+}

@@ -1,0 +1,54 @@
+//! The common part of the plugins that keep the rows of tables, and of those that shuffle them.
+
+mod key;
+mod made_with;
+pub mod shuffle;
+mod truncates;
+
+use millstream_sdk::description::{Origin, ROW_HEADER, UNCHANGED};
+use millstream_sdk::prelude::*;
+
+pub use key::{key_of_values, plain_key, prefix_of};
+pub use made_with::{MadeWith, changed};
+pub use truncates::Truncates;
+
+/// The key of the timer for work that is too much for one call. A call gets it only once.
+pub const WORK: &[u8] = b"\0work";
+/// The rows, and the bytes of outputs, after which that timer leaves the rest to the next call.
+pub const STEP_ROWS: usize = 250;
+pub const STEP_BYTES: usize = 4 << 20;
+
+/// Sets a timer that is due. One of event time comes before the stage's time moves on, and a flush waits for it, but it
+/// needs a known time.
+pub fn continue_at_once(timers: &mut Timers, key: &[u8]) -> Result<()> {
+    if timers.event_time()?.is_none() {
+        timers.set(Clock::Wall, key, 0)?;
+    }
+    timers.set(Clock::Event, key, 0)
+}
+
+/// Begins the work of the timer [`WORK`]. That of event time would otherwise stay until this time is known.
+pub fn begin_work(timers: &mut Timers) -> Result<()> {
+    timers.cancel(Clock::Event, WORK, 0)
+}
+
+/// Returns the origin of a record that the shuffle of a table has brought.
+pub fn origin_of(record: &Record<'_>) -> Origin {
+    let header = |name: &str| record.header(name)?.value;
+    let place = header(ROW_HEADER).and_then(|text| {
+        let (partition, offset) = str::from_utf8(text).ok()?.split_once(' ')?;
+        partition.parse().ok().zip(offset.parse().ok())
+    });
+    let (partition, offset) = place.unwrap_or((record.partition().cast_signed(), record.offset()));
+    Origin::new(partition, offset, record.timestamp(), header)
+}
+
+/// Stops the stage if this JSON lacks a value of its row.
+pub fn check_whole(json: &str) -> Result<()> {
+    if json.contains(UNCHANGED) {
+        return Err(Error::stop(
+            "a field has a placeholder for a large value that is unchanged: capture the table with REPLICA IDENTITY FULL",
+        ));
+    }
+    Ok(())
+}

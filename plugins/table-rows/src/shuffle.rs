@@ -1,0 +1,56 @@
+//! Reads the changes of a table, and writes them to a repartition topic.
+
+use change_fields::envelope::Envelope;
+pub use change_fields::envelope::Envelopes;
+use millstream_sdk::RecordBuilder;
+use millstream_sdk::description::{CHANGE_HEADER, GONE_HEADER, ROW_HEADER};
+use millstream_sdk::prelude::*;
+
+/// The host puts this header back as the key, behind a repartition topic.
+pub const KEY_HEADER: &str = "__by.key";
+
+/// The meaning of a table's record.
+pub struct Change<'r> {
+    pub envelope: Option<Envelope<'r>>,
+    /// The letter in [`CHANGE_HEADER`].
+    pub mark: Option<u8>,
+    pub is_truncate: bool,
+    /// True if its row exists afterwards.
+    pub exists: bool,
+}
+
+impl<'r> Change<'r> {
+    pub fn of(record: &Record<'r>, envelopes: &Envelopes) -> Self {
+        let value = record.value().filter(|value| value.trim_ascii() != b"null");
+        let envelope = value.and_then(|value| envelopes.read(value));
+        let mark = record.header(CHANGE_HEADER).and_then(|header| header.value?.first().copied());
+        let op = mark.or(envelope.map(|envelope| envelope.op));
+        let is_truncate = op == Some(b't') && record.key().is_none();
+        let exists =
+            value.is_some() && !is_truncate && op != Some(b'd') && record.header(GONE_HEADER).is_none();
+        Self { envelope, mark, is_truncate, exists }
+    }
+
+    /// True for a captured change that is no new row.
+    pub fn replaces_rows(&self) -> bool {
+        self.mark.map_or(self.envelope.is_some_and(|change| !matches!(change.op, b'c' | b'r')), |mark| {
+            mark != b'c'
+        })
+    }
+}
+
+/// Begins the output for a row, or without `row` for a TRUNCATE. Unless it gets a key, it goes to all partitions.
+pub fn output<'o, 'r>(
+    record: &Record<'r>,
+    row: Option<&[u8]>,
+    exists: bool,
+    output: RecordBuilder<'o, 'r>,
+) -> RecordBuilder<'o, 'r> {
+    let place = format!("{} {}", record.partition(), record.offset());
+    let output = output.null_key().remove_header(ROW_HEADER).header(ROW_HEADER, place);
+    let output = if exists { output } else { output.null_value() };
+    match row {
+        Some(row) => output.header(KEY_HEADER, row.to_vec()),
+        None => output.null_header(KEY_HEADER),
+    }
+}

@@ -1,0 +1,286 @@
+//! Keeps the first rows of each group, by an order.
+//!
+//! ```yaml
+//! config: {by: [shop], order: [{desc: amount}, id], limit: 3}
+//! ```
+//!
+//! A result has its group and its rank as its key, like `["kyoto",1]`, so only the task of that group writes it. A record
+//! marks its group as outdated, and a timer writes the ranks that have changed.
+
+mod order;
+
+use millstream_sdk::description::{
+    Description, GroupField, Groups, Growth, KEY_FIELDS_HEADER, Kind, Origin, ROW_HEADER, Takes,
+};
+use millstream_sdk::prelude::*;
+use millstream_sdk::state::Bytes;
+use millstream_sdk::{Expected, JsonFields, JsonObject};
+use order::Criterion;
+use record_identity::{By, canonical, first_bits, sha256};
+use serde::{Deserialize, Serialize};
+use table_rows::shuffle::{Change, Envelopes};
+use table_rows::{
+    MadeWith, STEP_BYTES, STEP_ROWS, Truncates, WORK, begin_work, changed, check_whole, continue_at_once,
+    key_of_values, origin_of, prefix_of,
+};
+
+/// All ranks of a group fit the outputs of one call.
+const LIMIT_MAX: usize = 500;
+const ROWS: &str = "rows";
+
+#[derive(Deserialize, ConfigSchema)]
+#[serde(deny_unknown_fields)]
+struct Config {
+    /// The fields of a group. By default, all rows are one group.
+    by: Option<By>,
+    /// A list of FIELD or {desc: FIELD}. Later fields decide among rows with equal earlier ones.
+    order: Vec<Criterion>,
+    /// The number of rows of each group, up to 500.
+    limit: usize,
+    /// The field that gets the rank, from 1; `rank` by default.
+    #[serde(rename = "as")]
+    rank: Option<String>,
+}
+
+struct Top {
+    by: Vec<String>,
+    order: Vec<Criterion>,
+    limit: usize,
+    rank: String,
+    json: JsonFields,
+    envelopes: Envelopes,
+    /// Those of `by`, and then those of `order`.
+    fields: Vec<(usize, Expected)>,
+    made_with: MadeWith,
+    /// The values, by the prefix of their group and their place.
+    sorted: State<Bytes>,
+    /// The rows of a table, by their keys.
+    rows: State<Row>,
+    groups: State<Group>,
+    /// The time of each group's last change, until its ranks are written.
+    outdated: State<i64>,
+    truncates: Truncates,
+    timers: Timers,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Row {
+    origin: Origin,
+    group: String,
+    place: Vec<u8>,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Group {
+    /// The JSON of its fields.
+    values: Vec<String>,
+    is_of_table: bool,
+    /// A hash of the value that was written for each rank.
+    written: Vec<u64>,
+    /// The place of the last rank, if all are taken.
+    last: Option<Vec<u8>>,
+}
+
+#[millstream_sdk::describe]
+fn description(config: Config) -> Result<Description> {
+    Ok(Description {
+        groups: Some(Groups::Fields(
+            config.by.into_iter().flat_map(By::paths).map(GroupField::Whole).collect(),
+        )),
+        takes: Takes::Rows,
+        writes: Some(Kind::Table),
+        keeps_time: true,
+        grows_with: Some(Growth::Groups),
+        is_slow: true,
+        ..Description::default()
+    })
+}
+
+#[transform]
+impl Transform for Top {
+    type Config = Config;
+
+    fn new(Config { by, order, limit, rank }: Config) -> Result<Self> {
+        if !(1..=LIMIT_MAX).contains(&limit) {
+            return Err(Error::stop(format!("`limit` is {limit}: use 1 to {LIMIT_MAX}")));
+        }
+        if order.is_empty() {
+            return Err(Error::stop("`order` names no field: write it like [{desc: amount}, id]"));
+        }
+        let (by, rank) = (by.map(By::paths).unwrap_or_default(), rank.unwrap_or_else(|| "rank".to_owned()));
+        let mut json = JsonFields::default();
+        let paths = by.iter().map(String::as_str).chain(order.iter().map(Criterion::path));
+        let fields = paths.map(|path| Ok((json.add(path).map_err(Error::stop)?, Expected::field(path))));
+        Ok(Self {
+            fields: fields.collect::<Result<_>>()?,
+            made_with: MadeWith::open(&(&by, &order, limit, &rank))?,
+            by,
+            order,
+            limit,
+            rank,
+            json,
+            envelopes: Envelopes::new()?,
+            sorted: State::open("sorted")?,
+            rows: State::open(ROWS)?,
+            groups: State::open("groups")?,
+            outdated: State::open("outdated")?,
+            truncates: Truncates::open(ROWS)?,
+            timers: Timers::open()?,
+        })
+    }
+
+    fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        self.made_with.check("another `by`, `order`, `limit` or `as`")?;
+        if record.timer().is_some() {
+            return self.work(&record, out);
+        }
+        let origin = origin_of(&record);
+        match (record.header(ROW_HEADER), record.key()) {
+            (None, _) if Change::of(&record, &self.envelopes).replaces_rows() => Err(Error::stop(
+                "the record updates or deletes a captured row, but the stage reads events: add `read: table`, and reset it",
+            )),
+            (None, _) => self.add(&record, None, origin),
+            (Some(_), None) => self.truncates.add(origin, &mut self.timers),
+            (Some(_), Some(key)) => {
+                self.delete(key, origin.at)?;
+                if record.value().is_none() || self.truncates.have_deleted(&origin)? {
+                    return Ok(());
+                }
+                self.add(&record, Some(key), origin)
+            }
+        }
+    }
+}
+
+impl Top {
+    /// Adds the row of a table, or without `key` an event.
+    fn add(&mut self, record: &Record<'_>, key: Option<&[u8]>, origin: Origin) -> Result<()> {
+        let value = record.json_object()?.to_string();
+        check_whole(&value)?;
+        let found = self.json.find(record.value())?;
+        self.fields.iter().for_each(|(field, expected)| expected.note(found[*field].is_some()));
+        let mut fields = self.fields.iter().map(|(field, _)| found[*field].unwrap_or("null"));
+        let values = fields.by_ref().take(self.by.len()).map(|json| match json.starts_with(['{', '[']) {
+            true => Err(Error::reject("a field of `by` is an array or an object, which can't be a group")),
+            false => Ok(canonical(json)?.into_owned()),
+        });
+        let values = values.collect::<Result<Vec<_>>>()?;
+        let name = format!("[{}]", values.join(","));
+        let places = self.order.iter().zip(fields).map(|(criterion, json)| criterion.place(json));
+        let mut place = places.collect::<Result<Vec<_>>>()?.concat();
+        place.extend(key.unwrap_or([origin.at, origin.offset].map(i64::to_be_bytes).as_flattened()));
+        match self.groups.get(&name)? {
+            Some(group) if group.is_of_table != key.is_some() => return Err(changed("another `read`")),
+            Some(_) => {}
+            None => {
+                self.made_with.count(false, true)?;
+                self.groups.put(&name, Group { values, is_of_table: key.is_some(), ..Group::default() })?;
+            }
+        }
+        // No event moves up later.
+        if self.touch(&name, &place, origin.at)? || key.is_some() {
+            self.sorted.put(sorted_key(name.as_bytes(), &place), Bytes(value.into_bytes()))?;
+        }
+        key.map_or(Ok(()), |key| self.rows.put(key, Row { origin, group: name, place }))
+    }
+
+    fn delete(&mut self, key: &[u8], at: i64) -> Result<()> {
+        let Some(Row { group, place, .. }) = self.rows.get(key)? else { return Ok(()) };
+        self.touch(&group, &place, at)?;
+        self.sorted.delete(sorted_key(group.as_bytes(), &place))?;
+        self.rows.delete(key)
+    }
+
+    /// Marks a group as outdated and returns true, unless the place is behind its last rank.
+    fn touch(&mut self, group: &str, place: &[u8], at: i64) -> Result<bool> {
+        if self.groups.get(group)?.and_then(|group| group.last).is_some_and(|last| *last < *place) {
+            return Ok(false);
+        }
+        self.outdated.put(group, at)?;
+        continue_at_once(&mut self.timers, WORK).map(|()| true)
+    }
+
+    fn work(&mut self, timer: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        begin_work(&mut self.timers)?;
+        for (key, at) in self.truncates.next_rows(&self.rows, &mut self.timers, |row| row.origin)? {
+            self.delete(&key, at)?;
+        }
+        let mut rows = 0;
+        for (name, at) in self.outdated.scan("")?.take(STEP_ROWS).collect::<Result<Vec<_>>>()? {
+            continue_at_once(&mut self.timers, WORK)?;
+            if rows >= STEP_ROWS || out.bytes() >= STEP_BYTES {
+                break;
+            }
+            rows += self.limit + self.write_ranks(&name, (timer, at), out)?;
+        }
+        Ok(())
+    }
+
+    /// Writes the ranks of a group that have changed, and deletes events behind them. Returns the number of these.
+    fn write_ranks(
+        &mut self,
+        name: &[u8],
+        (timer, at): (&Record<'_>, i64),
+        out: &mut Output<'_>,
+    ) -> Result<usize> {
+        let (mut group, prefix) = (self.groups.get(name)?.unwrap_or_default(), prefix_of(name));
+        let before = std::mem::take(&mut group.written);
+        let mut entries = self.sorted.scan(&prefix)?.fuse();
+        for rank in 1..=self.limit {
+            if out.bytes() >= STEP_BYTES && group.written.len() == rank - 1 {
+                // The group stays outdated, and the next call continues here.
+                group.written.extend(before.iter().skip(rank - 1));
+                return self.groups.put(name, Group { last: None, ..group }).map(|()| 0);
+            }
+            let (place, value) = entries.next().transpose()?.unzip();
+            let hash = value.as_ref().map(|value| first_bits(&sha256([&value[..]])));
+            group.last = place.map(|place| place[prefix.len()..].to_vec());
+            group.written.extend(hash);
+            if hash.as_ref() == before.get(rank - 1) {
+                continue;
+            }
+            let (key, named) = self.key_of(&group, rank)?;
+            let output = out.record(timer).key(key).timestamp(at);
+            let output = if self.by.is_empty() { output } else { output.header(KEY_FIELDS_HEADER, named) };
+            let Some(value) = value else {
+                output.null_value().emit()?;
+                continue;
+            };
+            let mut row = JsonObject::parse(str::from_utf8(&value)?)?;
+            row.set(&self.rank, &rank)?;
+            output.value(row.to_string()).emit()?;
+        }
+        let behind = entries.take(if group.is_of_table { 0 } else { STEP_ROWS }).map(|entry| Ok(entry?.0));
+        let behind = behind.collect::<Result<Vec<_>>>()?;
+        behind.iter().try_for_each(|key| self.sorted.delete(key))?;
+        if behind.len() < STEP_ROWS {
+            self.outdated.delete(name)?;
+        }
+        self.made_with.count(true, !group.written.is_empty())?;
+        if group.written.is_empty() {
+            self.groups.delete(name)?
+        } else {
+            self.groups.put(name, group)?
+        }
+        Ok(behind.len())
+    }
+
+    /// Returns the key of a result, and an object with the same values by their names.
+    fn key_of(&self, group: &Group, rank: usize) -> Result<(String, String)> {
+        let (rank, mut named) = (rank.to_string(), JsonObject::parse("{}")?);
+        let values: Vec<&str> = group.values.iter().chain([&rank]).map(String::as_str).collect();
+        self.by
+            .iter()
+            .chain([&self.rank])
+            .zip(&values)
+            .try_for_each(|(name, json)| named.set_json(name, json))?;
+        Ok((key_of_values(&values)?, named.to_string()))
+    }
+}
+
+fn sorted_key(group: &[u8], place: &[u8]) -> Vec<u8> {
+    [&prefix_of(group), place].concat()
+}
+
+#[cfg(test)]
+mod tests;
