@@ -37,12 +37,36 @@ FUNCTIONS = [
 ]
 
 
+TOP = (
+    builtin("top", by="g", order=[{"desc": "x"}, "h"], limit=3, **{"as": "h"}),
+    """SELECT * FROM (SELECT g, row_number() OVER (PARTITION BY g ORDER BY x DESC NULLS LAST) AS h, x FROM ({}))
+    WHERE h <= 3""",
+)
+
+
+def draw_join(name: str, at: int, chance: random.Random) -> list[tuple[Row, str]]:
+    """Returns the steps that join NAME.AT with NAME.other. Only the rows of the first topic have its keys."""
+    by = {"a": "g"} if at > 0 or chance.random() < 0.5 else {}
+    kind, unmatched = chance.choice(
+        [("", []), ("LEFT", ["a"]), ("RIGHT", ["b"]), ("FULL", ["a", "b"])][: 2 if by else 4]
+    )
+    join = builtin("join", topics={"a": f"{name}.{at}", "b": f"{name}.other"}, by=by, unmatched=unmatched)
+    query = (
+        f"SELECT b.g, a.h, coalesce(a.x, b.x) AS x FROM ({{}}) a {kind} JOIN other b ON b.id = a.{by.get('a', 'id')}"
+    )
+    return [(join, query), (builtin("jq", program="{g: .b.g, h: .a.h, x: (.a.x // .b.x)}"), "{}")]
+
+
 def draw_pipeline(name: str, chance: random.Random) -> tuple[Row, str]:
     """Returns a pipeline from NAME.0 to NAME.N, where N is its number of stages, and its query."""
-    chains, query = [], "SELECT g, h, x FROM input"
-    for has_totals in [*(chance.random() < 0.5 for _ in range(chance.randrange(3))), True]:
+    chains, query = [], "SELECT * FROM input"
+    for at, kind in enumerate(chance.choices(["map", "totals", "join", "top"], k=chance.randint(1, 4))):
         steps = chance.choices(STEPS, k=chance.randrange(3))
-        if has_totals:
+        if kind == "join":
+            steps = draw_join(name, at, chance) + steps
+        elif kind == "top":
+            steps.append(TOP)
+        elif kind == "totals":
             by = chance.choice([["g"], ["h"], ["g", "h"]])
             values = {column: chance.choice(FUNCTIONS) for column in "ghx" if column not in by}
             columns = ", ".join(f"{values[column][1]} AS {column}" if column in values else column for column in "ghx")
@@ -55,10 +79,14 @@ def draw_pipeline(name: str, chance: random.Random) -> tuple[Row, str]:
     topics: Row = {f"{name}.{at}": {"partitions": chance.choice([1, 3, 7])} for at in range(len(chains) + 1)}
     for at in (0, len(chains)):
         topics[f"{name}.{at}"]["config"] = {"cleanup.policy": "compact"}
-    stages = {
+    stages: Row = {
         f"s{at}": {"from": f"{name}.{at}", "plugins": of, "to": f"{name}.{at + 1}"} for at, of in enumerate(chains)
     }
-    return {"pipeline": name, "topics": topics, "stages": stages}, query
+    topics[f"{name}.other"] = {"partitions": chance.choice([1, 3, 7]), "kind": "table"}
+    for stage in stages.values():
+        if any(plugin["plugin"] == "builtin:join" for plugin in stage["plugins"]):
+            stage["from"] = [stage["from"], f"{name}.other"]
+    return {"pipeline": name, "topics": topics, "stages": stages}, f"SELECT g, h, x FROM ({query})"
 
 
 def check_seed(node: Node, seed: int) -> None:
@@ -70,31 +98,38 @@ def check_seed(node: Node, seed: int) -> None:
         last = dict(node.records(f"{name}.{len(pipeline['stages'])}"))
         return sorted(repr(tuple(map(json.loads(row).get, "ghx"))) for row in last.values() if row)
 
-    def draw_change() -> tuple[int, list[int | None] | None]:
+    def draw_change(table: str) -> tuple[str, int, list[int | None] | None]:
         row = [chance.choice([None, *values]) for values in (range(5), range(3), range(-9, 10))]
-        return chance.choice([0, chance.randrange(60)]), row if chance.random() < 0.75 else None
+        return table, chance.choice([0, chance.randrange(60)]), row if chance.random() < 0.75 else None
 
     partitioner = chance.choice(["murmur2", "consistent"])
-    rounds = [[draw_change() for _ in range(300)] for _ in range(2)]
+    topics = {"input": f"{name}.0", "other": f"{name}.other"}
+    rounds = [[draw_change(table) for _ in range(300) for table in topics] for _ in range(2)]
     with closing(sqlite3.connect(":memory:")) as judge:
-        judge.execute("CREATE TABLE input (id PRIMARY KEY, g, h, x)")
-        for turn, changes in enumerate([*rounds, [(key, None) for key in range(60)]]):
+        judge.executescript("".join(f"CREATE TABLE {table} (id PRIMARY KEY, g, h, x);" for table in topics))
+        for turn, changes in enumerate([*rounds, [(table, key, None) for key in range(60) for table in topics]]):
             producer = Producer({"bootstrap.servers": node.bootstrap, "partitioner": partitioner, "log_level": 0})
-            for key, row in changes:
+            for table, key, row in changes:
                 value = json.dumps(dict(zip("ghx", row, strict=True))) if row else None
-                producer.produce(f"{name}.0", key=str(key), value=value)
-                judge.execute("DELETE FROM input WHERE id = ?", [key])
-                judge.executemany("INSERT INTO input VALUES (?, ?, ?, ?)", [[key, *row]] if row else [])
+                producer.produce(topics[table], key=str(key), value=value)
+                judge.execute(f"DELETE FROM {table} WHERE id = ?", [key])
+                judge.executemany(f"INSERT INTO {table} VALUES (?, ?, ?, ?)", [[key, *row]] if row else [])
             assert producer.flush(120) == 0
             if turn == 1 and seed % 5 == 0:
                 node.kill()
                 node.start()
             eventually(lambda: results() == sorted(map(repr, judge.execute(query))), f"seed {seed} gives {query}")
+
+    def keys_of_state() -> int:
+        stages = [stage for stage in node.status()["stages"] if stage["pipeline"] == name]
+        return sum(state["keys"] for stage in stages for state in stage.get("state_partitions", []))
+
+    eventually(lambda: keys_of_state() == 0, f"seed {seed} leaves no state")
     node.run("pipeline", "delete", name)
 
 
 def test_random_pipelines_equal_sqlite(node: Node, _: Postgres) -> None:
-    for seed in range(int(os.environ.get("SEEDS", "3" if IS_GATE else "20"))):
+    for seed in range(int(os.environ.get("SEEDS", "6" if IS_GATE else "20"))):
         check_seed(node, seed)
 
 
@@ -131,13 +166,10 @@ def test_a_filtered_copy_and_its_totals_equal_their_queries(node: Node, server: 
             "UPDATE orders SET amount = 19 - amount WHERE id % 3 = 0",
             "DELETE FROM orders WHERE shop = 2",
             "UPDATE orders SET id = -id, amount = id % 17 WHERE id % 4 = 0",
+            "TRUNCATE orders; INSERT INTO orders VALUES (1, 1, 1), (2, 2, 12)",
         ]:
             shop.sql(change)
             eventually(are_equal, change)
-        shop.sql("TRUNCATE orders; INSERT INTO orders VALUES (1, 1, 1), (2, 2, 12)")
-        del queries["TABLE totals"]
-        eventually(are_equal, "the TRUNCATE is copied")
-        eventually(lambda: "the table was truncated" in json.dumps(node.status()), "the totals stop")
 
 
 def test_neither_a_reader_nor_a_header_changes_what_records_mean(node: Node, _: Postgres) -> None:
