@@ -7,7 +7,7 @@ use millstream_record::{AppendError, BatchBuilder, Compression, Header, RecordBa
 
 use super::changes::Changes;
 use super::entry::Entry;
-use super::table_rows::{TRUNCATE, encode_row, is_truncate, key_of_series};
+use super::table_rows::{TRUNCATE, encode_row, is_truncate, key_of_series, table_in};
 use crate::batch::UNCOMPRESSED_BYTES_MAX;
 
 /// The largest key and value together. A batch with one such record fits the default of `max.message.bytes`.
@@ -101,6 +101,10 @@ pub(super) fn decode(
             continue;
         }
         if form == Form::Table {
+            let table = if header(CHANGE_HEADER).is_none() { table_in(record.value) } else { None };
+            let header = |name: &str| {
+                header(name).or(table.as_ref().filter(|_| name == "cdc.table").map(String::as_bytes))
+            };
             // The copy knows its partition.
             let origin = Origin::new(0, batch.offset_of(&record), batch.timestamp_of(&record), header);
             encode_row(record.key.and(record.value), &origin, &mut row);

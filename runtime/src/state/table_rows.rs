@@ -36,15 +36,26 @@ pub(crate) fn is_truncate(mark: Option<&[u8]>, value: Option<&[u8]>) -> bool {
 pub(crate) fn is_envelope(value: Option<&[u8]>, op: &str) -> bool {
     let has = |prefix: &str| {
         let field = |name: &str| FieldPath::new(&format!("{prefix}/{name}")).ok()?.one(value?).ok()?;
-        field("op") == Some(op) && field("source").or_else(|| field("before")).is_some()
+        let parts = || ["source", "before", "after"].into_iter().filter_map(&field).count();
+        field("op") == Some(op) && (parts() > 1 || (op == r#""t""# && field("source").is_some()))
     };
     str::from_utf8(value.unwrap_or_default()).is_ok_and(|json| json.contains(op))
         && (has("") || has("/payload"))
 }
 
+/// Returns the database, schema and table that an envelope names.
+pub(super) fn table_in(value: Option<&[u8]>) -> Option<String> {
+    let json = str::from_utf8(value?).ok().filter(|json| json.contains(r#""op""#))?;
+    let source = |path| FieldPath::new(path).ok()?.one(json.as_bytes()).ok()?;
+    let source: serde_json::Value =
+        serde_json::from_str(source("/source").or_else(|| source("/payload/source"))?).ok()?;
+    Some(format!("{}{}{}", source["db"], source["schema"], source.get("table")?))
+}
+
 /// Returns the key for the last TRUNCATE of one captured table. Several can share a topic.
 pub(super) fn key_of_series(truncate: &Origin) -> Vec<u8> {
-    [TRUNCATE, b"/", &truncate.epoch.map_or(0, |(series, _)| series.get()).to_be_bytes()].concat()
+    let series = truncate.epoch.map(|(series, _)| series).or(truncate.table);
+    [TRUNCATE, b"/", &series.map_or(0, NonZeroU32::get).to_be_bytes()].concat()
 }
 
 /// Returns the last TRUNCATE of each series in a copy. `known` is the answer before.
@@ -204,5 +215,21 @@ impl Page {
             outcome?;
         }
         Ok(page)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_envelope_has_a_row_and_names_its_table() {
+        let is_delete = |json: &str| is_envelope(Some(json.as_bytes()), r#""d""#);
+        assert!(is_delete(r#"{"payload":{"op":"d","before":{},"after":null}}"#));
+        assert!(!is_delete(r#"{"op":"d","source":{},"amount":null}"#));
+        let table =
+            |op, name| table_in(Some(format!(r#"{{"op":"{op}","source":{{"table":"{name}"}}}}"#).as_bytes()));
+        assert_eq!(table("c", "a"), table("t", "a"));
+        assert_ne!(table("c", "a"), table("t", "b"));
     }
 }
