@@ -214,9 +214,7 @@ impl<C: Core> Inbox<C> {
     /// Like [`ask`](Self::ask), for a caller that may not need the state behind the reply to be on disk.
     pub(crate) async fn ask_until(self, confirm: Confirm, request: C::Request) -> Option<C::Reply> {
         let (answer, reply) = oneshot::channel();
-        self.0.send(Message::Request(request, Caller { answer, confirm })).await.ok()?;
-        drop(self);
-        reply.await.ok()
+        self.call(Message::Request(request, Caller { answer, confirm }), reply).await
     }
 
     /// Reads the core's state between two events. The state may not be on disk yet. `None` if the actor stops first.
@@ -228,8 +226,17 @@ impl<C: Core> Inbox<C> {
         let read = Box::new(move |core: &C| {
             let _gone = answer.send(read(core));
         });
-        self.0.send(Message::Read(read)).await.ok()?;
-        result.await.ok()
+        self.call(Message::Read(read), result).await
+    }
+
+    async fn call<T>(self, message: Message<C>, mut reply: oneshot::Receiver<T>) -> Option<T> {
+        self.0.send(message).await.ok()?;
+        // A message can enter the inbox after a stopping actor has emptied it. It stays there as long as any sender lives.
+        if self.0.is_closed() {
+            return reply.try_recv().ok();
+        }
+        drop(self);
+        reply.await.ok()
     }
 }
 
