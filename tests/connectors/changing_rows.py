@@ -98,6 +98,10 @@ def check_seed(node: Node, seed: int) -> None:
         last = dict(node.records(f"{name}.{len(pipeline['stages'])}"))
         return sorted(repr(tuple(map(json.loads(row).get, "ghx"))) for row in last.values() if row)
 
+    def keys_of_state() -> int:
+        stages = [stage for stage in node.status()["stages"] if stage["pipeline"] == name]
+        return sum(state["keys"] for stage in stages for state in stage.get("state_partitions", []))
+
     def draw_change(table: str) -> tuple[str, int, list[int | None] | None]:
         row = [chance.choice([None, *values]) for values in (range(5), range(3), range(-9, 10))]
         return table, chance.choice([0, chance.randrange(60)]), row if chance.random() < 0.75 else None
@@ -119,11 +123,8 @@ def check_seed(node: Node, seed: int) -> None:
                 node.kill()
                 node.start()
             eventually(lambda: results() == sorted(map(repr, judge.execute(query))), f"seed {seed} gives {query}")
-
-    def keys_of_state() -> int:
-        stages = [stage for stage in node.status()["stages"] if stage["pipeline"] == name]
-        return sum(state["keys"] for stage in stages for state in stage.get("state_partitions", []))
-
+            if turn == 0 and " JOIN " in query:
+                eventually(lambda: keys_of_state() > 0, f"seed {seed} shows its state")
     eventually(lambda: keys_of_state() == 0, f"seed {seed} leaves no state")
     node.run("pipeline", "delete", name)
 
