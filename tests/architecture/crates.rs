@@ -63,7 +63,7 @@ const TABLE: &[(&str, &str, &str)] = &[
         "plugins/*",
         "plugins/http-endpoint plugins/line-records plugins/record-gate plugins/record-identity \
          plugins/record-schemas plugins/path-template plugins/postgres-client plugins/server-login \
-         plugins/change-fields plugins/table-rows sdk/rust sdk/csv sdk/formats",
+         plugins/change-fields plugins/table-rows sdk/rust sdk/csv sdk/formats sdk/value",
         "",
     ),
     ("plugins/table-rows", "plugins/change-fields plugins/record-identity sdk/rust", ""),

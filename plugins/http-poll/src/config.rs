@@ -35,10 +35,10 @@ pub(crate) struct Config {
     /// "json", the default: a record for each element; "lines"; or "none".
     #[serde(default)]
     pub(crate) split: Split,
-    /// A JSON pointer to the array of elements.
+    /// The path of the array of elements.
     #[serde(default)]
     pub(crate) items: String,
-    /// A JSON pointer to the record's key in an element.
+    /// The path of the record's key in an element.
     #[serde(default)]
     pub(crate) key: Option<String>,
     /// {parameter, pointer}: sends a value of the last element with the next request.
@@ -55,7 +55,7 @@ pub(crate) struct Config {
 pub(crate) struct Cursor {
     /// The name of the parameter in the URL's query.
     pub(crate) parameter: String,
-    /// The position of the value in an element, as a JSON pointer.
+    /// The path of the value in an element.
     pub(crate) pointer: String,
 }
 

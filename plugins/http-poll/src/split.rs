@@ -1,8 +1,6 @@
 //! Splits a response into records.
 
-use std::collections::HashMap;
-
-use millstream_sdk::ConfigSchema;
+use millstream_sdk::{ConfigSchema, FieldPath, check_json_nesting};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -19,7 +17,7 @@ pub(crate) enum Split {
     None,
 }
 
-/// The positions of values, as JSON pointers.
+/// The paths of values. An empty one means the whole answer or element.
 pub(crate) struct Pointers<'a> {
     pub(crate) items: &'a str,
     pub(crate) key: Option<&'a str>,
@@ -43,30 +41,31 @@ pub(crate) fn split<'a>(
     let text = body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body);
     match split {
         _ if text.trim_ascii().is_empty() => Ok(Vec::new()),
-        Split::None => Ok(vec![item(body, serde_json::from_slice(text).ok(), pointers)]),
+        Split::None => Ok(vec![item(body, serde_json::from_slice(text).ok(), pointers)?]),
         Split::Lines => {
             let lines = text.split(|&byte| byte == b'\n');
             let lines = lines.map(|line| line.strip_suffix(b"\r").unwrap_or(line));
             let lines = lines.filter(|line| !line.is_empty());
-            Ok(lines.map(|line| item(line, serde_json::from_slice(line).ok(), pointers)).collect())
+            lines.map(|line| item(line, serde_json::from_slice(line).ok(), pointers)).collect()
         }
         Split::Json => {
             let answer: &RawValue =
                 serde_json::from_slice(text).map_err(|error| format!("the answer is not JSON: {error}"))?;
             let items = elements(answer, pointers.items)?;
-            Ok(items.into_iter().map(|json| item(json.get().as_bytes(), Some(json), pointers)).collect())
+            items.into_iter().map(|json| item(json.get().as_bytes(), Some(json), pointers)).collect()
         }
     }
 }
 
 /// Returns the elements of the array at `pointer`. An idle server may send `null` or `{}` there, or leave the array out.
 fn elements<'a>(answer: &'a RawValue, pointer: &str) -> Result<Vec<&'a RawValue>, String> {
-    let found = at(answer, pointer);
-    if let Some(elements) = found.and_then(|found| serde_json::from_str(found.get()).ok()) {
+    let found = at(answer, pointer)?;
+    if let Some(elements) = found.and_then(|found| serde_json::from_str(found).ok()) {
         return Ok(elements);
     }
-    let is_error =
-        ["error", "errors"].iter().any(|name| at(answer, name).is_some_and(|error| !is_blank(error)));
+    let is_error = ["error", "errors"]
+        .iter()
+        .any(|name| matches!(at(answer, name), Ok(Some(error)) if !is_blank(error)));
     match found {
         _ if is_error => Err(format!("the answer has an error, and no array at \"items\": {pointer:?}")),
         Some(found) if is_blank(found) => Ok(Vec::new()),
@@ -77,8 +76,8 @@ fn elements<'a>(answer: &'a RawValue, pointer: &str) -> Result<Vec<&'a RawValue>
     }
 }
 
-fn is_blank(value: &RawValue) -> bool {
-    let start: Vec<u8> = value.get().bytes().filter(|byte| !byte.is_ascii_whitespace()).take(5).collect();
+fn is_blank(value: &str) -> bool {
+    let start: Vec<u8> = value.bytes().filter(|byte| !byte.is_ascii_whitespace()).take(5).collect();
     matches!(&start[..], b"null" | b"false" | b"{}" | b"[]" | b"\"\"")
 }
 
@@ -97,31 +96,29 @@ fn has_elements(value: &RawValue) -> bool {
     false
 }
 
-fn item<'a>(value: &'a [u8], json: Option<&RawValue>, pointers: &Pointers<'_>) -> Item<'a> {
-    let text = |pointer: Option<&str>| match at(json?, pointer?)?.get() {
+fn item<'a>(value: &'a [u8], json: Option<&RawValue>, pointers: &Pointers<'_>) -> Result<Item<'a>, String> {
+    let field = |path: Option<&str>| json.zip(path).map_or(Ok(None), |(json, path)| at(json, path));
+    let text = |field: &str| match field {
         "null" => None,
         text if text.starts_with('"') => serde_json::from_str(text).ok(),
         // A number may have more digits than a numeric type can hold.
         other => Some(other.to_owned()),
     };
     // Some servers mark the last page with an empty cursor, which would request the first page.
-    Item { value, key: text(pointers.key), cursor: text(pointers.cursor).filter(|cursor| !cursor.is_empty()) }
+    let cursor = field(pointers.cursor)?.and_then(text).filter(|cursor| !cursor.is_empty());
+    Ok(Item { value, key: field(pointers.key)?.and_then(text), cursor })
 }
 
-/// Returns the original text at a JSON pointer (RFC 6901). Its first slash can be missing.
-fn at<'a>(mut value: &'a RawValue, pointer: &str) -> Option<&'a RawValue> {
-    if pointer.is_empty() {
-        return Some(value);
+/// Returns the original text at a path. It is first read as a JSON pointer, whose first slash can be missing.
+fn at<'a>(value: &'a RawValue, path: &str) -> Result<Option<&'a str>, String> {
+    if path.is_empty() {
+        return Ok(Some(value.get()));
     }
-    for token in pointer.strip_prefix('/').unwrap_or(pointer).split('/') {
-        let token = token.replace("~1", "/").replace("~0", "~");
-        value = if value.get().starts_with('{') {
-            serde_json::from_str::<HashMap<String, &RawValue>>(value.get()).ok()?.remove(&token)?
-        } else {
-            let is_index = token == "0" || !token.starts_with(['0', '+']);
-            let index: usize = is_index.then(|| token.parse().ok())??;
-            *serde_json::from_str::<Vec<&RawValue>>(value.get()).ok()?.get(index)?
-        };
+    let json = value.get().as_bytes();
+    let pointer = FieldPath::new(&["/", path.strip_prefix('/').unwrap_or(path)].concat())?;
+    if let Some(found) = pointer.direct_field(json) {
+        return Ok(Some(found));
     }
-    Some(value)
+    let path = FieldPath::new(path).unwrap_or(pointer);
+    if check_json_nesting(json).is_ok() { path.one(json) } else { Ok(path.direct_field(json)) }
 }

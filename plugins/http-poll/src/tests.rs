@@ -100,6 +100,26 @@ fn elements_are_produced_unchanged() {
     assert_eq!(asked[1].url(), "https://api.example.com/items?after=12345678901234567890123");
 }
 
+#[test]
+fn paths_are_those_of_other_plugins_and_pointers_keep_their_meaning() {
+    let deep = format!(r#"{{"z": {}{}, "a": {{"b": 7}}}}"#, "[".repeat(5000), "]".repeat(5000));
+    for (key, item) in [
+        ("a.0.b", r#"{"a": [{"b": 7}, {"b": 8}]}"#),
+        ("a.b", r#"{"a": [{"b": 7}]}"#),
+        ("a.b", r#"{"a.b": 7, "a": {"b": 8}}"#),
+        ("a/b", r#"{"a/b": 8, "a": {"b": 7}}"#),
+        ("/a/b", &deep),
+        ("a.b", &deep),
+    ] {
+        let config = config(&format!(r#"{{"items": "data.list", "key": "{key}"}}"#));
+        let (done, _) = run_with(&config, None, vec![ok(&format!(r#"{{"data": {{"list": [{item}]}}}}"#))]);
+        assert_eq!(done.written, [Outgoing::new(item).key("7")], "{key}");
+    }
+    let pointers = split::Pointers { items: "", key: Some("a.b"), cursor: None };
+    let reason = split(br#"[{"a": [{"b": 7}, {"b": 8}]}]"#, Split::Json, &pointers).err().unwrap();
+    assert!(reason.starts_with("the field a.b has 2 values"), "{reason}");
+}
+
 /// Symptom: the answers of some servers were "no JSON". Cause: a byte order mark before them.
 #[test]
 fn a_byte_order_mark_is_no_part_of_an_answer() {

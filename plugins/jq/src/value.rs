@@ -54,8 +54,8 @@ pub(crate) struct Container<T> {
 
 /// An element of an array, or a member of an object.
 pub(crate) trait Item: Clone {
-    /// Reads the items of an array or object.
-    fn read(json: &Text) -> serde_json::Result<Vec<Self>>;
+    /// Reads the items of an array or object without blanks around it. Returns `None` if it is not valid.
+    fn read(json: &Text) -> Option<Vec<Self>>;
 }
 
 impl<T: Item> Container<T> {
@@ -64,8 +64,7 @@ impl<T: Item> Container<T> {
     }
 
     pub(crate) fn items(&self) -> &[T] {
-        self.items
-            .get_or_init(|| self.source.as_ref().and_then(|json| T::read(json).ok()).unwrap_or_default())
+        self.items.get_or_init(|| self.source.as_ref().and_then(T::read).unwrap_or_default())
     }
 
     /// Returns the items for a change, after which one of them may have `levels` levels. Shared items are copied.

@@ -5,11 +5,13 @@ pub mod scan;
 pub mod search;
 
 mod decimal;
+mod escapes;
 mod number;
 mod path;
 mod ways;
 
 pub use decimal::Decimal;
+pub use escapes::unescape;
 pub use number::Number;
 pub use path::FieldPath;
 pub use ways::Ways;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use serde::de::IgnoredAny;
 
+use crate::scan::{self, mistake};
 use crate::ways::{Ways, unescape};
-use crate::{nesting, scan};
 
 /// Most names in a path.
 const STEPS_MAX: usize = 32;
@@ -88,13 +88,21 @@ impl FieldPath {
     pub fn all<'j>(&self, json: &'j [u8]) -> Result<Vec<&'j str>, String> {
         let json = json.strip_prefix(b"\xef\xbb\xbf").unwrap_or(json);
         let mut direct = None;
-        let place = scan::whole(json, |at| find_direct(json, at, 0, &self.steps, &mut direct));
+        let place = scan::whole(json, |at| find_direct::<false>(json, at, 0, &self.steps, &mut direct));
         let start = place.ok_or_else(|| mistake(json))?.start;
         let mut found = Vec::from_iter(direct);
         if let (None, Some(text), b'{') = (direct, &self.text, json[start]) {
             Ways::of(text, |ways| find_all(json, start, ways, &mut found)).ok_or_else(|| mistake(json))?;
         }
         Ok(found)
+    }
+
+    /// Returns the direct field of valid JSON, however deeply that is nested. This is for sources, which pass records on.
+    #[must_use]
+    pub fn direct_field<'j>(&self, json: &'j [u8]) -> Option<&'j str> {
+        let mut found = None;
+        scan::whole(json, |at| find_direct::<true>(json, at, 0, &self.steps, &mut found))?;
+        found
     }
 
     /// Does the same as [`all`](Self::all) for a reader that needs one value. Several are an error.
@@ -114,7 +122,7 @@ impl FieldPath {
 
 /// Checks the value at a position, and returns its end.
 #[cfg_attr(target_family = "wasm", target_feature(enable = "simd128"))]
-fn find_direct<'j>(
+fn find_direct<'j, const IS_ANY_DEPTH: bool>(
     json: &'j [u8],
     at: usize,
     level: usize,
@@ -122,20 +130,32 @@ fn find_direct<'j>(
     found: &mut Option<&'j str>,
 ) -> Option<usize> {
     let Some((step, rest)) = steps.split_first() else {
-        let end = scan::value_end(json, at, level)?;
+        let end = value_end::<IS_ANY_DEPTH>(json, at, level)?;
         *found = Some(str::from_utf8(&json[at..end]).ok()?);
         return Some(end);
     };
     *found = None;
     let mut inner = |is_step, at| match is_step {
-        true => find_direct(json, at, level + 1, rest, found),
-        false => scan::value_end(json, at, level + 1),
+        true => find_direct::<IS_ANY_DEPTH>(json, at, level + 1, rest, found),
+        false => value_end::<IS_ANY_DEPTH>(json, at, level + 1),
     };
     let mut indexes = 0_usize..;
     match json.get(at)? {
         b'{' => scan::object_end(json, at, |name, at| inner(name.text(json)? == *step, at)),
         b'[' => scan::array_end(json, at, |at| inner(step.parse().ok() == indexes.next(), at)),
-        _ => scan::value_end(json, at, level),
+        _ => value_end::<IS_ANY_DEPTH>(json, at, level),
+    }
+}
+
+#[inline(always)]
+fn value_end<const IS_ANY_DEPTH: bool>(json: &[u8], at: usize, level: usize) -> Option<usize> {
+    match scan::value_end(json, at, level) {
+        // serde_json skips a value without recursion.
+        None if IS_ANY_DEPTH => {
+            let mut values = serde_json::Deserializer::from_slice(json.get(at..)?).into_iter::<IgnoredAny>();
+            values.next()?.ok().map(|_| at + values.byte_offset())
+        }
+        end => end,
     }
 }
 
@@ -176,14 +196,6 @@ fn find_all<'j>(json: &'j [u8], at: usize, ways: &Ways<'_>, found: &mut Vec<&'j 
         }
         _ => scan::value_end(json, at, 0),
     }
-}
-
-/// Says what is wrong with a text that the scanner has refused.
-fn mistake(json: &[u8]) -> String {
-    nesting::check(json).err().unwrap_or_else(|| match serde_json::from_slice::<IgnoredAny>(json) {
-        Err(error) => format!("the value is not JSON: {error}"),
-        Ok(_) => "the value is not JSON: it is not UTF-8".to_owned(),
-    })
 }
 
 #[cfg(test)]

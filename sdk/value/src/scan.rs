@@ -7,7 +7,9 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use crate::nesting::JSON_LEVELS_MAX;
+use serde::de::IgnoredAny;
+
+use crate::nesting::{self, JSON_LEVELS_MAX};
 use crate::search::{CONTROL, CONTROL_OR_NOT_ASCII, first};
 
 /// The name of a member.
@@ -49,6 +51,15 @@ pub fn whole(json: &[u8], value: impl FnOnce(usize) -> Option<usize>) -> Option<
 #[cfg_attr(target_family = "wasm", target_feature(enable = "simd128"))]
 pub fn trimmed(text: &str) -> Option<&str> {
     text.get(whole(text.as_bytes(), |at| value_end(text.as_bytes(), at, 0))?)
+}
+
+/// Says what is wrong with a text that the scanner has refused.
+#[must_use]
+pub fn mistake(json: &[u8]) -> String {
+    nesting::check(json).err().unwrap_or_else(|| match serde_json::from_slice::<IgnoredAny>(json) {
+        Err(error) => format!("the value is not JSON: {error}"),
+        Ok(_) => "the value is not JSON: it is not UTF-8".to_owned(),
+    })
 }
 
 /// Skips a value that lies in `level` arrays and objects.
@@ -126,8 +137,10 @@ fn token(json: &[u8], at: usize, byte: u8) -> Option<usize> {
     (*json.get(at)? == byte).then_some(at)
 }
 
+/// Returns the position of the next byte that is not a blank.
 #[inline(always)]
-fn after_blanks(json: &[u8], mut at: usize) -> usize {
+#[must_use]
+pub fn after_blanks(json: &[u8], mut at: usize) -> usize {
     // Most JSON has no blanks, and the test before the loop spares the check of the time limit.
     if json.get(at).is_some_and(|byte| *byte <= b' ') {
         while matches!(json.get(at), Some(b' ' | b'\n' | b'\r' | b'\t')) {

@@ -95,13 +95,39 @@ fn first_in_block<const N: usize, const KIND: u8>(front: u64, back: u64, wanted:
 }
 
 #[cfg(not(target_family = "wasm"))]
+#[inline]
 fn first_in_block<const N: usize, const KIND: u8>(front: u64, back: u64, wanted: [u8; N]) -> Option<usize> {
-    [front, back].into_iter().flat_map(u64::to_le_bytes).position(|byte| is_match::<N, KIND>(byte, wanted))
+    const ONES: u64 = u64::MAX / 255;
+    // Sets bit 7 of the first byte below the limit, and of none before it.
+    let below = |word: u64, limit: u8| word.wrapping_sub(ONES * u64::from(limit)) & !word;
+    let first_in = |word: u64| {
+        let mut matches = match KIND {
+            CONTROL => below(word, b' '),
+            CONTROL_OR_NOT_ASCII => below(word, b' ') | word,
+            _ => 0,
+        };
+        for byte in wanted {
+            matches |= below(word ^ (ONES * u64::from(byte)), 1);
+        }
+        let bits = matches & (ONES * 0x80);
+        (bits != 0).then_some(bits.trailing_zeros() as usize / 8)
+    };
+    first_in(front).or_else(|| Some(HALF + first_in(back)?))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_byte_changes_the_result_for_its_neighbour() {
+        for pair in 0..=u16::MAX {
+            let mut bytes = [b'a'; BLOCK];
+            bytes[2..4].copy_from_slice(&pair.to_le_bytes());
+            let expect = bytes.iter().position(|byte| matches!(byte, ..b' ' | b'"' | 0xe9));
+            assert_eq!(first::<2, CONTROL>(&bytes, [b'"', 0xe9]), expect, "{bytes:?}");
+        }
+    }
 
     #[test]
     fn the_first_match_is_found_at_each_place_of_each_length() {

@@ -1,12 +1,9 @@
 //! Reads JSON, one level at a time.
 
 use std::cell::OnceCell;
-use std::fmt;
 use std::rc::Rc;
 
-use millstream_sdk::Number;
-use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
-use serde_json::value::RawValue;
+use millstream_value::{Number, scan, unescape};
 
 use super::{Container, Item, Member, Text, Value, exact, without_duplicates};
 use crate::mode;
@@ -14,16 +11,13 @@ use crate::mode;
 impl Value {
     /// Checks all of the JSON, and parses its first level.
     pub(crate) fn parse(json: &str) -> Result<Self, String> {
-        millstream_sdk::check_json_nesting(json.as_bytes()).map_err(|error| error.reason().to_owned())?;
-        let whole = Text::from(json);
-        let json = whole.part(whole.trim_matches([' ', '\t', '\r', '\n']));
-        let value = match json.as_bytes().first() {
-            Some(b'{') => Member::read(&whole).map(|items| Self::Object(container(json, items.into()))),
-            Some(b'[') => Self::read(&whole).map(|items| Self::Array(container(json, items.into()))),
-            _ => serde_json::from_str(&whole)
-                .map(|IgnoredAny| Self::from_valid(&json, |part| whole.part(part))),
+        let text = Text::from(json.trim_matches([' ', '\t', '\r', '\n']));
+        let value = match text.as_bytes().first() {
+            Some(b'{') => Member::read(&text).map(|items| Self::Object(container(text, items.into()))),
+            Some(b'[') => Self::read(&text).map(|items| Self::Array(container(text, items.into()))),
+            _ => scan::trimmed(&text).map(|valid| Self::from_valid(valid, |part| text.part(part))),
         };
-        value.map_err(|error| format!("the value is not JSON: {error}"))
+        value.ok_or_else(|| scan::mistake(json.as_bytes()))
     }
 
     /// Makes a value from valid JSON without blanks around it. `keep` stores a part of `json`.
@@ -45,9 +39,9 @@ impl Value {
     /// Reads a number. Forms that JSON lacks, like `+1`, `007` and `.5`, keep their digits only with `numbers: exact`.
     pub(crate) fn parse_number(text: &str) -> Option<Self> {
         let number = text.parse().ok()?;
-        Some(match serde_json::from_str(text) {
-            Ok(IgnoredAny) => Self::from_valid(text, |digits| digits.into()),
-            Err(_) => match mode::is_exact().then(|| Number::parse(text)).flatten() {
+        Some(match scan::trimmed(text) {
+            Some(valid) => Self::from_valid(valid, |digits| digits.into()),
+            None => match mode::is_exact().then(|| Number::parse(text)).flatten() {
                 Some(digits) if digits.exponent.abs() > Number::EXPONENT_MAX / 2 => return None,
                 Some(digits) => exact::from_digits(digits),
                 None => Self::Number(number),
@@ -61,70 +55,41 @@ fn container<T>(json: Text, items: OnceCell<Vec<T>>) -> Rc<Container<T>> {
 }
 
 impl Item for Value {
-    fn read(json: &Text) -> serde_json::Result<Vec<Self>> {
-        let elements: Vec<&RawValue> = serde_json::from_str(json)?;
-        Ok(elements.iter().map(|element| Self::from_valid(element.get(), |part| json.part(part))).collect())
+    #[cfg_attr(target_family = "wasm", target_feature(enable = "simd128"))]
+    fn read(json: &Text) -> Option<Vec<Self>> {
+        let text: &str = json;
+        let mut elements = Vec::new();
+        let end = scan::array_end(text.as_bytes(), 0, |at| {
+            let end = scan::value_end(text.as_bytes(), at, 1)?;
+            elements.push(Self::from_valid(&text[at..end], |part| json.part(part)));
+            Some(end)
+        })?;
+        (end == text.len()).then_some(elements)
     }
 }
 
 impl Item for Member {
-    fn read(json: &Text) -> serde_json::Result<Vec<Self>> {
-        let mut deserializer = serde_json::Deserializer::from_str(json);
-        let members = deserializer.deserialize_map(Members(json))?;
-        deserializer.end()?;
-        Ok(without_duplicates(members))
-    }
-}
-
-/// Reads the members of the object in this text.
-struct Members<'j>(&'j Text);
-
-impl<'j> Visitor<'j> for Members<'j> {
-    type Value = Vec<Member>;
-
-    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'j>>(self, mut map: A) -> Result<Vec<Member>, A::Error> {
-        let keep = |part: &str| self.0.part(part);
-        let mut members = Vec::with_capacity((self.0.len() / 8).min(16));
-        while let Some((name, value)) = map.next_entry::<&RawValue, &RawValue>()? {
-            members.push((unquoted(name.get(), keep), Value::from_valid(value.get(), keep)));
-        }
-        Ok(members)
+    #[cfg_attr(target_family = "wasm", target_feature(enable = "simd128"))]
+    fn read(json: &Text) -> Option<Vec<Self>> {
+        let text: &str = json;
+        let keep = |part: &str| json.part(part);
+        let mut members = Vec::with_capacity((text.len() / 8).min(16));
+        let end = scan::object_end(text.as_bytes(), 0, |name, at| {
+            let end = scan::value_end(text.as_bytes(), at, 1)?;
+            members.push((unquoted(&text[name.place], keep), Value::from_valid(&text[at..end], keep)));
+            Some(end)
+        })?;
+        (end == text.len()).then(|| without_duplicates(members))
     }
 }
 
 /// Returns the text of a valid JSON string. Half of a surrogate pair becomes U+FFFD, where serde_json would fail.
 fn unquoted(json: &str, keep: impl FnOnce(&str) -> Text) -> Text {
-    let mut rest = &json[1..json.len() - 1];
-    if !rest.contains('\\') {
-        return keep(rest);
+    let inside = &json[1..json.len() - 1];
+    if !inside.contains('\\') {
+        return keep(inside);
     }
-    let mut text = String::with_capacity(rest.len());
-    while let Some(at) = rest.find('\\') {
-        text.push_str(&rest[..at]);
-        rest = &rest[at..];
-        if rest.starts_with("\\u") {
-            let units = std::iter::from_fn(|| {
-                let (digits, after) = rest.strip_prefix("\\u")?.split_at(4);
-                rest = after;
-                u16::from_str_radix(digits, 16).ok()
-            });
-            text.extend(char::decode_utf16(units).map(|unit| unit.unwrap_or(char::REPLACEMENT_CHARACTER)));
-            continue;
-        }
-        text.push(match rest.as_bytes()[1] {
-            b'b' => '\u{8}',
-            b'f' => '\u{c}',
-            b'n' => '\n',
-            b'r' => '\r',
-            b't' => '\t',
-            other => other.into(),
-        });
-        rest = &rest[2..];
-    }
-    text.push_str(rest);
+    let mut text = String::with_capacity(inside.len());
+    unescape(&mut &json[1..], Some(char::REPLACEMENT_CHARACTER), &mut text).expect("the string is valid");
     text.as_str().into()
 }

@@ -1,6 +1,9 @@
 //! Reads a JSON text into one flat list of tokens, which a cursor then visits in any order.
 
-use super::scalars::{plain_bytes, write_string};
+use millstream_value::search::{CONTROL, first};
+use millstream_value::{scan, unescape};
+
+use super::scalars::write_string;
 use crate::error::ValueError;
 use crate::limits::LEVELS_MAX;
 
@@ -50,10 +53,11 @@ enum Token {
 
 struct Reader<'t> {
     document: Document<'t>,
-    at: usize,
+    /// The first mistake, and its place.
+    mistake: Option<(usize, Expected)>,
 }
 
-/// The thing that the text lacks at the reader's place.
+/// The thing that the text lacks.
 type Expected = &'static str;
 
 /// Stands in the place of an [`Expected`] if the text is nested too deeply.
@@ -68,11 +72,12 @@ impl<'t> Document<'t> {
             return Err(ValueError::new("the JSON is longer than 4 GiB"));
         }
         let tokens = Vec::with_capacity((text.len() / 6 + 1).min(1024));
-        let mut reader = Reader { document: Self { text, tokens, unescaped: String::new() }, at: 0 };
-        let read = reader.value(0).and_then(|()| reader.peek().map_or(Ok(()), |_| Err("the end")));
-        match read {
-            Ok(()) => Ok(reader.document),
-            Err(expected) => Err(reader.error(expected)),
+        let mut reader = Reader { document: Self { text, tokens, unescaped: String::new() }, mistake: None };
+        let end =
+            reader.value(scan::after_blanks(bytes, 0), 0).map_or(0, |end| scan::after_blanks(bytes, end));
+        match reader.mistake.or((end < bytes.len()).then_some((end, "the end"))) {
+            None => Ok(reader.document),
+            Some((at, expected)) => Err(error(&text[..at], expected)),
         }
     }
 
@@ -188,153 +193,122 @@ impl<'a> Iterator for Members<'a> {
 impl ExactSizeIterator for Items<'_> {}
 impl ExactSizeIterator for Members<'_> {}
 
-impl<'t> Reader<'t> {
-    fn rest(&self) -> &'t [u8] {
-        &self.document.text.as_bytes()[self.at..]
-    }
-
-    /// Skips blanks, and returns the next byte.
-    #[inline]
-    fn peek(&mut self) -> Option<u8> {
-        loop {
-            match self.rest().first()? {
-                b' ' | b'\t' | b'\n' | b'\r' => self.at += 1,
-                byte => return Some(*byte),
-            }
-        }
-    }
-
-    #[inline]
-    fn take(&mut self, text: &[u8]) -> bool {
-        let is_next = self.rest().starts_with(text);
-        self.at += if is_next { text.len() } else { 0 };
-        is_next
-    }
-
-    fn value(&mut self, depth: usize) -> Result<(), Expected> {
-        let token = match self.peek() {
-            Some(b'"') => self.string()?,
-            Some(b'-' | b'0'..=b'9') => self.number()?,
-            Some(b'[') => return self.container(b']', depth),
-            Some(b'{') => return self.container(b'}', depth),
-            _ if self.take(b"null") => Token::Null,
-            _ if self.take(b"true") => Token::Bool(true),
-            _ if self.take(b"false") => Token::Bool(false),
-            _ => return Err("a value"),
+/// Each function takes the position of a value, and returns its end. It notes a mistake before it returns `None`.
+impl Reader<'_> {
+    #[inline(always)]
+    fn value(&mut self, at: usize, depth: usize) -> Option<usize> {
+        let json = self.document.text.as_bytes();
+        let end = match json.get(at) {
+            Some(b'"') => return self.string(at),
+            Some(b'[' | b'{') => return self.container(at, depth),
+            _ => scan::value_end(json, at, depth).or_else(|| self.fail_in_scalar(at))?,
         };
-        self.document.tokens.push(token);
-        Ok(())
+        self.document.tokens.push(match json[at] {
+            b'n' => Token::Null,
+            letter @ (b't' | b'f') => Token::Bool(letter == b't'),
+            _ => Token::Number { start: at as u32, end: end as u32 },
+        });
+        Some(end)
     }
 
-    fn container(&mut self, close: u8, depth: usize) -> Result<(), Expected> {
+    #[cfg_attr(target_family = "wasm", target_feature(enable = "simd128"))]
+    fn container(&mut self, at: usize, depth: usize) -> Option<usize> {
         if depth == LEVELS_MAX {
-            return Err(TOO_DEEP);
+            return self.fail(at, TOO_DEEP);
         }
-        self.at += 1;
-        let (place, is_object) = (self.document.tokens.len(), close == b'}');
+        let json = self.document.text.as_bytes();
+        let is_object = json[at] == b'{';
+        let place = self.document.tokens.len();
         self.document.tokens.push(Token::Null);
         let mut count = 0;
-        while self.peek() != Some(close) {
-            if count > 0 && !self.take(b",") {
-                return Err(if is_object { "`,` or `}`" } else { "`,` or `]`" });
-            }
-            if is_object {
-                if self.peek() != Some(b'"') {
-                    return Err("a name in double quotes");
+        let mut valid_end = at + 1;
+        let after = match is_object {
+            true => scan::object_end(json, at, |scan::Name { place, is_plain }, at| {
+                if is_plain {
+                    self.push_plain(place.start, place.end)
+                } else {
+                    _ = self.string(place.start)?
                 }
-                let name = self.string()?;
-                self.document.tokens.push(name);
-                self.peek().filter(|&byte| byte == b':').ok_or("`:`")?;
-                self.at += 1;
-            }
-            self.value(depth + 1)?;
-            count += 1;
-        }
-        self.at += 1;
+                count += 1;
+                self.value(at, depth + 1).inspect(|end| valid_end = *end)
+            }),
+            false => scan::array_end(json, at, |at| {
+                count += 1;
+                self.value(at, depth + 1).inspect(|end| valid_end = *end)
+            }),
+        };
         let end = self.document.tokens.len() as u32;
         self.document.tokens[place] =
             if is_object { Token::Object { count, end } } else { Token::Array { count, end } };
-        Ok(())
+        after.or_else(|| self.fail_before_item(valid_end, count, is_object))
     }
 
-    fn number(&mut self) -> Result<Token, Expected> {
-        let start = self.at as u32;
-        self.take(b"-");
-        if !self.take(b"0") {
-            self.digits()?;
+    #[inline(always)]
+    fn string(&mut self, at: usize) -> Option<usize> {
+        let text = self.document.text;
+        let inside = &text.as_bytes()[at + 1..];
+        if let Some(length) = first::<2, CONTROL>(inside, *b"\"\\").filter(|stop| inside[*stop] == b'"') {
+            self.push_plain(at, at + length + 2);
+            return Some(at + length + 2);
         }
-        if self.take(b".") {
-            self.digits()?;
+        let mut rest = &text[at + 1..];
+        let start = self.document.unescaped.len() as u32;
+        if let Err(expected) = unescape(&mut rest, None, &mut self.document.unescaped) {
+            return self.fail(text.len() - rest.len(), expected);
         }
-        if self.take(b"e") || self.take(b"E") {
-            let _ = self.take(b"+") || self.take(b"-");
-            self.digits()?;
-        }
-        Ok(Token::Number { start, end: self.at as u32 })
+        self.document.tokens.push(Token::Unescaped { start, end: self.document.unescaped.len() as u32 });
+        Some(text.len() - rest.len())
     }
 
-    fn digits(&mut self) -> Result<(), Expected> {
-        let count = self.rest().iter().take_while(|byte| byte.is_ascii_digit()).count();
-        self.at += count;
-        if count == 0 { Err("a digit") } else { Ok(()) }
+    /// Adds a string without escapes. The positions include its quotes.
+    #[inline(always)]
+    fn push_plain(&mut self, start: usize, end: usize) {
+        self.document.tokens.push(Token::Plain { start: start as u32 + 1, end: end as u32 - 1 });
     }
 
-    fn string(&mut self) -> Result<Token, Expected> {
-        self.at += 1;
-        let mut start = self.at;
-        self.at += plain_bytes(self.rest());
-        if self.take(b"\"") {
-            return Ok(Token::Plain { start: start as u32, end: self.at as u32 - 1 });
-        }
-        let first = self.document.unescaped.len() as u32;
-        loop {
-            self.document.unescaped.push_str(&self.document.text[start..self.at]);
-            if self.take(b"\"") {
-                return Ok(Token::Unescaped { start: first, end: self.document.unescaped.len() as u32 });
-            }
-            if !self.take(b"\\") {
-                return Err("the closing quote of a string");
-            }
-            let character = self.escape()?;
-            self.document.unescaped.push(character);
-            start = self.at;
-            self.at += plain_bytes(self.rest());
-        }
-    }
-
-    /// Reads the part of an escape after its backslash.
-    fn escape(&mut self) -> Result<char, Expected> {
-        if self.take(b"u") {
-            let first = self.code_unit()?;
-            let has_second = (0xd800..0xdc00).contains(&first) && self.take(b"\\u");
-            let second = if has_second { Some(self.code_unit()?) } else { None };
-            let character = char::decode_utf16([first].into_iter().chain(second)).next();
-            return character.and_then(Result::ok).ok_or("both halves of a surrogate pair");
-        }
-        let place = self.rest().first().and_then(|next| br#""\/bfnrt"#.iter().position(|byte| byte == next));
-        let character = b"\"\\/\x08\x0c\n\r\t"[place.ok_or("an escape")?];
-        self.at += 1;
-        Ok(character.into())
-    }
-
-    fn code_unit(&mut self) -> Result<u16, Expected> {
-        let add = |unit: u32, digit: &u8| Some(unit * 16 + char::from(*digit).to_digit(16)?);
-        let unit = self.rest().get(..4).and_then(|digits| digits.iter().try_fold(0, add));
-        let unit = unit.ok_or("four hex digits")?;
-        self.at += 4;
-        Ok(unit as u16)
+    fn fail(&mut self, at: usize, expected: Expected) -> Option<usize> {
+        self.mistake.get_or_insert((at, expected));
+        None
     }
 
     #[cold]
-    fn error(&self, expected: Expected) -> ValueError {
-        if expected == TOO_DEEP {
-            return ValueError::new(format!("the JSON is nested more than {LEVELS_MAX} levels deep"));
+    fn fail_in_scalar(&mut self, at: usize) -> Option<usize> {
+        let rest = &self.document.text.as_bytes()[at..];
+        if !matches!(rest.first(), Some(b'-' | b'0'..=b'9')) {
+            return self.fail(at, "a value");
         }
-        let before = &self.document.text[..self.at];
-        let line = before.matches('\n').count() + 1;
-        let column = before.chars().rev().take_while(|&character| character != '\n').count() + 1;
-        ValueError::new(format!("not valid JSON: expected {expected} at line {line}, column {column}"))
+        let continues = |pair: &&[u8]| {
+            matches!(pair, [_, b'0'..=b'9'] | [b'0'..=b'9', b'.' | b'e' | b'E'] | [b'e' | b'E', b'+' | b'-'])
+        };
+        self.fail(at + 1 + rest.windows(2).take_while(continues).count(), "a digit")
     }
+
+    /// Finds the mistake behind the first `count` items of an array or object, which end at `at`.
+    #[cold]
+    fn fail_before_item(&mut self, at: usize, count: u32, is_object: bool) -> Option<usize> {
+        let json = self.document.text.as_bytes();
+        let at = scan::after_blanks(json, at);
+        if count > 0 && json.get(at) != Some(&b',') {
+            return self.fail(at, if is_object { "`,` or `}`" } else { "`,` or `]`" });
+        }
+        let at = scan::after_blanks(json, at + usize::from(count > 0));
+        if json.get(at) != Some(&b'"') {
+            return self.fail(at, if is_object { "a name in double quotes" } else { "a value" });
+        }
+        let name_end = self.string(at)?;
+        self.fail(scan::after_blanks(json, name_end), "`:`")
+    }
+}
+
+/// `before` is the text before the mistake.
+#[cold]
+fn error(before: &str, expected: Expected) -> ValueError {
+    if expected == TOO_DEEP {
+        return ValueError::new(format!("the JSON is nested more than {LEVELS_MAX} levels deep"));
+    }
+    let line = before.matches('\n').count() + 1;
+    let column = before.chars().rev().take_while(|&character| character != '\n').count() + 1;
+    ValueError::new(format!("not valid JSON: expected {expected} at line {line}, column {column}"))
 }
 
 #[cfg(test)]
@@ -359,6 +333,24 @@ mod tests {
         let error = printed(b"{\r\n \"a\": 1,\r\n}").unwrap_err();
         assert_eq!(error, "not valid JSON: expected a name in double quotes at line 3, column 1");
         assert!(printed(&[b'['; 100_000]).unwrap_err().contains("128 levels"));
+        for (text, expected, column) in [
+            ("", "a value", 1),
+            ("[ ", "a value", 3),
+            ("[1,nul]", "a value", 4),
+            ("[[1] 2]", "`,` or `]`", 6),
+            (r#"{"a":01}"#, "`,` or `}`", 7),
+            (r#"{"é" 1}"#, "`:`", 6),
+            (r#"{"a":1,"\x":1}"#, "an escape", 10),
+            (r#"["\u12é"]"#, "four hex digits", 5),
+            (r#"{"\ud83d":1}"#, "both halves of a surrogate pair", 9),
+            ("\"a\t\"", "the closing quote of a string", 3),
+            ("[-1.5e+]", "a digit", 8),
+            ("1.e5", "a digit", 3),
+            ("1 2", "the end", 3),
+        ] {
+            let error = format!("not valid JSON: expected {expected} at line 1, column {column}");
+            assert_eq!(printed(text.as_bytes()), Err(error), "{text}");
+        }
     }
 
     #[test]

@@ -27,7 +27,7 @@ pub(crate) fn expected(wanted: &str, found: Json<'_>) -> ValueError {
 
 /// Returns how many bytes at the front need no escape in a string.
 #[inline]
-pub(super) fn plain_bytes(bytes: &[u8]) -> usize {
+fn plain_bytes(bytes: &[u8]) -> usize {
     let words = bytes.as_chunks::<8>().0.iter().take_while(|&&word| escapes(u64::from_le_bytes(word)) == 0);
     let start = 8 * words.count();
     start + bytes[start..].iter().take_while(|&&byte| byte >= b' ' && byte != b'"' && byte != b'\\').count()
