@@ -8,6 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use millstream_api::request::path_segment;
 use millstream_auth::{ExpectedName, Trust, certificates};
 use millstream_node::https;
+use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -265,19 +266,8 @@ fn split_url(url: &str) -> Result<(String, String, Option<Zeroizing<String>>), &
             "the URL of the schema registry is not valid: write it like https://registry.example:8081",
         );
     }
-    Ok((origin, path.trim_end_matches('/').to_owned(), login.map(percent_decoded)))
-}
-
-fn percent_decoded(text: &str) -> Zeroizing<String> {
-    let mut bytes = Zeroizing::new(Vec::with_capacity(text.len()));
-    let mut at = 0;
-    while let Some(&byte) = text.as_bytes().get(at) {
-        let digits = text.get(at + 1..at + 3).filter(|digits| byte == b'%' && !digits.starts_with('+'));
-        let escaped = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
-        bytes.push(escaped.unwrap_or(byte));
-        at += if escaped.is_some() { 3 } else { 1 };
-    }
-    Zeroizing::new(String::from_utf8_lossy(&bytes).into_owned())
+    let login = login.map(|login| Zeroizing::new(percent_decode_str(login).decode_utf8_lossy().into_owned()));
+    Ok((origin, path.trim_end_matches('/').to_owned(), login))
 }
 
 /// Returns the header for `USER:PASSWORD`, or for a token, which has no colon.

@@ -1,9 +1,9 @@
 //! Requests to a route, which carry the types of its parameters, its body and its response.
 
-use std::fmt::Write as _;
 use std::marker::PhantomData;
 use std::ops::Deref;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
@@ -94,13 +94,6 @@ impl<'de, T: DeserializeOwned> Deserialize<'de> for WithJson<T> {
 
 /// Encodes a name as a segment of a URL's path.
 pub fn path_segment(name: &str) -> String {
-    let mut segment = String::new();
-    for byte in name.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            segment.push(char::from(byte));
-        } else {
-            write!(segment, "%{byte:02X}").expect("a string takes any text");
-        }
-    }
-    segment
+    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(name, ENCODED).collect()
 }

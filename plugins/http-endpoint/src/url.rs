@@ -1,6 +1,10 @@
 //! The parts of RFC 3986 that requests need. The node checks the host of each request.
 
-use std::fmt::Write as _;
+use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
+
+/// The bytes of ASCII that are encoded in a link, and in a parameter.
+const IN_LINK: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
+const IN_PARAMETER: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// A URL or a relative reference, without its fragment.
 struct Parts<'a> {
@@ -40,8 +44,7 @@ pub(crate) fn has_user(url: &str) -> bool {
 /// Returns the absolute URL of `target`, which may be relative to `base`.
 pub fn resolve(base: &str, target: &str) -> String {
     // Servers send spaces and letters beyond ASCII without encoding them.
-    let target =
-        encoded(target.trim().as_bytes(), |byte| byte.is_ascii_graphic() && !b"\"<>`".contains(&byte));
+    let target = percent_encode(target.trim().as_bytes(), IN_LINK).to_string();
     let base = parts(base);
     let target = parts(&target);
     let is_absolute = target.scheme.is_some() || target.authority.is_some();
@@ -75,34 +78,12 @@ fn without_dots(path: &str) -> String {
 pub fn with_parameter(url: &str, name: &str, value: Option<&[u8]>) -> String {
     let url = url.split('#').next().unwrap_or_default();
     let (front, query) = url.split_once('?').unwrap_or((url, ""));
-    let is_other = |pair: &&str| decoded(pair.split('=').next().unwrap_or_default()) != name.as_bytes();
-    let is_unreserved = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-    let own = value.map(|value| [name.as_bytes(), value].map(|text| encoded(text, is_unreserved)).join("="));
+    let is_other =
+        |pair: &&str| percent_decode_str(pair.split('=').next().unwrap_or_default()).ne(name.bytes());
+    let encoded = |text| percent_encode(text, IN_PARAMETER);
+    let own = value.map(|value| format!("{}={}", encoded(name.as_bytes()), encoded(value)));
     let pairs: Vec<&str> = query.split_terminator('&').filter(is_other).chain(own.as_deref()).collect();
     if pairs.is_empty() { front.to_owned() } else { format!("{front}?{}", pairs.join("&")) }
-}
-
-fn encoded(bytes: &[u8], is_kept: impl Fn(u8) -> bool) -> String {
-    let mut text = String::new();
-    for &byte in bytes {
-        match is_kept(byte) {
-            true => text.push(char::from(byte)),
-            false => _ = write!(text, "%{byte:02X}"),
-        }
-    }
-    text
-}
-
-fn decoded(text: &str) -> Vec<u8> {
-    let mut pieces = text.split('%');
-    let mut bytes = pieces.next().unwrap_or_default().as_bytes().to_vec();
-    for piece in pieces {
-        match piece.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok()) {
-            Some(byte) => bytes.extend([byte].into_iter().chain(piece[2..].bytes())),
-            None => bytes.extend([b'%'].into_iter().chain(piece.bytes())),
-        }
-    }
-    bytes
 }
 
 #[cfg(test)]

@@ -1,12 +1,12 @@
 //! Reads the decimals of Kafka Connect, and finds the numbers that a column would round.
 
 use std::borrow::Cow;
-use std::fmt::Write as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Decimal, Number};
+use num_bigint::BigInt;
 use serde::Deserialize;
 
 /// The largest decimal in base64 that is read. It has over 2,400 digits.
@@ -15,7 +15,6 @@ const DECIMAL_BYTES_MAX: usize = 1024;
 const ZEROS_MAX: usize = 40;
 /// The length of the longest `bigint`.
 const INTEGER_BYTES_MAX: usize = 20;
-const BILLION: u64 = 1_000_000_000;
 
 /// Returns true if the text may be a decimal in base64.
 pub(crate) fn is_base64(text: &str) -> bool {
@@ -39,19 +38,7 @@ pub(crate) fn from_base64(text: &str, scale: i32) -> Result<String> {
     let bytes = STANDARD.decode(text).ok().filter(|bytes| (1..=DECIMAL_BYTES_MAX).contains(&bytes.len()));
     let bytes = bytes.ok_or_else(|| format!("a decimal must be base64 of 1 to {DECIMAL_BYTES_MAX} bytes"))?;
     let is_negative = bytes[0] >= 0x80;
-    // Groups of nine digits, the lowest first.
-    let mut groups = vec![0];
-    let mut multiply_and_add = |factor: u64, mut carry: u64| {
-        for group in &mut groups {
-            let sum = *group * factor + carry;
-            (*group, carry) = (sum % BILLION, sum / BILLION);
-        }
-        groups.extend((carry > 0).then_some(carry));
-    };
-    bytes.iter().for_each(|byte| multiply_and_add(256, (if is_negative { !*byte } else { *byte }).into()));
-    multiply_and_add(1, is_negative.into());
-    let mut digits = groups.pop().unwrap_or(0).to_string();
-    groups.iter().rev().for_each(|group| _ = write!(digits, "{group:09}"));
+    let digits = BigInt::from_signed_bytes_be(&bytes).magnitude().to_str_radix(10);
     let sign = if is_negative { "-" } else { "" };
     Ok(match usize::try_from(scale) {
         Ok(0) => format!("{sign}{digits}"),

@@ -1,9 +1,8 @@
 //! Signs requests with AWS Signature Version 4, in headers.
 
-use std::fmt::Write as _;
-
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use jiff::Timestamp;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use sha2::{Digest as _, Sha256};
 
 /// The parts of a request that its signature covers.
@@ -49,14 +48,9 @@ pub(crate) fn sha256(bytes: &[u8]) -> String {
 
 /// Encodes a key for the path of a URL. In a query, the slashes must be encoded, too.
 pub(crate) fn encoded(key: &str) -> String {
-    let mut text = String::with_capacity(key.len());
-    for byte in key.bytes() {
-        match byte.is_ascii_alphanumeric() || b"-._~/".contains(&byte) {
-            true => text.push(char::from(byte)),
-            false => _ = write!(text, "%{byte:02X}"),
-        }
-    }
-    text
+    const ENCODED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
+    utf8_percent_encode(key, ENCODED).collect()
 }
 
 fn hmac(key: &[u8], text: &str) -> Vec<u8> {

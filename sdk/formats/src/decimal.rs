@@ -1,15 +1,13 @@
 //! Decimals of any size, between a JSON number and an unscaled integer in big-endian two's complement.
 
+use num_bigint::{BigInt, Sign};
+
 use crate::error::ValueError;
 use crate::json::{self, Json, Number};
 use crate::limits::DECIMAL_DIGITS_MAX;
 
 /// The most zeros between the point and the first digit. A smaller number gets an exponent.
 const ZEROS_MAX: usize = 100;
-
-/// Long numbers are converted nine digits at a time.
-const GROUP: u64 = 1_000_000_000;
-const GROUP_DIGITS: usize = 9;
 
 /// A number of JSON, with all its digits.
 pub(crate) struct Decimal<'a>(Number<'a>);
@@ -39,26 +37,15 @@ impl<'a> Decimal<'a> {
             ValueError::new(format!("the number has more digits after the point than the scale of {scale}"))
         })?;
         check_digits(number.digit_count() as u64 + zeros, scale, precision)?;
-        // The least significant limb is first.
-        let mut limbs: Vec<u32> = Vec::new();
-        let mut digits = number.digits().chain(std::iter::repeat_n(0, zeros as usize)).peekable();
-        while digits.peek().is_some() {
-            let add = |(sum, factor): (u64, u64), digit: u8| (sum * 10 + u64::from(digit), factor * 10);
-            let (mut carry, factor) = digits.by_ref().take(GROUP_DIGITS).fold((0, 1), add);
-            for limb in &mut limbs {
-                carry += u64::from(*limb) * factor;
-                *limb = carry as u32;
-                carry >>= 32;
-            }
-            limbs.extend((carry > 0).then_some(carry as u32));
+        let digits = number.digits().chain(std::iter::repeat_n(0, zeros as usize));
+        if number.digit_count() as u64 + zeros <= i128::MAX.ilog10().into() {
+            let size = digits.fold(0, |sum, digit| sum * 10 + i128::from(digit));
+            return Ok(shortest(&if number.is_negative { -size } else { size }.to_be_bytes()).to_vec());
         }
-        let mut bytes = vec![0];
-        bytes.extend(limbs.iter().rev().flat_map(|limb| limb.to_be_bytes()));
-        if number.is_negative {
-            negate(&mut bytes);
-        }
-        bytes.drain(..bytes.len() - shortest(&bytes).len());
-        Ok(bytes)
+        let sign = if number.is_negative { Sign::Minus } else { Sign::Plus };
+        let long =
+            BigInt::from_radix_be(sign, &digits.collect::<Vec<_>>(), 10).expect("the digits are decimal");
+        Ok(long.to_signed_bytes_be())
     }
 }
 
@@ -87,8 +74,8 @@ pub(crate) fn write_within(
     } else {
         // Each byte is more than two digits.
         check_digits(2 * unscaled.len() as u64, scale, None)?;
-        long = long_digits(unscaled, is_negative);
-        &long[long.iter().take_while(|&&digit| digit == b'0').count()..]
+        long = BigInt::from_signed_bytes_be(unscaled).magnitude().to_str_radix(10);
+        long.as_bytes()
     };
     check_digits(digits.len() as u64, scale, precision)?;
     match usize::try_from(scale) {
@@ -119,40 +106,6 @@ fn check_digits(digits: u64, scale: i32, precision: Option<u32>) -> Result<(), V
             "the decimal has more than {DECIMAL_DIGITS_MAX} digits: use a string for such numbers"
         ))),
         _ => Ok(()),
-    }
-}
-
-/// Returns the digits of the magnitude, with zeros in front.
-fn long_digits(unscaled: &[u8], is_negative: bool) -> Vec<u8> {
-    let mut magnitude = unscaled.to_vec();
-    if is_negative {
-        negate(&mut magnitude);
-    }
-    let limb = |bytes: &[u8]| bytes.iter().fold(0, |limb, &byte| (limb << 8) | u32::from(byte));
-    // The least significant limb and the last digit are first.
-    let mut limbs: Vec<u32> = magnitude.rchunks(4).map(limb).collect();
-    let mut digits = Vec::with_capacity(3 * unscaled.len() + GROUP_DIGITS);
-    while !limbs.is_empty() {
-        let mut rest = 0;
-        for limb in limbs.iter_mut().rev() {
-            rest = (rest << 32) | u64::from(*limb);
-            *limb = (rest / GROUP) as u32;
-            rest %= GROUP;
-        }
-        for _ in 0..GROUP_DIGITS {
-            digits.push(b'0' + (rest % 10) as u8);
-            rest /= 10;
-        }
-        limbs.pop_if(|limb| *limb == 0);
-    }
-    digits.reverse();
-    digits
-}
-
-fn negate(bytes: &mut [u8]) {
-    let mut carry = true;
-    for byte in bytes.iter_mut().rev() {
-        (*byte, carry) = (!*byte).overflowing_add(carry.into());
     }
 }
 

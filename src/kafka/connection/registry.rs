@@ -2,6 +2,7 @@
 
 use millstream_auth::Property;
 use millstream_node::RegistryAddress;
+use percent_encoding::percent_decode_str;
 use tokio_rustls::rustls::ClientConfig;
 use zeroize::Zeroizing;
 
@@ -59,19 +60,8 @@ fn split_url(url: &str) -> Result<(String, Option<String>), String> {
     if !matches!(scheme.as_str(), "http" | "https") || rest.is_empty() || rest.contains(['?', '#', ' ']) {
         return Err(wrong());
     }
-    Ok((format!("{scheme}://{rest}"), user_info.map(percent_decoded)))
-}
-
-fn percent_decoded(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut bytes = Vec::from(parts.next().unwrap_or_default());
-    for part in parts {
-        match part.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok()) {
-            Some(byte) => bytes.extend([byte].into_iter().chain(part.bytes().skip(2))),
-            None => bytes.extend([b'%'].into_iter().chain(part.bytes())),
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
+    let user_info = user_info.map(|info| percent_decode_str(info).decode_utf8_lossy().into_owned());
+    Ok((format!("{scheme}://{rest}"), user_info))
 }
 
 /// Reads `schema.registry.ssl.*`, which have the meaning of `ssl.*`. Without them, the system's authorities are trusted.

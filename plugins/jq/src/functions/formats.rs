@@ -1,10 +1,9 @@
 //! Formats like `@csv` and `@base64`.
 
-use std::fmt::Write as _;
-
 use base64::Engine as _;
 use base64::alphabet::STANDARD;
 use base64::engine::{GeneralPurpose, general_purpose};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::{Function, functions};
 use crate::limits;
@@ -35,15 +34,8 @@ fn escaped(text: &str, escapes: &[(char, &str)]) -> String {
 }
 
 fn uri(text: &str) -> String {
-    let mut encoded = String::new();
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
-            encoded.push(byte.into());
-        } else {
-            _ = write!(encoded, "%{byte:02X}");
-        }
-    }
-    encoded
+    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, ENCODED).collect()
 }
 
 fn from_base64(input: &Value) -> Result {

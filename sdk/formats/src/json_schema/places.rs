@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 
 use boon::Draft;
+use percent_encoding::percent_decode_str;
 
 use super::draft;
 use crate::error::shortened;
@@ -118,13 +119,13 @@ impl<'a> Places<'a> {
                 shortened(address)
             ));
         };
-        let fragment = percent_decoded(fragment);
+        let fragment = percent_decode_str(fragment).decode_utf8_lossy();
         let found = if fragment.is_empty() || fragment.starts_with('/') {
             let mut names =
                 fragment.split('/').skip(1).map(|name| name.replace("~1", "/").replace("~0", "~"));
             names.try_fold(root, |place, name| self.child(place, &name))
         } else {
-            self.resources[self.places[root].resource].anchors.get(fragment.as_str()).copied()
+            self.resources[self.places[root].resource].anchors.get(&*fragment).copied()
         };
         found.ok_or_else(|| format!("$ref {:?} points to nothing", shortened(reference)))
     }
@@ -241,16 +242,4 @@ fn join(base: &str, relative: &str) -> String {
     }
     let path = names.join("/");
     if origin.is_empty() { path } else { format!("{origin}/{}", path.trim_start_matches('/')) }
-}
-
-fn percent_decoded(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut bytes = Vec::from(parts.next().unwrap_or_default());
-    for part in parts {
-        match part.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok()) {
-            Some(byte) => bytes.extend([byte].iter().chain(&part.as_bytes()[2..])),
-            None => bytes.extend(b"%".iter().chain(part.as_bytes())),
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }

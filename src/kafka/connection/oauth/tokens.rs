@@ -12,6 +12,7 @@ use millstream_auth::{ExpectedName, Trust};
 use millstream_client::{TokenError, TokenSource};
 use millstream_node::https;
 use millstream_pipelines::regular_file;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -110,11 +111,8 @@ fn request(credentials: &ClientCredentials, agent: &Agent) -> Result<(Token, Dur
 }
 
 fn url_encoded(text: &str) -> String {
-    let encode = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._*".contains(&byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
-    };
-    text.bytes().map(encode).collect()
+    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'*');
+    utf8_percent_encode(text, ENCODED).collect()
 }
 
 pub(super) struct Tokens {
