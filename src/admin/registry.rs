@@ -8,6 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use millstream_api::request::path_segment;
 use millstream_auth::{ExpectedName, Trust, certificates};
 use millstream_node::https;
+use millstream_registry::Reference;
 use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -40,13 +41,6 @@ pub(crate) struct Definition {
     /// Confluent's data rules, which serializers run.
     #[serde(rename = "ruleSet", skip_serializing_if = "Option::is_none")]
     pub(crate) rules: Option<Value>,
-}
-
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Reference {
-    pub(crate) name: String,
-    pub(crate) subject: String,
-    pub(crate) version: i32,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

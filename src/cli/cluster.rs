@@ -159,10 +159,7 @@ fn invite(args: &NodeAddressArgs, output: &mut Output) -> Result<(), Failure> {
 fn authority(args: &AuthorityArgs, output: &mut Output) -> Result<(), Failure> {
     let authorities = authorities_of(&args.secret_file)?;
     let certificate: String = authorities.iter().map(|authority| authority.certificate_pem()).collect();
-    match output.json() {
-        true => output.document(&serde_json::json!({ "certificate": certificate })),
-        false => output.line(certificate.trim_end()),
-    }
+    output.result(&serde_json::json!({ "certificate": certificate }), certificate.trim_end())
 }
 
 fn remove(args: &RemoveArgs, output: &mut Output) -> Result<(), Failure> {

@@ -107,10 +107,7 @@ fn set(args: &SetArgs, output: &mut Output) -> Result<(), Failure> {
 
 fn delete(args: &PrefixArgs, output: &mut Output) -> Result<(), Failure> {
     AdminClient::new(&args.connection).call(&route::DeleteLimits::request(&args.prefix))?;
-    match output.json() {
-        true => output.document(&json!({ "deleted": args.prefix })),
-        false => output.line(format_args!("deleted the limits of {}*", args.prefix)),
-    }
+    output.result(&json!({ "deleted": args.prefix }), format_args!("deleted the limits of {}*", args.prefix))
 }
 
 fn show(all: &BTreeMap<String, PrefixLimits>, output: &mut Output) -> Result<(), Failure> {

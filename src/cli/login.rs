@@ -60,10 +60,7 @@ pub(super) fn login(args: &LoginArgs, output: &mut Output) -> Result<(), Failure
     let request = LoginRequest { lifetime_ms: args.valid_for };
     let login = client.log_in(&args.user, &password, &request)?;
     if args.print {
-        return match output.json() {
-            true => output.document(&login),
-            false => output.line(&login.token),
-        };
+        return output.result(&login, &login.token);
     }
     StoredCredentials::change(|stored| {
         // All brokers of a cluster accept the token, so it is stored for each address.
@@ -100,8 +97,8 @@ pub(super) fn logout(args: &LogoutArgs, output: &mut Output) -> Result<(), Failu
             Failure::Incomplete(format!("{why}: {failure}"))
         })?;
     }
-    match output.json() {
-        true => output.document(&json!({ "logged_out": client.address() })),
-        false => output.line(format_args!("logged out at {}", client.address())),
-    }
+    output.result(
+        &json!({ "logged_out": client.address() }),
+        format_args!("logged out at {}", client.address()),
+    )
 }

@@ -278,14 +278,7 @@ fn check_partition(args: &ProduceArgs) -> Result<(), Failure> {
     let Some(partition) = args.partition else { return Ok(()) };
     // The cluster may create a missing topic when the first record arrives.
     let Some(topic) = Cluster::connect(&args.connection)?.find_topic(&args.topic)? else { return Ok(()) };
-    if topic.partitions.iter().any(|known| known.index == partition) {
-        return Ok(());
-    }
-    let count = topic.partitions.len();
-    Err(Failure::Client {
-        action: format!("produce to {}", args.topic),
-        reason: format!("there is no partition {partition}: the topic has {count}, counted from 0"),
-    })
+    topic.partition(partition, &format!("produce to {}", args.topic)).map(drop)
 }
 
 fn headers(args: &ProduceArgs) -> Option<OwnedHeaders> {

@@ -66,10 +66,7 @@ pub(crate) fn run(command: UserCommand, output: &mut Output) -> Result<(), Failu
         UserCommand::Passwd(args) => set_password(&args, output),
         UserCommand::Delete(args) => {
             AdminClient::new(&args.connection).call(&route::DeleteUser::request(&args.user))?;
-            match output.json() {
-                true => output.document(&json!({ "deleted": args.user })),
-                false => output.line(format_args!("deleted {}", args.user)),
-            }
+            output.result(&json!({ "deleted": args.user }), format_args!("deleted {}", args.user))
         }
         UserCommand::List(args) => list(&args, output),
         UserCommand::Tokens(args) => tokens(&args, output),
@@ -78,10 +75,7 @@ pub(crate) fn run(command: UserCommand, output: &mut Output) -> Result<(), Failu
             for id in &args.ids {
                 client.call(&route::RevokeToken::request(id))?;
             }
-            match output.json() {
-                true => output.document(&json!({ "revoked": args.ids })),
-                false => output.line(format_args!("revoked {}", args.ids.join(", "))),
-            }
+            output.result(&json!({ "revoked": args.ids }), format_args!("revoked {}", args.ids.join(", ")))
         }
     }
 }
@@ -90,20 +84,14 @@ fn create(args: &PasswordOfArgs, output: &mut Output) -> Result<(), Failure> {
     let password = args.password.read_new(&args.user)?;
     let request = CreateUserRequest { user: args.user.clone(), password: password.to_string() };
     let user = AdminClient::new(&args.connection).send(&route::CreateUser::request(), &request)?;
-    match output.json() {
-        true => output.document(&user),
-        false => output.line(format_args!("created {}", user.user)),
-    }
+    output.result(&user, format_args!("created {}", user.user))
 }
 
 fn set_password(args: &PasswordOfArgs, output: &mut Output) -> Result<(), Failure> {
     let password = args.password.read_new(&args.user)?;
     let request = PasswordRequest { password: password.to_string() };
     let user = AdminClient::new(&args.connection).send(&route::SetPassword::request(&args.user), &request)?;
-    match output.json() {
-        true => output.document(&user),
-        false => output.line(format_args!("changed the password of {}, who must log in again", user.user)),
-    }
+    output.result(&user, format_args!("changed the password of {}, who must log in again", user.user))
 }
 
 fn list(args: &NodeAddressArgs, output: &mut Output) -> Result<(), Failure> {

@@ -1,6 +1,6 @@
 //! Queries to a Kafka cluster: topics, the first and last offsets of partitions, groups and their committed offsets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use millstream_client::{GroupDescription, MemberDescription};
@@ -41,6 +41,15 @@ impl Topic {
     /// Returns true for a topic that the brokers use themselves. By convention, its name begins with two underscores.
     pub(crate) fn is_internal(&self) -> bool {
         self.name.starts_with("__")
+    }
+
+    /// Returns the partition that an action needs.
+    pub(crate) fn partition(&self, index: i32, action: &str) -> Result<&Partition, Failure> {
+        let count = self.partitions.len();
+        self.partitions.iter().find(|partition| partition.index == index).ok_or_else(|| Failure::Client {
+            action: action.to_owned(),
+            reason: format!("there is no partition {index}: the topic has {count}, counted from 0"),
+        })
     }
 
     pub(crate) fn topic_partitions(&self) -> impl Iterator<Item = TopicPartition> {
@@ -126,6 +135,24 @@ impl Cluster {
 
     pub(crate) fn topic(&self, name: &str) -> Result<Topic, Failure> {
         self.find_topic(name)?.ok_or_else(|| Failure::UnknownTopic { topic: name.to_owned() })
+    }
+
+    /// Returns these partitions of each topic, or all if none is named, sorted. `verb` is the action, for an error.
+    pub(crate) fn partitions(
+        &self,
+        topics: &[String],
+        only: &[i32],
+        verb: &str,
+    ) -> Result<Vec<TopicPartition>, Failure> {
+        let mut partitions = BTreeSet::new();
+        for name in topics {
+            let topic = self.topic(name)?;
+            for index in only {
+                topic.partition(*index, &format!("{verb} {name}"))?;
+            }
+            partitions.extend(topic.topic_partitions().filter(|of| only.is_empty() || only.contains(&of.1)));
+        }
+        Ok(partitions.into_iter().collect())
     }
 
     /// Returns the addresses of the brokers by their ids. The query names a topic, or it would return all of them.

@@ -34,6 +34,11 @@ impl Output {
         self.json
     }
 
+    /// Writes the document with `--json`, and the line otherwise.
+    pub(crate) fn result(&mut self, document: &impl Serialize, line: impl Display) -> Result<(), Failure> {
+        if self.json { self.document(document) } else { self.line(line) }
+    }
+
     pub(crate) fn line(&mut self, line: impl Display) -> Result<(), Failure> {
         written(writeln!(self.writer, "{line}"))
     }

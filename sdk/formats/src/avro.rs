@@ -22,6 +22,7 @@ use crate::error::{SchemaError, ValueError};
 use crate::json::Document;
 use crate::mismatch::Mismatch;
 pub(crate) use decode::decode;
+pub(crate) use names::camel_case;
 use resolve::Typed;
 pub(crate) use steps::Plan;
 use types::{Type, Types};

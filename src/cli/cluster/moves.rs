@@ -156,9 +156,6 @@ fn show(plan: &Plan, output: &mut Output) -> Result<(), Failure> {
 fn cancel(client: &AdminClient, output: &mut Output) -> Result<(), Failure> {
     let outcomes = client.call(&route::CancelMoves::request())?;
     client.call(&route::LiftThrottle::request())?;
-    match output.json() {
-        true => output.document(&outcomes)?,
-        false => output.line(format_args!("{} moves were cancelled", outcomes.done))?,
-    }
+    output.result(&outcomes, format_args!("{} moves were cancelled", outcomes.done))?;
     complete(&outcomes)
 }

@@ -108,7 +108,7 @@ impl Source {
 
     fn assign(args: &ConsumeArgs) -> Result<Self, Failure> {
         let cluster = Cluster::connect(&args.connection)?;
-        let partitions = partitions(args, &cluster)?;
+        let partitions = cluster.partitions(&args.topics, &args.partitions, "consume")?;
         let starts = cluster.offsets(&partitions, args.from.unwrap_or(Position::End))?;
         let unread = if args.until_end {
             let ends = cluster.offsets(&partitions, Position::End)?;
@@ -291,30 +291,6 @@ pub(crate) fn check_stall(topic: &str, quiet_seconds: f64) -> Result<(), Failure
     }
     let reason = format!("nothing came for {} s: try again", REQUEST_TIMEOUT.as_secs());
     Err(Failure::Client { action: format!("read {topic}"), reason })
-}
-
-/// Returns the partitions to read: those that the arguments name, or else all of the topics.
-fn partitions(args: &ConsumeArgs, cluster: &Cluster) -> Result<Vec<TopicPartition>, Failure> {
-    let wanted: BTreeSet<i32> = args.partitions.iter().copied().collect();
-    let mut partitions = Vec::new();
-    for name in &args.topics {
-        let topic = cluster.topic(name)?;
-        let known: BTreeSet<i32> = topic.partitions.iter().map(|partition| partition.index).collect();
-        if let Some(unknown) = wanted.difference(&known).next() {
-            return Err(Failure::Client {
-                action: format!("consume {name}"),
-                reason: format!(
-                    "there is no partition {unknown}: the topic has {}, counted from 0",
-                    known.len()
-                ),
-            });
-        }
-        let wanted = |partition: &TopicPartition| wanted.is_empty() || wanted.contains(&partition.1);
-        partitions.extend(topic.topic_partitions().filter(wanted));
-    }
-    partitions.sort();
-    partitions.dedup();
-    Ok(partitions)
 }
 
 #[cfg(test)]

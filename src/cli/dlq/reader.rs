@@ -36,15 +36,7 @@ pub(super) fn offset_ranges(
     topic: &str,
     partition: Option<i32>,
 ) -> Result<BTreeMap<i32, Range<i64>>, Failure> {
-    let all: Vec<TopicPartition> = cluster.topic(topic)?.topic_partitions().collect();
-    let mut wanted = all.clone();
-    wanted.retain(|(_, index)| partition.is_none_or(|partition| partition == *index));
-    if let (Some(partition), true) = (partition, wanted.is_empty()) {
-        return Err(Failure::Client {
-            action: format!("read {topic}"),
-            reason: format!("there is no partition {partition}: the topic has {}, counted from 0", all.len()),
-        });
-    }
+    let wanted = cluster.partitions(&[topic.to_owned()], partition.as_slice(), "read")?;
     let starts = cluster.offsets(&wanted, Position::Beginning)?;
     let ends = cluster.offsets(&wanted, Position::End)?;
     let range = |key: &TopicPartition| {

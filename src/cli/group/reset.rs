@@ -60,7 +60,7 @@ pub(super) fn run(args: &ResetArgs, output: &mut Output) -> Result<(), Failure> 
     {
         return Err(Failure::GroupInUse { group: group.name, members: group.members.len() });
     }
-    let partitions = partitions(args, &cluster)?;
+    let partitions = cluster.partitions(&args.topics, &args.partitions, "reset the offsets of")?;
     let of_group = Cluster::connect_for_group(&args.connection, &args.group)?;
     let committed = of_group.committed(&partitions)?;
     let targets = targets(&cluster, &partitions, args.to)?;
@@ -68,29 +68,6 @@ pub(super) fn run(args: &ResetArgs, output: &mut Output) -> Result<(), Failure> 
         of_group.commit(&targets)?;
     }
     print(&plan(args, &committed, targets), output)
-}
-
-fn partitions(args: &ResetArgs, cluster: &Cluster) -> Result<Vec<TopicPartition>, Failure> {
-    let mut partitions = Vec::new();
-    for name in &args.topics {
-        let all: Vec<TopicPartition> = cluster.topic(name)?.topic_partitions().collect();
-        if let Some(unknown) =
-            args.partitions.iter().find(|&&wanted| all.iter().all(|&(_, known)| known != wanted))
-        {
-            return Err(Failure::Client {
-                action: format!("reset the offsets of {name}"),
-                reason: format!(
-                    "there is no partition {unknown}: the topic has {}, counted from 0",
-                    all.len()
-                ),
-            });
-        }
-        let wanted = |key: &TopicPartition| args.partitions.is_empty() || args.partitions.contains(&key.1);
-        partitions.extend(all.into_iter().filter(wanted));
-    }
-    partitions.sort();
-    partitions.dedup();
-    Ok(partitions)
 }
 
 /// Returns the new offsets. An offset that a partition does not hold is replaced by the nearest one.

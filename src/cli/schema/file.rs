@@ -5,9 +5,10 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
+use millstream_registry::Reference;
 use serde_json::Value;
 
-use crate::admin::registry::{AVRO, Definition, Reference, RegistryClient, found};
+use crate::admin::registry::{AVRO, Definition, RegistryClient, found};
 use crate::input::text::Utf8Reader;
 use crate::terminal::failure::Failure;
 

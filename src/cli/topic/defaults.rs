@@ -13,8 +13,7 @@ use millstream_wire::incremental_alter_configs_request::{
 use rdkafka::admin::{ConfigEntry, ConfigSource, ResourceSpecifier};
 use serde::Serialize;
 
-use super::describe::source_name;
-use super::{admin_options, wait};
+use super::describe::{configs, source_name};
 use crate::input::units;
 use crate::kafka::connection::Connection;
 use crate::kafka::queries::Cluster;
@@ -74,13 +73,7 @@ pub(super) fn run(args: &DefaultsArgs, output: &mut Output) -> Result<(), Failur
 
 fn show(connection: &Connection, broker: i32, output: &mut Output) -> Result<(), Failure> {
     let action = || "read the defaults of topics".to_owned();
-    let admin = connection.admin()?;
-    let results = wait(admin.describe_configs([&ResourceSpecifier::Broker(broker)], &admin_options()))
-        .map_err(|error| Failure::kafka(action(), &error))?;
-    let mut entries = Vec::new();
-    for result in results {
-        entries.extend(result.map_err(|code| Failure::Kafka { action: action(), code })?.entries);
-    }
+    let entries = configs(&connection.admin()?, &ResourceSpecifier::Broker(broker), action)?;
     let mut rows: Vec<_> = default_configs().filter_map(|def| row_of(def, &entries)).collect();
     if rows.is_empty() {
         // librdkafka's binding drops the error code of a resource.

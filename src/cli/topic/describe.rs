@@ -97,7 +97,8 @@ fn describe(
             partition,
         })
         .collect();
-    let mut configs = configs(admin, name)?;
+    let mut configs =
+        configs(admin, &ResourceSpecifier::Topic(name), || format!("read the settings of topic {name}"))?;
     configs.retain(|entry| all_configs || !matches!(entry.source, ConfigSource::Default));
     configs.sort_by(|a, b| a.name.cmp(&b.name));
     let configs = configs
@@ -120,9 +121,12 @@ fn records(connection: &Connection, cluster: &Cluster, description: &Description
     count(connection, &description.topic, partitions.collect::<Option<_>>()?)
 }
 
-fn configs(admin: &AdminClient<LogToTracing>, topic: &str) -> Result<Vec<ConfigEntry>, Failure> {
-    let action = || format!("read the settings of topic {topic}");
-    let results = wait(admin.describe_configs([&ResourceSpecifier::Topic(topic)], &admin_options()))
+pub(super) fn configs(
+    admin: &AdminClient<LogToTracing>,
+    of: &ResourceSpecifier<'_>,
+    action: impl Fn() -> String,
+) -> Result<Vec<ConfigEntry>, Failure> {
+    let results = wait(admin.describe_configs([of], &admin_options()))
         .map_err(|error| Failure::kafka(action(), &error))?;
     let mut entries = Vec::new();
     for result in results {

@@ -49,21 +49,19 @@ pub(super) fn run(args: &AbortArgs, output: &mut Output) -> Result<(), Failure> 
     match (&args.transactional_id, &args.topic, args.partition, args.start_offset) {
         (Some(id), ..) => {
             fence(&brokers, id)?;
-            match output.json() {
-                true => output.document(&json!({ "transactional_id": id, "aborted": true })),
-                false => output.line(safe(format_args!("aborted the transaction of {id}"))),
-            }
+            output.result(
+                &json!({ "transactional_id": id, "aborted": true }),
+                safe(format_args!("aborted the transaction of {id}")),
+            )
         }
         (None, Some(topic), Some(partition), Some(start_offset)) => {
             abort_at(&brokers, topic, partition, start_offset)?;
-            match output.json() {
-                true => output.document(&json!({
+            output.result(
+                &json!({
                     "topic": topic, "partition": partition, "start_offset": start_offset, "aborted": true
-                })),
-                false => output.line(format_args!(
-                    "aborted the transaction at offset {start_offset} of {topic}-{partition}"
-                )),
-            }
+                }),
+                format_args!("aborted the transaction at offset {start_offset} of {topic}-{partition}"),
+            )
         }
         _ => unreachable!("the options require each other, and replace the id"),
     }

@@ -83,13 +83,7 @@ impl<'a> Brokers<'a> {
     ) -> Result<T, Failure> {
         retrying(action, || {
             let found = self.cluster.topic(topic)?;
-            let Some(led) = found.partitions.iter().find(|found| found.index == partition) else {
-                let count = found.partitions.len();
-                let reason =
-                    format!("there is no partition {partition}: the topic has {count}, counted from 0");
-                return Err(Failure::Client { action: action.to_owned(), reason });
-            };
-            match self.broker(led.leader) {
+            match self.broker(found.partition(partition, action)?.leader) {
                 Ok(leader) => request(leader),
                 Err(code) => Ok(Err(code)),
             }

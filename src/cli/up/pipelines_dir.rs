@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
-use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +18,7 @@ use clap::Args;
 use millstream_api::error::FileProblem;
 use millstream_api::pipelines::{ApplyOutcome, ApplyRequest};
 use millstream_api::plan::ApplyParameters;
+use millstream_base::blocking::blocking;
 use millstream_base::own_problems::Problem;
 use millstream_node::Parts;
 use millstream_pipelines::signature::signature_path;
@@ -285,11 +285,4 @@ async fn pull_unpinned(file: &PipelineFile, pinned: &BTreeMap<String, String>) -
     let (sender, receiver) = tokio::sync::oneshot::channel();
     std::thread::spawn(move || drop(sender.send(pull(&file, &plugins))));
     receiver.await.expect("a pull does not panic")
-}
-
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await {
-        Ok(done) => done,
-        Err(error) => resume_unwind(error.into_panic()),
-    }
 }

@@ -38,7 +38,7 @@ pub(super) fn is_valid(name: &str) -> bool {
 }
 
 /// Returns `orderId` for `order_id`.
-pub(super) fn camel_case(name: &str) -> String {
+pub(crate) fn camel_case(name: &str) -> String {
     let mut words = name.split('_');
     let mut camel = words.next().unwrap_or_default().to_owned();
     for mut word in words.map(str::chars) {

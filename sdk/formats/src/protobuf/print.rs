@@ -12,6 +12,8 @@ use prost_reflect::{
     MessageDescriptor, OneofDescriptor, ServiceDescriptor, Syntax, Value,
 };
 
+use crate::avro::camel_case;
+
 const FIELD_NUMBER_MAX: i64 = (1 << 29) - 1;
 
 pub(super) fn print(file: &FileDescriptor) -> String {
@@ -388,15 +390,4 @@ fn quoted(bytes: &[u8]) -> String {
         text.extend(chunk.invalid().iter().map(octal));
     }
     text + "\""
-}
-
-/// Returns the JSON name that a field has without the option `json_name`.
-fn camel_case(name: &str) -> String {
-    let mut words = name.split('_');
-    let mut text = words.next().unwrap_or_default().to_owned();
-    for mut letters in words.map(str::chars) {
-        text.extend(letters.next().map(|first| first.to_ascii_uppercase()));
-        text.extend(letters);
-    }
-    text
 }
