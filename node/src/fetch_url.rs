@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millstream_broker::security::{ExpectedName, Trust, certificates};
+use millstream_broker::security::ExpectedName;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use ureq::Agent;
 
@@ -13,11 +13,8 @@ const BYTES_MAX: u64 = 1024 * 1024;
 
 /// Blocks until the whole content is there. A server's certificate must be of one of `authorities`, of one that this
 /// machine trusts, or of a public one.
-pub(super) fn fetch_url(url: &str, mut authorities: Vec<CertificateDer<'static>>) -> Result<Vec<u8>, String> {
-    let of_system = https::system_authorities_file().and_then(|path| std::fs::read(path).ok());
-    authorities.extend(of_system.and_then(|text| certificates(&text, "").ok()).unwrap_or_default());
-    // Without a readable certificate, the public authorities remain.
-    let trust = Trust::new(authorities, "").unwrap_or_default().and_public(webpki_roots::TLS_SERVER_ROOTS);
+pub(super) fn fetch_url(url: &str, authorities: Vec<CertificateDer<'static>>) -> Result<Vec<u8>, String> {
+    let trust = https::usual_trust(authorities);
     // A redirect must not leave HTTPS.
     let is_https = url.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https:"));
     let config = Agent::config_builder().timeout_global(Some(TIME_MAX)).https_only(is_https).build();

@@ -6,8 +6,8 @@ use std::io::{Read as _, Write as _};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use millstream_broker::security::{ExpectedName, Identity, Trust, Verifier, explained};
-use tokio_rustls::rustls::pki_types::ServerName;
+use millstream_broker::security::{ExpectedName, Identity, Trust, Verifier, certificates, explained};
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{
     ClientConfig, ClientConnection, DEFAULT_VERSIONS, StreamOwned, SupportedProtocolVersion,
 };
@@ -33,6 +33,14 @@ const AUTHORITIES_VARIABLE: &str = "SSL_CERT_FILE";
 pub fn system_authorities_file() -> Option<PathBuf> {
     let named = std::env::var_os(AUTHORITIES_VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from);
     named.or_else(|| SYSTEM_AUTHORITIES.into_iter().map(PathBuf::from).find(|path| path.exists()))
+}
+
+/// Trusts these authorities, those of this machine, and the public ones.
+pub fn usual_trust(mut authorities: Vec<CertificateDer<'static>>) -> Trust {
+    let of_system = system_authorities_file().and_then(|path| std::fs::read(path).ok());
+    authorities.extend(of_system.and_then(|text| certificates(&text, "").ok()).unwrap_or_default());
+    // Without a readable certificate, the public authorities remain.
+    Trust::new(authorities, "").unwrap_or_default().and_public(webpki_roots::TLS_SERVER_ROOTS)
 }
 
 /// Returns the TLS configuration of a client, which shows `identity` if the server asks for a certificate.

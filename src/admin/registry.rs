@@ -109,15 +109,12 @@ impl RegistryClient {
             .or_else(|| env::var(variable).ok().filter(|login| !login.is_empty()).map(Zeroizing::new))
             .or_else(|| stored.as_ref().map(|stored| Zeroizing::new(stored.token.clone())));
         let login = login.map(|login| authorization(&login)).transpose()?;
-        let mut authorities = Vec::new();
+        let mut trust = Trust::default();
         if origin.starts_with("https:") {
-            authorities.extend(https::system_authorities_file().and_then(|path| std::fs::read(path).ok()));
-            authorities.extend(authority_of_environment()?.map(String::into_bytes));
-            authorities.extend(stored.and_then(|stored| stored.authority.clone()).map(String::into_bytes));
+            let texts = [authority_of_environment()?, stored.and_then(|stored| stored.authority.clone())];
+            let named = texts.iter().flatten().flat_map(|text| certificates(text.as_bytes(), ""));
+            trust = https::usual_trust(named.flatten().collect());
         }
-        let authorities = authorities.iter().flat_map(|text| certificates(text, "")).flatten().collect();
-        let trust =
-            Trust::new(authorities, "").unwrap_or_default().and_public(webpki_roots::TLS_SERVER_ROOTS);
         let config = ureq::Agent::config_builder()
             .timeout_global(Some(timeout))
             .proxy(None)

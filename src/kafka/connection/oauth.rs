@@ -5,9 +5,9 @@ mod tokens;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use millstream_auth::{Property, Trust, certificates, parse_jaas, read_truststore};
+use millstream_auth::{Property, Trust, parse_jaas, read_truststore};
 use millstream_client::Login;
-use millstream_node::https::system_authorities_file;
+use millstream_node::https::usual_trust;
 use zeroize::Zeroizing;
 
 use self::tokens::{ClientCredentials, Issuer, Tokens};
@@ -105,13 +105,7 @@ impl<'a> Written<'a> {
         let (file, place) = match (self.property("https.ca.pem"), path) {
             (Some(text), _) => (Zeroizing::new(text.as_bytes().to_vec()), "https.ca.pem".to_owned()),
             (None, Some(path)) => tls::read(Path::new(path)).map_err(|failure| failure.to_string())?,
-            (None, None) => {
-                let of_system = system_authorities_file().and_then(|path| std::fs::read(path).ok());
-                let of_system = of_system.and_then(|text| certificates(&text, "").ok()).unwrap_or_default();
-                return Ok(Trust::new(of_system, "")
-                    .unwrap_or_default()
-                    .and_public(webpki_roots::TLS_SERVER_ROOTS));
-            }
+            (None, None) => return Ok(usual_trust(Vec::new())),
         };
         let password = self.options.get("ssl.truststore.password").map(String::as_str);
         let trust = read_truststore(&file, password, &place).and_then(|found| Trust::new(found, &place));
