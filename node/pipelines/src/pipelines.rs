@@ -29,7 +29,6 @@ use millstream_runtime::clock::SharedClock;
 use millstream_runtime::environment::Environment;
 use millstream_runtime::grants::{Access, Grants};
 use millstream_runtime::pipeline::{PipelineSpec, Problem, StageDefinition};
-use millstream_runtime::schemas::SchemaSource;
 
 use crate::apply::Applier;
 use crate::attempts::{ChangeLock, FilePermit, Permit};
@@ -154,11 +153,6 @@ impl Pipelines {
         parameters: ApplyParameters,
     ) -> BoxFuture<'_, Result<PipelinePlan, PipelineError>> {
         Box::pin(self.applier.planner.plan(request, parameters))
-    }
-
-    /// Returns the schema registry that plugins read.
-    pub fn schemas(&self) -> Arc<dyn SchemaSource> {
-        Arc::clone(&self.checker.subjects) as _
     }
 
     /// Passes records through a stage of a file. Changes and stores nothing.

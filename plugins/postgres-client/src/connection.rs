@@ -163,12 +163,6 @@ impl Connection {
         self.wire.flush()
     }
 
-    /// Runs `COPY … TO STDOUT`, and passes each row to `take`. Returns the number of rows.
-    pub fn copy_out(&mut self, sql: &str, take: impl FnMut(&[u8]) -> Result) -> Result<u64> {
-        self.send(sql)?;
-        self.each(take).map(|()| self.count)
-    }
-
     /// Sends statements. [`Self::read`] or [`Self::rows`] reads the answer. Only the last one may end a transaction.
     pub fn send(&mut self, sql: &str) -> Result {
         // The statements of one message are one transaction, which a BEGIN among them continues.
