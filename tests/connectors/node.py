@@ -7,11 +7,20 @@ import shutil
 import subprocess
 import tempfile
 from collections.abc import Sequence
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
 from checks import eventually
 from servers import free_port
+
+
+class RequestError(Exception):
+    def __init__(self, status: int, body: str) -> None:
+        super().__init__(f"{status}: {body}")
+        self.status = status
+        self.body = body
 
 
 class Node:
@@ -29,6 +38,8 @@ class Node:
         self.settings = usual | (settings or {})
         self.bootstrap = f"127.0.0.1:{free_port()}"
         self.admin = f"127.0.0.1:{free_port()}"
+        self.inter_broker = f"127.0.0.1:{free_port()}"
+        self.variables: dict[str, str] = {}
         self.process: subprocess.Popen[bytes] | None = None
 
     def __enter__(self) -> "Node":
@@ -45,7 +56,7 @@ class Node:
 
     def start(self) -> None:
         """Starts the node, on the same ports each time, and waits until it is ready."""
-        listeners = ["--listen", self.bootstrap, "--admin", self.admin, "--inter-broker", "127.0.0.1:0"]
+        listeners = ["--listen", self.bootstrap, "--admin", self.admin, "--inter-broker", self.inter_broker]
         command = [self.program, "up", "--data-dir", str(self.directory / "data"), *listeners, *self.flags]
         names = {f"MILLSTREAM_CONFIG_{key.upper().replace('.', '_')}": value for key, value in self.settings.items()}
         output = self.directory / "output"
@@ -78,7 +89,9 @@ class Node:
 
     def attempt(self, *arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
         """Runs a command of `millstream` against this node. It may fail."""
-        environment = os.environ | {"MILLSTREAM_ADMIN": self.admin, "MILLSTREAM_BOOTSTRAP": self.bootstrap}
+        environment = (
+            os.environ | self.variables | {"MILLSTREAM_ADMIN": self.admin, "MILLSTREAM_BOOTSTRAP": self.bootstrap}
+        )
         command = [self.program, *arguments]
         return subprocess.run(command, input=stdin, capture_output=True, text=True, env=environment, timeout=600)
 
@@ -87,6 +100,17 @@ class Node:
         done = self.attempt(*arguments, stdin=stdin)
         assert done.returncode == 0, f"millstream {' '.join(arguments)}:\n{done.stdout}{done.stderr}"
         return done.stdout
+
+    def request(self, method: str, route: str, body: object = None) -> str:
+        """Calls a route below /v1, which is much cheaper than a command. Returns the answer's text."""
+        with closing(HTTPConnection(self.admin, timeout=300)) as connection:
+            content = None if body is None else json.dumps(body)
+            connection.request(method, f"/v1/{route}", content, {"Content-Type": "application/json"})
+            answer = connection.getresponse()
+            text = answer.read().decode()
+        if answer.status >= 300:
+            raise RequestError(answer.status, text)
+        return text
 
     def write(self, pipeline: dict[str, Any]) -> str:
         """Writes a pipeline file, and returns its path. JSON is YAML."""

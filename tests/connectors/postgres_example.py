@@ -50,14 +50,14 @@ def archive(store: Store) -> list[str]:
     return ["|".join(map(str, row)) for row in rows]
 
 
-def test_table_copy_and_files_are_equal_after_kills(node: Node, server: Postgres, store: Store) -> None:
+def check_example(node: Node, server: Postgres, store: Store, pipeline: Path, kills: int) -> None:
     node.secret("shop-password", server.PASSWORD)
     node.secret("lake-key", store.SECRET_KEY)
     server.sql((EXAMPLE / "schema.sql").read_text())
     variables = {"PORT": server.port, "DATABASE": "postgres", "DATABASE_USER": "postgres", "ROLL": "1s"}
     variables |= {"STORE": store.endpoint, "ACCESS_KEY": store.ACCESS_KEY}
-    node.run("apply", str(EXAMPLE / "pipeline.yaml"), *(f"--set={name}={value}" for name, value in variables.items()))
-    for turn in range(KILLS):
+    node.run("apply", str(pipeline), *(f"--set={name}={value}" for name, value in variables.items()))
+    for turn in range(kills):
         kill_under_load(node, server, server if turn % 2 else node)
 
     def rows(table: str, email: str) -> list[str]:
@@ -69,6 +69,10 @@ def test_table_copy_and_files_are_equal_after_kills(node: Node, server: Postgres
     masked = rows("customers", "'***'")
     eventually(lambda: stages(node) and rows("customers_copy", "email") == masked, "the copy is equal")
     eventually(lambda: stages(node) and archive(store) == masked, "the files are equal")
+
+
+def test_table_copy_and_files_are_equal_after_kills(node: Node, server: Postgres, store: Store) -> None:
+    check_example(node, server, store, EXAMPLE / "pipeline.yaml", KILLS)
 
 
 def main() -> None:
