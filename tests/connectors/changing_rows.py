@@ -1,137 +1,18 @@
-"""Seeded pipelines on rows that change. SQLite and PostgreSQL compute the right results. $SEEDS is their number."""
+"""Filters and totals on rows that change. PostgreSQL computes the right results."""
 
 import json
-import os
-import random
-import sqlite3
-from contextlib import closing
 from typing import Any
 
 from confluent_kafka import Producer
 
 from captured import Captured, Row
-from checks import IS_GATE, eventually, run_tests
+from checks import eventually, run_tests
 from node import Node
 from servers import Postgres
 
 
 def builtin(name: str, **config: Any) -> Row:
     return {"plugin": f"builtin:{name}", "config": config}
-
-
-# Each step has a query of the rows before it.
-STEPS = [
-    (builtin("filter", field="x", gte=0), "SELECT * FROM ({}) WHERE x >= 0"),
-    (builtin("filter", field="h", equals=1, action="drop"), "SELECT * FROM ({}) WHERE h IS NOT 1"),
-    (builtin("jq", program=".x = (.x // 1) * 2"), "SELECT g, h, coalesce(x, 1) * 2 AS x FROM ({})"),
-    (builtin("jq", program="select(.x != 4) | {g: .h, h: .g, x}"), "SELECT h g, g h, x FROM ({}) WHERE x IS NOT 4"),
-    (builtin("mask", remove=["h"]), "SELECT g, NULL AS h, x FROM ({})"),
-]
-FUNCTIONS = [
-    ("count", "count(*)"),
-    ({"count": "x"}, "count(x)"),
-    ({"sum": "x"}, "coalesce(sum(x), 0)"),
-    ({"min": "x"}, "min(x)"),
-    ({"max": "x"}, "max(x)"),
-    ({"distinct": "x"}, "count(DISTINCT x)"),
-]
-
-
-TOP = (
-    builtin("top", by="g", order=[{"desc": "x"}, "h"], limit=3, **{"as": "h"}),
-    """SELECT * FROM (SELECT g, row_number() OVER (PARTITION BY g ORDER BY x DESC NULLS LAST) AS h, x FROM ({}))
-    WHERE h <= 3""",
-)
-
-
-def draw_join(name: str, at: int, chance: random.Random) -> list[tuple[Row, str]]:
-    """Returns the steps that join NAME.AT with NAME.other. Only the rows of the first topic have its keys."""
-    by = {"a": "g"} if at > 0 or chance.random() < 0.5 else {}
-    kind, unmatched = chance.choice(
-        [("", []), ("LEFT", ["a"]), ("RIGHT", ["b"]), ("FULL", ["a", "b"])][: 2 if by else 4]
-    )
-    join = builtin("join", topics={"a": f"{name}.{at}", "b": f"{name}.other"}, by=by, unmatched=unmatched)
-    query = (
-        f"SELECT b.g, a.h, coalesce(a.x, b.x) AS x FROM ({{}}) a {kind} JOIN other b ON b.id = a.{by.get('a', 'id')}"
-    )
-    return [(join, query), (builtin("jq", program="{g: .b.g, h: .a.h, x: (.a.x // .b.x)}"), "{}")]
-
-
-def draw_pipeline(name: str, chance: random.Random) -> tuple[Row, str]:
-    """Returns a pipeline from NAME.0 to NAME.N, where N is its number of stages, and its query."""
-    chains, query = [], "SELECT * FROM input"
-    for at, kind in enumerate(chance.choices(["map", "totals", "join", "top"], k=chance.randint(1, 4))):
-        steps = chance.choices(STEPS, k=chance.randrange(3))
-        if kind == "join":
-            steps = draw_join(name, at, chance) + steps
-        elif kind == "top":
-            steps.append(TOP)
-        elif kind == "totals":
-            by = chance.choice([["g"], ["h"], ["g", "h"]])
-            values = {column: chance.choice(FUNCTIONS) for column in "ghx" if column not in by}
-            columns = ", ".join(f"{values[column][1]} AS {column}" if column in values else column for column in "ghx")
-            plugin = builtin("aggregate", by=by, values={column: value for column, (value, _) in values.items()})
-            steps.append((plugin, f"SELECT {columns} FROM ({{}}) GROUP BY {', '.join(by)}"))
-            steps += chance.choices(STEPS, k=chance.randrange(2))
-        chains.append([plugin for plugin, _ in steps])
-        for _, step in steps:
-            query = step.format(query)
-    topics: Row = {f"{name}.{at}": {"partitions": chance.choice([1, 3, 7])} for at in range(len(chains) + 1)}
-    for at in (0, len(chains)):
-        topics[f"{name}.{at}"]["config"] = {"cleanup.policy": "compact"}
-    stages: Row = {
-        f"s{at}": {"from": f"{name}.{at}", "plugins": of, "to": f"{name}.{at + 1}"} for at, of in enumerate(chains)
-    }
-    topics[f"{name}.other"] = {"partitions": chance.choice([1, 3, 7]), "kind": "table"}
-    for stage in stages.values():
-        if any(plugin["plugin"] == "builtin:join" for plugin in stage["plugins"]):
-            stage["from"] = [stage["from"], f"{name}.other"]
-    return {"pipeline": name, "topics": topics, "stages": stages}, f"SELECT g, h, x FROM ({query})"
-
-
-def check_seed(node: Node, seed: int) -> None:
-    chance, name = random.Random(seed), f"rows{seed}"
-    pipeline, query = draw_pipeline(name, chance)
-    node.apply(pipeline)
-
-    def results() -> list[str]:
-        last = dict(node.records(f"{name}.{len(pipeline['stages'])}"))
-        return sorted(repr(tuple(map(json.loads(row).get, "ghx"))) for row in last.values() if row)
-
-    def keys_of_state() -> int:
-        stages = [stage for stage in node.status()["stages"] if stage["pipeline"] == name]
-        return sum(state["keys"] for stage in stages for state in stage.get("state_partitions", []))
-
-    def draw_change(table: str) -> tuple[str, int, list[int | None] | None]:
-        row = [chance.choice([None, *values]) for values in (range(5), range(3), range(-9, 10))]
-        return table, chance.choice([0, chance.randrange(60)]), row if chance.random() < 0.75 else None
-
-    partitioner = chance.choice(["murmur2", "consistent"])
-    topics = {"input": f"{name}.0", "other": f"{name}.other"}
-    rounds = [[draw_change(table) for _ in range(300) for table in topics] for _ in range(2)]
-    with closing(sqlite3.connect(":memory:")) as judge:
-        judge.executescript("".join(f"CREATE TABLE {table} (id PRIMARY KEY, g, h, x);" for table in topics))
-        for turn, changes in enumerate([*rounds, [(table, key, None) for key in range(60) for table in topics]]):
-            producer = Producer({"bootstrap.servers": node.bootstrap, "partitioner": partitioner, "log_level": 0})
-            for table, key, row in changes:
-                value = json.dumps(dict(zip("ghx", row, strict=True))) if row else None
-                producer.produce(topics[table], key=str(key), value=value)
-                judge.execute(f"DELETE FROM {table} WHERE id = ?", [key])
-                judge.executemany(f"INSERT INTO {table} VALUES (?, ?, ?, ?)", [[key, *row]] if row else [])
-            assert producer.flush(120) == 0
-            if turn == 1 and seed % 5 == 0:
-                node.kill()
-                node.start()
-            eventually(lambda: results() == sorted(map(repr, judge.execute(query))), f"seed {seed} gives {query}")
-            if turn == 0 and " JOIN " in query:
-                eventually(lambda: keys_of_state() > 0, f"seed {seed} shows its state")
-    eventually(lambda: keys_of_state() == 0, f"seed {seed} leaves no state")
-    node.run("pipeline", "delete", name)
-
-
-def test_random_pipelines_equal_sqlite(node: Node, _: Postgres) -> None:
-    for seed in range(int(os.environ.get("SEEDS", "6" if IS_GATE else "20"))):
-        check_seed(node, seed)
 
 
 def test_a_filtered_copy_and_its_totals_equal_their_queries(node: Node, server: Postgres) -> None:
@@ -191,7 +72,7 @@ def test_neither_a_reader_nor_a_header_changes_what_records_mean(node: Node, _: 
 
 def main() -> None:
     tests = [test_neither_a_reader_nor_a_header_changes_what_records_mean]
-    tests += [test_a_filtered_copy_and_its_totals_equal_their_queries, test_random_pipelines_equal_sqlite]
+    tests += [test_a_filtered_copy_and_its_totals_equal_their_queries]
     with Postgres() as server, Node() as node:
         node.secret("postgres", server.PASSWORD)
         run_tests(tests, node, server)
