@@ -1,0 +1,126 @@
+"""Two steps together give the right answer: on a node, on three brokers, and with workers on Apache Kafka.
+
+$PLATFORMS chooses among `node`, `cluster` and `workers`. The gate has only the node.
+"""
+
+import json
+import os
+
+import changing_rows
+import joins
+from captured import Row
+from changing_rows import builtin
+from checks import IS_GATE, equal, eventually, run_tests
+from joins import kept, produce, values
+from node import Node
+from platforms import Cluster, Workers
+from plugin_files import PluginFiles
+from servers import Postgres
+
+
+def pipeline_of(name: str, *chains: list[Row]) -> Row:
+    """Returns a pipeline from NAME.in to NAME.out, with a stage for each chain."""
+    topics = [f"{name}.{part}" for part in ("in", *range(1, len(chains)), "out")]
+    stages = {f"s{at}": {"from": topics[at], "plugins": of, "to": topics[at + 1]} for at, of in enumerate(chains)}
+    return {"pipeline": name, "topics": dict.fromkeys(topics, kept(3)), "stages": stages}
+
+
+def last_results(node: Node, pipeline: Row, records: list[tuple[object, Row | None]]) -> Row:
+    """Runs the records through the pipeline, and returns the last result of each key."""
+    name = pipeline["pipeline"]
+    node.apply(pipeline)
+    produce(node, f"{name}.in", records)
+    node.run("pipeline", "flush", name)
+    return {key: json.loads(value) for key, value in dict(node.records(f"{name}.out")).items() if value}
+
+
+def test_a_sum_of_sums_counts_each_amount_once(node: Node, _: Postgres) -> None:
+    shops = builtin("aggregate", by=["shop"], values={"sum": {"sum": "amount"}})
+    total = builtin("aggregate", by=[], values={"shops": "count", "total": {"sum": "sum"}})
+    orders = [(key, {"shop": key % 7, "amount": key}) for key in range(1, 101)]
+    equal({"[]": {"shops": 7, "total": 5050}}, last_results(node, pipeline_of("sums", [shops], [total]), orders))
+
+
+def test_totals_of_a_compacted_topic_are_those_of_its_present_rows(node: Node, _: Postgres) -> None:
+    pipeline = pipeline_of("present", [builtin("aggregate", by=[], values={"n": "count", "max": {"max": "x"}})])
+    pipeline["topics"]["present.in"] = {"partitions": 3, "config": {"cleanup.policy": "compact"}}
+    changes = [*((key, {"x": key}) for key in range(10)), (9, None), (8, {"x": 1})]
+    equal({"[]": {"n": 9, "max": 7}}, last_results(node, pipeline, changes))
+
+
+def test_a_file_counts_all_records_of_a_new_key_together(node: Node, _: Postgres) -> None:
+    pipeline = pipeline_of("rekeyed", [builtin("rekey", by="shop"), builtin("aggregate", values={"n": "count"})])
+    orders = [(key, {"shop": "kyoto"}) for key in range(12)]
+    with Node() as shelf:
+        files = PluginFiles(shelf, "builtin:rekey", "builtin:aggregate")
+        equal({"kyoto": {"n": 12}}, last_results(node, files.rewrite(pipeline), orders))
+
+
+def test_the_last_record_wins_among_equal_timestamps(node: Node, _: Postgres) -> None:
+    last = builtin("aggregate", by=["id"], values={"status": {"last": "status"}, "due": {"last": "due"}})
+    steps = [("placed", 9), ("shipped", 5), ("delivered", 0)]
+    changes = [(key, {"id": -key, "status": status, "due": due, "at": 0}) for status, due in steps for key in range(20)]
+    expected = {str(-key): {"id": -key, "status": "delivered", "due": 0} for key in range(20)}
+    equal(expected, last_results(node, pipeline_of("last", [last]), changes))
+
+
+def test_look_ups_wait_for_the_file_of_their_table(node: Node, _: Postgres) -> None:
+    path = node.directory / "files/names.jsonl"
+    path.write_text("".join(json.dumps({"id": key}) + "\n" for key in reversed(range(5000))))
+    node.run("topic", "create", "loaded.in", "--partitions", "3", "--config", "retention.ms=-1")
+    produce(node, "loaded.in", [(key, {"id": key}) for key in range(200)])
+    pipeline = pipeline_of("loaded", [builtin("enrich", table="name")])
+    pipeline["plugins"] = {"lines": {"file": "builtin:file-lines", "grants": {"files": {"names": str(path)}}}}
+    source = {"plugin": "lines", "config": {"file": "names", "follow": True}, "to": "loaded.lines"}
+    pipeline["sources"] = {"names": source}
+    pipeline["stages"]["key"] = builtin("rekey", by="id") | {"from": "loaded.lines", "to": "loaded.names"}
+    pipeline["stages"]["s0"]["tables"] = {"name": "loaded.names"}
+    node.apply(pipeline)
+    eventually(lambda: len(node.records("loaded.out")) == 200, "all are answered")
+    equal([], [value for value in values(node, "loaded.out") if value["name"] != {"id": value["id"]}])
+
+
+def test_paths_and_numbers_mean_the_same_in_each_plugin(node: Node, _: Postgres) -> None:
+    chain = [
+        builtin("filter", field="items.0.sku", equals="a"),
+        builtin("filter", field="http.status", gte=500),
+        builtin("mask", hide=["items.0.sku"], round={"http.status": 0}),
+        builtin("aggregate", by="items.0.sku", values={"sum": {"sum": "http.status"}}),
+    ]
+    rows = [("a", 500.4), ("a", "503.20"), ("a", 200), ("b", 500)]
+    records = [(key, {"items": [{"sku": sku}], "http.status": status}) for key, (sku, status) in enumerate(rows)]
+    results = last_results(node, pipeline_of("paths", chain), records)
+    equal({"***": 1003}, {key: result["sum"] for key, result in results.items()})
+
+
+def main() -> None:
+    tests = [
+        test_a_sum_of_sums_counts_each_amount_once,
+        test_totals_of_a_compacted_topic_are_those_of_its_present_rows,
+        test_a_file_counts_all_records_of_a_new_key_together,
+        test_the_last_record_wins_among_equal_timestamps,
+        test_look_ups_wait_for_the_file_of_their_table,
+        test_paths_and_numbers_mean_the_same_in_each_plugin,
+    ]
+    # Their own scripts run these on a node.
+    borrowed = [
+        changing_rows.test_a_filtered_copy_and_its_totals_equal_their_queries,
+        joins.test_envelopes_delete_and_truncate_behind_a_projection,
+        joins.test_dedupe_keeps_the_order_of_each_key_and_shows_what_waits,
+        joins.test_a_join_its_totals_and_top_rows_follow_captured_tables,
+        joins.test_an_inner_join_does_not_delay_the_windows_behind_it,
+        joins.test_look_ups_wait_for_the_snapshot_and_follow_a_truncate,
+    ]
+    with Postgres() as server:
+        for name in os.environ.get("PLATFORMS", "node" if IS_GATE else "node cluster workers").split():
+            print(f"on the {name}:", flush=True)
+            node = {"node": Node, "cluster": Cluster, "workers": Workers}[name]()
+            (node.directory / "files").mkdir()
+            node.settings["plugin.files.dirs"] = str(node.directory / "files")
+            node.secret("postgres", server.PASSWORD)
+            with node:
+                run_tests(tests if name == "node" else tests + borrowed, node, server)
+
+
+if __name__ == "__main__":
+    main()

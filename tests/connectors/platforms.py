@@ -1,0 +1,93 @@
+"""Three brokers, and workers on Apache Kafka. A test that is written for a `Node` runs on both."""
+
+import os
+import secrets
+import subprocess
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+from checks import eventually
+from node import Node
+from servers import free_port
+
+
+class Cluster(Node):
+    """Commands go to the first broker, and `kill` kills only that one."""
+
+    def __init__(self) -> None:
+        super().__init__({"default.replication.factor": "3"})
+        self.others = ExitStack()
+
+    def __enter__(self) -> "Cluster":
+        with ExitStack() as started:
+            started.push(super().__enter__())
+            for number in ("2", "3"):
+                self.others.enter_context(Node(self.settings, ["--node-id", number, "--join", self.inter_broker]))
+            started.pop_all()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.others.close()
+        super().__exit__()
+
+
+class Workers(Node):
+    """Two workers run the pipeline that was applied last. Commands go to the first, and `kill` kills both."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        # A worker validates files only for commands with its token.
+        self.variables["MILLSTREAM_TOKEN"] = secrets.token_hex()
+        self.file = ""
+        self.workers: list[subprocess.Popen[bytes]] = []
+
+    def __enter__(self) -> "Workers":
+        script = Path(__file__).parents[1] / "clients/workers/kafka.sh"
+        # Kafka runs until the shell's input ends.
+        command = ["bash", "-c", '. "$0" >&2 && start_kafka >&2 && echo "$base" && cat', script]
+        self.kafka = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        assert self.kafka.stdout
+        self.bootstrap = f"127.0.0.1:{int(self.kafka.stdout.readline())}"
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        super().__exit__()
+        self.kafka.communicate()
+
+    def start(self) -> None:
+        self.start_worker(self.admin)
+        self.start_worker(f"127.0.0.1:{free_port()}")
+
+    def start_worker(self, admin: str) -> None:
+        command = [self.program, "run", self.file, "--bootstrap", self.bootstrap, "--admin", admin, "--replace"]
+        log = self.directory / f"log-{len(self.workers)}"
+        # A killed worker leaves its temporary files.
+        environment = os.environ | self.variables | {"TMPDIR": str(self.directory)}
+        with log.open("wb") as output:
+            worker = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=environment)
+        self.workers.append(worker)
+
+        def is_ready() -> bool:
+            assert worker.poll() is None, f"the worker has ended:\n{log.read_text()[-3000:]}"
+            return "admin on http" in log.read_text()
+
+        eventually(is_ready, "the worker starts")
+        eventually(lambda: is_ready() and self.status()["stages"], "the worker runs its file")
+
+    def stop(self) -> None:
+        for worker in self.workers:
+            worker.terminate()
+        while self.workers:
+            self.workers[-1].wait(120)
+            self.workers.pop()
+
+    def kill(self) -> None:
+        for worker in self.workers:
+            worker.kill()
+        self.stop()
+
+    def apply(self, pipeline: dict[str, Any]) -> None:
+        self.stop()
+        self.file = self.write(pipeline)
+        self.start()
