@@ -5,9 +5,11 @@
 
 pub mod deletes;
 pub mod envelope;
+mod key_copies;
 
-use millstream_sdk::{JsonObject, Record};
+use millstream_sdk::{Error, JsonObject, Position, Record, Result};
 
+pub use key_copies::KeyCopies;
 /// Sinks must still recognize this value after a mask.
 pub use millstream_sdk::description::UNCHANGED;
 /// The header of all records of `builtin:postgres-changes`, also after a plugin has flattened their envelope.
@@ -26,24 +28,75 @@ pub struct Field {
     /// The path of the same column in the other one of the two.
     twin: Option<String>,
     is_twin_named: bool,
+    /// The path in `after`, if the configuration names only the one in `before`.
+    unnamed_after: Option<String>,
+    /// The paths that the field would have in an envelope or a wrapper, unless the configuration names one.
+    inner_paths: Vec<String>,
 }
 
 impl Field {
-    /// Returns the field with this path. `named` has all paths of the configuration.
-    pub fn new(path: &str, named: &[String]) -> Self {
+    /// Returns the field with this path. `named` has all paths of the configuration. With `only_before`, a path in
+    /// `before` may leave the new row as it is.
+    pub fn new(path: &str, named: &[String], only_before: bool) -> Self {
+        let dotted = |path: &str| path.trim_start_matches('/').replace('/', ".");
+        let is_named = |path: &String| named.iter().any(|name| dotted(name) == dotted(path));
+        let mut unnamed_after = None;
         let split = path.strip_prefix('/').unwrap_or(path).split_once(['.', '/']);
         let wrapped = split.filter(|(first, _)| *first == PAYLOAD).map(|(_, rest)| rest);
         let (column, twin) = match wrapped.map_or(split, |rest| rest.split_once(['.', '/'])) {
             Some(("after", column)) => (Some(column), Some(path.replacen("after", "before", 1))),
-            // A configuration that names only the old value wants the new one as it is.
             Some(("before", column)) if named.contains(&path.replacen("before", "after", 1)) => {
                 (Some(column), Some(path.replacen("before", "after", 1)))
+            }
+            Some(("before", _)) if !only_before => {
+                unnamed_after = Some(path.replacen("before", "after", 1)).filter(|after| !is_named(after));
+                (None, None)
             }
             _ => (None, None),
         };
         let is_twin_named = twin.as_ref().is_some_and(|twin| named.contains(twin));
         let column = column.map(|column| [column.to_owned(), format!("{PAYLOAD}.{column}")]);
-        Self { path: path.to_owned(), is_wrapped: wrapped.is_some(), column, twin, is_twin_named }
+        let inner = ["after", "before", PAYLOAD, "payload.after", "payload.before"]
+            .map(|outer| format!("{outer}.{}", dotted(path)));
+        let inner_paths = if inner.iter().any(is_named) { Vec::new() } else { inner.into() };
+        Self {
+            path: path.to_owned(),
+            is_wrapped: wrapped.is_some(),
+            column,
+            twin,
+            is_twin_named,
+            unnamed_after,
+            inner_paths,
+        }
+    }
+
+    /// Returns true if the path leads to a column of an envelope.
+    pub fn is_column(&self) -> bool {
+        self.column.is_some()
+    }
+
+    /// Returns an error if the value is a change that has the field where the path does not lead.
+    pub fn check_reach(&self, record: &Record<'_>, value: &mut JsonObject<'_>) -> Result<()> {
+        let path = &self.path;
+        if let Some(after) =
+            self.unnamed_after.as_ref().filter(|after| self.is_envelope(value) && has(value, after))
+        {
+            return Err(halt(
+                record,
+                format!(
+                    "{path:?} would stay readable as {after:?}: name that too, or set `only_before: true`"
+                ),
+            ));
+        }
+        match self.inner_paths.iter().find(|inner| has(value, inner)) {
+            Some(inner) if !has(value, path) => Err(halt(
+                record,
+                format!(
+                    "the record has no field {path:?}, and {inner:?} would stay readable: name that path"
+                ),
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// Returns the path of the field's copy in an envelope, unless the configuration names that itself.
@@ -64,19 +117,11 @@ impl Field {
             _ => record.header(OP_HEADER).map(|_| std::slice::from_ref(&self.path))?,
         };
         let mut key = key(record)?;
-        paths.iter().map(String::as_str).find(|path| {
-            let mut is_found = false;
-            let found = key.change_path(path, |_, _| {
-                is_found = true;
-                Ok(())
-            });
-            found.is_ok() && is_found
-        })
+        paths.iter().map(String::as_str).find(|path| has(&mut key, path))
     }
 
     /// Returns true if the value is an envelope, or a wrapped tombstone, in the form that the path expects.
     fn is_envelope(&self, value: &JsonObject<'_>) -> bool {
-        let is_plain = |value: &JsonObject<'_>| value.get("op").is_some() && value.get("source").is_some();
         let is_inside =
             |json: &str| json == "null" || JsonObject::parse(json).is_ok_and(|inner| is_plain(&inner));
         if self.is_wrapped { value.get(PAYLOAD).is_some_and(is_inside) } else { is_plain(value) }
@@ -85,5 +130,33 @@ impl Field {
 
 /// Returns a record's key if it is a JSON object.
 pub fn key<'a>(record: &Record<'a>) -> Option<JsonObject<'a>> {
-    JsonObject::parse(std::str::from_utf8(record.key()?).ok()?).ok()
+    JsonObject::parse(
+        std::str::from_utf8(record.key().filter(|key| key.trim_ascii_end().ends_with(b"}"))?).ok()?,
+    )
+    .ok()
+}
+
+/// Returns true for an envelope, and for Kafka Connect's wrapper. Only these need [`Field::check_reach`].
+pub fn has_inner_row(value: &JsonObject<'_>) -> bool {
+    is_plain(value) || (value.get(PAYLOAD).is_some() && value.get("schema").is_some())
+}
+
+/// Returns true for an envelope without a wrapper.
+fn is_plain(value: &JsonObject<'_>) -> bool {
+    value.get("op").is_some()
+        && value.get("source").or_else(|| value.get("before").and(value.get("after"))).is_some()
+}
+
+fn has(object: &mut JsonObject<'_>, path: &str) -> bool {
+    let mut is_found = false;
+    let searched = object.change_path(path, |_, _| {
+        is_found = true;
+        Ok(())
+    });
+    searched.is_ok() && is_found
+}
+
+/// Stops the plugin. One producer's record must not stop an ingest, so that rejects it.
+fn halt(record: &Record<'_>, reason: String) -> Error {
+    if record.position() == Position::Ingest { Error::reject(reason) } else { Error::stop(reason) }
 }

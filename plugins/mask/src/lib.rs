@@ -15,8 +15,8 @@
 
 use std::collections::BTreeMap;
 
-use change_fields::{Field, UNCHANGED};
-use millstream_sdk::description::Description;
+use change_fields::{Field, KeyCopies, UNCHANGED, has_inner_row};
+use millstream_sdk::description::{Description, Keys};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Decimal, Expected, JsonObject, Number, json_number};
 use serde::Deserialize;
@@ -34,10 +34,26 @@ struct Config {
     /// Numbers, and the decimal places that each keeps, like {price: 0}.
     #[serde(default)]
     round: BTreeMap<String, u32>,
+    /// "keep" or "remove". Without it, a key that shows one of the fields stops a stage, and a view leaves it out.
+    record_key: Option<RecordKey>,
+    /// True lets a path in `before` leave the same column of `after` readable.
+    #[serde(default)]
+    only_before: bool,
 }
 
-/// The fields, in the order in which they are changed.
-struct Mask(Vec<(Field, Change, Expected)>);
+/// The handling of the keys of all records.
+#[derive(Clone, Copy, Debug, PartialEq, Deserialize, ConfigSchema)]
+#[serde(rename_all = "lowercase")]
+enum RecordKey {
+    Keep,
+    Remove,
+}
+
+struct Mask {
+    /// In the order in which they are changed.
+    fields: Vec<(Field, Change, Expected, KeyCopies)>,
+    record_key: Option<RecordKey>,
+}
 
 #[derive(Clone, Copy)]
 enum Change {
@@ -47,8 +63,9 @@ enum Change {
 }
 
 #[millstream_sdk::describe]
-fn description(_: Config) -> Result<Description> {
-    Ok(Description { keeps_records: true, keeps_time: true, ..Description::default() })
+fn description(config: Config) -> Result<Description> {
+    let keys = if config.record_key == Some(RecordKey::Remove) { Keys::Changed } else { Keys::Kept };
+    Ok(Description { keys, keeps_records: true, keeps_time: true, ..Description::default() })
 }
 
 #[transform]
@@ -56,7 +73,7 @@ impl Transform for Mask {
     type Config = Config;
 
     fn new(config: Config) -> Result<Self> {
-        let Config { hide, remove, round } = config;
+        let Config { hide, remove, round, record_key, only_before } = config;
         if hide.is_empty() && remove.is_empty() && round.is_empty() {
             return Err(Error::stop("nothing is masked: name fields in `hide`, `remove` or `round`"));
         }
@@ -69,35 +86,69 @@ impl Transform for Mask {
         let hide = hide.into_iter().map(|path| (path, Change::Hide));
         let remove = remove.into_iter().map(|path| (path, Change::Remove));
         let round = round.into_iter().map(|(path, places)| (path, Change::Round(places)));
-        let field =
-            |(path, change): (String, Change)| (Field::new(&path, &named), change, Expected::field(&path));
-        Ok(Self(hide.chain(remove).chain(round).map(field).collect()))
+        let field = |(path, change): (String, Change)| {
+            (Field::new(&path, &named, only_before), change, Expected::field(&path), KeyCopies::default())
+        };
+        let mut fields: Vec<_> = hide.chain(remove).chain(round).map(field).collect();
+        // Columns come first, because an envelope is not recognised once its `op` is removed.
+        fields.sort_by_key(|(field, ..)| !field.is_column());
+        Ok(Self { fields, record_key })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
         // The guessed header line of a CSV file may be a row of data.
-        let output = out.record(&record).remove_header(millstream_csv::HEADER);
-        let object = record.value().map(|_| record.json_object()).transpose()?;
-        if let Some(column) = self.0.iter().find_map(|(field, ..)| field.in_key(&record, object.as_ref())) {
+        let mut output = out.record(&record).remove_header(millstream_csv::HEADER);
+        let mut object = record.value().map(|_| record.json_object()).transpose()?;
+        let key = record.key().filter(|_| self.record_key.is_none()).map(String::from_utf8_lossy);
+        if key.is_some()
+            && let Some(column) =
+                self.fields.iter().find_map(|(field, ..)| field.in_key(&record, object.as_ref()))
+        {
             return Err(Error::stop(format!(
                 "the column {column:?} is a part of the row's key: it would stay readable there, and masked rows could not \
                  be told apart. Use builtin:pseudonymize, which also replaces it in the key"
             )));
         }
-        let Some(mut object) = object else { return output.emit() };
-        for (field, change, expected) in &self.0 {
+        if let Some(object) = &mut object {
+            self.change(&record, key.as_deref(), object)?;
+        }
+        let mut removes_key = self.record_key == Some(RecordKey::Remove);
+        for (field, .., copies) in self.fields.iter_mut().filter(|_| key.is_some()) {
+            removes_key |= copies.must_remove(&record, &field.path, object.as_ref(), "remove or keep")?;
+        }
+        if removes_key {
+            output = output.null_key();
+        }
+        match &object {
+            Some(object) => output.value(object).emit(),
+            None => output.emit(),
+        }
+    }
+}
+
+impl Mask {
+    /// Masks all fields, and looks for their values in `key`.
+    fn change(&mut self, record: &Record<'_>, key: Option<&str>, object: &mut JsonObject<'_>) -> Result<()> {
+        if has_inner_row(object) {
+            self.fields.iter().try_for_each(|(field, ..)| field.check_reach(record, object))?;
+        }
+        for (field, change, expected, copies) in &mut self.fields {
+            copies.clear();
             let mut is_found = false;
             let changed = object.change_path(&field.path, |object, name| {
                 is_found = true;
+                if let Some(key) = key {
+                    copies.note(key, &field.path, object.get(name).unwrap_or_default());
+                }
                 change.apply(object, name)
             });
             expected.note(is_found);
             changed?;
-            if let Some(twin) = field.twin(&object) {
+            if let Some(twin) = field.twin(object) {
                 object.change_path(twin, |object, name| change.apply(object, name))?;
             }
         }
-        output.value(&object).emit()
+        Ok(())
     }
 }
 
@@ -228,7 +279,7 @@ mod tests {
         let change = r#"{"before":{"email":"al"},"after":{"email":"al"},"source":{},"op":"u"}"#;
         assert_eq!(run(Input::value(change).key(r#"{"id":1}"#)).unwrap(), change.replace("al", "***"));
         let other = r#"{"before":{"email":"al"}}"#;
-        assert_eq!(run(Input::value(other).key(r#"{"email":"al","phone":1}"#)).unwrap(), other);
+        assert_eq!(run(Input::value(other).key(r#"{"email":"al"}"#)).unwrap(), other);
         for in_key in [
             Input::value(change).key(r#"{"email":"al"}"#),
             Input::null().key(r#"{"email":"al"}"#),
@@ -260,11 +311,57 @@ mod tests {
     }
 
     #[test]
-    fn a_path_in_before_leaves_the_new_row_alone() {
-        let mut harness = Harness::<Mask>::new(r#"{"remove": ["before.id"]}"#).unwrap();
+    fn a_path_in_before_leaves_the_new_row_alone_on_request() {
+        let mut harness = Harness::<Mask>::new(r#"{"remove": ["before.id"], "only_before": true}"#).unwrap();
         let change = r#"{"before":{"id":1},"after":{"id":1},"source":{},"op":"u"}"#;
         let outcome = harness.run([Input::value(change).key(r#"{"id":1}"#)]).unwrap();
         assert_eq!(outcome.outputs[0].text(), r#"{"before":{},"after":{"id":1},"source":{},"op":"u"}"#);
+    }
+
+    #[test]
+    fn a_path_that_misses_a_column_of_a_change_stops_the_plugin() {
+        let change = r#"{"before":{"m":"eve"},"after":{"m":"eve"},"source":{},"op":"u"}"#;
+        let wrapped = format!(r#"{{"schema":{{}},"payload":{change}}}"#);
+        let run = |paths: &str, value: &str| {
+            Harness::<Mask>::new(&format!(r#"{{"remove": [{paths}]}}"#)).unwrap().run([value])
+        };
+        for (path, value) in [(r#""before.m""#, change), (r#""m""#, change), (r#""/after/m""#, &wrapped)] {
+            assert!(run(path, value).unwrap_err().reason().contains("after.m"), "{path}");
+        }
+        for paths in [r#""m", "after.m""#, r#""op", "source", "after.m""#, r#""before.m", "/after/m""#] {
+            assert!(!run(paths, change).unwrap().outputs[0].text().contains("eve"), "{paths}");
+        }
+    }
+
+    #[test]
+    fn a_key_shows_a_masked_value_only_on_request() {
+        let mask = |more: &str| Harness::<Mask>::new(&format!(r#"{{"hide": ["m", "m_id"]{more}}}"#)).unwrap();
+        for (key, json) in [
+            ("eve", r#""eve""#),
+            ("1234567", "1234567"),
+            ("7", r#"0,"m_id":7"#),
+            ("user:eve@example.com", r#""eve@example.com""#),
+            (r#"["eve",1]"#, r#""eve""#),
+            (r#"{"m":1}"#, "1"),
+            ("eve@example.com", r#"{"to":"eve@example.com"}"#),
+        ] {
+            let inputs = || [Input::value(format!(r#"{{"m":{json}}}"#)).key(key), Input::null().key(key)];
+            let keys = |mut mask: Harness<Mask>| -> Vec<_> {
+                mask.run(inputs()).unwrap().outputs.into_iter().map(|output| output.key).collect()
+            };
+            assert!(mask("").run(inputs()).unwrap_err().reason().contains("`record_key`"), "{key}");
+            assert_eq!(keys(mask(r#", "record_key": "remove""#)), [None, None]);
+            assert_eq!(keys(mask(r#", "record_key": "keep""#)), vec![Some(key.as_bytes().to_vec()); 2]);
+        }
+    }
+
+    #[test]
+    fn a_key_that_equals_a_masked_value_by_chance_stays() {
+        for value in [r#"{"id":7,"boss_id":7}"#, r#"{"age":7}"#] {
+            let mut harness = Harness::<Mask>::new(r#"{"hide": ["age", "boss_id"]}"#).unwrap();
+            let outcome = harness.run([Input::value(value).key("7")]).unwrap();
+            assert_eq!(outcome.outputs[0].key, Some(b"7".to_vec()));
+        }
     }
 
     #[test]

@@ -21,7 +21,7 @@
 
 mod compact;
 
-use change_fields::{Field, UNCHANGED};
+use change_fields::{Field, KeyCopies, UNCHANGED, has_inner_row};
 use hmac::{Hmac, KeyInit, Mac};
 use millstream_sdk::description::{Description, Keys};
 use millstream_sdk::prelude::*;
@@ -41,6 +41,20 @@ struct Config {
     /// The name of the granted secret that is the key; "pseudonyms" by default.
     #[serde(default = "key_name")]
     key: String,
+    /// "replace", "remove" or "keep". Without it, a key that shows one of the fields stops a stage, and a view leaves it out.
+    record_key: Option<RecordKey>,
+    /// True lets a path in `before` leave the same column of `after` readable.
+    #[serde(default)]
+    only_before: bool,
+}
+
+/// The handling of the keys of all records.
+#[derive(Clone, Copy, Debug, PartialEq, Deserialize, ConfigSchema)]
+#[serde(rename_all = "lowercase")]
+enum RecordKey {
+    Keep,
+    Remove,
+    Replace,
 }
 
 fn key_name() -> String {
@@ -48,13 +62,17 @@ fn key_name() -> String {
 }
 
 struct Pseudonymize {
-    fields: Vec<(Expected, Field)>,
-    mac: Hmac<Sha256>,
+    fields: Vec<(Expected, Field, KeyCopies)>,
+    pseudonyms: Pseudonyms,
+    record_key: Option<RecordKey>,
 }
 
+struct Pseudonyms(Hmac<Sha256>);
+
 #[millstream_sdk::describe]
-fn description(_: Config) -> Result<Description> {
-    Ok(Description { keys: Keys::Converted, keeps_records: true, keeps_time: true, ..Description::default() })
+fn description(config: Config) -> Result<Description> {
+    let keys = if config.record_key == Some(RecordKey::Remove) { Keys::Changed } else { Keys::Converted };
+    Ok(Description { keys, keeps_records: true, keeps_time: true, ..Description::default() })
 }
 
 #[transform]
@@ -62,7 +80,7 @@ impl Transform for Pseudonymize {
     type Config = Config;
 
     fn new(config: Config) -> Result<Self> {
-        let Config { fields, key } = config;
+        let Config { fields, key, record_key, only_before } = config;
         if fields.is_empty() {
             return Err(Error::stop("`fields` names none"));
         }
@@ -71,8 +89,11 @@ impl Transform for Pseudonymize {
             return Err(Error::stop(format!("the key {key:?} is shorter than {KEY_BYTES_MIN} bytes")));
         }
         let mac = Hmac::new_from_slice(&secret).map_err(|error| Error::stop(error.to_string()))?;
-        let fields = fields.iter().map(|path| (Expected::field(path), Field::new(path, &fields))).collect();
-        Ok(Self { fields, mac })
+        let fields = fields
+            .iter()
+            .map(|path| (Expected::field(path), Field::new(path, &fields, only_before), KeyCopies::default()))
+            .collect();
+        Ok(Self { fields, pseudonyms: Pseudonyms(mac), record_key })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
@@ -81,21 +102,42 @@ impl Transform for Pseudonymize {
         let mut value = record.value().map(|_| record.json_object()).transpose()?;
         let mut key = None;
         let mut made = 0;
-        for (expected, field) in &self.fields {
+        let compared = record.key().filter(|_| self.record_key.is_none()).map(String::from_utf8_lossy);
+        if let Some(value) = value.as_mut().filter(|value| has_inner_row(value)) {
+            self.fields.iter().try_for_each(|(_, field, _)| field.check_reach(&record, value))?;
+        }
+        for (expected, field, copies) in &mut self.fields {
+            copies.clear();
             let in_key = field.in_key(&record, value.as_ref());
             let label = if in_key.is_some() { field.common_path() } else { &field.path };
             if let Some(path) = in_key.filter(|_| label == field.path) {
                 key = key.or_else(|| change_fields::key(&record));
-                key.as_mut().map(|key| self.replace(key, path, label, &mut made)).transpose()?;
+                key.as_mut()
+                    .map(|key| self.pseudonyms.replace(key, path, label, |_| made += 1))
+                    .transpose()?;
             }
             let Some(value) = &mut value else { continue };
-            expected.note(self.replace(value, &field.path, label, &mut made)?);
+            expected.note(self.pseudonyms.replace(value, &field.path, label, |json| {
+                made += 1;
+                if let Some(key) = &compared {
+                    copies.note(key, &field.path, json);
+                }
+            })?);
             if let Some(twin) = field.twin(value) {
-                self.replace(value, twin, label, &mut made)?;
+                self.pseudonyms.replace(value, twin, label, |_| made += 1)?;
             }
         }
         metrics::counter("pseudonyms", made)?;
-        if let Some(key) = &key {
+        let mut removes_key = self.record_key == Some(RecordKey::Remove);
+        for (_, field, copies) in self.fields.iter_mut().filter(|_| compared.is_some() && key.is_none()) {
+            removes_key |=
+                copies.must_remove(&record, &field.path, value.as_ref(), "replace, remove or keep")?;
+        }
+        if removes_key {
+            output = output.null_key();
+        } else if let Some(key) = record.key().filter(|_| self.record_key == Some(RecordKey::Replace)) {
+            output = output.key(self.pseudonyms.pseudonym("$key", key));
+        } else if let Some(key) = &key {
             output = output.key(key);
         }
         match &value {
@@ -105,9 +147,16 @@ impl Transform for Pseudonymize {
     }
 }
 
-impl Pseudonymize {
-    /// Replaces the fields at a path by their pseudonyms under `label`, and counts those. Returns true if there is a field.
-    fn replace(&self, object: &mut JsonObject<'_>, path: &str, label: &str, made: &mut u64) -> Result<bool> {
+impl Pseudonyms {
+    /// Replaces the fields at a path by their pseudonyms under `label`, and passes their JSON to `note`.
+    /// Returns true if there is a field.
+    fn replace(
+        &self,
+        object: &mut JsonObject<'_>,
+        path: &str,
+        label: &str,
+        mut note: impl FnMut(&str),
+    ) -> Result<bool> {
         let mut is_found = false;
         object.change_path(path, |object, name| {
             is_found = true;
@@ -116,18 +165,18 @@ impl Pseudonymize {
                 // It is set, because an earlier field with the same name may have a real value.
                 return object.set_json(name, UNCHANGED);
             }
-            let pseudonym = self.pseudonym(label, &compact::json(json)?);
-            *made += 1;
+            let pseudonym = self.pseudonym(label, compact::json(json)?.as_bytes());
+            note(json);
             object.set(name, &pseudonym)
         })?;
         Ok(is_found)
     }
 
-    fn pseudonym(&self, field: &str, json: &str) -> String {
-        let mut mac = self.mac.clone();
+    fn pseudonym(&self, field: &str, value: &[u8]) -> String {
+        let mut mac = self.0.clone();
         mac.update(field.as_bytes());
         mac.update(&[0]);
-        mac.update(json.as_bytes());
+        mac.update(value);
         let bytes = mac.finalize().into_bytes();
         hex::encode(&bytes[..PSEUDONYM_BYTES])
     }
@@ -223,6 +272,22 @@ mod tests {
             let key = Some(key.replace("eve", &pseudonym).into_bytes());
             assert_eq!((&outputs[0].key, &outputs[1].key, &outputs[1].value), (&key, &key, &None));
         }
+    }
+
+    #[test]
+    fn a_key_with_the_value_of_a_field_is_replaced_or_stops_the_plugin() {
+        let run = |config| {
+            let inputs = [
+                Input::value(r#"{"a":"eve"}"#).key("eve"),
+                Input::null().key("eve"),
+                Input::null().key("al"),
+            ];
+            Harness::<Pseudonymize>::with_secrets(config, [KEY]).unwrap().run(inputs)
+        };
+        assert!(run(r#"{"fields": ["a"]}"#).unwrap_err().reason().contains("`record_key`"));
+        let outputs = run(r#"{"fields": ["a"], "record_key": "replace"}"#).unwrap().outputs;
+        assert_eq!(outputs[0].key.as_ref().map(Vec::len), Some(32));
+        assert!(outputs[0].key == outputs[1].key && outputs[1].key != outputs[2].key);
     }
 
     #[test]

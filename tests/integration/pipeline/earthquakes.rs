@@ -78,9 +78,10 @@ fn the_earthquakes_example_agrees_with_a_plain_computation() {
 
     // The view has the strong earthquakes in the same order, but not all of their fields.
     let strong = read_pairs(&node, "quakes.strong");
-    let public = read(&node, "quakes.strong.public");
+    let public = read_pairs(&node, "quakes.strong.public");
     assert_eq!(public.len(), strong.len());
-    for (shown, record) in public.iter().zip(&strong) {
+    for ((key, shown), record) in public.iter().zip(&strong) {
+        assert_eq!(key, "", "the key is the removed EventID");
         let (shown, quake) = (serde_json::from_str::<Value>(shown).expect("JSON"), Quake::of_record(record));
         let seen = (&shown["DateTime"], shown["Magnitude"].as_f64(), shown["Latitude"].as_i64());
         let rounded = quake.latitude.round() as i64;
