@@ -36,7 +36,7 @@ pub(crate) struct Config {
 #[derive(Clone, Copy, Debug, Default, Deserialize, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Totals {
-    /// Keeps it with a warning if it can be data, and otherwise rejects it.
+    /// The same as `reject`.
     #[default]
     Auto,
     Reject,
