@@ -1,10 +1,10 @@
 //! The pipeline's `config:`.
 
-use line_records::Options;
+use line_records::{LongLines, Options};
 use millstream_sdk::ConfigSchema;
 use serde::Deserialize;
 
-/// The keys are described on the crate's page.
+/// The configuration of `builtin:file-lines`.
 #[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
@@ -31,18 +31,12 @@ pub(crate) struct Config {
     /// The longest line, like 64KiB; 1000000 by default.
     #[serde(default = "max_line_bytes", deserialize_with = "millstream_sdk::units::bytes")]
     pub(crate) max_line_bytes: usize,
-    /// "cut", the default, or "reject".
+    /// "stop", the default, "cut" or "reject".
     #[serde(default)]
     pub(crate) long_lines: LongLines,
-}
-
-/// Decides what happens to a line that is longer than `max_line_bytes`.
-#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, ConfigSchema)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum LongLines {
-    #[default]
-    Cut,
-    Reject,
+    /// False makes it an error if bytes that were read have changed. By default, such a file is read again.
+    #[serde(default)]
+    pub(crate) read_again: Option<bool>,
 }
 
 /// Together with its headers, such a record is smaller than the default `max.message.bytes` of a topic.
@@ -53,7 +47,6 @@ fn max_line_bytes() -> usize {
 impl Config {
     pub(crate) fn options(&self) -> Options {
         let Self { follow, skip_lines, header, json, quotes, max_line_bytes, long_lines, .. } = *self;
-        let rejects_long_lines = long_lines == LongLines::Reject;
-        Options { follow, skip_lines, header, json, quotes, max_line_bytes, rejects_long_lines }
+        Options { follow, skip_lines, header, json, quotes, max_line_bytes, long_lines }
     }
 }

@@ -9,17 +9,7 @@
 //!     grants: {files: {log: app.log, old: app.log.1}}
 //! ```
 //!
-//! | key | default | |
-//! | --- | --- | --- |
-//! | `file` | | the name under which the file is granted |
-//! | `follow` | `false` | at the end of the file, wait for more lines, and continue with the file that replaces it |
-//! | `rotated` | none | the granted name of the file that has the older lines after a rotation. Its remaining lines are read first |
-//! | `skip_lines` | 0 | the number of lines at the beginning that are not data |
-//! | `header` | none | `true`: the next line below any titles has the names of the columns. It is not sent as a record, but each record has it as the header `columns`. Without the key, all lines are sent, and those of a table have its header line as the header `csv-header`. `false`: they don't |
-//! | `quotes` | `true` for a table that is not followed | a line break in a field in double quotes is part of the line, as in CSV |
-//! | `json` | by the file's beginning | `true`: each element of a JSON array is a record. `false`: each line is one, even a blank one |
-//! | `max_line_bytes` | 1000000 | the longest line, up to 8 MiB |
-//! | `long_lines` | `cut` | what happens to a longer line: `cut` sends its beginning, with the header `cut-from-bytes`; `reject` drops it. Both write a line to the log, and add to the counter `long_lines` |
+//! `docs/plugins/builtin.md` describes the keys.
 //!
 //! Each record has the header `line`, which is the line's number in the file, from 0. A renamed file is read to its end
 //! before the new one. If a file is copied and then emptied (`copytruncate`), only the copy has the last lines: name

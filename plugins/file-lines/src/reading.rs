@@ -47,6 +47,9 @@ impl<'c> Reading<'c> {
         {
             return Ok(Self { is_old: true, ..Self::new(config, rotated, trail, position.line)? });
         }
+        if config.read_again == Some(false) {
+            return Err(Error::stop(format!("{}: {}", config.file, line_records::CHANGED)));
+        }
         log::warn(format!(
             "the file {:?} was emptied or replaced: it is read from its beginning. What was written behind line {} of the old \
              one and not read yet is missing: let `rotated` name the file that has it",
@@ -131,7 +134,10 @@ impl<'c> Reading<'c> {
         let outcome = loop {
             match self.lines.take_one(&read[end..]) {
                 Ok((Some(line), taken)) => {
-                    self.send(source, line)?;
+                    match self.record(line) {
+                        Ok(record) => record.map_or(Ok(()), |record| source.send(record))?,
+                        Err(error) => break Err(error),
+                    }
                     end += taken;
                 }
                 outcome => break outcome,
@@ -160,7 +166,7 @@ impl<'c> Reading<'c> {
         self.lines.check_end()?;
         if self.lines.pending_bytes() > 0 {
             let line = self.lines.end();
-            self.send(source, line)?;
+            self.record(line)?.map_or(Ok(()), |record| source.send(record))?;
             self.line_start.move_to(&self.read);
             self.save(source)?;
         }
@@ -240,14 +246,16 @@ impl<'c> Reading<'c> {
         source.save_position(position)
     }
 
-    fn send(&mut self, source: &mut Source, line: Line) -> Result<()> {
+    /// Returns the record of the next line, if it has one. After an error, the line is still the next one.
+    fn record(&mut self, line: Line) -> Result<Option<Outgoing>> {
         if line.text.is_empty() && self.lines.are_json_values() {
-            return Ok(());
+            return Ok(None);
         }
-        let number = self.number;
+        let accepted = self.records.accept(self.number, line)?;
+        let record =
+            accepted.map_or(Ok(None), |line| self.records.record(&self.config.file, self.number, line))?;
         self.number += 1;
-        let Some(line) = self.records.accept(number, line)? else { return Ok(()) };
-        self.records.record(&self.config.file, number, line)?.map_or(Ok(()), |record| source.send(record))
+        Ok(record)
     }
 }
 

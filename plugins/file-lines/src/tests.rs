@@ -99,17 +99,17 @@ fn the_rest_of_a_copy_is_read_first() {
 
 /// Regression: a line over 256 KiB stopped the source for good. So it is cut or dropped.
 #[test]
-fn a_long_line_does_not_stop_the_source() {
+fn a_long_line_is_cut_or_dropped_on_request() {
     let long = "x".repeat(600_000);
     let text = format!("a\n{long}\nb\n");
     let done = run(RunTest::new().file("f", text.as_str()), r#"{"file": "f"}"#);
     assert_eq!(lines(&done), ["a", long.as_str(), "b"]);
-    let cut = r#"{"file": "f", "max_line_bytes": 300000}"#;
+    let cut = r#"{"file": "f", "max_line_bytes": 300000, "long_lines": "cut"}"#;
     let done = run(RunTest::new().file("f", text.as_str()), cut);
     assert_eq!(lines(&done), ["a", &long[..300_000], "b"]);
     let expect = Outgoing::new(&long[..300_000]).header("line", "1").header("cut-from-bytes", "600000");
     assert!(done.written[1] == expect);
-    let rejected = run(RunTest::new().file("f", text), &cut.replace('}', r#", "long_lines": "reject"}"#));
+    let rejected = run(RunTest::new().file("f", text), &cut.replace("cut", "reject"));
     assert_eq!((lines(&rejected), rejected.counters["long_lines"]), (vec!["a", "b"], 1));
 }
 
@@ -242,4 +242,24 @@ fn json_gives_the_same_records_in_each_layout_and_after_a_restart() {
     }
     let truncated = run(RunTest::new().file("f", "[\n{},"), r#"{"file": "f"}"#);
     assert!(truncated.result.unwrap_err().reason().contains("truncated"));
+}
+
+#[test]
+fn the_source_stops_before_a_long_line_and_continues_there() {
+    for text in ["a\nlong line\nb\n", "a\nlong line"] {
+        let first = run(RunTest::new().file("f", text), r#"{"file": "f", "max_line_bytes": 4}"#);
+        assert!(first.result.unwrap_err().reason().contains("line 1 has 9 bytes"));
+        assert_eq!(first.written.len(), 1);
+        let second =
+            run(RunTest::new().file("f", text).position(first.position.unwrap()), r#"{"file": "f"}"#);
+        assert_eq!(second.written[0], Outgoing::new("long line").header("line", "1"));
+    }
+}
+
+#[test]
+fn a_changed_file_can_be_an_error() {
+    let config = r#"{"file": "f", "read_again": false}"#;
+    let position = run(RunTest::new().file("f", "a\nb\n"), config).position.unwrap();
+    let done = run(RunTest::new().file("f", "a\nc\n").position(position), config);
+    assert!(done.written.is_empty() && done.result.unwrap_err().reason().contains("`read_again"));
 }

@@ -1,7 +1,7 @@
 //! The pipeline's `config:`.
 
 use glob::Pattern;
-use line_records::Options;
+use line_records::{LongLines, Options};
 use millstream_sdk::ConfigSchema;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
@@ -47,17 +47,9 @@ pub(crate) struct Config {
     /// The handling of a longer line.
     #[serde(default)]
     long_lines: LongLines,
-}
-
-/// The handling of a line that is longer than `max_line_bytes`.
-#[derive(Clone, Copy, Default, Deserialize, PartialEq, Eq, ConfigSchema)]
-#[serde(rename_all = "lowercase")]
-enum LongLines {
-    /// Its beginning is sent, with the header `cut-from-bytes`.
-    #[default]
-    Cut,
-    /// It is counted, and not sent.
-    Reject,
+    /// False makes it an error if bytes that were read have changed. By default, such a file is read again.
+    #[serde(default)]
+    pub(crate) read_again: Option<bool>,
 }
 
 fn last_line_wait_ms() -> u64 {
@@ -89,7 +81,6 @@ pub(crate) fn parse_pattern(text: &str) -> Result<Pattern, String> {
 impl Config {
     pub(crate) fn options(&self) -> Options {
         let Self { follow, skip_lines, header, json, quotes, max_line_bytes, long_lines, .. } = *self;
-        let rejects_long_lines = long_lines == LongLines::Reject;
-        Options { follow, skip_lines, header, json, quotes, max_line_bytes, rejects_long_lines }
+        Options { follow, skip_lines, header, json, quotes, max_line_bytes, long_lines }
     }
 }

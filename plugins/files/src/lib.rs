@@ -133,9 +133,12 @@ impl Sender<'_> {
                 self.save().map_err(Failure::Host)?;
             }
         };
-        let progress = &mut self.tracker.files[at].progress;
-        reading.note(progress);
+        reading.note(&mut self.tracker.files[at].progress);
+        if matches!(ended, Err(Failure::Host(Error::Stop(_)))) {
+            self.save().map_err(Failure::Host)?;
+        }
         ended?;
+        let progress = &mut self.tracker.files[at].progress;
         Ok(if reading.finish(progress)? { Status::Read } else { Status::InLastLine })
     }
 

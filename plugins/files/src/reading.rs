@@ -131,21 +131,25 @@ impl Reading {
         has_ended: bool,
     ) -> Result<Option<(Outgoing, usize)>, Failure> {
         while let Some((line, has_line_break)) = self.next_line(path, has_ended)? {
-            self.line_start.move_to(&self.read);
             let is_line_break = std::mem::replace(&mut self.lacks_line_break, !has_line_break);
-            if (is_line_break || self.parsed.lines.are_json_values()) && line.text.is_empty() {
-                continue;
-            }
-            let Parsed { records, number, .. } = &mut self.parsed;
-            *number += 1;
-            let accepted = records.accept(*number - 1, line).map_err(unreadable)?;
-            let Some(line) = accepted.filter(|_| self.read.offset > self.sent) else { continue };
-            let bytes = line.text.len() + path.len() + records.header_bytes() + RECORD_BYTES;
-            if let Some(record) = records.record(path, *number - 1, line).map_err(Failure::Host)? {
-                return Ok(Some((record.header("file", path), bytes)));
+            let is_blank = (is_line_break || self.parsed.lines.are_json_values()) && line.text.is_empty();
+            let record = if is_blank { None } else { self.record(path, line)? };
+            self.line_start.move_to(&self.read);
+            if record.is_some() {
+                return Ok(record);
             }
         }
         Ok(None)
+    }
+
+    fn record(&mut self, path: &str, line: Line) -> Result<Option<(Outgoing, usize)>, Failure> {
+        let Parsed { records, number, .. } = &mut self.parsed;
+        *number += 1;
+        let accepted = records.accept(*number - 1, line).map_err(unreadable)?;
+        let Some(line) = accepted.filter(|_| self.read.offset > self.sent) else { return Ok(None) };
+        let bytes = line.text.len() + path.len() + records.header_bytes() + RECORD_BYTES;
+        let record = records.record(path, *number - 1, line).map_err(Failure::Host)?;
+        Ok(record.map(|record| (record.header("file", path), bytes)))
     }
 
     /// Returns the next line, and true if it has a line break.

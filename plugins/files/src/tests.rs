@@ -394,3 +394,26 @@ fn a_large_truncated_array_is_reported_and_continued_when_it_is_whole() {
     append(logs.dir(), "a", second);
     assert!(format!("{before} {}", logs.lines(ALL)) == elements.join(" "));
 }
+
+#[test]
+fn the_source_stops_before_a_long_line_and_continues_there() {
+    let mut logs = Logs::new(&[("a", b"1\n23456\n7\n")]);
+    let done = logs.run(RunTest::new(), r#"{"pattern": "*", "max_line_bytes": 4}"#);
+    assert_eq!(text(&done), "1");
+    assert!(done.result.unwrap_err().reason().contains("line 1 has 5 bytes"));
+    assert_eq!(logs.lines(ALL), "23456 7");
+}
+
+#[test]
+fn a_changed_file_can_be_an_error() {
+    let config = r#"{"pattern": "*", "read_again": false}"#;
+    let mut logs = Logs::new(&[("a", b"1\n2\n")]);
+    assert_eq!(logs.lines(config), "1 2");
+    write(logs.dir(), "a", "1\n3\n", 2);
+    for _ in 0..2 {
+        let done = logs.run(RunTest::new(), config);
+        assert!(done.written.is_empty() && done.result.unwrap_err().reason().contains("`read_again"));
+    }
+    write(logs.dir(), "a", "1\n2\n4\n", 3);
+    assert_eq!(logs.lines(config), "4");
+}

@@ -68,6 +68,7 @@ pub(crate) struct Tracker<'d> {
     directory: &'d Directory,
     follow: bool,
     rotated: Option<bool>,
+    read_again: Option<bool>,
     /// In the order in which they are read.
     pub(crate) files: Vec<File>,
     /// The hashes of their paths.
@@ -97,8 +98,17 @@ impl<'d> Tracker<'d> {
     pub(crate) fn new(directory: &'d Directory, config: &Config, saved: Option<Vec<SavedMark>>) -> Self {
         let free =
             saved.into_iter().flatten().map(|(mark, origin)| FreeMark { mark, origin, freed: 0 }).collect();
-        let Config { follow, rotated, .. } = *config;
-        Self { directory, follow, rotated, files: Vec::new(), paths: HashSet::new(), free, checks: 0 }
+        let Config { follow, rotated, read_again, .. } = *config;
+        Self {
+            directory,
+            follow,
+            rotated,
+            read_again,
+            files: Vec::new(),
+            paths: HashSet::new(),
+            free,
+            checks: 0,
+        }
     }
 
     /// Opens a file, unless another one has taken its name.
@@ -359,6 +369,11 @@ impl<'d> Tracker<'d> {
                 self.files[original].is_copied = true;
                 return Ok(());
             }
+        }
+        let path = self.files[at].origin().path;
+        let was_read = |free: &FreeMark| free.origin.is_some_and(|origin| origin.path == path);
+        if self.read_again == Some(false) && self.free.iter().any(was_read) {
+            return Err(Failure::Damaged(line_records::CHANGED.to_owned()));
         }
         self.files[at].status = Status::Unread;
         Ok(())

@@ -6,5 +6,9 @@ mod records;
 mod trail;
 
 pub use lines::{Line, Lines};
-pub use records::{Options, Records};
+pub use records::{LongLines, Options, Records};
 pub use trail::{EDGE_BYTES, HASH_START, Pace, Trail, hashed};
+
+/// The error for a changed file with `read_again: false`.
+pub const CHANGED: &str =
+    "lines that were read have changed: restore them, or set `read_again: true` to send all lines again";

@@ -2,6 +2,7 @@
 
 use millstream_csv::{ELEMENT, FIRST, Framing, HEADER, Head, Header, JsonValues, OneLineArray, TITLE};
 use millstream_sdk::prelude::*;
+use serde::Deserialize;
 
 use crate::lines::{Line, Lines};
 
@@ -19,7 +20,20 @@ pub struct Options {
     pub json: Option<bool>,
     pub quotes: Option<bool>,
     pub max_line_bytes: usize,
-    pub rejects_long_lines: bool,
+    pub long_lines: LongLines,
+}
+
+/// The handling of a line that is longer than `max_line_bytes`.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, ConfigSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum LongLines {
+    /// The source stops before it.
+    #[default]
+    Stop,
+    /// Its beginning is sent, with the header `cut-from-bytes`.
+    Cut,
+    /// It is counted, and not sent.
+    Reject,
 }
 
 /// The state of one file.
@@ -169,12 +183,19 @@ impl Records {
     pub fn record(&self, file: &str, number: u64, line: Line) -> Result<Option<Outgoing>> {
         let mut message = Outgoing::new(line.text).header("line", number.to_string());
         if let Some(bytes) = line.cut_from {
+            let finding = format!("{file}: line {number} has {bytes} bytes, more than `max_line_bytes`");
+            let what = match self.options.long_lines {
+                LongLines::Stop => {
+                    return Err(Error::stop(format!(
+                        "{finding}: raise that, or set `long_lines` to cut or reject"
+                    )));
+                }
+                LongLines::Cut => "cut",
+                LongLines::Reject => "not sent",
+            };
             metrics::counter("long_lines", 1)?;
-            let what = if self.options.rejects_long_lines { "not sent" } else { "cut" };
-            log::warn(format!(
-                "{file}: line {number} has {bytes} bytes, more than `max_line_bytes`, and is {what}"
-            ));
-            if self.options.rejects_long_lines {
+            log::warn(format!("{finding}, and is {what}"));
+            if self.options.long_lines == LongLines::Reject {
                 return Ok(None);
             }
             message = message.header("cut-from-bytes", bytes.to_string());
