@@ -49,7 +49,8 @@ impl Writer<'_> {
             _ => {
                 self.json.clear();
                 value.write_output(self.json);
-                builder.value(self.json.as_str())
+                // The guessed header line of a CSV file may be a row of data. Only a line still needs it.
+                builder.remove_header(millstream_csv::HEADER).value(self.json.as_str())
             }
         };
         for (name, part) in parts {

@@ -262,3 +262,11 @@ fn a_program_for_an_array_does_not_take_an_element_for_the_array() {
     }
     assert_eq!(values(&run(".[]", [r#"{"n":1}"#])), ["1"]);
 }
+
+#[test]
+fn json_lacks_the_row_that_was_taken_for_a_header_line() {
+    let mut harness = Harness::<Jq>::new(r#"{"program": "{city: .[3:]}", "raw_input": true}"#).unwrap();
+    let outputs = harness.run([Input::value("Bo,Oslo").header("csv-header", "Al,Rome")]).unwrap().outputs;
+    assert_eq!(outputs[0].text(), r#"{"city":"Oslo"}"#);
+    assert!(outputs[0].headers.is_empty());
+}

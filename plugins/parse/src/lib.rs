@@ -133,7 +133,8 @@ impl Transform for Parse {
             }
         }
         let json = if self.field.is_some() { fields.added_to(record.json_object()?)? } else { fields.json() };
-        let output = out.record(&record).value(json);
+        // The guessed header line of a CSV file may be a row of data.
+        let output = out.record(&record).remove_header(millstream_csv::HEADER).value(json);
         if let Some(key) = key { output.key(key).emit() } else { output.emit() }
     }
 }

@@ -123,3 +123,11 @@ fn mistakes_refuse_the_configuration() {
         assert!(refused.reason().contains(expect), "{refused:?}");
     }
 }
+
+#[test]
+fn json_lacks_the_row_that_was_taken_for_a_header_line() {
+    let mut harness = Harness::<Parse>::new(r#"{"pattern": ",(?<city>.*)"}"#).unwrap();
+    let outputs = harness.run([Input::value("Bo,Oslo").header("csv-header", "Al,Rome")]).unwrap().outputs;
+    assert_eq!(outputs[0].text(), r#"{"city":"Oslo"}"#);
+    assert!(outputs[0].headers.is_empty());
+}
