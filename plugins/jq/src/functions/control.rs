@@ -59,7 +59,9 @@ fn range(mut call: Cv<'_, Data>) -> ValXs<'_, Value> {
     let numbers = iter::successors(Some(start), move |number| Some(number + by));
     let numbers =
         numbers.take_while(move |number| (by > 0.0 && *number < end) || (by < 0.0 && *number > end));
-    Box::new(numbers.map(|number| step(number.into())))
+    // The first number is not computed, so it keeps its digits.
+    let [.., mut first] = arguments.map(Some);
+    Box::new(numbers.map(move |number| step(first.take().unwrap_or(number.into()))))
 }
 
 fn exact_range<'a>([by, end, start]: [Value; 3]) -> ValXs<'a, Value> {

@@ -36,12 +36,13 @@ impl Value {
         }
     }
 
-    /// Reads a number. Forms that JSON lacks, like `+1`, `007` and `.5`, keep their digits only with `numbers: exact`.
+    /// Reads a number. Forms that JSON lacks, like `+1`, `007` and `.5`, keep their digits if a float could lose some.
     pub(crate) fn parse_number(text: &str) -> Option<Self> {
-        let number = text.parse().ok()?;
+        let number: f64 = text.parse().ok()?;
+        let is_long = text.len() > f64::DIGITS as usize && number.is_normal();
         Some(match scan::trimmed(text) {
             Some(valid) => Self::from_valid(valid, |digits| digits.into()),
-            None => match mode::is_exact().then(|| Number::parse(text)).flatten() {
+            None => match (is_long || mode::is_exact()).then(|| Number::parse(text)).flatten() {
                 Some(digits) if digits.exponent.abs() > Number::EXPONENT_MAX / 2 => return None,
                 Some(digits) => exact::from_digits(digits),
                 None => Self::Number(number),
