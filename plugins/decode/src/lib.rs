@@ -8,6 +8,7 @@
 //!
 //! Nulls and plain JSON pass as they are. A record is rejected if its schema is unknown, or if its bytes don't match it.
 
+mod key;
 mod reader;
 mod version;
 
@@ -17,6 +18,7 @@ use millstream_sdk::prelude::*;
 use record_schemas::{Cache, Part};
 use serde::Deserialize;
 
+use key::KeyTypes;
 use reader::{Reader, Schemas};
 use version::Wanted;
 
@@ -43,6 +45,7 @@ struct Config {
 
 struct Decode {
     schemas: Schemas,
+    key_types: KeyTypes,
     plain_json: Decoder,
     key_reader: Option<Reader>,
     value_reader: Option<Reader>,
@@ -79,6 +82,7 @@ impl Transform for Decode {
         };
         Ok(Self {
             schemas: Cache::new(reader::parse),
+            key_types: KeyTypes::new(),
             plain_json: Decoder::parse(Format::Json, "{}", &[])?,
             has_key_schemas: config.key.is_some()
                 || config.key_subject.is_some()
@@ -112,8 +116,9 @@ impl Decode {
         // A binary number also begins with a zero byte, so a prefix alone does not show that a key has a schema.
         let has_schema = self.has_key_schemas || frame.is_in_header() || reader.has_subject(record)?;
         if has_schema {
+            let writer = frame.id;
             reader.decode(record, frame, &mut self.schemas, &mut self.key)?;
-            remove_quotes(&mut self.key);
+            self.key_types.remove_quotes(&mut self.key, reader.last_schema().unwrap_or(writer))?;
         }
         Ok(has_schema)
     }
@@ -131,21 +136,6 @@ impl Decode {
                 Err(format!("it has no schema id, neither in front nor in a header; {error}").into())
             }
         }
-    }
-}
-
-/// Writes a key that is a string as producers and `builtin:rekey` write a text, so that equal keys have equal bytes.
-/// It keeps its quotes if `builtin:encode` would take the bare text for a string in quotes, or for a schema id.
-fn remove_quotes(key: &mut Vec<u8>) {
-    let string = |json: &[u8]| {
-        let json = Some(json.trim_ascii_start()).filter(|json| json.starts_with(b"\""))?;
-        serde_json::from_slice::<String>(json).ok()
-    };
-    if let Some(text) = string(key)
-        && !text.starts_with(['\0', '\x01'])
-        && string(text.trim_start_matches('\u{feff}').as_bytes()).is_none()
-    {
-        *key = text.into_bytes();
     }
 }
 

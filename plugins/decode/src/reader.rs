@@ -82,6 +82,11 @@ impl Reader {
         Ok(registry::latest(self.subject.of(record.topic()))?.is_some())
     }
 
+    /// Returns the schema whose shape the last record has got, unless it was decoded as written.
+    pub(crate) fn last_schema(&self) -> Option<SchemaId> {
+        self.last.as_ref().and_then(|((_, reader, _), _)| reader.map(SchemaId::Number))
+    }
+
     /// Replaces the content of `json`.
     pub(crate) fn decode(
         &mut self,

@@ -191,3 +191,21 @@ fn protobuf_fields_get_the_readers_names_by_their_numbers() {
         assert_eq!(read("null", &retyped).unwrap(), r#"{"mail":"a","secret":"s","tags":{"k":{"n":7}}}"#);
     }
 }
+
+#[test]
+fn the_branches_of_a_union_give_different_keys() {
+    for (format, schema, payload, expected) in [
+        (Format::Avro, r#"["long", "string"]"#, "\0\x18", "12"),
+        (Format::Avro, r#"["long", "string"]"#, "\x02\x0412", "\"12\""),
+        (Format::Avro, r#"["long", "string"]"#, "\x02\x04ab", "ab"),
+        (Format::Avro, r#"["null", "string"]"#, "\x02\x0412", "12"),
+        (Format::Avro, r#"["null", "string"]"#, "\x02\x08null", "\"null\""),
+        (Format::Json, r#"{"type": ["boolean", "string"]}"#, "\"true\"", "\"true\""),
+        (Format::Json, r#"{"type": "string"}"#, "\"12\"", "12"),
+    ] {
+        let mut harness = Harness::<Decode>::new("null").unwrap();
+        harness.registry().register("input-key", format, schema);
+        let input = Input::null().key(format!("\0\0\0\0\x01{payload}"));
+        assert_eq!(decoded(&mut harness, input), format!("{expected} - 0"), "{schema}");
+    }
+}
