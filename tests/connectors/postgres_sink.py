@@ -130,6 +130,18 @@ def test_times_and_decimals_of_debezium_are_written_right_or_refused(node: Node,
         assert "`decimals`" in decimal and "`time_unit" in time
 
 
+def test_no_column_is_created_for_base64(node: Node, server: Postgres) -> None:
+    with Piped(node, "postgres", server.grants()) as piped:
+        row = {"id": 1, "state": "paid", "total": "B8Y=", "rate": {"scale": 1, "value": "ZQ=="}}
+        piped.produce([({"id": 1}, row)], {"__debezium.context.taskId": "0"})
+        start(piped, server, create_table=True)
+        piped.stops('"total" seems to be a decimal')
+        server.sql(f"CREATE TABLE {piped.name} (id int PRIMARY KEY, total numeric(10, 2))")
+        start(piped, server, create_table=True, decimals="base64")
+        eventually(lambda: server.sql(f"TABLE {piped.name}"), "the row arrives")
+        equal("1|19.90|paid|10.1", server.sql(f"TABLE {piped.name}"))
+
+
 def test_an_altered_table_is_noticed_and_a_row_that_is_gone_is_skipped(node: Node, server: Postgres) -> None:
     with Piped(node, "postgres", server.grants()) as piped:
         server.sql(f"CREATE TABLE {piped.name} (id int PRIMARY KEY, n numeric, body text)")

@@ -1,16 +1,16 @@
 //! The tables that the sink writes. It creates them and adds columns if the configuration says so.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use millstream_sdk::prelude::*;
 use postgres_client::{Connection, Failure, Kind, identifier};
 
-use crate::change::{Change, Key};
-use crate::config::{Config, Mode, is_name};
+use crate::change::{Change, Key, Origin};
+use crate::config::{Config, Decimals, Mode, is_name};
 use crate::connect_schema;
 use crate::table::Table;
-use crate::value;
+use crate::{number, value};
 
 /// Members of a group take this lock to create tables and columns one after the other.
 pub(crate) const LOCK: &str = "SELECT pg_catalog.pg_advisory_xact_lock(7883951835605972082)";
@@ -35,6 +35,8 @@ struct Wanted {
     key: Vec<String>,
     /// True if the rows have a key at their source.
     needs_key: bool,
+    /// The fields that seem to have decimals in base64, whose scale no schema says.
+    encoded: BTreeSet<String>,
 }
 
 /// Reads the tables of these records again, and creates what they need.
@@ -114,6 +116,12 @@ impl Wanted {
         for (name, json) in row.iter().filter(|(name, _)| is_name(name) && !SYSTEM_COLUMNS.contains(&&**name))
         {
             let declared = change.schema.and_then(|_| self.schema.1.get(&**name));
+            let may_be_encoded = change.origin == Origin::Debezium
+                && declared.is_none()
+                && config.decimals != Some(Decimals::Text);
+            if may_be_encoded && json.starts_with('"') && number::looks_like_base64(json.trim_matches('"')) {
+                self.encoded.insert(name.clone().into_owned());
+            }
             // Each type takes all values of its kind in JSON without a loss, so later records fit, too.
             let wanted = match json.as_bytes().first() {
                 _ if declared.is_some() => declared.map(String::as_str),
@@ -122,6 +130,9 @@ impl Wanted {
                 Some(b'n') => None,
                 Some(b't' | b'f') => Some("boolean"),
                 Some(b'"') => Some("text"),
+                Some(b'{') if may_be_encoded && matches!(number::from_object(json), Ok(Some(_))) => {
+                    Some("numeric")
+                }
                 Some(b'{' | b'[') => Some("jsonb"),
                 _ => Some("numeric"),
             };
@@ -150,6 +161,14 @@ impl Wanted {
     fn statement(&self, config: &Config, name: &str, table: Option<&Table>) -> Result<Option<String>> {
         let is_new =
             |field: &str| table.is_none_or(|table| config.adds_columns() && table.place(field, 0).is_none());
+        if let Some(field) = self.encoded.iter().find(|field| is_new(field)) {
+            return Err(Error::stop(format!(
+                "the field {field:?} seems to be a decimal in base64, whose scale the record does not say: create its column \
+                 in {} yourself and set `decimals: base64`, or let Kafka Connect write schemas. If it is text, set \
+                 `decimals: text`",
+                config.qualified(name)
+            )));
+        }
         let key = if config.key.is_empty() { &self.key } else { &config.key };
         // A field that was always null gets its column later, if columns can be added.
         let new = self

@@ -260,3 +260,13 @@ fn names_are_quoted_and_never_cut() {
     assert_eq!(config.offsets_table(), r#""a""b"."millstream_offsets""#);
     assert!(parse(json!({"table": "x".repeat(64)})).is_err() && parse(json!({"table": "{key}"})).is_err());
 }
+
+#[test]
+fn words_and_codes_are_not_taken_for_decimals() {
+    assert!(["B8Y=", "ZA==", "AYag", "/nlg", "AJiWgA=="].into_iter().all(number::looks_like_base64));
+    assert!(
+        !["paid", "Anna", "OPEN", "1234", "A100", "McDonald", "a=", ""]
+            .into_iter()
+            .any(number::looks_like_base64)
+    );
+}
