@@ -142,6 +142,39 @@ def test_writes_while_the_guard_has_removed_the_table(node: Node, server: Postgr
             shop.compare("items")
 
 
+def test_set_unlogged_works_and_stops_the_source(node: Node, server: Postgres) -> None:
+    unlog = "ALTER TABLE items SET UNLOGGED"
+    other = "ALTER TABLE items ALTER n SET DEFAULT"
+    published = "SELECT string_agg(tablename, ' ' ORDER BY tablename) FROM pg_publication_tables"
+    with Captured(node, server, f"{ITEMS} {OWNED} CREATE SCHEMA AUTHORIZATION owner") as shop:
+        shop.start("items")
+        # psql sends the statements around an escaped semicolon as one query.
+        for statements, left in [
+            ('alter /* a; */ table if exists only PUBLIC . "items" add m int, set unlogged', "marks"),
+            (f"{other} 1 \\; {unlog} \\; ALTER TABLE items SET LOGGED", "marks"),
+            (f"DO $$BEGIN {other} 1; {unlog}; END$$", "marks"),
+            (f"DO $$BEGIN EXECUTE '{unlog}'; END$$", "marks"),
+            (f"DO $$BEGIN IF false THEN {unlog}; END IF; {other} 1; END$$", "items marks"),
+            (f"{other} length('; {unlog}') + length($a$; {unlog}$a$)", "items marks"),
+            (f"{other} length(E'\\'; {unlog}')", "items marks"),
+            (f"{other} /* /* a */ , SET UNLOGGED */ 1", "items marks"),
+            (f"CREATE TABLE owner.items (); {unlog}", "items marks"),
+            (
+                f"DO $$BEGIN {unlog.replace('items', 'marks')}; EXCEPTION WHEN SQLSTATE '42501' THEN END$$",
+                "items marks",
+            ),
+        ]:
+            found = shop.sql(f"SET ROLE owner; BEGIN; {statements}; {published}; ROLLBACK")
+            equal((statements, left), (statements, found))
+        shop.compare("items")
+        shop.sql(f"SET ROLE owner; {unlog}; {WRITE}")
+        shop.stops("unlogged")
+        shop.sql("INSERT INTO marks DEFAULT VALUES")
+        shop.apply()
+        eventually(lambda: shop.status()["state"] != "failed", "the source runs again")
+        shop.compare("marks")
+
+
 def test_partitions_need_a_primary_key(node: Node, server: Postgres) -> None:
     with Captured(node, server, f"{PARTS} {NO_KEY} {BY_INDEX} ALTER TABLE rest REPLICA IDENTITY FULL") as shop:
         shop.apply("items")
@@ -181,6 +214,7 @@ def main() -> None:
         test_the_guard_lets_a_transaction_replace_the_key,
         test_two_transactions_replace_the_keys_of_two_tables,
         test_writes_while_the_guard_has_removed_the_table,
+        test_set_unlogged_works_and_stops_the_source,
         test_leftovers_of_release_0_3_are_repaired,
         test_partitions_need_a_primary_key,
         test_a_gap_in_the_publication_stops_the_source,

@@ -41,7 +41,7 @@ if [ $# -eq 0 ]; then
     for version in 13 18; do
       names+=("postgres_changes:types,each_kind@$version" "postgres_altered:after_a_pause@$version")
       names+=("postgres_sink:add_up,without_loss@$version" "postgres_copy:enforced,any_order@$version")
-      names+=("postgres_publications:outlasts,replace_the_key@$version")
+      names+=("postgres_publications:outlasts,unlogged,replace_the_key@$version")
     done
   fi
 fi

@@ -1,5 +1,5 @@
 //! The event trigger that removes a table from our publication in the statement that takes its replica identity away.
-//! It needs no running source, and drops itself with the publication.
+//! It needs no running source, and drops itself with the publication. Two more triggers do the same for SET UNLOGGED.
 //!
 //! If the same transaction restores the identity before it writes, no change is lost, and the guard adds the table
 //! again. Its notes are JSON in the comment of its schema, because a table would be dumped and published with those of
@@ -18,7 +18,7 @@ pub(crate) fn install(sql: &mut Connection, publication: &str) -> Result<()> {
     if !sql.query(&format!("SELECT FROM pg_namespace WHERE nspname = '{name}'"))?.is_empty() {
         return Ok(());
     }
-    let statements = include_str!("guard.sql")
+    let statements = concat!(include_str!("guard.sql"), include_str!("unlogged.sql"))
         .replace("{guard}", &name)
         .replace("{publication}", publication)
         .replace("{notes}", &notes(publication))

@@ -14,7 +14,7 @@ DECLARE
 BEGIN
     SELECT oid INTO publication_oid FROM pg_publication WHERE pubname = '{publication}';
     IF publication_oid IS NULL THEN
-        DROP FUNCTION {guard}.guard() CASCADE;
+        DROP FUNCTION IF EXISTS {guard}.guard(), {guard}.caller(), {guard}.unlogged() CASCADE;
         DROP SCHEMA {guard};
         RETURN;
     END IF;
@@ -66,4 +66,4 @@ CREATE EVENT TRIGGER {guard} ON ddl_command_end WHEN TAG IN ('ALTER TABLE', 'ALT
     'DROP DOMAIN', 'DROP COLLATION', 'DROP EXTENSION', 'DROP SCHEMA', 'DROP PUBLICATION')
 EXECUTE FUNCTION {guard}.guard();
 
-ALTER EVENT TRIGGER {guard} ENABLE ALWAYS
+ALTER EVENT TRIGGER {guard} ENABLE ALWAYS;

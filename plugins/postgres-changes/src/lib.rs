@@ -84,8 +84,8 @@ fn stop_warning(config: &Config) -> Option<String> {
     let publication = match config.publication {
         Some(_) => String::new(),
         None => format!(
-            " DROP PUBLICATION \"{slot}\"; Until then, SET UNLOGGED fails on a captured table. If the source's user \
-             is not a superuser, so do UPDATE and DELETE on one that loses its replica identity"
+            " DROP PUBLICATION \"{slot}\"; Until then, if the source's user is not a superuser, SET UNLOGGED fails on a \
+             captured table, and so do UPDATE and DELETE on one that loses its replica identity"
         ),
     };
     Some(format!(
