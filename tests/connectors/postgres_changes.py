@@ -413,6 +413,34 @@ def test_an_invalidated_slot_stops_the_source(node: Node, _: Postgres) -> None:
         shop.compare("items")
 
 
+def test_a_reset_removes_the_rows_that_were_deleted_meanwhile(node: Node, server: Postgres) -> None:
+    for form in ["debezium", "rows"]:
+        with Captured(node, server, f"{ITEMS} INSERT INTO items SELECT generate_series(1, 4)") as shop:
+            shop.start("items", format=form)
+            shop.pause()
+            shop.sql(
+                "DELETE FROM items WHERE id < 3; INSERT INTO items VALUES (1); UPDATE items SET id = 5 WHERE id = 3"
+            )
+            shop.reset()
+            shop.catch_up()
+            equal([1, 4, 5], sorted(json.loads(key)["id"] for key, row in dict(shop.records("items")).items() if row))
+            shop.pause()
+            shop.sql("TRUNCATE items")
+            shop.reset()
+            shop.stops("deleted before the reset")
+            shop.pause()
+            shop.command("resume")
+            shop.shows("streaming")
+
+
+def test_an_unchanged_value_can_stop_the_source(node: Node, server: Postgres) -> None:
+    with Captured(node, server, f"{ITEMS} INSERT INTO items VALUES (1, 0, repeat('x', 9000))") as shop:
+        shop.start("items", unchanged_values="stop")
+        shop.sql("BEGIN; UPDATE items SET version = 1; UPDATE items SET body = 'later'; COMMIT")
+        shop.stops("REPLICA IDENTITY FULL")
+        equal(1, len(shop.records("items")))
+
+
 def test_a_row_beyond_the_limit(node: Node, server: Postgres) -> None:
     with Captured(node, server, ITEMS) as shop:
         shop.topic = {"partitions": 1, "config": {"max.message.bytes": 20_000_000}}
@@ -458,6 +486,8 @@ def main() -> None:
         test_idle_tables_keep_no_wal,
         test_a_snapshot_waits_for_an_open_transaction,
         test_an_invalidated_slot_stops_the_source,
+        test_a_reset_removes_the_rows_that_were_deleted_meanwhile,
+        test_an_unchanged_value_can_stop_the_source,
         test_a_row_beyond_the_limit,
     ]
     with Postgres() as server, tempfile.NamedTemporaryFile() as certificate:

@@ -4,7 +4,7 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::run::connector::{self, Figure};
 use postgres_client::{Connection, Failure, Types, literal};
 
-use crate::config::{Config, Format, OnStaleRows};
+use crate::config::{Config, Format, OnStaleRows, source_name};
 use crate::history::{Landmark, check_landmark};
 use crate::outbox::Outbox;
 use crate::position::{Lsn, Position, Progress, READ_AGAIN, RESET, Read};
@@ -56,6 +56,11 @@ impl<'a> Capture<'a> {
             Slot::of(&mut sql, position)?;
         }
         let tables = describe_tables(&mut sql, config)?;
+        // The slot of an earlier run still has the deletes since then. A slot that the user has made may be unused.
+        let was_reset = saved.is_none()
+            && (publication.is_ours || config.slot() == source_name())
+            && Slot::find(&mut sql, &config.slot())?.is_some_and(|slot| !slot.is_lost)
+            && publication.find(&mut sql)?.is_some();
         let mut position = match saved {
             Some(position) => position,
             None => first_position(&mut sql, &mut replication, config, &publication, &tables, version)?,
@@ -65,7 +70,7 @@ impl<'a> Capture<'a> {
         let outbox = Outbox::new(source, position);
         let mut capture = Self { config, sql, types: Types::default(), tables, publication, outbox };
         check_landmark(&mut capture)?;
-        capture.adopt_tables()?;
+        capture.adopt_tables(was_reset)?;
         if capture.publication.is_ours {
             guard::install(&mut capture.sql, &capture.publication.name)?;
         }
@@ -143,7 +148,8 @@ impl<'a> Capture<'a> {
                     table.check_identity(&mut self.sql)?;
                     return Err(removed(table, self.config));
                 }
-                let reason = "it was dropped, or has left the publication. Changes may be missing";
+                let reason =
+                    "it was dropped or made unlogged, or has left the publication. Changes may be missing";
                 return Err(table.refused(&format!("{reason}. {READ_AGAIN}")));
             }
         }
@@ -167,7 +173,7 @@ impl<'a> Capture<'a> {
     }
 
     /// Brings publication and position in line with the configuration.
-    fn adopt_tables(&mut self) -> Result<()> {
+    fn adopt_tables(&mut self, was_reset: bool) -> Result<()> {
         let known = &mut self.outbox.position.tables;
         let is_gone = |oid: &u32| !self.tables.iter().any(|table| table.oid == *oid);
         for oid in known.keys().copied().filter(is_gone).collect::<Vec<_>>() {
@@ -190,6 +196,7 @@ impl<'a> Capture<'a> {
             let progress = self.outbox.position.tables.entry(table.oid).or_default();
             progress.entry = entry;
             progress.route = route;
+            progress.was_reset |= was_reset && self.config.snapshot;
             if self.publication.may_send_generated() {
                 progress.generated.extend(table.generated.iter().cloned());
             }

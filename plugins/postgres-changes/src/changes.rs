@@ -6,7 +6,7 @@ use millstream_sdk::prelude::*;
 use postgres_client::{Failure, GONE_HEADER, MOVED_HEADER, PARTITIONED_HEADER};
 
 use crate::capture::Capture;
-use crate::config::{Format, OnTruncate};
+use crate::config::{Format, OnTruncate, Unchanged};
 use crate::history::Landmark;
 use crate::layout::{Change, Kind, Layout, Origin};
 use crate::lookup;
@@ -183,9 +183,11 @@ impl Changes {
         let mut removed_key = 0;
         let mut added_key = 0;
         if let Some((row, _)) = removed
-            && is_reached(capture, row)?
+            && let is_counted = is_reached(capture, row)?
+            && (is_counted
+                || (capture.outbox.position.was_reset(oid) && has_present_key(layout, &capture.tables[*at])))
         {
-            removed_key = layout.key_hash(row);
+            removed_key = if is_counted { layout.key_hash(row) } else { 0 };
             let transaction = &mut self.transaction;
             if !is_plain {
                 transaction.produce(&mut capture.outbox, layout, Change { op: b'd', before, after: None })?;
@@ -218,9 +220,11 @@ impl Changes {
     pub(crate) fn truncate(&mut self, capture: &mut Capture<'_>, tables: &[u32]) -> Result<()> {
         for oid in tables {
             let is_begun = *capture.outbox.position.read(*oid) != Read::Nothing;
-            let Some((at, layout)) = self.layouts.get(oid).filter(|_| is_begun) else { continue };
+            let has_rows = is_begun || capture.outbox.position.was_reset(*oid);
+            let Some((at, layout)) = self.layouts.get(oid).filter(|_| has_rows) else { continue };
             match capture.config.on_truncate() {
-                OnTruncate::Record => {
+                // The rows from before a reset have another series of epochs, so a record would not delete them.
+                OnTruncate::Record if is_begun => {
                     self.transaction.produce(
                         &mut capture.outbox,
                         layout,
@@ -234,7 +238,7 @@ impl Changes {
                     ));
                     metrics::counter("truncates_skipped", 1)?;
                 }
-                OnTruncate::Stop => {
+                OnTruncate::Record | OnTruncate::Stop => {
                     let reason =
                         "it was truncated. To go on and leave its rows in the topic, set `on_truncate: skip`";
                     return Err(capture.tables[*at].refused(reason));
@@ -278,10 +282,16 @@ impl Transaction {
         change: Change<'_>,
     ) -> Result<()> {
         let row = change.after.unwrap_or_default();
-        let must_read =
-            (change.op == b'c' || capture.config.reads_unchanged_values()) && !layout.key.is_empty();
+        let must_read = (change.op == b'c' || capture.config.unchanged_values != Unchanged::Placeholder)
+            && !layout.key.is_empty();
         if !must_read || !layout.fields.iter().any(|field| row[field.at] == Value::Unchanged) {
             return self.produce(&mut capture.outbox, layout, change);
+        }
+        if capture.config.unchanged_values == Unchanged::Stop {
+            return Err(capture.tables[table].refused(
+                "an UPDATE lacks a large value that it has left unchanged. Give the table REPLICA IDENTITY FULL for later \
+                 changes, and set `unchanged_values` to read or placeholder to get past this one",
+            ));
         }
         let places: Vec<_> =
             layout.fields.iter().map(|field| field.at).filter(|at| row[*at] == Value::Unchanged).collect();
@@ -324,6 +334,10 @@ impl Transaction {
         outbox.position.records = self.records;
         Ok(())
     }
+}
+
+fn has_present_key(layout: &Layout, table: &Table) -> bool {
+    !layout.key.is_empty() && key_names(&layout.columns).eq(key_names(&table.columns))
 }
 
 fn key_names(columns: &[Attribute]) -> impl Iterator<Item = &String> {

@@ -35,9 +35,9 @@ pub(crate) struct Config {
     /// "record", "skip" or "stop" at a TRUNCATE; "record" by default, and "stop" for plain rows.
     #[serde(default)]
     on_truncate: Option<OnTruncate>,
-    /// "read", the default, or "placeholder", for large values that an UPDATE leaves unchanged.
+    /// "read", the default, "placeholder" or "stop", for large values that an UPDATE leaves unchanged.
     #[serde(default)]
-    unchanged_values: Unchanged,
+    pub(crate) unchanged_values: Unchanged,
     /// Produces rows again after ALTER TABLE has changed them, or has attached them; true by default.
     #[serde(default = "yes")]
     pub(crate) read_again: bool,
@@ -98,10 +98,11 @@ pub(crate) enum OnStaleRows {
 
 #[derive(Clone, Copy, Deserialize, Default, PartialEq, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
-enum Unchanged {
+pub(crate) enum Unchanged {
     Placeholder,
     #[default]
     Read,
+    Stop,
 }
 
 impl<'de> Deserialize<'de> for Config {

@@ -78,6 +78,9 @@ pub(crate) struct Progress {
     /// True if the whole table was truncated since it had its shape.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_truncated: bool,
+    /// True during the snapshot after a reset. The topic has rows that it has not reached, so all deletes are produced.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) was_reset: bool,
     /// The partitions that the server has described twice in their witness, which may thus have truncated them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) redescribed: BTreeSet<u32>,
@@ -163,6 +166,10 @@ impl Position {
             Some(progress) => &progress.read,
             None => &Read::Nothing,
         }
+    }
+
+    pub(crate) fn was_reset(&self, table: u32) -> bool {
+        self.tables.get(&table).is_some_and(|progress| progress.was_reset)
     }
 
     pub(crate) fn shape(&mut self, table: u32) -> Option<&mut Shape> {

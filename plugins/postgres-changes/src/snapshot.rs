@@ -40,11 +40,13 @@ pub(crate) fn read(capture: &mut Capture<'_>) -> Result<()> {
     let mut snapshot = Snapshot::begin(capture)?;
     let tables = unread.iter().map(|at| snapshot.lock(capture, *at)).collect::<Result<Vec<_>>>()?;
     let position = &mut capture.outbox.position;
-    if position.tables.keys().all(|oid| *position.read(*oid) == Read::Nothing) {
+    if position.tables.keys().any(|oid| *position.read(*oid) != Read::Nothing) {
+        stream::follow(capture, Some(snapshot.lsn))?;
+    } else if position.tables.values().any(|progress| progress.was_reset) {
+        produce_deletes(capture, snapshot.lsn)?;
+    } else {
         position.advance(snapshot.lsn);
         position.landmark = Some(Landmark { lsn: snapshot.lsn, commit: None });
-    } else {
-        stream::follow(capture, Some(snapshot.lsn))?;
     }
     if capture.config.watches_tables() {
         let position = &mut capture.outbox.position;
@@ -66,6 +68,18 @@ pub(crate) fn read(capture: &mut Capture<'_>) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Produces the deletes from before a reset. A reset must get past any change, so such a change stops the source only once.
+fn produce_deletes(capture: &mut Capture<'_>, end: Lsn) -> Result<()> {
+    let followed = stream::follow(capture, Some(end));
+    let Err(Error::Stop(reason)) = followed else { return followed };
+    capture.outbox.position.tables.values_mut().for_each(|progress| progress.was_reset = false);
+    capture.outbox.save()?;
+    Err(Error::stop(format!(
+        "rows that were deleted before the reset may stay in the topic: empty it and its copies if they must be exact. Then \
+         pause and resume the source, which begins the snapshot. The cause: {reason}"
+    )))
 }
 
 /// Returns an error if the rows that were read can't be told from the others. A repeated reading then starts over.
@@ -232,6 +246,7 @@ fn progress(table: &Table, layout: &Layout, row: &[Value<'_>]) -> Read {
 fn save(capture: &mut Capture<'_>, table: &Table, read: Read) -> Result<()> {
     let progress = capture.outbox.position.progress(table.oid)?;
     progress.again.take_if(|_| read == Read::All);
+    progress.was_reset &= read != Read::All;
     progress.read = read;
     capture.outbox.save()
 }
