@@ -64,13 +64,21 @@ fn a_value_stays_inside_of_its_scalar() {
 
 #[test]
 fn a_file_without_variables_keeps_its_meaning_and_gets_a_warning() {
-    let text = format!("{HEAD} {{a: '${{PATH}} $${{b}} ${{1}}', b: \"${{c:-d}}\"}} # ${{e}}");
+    let text = format!("{HEAD} {{a: '${{PATH}} $${{b}} ${{1}}', b: \"${{c}} (?<PATH>.)\"}} # ${{e}}");
     let file = load(&text, &[("OTHER", "1")]).unwrap();
     assert_eq!(file.text, text);
     assert_eq!(file.warnings.iter().map(|of| (of.line, of.column)).collect::<Vec<_>>(), [(7, 18), (7, 43)]);
     let error = load(&text.replace("from:", "form:"), &[]).unwrap_err();
     assert!(error.contains("did you mean \"from\"") && !error.contains("variable"), "{error}");
     assert!(load(&text, &[("c", "given")]).unwrap().text.contains("given"));
+}
+
+#[test]
+fn an_undeclared_variable_is_not_taken_as_text() {
+    for written in ["${REGION}", "${region:-eu}"] {
+        let error = load(&format!("{HEAD} {{a: '{written}'}}"), &[]).unwrap_err();
+        assert!(error.contains("p.yaml:7:18") && error.contains("add the line \"variables:\""), "{error}");
+    }
 }
 
 #[test]
