@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use super::answer::{InlineAnswer, InlineError, InlineRecords, answer};
 use super::spec::OnFailure;
@@ -12,6 +13,9 @@ use crate::stage::{DeployedChains, Halving, OnError, Rejection};
 
 /// Maximum number of crashing records that are remembered.
 const CRASHING_RECORDS_MAX: usize = 1000;
+/// The whole batch fails when its search has exceeded both of these. No client waits for longer.
+const CRASHES_MAX: u32 = 64;
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Records of a view's topic that crash its plugins. Finding such a record may take longer than a reader waits. So
 /// the result is kept, and the next reader does not have to start again.
@@ -88,8 +92,11 @@ impl Worker {
         if writes_letters {
             rejections.extend(found);
         }
+        let deadline = self.context.shared.clock().monotonic() + SEARCH_TIME_MAX;
+        let mut crashes = 0;
         while let Some(range) = halving.next_part() {
             let part = input.slice(range.clone());
+            let start = u32::try_from(range.start).expect("a batch's records are counted by an i32");
             let chains = self.chains.as_mut().expect("they were started before");
             let transformed = chains.of_mut(input.partition).transform(&part).await;
             let chains = self.chains.as_ref().expect("a call does not end them");
@@ -102,8 +109,6 @@ impl Worker {
                     let rejected = chain.output(&part).rejected;
                     last_rejection = rejected.last().map(|r| Arc::clone(&r.reason)).or(last_rejection);
                     if writes_letters {
-                        let start =
-                            u32::try_from(range.start).expect("a batch's records are counted by an i32");
                         let moved = |r: &Rejection| Rejection { origin: start + r.origin, ..r.clone() };
                         rejections.extend(rejected.iter().map(moved));
                     }
@@ -116,22 +121,24 @@ impl Worker {
                 let plugin = chain.plugin_name(plugin).to_owned();
                 return Err(self.not_mapped(plugin, error));
             }
+            crashes += 1;
+            if crashes > CRASHES_MAX && self.context.shared.clock().monotonic() > deadline {
+                return Err(
+                    self.without_instances(format!("too many records of a batch crash the plugin: {error}"))
+                );
+            }
             if !halving.halve(&range) {
                 let reason: Arc<str> = error.to_string().into();
                 self.show_crashed(chain, &part, plugin, &reason);
-                if range.len() == 1 {
-                    self.context.crashing_records.insert(generation, input, range.start, plugin, &reason);
-                }
-                whole.rejected += range.len();
+                self.context.crashing_records.insert(generation, input, range.start, plugin, &reason);
+                whole.rejected += 1;
                 if writes_letters {
-                    let origins = (0..input.count()).skip(range.start).take(range.len());
-                    let rejection = |origin| Rejection {
-                        origin,
+                    rejections.push(Rejection {
+                        origin: start,
                         plugin: Some(plugin),
                         reason: Arc::clone(&reason),
                         output: None,
-                    };
-                    rejections.extend(origins.map(rejection));
+                    });
                 }
                 last_rejection = Some(reason);
             }

@@ -3,21 +3,16 @@
 
 use std::ops::Range;
 
-/// The limit on crashes while one batch is halved. After the limit, a part that crashes the plugin is rejected as a
-/// whole, because each crash may take the whole time limit of a call.
-const CRASHES_MAX: u32 = 64;
-
 /// The parts of a batch that are still to be tried.
 pub(crate) struct Halving {
     /// Last in, first out: the records keep their order.
     parts: Vec<Range<usize>>,
-    crashes_left: u32,
 }
 
 impl Halving {
     /// Starts a search in these parts, in their order.
     pub(crate) fn new(parts: impl DoubleEndedIterator<Item = Range<usize>>) -> Self {
-        Self { parts: parts.rev().collect(), crashes_left: CRASHES_MAX }
+        Self { parts: parts.rev().collect() }
     }
 
     pub(crate) fn next_part(&mut self) -> Option<Range<usize>> {
@@ -32,10 +27,9 @@ impl Halving {
     /// Puts the halves of a part that crashed the plugin before the others. Returns false if the part must be rejected
     /// instead.
     pub(crate) fn halve(&mut self, part: &Range<usize>) -> bool {
-        if part.len() <= 1 || self.crashes_left == 0 {
+        if part.len() <= 1 {
             return false;
         }
-        self.crashes_left -= 1;
         let middle = part.start + part.len() / 2;
         self.parts.push(middle..part.end);
         self.parts.push(part.start..middle);
@@ -66,10 +60,8 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_with_too_many_crashes_is_rejected_in_parts() {
-        let all: Vec<usize> = (0..1000).collect();
-        let (found, calls) = find(1000, &all);
-        assert_eq!(calls, 2 * CRASHES_MAX as usize + 1);
-        assert_eq!(found.iter().map(ExactSizeIterator::len).sum::<usize>(), 1000);
+    fn no_good_record_is_rejected_among_many_bad_ones() {
+        let bad: Vec<usize> = (0..1000).step_by(3).collect();
+        assert_eq!(find(1000, &bad).0.into_iter().flatten().collect::<Vec<_>>(), bad);
     }
 }
