@@ -242,3 +242,39 @@ impl Drop for StopAtTheEnd<'_> {
         self.0.store(true, Ordering::Relaxed);
     }
 }
+
+#[test]
+fn replays_on_all_brokers_at_once_send_each_letter_once() {
+    on_a_network(|network| {
+        let cluster = Cluster::start(network, BROKERS);
+        let file = cluster.home().join("p.yaml");
+        let text = "pipeline: p\ntopics: {in: , out: , dead: , again: {partitions: 1}}\nstages: {s: {from: in, to: out, \
+                    plugin: builtin:filter, config: {field: n, gte: 1}, on_error: {dead_letter: dead}}}";
+        fs::write(&file, text).unwrap();
+        apply_everywhere(cluster.command(1, &["apply"]).arg(&file));
+        let producer: ThreadedProducer<DefaultProducerContext> = ClientConfig::new()
+            .set("bootstrap.servers", cluster.bootstrap())
+            .set("enable.idempotence", "true")
+            .create()
+            .unwrap();
+        for _ in 0..500 {
+            producer.send(BaseRecord::<(), str>::to("in").payload("broken")).unwrap();
+        }
+        producer.flush(PATIENCE).unwrap();
+        let replay = |admin, is_dry: bool| {
+            let request = ureq::post(format!("http://{admin}/v1/dead-letters/dead/replay"))
+                .content_type("application/json");
+            let mut response = request.send(json!({"to": "again", "dry_run": is_dry}).to_string()).ok()?;
+            let outcome: Value = response.body_mut().read_to_string().ok()?.parse().ok()?;
+            Some(outcome["to"]["again"].as_u64().unwrap_or(0))
+        };
+        let admins: Vec<_> = cluster.brokers.iter().map(|broker| broker.addresses.admin).collect();
+        assert!(until(|| replay(admins[0], true) == Some(500)));
+        thread::scope(|scope| {
+            for admin in &admins {
+                scope.spawn(|| assert!(until(|| replay(*admin, false) == Some(0))));
+            }
+        });
+        assert_eq!(producer.client().fetch_watermarks("again", 0, PATIENCE).unwrap(), (0, 500));
+    });
+}

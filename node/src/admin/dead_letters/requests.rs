@@ -18,6 +18,7 @@ use millstream_broker::ids::Principal;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 use millstream_client::Connector;
+use millstream_pipelines::backend::DocumentError;
 use tokio_util::sync::CancellationToken;
 
 use super::access::Access;
@@ -96,14 +97,24 @@ fn replay_on_node<'a>(
         let lock = (!request.dry_run).then(|| node.replays.lock(topic).ok_or_else(busy)).transpose()?;
         let correction = correction_of(&request, RecordSchemas::new(node, caller)).await?;
         let access = Access::of_caller(node, caller, topic).await?;
-        let replay = Replay::begin(access, topic, request, correction).await?;
+        let pipelines = Arc::clone(&node.pipelines);
+        let name = topic.to_owned();
         let client_left = CancellationToken::new();
         let _unless_dropped = client_left.clone().drop_guard();
         let task = node.replays.tasks.spawn(async move {
-            let _lock = lock;
-            replay.run(client_left).await
+            let replay = Box::pin(async {
+                Ok(Replay::begin(access, &name, request, correction).await?.run(client_left).await)
+            });
+            match lock {
+                Some(_lock) => pipelines.replay_alone(&name, replay).await,
+                None => Ok(replay.await),
+            }
         });
-        task.await.map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))
+        match task.await.map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))? {
+            Ok(replied) => replied,
+            Err(DocumentError::Conflict(_)) => Err(busy()),
+            Err(error) => Err(refused(StatusCode::SERVICE_UNAVAILABLE, error)),
+        }
     })
 }
 
