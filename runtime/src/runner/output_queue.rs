@@ -12,9 +12,8 @@ use crate::stage::{Assembler, Cause, Letter, Original, OutputBatch, OutputTopic,
 
 /// Queued bytes from which on the queue is written before it takes more messages.
 const QUEUE_BYTES_MAX: usize = 1024 * 1024;
-/// The same limit for messages that are to be one transaction with a source's position. What is written before is
-/// repeated after a crash.
-const TRANSACTION_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// The lowest limit for messages that are to be one transaction with a source's position.
+const TRANSACTION_BYTES_MIN: usize = 8 * 1024 * 1024;
 /// The age at which the topics are described again: their partitions and limits may change.
 const TOPICS_AGE_MAX: Duration = Duration::from_secs(10);
 
@@ -61,8 +60,8 @@ impl OutputQueue {
     }
 
     /// Keeps messages until a position is written together with them, as far as that is possible.
-    pub(super) fn keep_for_position(&mut self) {
-        self.bytes_max = TRANSACTION_BYTES_MAX;
+    pub(super) fn keep_for_position(&mut self, bytes_max: usize) {
+        self.bytes_max = bytes_max.max(TRANSACTION_BYTES_MIN);
     }
 
     /// Returns the topics to describe before a message is sent; none if they are known.

@@ -13,16 +13,23 @@ pub(crate) fn position_key(pipeline: &str, source: &str, task: u32) -> String {
     format!("{pipeline}/{source}/{task}")
 }
 
+/// Returns the key that has a value while messages are written ahead of the position with this key, in its partition.
+pub(super) fn ahead_key(position_key: &str) -> String {
+    format!("{position_key}/ahead")
+}
+
 /// Returns the tombstone that deletes a source's position, so that the source starts from its beginning. `partitions`
 /// is the number of partitions of the positions' topic.
 pub fn position_tombstone(pipeline: &str, source: &str, partitions: i32, now_ms: i64) -> OutputBatch {
     // A source has one task.
     let key = position_key(pipeline, source, 0);
     let mut batch = BatchBuilder::new(usize::MAX);
-    batch.append(now_ms, Some(key.as_bytes()), None, []).expect("a batch has room for one");
+    for key in [&key, &ahead_key(&key)] {
+        batch.append(now_ms, Some(key.as_bytes()), None, []).expect("the batch has no limit");
+    }
     let partition = partition_of_key(key.as_bytes(), partitions);
     let bytes = batch.finish().expect("it has a record").into();
-    OutputBatch { topic: POSITIONS_TOPIC.into(), partition, records: 1, bytes }
+    OutputBatch { topic: POSITIONS_TOPIC.into(), partition, records: 2, bytes }
 }
 
 #[cfg(test)]
@@ -36,7 +43,8 @@ mod tests {
         let tombstone = position_tombstone("p", "s", 1, 7);
         let batch = RecordBatch::new(&tombstone.bytes).unwrap();
         let records: Vec<_> = RecordIter::new(batch.records_section()).map(Result::unwrap).collect();
-        assert_eq!((records.len(), records[0].key, records[0].value), (1, Some(&b"p/s/0"[..]), None));
+        assert_eq!((records.len(), records[0].key, records[0].value), (2, Some(&b"p/s/0"[..]), None));
+        assert_eq!((records[1].key, records[1].value), (Some(&b"p/s/0/ahead"[..]), None));
         assert_eq!((&*tombstone.topic, tombstone.partition), (POSITIONS_TOPIC, 0));
     }
 }

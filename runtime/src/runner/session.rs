@@ -87,6 +87,8 @@ pub(crate) struct Session {
     keeps_positions: bool,
     /// The key of the source's position, and its partition; none until the instance has used it.
     position_place: Option<(Arc<str>, TopicPartition)>,
+    /// True if messages were written ahead of the saved position, because they were too many for one transaction.
+    is_ahead: bool,
     /// True if the plugin may ask for progress keys. Then each commit repeats them.
     has_progress_keys: bool,
 }
@@ -117,6 +119,7 @@ impl Session {
             restart: None,
             keeps_positions: false,
             position_place: None,
+            is_ahead: false,
             has_progress_keys: false,
         }
     }

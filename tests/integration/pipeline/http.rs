@@ -474,3 +474,41 @@ fn a_webhook_gets_every_record_and_a_poll_produces_records() {
     assert_eq!((&events[0]["value"], &events[0]["topic"]), (&json!({"a": 1}), &json!("items")));
     assert!(node.stop().status.success());
 }
+
+#[test]
+fn a_large_page_is_written_once_or_its_source_stops() {
+    let node = Node::start();
+    // A line that is too large for the topic interrupts the first two answers.
+    let api = Server::start(|mut stream, number| {
+        let page = format!("{}\n", "x".repeat(10_000)).repeat(1300);
+        let noise = |n: u32| std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), n).to_string();
+        let last: String = (0..if number <= 2 { 150_000 } else { 1 }).map(noise).collect();
+        let _ = stream.write_all(ok(&(page + &last)).as_bytes());
+    });
+    let run = |limits: &str, delivery: &str| {
+        let url = api.url();
+        let (_dir, file) = pipeline_file(&format!(
+            "pipeline: p\ntopics: {{out: {{partitions: 1}}}}\nplugins:\n  poll:\n    file: {HTTP_POLL}\n    \
+             config: {{url: '{url}', split: lines, max_bytes: 20MiB, interval_ms: 1h}}\n    \
+             limits: {{call_timeout_ms: 60s, {limits}}}\n    grants: {{http: ['{url}']}}\n\
+             sources: {{poll: {{plugin: poll, to: out, delivery: {delivery}}}}}"
+        ));
+        succeed(&apply(&node, &file));
+    };
+    let failure = || {
+        assert!(until(|| state(&node, "poll") == "failed"), "{:#}", status(&node));
+        stage_of(&status(&node), "poll")["reason"].to_string()
+    };
+    run("", "exactly-once");
+    failure();
+    assert_eq!(stored(&node, "out"), 0);
+    run("output_bytes_max: 8MiB", "exactly-once");
+    failure();
+    run("", "exactly-once");
+    assert!(failure().contains("it would duplicate records"), "{}", failure());
+    let ahead = stored(&node, "out");
+    run("", "at-least-once");
+    assert!(until(|| stored(&node, "out") == ahead + 1301), "{:#}", status(&node));
+    run("", "exactly-once");
+    assert!(until(|| api.requests().len() == 4), "{:#}", status(&node));
+}

@@ -10,11 +10,14 @@ use crate::partitioner::partition_of_key;
 use crate::runner::outgoing::{Outgoing, check_count};
 use crate::runner::output_queue::NotQueued;
 use crate::runner::port_task::Request;
-use crate::runner::positions::{POSITIONS_TOPIC, position_key};
-use crate::stage::{Delivery, OutputBatch, TopicInfo, TopicPartition};
+use crate::runner::positions::{POSITIONS_TOPIC, ahead_key, position_key};
+use crate::stage::{Delivery, OutputBatch, StageFailure, TopicInfo, TopicPartition};
 
 /// The largest position that a source may save.
 const POSITION_BYTES_MAX: usize = 64 * 1024;
+const WOULD_REPEAT: &str = "it would duplicate records: it was interrupted after it had sent more than output_bytes_max \
+    without saving a position. To continue with these duplicates, apply the file with \"delivery: at-least-once\". To \
+    prevent this, raise that limit of the plugin, or save positions more often";
 
 impl Session {
     pub(crate) async fn send(&mut self, messages: &[Outgoing<'_>]) -> Result<()> {
@@ -25,7 +28,10 @@ impl Session {
         check_count(messages.len()).map_err(SessionError::Invalid)?;
         self.describe_topics().await?;
         if self.output.is_full() {
-            self.flush().await?;
+            match self.keeps_positions && self.shared.spec.delivery == Delivery::ExactlyOnce {
+                true => self.write_position(None).await?,
+                false => self.flush().await?,
+            }
         }
         let queued = self.output.send(messages, self.shared.clock().wall_ms());
         queued.map_err(|not_queued| match not_queued {
@@ -70,6 +76,14 @@ impl Session {
     pub(crate) async fn load_position(&mut self) -> Result<Option<Vec<u8>>> {
         self.check_running()?;
         let (key, partition) = self.position_place().await?;
+        self.is_ahead = self.last_value(partition.clone(), ahead_key(&key).into()).await?.is_some();
+        if self.is_ahead && self.shared.spec.delivery == Delivery::ExactlyOnce {
+            return Err(self.fail(StageFailure::without_batch("stop", &WOULD_REPEAT)));
+        }
+        self.last_value(partition, key).await
+    }
+
+    async fn last_value(&mut self, partition: TopicPartition, key: Arc<str>) -> Result<Option<Vec<u8>>> {
         let found = self.unless_stopped(self.ask_once(|reply| Request::LastValue { partition, key, reply }));
         let found = found.await?.map_err(|error| self.refused(error))?;
         Ok(found.map(Vec::from))
@@ -81,15 +95,31 @@ impl Session {
             let message = format!("a position of {} bytes: {POSITION_BYTES_MAX} are kept", position.len());
             return Err(SessionError::Invalid(message));
         }
+        self.write_position(Some(position)).await
+    }
+
+    /// Writes the queued messages with a position, or else with the mark that they are ahead of the saved one.
+    async fn write_position(&mut self, position: Option<&[u8]>) -> Result<()> {
         let (key, TopicPartition { topic, partition }) = self.position_place().await?;
         let mut batch = BatchBuilder::new(usize::MAX);
         let header = Header { key: b"millstream.plugin", value: Some(self.label.as_bytes()) };
         let now_ms = self.shared.clock().wall_ms();
-        batch
-            .append(now_ms, Some(key.as_bytes()), Some(position), [header])
-            .expect("a batch has room for one");
+        let mut records = 0;
+        let mut append = |key: &str, value| {
+            records += 1;
+            batch.append(now_ms, Some(key.as_bytes()), value, [header]).expect("the batch has no limit");
+        };
+        let mark = position.is_none().then_some(&b"true"[..]);
+        if self.is_ahead || mark.is_some() {
+            append(&ahead_key(&key), mark);
+        }
+        if position.is_some() {
+            append(&key, position);
+        }
         let bytes = batch.finish().expect("it has a record").into();
-        self.write(Some(OutputBatch { topic, partition, records: 1, bytes }), Vec::new()).await
+        self.write(Some(OutputBatch { topic, partition, records, bytes }), Vec::new()).await?;
+        self.is_ahead = mark.is_some();
+        Ok(())
     }
 
     /// Returns the key of this source's position, and the partition that stores it.
@@ -106,7 +136,7 @@ impl Session {
         let info = TopicInfo::require(&topic, info).map_err(SessionError::Unavailable)?;
         let spec = &self.shared.spec;
         if spec.delivery == Delivery::ExactlyOnce {
-            self.output.keep_for_position();
+            self.output.keep_for_position(self.plugin().limits.output_bytes_max as usize);
         }
         let stored = spec.stored_name();
         let key: Arc<str> = position_key(&stored.pipeline, &stored.stage, self.task).into();
