@@ -39,6 +39,15 @@ fn entries_expire_also_behind_a_record_that_is_far_ahead() {
 }
 
 #[test]
+fn a_duplicate_within_the_grace_is_found_after_idle_inputs_have_ended_the_waits() {
+    let mut harness = harness(r#"{"within":"10ms","grace":"1s"}"#);
+    harness.hold_event_time().run([at(5000, "v"), at(5900, "v")]).unwrap();
+    assert_eq!(harness.advance_event_time(6901).unwrap().outputs.len(), 2);
+    assert_eq!(passed(&mut harness, [at(5001, "v"), at(5500, "v")]), [5500]);
+    assert_eq!(harness.counter("late_records"), 0);
+}
+
+#[test]
 fn values_are_equal_however_they_are_spelt() {
     let ids = ["1", "1.0", "\"1\"", r#""\u0031""#, r#"{"a":1,"b":[2]}"#, r#"{"b": [2e0], "a": 1}"#];
     for by in ["id", "$value"] {

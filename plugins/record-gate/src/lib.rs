@@ -166,7 +166,7 @@ impl<R: Rule> Gate<R> {
         let (passes, is_news) = self.judge(&group, at, record.value())?;
         if is_news {
             self.timers.set(Clock::Event, WAKE, at)?;
-        } else if self.memory.is_stale(self.waits_from()?) {
+        } else if self.memory.is_stale(self.remembers_from()?) {
             // After a record far ahead of the others, no slot is new for a long time.
             self.timers.set(Clock::Event, WORK, 0)?;
         }
@@ -230,7 +230,11 @@ impl<R: Rule> Gate<R> {
             Some(at) => self.wake_after(at)?,
             None => {}
         }
-        if self.memory.forget(waits_from)? { Ok(()) } else { self.timers.set(Clock::Event, WORK, 0) }
+        if self.memory.forget(self.remembers_from()?)? {
+            Ok(())
+        } else {
+            self.timers.set(Clock::Event, WORK, 0)
+        }
     }
 
     fn release(&mut self, held: &Held, timer: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
@@ -250,6 +254,11 @@ impl<R: Rule> Gate<R> {
     fn waits_from(&self) -> Result<i64> {
         let grace_ms = self.settings.grace_ms.unwrap_or(0);
         Ok(self.timers.event_time()?.map_or(0, |now| now.saturating_sub(grace_ms).max(0)))
+    }
+
+    /// Idle inputs and a flush end all waits early. A record within the grace of the latest one can still come after that.
+    fn remembers_from(&self) -> Result<i64> {
+        Ok((self.waits_from()? - self.settings.grace_ms.unwrap_or(0)).max(0))
     }
 
     /// Sets a timer for the end of the wait of a record with this time.
