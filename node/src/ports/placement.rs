@@ -21,6 +21,10 @@ impl Placement for ReplicaPlacement {
         replicas.iter().filter(|id| **id == this || image.is_alive(**id)).position(|id| *id == this)
     }
 
+    fn is_alone(&self) -> bool {
+        snapshot_of(self.0.image()).brokers().len() == 1
+    }
+
     fn grows_with_input(&self, of: &Changelog) -> bool {
         grows_with_input(&snapshot_of(self.0.image()), &of.pipeline, &of.stage)
     }

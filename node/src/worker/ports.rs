@@ -140,6 +140,10 @@ impl Placement for AnyWorker {
         Some(1)
     }
 
+    fn is_alone(&self) -> bool {
+        self.0.live_members().len() <= 1
+    }
+
     fn grows_with_input(&self, of: &Changelog) -> bool {
         grows_with_input(&self.0.snapshot(), &of.pipeline, &of.stage)
     }

@@ -125,6 +125,11 @@ pub trait Placement: Send + Sync + 'static {
     /// node is not a candidate for the partition.
     fn rank(&self, of: &Changelog) -> Option<usize>;
 
+    /// True if no other node runs stages.
+    fn is_alone(&self) -> bool {
+        true
+    }
+
     /// True if this changelog gets the partitions that are added to the input of its stage. That is so if the stage's plugin is
     /// known to only read tables.
     fn grows_with_input(&self, _of: &Changelog) -> bool {

@@ -118,6 +118,12 @@ impl Instance {
         result
     }
 
+    /// True if the plugin has read a schema whose id an import has since given to another one.
+    pub(crate) async fn has_replaced_schema(&mut self) -> bool {
+        let Guest::Component { store, .. } = &mut self.guest else { return false };
+        store.data_mut().host_mut().has_replaced_schema().await
+    }
+
     /// Gives the next call the state of a partition.
     pub(crate) fn begin_state(&mut self, call: StateCall) {
         if let Guest::Component { store, .. } = &mut self.guest {

@@ -5,6 +5,7 @@
 //! one question for each different id.
 
 use std::collections::HashMap;
+use std::hash::BuildHasher as _;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -54,6 +55,10 @@ pub(crate) struct InstanceSchemas {
     is_encoder: bool,
     /// None in a source, and in a sink that has not polled lately.
     call: Option<SchemaCall>,
+    /// The hashes of the schemas that the plugin has read, by id.
+    read: HashMap<u32, u64>,
+    /// The last revision of the registry that has confirmed them.
+    revision: u64,
 }
 
 /// The work on a batch, or on the records of a poll.
@@ -73,7 +78,15 @@ struct SchemaCall {
 impl InstanceSchemas {
     /// `topics` are those to which the instance's outputs go.
     pub(super) fn new(clock: &SharedClock, topics: Vec<Arc<str>>) -> Self {
-        Self { clock: Arc::clone(clock), started: clock.monotonic(), topics, is_encoder: false, call: None }
+        Self {
+            clock: Arc::clone(clock),
+            started: clock.monotonic(),
+            topics,
+            is_encoder: false,
+            call: None,
+            read: HashMap::new(),
+            revision: 0,
+        }
     }
 
     pub(super) fn begin_batch(&mut self, input: &InputBatch) {
@@ -101,6 +114,24 @@ pub(crate) fn add_to_linker(linker: &mut Linker<StoreData>) -> Result<()> {
 }
 
 impl HostState {
+    pub(super) async fn has_replaced_schema(&mut self) -> bool {
+        let source = &self.capabilities.environment.schemas.source;
+        let read = &self.schemas.read;
+        if read.is_empty() || source.revision() == self.schemas.revision {
+            return false;
+        }
+        let revision = source.revision();
+        for (id, hash) in read {
+            if let Ok(Some(now)) = source.schema(SchemaKey::Id(*id)).await
+                && read.hasher().hash_one((&now.text, &now.references)) != *hash
+            {
+                return true;
+            }
+        }
+        self.schemas.revision = revision;
+        false
+    }
+
     /// Returns an answer of the cache that is `enough`, or else the answer of the registry.
     async fn answer(
         &mut self,
@@ -188,6 +219,8 @@ impl HostState {
                 return Err(missing());
             }
         }
+        let hash = self.schemas.read.hasher().hash_one((&schema.text, &schema.references));
+        self.schemas.read.entry(schema.id).or_insert(hash);
         let format = match schema.format {
             SchemaFormat::Avro => schemas::Format::Avro,
             SchemaFormat::Protobuf => schemas::Format::Protobuf,

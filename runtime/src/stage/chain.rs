@@ -201,6 +201,11 @@ impl Chain {
 
     /// Maps one batch through all plugins. `output` returns the result. The error contains the index of the plugin.
     pub(crate) async fn transform(&mut self, input: &InputBatch) -> Result<(), (usize, PluginError)> {
+        for index in 0..self.links.len() {
+            if self.links[index].instance.has_replaced_schema().await {
+                self.restart(index).await.map_err(|error| (index, PluginError::Stop(error.to_string())))?;
+            }
+        }
         self.rejected.clear();
         (self.last, self.changes) = (None, None);
         self.timers_ms = timers_of(input).map(|_| self.clock.wall_ms());
@@ -291,10 +296,9 @@ impl Chain {
             }
             if states.is_some() {
                 if let (Some(check), Some(changes)) = (&self.key_check, &changes) {
-                    check
-                        .check(current, changes)
-                        .await
-                        .map_err(|reason| (index, PluginError::Stop(reason)))?;
+                    let stop = |reason| (index, PluginError::Stop(reason));
+                    check.check(current, changes).await.map_err(stop)?;
+                    check.check_merged(input, current).await.map_err(stop)?;
                 }
                 self.changes = changes;
             }

@@ -172,6 +172,8 @@ pub struct KeyUse {
     pub is_compacted: bool,
     /// True for the shuffle of a table: an output without a key goes to all partitions.
     pub broadcasts: bool,
+    /// False for a stage that release 0.3 has applied.
+    pub is_planned: bool,
 }
 
 /// The handling of the rows of a table that a plugin drops.
@@ -260,6 +262,7 @@ impl StageSpec {
         let mut check =
             KeyCheck::new(backend.clone(), Arc::clone(clock), inputs, &self.tables, keys_from, by_key);
         check.is_before_shuffle = self.to.iter().any(|topic| topic.starts_with(REPARTITION_PREFIX));
+        check.refuses_merged_keys = self.keys.is_planned && keys_from == KeysFrom::Plugin;
         check
     }
 

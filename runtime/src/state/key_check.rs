@@ -3,7 +3,8 @@
 //! The check comes after the plugin's call and before its results are used: only the call shows whether the plugin keeps state
 //! by key, and which keys it looks up in a partitioned table.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
+use std::hash::BuildHasher as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -12,7 +13,7 @@ use tokio::sync::Mutex;
 
 use super::call::StateChanges;
 use super::changelog::Form;
-use super::key_sample::{KeyPlace, KeySample, Misplaced};
+use super::key_sample::{KEYS_MAX, KeyPlace, KeySample, Misplaced};
 use super::key_survey::KeySurvey;
 use super::local_store::StateBackend;
 use super::table::StageTable;
@@ -43,6 +44,9 @@ pub(crate) struct KeyCheck {
     keys_from: KeysFrom,
     /// True if the state comes before the stage's own shuffle, so that a `by` would not help.
     pub(crate) is_before_shuffle: bool,
+    pub(crate) refuses_merged_keys: bool,
+    /// By the hash of a key that a plugin has made, the hash of the key that it has replaced.
+    replaced_keys: Mutex<HashMap<u64, u64, foldhash::fast::RandomState>>,
     /// True if the plugin is meant to have one state for each key. Others may have one for each key in each partition.
     is_strict: bool,
     /// True once the plugin is known to keep state by key.
@@ -71,6 +75,8 @@ impl KeyCheck {
             inputs,
             keys_from,
             is_before_shuffle: false,
+            refuses_merged_keys: false,
+            replaced_keys: Mutex::default(),
             uses_keys: AtomicBool::new(has_state_by_key),
             tables: tables.iter().filter(|table| table.is_partitioned).cloned().collect(),
             surveys: Mutex::default(),
@@ -165,6 +171,38 @@ impl KeyCheck {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Fails if earlier plugins have given one key to records that need not be in one partition. No topic has such keys, so
+    /// `check` finds them only on a node that has all partitions.
+    pub(crate) async fn check_merged(&self, read: &InputBatch, changed: &InputBatch) -> Result<(), String> {
+        if !self.refuses_merged_keys || !self.uses_keys.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        if self.backend.placement.partitions(&read.topic) < Some(2) || self.backend.placement.is_alone() {
+            return Ok(());
+        }
+        let mut replaced = self.replaced_keys.lock().await;
+        for (record, lineage) in changed.records.iter().zip(&changed.lineage) {
+            let old = read.fields(&read.records[lineage.origin as usize]).fields().0;
+            let Some(key) = changed.fields(record).fields().0.filter(|key| Some(*key) != old) else {
+                continue;
+            };
+            if replaced.len() >= KEYS_MAX {
+                replaced.clear();
+            }
+            let [new_hash, old_hash] = [Some(key), old].map(|key| replaced.hasher().hash_one(key));
+            if old.is_none() || *replaced.entry(new_hash).or_insert(old_hash) != old_hash {
+                return Err(format!(
+                    "records with the same key would not meet in one state: a plugin gives key {:?} to records that can be \
+                     in any partition of {}; {}",
+                    shown(key),
+                    read.topic,
+                    self.remedy()
+                ));
+            }
+        }
+        Ok(())
     }
 
     fn remedy(&self) -> &'static str {

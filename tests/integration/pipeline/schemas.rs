@@ -90,6 +90,27 @@ fn an_avro_topic_is_aggregated_and_viewed_as_json() {
     assert_eq!(viewed, Vec::from_iter(orders.iter().map(|(id, city)| json!({"id": id, "city": city}))));
 }
 
+#[test]
+fn a_plugin_follows_an_import_that_gives_an_id_another_schema() {
+    let node = Node::start();
+    let http = Http { node: &node, user: "" };
+    let subject = "/registry/subjects/in-value";
+    let (_dir, file) = pipeline_file(
+        "pipeline: p\ntopics: {in: , out: {partitions: 1}}\nstages: {s: {from: in, plugin: builtin:decode, to: out}}",
+    );
+    succeed(&apply(&node, &file));
+    for (at, field) in ["city", "shop"].into_iter().enumerate() {
+        http.call("PUT /registry/mode/in-value", &json!({"mode": "IMPORT"}));
+        let schema = json!({"id": 1, "version": 1, "schema": ORDER.replace("city", field)});
+        http.call(&format!("POST {subject}/versions"), &schema);
+        send_bytes(&node, "in", [avro(1, 7, "Oslo")]);
+        assert!(until(|| stored(&node, "out") > at), "{:#}", status(&node));
+        assert_eq!(read(&node, "out")[at].parse::<Value>().unwrap(), json!({"id": 7, field: "Oslo"}));
+        http.call(&format!("DELETE {subject}"), &Value::Null);
+        http.call(&format!("DELETE {subject}?permanent=true"), &Value::Null);
+    }
+}
+
 const GUARDED: &str = "\
 pipeline: guarded
 topics: {orders: {partitions: 1, schema: order.avsc}}
