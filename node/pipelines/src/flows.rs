@@ -164,9 +164,14 @@ impl NodeFlows {
 }
 
 impl Flows for NodeFlows {
+    fn find_upstream(&self) -> BoxFuture<'_, ()> {
+        self.topics.find_upstream()
+    }
+
     fn flow(&self, pipeline: &str, stage: &str) -> Option<Flow> {
         let snapshot = self.documents.snapshot();
-        let mut flow = flow_to(&self.pipelines(&snapshot), pipeline, stage)?;
+        let mut flow =
+            flow_to(self.pipelines(&snapshot).iter().chain(&*self.topics.upstream()), pipeline, stage)?;
         for stage in &mut flow.stages {
             let (pauses, _) = pauses_of(&snapshot, &stage.pipeline);
             stage.is_paused = pauses.is_ok_and(|pauses| pauses.is_paused(&stage.name));

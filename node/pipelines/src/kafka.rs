@@ -25,6 +25,7 @@ mod policy;
 mod retention;
 mod state;
 mod topics;
+mod upstream;
 mod used_topics;
 
 use std::collections::BTreeSet;
@@ -124,6 +125,7 @@ pub struct KafkaBackend {
     writing: tokio::sync::Mutex<()>,
     heartbeats: Mutex<Heartbeats>,
     open_queries: OpenQueries,
+    upstream: upstream::Upstream,
     queries: OnceLock<Weak<ClusterQueries>>,
     problems: OwnProblems,
     /// The reason why the worker can't continue.
@@ -190,6 +192,7 @@ impl KafkaBackend {
             writing: tokio::sync::Mutex::default(),
             heartbeats: Mutex::default(),
             open_queries: OpenQueries::default(),
+            upstream: upstream::Upstream::default(),
             queries: OnceLock::new(),
             problems: OwnProblems::default(),
             failure: OnceLock::new(),

@@ -14,8 +14,12 @@ use crate::time::{Flow, FlowInput, FlowStage, Timing};
 type Part<'a> = (&'a PipelineSpec, &'a StageDefinition);
 
 /// Returns the flow to a stage; none if there is no such stage. No stage in it is paused.
-pub fn flow_to(pipelines: &[PipelineSpec], pipeline: &str, stage: &str) -> Option<Flow> {
-    let parts: Vec<Part<'_>> = parts(pipelines.iter()).collect();
+pub fn flow_to<'a>(
+    pipelines: impl IntoIterator<Item = &'a PipelineSpec>,
+    pipeline: &str,
+    stage: &str,
+) -> Option<Flow> {
+    let parts: Vec<Part<'_>> = parts(pipelines.into_iter()).collect();
     let is_meant = |part: &Part<'_>| part.0.name == pipeline && part.1.name == stage && is_stage(part.1);
     let mut flow = Flow::default();
     add(&parts, parts.iter().position(is_meant)?, &mut BTreeMap::new(), &mut flow);

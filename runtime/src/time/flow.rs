@@ -68,6 +68,11 @@ pub type Readings = Vec<Vec<Vec<Reading>>>;
 
 /// See the module's documentation. An error is a reason to try again.
 pub trait Flows: Send + Sync + 'static {
+    /// Looks for stages upstream that other processes run, if that is due.
+    fn find_upstream(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+
     /// Returns the flow to a stage; none if no applied pipeline has it.
     fn flow(&self, pipeline: &str, stage: &str) -> Option<Flow>;
 

@@ -149,6 +149,42 @@ fn workers_share_a_pipeline_and_count_exactly_after_one_is_killed() {
 }
 
 #[test]
+fn event_time_passes_from_the_pipeline_of_another_worker() {
+    let node = Node::start();
+    let merge = "pipeline: a\ntopics: {fast: {partitions: 1}, slow: {partitions: 1}, both: {partitions: 1}}\n\
+                 stages: {merge: {from: [fast, slow], time: at, to: both}}";
+    let count = "pipeline: b\ntopics: {out: }\nstages: {count: {from: both, idle: never, to: out, \
+                 plugin: builtin:aggregate, config: {by: [], window: 1m, values: {n: count}}}}";
+    let first = Worker::spawn(&node.bootstrap(), merge, &[]);
+    first.await_stage("merge", runs_on(1));
+    let second = Worker::spawn(&node.bootstrap(), count, &[]);
+    let seconds = || (0..180_i64).map(|n| json!({"at": 1_600_000_020_000 + n * 1000}));
+    send(&node, "fast", seconds());
+    second.await_stage("count", |stage| stage["records_in"] == 180 && stage["held_back_by"] == "slow-0");
+    send(&node, "slow", seconds());
+    succeed(&second.admin(&["pipeline", "flush", "b"]));
+    let counts = read(&node, "out").into_iter().map(|text| text.parse::<Value>().unwrap()["n"].clone());
+    assert_eq!(Vec::from_iter(counts), [120; 3]);
+}
+
+#[test]
+fn a_key_that_a_plugin_has_made_gets_no_state_on_two_workers() {
+    let node = Node::start();
+    let file = format!(
+        "pipeline: p\ntopics: {{in: {{partitions: 2}}, out: }}\nplugins: {{tally: {}}}\n\
+         stages: {{s: {{from: in, plugins: [{{plugin: builtin:rekey, config: {{by: [shop]}}}}, tally], to: out}}}}",
+        test_plugins::TALLY
+    );
+    let first = Worker::spawn(&node.bootstrap(), &file, &[]);
+    first.await_stage("s", runs_on(1));
+    let second = Worker::spawn(&node.bootstrap(), &file, &[]);
+    second.await_stage("s", runs_on(2));
+    send(&node, "in", std::iter::once(json!({"shop": "kyoto"})));
+    second.await_stage("s", |stage| stage.to_string().contains("would not meet in one state"));
+    assert_eq!(stored(&node, "out"), 0);
+}
+
+#[test]
 fn another_file_is_refused_unless_it_replaces_the_one_that_runs() {
     let node = Node::start();
     let start = |pipeline: &str, args: &[&str]| Worker::spawn(&node.bootstrap(), pipeline, args);

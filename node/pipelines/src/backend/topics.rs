@@ -1,6 +1,7 @@
 //! Creates, changes and deletes the topics and views of pipelines. A [`Snapshot`](super::Snapshot) lists them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use millstream_api::pipelines::ApplyRequest;
@@ -31,6 +32,16 @@ pub trait Topics: Send + Sync {
         _checked: Option<&'a Pipeline>,
     ) -> BoxFuture<'a, Vec<Problem>> {
         Box::pin(async { Vec::new() })
+    }
+
+    /// Returns the pipelines that feed those of this node, and that its documents lack.
+    fn upstream(&self) -> Arc<[PipelineSpec]> {
+        Arc::default()
+    }
+
+    /// Brings `upstream` up to date, if that is due.
+    fn find_upstream(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
     }
 
     /// True if the standbys of a stage are on the brokers with the replicas of its changelog.

@@ -8,6 +8,7 @@ use millstream_client::{Cluster, Connector, SinglePartition, TopicAdmin, TopicAd
 use millstream_runtime::pipeline::PipelineSpec;
 
 use super::document_log::DocumentLog;
+use super::state::State;
 use super::{CLIENT_ID, TOPIC_PREFIX};
 use crate::client_ids::PRINCIPAL;
 use crate::stored::document::{PIPELINE, PipelineDocument};
@@ -18,23 +19,29 @@ const READ_TIME_MAX: Duration = Duration::from_secs(10);
 pub fn pipelines_of_workers(
     connector: &Arc<dyn Connector>,
 ) -> BoxFuture<'_, Result<Vec<PipelineSpec>, TopicAdminError>> {
-    Box::pin(async move {
-        let admin = TopicAdmin(Arc::new(Cluster::new(Arc::clone(connector), CLIENT_ID, PRINCIPAL)));
-        let topics = admin.describe(None).await?.topics;
-        let mut reads = Vec::new();
-        for topic in topics.keys() {
-            if let Some(name) =
-                topic.strip_prefix(TOPIC_PREFIX).and_then(|rest| rest.strip_suffix(".documents"))
-            {
-                let documents = SinglePartition::new(Arc::clone(connector), CLIENT_ID, PRINCIPAL, topic);
-                reads.push(tokio::time::timeout(READ_TIME_MAX, read(documents, name)));
-            }
-        }
-        Ok(join_all(reads).await.into_iter().flatten().flatten().collect())
-    })
+    Box::pin(
+        async move { Ok(stored_pipelines(connector).await?.into_iter().map(|(spec, _)| spec).collect()) },
+    )
 }
 
-async fn read(documents: SinglePartition, pipeline: &str) -> Option<PipelineSpec> {
+/// Returns the same pipelines, each with true if it has a worker that has not stopped cleanly.
+pub(super) async fn stored_pipelines(
+    connector: &Arc<dyn Connector>,
+) -> Result<Vec<(PipelineSpec, bool)>, TopicAdminError> {
+    let admin = TopicAdmin(Arc::new(Cluster::new(Arc::clone(connector), CLIENT_ID, PRINCIPAL)));
+    let topics = admin.describe(None).await?.topics;
+    let mut reads = Vec::new();
+    for topic in topics.keys() {
+        if let Some(name) = topic.strip_prefix(TOPIC_PREFIX).and_then(|rest| rest.strip_suffix(".documents"))
+        {
+            let documents = SinglePartition::new(Arc::clone(connector), CLIENT_ID, PRINCIPAL, topic);
+            reads.push(tokio::time::timeout(READ_TIME_MAX, read(documents, name)));
+        }
+    }
+    Ok(join_all(reads).await.into_iter().flatten().flatten().collect())
+}
+
+async fn read(documents: SinglePartition, pipeline: &str) -> Option<(PipelineSpec, bool)> {
     let end = documents.end().await.ok()?;
     let mut reader = documents.reader(None).await.ok()?;
     let mut log = DocumentLog::default();
@@ -43,5 +50,7 @@ async fn read(documents: SinglePartition, pipeline: &str) -> Option<PipelineSpec
             log.read(record);
         }
     }
-    PipelineDocument::spec_in(log.document(PIPELINE, pipeline)?.bytes).filter(|spec| spec.name == pipeline)
+    let spec = PipelineDocument::spec_in(log.document(PIPELINE, pipeline)?.bytes)?;
+    let state = State { log: Arc::new(log), ..State::default() };
+    (spec.name == pipeline).then(|| (spec, state.live_workers().next().is_some()))
 }

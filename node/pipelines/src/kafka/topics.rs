@@ -126,7 +126,7 @@ impl KafkaBackend {
     }
 
     /// Updates the followed topics with their configuration. With `lists_all`, also the partitions of all others.
-    async fn describe(&self, lists_all: bool) -> Result<(), TopicAdminError> {
+    pub(super) async fn describe(&self, lists_all: bool) -> Result<(), TopicAdminError> {
         let _describing = self.describing.lock().await;
         let names: Vec<String> = lock(&self.followed).iter().cloned().collect();
         let described = self.admin.describe((!lists_all).then_some(&names)).await?;
@@ -210,6 +210,14 @@ impl KafkaBackend {
 }
 
 impl Topics for KafkaBackend {
+    fn upstream(&self) -> Arc<[PipelineSpec]> {
+        Arc::clone(&lock(&self.upstream.pipelines))
+    }
+
+    fn find_upstream(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.update_upstream())
+    }
+
     fn config(&self, topic: &str, key: &str) -> Option<String> {
         let trimmed_after = if key == RETENTION_MS { self.trimmed_after_ms(topic) } else { None };
         trimmed_after.map(|ms| ms.to_string()).or_else(|| self.state().configs.get(topic)?.get(key).cloned())

@@ -158,6 +158,9 @@ impl StageShared {
         let EventTime { flows, moment, held_by, is_used, .. } = event_time;
         let (pipeline, stage) = (&self.spec.pipeline, &self.spec.name);
         let (is_used, flush) = (is_used.load(Ordering::Relaxed), flows.flush(pipeline, stage));
+        if is_used {
+            flows.find_upstream().await;
+        }
         let flow = (is_used || flush.is_some()).then(|| flows.flow(pipeline, stage)).flatten();
         if let Some(flow) = flow.as_ref().filter(|_| is_used) {
             let read = flows.read(flow).await;
