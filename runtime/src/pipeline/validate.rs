@@ -106,7 +106,7 @@ pub fn validate(
     for (definition, stage) in resolved {
         match &definition.inline {
             None => stages.push(stage),
-            Some(InlineOptions { budget_ms, on_failure }) => inlines.push(InlineSpec {
+            Some(InlineOptions { budget_ms, on_failure, .. }) => inlines.push(InlineSpec {
                 name: if stage.position == Position::View { &stage.name } else { &*stage.from[0] }.to_owned(),
                 stage,
                 budget: Duration::from_millis(*budget_ms),

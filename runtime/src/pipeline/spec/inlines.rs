@@ -23,6 +23,8 @@ pub(in super::super) const BUDGET_MS_MAX: i64 = 9_000;
 pub struct InlineOptions {
     pub budget_ms: u64,
     pub on_failure: OnFailure,
+    /// True for a view that skips rejected records although its file does not say so.
+    pub skips_by_default: bool,
 }
 
 pub(super) fn ingest(
@@ -72,7 +74,31 @@ pub(super) fn view(
     let on_error = if policy == Some("stop") { OnErrorSpec::Stop } else { OnErrorSpec::Skip };
     // Consumers must never see a record that the plugin has not processed.
     let budget = (VIEW_BUDGET_MS, OnFailure::Refuse);
-    finish(name, place, Position::View, fields, topic, on_error, budget, problems)
+    let mut view = finish(name, place, Position::View, fields, topic, on_error, budget, problems)?;
+    view.inline.as_mut()?.skips_by_default = policy.is_none();
+    Some(view)
+}
+
+impl StageDefinition {
+    /// True if this part reads a view that would drop bad records, and neither of the two says `on_error: skip`.
+    pub fn loses_records_of(&self, view: &Self) -> bool {
+        let tables = self.tables.iter().map(|table| &table.topic);
+        view.inline.as_ref().is_some_and(|options| options.skips_by_default)
+            && self.on_error != OnErrorSpec::Skip
+            && self.from.iter().map(|(topic, _)| topic).chain(tables).any(|topic| *topic == view.name)
+    }
+}
+
+/// Makes `stop` the default of the views whose readers would lose records otherwise.
+pub(super) fn stop_for_readers(parts: &mut [StageDefinition]) {
+    for at in 0..parts.len() {
+        if parts.iter().any(|reader| reader.loses_records_of(&parts[at]))
+            && let Some(options) = &mut parts[at].inline
+        {
+            options.skips_by_default = false;
+            parts[at].on_error = OnErrorSpec::Stop;
+        }
+    }
 }
 
 /// Reads the keys that ingests and views share, and creates the definition.
@@ -106,7 +132,11 @@ fn finish(
         stored_as: None,
         place,
         position,
-        inline: Some(InlineOptions { budget_ms: budget_ms.unsigned_abs(), on_failure }),
+        inline: Some(InlineOptions {
+            budget_ms: budget_ms.unsigned_abs(),
+            on_failure,
+            skips_by_default: false,
+        }),
         runner: None,
         repartition: None,
         reading: super::Reading::default(),
