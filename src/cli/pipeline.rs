@@ -88,7 +88,13 @@ pub(super) fn apply(args: &ApplyArgs, output: &mut Output) -> Result<(), Failure
     let files = load_all(&args.files, &args.variables)?;
     // An error in one file keeps all from being applied. A node that would ignore `--update-topics` has no plans either.
     if files.len() > 1 || args.update_topics {
-        refuse_errors(&plan::errors_of(&plan::plan_all(&client, &files, args.parameters())?))?;
+        let plans = plan::plan_all(&client, &files, args.parameters())?;
+        refuse_errors(&plan::errors_of(&plans))?;
+        if let Some(plan) = plans.iter().find(|plan| plan.needs_force && !args.force) {
+            report_warnings(&plan.problems);
+            let why = "outputs would be duplicated or lost; follow the warnings, or accept this with --force";
+            return Err(Failure::Problems(vec![format!("{}: {why}", plan.file)]));
+        }
     }
     files.iter().try_for_each(|file| apply_file(&client, file, args, output))
 }

@@ -60,6 +60,10 @@ pub(crate) struct RunArgs {
     #[arg(long)]
     until_end: bool,
 
+    /// Apply a changed file even if that duplicates outputs, or leaves state or open windows behind
+    #[arg(long)]
+    force: bool,
+
     #[command(flatten)]
     variables: VariableArgs,
 
@@ -113,6 +117,8 @@ pub(super) fn run(args: &RunArgs, output: &mut Output) -> Result<(), Failure> {
         settings: &settings,
         is_shared: node.is_shared,
         is_applied: node.is_applied,
+        // Each run with a temporary node starts from the beginning anyway.
+        force: args.force || (settings.is_temporary && !node.is_shared),
         failure: &*node.failure,
     };
     let kafka = Kafka::new(&node.connector, runtime.handle());

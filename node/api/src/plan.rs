@@ -14,6 +14,9 @@ pub struct ApplyParameters {
     /// Also gives existing topics the settings and the partitions that the file names.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub update_topics: bool,
+    /// Applies the file even if that duplicates outputs, or leaves state or open windows behind.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
     /// Refuses the file unless the stored pipeline has this `pipeline_version`. 0 means that there is no such pipeline.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub if_version: Option<u64>,
@@ -69,6 +72,8 @@ pub struct PipelinePlan {
     pub drift: Vec<Drift>,
     /// The errors, and the warnings about records that would be repeated or lost.
     pub problems: Vec<FileProblem>,
+    /// True if the file is refused without the parameter `force`. The warnings say why.
+    pub needs_force: bool,
     /// True if values or offsets are left out, because the client may not see them.
     pub has_hidden: bool,
 }

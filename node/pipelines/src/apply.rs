@@ -89,7 +89,7 @@ impl Applier {
     pub(crate) async fn apply_if(
         self: &Arc<Self>,
         request: &ApplyRequest,
-        ApplyParameters { update_topics, if_version }: ApplyParameters,
+        ApplyParameters { update_topics, force, if_version }: ApplyParameters,
         permit: FilePermit<'_>,
     ) -> Result<ApplyOutcome, PipelineError> {
         let check = async || {
@@ -106,6 +106,9 @@ impl Applier {
                 permit(&spec).map_err(PipelineError::Forbidden)?;
             }
             checked.require_version(if_version)?;
+            if !force {
+                checked.refuse_harms();
+            }
             Ok::<_, PipelineError>((applying, checked))
         };
         retry_overtaken(async || {
@@ -154,7 +157,7 @@ impl Applier {
         applying: OwnedMutexGuard<()>,
         checked: Checked,
     ) -> Result<ApplyOutcome, PipelineError> {
-        let Checked { validated, document, basis, uploaded, topics, schemas, is_stored } = checked;
+        let Checked { validated, document, basis, uploaded, topics, schemas, is_stored, .. } = checked;
         let Validated { problems, pipeline, .. } = validated;
         let (Some(pipeline), Some(document)) = (pipeline, document) else {
             return Err(PipelineError::Problems(problems));

@@ -15,13 +15,14 @@ mod planning;
 mod schemas;
 pub(crate) mod topic_updates;
 mod undecoded;
+mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use millstream_api::pipelines::ApplyRequest;
 use millstream_api::plan::PlanComponent;
-use millstream_client::Connector;
+use millstream_client::{Cluster, Connector};
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::environment::Environment;
 use millstream_runtime::loader::PluginEngine;
@@ -43,9 +44,11 @@ use crate::check::losses::Losses;
 use crate::check::new_topics::end_other_versions;
 use crate::check::topic_updates::{TopicDifference, differences};
 use crate::check_queue::{CheckError, Checks};
+use crate::client_ids::{PRINCIPAL, RESET_CLIENT_ID};
 use crate::declared_schemas::DeclaredSchemas;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
+use crate::offsets::has_records;
 use crate::stage_topics::StageTopics;
 use crate::stored::document::{Basis, PIPELINE, PipelineDocument};
 use crate::stored::renames::{check_stored_names, name_before, stored_names};
@@ -164,12 +167,24 @@ impl Checker {
         if let (Some(spec), Validated { pipeline: Some(pipeline), problems, .. }) =
             (spec, &mut checked.validated)
         {
-            problems.extend(check_duplicates(&self.documents.snapshot(), &self.connector, &spec).await);
+            for (warning, is_harm) in
+                check_duplicates(&self.documents.snapshot(), &self.connector, &spec).await
+            {
+                if is_harm {
+                    checked.harms.push(problems.len());
+                }
+                problems.push(warning);
+            }
             if let Some(before) = find_spec(&self.documents.snapshot(), &spec.name) {
+                let first = problems.len();
                 problems.extend(self.losses.check(&before, Some((&spec, pipeline))).await);
+                if first < problems.len() && self.has_state(&before).await {
+                    checked.harms.extend(first..problems.len());
+                }
                 problems.extend(self.diagnostics.removal_warnings(&spec).await);
             }
             let snapshot = self.documents.snapshot();
+            problems.extend(views::check_skipping_views(&snapshot, &spec));
             for update in checked.topics.updates() {
                 let cluster = (&snapshot, &*self.topics, &self.stage_topics.growth);
                 of_topics.extend(update.check(cluster, &spec, pipeline).await);
@@ -177,6 +192,14 @@ impl Checker {
         }
         add_problems(&mut checked.validated, of_topics);
         Ok(checked)
+    }
+
+    /// False if no stage of a pipeline has stored anything yet.
+    async fn has_state(&self, spec: &PipelineSpec) -> bool {
+        let cluster = Cluster::new(Arc::clone(&self.connector), RESET_CLIENT_ID, PRINCIPAL);
+        let changelogs: Vec<String> =
+            spec.stages.iter().map(|of| of.stored_name(&spec.name).changelog()).collect();
+        has_records(&self.documents.snapshot(), &cluster, &changelogs).await
     }
 
     fn check(
@@ -242,7 +265,16 @@ impl Checker {
             add_problems(&mut validated, problems);
         }
         let schemas = DeclaredSchemas::default();
-        Ok(Checked { validated, document: Some(document), basis, uploaded, topics, schemas, is_stored })
+        Ok(Checked {
+            validated,
+            document: Some(document),
+            basis,
+            uploaded,
+            topics,
+            schemas,
+            is_stored,
+            harms: Vec::new(),
+        })
     }
 
     /// Checks the parts of a pipeline against its topics, its plugins and the other pipelines.
@@ -382,9 +414,21 @@ pub(crate) struct Checked {
     pub(crate) schemas: DeclaredSchemas,
     /// True if the document that is replaced has the same text and the same plugins.
     pub(crate) is_stored: bool,
+    /// The indexes of the warnings about outputs that the change duplicates or loses.
+    pub(crate) harms: Vec<usize>,
 }
 
 impl Checked {
+    /// Turns the warnings about duplicated and lost outputs into errors.
+    pub(crate) fn refuse_harms(&mut self) {
+        for at in &self.harms {
+            let problem = &mut self.validated.problems[*at];
+            problem.severity = Severity::Error;
+            problem.remedy.get_or_insert_default().push_str("; or accept this with --force");
+            self.validated.pipeline = None;
+        }
+    }
+
     /// Returns an error if the file would replace another version of its pipeline than the one that its author has seen.
     pub(crate) fn require_version(&self, seen: Option<u64>) -> Result<(), PipelineError> {
         let (Some(pipeline), Some(seen)) = (&self.validated.pipeline, seen) else { return Ok(()) };
@@ -406,6 +450,7 @@ impl Checked {
             topics: TopicFindings::default(),
             schemas: DeclaredSchemas::default(),
             is_stored: false,
+            harms: Vec::new(),
         }
     }
 }

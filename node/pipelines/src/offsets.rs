@@ -6,7 +6,8 @@ use std::time::Duration;
 use millstream_api::pipelines::ResetOffset;
 use millstream_api::position::Position;
 use millstream_client::{
-    ClientError, Cluster, GroupClient, Offsets, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, offsets_at, retry,
+    ClientError, Cluster, GroupClient, Offsets, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, high_watermarks,
+    offsets_at, retry,
 };
 use millstream_runtime::stage::{CommittedOffset, PortError, TopicPartition};
 use tokio::time::Instant;
@@ -32,6 +33,12 @@ pub(crate) fn partitions_of<'a>(
             .extend((0..count).map(|partition| TopicPartition { topic: Arc::clone(&topic), partition }));
     }
     partitions
+}
+
+/// False if these topics are known to be missing, or to have had no record.
+pub(crate) async fn has_records(snapshot: &Snapshot, cluster: &Cluster, topics: &[String]) -> bool {
+    let partitions = partitions_of(snapshot, topics.iter().map(String::as_str));
+    !high_watermarks(cluster, &partitions).await.is_ok_and(|ends| ends.values().all(|end| *end == 0))
 }
 
 /// Returns the offsets of a position in these partitions, in the same order. A time after the last record stands for

@@ -63,7 +63,7 @@ impl Planner {
     pub(crate) async fn plan(
         &self,
         PlanRequest { file, text, plugins, components, after }: PlanRequest,
-        ApplyParameters { update_topics, if_version }: ApplyParameters,
+        ApplyParameters { update_topics, if_version, .. }: ApplyParameters,
     ) -> Result<PipelinePlan, PipelineError> {
         let earlier = after.iter().filter_map(|text| parse("an earlier file", text).ok()).collect();
         let options = FileOptions { update_topics, preview: Some(Arc::new(Preview { components, earlier })) };
@@ -121,6 +121,7 @@ impl Planner {
     ) {
         let (name, topics) = (&comparison.spec.name, &checked.topics);
         plan.pipeline.clone_from(name);
+        plan.needs_force = !checked.harms.is_empty();
         plan.stores_file = !checked.is_stored;
         let new = comparison.pipeline.topics.iter().filter(|topic| !topics.existing.contains(&topic.name));
         plan.topics = new.map(values::new_topic).collect();

@@ -35,6 +35,10 @@ pub(crate) struct ApplyArgs {
     #[arg(long)]
     pub(crate) update_topics: bool,
 
+    /// Apply a file even if that duplicates outputs, or leaves state or open windows behind
+    #[arg(long)]
+    pub(crate) force: bool,
+
     /// Pipeline files, or directories of them
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
@@ -42,7 +46,7 @@ pub(crate) struct ApplyArgs {
 
 impl ApplyArgs {
     pub(super) fn parameters(&self) -> ApplyParameters {
-        ApplyParameters { update_topics: self.update_topics, if_version: None }
+        ApplyParameters { update_topics: self.update_topics, force: self.force, if_version: None }
     }
 }
 

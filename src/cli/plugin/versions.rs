@@ -197,7 +197,7 @@ pub(super) fn deploy(args: &PluginDeployArgs, output: &mut Output) -> Result<(),
         let file = Project::here()?.pipeline()?;
         let (connection, variables) = (args.connection.clone(), VariableArgs::default());
         return pipeline::apply(
-            &ApplyArgs { connection, variables, update_topics: false, files: vec![file] },
+            &ApplyArgs { connection, variables, update_topics: false, force: false, files: vec![file] },
             output,
         );
     };

@@ -4,6 +4,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use millstream_api::pipelines::ApplyOutcome;
+use millstream_api::plan::ApplyParameters;
 use millstream_api::route;
 use millstream_api::stage::StageState;
 use millstream_runtime::grants::Grants;
@@ -154,6 +155,7 @@ pub(super) struct Applier<'a> {
     pub(super) settings: &'a Settings,
     pub(super) is_shared: bool,
     pub(super) is_applied: bool,
+    pub(super) force: bool,
     pub(super) failure: &'a dyn Fn() -> Option<String>,
 }
 
@@ -236,7 +238,8 @@ impl Applier<'_> {
         if !self.is_shared {
             upload.request.text = access::with_absolute_paths(file);
         }
-        let request = route::Apply::request();
+        let request =
+            route::Apply::request().query(&ApplyParameters { force: self.force, ..Default::default() });
         let send = || self.client.send(&request, &upload.request);
         let is_overtaken = |sent: &Result<_, _>| self.is_shared && matches!(sent, Err(Failure::Admin { .. }));
         let sent = (1..SHARED_ATTEMPTS).map(|_| send()).find(|sent| !is_overtaken(sent));

@@ -52,6 +52,10 @@ pub(crate) struct PipelinesDirArgs {
     #[arg(long, requires = "pipelines")]
     update_topics: bool,
 
+    /// Apply a file of --pipelines even if that duplicates outputs, or leaves state or open windows behind
+    #[arg(long, requires = "pipelines")]
+    force: bool,
+
     /// Apply no file before the cluster has this many brokers, so that new topics get their replicas
     #[arg(long, hide = true, default_value_t = 0)]
     await_brokers: usize,
@@ -89,6 +93,7 @@ impl PipelinesDirArgs {
         broker.arg("--pipelines").arg(dir).arg(format!("--await-brokers={brokers}"));
         broker.args(self.variables.set.iter().map(|(name, value)| format!("--set={name}={value}")));
         broker.args(self.update_topics.then_some("--update-topics"));
+        broker.args(self.force.then_some("--force"));
     }
 }
 
@@ -215,7 +220,8 @@ impl Follower<'_> {
         if self.applied.get(&file.spec.name) == Some(&of_files) {
             return Ok(());
         }
-        let parameters = ApplyParameters { update_topics: self.args.update_topics, if_version };
+        let parameters =
+            ApplyParameters { update_topics: self.args.update_topics, force: self.args.force, if_version };
         let problems = |found: Vec<FileProblem>| all_problems(file, found, Vec::new());
         match self.node.pipelines.apply_if(&request, parameters, Box::new(|_| Ok(()))).await {
             Ok(ApplyOutcome {

@@ -23,6 +23,24 @@ fn change(node: &Node, file: &str) -> String {
     warnings(&applied)
 }
 
+/// Returns the errors for which `apply` refuses a file that it takes with `--force`.
+#[track_caller]
+fn refusal(node: &Node, file: &str) -> String {
+    let (_dir, file) = pipeline_file(file);
+    assert_eq!(succeed(&admin(node, &["plan", &text(&file), "--json"]))["pipelines"][0]["needs_force"], true);
+    let ended = admin(node, &["apply", &text(&file)]);
+    assert!(!ended.status.success() && ended.stderr.contains("--force"), "{}", ended.stderr);
+    ended.stderr
+}
+
+/// Applies a file that needs `--force`, and returns its warnings.
+#[track_caller]
+fn force(node: &Node, file: &str) -> String {
+    refusal(node, file);
+    let (_dir, file) = pipeline_file(file);
+    warnings(&succeed(&admin(node, &["apply", &text(&file), "--force", "--json"])))
+}
+
 fn warnings(outcome: &Value) -> String {
     let all = outcome["warnings"].as_array().into_iter().flatten();
     let text = |warning: &Value, key: &str| warning[key].as_str().unwrap_or_default().to_owned();
@@ -75,9 +93,9 @@ fn a_renamed_stage_keeps_its_offsets_and_its_state() {
     assert_eq!(change(&node, TOTALS), "");
     sell(&node, "in", &[1, 2, 3, 4, 5]);
     check_total(&node, 5, 15);
-    check_has(&validate(&node, &TOTALS.replace("sum: {from", "b: {from")), "add \"was: sum\"");
-    check_has(&validate(&node, &TOTALS.replace("copy: {", "copy: {group: g, ")), "write \"group: p.copy\"");
-    check_has(&validate(&node, &TOTALS.replace("pipeline: p", "pipeline: q")), "add \"was: p/copy\"");
+    check_has(&refusal(&node, &TOTALS.replace("sum: {from", "b: {from")), "add \"was: sum\"");
+    check_has(&refusal(&node, &TOTALS.replace("copy: {", "copy: {group: g, ")), "write \"group: p.copy\"");
+    check_has(&refusal(&node, &TOTALS.replace("pipeline: p", "pipeline: q")), "add \"was: p/copy\"");
 
     let named = |sum: &str| TOTALS.replace("sum: {from", &format!("{sum}from"));
     for (turn, sum) in (1..).zip(["b: {was: sum, ", "c: {was: b, ", "c: {"]) {
@@ -101,7 +119,7 @@ fn a_renamed_stage_keeps_its_offsets_and_its_state() {
         .replace("copy: {", "copy: {was: p/copy, ");
     check_has(&validate(&node, &moved), "run `millstream pipeline delete p`");
     assert_eq!(warnings(&pipeline(&node, &["delete", "p"])), "");
-    check_has(&validate(&node, &TOTALS.replace("pipeline: p", "pipeline: q")), "add \"was: p/d\"");
+    check_has(&refusal(&node, &TOTALS.replace("pipeline: p", "pipeline: q")), "add \"was: p/d\"");
     assert_eq!(change(&node, &moved), "");
     check_total(&node, 9, 55);
 
@@ -110,6 +128,29 @@ fn a_renamed_stage_keeps_its_offsets_and_its_state() {
     pipeline(&node, &["resume", "q"]);
     check_total(&node, 18, 55);
     assert!(node.stop().status.success());
+}
+
+#[test]
+fn only_a_change_that_duplicates_records_needs_force() {
+    let node = Node::start();
+    change(&node, &TOTALS.replace("copy:", "unused:"));
+    change(&node, TOTALS);
+    sell(&node, "in", &[1, 2]);
+    check_total(&node, 2, 3);
+    force(&node, &TOTALS.replace("copy:", "again:"));
+    check_total(&node, 4, 6);
+}
+
+#[test]
+fn a_reader_is_told_that_a_view_of_another_pipeline_drops_bad_records() {
+    let node = Node::start();
+    let view =
+        "pipeline: v\ntopics: {in: }\nviews: {shown: {from: in, plugin: builtin:mask, config: {hide: [a]}}}";
+    let reader = "pipeline: p\ntopics: {out: }\nstages: {s: {from: shown, to: out}}";
+    change(&node, view);
+    check_has(&validate(&node, reader), "would miss the records that view \"shown\" rejects");
+    change(&node, &view.replace("from:", "on_error: stop, from:"));
+    assert_eq!(change(&node, reader), "");
 }
 
 #[test]
@@ -129,7 +170,7 @@ fn a_source_keeps_its_position_and_its_lines_count_once_after_a_reset() {
     };
     assert_eq!(change(&node, &file("a: {")), "");
     check_total(&node, 2, 3);
-    check_has(&validate(&node, &file("b: {")), "add \"was: a\"");
+    check_has(&refusal(&node, &file("b: {")), "add \"was: a\"");
     write(&[1, 2, 4]);
     assert_eq!(change(&node, &file("b: {was: a, ")), "");
     check_total(&node, 3, 7);
@@ -215,7 +256,7 @@ fn a_reset_says_which_records_it_can_not_read_again() {
 }
 
 #[test]
-fn open_windows_are_not_dropped_without_a_warning() {
+fn open_windows_are_dropped_only_by_force() {
     let node = Node::start();
     let windows = TOTALS.replace("values:", "window: 1h, emit: change, values:");
     let (without_stage, _) = windows.split_once("  sum:").expect("the file has the stage");
@@ -230,9 +271,9 @@ fn open_windows_are_not_dropped_without_a_warning() {
     let renamed = validate(&node, &windows.replace("sum: {from", "b: {from"));
     assert!(renamed.contains("add \"was: sum\"") && !renamed.contains(lost), "{renamed}");
     let same_group = windows.replace("sum: {from", "b: {group: p.sum, from");
-    check_has(&validate(&node, &same_group), "but without its state; to keep the state, add \"was: sum\"");
+    check_has(&refusal(&node, &same_group), "but without its state; to keep the state, add \"was: sum\"");
     pipeline(&node, &["pause", "p"]);
-    check_has(&change(&node, without_stage), &format!("\"sum\" is removed {lost}"));
+    check_has(&force(&node, without_stage), &format!("\"sum\" is removed {lost}"));
 
     // The window is still there.
     pipeline(&node, &["resume", "p"]);

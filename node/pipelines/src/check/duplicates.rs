@@ -1,18 +1,19 @@
-//! Warns of changes that write outputs a second time.
+//! Finds changes that write outputs a second time.
 //!
 //! A part that has no offsets in an input reads all of it. That repeats work if these records, or those that they were
 //! made of, have reached one of the part's outputs before: on a way that ends now, or through an equal part.
 
 use std::sync::Arc;
 
-use millstream_client::{Cluster, Connector, GroupClient, PortConfig};
+use millstream_client::{Cluster, Connector, GroupClient, Offsets, PortConfig};
 use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity};
 
 use crate::backend::Snapshot;
 use crate::client_ids::{PRINCIPAL, RESET_CLIENT_ID};
-use crate::offsets::partitions_of;
+use crate::offsets::{has_records, partitions_of};
 use crate::stored::history::History;
 use crate::stored::parts::{Flow, Part, PartKind, SINK_OUTPUT, SOURCE_INPUT};
+use crate::stored::pauses_of;
 
 /// A part of the new file that would repeat the work of another one.
 struct Repeat<'a> {
@@ -33,35 +34,53 @@ enum Standing {
     Running,
 }
 
-/// Returns a warning for each part of a file that would write outputs a second time.
+/// Returns a warning for each part of a file that may write outputs a second time, with true if it will.
 pub(crate) async fn check_duplicates(
     snapshot: &Snapshot,
     connector: &Arc<dyn Connector>,
     spec: &PipelineSpec,
-) -> Vec<Problem> {
+) -> Vec<(Problem, bool)> {
     let (parts, applied, history) = (Part::all_of(spec), Part::applied(snapshot), History::of_all(snapshot));
-    let mut warnings: Vec<Problem> = Vec::new();
+    let cluster = Arc::new(Cluster::new(Arc::clone(connector), RESET_CLIENT_ID, PRINCIPAL));
+    let (pauses, _) = pauses_of(snapshot, &spec.name);
+    let mut warnings = Vec::new();
     for part in &parts {
         for repeat in repeats(part, &parts, &applied, &history.parts) {
-            if repeat.standing != Standing::Former || has_offsets(snapshot, connector, repeat.earlier).await {
-                warnings.push(repeat.warning(spec, &parts));
-                break;
+            let earlier = repeat.earlier;
+            let read = offsets(snapshot, &cluster, &earlier.group, &earlier.from).await;
+            let read = read.filter(|_| earlier.kind != PartKind::Source);
+            if repeat.standing == Standing::Former && read.as_ref().is_some_and(Offsets::is_empty) {
+                continue;
             }
+            let own = offsets(snapshot, &cluster, &part.group, &earlier.from).await.unwrap_or_default();
+            let is_behind =
+                read.is_none_or(|read| read.iter().any(|(of, at)| own.get(of).unwrap_or(&0) < at));
+            let awaits_reset = repeat.line_to_add(&parts).is_none()
+                && pauses.as_ref().is_ok_and(|pauses| pauses.is_paused(&part.name));
+            let is_harm = is_behind
+                && !awaits_reset
+                && repeat.is_same_job()
+                && (earlier.kind == PartKind::Sink || has_records(snapshot, &cluster, &earlier.to).await);
+            warnings.push((repeat.warning(spec, &parts), is_harm));
+            break;
         }
     }
     warnings
 }
 
-/// False if a former part has read nothing of the topics that exist now, or if its offsets have expired.
-async fn has_offsets(snapshot: &Snapshot, connector: &Arc<dyn Connector>, part: &Part) -> bool {
-    let partitions = partitions_of(snapshot, part.from.iter().map(String::as_str));
+/// Returns the offsets of a group in those of the topics that exist now; none if they can't be read.
+async fn offsets(
+    snapshot: &Snapshot,
+    cluster: &Arc<Cluster>,
+    group: &str,
+    topics: &[String],
+) -> Option<Offsets> {
+    let partitions = partitions_of(snapshot, topics.iter().map(String::as_str));
     if partitions.is_empty() {
-        return part.kind == PartKind::Source;
+        return Some(Offsets::new());
     }
-    let cluster = Arc::new(Cluster::new(Arc::clone(connector), RESET_CLIENT_ID, PRINCIPAL));
-    let group =
-        GroupClient { cluster, config: Arc::new(PortConfig::new(RESET_CLIENT_ID, &part.group, Vec::new())) };
-    !group.committed(&partitions).await.is_ok_and(|offsets| offsets.is_empty())
+    let config = Arc::new(PortConfig::new(RESET_CLIENT_ID, group, Vec::new()));
+    GroupClient { cluster: Arc::clone(cluster), config }.committed(&partitions).await.ok()
 }
 
 /// Returns the parts whose work `part` would repeat, the closest match first. `file` are all parts of its file.
@@ -116,6 +135,12 @@ fn repeats<'a>(part: &'a Part, file: &'a [Part], applied: &'a [Part], former: &'
 }
 
 impl Repeat<'_> {
+    /// With other settings, a source or a sink may use another file or server, and a stage may complement a running one.
+    fn is_same_job(&self) -> bool {
+        let Self { part, earlier, standing, .. } = *self;
+        part.work == earlier.work || (part.kind == PartKind::Stage && standing != Standing::Running)
+    }
+
     fn warning(&self, spec: &PipelineSpec, file: &[Part]) -> Problem {
         let Self { part, input, earlier, .. } = *self;
         let (label, earlier_label) = (part.label_in(&spec.name), earlier.label_in(&spec.name));

@@ -7,6 +7,7 @@ use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec, Place, Repartition, Shuffle, StageDefinition};
 use millstream_runtime::stage::{Delivery, REPARTITION_PREFIX, StoredName};
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 
 use crate::backend::Snapshot;
 use crate::stored::applied_specs;
@@ -44,8 +45,8 @@ pub(crate) struct Part {
     pub(crate) ending: Option<Ending>,
     #[serde(skip)]
     pub(crate) place: Place,
-    /// Equal for parts with the same plugins and settings.
-    #[serde(skip)]
+    /// Equal for parts with the same plugins and settings. Empty if an older release has recorded the part.
+    #[serde(default)]
     pub(crate) work: String,
 }
 
@@ -130,7 +131,7 @@ impl Part {
             ending: None,
             place: stage.place,
             is_transactional: stage.delivery == Delivery::ExactlyOnce,
-            work: format!("{plugins:?}"),
+            work: crate::hex::encode(Sha256::digest(format!("{plugins:?}"))),
         }
     }
 

@@ -44,7 +44,7 @@ async function review({ pipeline, file, draft: { text, uploads } }, { updateTopi
     body,
     plan,
     losses,
-    parameters: { update_topics: updateTopics, if_version: replaced?.pipeline_version ?? 0 },
+    parameters: { update_topics: updateTopics, force: plan.needs_force, if_version: replaced?.pipeline_version ?? 0 },
   };
 }
 
