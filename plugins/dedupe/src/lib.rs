@@ -101,9 +101,9 @@ impl Rule for Within {
     type Entry = Passed;
 
     fn judge(&self, memory: &mut Memory<Passed>, record: &Candidate<'_>) -> Result<Verdict> {
-        let &Candidate { group, at, hash, .. } = record;
+        let &Candidate { group, at, .. } = record;
         let Some((passed, size)) = self.nearby(memory, record)? else {
-            Passed { at, hash, last: at }.store(memory, group, self.ms)?;
+            Passed { at, hash: record.hash(), last: at }.store(memory, group, self.ms)?;
             return Ok(Verdict::Passes);
         };
         if at >= passed.at {
@@ -112,7 +112,7 @@ impl Rule for Within {
             }
             return Ok(Verdict::Fails);
         }
-        if hash != passed.hash || passed.last - at >= self.ms.min(size) {
+        if record.hash() != passed.hash || passed.last - at >= self.ms.min(size) {
             return Ok(Verdict::Overtaken);
         }
         // The same value has passed in its place, so the answer is right if the time counts from this record.

@@ -77,9 +77,10 @@ impl AsOf {
     fn release(&mut self, timer: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
         let waits_from =
             self.timers.event_time()?.map_or(0, |now| now.saturating_sub(self.plan.wait_ms).max(0));
-        for mut held in self.waiting.before(waits_from, STEP_ROWS, STEP_BYTES)? {
+        let (due, next) = self.waiting.before(waits_from, STEP_ROWS, STEP_BYTES)?;
+        for mut held in due {
             if out.bytes() >= STEP_BYTES {
-                break;
+                return self.timers.set(Clock::Event, WORK, 0);
             }
             let version = self.version_for(&held)?;
             if version.is_some() || self.plan.sides[self.plan.main].writes_unmatched {
@@ -93,7 +94,7 @@ impl AsOf {
             held.copies = 0;
             self.waiting.put(held)?;
         }
-        match self.waiting.earliest()? {
+        match next {
             Some(at) if at < waits_from => self.timers.set(Clock::Event, WORK, 0),
             Some(at) => self.timers.set(Clock::Event, WAKE, self.plan.end_of_wait(at)),
             None => Ok(()),

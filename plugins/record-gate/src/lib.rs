@@ -31,8 +31,9 @@ const LATE_RECORDS: &str = "late_records";
 const WORK: &str = "work";
 const WAKE: &str = "wake";
 
-/// The records and the bytes that one call releases: they are within the default limits of a plugin.
-const RELEASED_MAX: usize = 1000;
+/// The records and the bytes that one call releases: they are within the default limits of a plugin. With the next record, they
+/// fill five pages of a scan.
+const RELEASED_MAX: usize = 991;
 const RELEASED_BYTES_MAX: usize = 4 << 20;
 
 /// Sums of such a time and a few configured times fit a timestamp.
@@ -53,8 +54,14 @@ pub trait Rule {
 pub struct Candidate<'a> {
     pub group: &'a [u8],
     pub at: i64,
-    /// The beginning of the hash of its value.
-    pub hash: u64,
+    value: Option<&'a [u8]>,
+}
+
+impl Candidate<'_> {
+    /// Returns the beginning of the hash of its value.
+    pub fn hash(&self) -> u64 {
+        first_bits(&sha256(self.value))
+    }
 }
 
 /// Chooses between the order of records and several tasks.
@@ -184,7 +191,7 @@ impl<R: Rule> Gate<R> {
         if group.is_empty() {
             return Ok((true, false));
         }
-        let candidate = Candidate { group, at, hash: first_bits(&sha256(value)) };
+        let candidate = Candidate { group, at, value };
         self.memory.begin()?;
         let passes = match self.rule.judge(&mut self.memory, &candidate)? {
             Verdict::Passes if self.memory.has_forgotten(at) => {
@@ -217,14 +224,18 @@ impl<R: Rule> Gate<R> {
     fn work(&mut self, timer: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
         let waits_from = self.waits_from()?;
         let mut room = RELEASED_MAX;
-        for mut held in self.waiting.before(waits_from, RELEASED_MAX, RELEASED_BYTES_MAX)? {
+        let (due, mut next) = self.waiting.before(waits_from, RELEASED_MAX, RELEASED_BYTES_MAX)?;
+        for mut held in due {
             while held.copies > 0 && room > 0 && out.bytes() < RELEASED_BYTES_MAX {
                 self.release(&held, timer, out)?;
                 (held.copies, room) = (held.copies - 1, room - 1);
             }
+            if held.copies > 0 {
+                next = Some(held.at);
+            }
             self.waiting.put(held)?;
         }
-        match self.waiting.earliest()? {
+        match next {
             Some(at) if at < waits_from => return self.timers.set(Clock::Event, WORK, 0),
             // Its own timer is too early if the grace has grown.
             Some(at) => self.wake_after(at)?,

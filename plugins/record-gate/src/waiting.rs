@@ -11,6 +11,9 @@ use millstream_sdk::state::Bytes;
 /// Most bytes of a record that waits. An entry of a store has up to 1,000,000.
 const RECORD_BYTES_MAX: usize = 999_000;
 
+/// Room for the group, the key and the headers of most records.
+const OTHER_BYTES: usize = 128;
+
 const TIME_DIGITS: usize = 19;
 
 /// Stands for null in the place of a part's length.
@@ -43,7 +46,7 @@ impl Waiting {
 
     pub fn add(&mut self, record: &Record<'_>, group: &[u8]) -> Result<()> {
         let headers = record.headers().flat_map(|header| [Some(header.key), header.value]);
-        let mut parts = Vec::new();
+        let mut parts = Vec::with_capacity(record.value().map_or(0, <[u8]>::len) + OTHER_BYTES);
         for part in [Some(group), record.value(), record.key()].into_iter().chain(headers) {
             parts.extend(part.map_or(Ok(NULL), |part| u32::try_from(part.len()))?.to_be_bytes());
             parts.extend(part.unwrap_or_default());
@@ -76,24 +79,20 @@ impl Waiting {
         self.held.delete(held.key)
     }
 
-    /// Returns the first records before a time: up to `count_max`, and about `bytes_max`.
-    pub fn before(&self, time: i64, count_max: usize, bytes_max: usize) -> Result<Vec<Held>> {
-        let (mut due, mut bytes) = (Vec::new(), 0);
-        for entry in self.held.range("", format!("{time:0TIME_DIGITS$}"))?.take(count_max) {
+    /// Returns the first records before a time: up to `count_max`, and about `bytes_max`. Also returns the time of the next one.
+    pub fn before(&self, time: i64, count_max: usize, bytes_max: usize) -> Result<(Vec<Held>, Option<i64>)> {
+        let mut due = Vec::new();
+        let mut bytes = 0;
+        for entry in self.held.scan("")? {
             let (key, stored) = entry?;
-            due.push(Held::read(key, &stored)?);
-            bytes += stored.len();
-            if bytes >= bytes_max {
-                break;
+            let held = Held::read(key, &stored)?;
+            if held.at >= time || due.len() == count_max || bytes >= bytes_max {
+                return Ok((due, Some(held.at)));
             }
+            bytes += stored.len();
+            due.push(held);
         }
-        Ok(due)
-    }
-
-    /// Returns the time of the first record.
-    pub fn earliest(&self) -> Result<Option<i64>> {
-        let first = self.held.scan("")?.next().transpose()?;
-        first.map(|(key, stored)| Ok(Held::read(key, &stored)?.at)).transpose()
+        Ok((due, None))
     }
 }
 

@@ -99,7 +99,7 @@ impl Rule for Limit {
         if count >= self.records.get() {
             return Ok(if record.at < latest.0 { Verdict::Overtaken } else { Verdict::Fails });
         }
-        let passed = Passed { count: count + 1, latest: latest.max((record.at, record.hash)) };
+        let passed = Passed { count: count + 1, latest: latest.max((record.at, record.hash())) };
         memory.put(window, record.group, passed, window.start + window.size)?;
         Ok(Verdict::Passes)
     }
