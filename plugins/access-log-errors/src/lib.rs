@@ -66,7 +66,7 @@ impl Default for Config {
 fn description(_: Config) -> Result<Description> {
     Ok(Description {
         keeps_time: true,
-        takes: Takes::Changes,
+        takes: Takes::Events,
         writes: Some(Kind::Events),
         waits: Waits::ForTime,
         ..Description::default()

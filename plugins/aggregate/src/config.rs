@@ -122,8 +122,17 @@ pub(crate) enum Function {
         of: String,
         sum: Option<String>,
     },
-    First(String),
-    Last(String),
+    First(String, Nulls),
+    Last(String, Nulls),
+}
+
+/// Decides whether a record without the field can be the first or the last one.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, ConfigSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Nulls {
+    #[default]
+    Skip,
+    Keep,
 }
 
 #[derive(Deserialize, ConfigSchema)]
@@ -155,6 +164,7 @@ struct FunctionFields {
     top: Option<usize>,
     first: Option<String>,
     last: Option<String>,
+    nulls: Option<Nulls>,
     of: Option<String>,
 }
 
@@ -215,8 +225,8 @@ impl Function {
             | Self::Average(path)
             | Self::Percentile(_, path)
             | Self::Distinct(path)
-            | Self::First(path)
-            | Self::Last(path) => vec![path],
+            | Self::First(path, _)
+            | Self::Last(path, _) => vec![path],
         }
     }
 }
@@ -276,8 +286,23 @@ fn function(value: &Value) -> Result<Function, String> {
         Value::Object(_) => {}
         _ => return Err(format!("it is {value}: {ADVICE}")),
     }
-    let FunctionFields { count, mut sum, min, max, average, percentile, distinct, top, first, last, mut of } =
-        FunctionFields::deserialize(value).map_err(|error| error.to_string())?;
+    let FunctionFields {
+        count,
+        mut sum,
+        min,
+        max,
+        average,
+        percentile,
+        distinct,
+        top,
+        first,
+        last,
+        nulls,
+        mut of,
+    } = FunctionFields::deserialize(value).map_err(|error| error.to_string())?;
+    if nulls.is_some() && first.is_none() && last.is_none() {
+        return Err("`nulls` needs `first` or `last`".to_owned());
+    }
     let top = top.map(|length| match of.take() {
         Some(of) if (1..=TOP_MAX).contains(&length) => Ok(Function::Top { length, of, sum: sum.take() }),
         Some(_) => Err(format!("`top` is {length}: use 1 to {TOP_MAX}")),
@@ -300,8 +325,8 @@ fn function(value: &Value) -> Result<Function, String> {
         percentile,
         distinct.map(Function::Distinct),
         top.transpose()?,
-        first.map(Function::First),
-        last.map(Function::Last),
+        first.map(|path| Function::First(path, nulls.unwrap_or_default())),
+        last.map(|path| Function::Last(path, nulls.unwrap_or_default())),
     ];
     let mut functions = functions.into_iter().flatten();
     match (functions.next(), functions.next()) {

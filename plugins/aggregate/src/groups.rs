@@ -34,6 +34,28 @@ pub(crate) struct GroupField {
     start: String,
 }
 
+/// A group of one field whose result has the same key as that of another group, its twin: 404 and `"404"`.
+pub(crate) struct Ambiguous<'g> {
+    /// The key of the state, up to the value.
+    pub(crate) start: &'g str,
+    /// The value without quotes.
+    bare: &'g [u8],
+    pub(crate) is_text: bool,
+}
+
+impl Ambiguous<'_> {
+    /// Returns the key of the twin's state.
+    pub(crate) fn twin(&self) -> Vec<u8> {
+        let quote: &[u8] = if self.is_text { b"" } else { b"\"" };
+        [self.start.as_bytes(), quote, self.bare, quote, b"}"].concat()
+    }
+
+    /// Returns the key that the result of the text has while both groups exist.
+    pub(crate) fn key_of_text(&self) -> Vec<u8> {
+        [b"[\"", self.bare, b"\"]"].concat()
+    }
+}
+
 impl Groups {
     pub(crate) fn new(by: Option<Vec<GroupBy>>, fields: &mut JsonFields) -> Result<Self, String> {
         let Some(by) = by else { return Ok(Self::Key) };
@@ -70,6 +92,29 @@ impl Groups {
         }
         key.push('}');
         Ok(key.into_bytes().into())
+    }
+
+    /// Returns `None` for a group that can't have a twin.
+    pub(crate) fn ambiguous<'g>(&'g self, group: &'g [u8]) -> Option<Ambiguous<'g>> {
+        let Self::Fields(fields) = self else { return None };
+        let [GroupField { start, .. }] = &fields[..] else { return None };
+        let (bare, is_text) = match group.get(start.len()..)? {
+            [b'"', bare @ .., b'"', b'}'] => (bare, true),
+            [bare @ .., _] => (bare, false),
+            [] => return None,
+        };
+        matches!(bare, [b'-' | b'0'..=b'9', ..] | b"null" | b"true" | b"false").then_some(Ambiguous {
+            start,
+            bare,
+            is_text,
+        })
+    }
+
+    /// Returns the names of the fields as a JSON array, if there are several.
+    pub(crate) fn names(&self) -> Option<String> {
+        let Self::Fields(fields) = self else { return None };
+        (fields.len() > 1)
+            .then(|| serde_json::Value::from_iter(fields.iter().map(|field| &*field.path)).to_string())
     }
 
     /// Begins the JSON object of an output with the group's fields, and returns the output's key. Returns `None` if the

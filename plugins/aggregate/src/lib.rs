@@ -68,6 +68,8 @@ struct Aggregate {
     /// All fields, by their numbers.
     expected: BTreeMap<usize, Expected>,
     groups: Groups,
+    /// The value of [`KEY_FIELDS_HEADER`].
+    key_names: Option<String>,
     summary: Rc<Summary>,
     memory: Memory,
     sets: Sets,
@@ -143,6 +145,7 @@ impl Transform for Aggregate {
         Ok(Self {
             fields,
             expected,
+            key_names: groups.names().filter(|_| matches!(memory, Memory::Always(_))),
             groups,
             summary,
             memory,
@@ -165,7 +168,7 @@ impl Transform for Aggregate {
         if matches!(self.memory, Memory::Always(_)) && record.timer().is_some() && record.key() == Some(WORK)
         {
             let (at, outcomes) = self.table.truncate(&self.summary)?;
-            return self.put_groups(&record, at, outcomes, out);
+            return self.put_groups(&record, at, &outcomes, out);
         }
         let has_held_back = self.made_with.check(&self.table)?;
         match record.timer().map(|timer| timer.clock) {
@@ -197,19 +200,22 @@ impl Transform for Aggregate {
                 let updated = windows.update(&*key, record.timestamp(), add)?;
                 if self.emit == Emit::Change {
                     for window in updated {
-                        self.put(
-                            (&record, record.timestamp()),
-                            &key,
-                            Some((window.start, window.end)),
-                            window.value,
-                            out,
-                        )?;
+                        self.put_window(&record, &key, window, out)?;
                     }
                 }
             }
-            Memory::Always(totals) => {
-                let totals = totals.update(&*key, add)?;
-                self.put((&record, record.timestamp()), &key, None, totals, out)?;
+            Memory::Always(all) => {
+                let totals = all.update(&*key, add)?;
+                let twin = match self.groups.ambiguous(&key) {
+                    Some(group) if self.made_with.may_have_twin(&group, all)? => all.get(group.twin())?,
+                    _ => None,
+                };
+                match twin {
+                    Some(_) => {
+                        self.put_twins((&record, record.timestamp()), &key, [Some(totals), twin], out)?
+                    }
+                    None => self.put_row((&record, record.timestamp()), &key, None, Some(totals), out)?,
+                }
             }
         }
         // An error discards the record's outputs and changes.
@@ -249,80 +255,105 @@ impl Aggregate {
         let group = found.as_ref().map(|found| self.groups.key_of(record, found)).transpose()?;
         let outcomes =
             self.table.replace(record, group.as_deref(), &found.unwrap_or_default(), &self.summary)?;
-        self.put_groups(record, record.timestamp(), outcomes, out)
+        self.put_groups(record, record.timestamp(), &outcomes, out)
     }
 
-    /// A group without rows gets a tombstone, unless it is that of all rows.
     fn put_groups(
         &mut self,
         record: &Record<'_>,
         at: i64,
-        outcomes: Vec<Outcome>,
+        outcomes: &[Outcome],
         out: &mut Output<'_>,
     ) -> Result<()> {
-        let fields = if let Groups::Fields(fields) = &self.groups { fields.len() } else { 1 };
         for (group, totals) in outcomes {
-            if totals.is_some() || fields == 0 {
-                self.put((record, at), &group, None, self.summary.open(totals), out)?;
-                continue;
-            }
-            let key = self.groups.begin_output(&group, &mut String::new());
-            let key = key.ok_or_else(|| changed("another `by`"))?;
-            let tombstone = out.record(record).key(&*key).null_value().clear_headers().timestamp(at);
-            if fields > 1 {
-                tombstone.header(KEY_FIELDS_HEADER, &group[..]).emit()?
+            let twin = self.groups.ambiguous(group).map(|group| group.twin());
+            let of_twin = twin.as_ref().map_or(Ok(None), |twin| self.table.totals_of(twin))?;
+            if of_twin.is_some() || outcomes.iter().any(|(other, _)| Some(other) == twin.as_ref()) {
+                self.put_twins((record, at), group, [totals.clone(), of_twin], out)?;
             } else {
-                tombstone.emit()?
+                self.put_row((record, at), group, None, totals.clone(), out)?;
             }
         }
         Ok(())
+    }
+
+    /// Writes the results of a group and of its twin. While both exist, the text has a key of its own.
+    fn put_twins(
+        &mut self,
+        cause: (&Record<'_>, i64),
+        group: &[u8],
+        [own, of_twin]: [Option<Totals>; 2],
+        out: &mut Output<'_>,
+    ) -> Result<()> {
+        let Some(ambiguous) = self.groups.ambiguous(group) else { return Ok(()) };
+        let key_of_text = ambiguous.key_of_text();
+        let mut both = [(group.to_vec(), own), (ambiguous.twin(), of_twin)];
+        both.sort_by_key(|(group, totals)| (totals.is_none(), group.len()));
+        let [(first, of_first), (second, of_second)] = both;
+        self.put_row(cause, &second, Some(&key_of_text), of_second, out)?;
+        self.put_row(cause, &first, None, of_first, out)
+    }
+
+    /// Writes the result of a group, by default with its usual key. A group without rows gets a tombstone, unless it is that
+    /// of all rows.
+    fn put_row(
+        &mut self,
+        (record, at): (&Record<'_>, i64),
+        group: &[u8],
+        key: Option<&[u8]>,
+        totals: Option<Totals>,
+        out: &mut Output<'_>,
+    ) -> Result<()> {
+        let json = &mut self.json;
+        json.clear();
+        let usual = self.groups.begin_output(group, json).ok_or_else(|| changed("another `by`"))?;
+        let mut output = out.record(record).key(key.unwrap_or(&usual)).clear_headers();
+        if at != record.timestamp() {
+            output = output.timestamp(at);
+        }
+        if let Some(names) = &self.key_names {
+            output = output.header(KEY_FIELDS_HEADER, names.as_str());
+        }
+        if totals.is_none() && !matches!(&self.groups, Groups::Fields(fields) if fields.is_empty()) {
+            return output.null_value().emit();
+        }
+        self.summary.write(totals.unwrap_or_else(|| self.summary.open(None)), json);
+        json.push('}');
+        output.value(json.as_str()).emit()
     }
 
     /// Writes the windows that a timer closes, unless their last change was written.
     fn close(&mut self, timer: &Record<'_>, has_held_back: bool, out: &mut Output<'_>) -> Result<()> {
         let Memory::Windows(windows) = &mut self.memory else { return Ok(()) };
-        for Window { start, end, value } in windows.closed(timer)? {
-            value.sets().into_iter().try_for_each(|set| self.sets.discard(set))?;
-            if self.emit == Emit::Close || (has_held_back && !value.is_written) {
-                self.put(
-                    (timer, timer.timestamp()),
-                    timer.key().unwrap_or_default(),
-                    Some((start, end)),
-                    value,
-                    out,
-                )?;
+        for window in windows.closed(timer)? {
+            window.value.sets().into_iter().try_for_each(|set| self.sets.discard(set))?;
+            if self.emit == Emit::Close || (has_held_back && !window.value.is_written) {
+                self.put_window(timer, timer.key().unwrap_or_default(), window, out)?;
             }
         }
         Ok(())
     }
 
-    /// Writes the result of a group.
-    fn put(
+    /// Writes the result of a group in a window.
+    fn put_window(
         &mut self,
-        (record, at): (&Record<'_>, i64),
+        record: &Record<'_>,
         key: &[u8],
-        window: Option<(i64, i64)>,
-        totals: Totals,
+        Window { start, end, value }: Window<Totals>,
         out: &mut Output<'_>,
     ) -> Result<()> {
         let json = &mut self.json;
         json.clear();
         let key = self.groups.begin_output(key, json).ok_or_else(|| changed("another `by`"))?;
-        if let Some((start, end)) = window {
-            if !json.ends_with('{') {
-                json.push(',');
-            }
-            self.bounds.write(start, end, json)?;
+        if !json.ends_with('{') {
+            json.push(',');
         }
-        self.summary.write(totals, json);
+        self.bounds.write(start, end, json)?;
+        self.summary.write(value, json);
         json.push('}');
         let output = out.record(record).key(&*key).value(json.as_str()).clear_headers();
-        match window {
-            // The time of a result belongs to its window, so that it can be aggregated again.
-            Some((_, end)) if record.timestamp() >= end => output.timestamp(end - 1).emit(),
-            _ if at != record.timestamp() => output.timestamp(at).emit(),
-            _ => output.emit(),
-        }
+        // The time of a result belongs to its window, so that it can be aggregated again.
+        if record.timestamp() >= end { output.timestamp(end - 1).emit() } else { output.emit() }
     }
 }
 

@@ -9,7 +9,9 @@ use table_rows::changed;
 
 use crate::FORMAT;
 use crate::config::{Emit, GroupBy};
+use crate::groups::Ambiguous;
 use crate::table::Table;
+use crate::totals::Totals;
 
 /// The name of the store, and its only key.
 const SETTINGS: &str = "settings";
@@ -27,6 +29,9 @@ struct Settings {
     has_window: bool,
     /// True if `emit` is or was `close`, so that a window can have changes that were not written.
     has_held_back: bool,
+    /// Whether there are groups that are no texts, and groups that are texts. It is set for the first [`Ambiguous`] one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    forms: Option<[bool; 2]>,
 }
 
 /// Each record reads the settings, so clones share their memory.
@@ -40,13 +45,35 @@ impl MadeWith {
         emit: Emit,
         unused: State<Bytes>,
     ) -> Result<Self> {
-        let present = Settings { by, has_window, has_held_back: emit == Emit::Close };
+        let present = Settings { by, has_window, has_held_back: emit == Emit::Close, forms: None };
         Ok(Self { present, store: State::open_format(SETTINGS, Format::new(FORMAT))?, unused })
     }
 
     /// Returns true if the partition has had events.
     pub(crate) fn is_used(&self) -> Result<bool> {
         Ok(self.store.get(SETTINGS)?.is_some())
+    }
+
+    /// Notes a group of events. Returns false if all groups have its form, which saves the search for its twin.
+    pub(crate) fn may_have_twin(&mut self, group: &Ambiguous<'_>, totals: &State<Totals>) -> Result<bool> {
+        let Some(Shared(stored)) = self.store.get(SETTINGS)? else { return Ok(true) };
+        let has_any = |first: char, end: char| {
+            let mut groups =
+                totals.range(format!("{}{first}", group.start), format!("{}{end}", group.start))?;
+            groups.next().transpose().map(|found| found.is_some())
+        };
+        let mut forms = match stored.forms {
+            Some(forms) => forms,
+            None => [has_any('#', '~')?, has_any('"', '#')?],
+        };
+        forms[usize::from(group.is_text)] = true;
+        if stored.forms != Some(forms) {
+            self.store.put(
+                SETTINGS,
+                Shared(Rc::new(Settings { forms: Some(forms), ..Settings::clone(&stored) })),
+            )?;
+        }
+        Ok(forms[usize::from(!group.is_text)])
     }
 
     /// Stops the stage if its state can't go on with the present settings. Returns true if `emit` is or was `close`.

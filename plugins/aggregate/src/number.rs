@@ -107,13 +107,13 @@ impl Number {
         (sum.plus(other.negated()) == self && sum.plus(self.negated()) == other).then_some(sum)
     }
 
-    /// Returns 25 bytes that sort as the numbers do. The first is 1, 2 or 3.
+    /// Returns bytes that sort as the numbers do. The first is 1.
     pub(crate) fn order(self) -> Vec<u8> {
-        let magnitude = if self.is_zero() { 0 } else { i64::from(self.exponent) + i64::from(self.length()) };
-        let digits = self.digits.abs() * power(DIGITS_MAX - self.length());
-        let bytes = (magnitude ^ i64::MIN).to_be_bytes().into_iter().chain(digits.to_be_bytes());
-        let sign = 1 + u8::from(self.digits >= 0) + u8::from(self.digits > 0);
-        [sign].into_iter().chain(bytes.map(|byte| if self.digits < 0 { !byte } else { byte })).collect()
+        [1].into_iter().chain(self.decimal().iter().flat_map(Decimal::order)).collect()
+    }
+
+    fn decimal(self) -> Option<Decimal> {
+        Decimal::parse(&format!("{}e{}", self.digits, self.exponent))
     }
 
     /// Divides by a count. A quotient that is not exact has [`QUOTIENT_DIGITS`].
@@ -218,7 +218,7 @@ impl fmt::Display for Number {
         if self.exponent == 0 {
             return write!(f, "{}", self.digits);
         }
-        match Decimal::parse(&format!("{}e{}", self.digits, self.exponent)) {
+        match self.decimal() {
             Some(decimal) => write!(f, "{decimal}"),
             None => f.write_str("null"),
         }
@@ -310,6 +310,7 @@ mod tests {
         for (at, a) in ordered.iter().enumerate() {
             for (other, b) in ordered.iter().enumerate() {
                 assert_eq!(number(a).cmp(&number(b)), at.cmp(&other), "{a} and {b}");
+                assert_eq!(number(a).order().cmp(&number(b).order()), at.cmp(&other), "{a} and {b}");
             }
         }
         assert_eq!(number("1.0"), number("10e-1"));

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use millstream_sdk::{JsonFields, Result};
 use record_identity::{canonical, hex, sha256};
 
-use crate::config::Function;
+use crate::config::{Function, Nulls};
 use crate::histogram::{self, Histogram};
 use crate::json::Json;
 use crate::members::{FEW, Members, Sets};
@@ -67,6 +67,7 @@ struct Measure {
     shown: usize,
     /// The field by whose sum a top list is ordered.
     weight: Option<usize>,
+    nulls: Nulls,
 }
 
 /// A value of the output.
@@ -105,8 +106,12 @@ impl Summary {
                 Function::Max(path) => Source::Total(measure(Kind::Max, path)?),
                 Function::Average(path) => Source::Average(measure(Kind::Sum, path)?),
                 Function::Distinct(path) => Source::Total(measure(Kind::Distinct, path)?),
-                Function::First(path) => Source::Total(measure(Kind::First, path)?),
-                Function::Last(path) => Source::Total(measure(Kind::Last, path)?),
+                Function::First(path, nulls) => {
+                    Source::Total(summary.edge(Kind::First, path, *nulls, fields)?)
+                }
+                Function::Last(path, nulls) => {
+                    Source::Total(summary.edge(Kind::Last, path, *nulls, fields)?)
+                }
                 Function::Top { length, of, sum } => {
                     Source::Top(summary.top(*length, of, sum.as_deref(), fields)?)
                 }
@@ -157,6 +162,7 @@ impl Summary {
                 );
             }
             let json = measure.field.and_then(|field| found[field]).filter(|json| *json != "null");
+            let json = json.or((measure.nulls == Nulls::Keep).then_some("null"));
             values.resize(place, None);
             values.push(json.map(|json| self.value(measure, json)).transpose()?);
         }
@@ -340,6 +346,20 @@ impl Summary {
         Ok(self.place(kind, Some(field), Some(path)))
     }
 
+    /// Returns the place of the first or the last value of a field.
+    fn edge(
+        &mut self,
+        kind: Kind,
+        path: &str,
+        nulls: Nulls,
+        fields: &mut JsonFields,
+    ) -> Result<usize, String> {
+        let name = format!("{path}{}", if nulls == Nulls::Keep { " or null" } else { "" });
+        let place = self.place(kind, Some(fields.add(path)?), Some(&name));
+        self.measures[place].nulls = nulls;
+        Ok(place)
+    }
+
     /// Returns the place of a top list. Its name has its length, because a longer list can't continue a shorter one.
     fn top(
         &mut self,
@@ -362,7 +382,15 @@ impl Summary {
         let name = kind.name(path);
         self.measures.iter().position(|other| *other.name == *name).unwrap_or_else(|| {
             let (old_name, shown) = (kind.old_name(path), matches!(kind, Kind::First | Kind::Last).into());
-            self.measures.push(Measure { kind, field, name: name.into(), old_name, shown, weight: None });
+            self.measures.push(Measure {
+                kind,
+                field,
+                name: name.into(),
+                old_name,
+                shown,
+                weight: None,
+                nulls: Nulls::Skip,
+            });
             self.measures.len() - 1
         })
     }

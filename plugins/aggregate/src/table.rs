@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use millstream_sdk::description::Origin;
 use millstream_sdk::prelude::*;
 use serde::{Deserialize, Serialize};
-use table_rows::{MadeWith, Truncates, begin_work, check_whole, origin_of};
+use table_rows::{MadeWith, Truncates, begin_work, check_same_table, check_whole, origin_of};
 
 use crate::config::GroupBy;
 use crate::summary::Summary;
@@ -64,6 +64,10 @@ impl Table {
         self.made_with.is_used()
     }
 
+    pub(crate) fn totals_of(&self, group: &[u8]) -> Result<Option<Totals>> {
+        Ok(self.groups.get(group)?.map(|group| group.totals))
+    }
+
     /// Replaces the row of a record, or without a `group` deletes it. Returns the groups that have changed.
     pub(crate) fn replace(
         &mut self,
@@ -79,6 +83,7 @@ impl Table {
         };
         let group = if group.is_some() && self.truncates.have_deleted(&origin)? { None } else { group };
         let old = self.rows.get(key)?;
+        old.iter().try_for_each(|old| check_same_table(&old.origin, &origin))?;
         let new = group.map(|group| Row {
             group: (group != key).then(|| String::from_utf8_lossy(group).into_owned()),
             at: record.timestamp(),

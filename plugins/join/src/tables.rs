@@ -8,8 +8,8 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::{Expected, JsonFields};
 use serde::{Deserialize, Serialize};
 use table_rows::{
-    MadeWith, STEP_BYTES, STEP_ROWS, Truncates, WORK, begin_work, check_whole, continue_at_once,
-    key_of_values, origin_of, plain_key, prefix_of,
+    MadeWith, STEP_BYTES, STEP_ROWS, Truncates, WORK, begin_work, check_same_table, check_whole,
+    continue_at_once, key_of_values, origin_of, plain_key, prefix_of,
 };
 
 use crate::config::Plan;
@@ -90,10 +90,16 @@ impl Tables {
                     "its key is not text, so no foreign key can equal it: decode the keys first",
                 ));
             }
+            (true, _) if has_schema_id(key) => {
+                return Err(Error::stop(
+                    "its key begins with the id of a schema, so equal keys can differ in their bytes: decode the keys first",
+                ));
+            }
             _ => plain_key(key, self.by.is_empty())?,
         };
-        if let Some(old) = self.rows[table].get(&key)?.filter(|old| old.origin.partition != origin.partition)
-        {
+        let old = self.rows[table].get(&key)?;
+        old.iter().try_for_each(|old| check_same_table(&old.origin, &origin))?;
+        if let Some(old) = old.filter(|old| old.origin.partition != origin.partition) {
             return Err(Error::stop(format!(
                 "its key is in the partitions {} and {}, so the order of its changes is unknown: write the rows to a new \
                  topic with one partitioner, and read that in a new stage",
@@ -227,4 +233,10 @@ impl Tables {
         }
         Ok(())
     }
+}
+
+/// True if a key begins with a zero and a number that a schema registry can have given out. So do 64-bit integers.
+fn has_schema_id(key: &[u8]) -> bool {
+    key.len() != size_of::<i64>()
+        && matches!(*key, [0, 0, high @ ..16, middle, low, _, ..] if [high, middle, low] != [0; 3])
 }

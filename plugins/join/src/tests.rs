@@ -241,3 +241,22 @@ fn mistakes_in_the_configuration_are_explained() {
         "use \"x\", \"y\" or both",
     );
 }
+
+#[test]
+fn all_pairs_of_a_record_have_its_headers() {
+    let mut test = Test::new(INNER);
+    test.0.topic("orders").run((0..2000).map(|_| Input::value("1").key("k").timestamp(1))).unwrap();
+    let payment = Input::value("2").key("k").timestamp(1).header("trace", "7");
+    let mut pairs = test.0.topic("payments").run([payment]).unwrap().outputs;
+    pairs.extend(test.0.advance_event_time(2).unwrap().outputs);
+    assert_eq!((pairs.len(), pairs[0].headers.len()), (2000, 1));
+    assert!(pairs.iter().all(|pair| pair.headers == pairs[0].headers));
+}
+
+#[test]
+fn tables_are_not_joined_by_keys_with_schema_ids() {
+    let mut test = Test::new(r#"{"topics": ["orders", "payments"]}"#);
+    let row = |key: &str| [Input::value("{}").key(key).header("millstream.row", "")];
+    test.0.topic("orders").run(row("\0\0\0\0\0\0\0\x07")).unwrap();
+    assert!(test.0.run(row("\0\0\0\0\x01\x0e")).unwrap_err().reason().contains("decode the keys"));
+}

@@ -42,6 +42,9 @@ pub(crate) struct Unfinished {
     pub(crate) held: Held,
     /// The next record of the other topic to compare with.
     pub(crate) next: Place,
+    /// The headers of the record, for the pairs that timers write.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) headers: Vec<(String, Option<Vec<u8>>)>,
 }
 
 /// A place in a queue. New records don't change it: the newest ones have the number of the part that they will become.

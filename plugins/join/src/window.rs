@@ -70,12 +70,19 @@ impl Window {
         if queues.earliest().is_none_or(|earliest| at < earliest) {
             self.timers.set(Clock::Event, key, self.plan.end_of_wait(at))?;
         }
-        let mut new = Unfinished { held: Held { at, value, matched: is_late }, next: Place::default() };
+        let mut new = Unfinished {
+            held: Held { at, value, matched: is_late },
+            next: Place::default(),
+            headers: Vec::new(),
+        };
         let is_finished = self.write_pairs(record, side, &mut queues, &mut new, out)?;
         let topic = &self.plan.sides[side].topic;
         if is_finished {
             self.waiting.add((key, topic), &mut queues, new.held)?;
         } else {
+            let headers = record.headers();
+            new.headers
+                .extend(headers.map(|of| (String::from_utf8_lossy(of.key).into(), of.value.map(Vec::from))));
             self.waiting.add_unfinished((key, topic), &mut queues, new)?;
             continue_at_once(&mut self.timers, key)?;
         }
@@ -97,7 +104,7 @@ impl Window {
         cause: &Record<'_>,
         side: usize,
         queues: &mut Queues,
-        Unfinished { held, next }: &mut Unfinished,
+        Unfinished { held, next, headers }: &mut Unfinished,
         out: &mut Output<'_>,
     ) -> Result<bool> {
         let Self { plan, waiting, room, .. } = self;
@@ -109,7 +116,11 @@ impl Window {
             held.matched = true;
             partner.matched = true;
             let pair = plan.output(side, &held.value, Some(&partner.value));
-            out.record(cause).value(pair).timestamp(held.at.max(partner.at)).emit()?;
+            let output = headers.iter().fold(out.record(cause), |output, (name, value)| match value {
+                Some(value) => output.header(name.as_str(), &value[..]),
+                None => output.null_header(name.as_str()),
+            });
+            output.value(pair).timestamp(held.at.max(partner.at)).emit()?;
             Ok(true)
         })
     }

@@ -183,8 +183,17 @@ impl<'m> Change<'m> {
 impl<'m> Key<'m> {
     /// Reads the key of a record: a JSON object, a JSON string, or any other text.
     pub(crate) fn read(message: &'m Message) -> Option<Self> {
-        let fields = header(message, KEY_FIELDS_HEADER).filter(|_| message.is_tombstone());
-        let text = str::from_utf8(fields.or(message.key())?).ok()?;
+        let text = str::from_utf8(message.key()?).ok()?;
+        if let Some(names) = header(message, KEY_FIELDS_HEADER).filter(|_| message.is_tombstone())
+            && let Ok(names) = serde_json::from_slice::<Vec<Cow<'_, str>>>(names)
+            && let Ok(values) = serde_json::from_str::<Vec<&serde_json::value::RawValue>>(text)
+            && names.len() == values.len()
+        {
+            return Some(Self::Fields(
+                names.into_iter().zip(values.iter().map(|value| value.get())).collect(),
+                None,
+            ));
+        }
         if let Ok((fields, schema)) = members(text).and_then(without_schema) {
             return Some(match (fields.len(), get(&fields, "schema"), get(&fields, "payload")) {
                 (2, Some(schema), Some(value)) if schema.starts_with('{') => Self::Value(value.into()),

@@ -4,7 +4,7 @@
 //! one. All records of a row come from one partition, so each group sees them in their order.
 
 use change_fields::envelope::{Envelope, Envelopes};
-use millstream_sdk::description::{Description, GroupField, Groups, Keys};
+use millstream_sdk::description::{Description, GroupField, Groups, Keys, Kind};
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
 use millstream_sdk::{JsonFields, describe, json_text};
@@ -36,6 +36,7 @@ fn description(_: Config) -> Result<Description> {
     Ok(Description {
         groups: Some(Groups::Key),
         keys: Keys::Hashed,
+        writes: Some(Kind::Updates),
         keeps_time: true,
         ..Description::default()
     })
@@ -133,7 +134,9 @@ impl Regroup {
             }
             (json, _) => Ok(canonical(json)?.into_owned()),
         };
-        Ok(format!("[{}]", parts.iter().map(value).collect::<Result<Vec<_>>>()?.join(",")).into_bytes())
+        // 404 and "404" must meet, because the key of one's result depends on the other.
+        let values = parts.iter().map(value).collect::<Result<Vec<_>>>()?;
+        Ok(format!("[{}]", values.join(",").trim_matches('"')).into_bytes())
     }
 }
 

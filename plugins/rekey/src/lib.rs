@@ -20,7 +20,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use millstream_sdk::description::{Description, Keys, ROW_HEADER};
+use millstream_sdk::description::{CHANGE_HEADER, Description, Keys, ROW_HEADER};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Decimal, FieldPath, JsonFields};
 use record_identity::{By as Paths, Identity, Missing};
@@ -153,7 +153,17 @@ impl Transform for Rekey {
                     };
                     identity.of(&record)?
                 }
-                (None, Some((_, key))) => key.of(&record)?.map(String::into_bytes),
+                (None, Some((_, key))) => match key.of(&record) {
+                    // A TRUNCATE has no fields. A join must see it, whatever `on_error` says.
+                    Err(_)
+                        if self.source_header.is_some()
+                            && Change::of(&record, &self.envelopes).is_truncate =>
+                    {
+                        output = output.null_value().header(CHANGE_HEADER, "t");
+                        None
+                    }
+                    key => key?.map(String::into_bytes),
+                },
                 (None, None) => {
                     return Err(Error::stop(format!(
                         "`by` names no key for topic {topic:?}: add `{topic}: FIELD`"

@@ -52,3 +52,13 @@ pub fn check_whole(json: &str) -> Result<()> {
     }
     Ok(())
 }
+
+/// Stops the stage if a change of one captured table would replace that of another.
+pub fn check_same_table(old: &Origin, new: &Origin) -> Result<()> {
+    if old.table.zip(new.table).is_some_and(|(old, new)| old != new) {
+        return Err(Error::stop(
+            "the topic has the changes of two captured tables, which would replace each other: capture each table into a topic of its own",
+        ));
+    }
+    Ok(())
+}

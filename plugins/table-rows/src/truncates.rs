@@ -5,7 +5,7 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::state::Value;
 use serde::{Deserialize, Serialize};
 
-use crate::{STEP_ROWS, WORK, continue_at_once};
+use crate::{STEP_ROWS, WORK, check_same_table, continue_at_once};
 
 pub struct Truncates {
     table: &'static str,
@@ -27,6 +27,7 @@ impl Truncates {
 
     /// Notes a TRUNCATE, and sets the timer [`WORK`].
     pub fn add(&mut self, origin: Origin, timers: &mut Timers) -> Result<()> {
+        self.last.get(self.table)?.iter().try_for_each(|last| check_same_table(&last.origin, &origin))?;
         // A later one has overtaken it.
         if self.have_deleted(&origin)? {
             return Ok(());

@@ -13,15 +13,15 @@ use millstream_sdk::description::{
     Description, GroupField, Groups, Growth, KEY_FIELDS_HEADER, Kind, Origin, ROW_HEADER, Takes,
 };
 use millstream_sdk::prelude::*;
-use millstream_sdk::state::Bytes;
+use millstream_sdk::state::{Bytes, Value as _};
 use millstream_sdk::{Expected, JsonFields, JsonObject};
 use order::Criterion;
 use record_identity::{By, canonical, first_bits, sha256};
 use serde::{Deserialize, Serialize};
 use table_rows::shuffle::{Change, Envelopes};
 use table_rows::{
-    MadeWith, STEP_BYTES, STEP_ROWS, Truncates, WORK, begin_work, changed, check_whole, continue_at_once,
-    key_of_values, origin_of, prefix_of,
+    MadeWith, STEP_BYTES, STEP_ROWS, Truncates, WORK, begin_work, changed, check_same_table, check_whole,
+    continue_at_once, key_of_values, origin_of, prefix_of,
 };
 
 /// All ranks of a group fit the outputs of one call.
@@ -47,6 +47,8 @@ struct Top {
     order: Vec<Criterion>,
     limit: usize,
     rank: String,
+    /// The value of [`KEY_FIELDS_HEADER`].
+    key_names: Vec<u8>,
     json: JsonFields,
     envelopes: Envelopes,
     /// Those of `by`, and then those of `order`.
@@ -114,6 +116,7 @@ impl Transform for Top {
         Ok(Self {
             fields: fields.collect::<Result<_>>()?,
             made_with: MadeWith::open(&(&by, &order, limit, &rank))?,
+            key_names: Vec::from_iter(by.iter().chain([&rank]).cloned()).encode().map_err(Error::stop)?,
             by,
             order,
             limit,
@@ -142,6 +145,7 @@ impl Transform for Top {
             (None, _) => self.add(&record, None, origin),
             (Some(_), None) => self.truncates.add(origin, &mut self.timers),
             (Some(_), Some(key)) => {
+                self.rows.get(key)?.iter().try_for_each(|old| check_same_table(&old.origin, &origin))?;
                 self.delete(key, origin.at)?;
                 if record.value().is_none() || self.truncates.have_deleted(&origin)? {
                     return Ok(());
@@ -239,9 +243,15 @@ impl Top {
             if hash.as_ref() == before.get(rank - 1) {
                 continue;
             }
-            let (key, named) = self.key_of(&group, rank)?;
+            let number = rank.to_string();
+            let key =
+                key_of_values(&Vec::from_iter(group.values.iter().chain([&number]).map(String::as_str)))?;
             let output = out.record(timer).key(key).timestamp(at);
-            let output = if self.by.is_empty() { output } else { output.header(KEY_FIELDS_HEADER, named) };
+            let output = if self.by.is_empty() {
+                output
+            } else {
+                output.header(KEY_FIELDS_HEADER, &self.key_names[..])
+            };
             let Some(value) = value else {
                 output.null_value().emit()?;
                 continue;
@@ -263,18 +273,6 @@ impl Top {
             self.groups.put(name, group)?
         }
         Ok(behind.len())
-    }
-
-    /// Returns the key of a result, and an object with the same values by their names.
-    fn key_of(&self, group: &Group, rank: usize) -> Result<(String, String)> {
-        let (rank, mut named) = (rank.to_string(), JsonObject::parse("{}")?);
-        let values: Vec<&str> = group.values.iter().chain([&rank]).map(String::as_str).collect();
-        self.by
-            .iter()
-            .chain([&self.rank])
-            .zip(&values)
-            .try_for_each(|(name, json)| named.set_json(name, json))?;
-        Ok((key_of_values(&values)?, named.to_string()))
     }
 }
 

@@ -11,7 +11,7 @@ pub use origin::Origin;
 pub const CHANGE_HEADER: &str = "cdc.op";
 /// Marks the records that a transform with [`Takes::Rows`] gets from a table. Its value is `PARTITION OFFSET`.
 pub const ROW_HEADER: &str = "millstream.row";
-/// In a tombstone whose key is a list of values: a JSON object with the same values by their names.
+/// In a row whose key is a JSON array of values: an array of their names.
 pub const KEY_FIELDS_HEADER: &str = "millstream.key";
 /// Marks the tombstone that the host writes for a row that a plugin has dropped.
 pub const DROPPED_HEADER: &str = "millstream.dropped";

@@ -230,7 +230,7 @@ fn end_of(prefix: &[u8]) -> Vec<u8> {
     [prefix, &[u8::MAX]].concat()
 }
 
-/// Reverses the order of keys that have one length.
+/// Reverses the order of keys of which none begins another.
 fn inverted(order: Vec<u8>) -> Vec<u8> {
     order.into_iter().map(|byte| !byte).collect()
 }

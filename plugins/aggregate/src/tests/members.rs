@@ -97,3 +97,12 @@ fn the_members_of_a_value_that_is_removed_are_deleted() {
     check(&mut after, [record(0, "k", r#"{"x":1}"#)], &[r#"k {"n":5001,"v":null}"#]);
     assert_eq!(after.state("members").len(), 0);
 }
+
+#[test]
+fn first_and_last_can_take_a_record_without_a_value() {
+    let records = ["{}", r#"{"x":1}"#, r#"{"x":null}"#];
+    for end in ["first", "last"] {
+        check_value(&format!(r#"{{"{end}":"x"}}"#), &records, "1");
+        check_value(&format!(r#"{{"{end}":"x","nulls":"keep"}}"#), &records, "null");
+    }
+}

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 
 use millstream_sdk::description::ROW_HEADER;
+use millstream_sdk::state::Bytes;
+use millstream_sdk::{Output, Record, Result, State};
 
 use super::*;
 
 const ALL: &str = r#"{"by": "g", "values": {"n": "count", "c": {"count": "x"}, "sum": {"sum": "x"},
     "min": {"min": "x"}, "max": {"max": "x"}, "avg": {"average": "x"}, "p": {"percentile": 50, "of": "x"},
     "d": {"distinct": "v"}, "top": {"top": 2, "of": "v"}, "heavy": {"top": 3, "of": "v", "sum": "w"},
-    "first": {"first": "v"}, "last": {"last": "x"}}}"#;
+    "first": {"first": "v"}, "last": {"last": "x"}, "end": {"last": "x", "nulls": "keep"}}}"#;
 
 fn row(input: Input) -> Input {
     input.header(ROW_HEADER, "")
@@ -45,7 +47,8 @@ fn all_values_equal_those_of_the_present_rows_as_events() {
                 let key = below(3 + usize::try_from(seed).unwrap() * 2).to_string();
                 rows.retain(|(other, _)| *other != key);
                 let x = numbers.get(below(12)).map_or(String::new(), |x| format!(r#","x":{x}"#));
-                let value = format!(r#"{{"g":{},"v":{},"w":{}{x}}}"#, below(2), values[below(9)], below(3));
+                let group = ["0", "1", r#""1""#][below(3)];
+                let value = format!(r#"{{"g":{},"v":{},"w":{}{x}}}"#, group, values[below(9)], below(3));
                 let new = (below(4) > 0).then(|| record(below(3).try_into().unwrap(), &key, &value));
                 batch.push(row(new.clone().unwrap_or(Input::null().key(&key))));
                 rows.extend(new.map(|new| (key, new)));
@@ -102,4 +105,18 @@ fn an_envelope_that_changes_a_row_is_no_event() {
         let error = harness(r#"{"by":[],"values":{"n":"count"}}"#).run([Input::value(value)]).unwrap_err();
         assert!(error.reason().contains("`read: table`"), "{error:?}");
     }
+}
+
+/// Stores totals without settings, as an earlier release did.
+#[millstream_sdk::transform]
+fn earlier_totals(record: Record, _out: &mut Output, totals: &mut State<Bytes>) -> Result<()> {
+    totals.put(record.key(), Bytes::from(record.text()?))
+}
+
+#[test]
+fn stored_groups_that_shared_a_key_continue_with_two() {
+    let mut earlier = Harness::<earlier_totals>::new("null").unwrap();
+    earlier.run([r#"{"g":7}"#, r#"{"g":"7"}"#].map(|group| record(0, group, r#"{"count":5}"#))).unwrap();
+    let mut harness = earlier.upgrade(r#"{"by":"g","values":{"n":"count"}}"#).unwrap();
+    check(&mut harness, [record(0, "k", r#"{"g":7}"#)], &[r#"["7"] {"g":"7","n":5}"#, r#"7 {"g":7,"n":6}"#]);
 }
