@@ -36,7 +36,7 @@ pub use granted_paths::replace_granted_paths;
 pub use level::needs_of_level_2;
 pub use load::{DirPlugins, OCI, PluginSource, PluginVersion, Versions};
 pub use look_ups::unknown_tables;
-pub use millstream_description::Groups;
+pub use millstream_description::{Groups, KEY_FIELDS_HEADER};
 pub use node::file_values;
 pub use passwords::{PASSWORD_REMEDY, refuse_passwords};
 pub use plan::{Plan, Planned, Reading, Shuffle, Step, make_plan};

@@ -52,7 +52,7 @@ pub use pool::{MemoryLease, MemoryPool};
 pub use stage_states::{StateEntry, StatePartition};
 pub use standby::StateStandby;
 pub use table::{StageTable, TableCopy};
-pub(crate) use table_rows::{is_envelope, is_truncate};
+pub(crate) use table_rows::{MOVED_HEADER, is_envelope, is_truncate};
 pub use timer::is_event_timer;
 
 pub(crate) use call::{CallError, StateCall, StateChanges, StoreFormats, check_formats};

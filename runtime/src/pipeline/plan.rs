@@ -65,6 +65,9 @@ struct PartPlan {
     deletes_behind_compaction: bool,
     is_regrouped: bool,
     writes: Edge,
+    /// The tables of which all partitions are read, although they are `partitioned`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    whole_tables: Vec<String>,
 }
 
 /// The plan for one plugin of a part.
@@ -118,6 +121,22 @@ impl Plan {
 
     pub(super) fn is_regrouped(&self, part: &str) -> bool {
         self.parts.get(part).is_some_and(|part| part.is_regrouped)
+    }
+
+    pub(super) fn reads_whole_table(&self, part: &str, table: &String) -> bool {
+        self.parts.get(part).is_some_and(|part| part.whole_tables.contains(table))
+    }
+
+    /// True if a stage computes a table from its state.
+    pub fn computes_table(&self, part: &str) -> bool {
+        let mut plugins = self.facts.descriptions.get(part).into_iter().flatten();
+        self.parts.get(part).is_some_and(|part| part.writes.is_table())
+            && plugins.any(|plugin| plugin.has_state && plugin.writes == Some(Kind::Table))
+    }
+
+    /// True if a topic is compacted, or declared as a table.
+    pub fn keeps_rows(&self, topic: &str) -> bool {
+        self.facts.kinds.get(topic).map_or(self.facts.compacted.contains(topic), |kind| *kind == Kind::Table)
     }
 
     pub(super) fn deletes_behind_compaction(&self, part: &str) -> bool {

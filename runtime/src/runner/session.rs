@@ -69,6 +69,8 @@ pub(crate) struct Session {
     counts: UnitCounts,
     /// False during `init`, which may neither use topics nor wait.
     has_begun: bool,
+    /// The monotonic time from which a source is noted as caught up again.
+    next_caught_up: Duration,
     /// True if the instance has committed, so that not all of its work is repeated after a crash.
     has_progressed: bool,
     /// Cancelled to stop the instance.
@@ -110,6 +112,7 @@ impl Session {
             stopped_at: BTreeMap::new(),
             counts: UnitCounts::default(),
             has_begun: false,
+            next_caught_up: Duration::ZERO,
             has_progressed: false,
             stop: CancellationToken::new(),
             shutdown: Shutdown::default(),

@@ -4,18 +4,19 @@ pub(super) mod crash_lines;
 mod deletes;
 mod stamps;
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
 use millstream_record::varint::{put_varint, put_varlong, varint_bytes, varlong_bytes};
 
 use self::crash_lines::CrashLines;
-use self::deletes::Deleter;
+use self::deletes::{Deleter, with_tombstones};
 use self::stamps::Stamps;
 use super::deployment::track_record::TrackRecord;
 use super::rejection::Rejection;
 use super::rejection::undecoded::with_remedy;
-use super::spec::StagePlugin;
+use super::spec::{OnError, StagePlugin};
 use super::status::StageShared;
 use crate::batch::{InputBatch, InputRecord, Lineage, Span};
 use crate::clock::SharedClock;
@@ -35,6 +36,8 @@ pub(crate) struct Chain {
     topics: Vec<Arc<str>>,
     clock: SharedClock,
     rejected: Vec<Rejection>,
+    /// A row that one of so many first plugins rejects is deleted.
+    deleting_plugins: usize,
     /// The input of the last plugin that was called; none if that is the stage's own input.
     derived: Option<InputBatch>,
     /// The index of the last plugin that was called; none if `derived` or the input is the result.
@@ -148,6 +151,11 @@ impl Chain {
             topics,
             clock,
             rejected,
+            deleting_plugins: if shared.spec.on_error == OnError::Stop {
+                0
+            } else {
+                shared.spec.keys.deleting_plugins
+            },
             derived,
             last,
             field,
@@ -206,10 +214,40 @@ impl Chain {
                 self.restart(index).await.map_err(|error| (index, PluginError::Stop(error.to_string())))?;
             }
         }
+        self.transform_once(input, None).await?;
+        // The earlier version of a rejected row is outdated. So the batch is mapped again, with a tombstone in the row's place.
+        let mut deleted = BTreeMap::new();
+        while self.timers_ms.is_none() {
+            let mut blamed = None;
+            for rejection in
+                self.rejected.iter().filter(|of| of.plugin.is_some_and(|at| at < self.deleting_plugins))
+            {
+                let (key, value, _) = input.fields(&input.records[rejection.origin as usize]).fields();
+                if key.and(value).is_some() && !deleted.contains_key(&rejection.origin) {
+                    deleted.insert(rejection.origin, rejection.clone());
+                    blamed = rejection.plugin;
+                }
+            }
+            let Some(plugin) = blamed else { break };
+            let replaced = with_tombstones(input, |index| deleted.contains_key(&index));
+            self.transform_once(input, Some(replaced.map_err(|why| (plugin, PluginError::Stop(why)))?))
+                .await?;
+        }
+        self.rejected.splice(..0, deleted.into_values());
+        Ok(())
+    }
+
+    /// Maps `input`, or the records that replace it.
+    async fn transform_once(
+        &mut self,
+        input: &InputBatch,
+        replaced: Option<InputBatch>,
+    ) -> Result<(), (usize, PluginError)> {
         self.rejected.clear();
         (self.last, self.changes) = (None, None);
         self.timers_ms = timers_of(input).map(|_| self.clock.wall_ms());
-        self.derived = self.stamps.begin(input, self.field.as_ref().filter(|_| self.timers_ms.is_none()));
+        self.derived =
+            self.stamps.begin(input, self.field.as_ref().filter(|_| self.timers_ms.is_none())).or(replaced);
         // Timers go to the plugin that has set them.
         let (count, with_state) = (self.links.len(), self.states.as_ref().map(|(index, _)| *index));
         let first = with_state.filter(|_| self.timers_ms.is_some()).unwrap_or(0);

@@ -174,6 +174,8 @@ pub struct KeyUse {
     pub broadcasts: bool,
     /// False for a stage that release 0.3 has applied.
     pub is_planned: bool,
+    /// A row that one of so many first plugins rejects is deleted.
+    pub deleting_plugins: usize,
 }
 
 /// The handling of the rows of a table that a plugin drops.

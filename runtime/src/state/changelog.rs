@@ -7,7 +7,7 @@ use millstream_record::{AppendError, BatchBuilder, Compression, Header, RecordBa
 
 use super::changes::Changes;
 use super::entry::Entry;
-use super::table_rows::{TRUNCATE, encode_row, is_truncate, key_of_series, table_in};
+use super::table_rows::{MOVED, MOVED_HEADER, TRUNCATE, encode_row, is_truncate, key_of_series, table_in};
 use crate::batch::UNCOMPRESSED_BYTES_MAX;
 
 /// The largest key and value together. A batch with one such record fits the default of `max.message.bytes`.
@@ -105,13 +105,16 @@ pub(super) fn decode(
             let header = |name: &str| {
                 header(name).or(table.as_ref().filter(|_| name == "cdc.table").map(String::as_bytes))
             };
+            let moved = header(MOVED_HEADER).filter(|_| record.key.is_none());
+            let offset = moved.map_or(batch.offset_of(&record), |_| MOVED.into());
             // The copy knows its partition.
-            let origin = Origin::new(0, batch.offset_of(&record), batch.timestamp_of(&record), header);
+            let origin = Origin::new(0, offset, batch.timestamp_of(&record), header);
             encode_row(record.key.and(record.value), &origin, &mut row);
             let entry = Entry { bytes: &row[..], format: 0, expires_ms: None };
             changes.put(key, &entry);
             if record.key.is_none() {
-                changes.put(&key_of_series(&origin), &entry);
+                // Those from different partitions can overtake each other.
+                changes.put(&[&key_of_series(&origin), moved.unwrap_or_default()].concat(), &entry);
             }
             continue;
         }

@@ -137,6 +137,9 @@ impl Tables {
             for &partition in of_stage.iter().take(if table.is_partitioned { usize::MAX } else { 1 }) {
                 partitions.extend(self.partitions_of(table, &Changelog { partition, ..stage.clone() })?);
             }
+            // A TRUNCATE in any partition deletes rows of these.
+            let others = if table.is_partitioned { self.started_parts(&table.topic) } else { Vec::new() };
+            partitions.extend(others.iter().map(|part| part.copy.of().partition));
             let partitions = Vec::from_iter(partitions);
             self.add_partitions_of(table, stage).await?;
             let ends = self.copies.changelogs().ends(&copy_of(table, 0, stage), &partitions).await?;
@@ -145,8 +148,21 @@ impl Tables {
                 let closed = || StateError::Unavailable(format!("table {:?} is not open", table.name));
                 self.reach(&*part.ok_or_else(closed)?, &ends.topic_id, end).await?;
             }
+            if others.iter().any(|part| !part.truncates.borrow().is_empty())
+                && self.placement.partitions(&table.topic) > Some(1)
+            {
+                return Err(StateError::Fatal(format!(
+                    "table {:?} has a TRUNCATE, which the look-ups in its other partitions would miss: delete \"partitioned\"",
+                    table.name
+                )));
+            }
         }
         Ok(())
+    }
+
+    fn started_parts(&self, topic: &Arc<str>) -> Vec<Arc<TablePart>> {
+        let of_topic = (Arc::clone(topic), 0)..=(Arc::clone(topic), i32::MAX);
+        lock(&self.started).range(of_topic).filter_map(|(_, part)| part.upgrade()).collect()
     }
 
     /// Opens the partitions that were added to the topics of whole tables.
@@ -180,9 +196,7 @@ impl Tables {
     /// Returns the copies of all tables. Blocks.
     pub(super) fn copies(&self) -> Vec<TableCopy> {
         let describe = |StageTable { name, topic, .. }: &StageTable| {
-            let of_topic = (Arc::clone(topic), 0)..=(Arc::clone(topic), i32::MAX);
-            let parts: Vec<_> =
-                lock(&self.started).range(of_topic).filter_map(|(_, part)| part.upgrade()).collect();
+            let parts = self.started_parts(topic);
             let sizes: Vec<_> = parts.iter().map(|part| part.copy.whole_size()).collect();
             TableCopy {
                 name: name.clone(),

@@ -26,6 +26,10 @@ const TOMBSTONE: u8 = 0;
 const ORIGIN_BYTES: usize = 28;
 /// The key of a tombstone that stands for the last TRUNCATE of a partition. It also begins those for each series.
 pub(super) const TRUNCATE: &[u8] = b"\xff\0millstream.truncate";
+/// Marks a TRUNCATE that a stage has put among the rows of other partitions. Its value is the partition that it came from.
+pub(crate) const MOVED_HEADER: &str = "millstream.moved";
+/// The offset and the partition of such a TRUNCATE: only its timestamp tells which rows came before it.
+pub(super) const MOVED: i32 = -1;
 
 /// True if a record without a key is a TRUNCATE, by its mark or by Debezium's envelope.
 pub(crate) fn is_truncate(mark: Option<&[u8]>, value: Option<&[u8]>) -> bool {
@@ -39,7 +43,7 @@ pub(crate) fn is_envelope(value: Option<&[u8]>, op: &str) -> bool {
         let parts = || ["source", "before", "after"].into_iter().filter_map(&field).count();
         field("op") == Some(op) && (parts() > 1 || (op == r#""t""# && field("source").is_some()))
     };
-    str::from_utf8(value.unwrap_or_default()).is_ok_and(|json| json.contains(op))
+    str::from_utf8(value.unwrap_or_default()).is_ok_and(|json| json.contains(r#""op""#) && json.contains(op))
         && (has("") || has("/payload"))
 }
 
@@ -105,7 +109,8 @@ impl Row {
         let mut numbers = &numbers[..];
         let (at, offset, table) = (numbers.get_i64(), numbers.get_i64(), NonZeroU32::new(numbers.get_u32()));
         let epoch = NonZeroU32::new(numbers.get_u32()).map(|series| (series, numbers.get_u32()));
-        Ok(Self { value, origin: Origin { partition: of.of().partition, offset, at, table, epoch } })
+        let partition = if offset == i64::from(MOVED) { MOVED } else { of.of().partition };
+        Ok(Self { value, origin: Origin { partition, offset, at, table, epoch } })
     }
 
     /// Returns the value, unless a TRUNCATE has deleted it.

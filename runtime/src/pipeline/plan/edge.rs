@@ -69,6 +69,8 @@ impl Edge {
     pub(super) fn broken(self, cause: &str) -> Self {
         if self.is_table() {
             Self { kind: Some(Kind::Updates), cause: cause.to_owned(), ..self }
+        } else if self.dropped_by.is_some() && !self.cause.contains(cause) {
+            Self { cause: format!("{cause}, and {}", self.cause), ..self }
         } else {
             self
         }

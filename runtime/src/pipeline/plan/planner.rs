@@ -38,7 +38,7 @@ pub(super) fn decide(
     for part in &spec.stages {
         planner.output_of(part);
     }
-    spec.stages.iter().for_each(|part| planner.check_look_ups(part));
+    spec.stages.iter().for_each(|part| planner.plan_look_ups(part));
     planner.parts
 }
 
@@ -64,6 +64,14 @@ pub(in super::super) fn writes(part: &StageDefinition, topic: &str) -> bool {
 
 fn reads(part: &StageDefinition, topic: &str) -> bool {
     part.position != Position::Ingest && part.from.iter().any(|(from, _)| from == topic)
+}
+
+/// True if a plugin takes each change as an event, although its stage does not ask for that.
+fn makes_events_of_changes(part: &StageDefinition, plugin: &Description, edge: &Edge) -> bool {
+    plugin.takes == Takes::Any
+        && plugin.writes == Some(Kind::Events)
+        && edge.has_changes()
+        && part.reading.stated.is_none()
 }
 
 fn sink_keeps_rows(sink: &Description, edge: &Edge) -> bool {
@@ -194,7 +202,11 @@ impl<'a> Planner<'a> {
                 edge = self.without_deletes(part, at, &who, edge);
             }
             plan.deletes.push(deletes);
+            let repeats_rows = makes_events_of_changes(part, plugin, &edge) && !edge.is_marked;
             edge = edge.after(plugin, &who);
+            if repeats_rows {
+                edge = edge.stated(Kind::Updates, format!("{who} writes a record for each version of a row"));
+            }
         }
         plan.writes = edge.clone();
         self.check_other_readers(part, &plan);
@@ -215,7 +227,7 @@ impl<'a> Planner<'a> {
             return edge;
         }
         let cause = format!("{who} can drop rows without deleting them");
-        let cause = if edge.is_table() { cause } else { format!("{}, and {cause}", edge.cause) };
+        let cause = if edge.cause.is_empty() { cause } else { format!("{}, and {cause}", edge.cause) };
         Edge { kind: Some(Kind::Updates), dropped_by: Some(stage), cause, ..edge }
     }
 
@@ -308,22 +320,19 @@ impl<'a> Planner<'a> {
         self.problems.error(used.place, message, Some(remedy));
     }
 
-    /// Warns of a look-up that reads only some partitions of a captured table, whose TRUNCATEs are in one.
-    fn check_look_ups(&mut self, part: &StageDefinition) {
+    /// Lets a look-up read all partitions of a captured table, because a TRUNCATE is in only one.
+    fn plan_look_ups(&mut self, part: &StageDefinition) {
         for table in part.tables.iter().filter(|table| table.is_partitioned) {
             let edge = self.topic(&table.topic);
             if edge.is_marked && !edge.is_compacted {
-                let message =
-                    format!("table {:?} of stage {:?} keeps rows after a TRUNCATE", table.name, part.name);
-                self.problems.warning(part.place, message, Some("delete \"partitioned\"".to_owned()));
+                self.parts.entry(part.name.clone()).or_default().whole_tables.push(table.name.clone());
             }
         }
     }
 
     /// Refuses a plugin that would take updates as new records.
     fn check_events(&mut self, part: &StageDefinition, used: &PluginUse, plugin: &Description, edge: &Edge) {
-        let makes_events = plugin.takes == Takes::Any && plugin.writes == Some(Kind::Events);
-        if makes_events && edge.has_changes() && part.reading.stated.is_none() {
+        if makes_events_of_changes(part, plugin, edge) {
             let message = format!(
                 "plugin {:?} of stage {:?} takes each change of a table as an event, unless compaction has removed it",
                 used.name, part.name

@@ -16,6 +16,7 @@ fn check(parts: &str, expected: &str) {
         "move": {"keys": "changed"},
         "sum": {"groups": {"fields": ["a"]}, "takes": "rows", "writes": "table", "has_state": true},
         "window": {"groups": "key", "takes": "events", "writes": "events", "has_state": true},
+        "pair": {"groups": "key", "writes": "events", "has_state": true},
         "capture": {"writes": "table", "marks_changes": true},
         "upsert": {"takes": "rows"},
         "copy": {"takes": "marked_rows"},
@@ -87,4 +88,16 @@ fn rows_are_deleted_only_for_readers_that_keep_them() {
         &format!("{source}, stages: {{old: {{from: in, read: table, plugin: sum, to: x}}}}"),
         "old regroups",
     );
+}
+
+#[test]
+fn events_that_are_made_of_changes_count_only_on_purpose() {
+    for (read, expected) in [("", "Warning, Error"), ("read: events,", "")] {
+        check(
+            &format!(
+                "stages: {{a: {{from: rows, {read} plugin: pair, to: x}}, b: {{from: x, plugin: sum, to: y}}}}"
+            ),
+            expected,
+        );
+    }
 }

@@ -1,6 +1,7 @@
 //! Host calls that send messages, and that load and save a source's position.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use millstream_record::{BatchBuilder, Header};
 
@@ -18,6 +19,9 @@ const POSITION_BYTES_MAX: usize = 64 * 1024;
 const WOULD_REPEAT: &str = "it would duplicate records: it was interrupted after it had sent more than output_bytes_max \
     without saving a position. To continue with these duplicates, apply the file with \"delivery: at-least-once\". To \
     prevent this, raise that limit of the plugin, or save positions more often";
+
+/// `apply` deletes the note of a source whose options change, and the old instance must not write it again before it ends.
+const CAUGHT_UP_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Session {
     pub(crate) async fn send(&mut self, messages: &[Outgoing<'_>]) -> Result<()> {
@@ -68,7 +72,9 @@ impl Session {
     /// Lets look-ups begin, unless messages are still to be written.
     pub(crate) async fn note_caught_up(&mut self) {
         self.flush_before_wait().await;
-        if self.has_begun && self.output.is_empty() {
+        let now = self.shared.clock().monotonic();
+        if self.has_begun && self.output.is_empty() && now >= self.next_caught_up {
+            self.next_caught_up = now + CAUGHT_UP_INTERVAL;
             self.stop.run_until_cancelled(self.shared.note_caught_up()).await;
         }
     }

@@ -2,12 +2,12 @@
 //! passed, so it becomes a tombstone. Tombstones and TRUNCATEs pass whatever the plugin says.
 
 use millstream_description::{CHANGE_HEADER, DROPPED_HEADER, GONE_HEADER, UNCHANGED};
-use millstream_record::RecordBody;
-use millstream_record::varint::put_varint;
+use millstream_record::{Header, RecordBody};
 
+use super::next_input;
 use crate::batch::{InputBatch, Span};
 use crate::outputs::{OutputRecord, Transformed};
-use crate::stage::output::repartition::{length, put_bytes};
+use crate::stage::output::repartition::put_body;
 use crate::stage::spec::{Deletes, KeyUse};
 use crate::state::{is_envelope, is_truncate};
 
@@ -79,6 +79,20 @@ impl Deleter {
     }
 }
 
+/// Returns a batch in which the records with some indexes are tombstones.
+pub(super) fn with_tombstones(
+    input: &InputBatch,
+    is_deleted: impl Fn(u32) -> bool,
+) -> Result<InputBatch, String> {
+    let mut out = Transformed::default();
+    for (index, record) in (0..).zip(&input.records) {
+        let body =
+            is_deleted(index).then(|| put_tombstone(input.fields(record), &mut out.payload)).transpose()?;
+        out.outputs.push(OutputRecord { index, topic: None, partition: None, timestamp: None, body });
+    }
+    Ok(next_input(input, &out))
+}
+
 fn put_tombstone(dropped: RecordBody<'_>, payload: &mut Vec<u8>) -> Result<Span, String> {
     let (key, value, headers) = dropped.fields();
     if key.is_none() {
@@ -91,17 +105,12 @@ fn put_tombstone(dropped: RecordBody<'_>, payload: &mut Vec<u8>) -> Result<Span,
                     with REPLICA IDENTITY FULL, or add `read: events` to the stage to keep such rows"
             .to_owned());
     }
-    let start = payload.len();
-    put_bytes(payload, key);
-    put_bytes(payload, None);
-    put_varint(payload, length(headers.len() + 1));
-    for (name, value) in
-        headers.map(|of| (of.key, of.value)).chain([(DROPPED_HEADER.as_bytes(), Some(&[][..]))])
-    {
-        put_bytes(payload, Some(name));
-        put_bytes(payload, value);
-    }
-    Ok(Span::new(start, payload.len()))
+    Ok(put_body(
+        payload,
+        key,
+        None,
+        headers.chain([Header { key: DROPPED_HEADER.as_bytes(), value: Some(&[]) }]),
+    ))
 }
 
 fn failure(what: &str) -> String {

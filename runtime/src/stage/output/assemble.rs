@@ -4,15 +4,17 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use millstream_description::CHANGE_HEADER;
 use millstream_port::OutputBatch;
-use millstream_record::{AppendError, BatchBuilder, Compression, RecordBody};
+use millstream_record::{AppendError, BatchBuilder, Compression, Header, RecordBody};
 
-use super::repartition::REPARTITION_PREFIX;
+use super::repartition::{REPARTITION_PREFIX, put_body};
 use super::topic::{OutputTopic, Refusal};
 use crate::batch::{InputBatch, UNCOMPRESSED_BYTES_MAX};
 use crate::partitioner::Partitioner;
 use crate::stage::chain::{ChainOutput, ChainRecord};
 use crate::stage::rejection::Rejection;
+use crate::state::{MOVED_HEADER, is_truncate};
 
 /// The size at which a batch is closed, even if its topic would take more.
 const BATCH_BYTES_MAX: usize = 1024 * 1024 - 4096;
@@ -168,6 +170,16 @@ impl Assembler {
             open.input = Some(Arc::clone(&input.topic));
             (0..open.topic.partitions).for_each(|partition| self.close(topic, partition));
         }
+        let keeps_order = placing
+            .stays_with
+            .is_some_and(|count| count == 1 || count == self.topics[topic].topic.partitions);
+        if !keeps_order
+            && !placing.broadcasts
+            && let Some(body) =
+                moved_truncate(record.body, input.partition).filter(|body| self.shares(topic, parsed(body)))
+        {
+            return self.append(topic, partition, record.timestamp, &body);
+        }
         let is_for_all = placing.broadcasts && parsed(record.body).fields().0.is_none();
         for partition in
             if is_for_all { 0..self.topics[topic].topic.partitions } else { partition..partition + 1 }
@@ -258,6 +270,21 @@ impl Assembler {
         let topic = Arc::clone(&self.topics[topic].topic.name);
         self.finished.push(OutputBatch { topic, partition, records, bytes });
     }
+}
+
+/// Returns Debezium's TRUNCATE with the mark that it has left this partition. None for any other record.
+fn moved_truncate(body: &[u8], partition: i32) -> Option<Vec<u8>> {
+    let (key, value, headers) = parsed(body).fields();
+    (key.is_none() && is_truncate(None, value) && headers.last_of(CHANGE_HEADER.as_bytes()).is_none()).then(
+        || {
+            let partition = partition.to_string();
+            let mark = Header { key: MOVED_HEADER.as_bytes(), value: Some(partition.as_bytes()) };
+            let mut marked = Vec::new();
+            // The headers of a repartition topic must stay the last ones.
+            put_body(&mut marked, None, value, [mark].into_iter().chain(headers));
+            marked
+        },
+    )
 }
 
 fn finished(batch: BatchBuilder) -> Bytes {

@@ -9,6 +9,7 @@
 
 use std::sync::Arc;
 
+use millstream_description::ROW_HEADER;
 use millstream_record::varint::put_varint;
 use millstream_record::{Header, Headers};
 
@@ -43,7 +44,7 @@ pub(crate) fn with_source(input: InputBatch) -> InputBatch {
     }
     for (index, record) in (0..).zip(&input.records) {
         let (mut key, value, headers) = input.fields(record).fields();
-        let (start, mut kept) = (out.payload.len(), headers.len());
+        let mut kept = headers.len();
         if let Some((name, partition, offset)) = source_in(headers.clone()) {
             topic.get_or_insert_with(|| Arc::from(name));
             places.push((record.offset_delta, partition, offset));
@@ -53,14 +54,7 @@ pub(crate) fn with_source(input: InputBatch) -> InputBatch {
         {
             (key, kept) = (own.value, kept - 1);
         }
-        put_bytes(&mut out.payload, key);
-        put_bytes(&mut out.payload, value);
-        put_varint(&mut out.payload, length(kept));
-        for Header { key, value } in headers.take(kept) {
-            put_bytes(&mut out.payload, Some(key));
-            put_bytes(&mut out.payload, value);
-        }
-        let body = Some(Span::new(start, out.payload.len()));
+        let body = Some(put_body(&mut out.payload, key, value, headers.take(kept)));
         out.outputs.push(OutputRecord { index, topic: None, partition: None, timestamp: None, body });
     }
     let topic = topic.filter(|_| places.len() == input.records.len());
@@ -75,11 +69,44 @@ fn source_in(headers: Headers<'_>) -> Option<(&str, i32, i64)> {
     Some((words.next()?, words.next()?.parse().ok()?, words.next()?.parse().ok()?))
 }
 
-pub(in crate::stage) fn put_bytes(payload: &mut Vec<u8>, bytes: Option<&[u8]>) {
+/// Removes the header with which a producer could pass its record off as one from the shuffle of a table.
+pub(crate) fn without_row_marks(input: InputBatch) -> InputBatch {
+    let is_mark = |header: &Header<'_>| header.key == ROW_HEADER.as_bytes();
+    if !input.records.iter().any(|record| input.fields(record).fields().2.any(|header| is_mark(&header))) {
+        return input;
+    }
+    let mut out = Transformed::default();
+    for (index, record) in (0..).zip(&input.records) {
+        let (key, value, headers) = input.fields(record).fields();
+        let body = Some(put_body(&mut out.payload, key, value, headers.filter(|header| !is_mark(header))));
+        out.outputs.push(OutputRecord { index, topic: None, partition: None, timestamp: None, body });
+    }
+    InputBatch { lineage: Vec::new(), ..next_input(&input, &out) }
+}
+
+/// Appends the body of a record, and returns its place.
+pub(in crate::stage) fn put_body<'h>(
+    payload: &mut Vec<u8>,
+    key: Option<&[u8]>,
+    value: Option<&[u8]>,
+    headers: impl Iterator<Item = Header<'h>> + Clone,
+) -> Span {
+    let start = payload.len();
+    put_bytes(payload, key);
+    put_bytes(payload, value);
+    put_varint(payload, length(headers.clone().count()));
+    for Header { key, value } in headers {
+        put_bytes(payload, Some(key));
+        put_bytes(payload, value);
+    }
+    Span::new(start, payload.len())
+}
+
+fn put_bytes(payload: &mut Vec<u8>, bytes: Option<&[u8]>) {
     put_varint(payload, bytes.map_or(-1, |bytes| length(bytes.len())));
     payload.extend_from_slice(bytes.unwrap_or_default());
 }
 
-pub(in crate::stage) fn length(length: usize) -> i32 {
+fn length(length: usize) -> i32 {
     i32::try_from(length).expect("it was read from a record")
 }

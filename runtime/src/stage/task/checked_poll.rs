@@ -26,6 +26,10 @@ pub(super) async fn checked_poll(
     let Some(states) = &shared.states else { return Ok(polled) };
     check_input(&shared.spec, states)?;
     if !polled.fetched.is_empty() && !shared.spec.tables.is_empty() {
+        // A source may have been changed or reset.
+        if shared.until_loaded().await {
+            shared.set_state(StageState::Running);
+        }
         let partitions = polled.fetched.iter().map(|fetched| fetched.partition).collect();
         with_table_waits(shared, states, states.update_tables(&partitions)).await?;
     }

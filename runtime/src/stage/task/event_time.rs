@@ -87,14 +87,19 @@ impl StageShared {
         }
     }
 
-    /// Waits until the parts that fill the tables of this stage have caught up.
-    pub(super) async fn until_loaded(&self) {
+    /// Waits until the parts that fill the tables of this stage have caught up. Returns true if they had not.
+    pub(super) async fn until_loaded(&self) -> bool {
+        let has_waited = AtomicBool::new(false);
         if let Some(EventTime { flows, .. }) = &self.event_time
             && !self.spec.tables.is_empty()
         {
-            let report = |reason| self.set_state(StageState::Waiting { reason });
+            let report = |reason| {
+                has_waited.store(true, Ordering::Relaxed);
+                self.set_state(StageState::Waiting { reason });
+            };
             flows.until_loaded(&self.spec.pipeline, &self.spec.name, &report).await;
         }
+        has_waited.into_inner()
     }
 
     /// Returns the notes with which the last owner has left these partitions.

@@ -29,7 +29,8 @@ impl BatchProcessor {
         let refused = self.unit.assembler.check(&output, now_ms);
         let rejections = Rejections::new([output.rejected, &refused].concat());
         let letters = self.apply_on_error(topology, input, rejections.as_slice(), now_ms)?;
-        let KeyUse { is_always_hashed, partitioner, broadcasts, .. } = self.shared.spec.keys;
+        let KeyUse { is_always_hashed, partitioner, broadcasts, deleting_plugins, .. } =
+            self.shared.spec.keys;
         let placing = Placing {
             stays_with: (!is_always_hashed).then(|| topology.partitions_behind(input)),
             partitioner,
@@ -51,7 +52,8 @@ impl BatchProcessor {
         }
         let assembler = &mut self.unit.assembler;
         let Ok(()) = output.for_each(|record| {
-            if !rejections.contains(record.origin)
+            // The outputs of a rejected row are those of its tombstone.
+            if (deleting_plugins > 0 || !rejections.contains(record.origin))
                 && (refused.is_empty() || assembler.takes_output(&record, now_ms).is_ok())
             {
                 assembler.push(input, placing, &record);

@@ -19,6 +19,7 @@ use crate::plugin::PluginError;
 use crate::stage::deployment::instances::{DeployedChains, not_started, start_chains};
 use crate::stage::deployment::{AfterCrash, Crash};
 use crate::stage::observe::consumer_lag::consumer_lag;
+use crate::stage::output::repartition::{REPARTITION_PREFIX, with_source, without_row_marks};
 use crate::stage::spec::OnError;
 use crate::stage::status::{StageFailure, StageShared, StageState};
 use crate::stage::task::event_time::Moment;
@@ -258,7 +259,12 @@ impl BatchProcessor {
     ) -> Result<(), Halt> {
         let FetchedPartition { topic, partition, batches, .. } = fetched;
         let input = match InputBatch::open(Position::Stream, topic, *partition, batch, batches, position) {
-            Ok(Some(input)) => crate::stage::output::repartition::with_source(input),
+            Ok(Some(input))
+                if self.shared.spec.keys.has_state_by_key && !topic.starts_with(REPARTITION_PREFIX) =>
+            {
+                without_row_marks(input)
+            }
+            Ok(Some(input)) => with_source(input),
             Ok(None) => return Ok(()),
             Err(error) => return Ok(self.reject_batch(job, fetched, batch, position, &error)?),
         };
