@@ -118,6 +118,9 @@ pub struct ResetRequest {
     /// The partitions to reset. Empty stands for all partitions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub partitions: Vec<i32>,
+    /// Resets a pipeline even if records would count twice or be skipped, or if outdated results would stay.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 impl ResetRequest {

@@ -153,6 +153,8 @@ pub enum ResetError {
     HalfOfTable(String),
     #[error("this reset would give wrong results: {0}")]
     Grown(String),
+    #[error("this reset can give wrong results: {0}; to reset anyway, add `--force`")]
+    NeedsForce(String),
     #[error(
         "the offsets of stage {stage:?} were not moved, but state may be deleted already: {error}; before you resume it, \
          reset it again, and apply the pipeline again"

@@ -7,6 +7,7 @@
 //! reader starts over with what the writer sends.
 
 pub(crate) mod replay;
+mod results;
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use millstream_api::position::Position;
 use millstream_client::{ClientError, ClientPort, Cluster, Connector, GroupClient, PortConfig, retry};
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::grants::RunnerKind;
-use millstream_runtime::pipeline::{Severity, StageDefinition};
+use millstream_runtime::pipeline::StageDefinition;
 use millstream_runtime::runner::{POSITIONS_TOPIC, position_tombstone};
 use millstream_runtime::runtime::Pauses;
 use millstream_runtime::stage::{Commit, PortError, StagePort as _, TopicPartition};
@@ -23,17 +24,21 @@ use tokio_util::task::TaskTracker;
 
 use crate::attempts::{ChangeLock, run_to_completion};
 use crate::backend::Documents;
-use crate::client_ids::{PRINCIPAL, RESET_CLIENT_ID};
+use crate::client_ids::{PRINCIPAL, RESET_CLIENT_ID, TRANSACTIONAL_ID_PREFIX};
 use crate::cluster_queries::ClusterQueries;
 use crate::dependencies::Dependencies;
 use crate::error::{PipelineError, ResetError};
 use crate::offsets::{RETRY_TIME_MAX, commit, partitions_of, reset_targets};
 use crate::pauses::{Pauser, stages};
 use crate::reset::replay::{note_duplicates, plan_replay};
+use crate::reset::results::{OldResults, find_old_results};
 use crate::stage_topics::StageTopics;
-use crate::stored::document::{pauses_version, problem_of};
+use crate::stored::document::pauses_version;
 use crate::stored::{applied_spec, caught_up, has_changelog, pauses_of};
 use crate::to_api;
+
+/// The batches of tombstones in one commit.
+const BATCHES_TOGETHER: usize = 256;
 
 /// The reset of a stage.
 pub(crate) struct Planned {
@@ -102,7 +107,8 @@ impl Resets {
         self.wait_until_paused(pipeline, version).await?;
         let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), RESET_CLIENT_ID, PRINCIPAL));
         let is_replayed = stage.is_none() && request.to != Position::End;
-        let mut replay = plan_replay(&*self.documents, &cluster, pipeline, is_replayed).await?;
+        let mut replay =
+            plan_replay(&*self.documents, &cluster, pipeline, is_replayed, request.force).await?;
         stages.retain(|stage| !replay.keeps(stage));
         let mut planned: Vec<Planned> = Vec::new();
         for &stage in &stages {
@@ -126,7 +132,6 @@ impl Resets {
             planned.push(Planned { stage: stage.clone(), group, offsets, begins_anew: false, reader });
         }
         replay.skip_rewritten(&mut planned, request.to).await?;
-        note_duplicates(&*self.documents, &mut replay, &planned).await?;
         let writer = spec.stages.iter().find(|writer| stage.is_some() && writer.repartitions_for(stages[0]));
         if let Some(writer) = writer.filter(|writer| writer.reading.is_regrouped) {
             return Err(ResetError::HalfOfTable(format!("{pipeline}/{}", writer.name)).into());
@@ -134,12 +139,8 @@ impl Resets {
         if let Some(writer) = writer.filter(|_| request.to != Position::End) {
             replay.warn_of_reader(stages[0], writer);
         }
-        for reader in planned.iter().flat_map(|of| &of.reader).filter(|of| of.reading.is_regrouped) {
-            let message =
-                format!("old results of stage {:?} can stay although their rows are gone", reader.name);
-            let remedy = "before you resume, let it write to an empty topic".to_owned();
-            replay.warnings.push(problem_of(pipeline, Severity::Warning, message, Some(remedy)));
-        }
+        let results = find_old_results(&*self.documents, &spec, request.to, &mut replay, &planned).await?;
+        note_duplicates(&*self.documents, &mut replay, &planned).await?;
         let (state, pipeline) = (Arc::clone(self), pipeline.to_owned());
         let made = run_to_completion(&self.tasks, async move {
             let _locked = locked;
@@ -148,6 +149,9 @@ impl Resets {
                 return Err(ResetError::PausesChanged(pipeline));
             }
             let mut stages = state.reset_planned(&pipeline, planned).await?;
+            for old in results {
+                state.delete_results(&pipeline, old).await?;
+            }
             stages.sort_by_key(|reset| spec.stages.iter().position(|stage| stage.name == reset.stage));
             let rewritten = replay.rewritten.into_iter().collect();
             Ok::<_, ResetError>(ResetOutcome {
@@ -309,6 +313,31 @@ impl Resets {
         Ok(partitions.iter().zip(targets).map(offset).collect())
     }
 
+    /// Writes tombstones in transactions, so that a later reset does not take them for a producer's.
+    async fn delete_results(
+        &self,
+        pipeline: &str,
+        OldResults { stage, tombstones }: OldResults,
+    ) -> Result<(), ResetError> {
+        let failed = |error: PortError| ResetError::RecordsRemain {
+            stage: stage.name.clone(),
+            error: error.to_string(),
+        };
+        let connector = Arc::clone(&self.connector);
+        let id = format!("{TRANSACTIONAL_ID_PREFIX}{}/reset", stage.stored_name(pipeline));
+        let port = ClientPort::open_transactional(connector, writer_config(), &id, &self.tasks)
+            .await
+            .map_err(failed)?;
+        let mut written = Ok(());
+        for batches in tombstones.chunks(BATCHES_TOGETHER) {
+            if written.is_ok() {
+                written = port.commit(Commit { outputs: batches.to_vec(), ..Commit::default() }).await;
+            }
+        }
+        port.close().await;
+        written.map_err(failed)
+    }
+
     /// Deletes the position of a source, which then starts from the beginning when it is resumed.
     async fn delete_position(&self, pipeline: &str, source: &StageDefinition) -> Result<(), PortError> {
         let forgotten = caught_up::forget(&*self.documents, pipeline, Some(&source.name)).await;
@@ -319,9 +348,7 @@ impl Resets {
         let now_ms = self.clock.wall_ms();
         let stored = source.stored_name(pipeline);
         let tombstone = position_tombstone(&stored.pipeline, &stored.stage, topic.partitions, now_ms);
-        let mut config = PortConfig::new(RESET_CLIENT_ID, "", Vec::new());
-        PRINCIPAL.clone_into(&mut config.writes_as);
-        let port = ClientPort::open(Arc::clone(&self.connector), config, &self.tasks);
+        let port = ClientPort::open(Arc::clone(&self.connector), writer_config(), &self.tasks);
         let written = port.commit(Commit { position: Some(tombstone), ..Commit::default() }).await;
         port.close().await;
         written
@@ -354,6 +381,10 @@ fn check_reset(
         Some(source) => Err(ResetError::Source(source.name.clone())),
         None => Ok(()),
     }
+}
+
+fn writer_config() -> PortConfig {
+    PortConfig { writes_as: PRINCIPAL.to_owned(), ..PortConfig::new(RESET_CLIENT_ID, "", Vec::new()) }
 }
 
 fn is_source(stage: &StageDefinition) -> bool {

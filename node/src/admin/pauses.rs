@@ -126,6 +126,7 @@ pub(super) fn reset_failed(error: &ResetError) -> StatusCode {
         | ResetError::Source(_)
         | ResetError::NoPartition(_)
         | ResetError::Grown(_)
+        | ResetError::NeedsForce(_)
         | ResetError::PartOfState(_)
         | ResetError::HalfOfTable(_) => StatusCode::UNPROCESSABLE_ENTITY,
         ResetError::OffsetsRemain { .. } | ResetError::RecordsRemain { .. } => {

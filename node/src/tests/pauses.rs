@@ -17,7 +17,8 @@ async fn a_stage_is_paused_on_all_brokers_until_it_is_resumed() {
     let second = first.join("2", &[]).await;
     let request = first.request("p", &[TOPICS, STAGE]);
     assert_eq!(first.apply(request.clone()).await.unwrap().warnings, []);
-    let to_beginning = ResetRequest { to: Position::Beginning, topics: Vec::new(), partitions: Vec::new() };
+    let to_beginning =
+        ResetRequest { to: Position::Beginning, topics: Vec::new(), partitions: Vec::new(), force: false };
     let refused =
         first.reset("p", Some("s"), &to_beginning, Box::new(|| Ok(()))).await.unwrap_err().to_string();
     assert!(refused.ends_with("pause it first: `millstream pipeline pause p/s`"), "{refused}");

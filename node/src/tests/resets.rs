@@ -28,7 +28,8 @@ async fn a_reset_waits_until_the_source_is_paused_on_its_broker() {
     let pausing = running.internals.lock_pauses().await;
     let paused = br#"{"pipeline": true}"#.to_vec();
     other.broker.metadata().put_document(PAUSES, "p", paused, None).await.unwrap();
-    let to_beginning = ResetRequest { to: Position::Beginning, topics: Vec::new(), partitions: Vec::new() };
+    let to_beginning =
+        ResetRequest { to: Position::Beginning, topics: Vec::new(), partitions: Vec::new(), force: false };
     let mut reset = Box::pin(other.reset("p", Some("s"), &to_beginning, Box::new(|| Ok(()))));
     let early = tokio::time::timeout(Duration::from_secs(1), reset.as_mut()).await;
     assert!(early.is_err(), "the source still runs: {early:?}");
@@ -50,7 +51,8 @@ async fn a_reset_skips_missing_topics_and_its_error_names_the_stages_already_res
     node.pause("p", None, true).await.unwrap();
     let topic_id = node.broker.metadata().image().topic("gone").unwrap().id;
     node.broker.metadata().propose(Command::DeleteTopic { topic_id }).await.unwrap();
-    let to_beginning = ResetRequest { to: Position::Beginning, topics: Vec::new(), partitions: Vec::new() };
+    let to_beginning =
+        ResetRequest { to: Position::Beginning, topics: Vec::new(), partitions: Vec::new(), force: false };
     let reset = node.reset("p", None, &to_beginning, Box::new(|| Ok(()))).await.unwrap();
     assert_eq!(reset.stages.iter().map(|stage| stage.partitions.len()).collect::<Vec<_>>(), [1, 0, 1]);
 
@@ -84,7 +86,12 @@ async fn a_stage_that_goes_back_loses_its_state() {
     let before = changelog();
     let reset = async |to, partitions| {
         let reset = node
-            .reset("p", Some("s"), &ResetRequest { to, topics: Vec::new(), partitions }, Box::new(|| Ok(())))
+            .reset(
+                "p",
+                Some("s"),
+                &ResetRequest { to, topics: Vec::new(), partitions, force: false },
+                Box::new(|| Ok(())),
+            )
             .await;
         reset.map(|outcome| outcome.stages[0].state_deleted).map_err(|error| error.to_string())
     };

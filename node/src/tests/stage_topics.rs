@@ -81,7 +81,8 @@ async fn a_repartition_topic_is_like_the_input() {
 
     // The records that the writer sends again replace its earlier ones.
     node.pause("p", Some("s.by"), true).await.unwrap();
-    let request = ResetRequest { to: Position::Beginning, topics: Vec::new(), partitions: Vec::new() };
+    let request =
+        ResetRequest { to: Position::Beginning, topics: Vec::new(), partitions: Vec::new(), force: false };
     let running = node.reset("p", Some("s.by"), &request, Box::new(|| Ok(()))).await.unwrap_err().to_string();
     assert!(running.contains("stage p/s is not paused"), "{running}");
     node.pause("p", None, true).await.unwrap();

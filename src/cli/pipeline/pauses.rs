@@ -64,6 +64,10 @@ pub(crate) struct PipelineResetArgs {
     /// Reset the offsets of this partition only; may be repeated
     #[arg(long = "partition", short, value_name = "N")]
     pub(crate) partitions: Vec<i32>,
+
+    /// Reset even if records would count twice or be skipped, or if outdated results would stay
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 pub(super) fn pause(args: &PipelinePauseArgs, output: &mut Output) -> Result<(), Failure> {
@@ -122,8 +126,12 @@ fn change(
 }
 
 pub(super) fn reset(args: &PipelineResetArgs, output: &mut Output) -> Result<(), Failure> {
-    let request =
-        ResetRequest { to: args.to, topics: args.topics.clone(), partitions: args.partitions.clone() };
+    let request = ResetRequest {
+        to: args.to,
+        topics: args.topics.clone(),
+        partitions: args.partitions.clone(),
+        force: args.force,
+    };
     let client = AdminClient::new(&args.connection);
     let route = match &args.name.stage {
         Some(stage) => route::ResetStage::request(&args.name.pipeline, stage),

@@ -57,6 +57,13 @@ fn pipeline(node: &Node, args: &[&str]) -> Value {
     succeed(&admin(node, &[&["pipeline"], args, &["--json"]].concat()))
 }
 
+/// Returns the warnings of a reset that is refused without `--force`.
+fn forced_reset(node: &Node, name: &str) -> String {
+    let refused = admin(node, &["pipeline", "reset", name, "--to", "beginning"]);
+    assert!(!refused.status.success() && refused.stderr.contains("--force"), "{}", refused.stderr);
+    warnings(&pipeline(node, &["reset", name, "--to", "beginning", "--force"]))
+}
+
 /// Produces sales of one shop, each to another partition. The timestamp is the present if it is none.
 fn sell_at(node: &Node, topic: &str, amounts: &[i32], timestamp: Option<i64>) {
     let producer = producer(&node.bootstrap());
@@ -198,8 +205,8 @@ fn each_record_counts_once_after_a_reset_of_the_whole_pipeline() {
     }
 
     pipeline(&node, &["pause", "p"]);
-    check_has(&reset("p/sum.by", "beginning"), "an earlier reset has written records of topic mid twice");
-    check_has(&reset("p/copy", "beginning"), "stage \"sum\" will get records a second time");
+    check_has(&forced_reset(&node, "p/sum.by"), "an earlier reset has written records of topic mid twice");
+    check_has(&forced_reset(&node, "p/copy"), "stage \"sum\" will get records a second time");
     assert_eq!(reset("p", "beginning"), "");
     pipeline(&node, &["resume", "p"]);
     check_total(&node, 22, 15);

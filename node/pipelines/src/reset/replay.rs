@@ -26,12 +26,13 @@ use crate::reset::Planned;
 use crate::stored::document::problem_of;
 use crate::stored::history::{History, change_history};
 use crate::stored::parts::{Flow, Part, PartKind};
+use crate::stored::{applied_specs, has_changelog};
 
 /// How long the topics between stages are searched for the records of producers.
-const SEARCH_TIME_MAX: Duration = Duration::from_secs(30);
+pub(super) const SEARCH_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// The writers of the records in a topic between stages.
-enum Writers {
+pub(super) enum Writers {
     OnlyParts,
     AlsoProducers,
     /// A part writes without transactions, so its batches look like those of any idempotent producer.
@@ -41,7 +42,8 @@ enum Writers {
 pub(crate) struct Replay {
     pipeline: String,
     /// The parts of all pipelines.
-    parts: Vec<Part>,
+    pub(super) parts: Vec<Part>,
+    is_forced: bool,
     /// The parts that are not reset, by their names in the file.
     kept: BTreeSet<String>,
     /// The topics whose readers skip what is there.
@@ -110,6 +112,15 @@ impl Replay {
         self.warnings.push(problem_of(&self.pipeline, Severity::Warning, message, Some(remedy)));
     }
 
+    /// Refuses the reset. If it is forced, only warns.
+    pub(super) fn refuse(&mut self, message: String, remedy: String) -> Result<(), ResetError> {
+        if !self.is_forced {
+            return Err(ResetError::NeedsForce(format!("{message}; {remedy}")));
+        }
+        self.warn(message, remedy);
+        Ok(())
+    }
+
     /// Moves the readers of rewritten topics to their ends, and puts them first: if the reset is interrupted, the
     /// stages in front of them still go back when it is repeated.
     pub(crate) async fn skip_rewritten(
@@ -150,7 +161,7 @@ impl Replay {
 
 impl Planned {
     /// True if it writes outputs again.
-    fn goes_back(&self) -> bool {
+    pub(super) fn goes_back(&self) -> bool {
         self.stage.runner == Some(RunnerKind::Source) || self.offsets.iter().any(ResetOffset::goes_back)
     }
 }
@@ -161,10 +172,12 @@ pub(crate) async fn plan_replay(
     cluster: &Arc<Cluster>,
     pipeline: &str,
     is_whole: bool,
+    is_forced: bool,
 ) -> Result<Replay, ResetError> {
     let mut replay = Replay {
         pipeline: pipeline.to_owned(),
         parts: Part::applied(&documents.snapshot()),
+        is_forced,
         kept: BTreeSet::new(),
         rewritten: BTreeSet::new(),
         warnings: Vec::new(),
@@ -201,7 +214,7 @@ pub(crate) async fn plan_replay(
 
 /// Searches the topic for a batch that no part of a pipeline can have written. These always have a producer id, and
 /// most of them a transaction.
-async fn find_writers(
+pub(super) async fn find_writers(
     documents: &dyn Documents,
     cluster: &Arc<Cluster>,
     parts: &[Part],
@@ -240,7 +253,7 @@ async fn find_writers(
     Ok(writers)
 }
 
-/// Warns of the records that will count twice after a reset, and notes the topics that will have them twice.
+/// Refuses a reset after which records count twice, and notes the topics that will have them twice.
 pub(crate) async fn note_duplicates(
     documents: &dyn Documents,
     replay: &mut Replay,
@@ -249,17 +262,37 @@ pub(crate) async fn note_duplicates(
     let (snapshot, pipeline) = (documents.snapshot(), replay.pipeline.clone());
     let id_of = |topic: &String| Some(snapshot.topic(topic)?.id.to_string());
     let earlier = History::of_all(&snapshot).rewritten;
+    let specs = applied_specs(&snapshot);
+    let has_own_state = |part: &Part| {
+        let stages = specs.iter().filter(|spec| spec.name == part.pipeline).flat_map(|spec| &spec.stages);
+        let mut plugins =
+            stages.filter(|stage| stage.name == part.name).flat_map(StageDefinition::descriptions);
+        has_changelog(&snapshot, &part.pipeline, &part.name)
+            && plugins.all(|plugin| plugin.looks_up.is_none())
+    };
+    // A row that comes again replaces itself, unless state takes it as an event.
+    let takes_rows = |part: &Part| {
+        specs.iter().filter(|spec| spec.name == part.pipeline).any(|spec| {
+            let is_table =
+                |topic: &String| spec.plan.as_ref().and_then(|plan| plan.kind_of(topic)) == Some("table");
+            spec.stages.iter().any(|stage| stage.name == part.name && stage.reading.is_regrouped)
+                || (!has_own_state(part) && part.from.iter().all(is_table))
+        })
+    };
     for reset in planned {
+        if replay.part_of(&reset.stage).is_some_and(takes_rows) {
+            continue;
+        }
         let read_again = reset.offsets.iter().filter(|offset| offset.goes_back()).map(|offset| &offset.topic);
         let twice = read_again.filter(|topic| id_of(topic).is_some_and(|id| earlier.contains(&id)));
         for topic in twice.collect::<BTreeSet<_>>() {
             let name = reset.stage.name_in_file();
-            replay.warn(
+            replay.refuse(
                 format!(
                     "an earlier reset has written records of topic {topic} twice, and {name:?} may read both"
                 ),
                 "to count each record once, reset the whole pipeline that writes the topic".to_owned(),
-            );
+            )?;
         }
     }
     let going_back = planned.iter().filter(|reset| reset.goes_back() || reset.begins_anew);
@@ -274,12 +307,18 @@ pub(crate) async fn note_duplicates(
         let labels: Vec<String> = readers.iter().map(|part| part.label_in(&pipeline)).collect();
         let remedy = match readers.iter().all(|part| part.pipeline == pipeline) {
             true => format!("to count each record once, pause and reset the whole pipeline: `millstream pipeline reset {pipeline} --to POSITION`"),
-            false => "to count each record once, pause these before you resume, and reset each first to `beginning`, \
+            false => "to count each record once, pause these before you resume, and reset each first to `beginning` with `--force`, \
                       which deletes its state, and then to `end`"
                 .to_owned(),
         };
-        replay
-            .warn(format!("{} will get records a second time, and count them twice", list(&labels)), remedy);
+        let message = format!("{} will get records a second time", list(&labels));
+        // Parts without state only pass on what the reset is meant to write again.
+        let mut of_events = readers.iter().filter(|part| !takes_rows(part));
+        if of_events.any(|part| has_own_state(part)) {
+            replay.refuse(format!("{message}, and count them twice"), remedy)?;
+        } else {
+            replay.warn(message, remedy);
+        }
     }
     change_history(documents, &pipeline, |history| {
         let exists: BTreeSet<String> = snapshot.topics().iter().map(|topic| topic.id.to_string()).collect();

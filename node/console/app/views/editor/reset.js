@@ -1,7 +1,7 @@
 // The dialog that moves the offsets of a pipeline or a stage, and the one that shows where they are afterwards.
 import { NONE, number } from '../../lib/format.js';
 import { positionOf } from '../../lib/position.js';
-import { Button, Dialog, Input, Notice, Select, showDialog, Table, toast } from '../../ui.js';
+import { Button, Checkbox, Dialog, Input, Notice, Select, showDialog, Table, toast } from '../../ui.js';
 import { html, useState } from '../../vendor/preact.js';
 import { change } from './change.js';
 import { Outcome } from './problems.js';
@@ -14,6 +14,7 @@ export function ResetDialog({ target, onClose }) {
   const [kind, setKind] = useState('beginning');
   const [value, setValue] = useState('');
   const [typed, setTyped] = useState('');
+  const [force, setForce] = useState(false);
   const { stages, onChanged } = target;
   const name = target.stage ?? target.pipeline;
   const isSource = target.stage !== undefined && stages[0]?.runner === 'source';
@@ -31,7 +32,7 @@ export function ResetDialog({ target, onClose }) {
   async function reset() {
     try {
       if (!stages.every(isPaused)) await send(target, 'pause');
-      const outcome = await send(target, 'reset', { to: String(to) });
+      const outcome = await send(target, 'reset', { to: String(to), ...(force && { force }) });
       showDialog((close) => html`<${ResetOutcome} ...${{ target, outcome }} onClose=${close} />`);
     } finally {
       onChanged?.();
@@ -46,6 +47,7 @@ export function ResetDialog({ target, onClose }) {
     ${kind === 'time' && html`<${Input} label="Time" hint="In your time zone" type="datetime-local" step="1" value=${value} onChange=${setValue} />`}
     ${kind === 'offset' && html`<${Input} label="Offset" inputmode="numeric" mono value=${value} onChange=${setValue} />`}
     <${Losses} ...${{ stages, kind }} />
+    <${Checkbox} label="Force it, even if results can be wrong" checked=${force} onChange=${setForce} />
     ${!stages.every(isPaused) && html`<p class="muted">This pauses ${name} first. It stays paused until you resume it.</p>`}
     <${Input} label="Type ${name} to confirm" mono value=${typed} onChange=${setTyped} />
   <//>`;

@@ -1,0 +1,190 @@
+//! Finds the results that a reset must delete. A stage without state does not know the keys that it has written, so the
+//! result of a group that does not come again would stay in its table.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use millstream_api::position::Position;
+use millstream_client::{ClientError, Cluster, each_batch, high_watermarks, retry};
+use millstream_record::{BatchBuilder, Header, RecordBatch, RecordIter};
+use millstream_runtime::batch::UNCOMPRESSED_BYTES_MAX;
+use millstream_runtime::pipeline::{KEY_FIELDS_HEADER, PipelineSpec, StageDefinition};
+use millstream_runtime::stage::{OutputBatch, TopicPartition};
+use tokio::time::{Instant, timeout_at};
+
+use crate::backend::{Documents, Snapshot};
+use crate::error::ResetError;
+use crate::offsets::{RETRY_TIME_MAX, partitions_of};
+use crate::reset::Planned;
+use crate::reset::replay::{Replay, SEARCH_TIME_MAX, Writers, find_writers};
+use crate::stored::history::History;
+use crate::stored::parts::{Flow, Part};
+
+/// The most memory for the keys of one reset, and about the memory of a key beside its bytes.
+const KEYS_BYTES_MAX: usize = 512 << 20;
+const ENTRY_BYTES: usize = 100;
+/// The size at which a batch is closed. It is small, because a topic may have a low `max.message.bytes`.
+const BATCH_BYTES: usize = 8 << 10;
+
+pub(super) struct OldResults {
+    pub(super) stage: StageDefinition,
+    pub(super) tombstones: Vec<OutputBatch>,
+}
+
+/// Returns the tombstones for the tables that are computed again. Changes nothing.
+pub(super) async fn find_old_results(
+    documents: &dyn Documents,
+    spec: &PipelineSpec,
+    to: Position,
+    replay: &mut Replay,
+    planned: &[Planned],
+) -> Result<Vec<OldResults>, ResetError> {
+    let mut found = Vec::new();
+    let Some(plan) = spec.plan.as_ref().filter(|_| to != Position::End) else { return Ok(found) };
+    let snapshot = documents.snapshot();
+    let deadline = Instant::now() + SEARCH_TIME_MAX;
+    let is_complete = planned.iter().all(|reset| reads_all(reset, replay));
+    let mut room = KEYS_BYTES_MAX;
+    for reset in planned {
+        let stage = reset.reader.as_ref().unwrap_or(&reset.stage);
+        let cluster = &reset.group.cluster;
+        let failed = |error: ClientError| ResetError::of(stage, error.to_port_error());
+        if !plan.computes_table(&stage.name) {
+            continue;
+        }
+        // If the state is empty already, this may repeat a reset that was interrupted.
+        let states =
+            partitions_of(&snapshot, [stage.stored_name(&spec.name).changelog().as_str()].into_iter());
+        let ends = retry(RETRY_TIME_MAX, || high_watermarks(cluster, &states)).await.map_err(failed)?;
+        if !(reset.goes_back() || reset.begins_anew || ends.values().all(|end| *end == 0)) {
+            continue;
+        }
+        for (topic, _) in &stage.to {
+            // The totals of events that are not read again are still true.
+            if !(stage.reading.is_regrouped || is_complete && replaces_totals(spec, topic, replay)) {
+                continue;
+            }
+            let search = async {
+                if has_several_writers(&snapshot, &replay.parts, topic)
+                    || !matches!(
+                        find_writers(documents, cluster, &replay.parts, topic).await?,
+                        Writers::OnlyParts
+                    )
+                {
+                    return Ok(None);
+                }
+                tombstones(cluster, partitions_of(&snapshot, std::iter::once(topic.as_str())), &mut room)
+                    .await
+            };
+            let searched = timeout_at(deadline, search).await;
+            match searched.unwrap_or(Ok(None)).map_err(failed)? {
+                Some(tombstones) => found.push(OldResults { stage: stage.clone(), tombstones }),
+                // Unless the file has changed, the same events give the same groups.
+                None if !stage.reading.is_regrouped => {}
+                None => replay.refuse(
+                    format!("the old results of stage {:?} can't be deleted, because topic {topic} is too large or may have records of others", stage.name),
+                    "let the stage write to an empty topic".to_owned(),
+                )?,
+            }
+        }
+    }
+    found.retain(|old| !old.tombstones.is_empty());
+    if let Some(old) = found.first().filter(|_| !is_complete) {
+        replay.refuse(
+            format!("all results of stage {:?} are deleted, also in sinks, but not all of its input is read again", old.stage.name),
+            "reset it to the beginning of an input that has all rows".to_owned(),
+        )?;
+    }
+    Ok(found)
+}
+
+/// True if several parts write a topic or have written it, or one from different inputs.
+fn has_several_writers(snapshot: &Snapshot, parts: &[Part], topic: &String) -> bool {
+    let former = History::of_all(snapshot).parts;
+    let writers = parts.iter().chain(&former).filter(|part| part.outputs().any(|output| output == topic));
+    let mut jobs = writers.map(|part| (&part.stored_as, &part.from));
+    let first = jobs.next();
+    jobs.any(|job| Some(job) != first)
+}
+
+/// True if the totals of events in a topic are kept as rows, and all parts behind it expect tombstones.
+fn replaces_totals(spec: &PipelineSpec, topic: &String, replay: &Replay) -> bool {
+    let behind = Flow::of(&replay.parts).downstream([topic]);
+    let is_kept = |topic: &&String| {
+        spec.plan.as_ref().is_some_and(|plan| plan.keeps_rows(topic))
+            || replay.parts.iter().any(|part| part.tables.contains(topic))
+            || spec
+                .stages
+                .iter()
+                .any(|stage| stage.reading.is_regrouped && stage.from.iter().any(|of| of.0 == **topic))
+    };
+    let takes_rows = |part: &Part| {
+        let is_table = |to: &String| spec.plan.as_ref().and_then(|plan| plan.kind_of(to)) == Some("table");
+        let passes_rows = |stage: &StageDefinition| {
+            stage.descriptions().all(|of| !of.has_state) && part.to.iter().all(is_table)
+        };
+        let mut stages =
+            spec.stages.iter().filter(|stage| part.pipeline == spec.name && stage.name == part.name);
+        stages.any(|stage| stage.reading.is_regrouped || passes_rows(stage))
+    };
+    let mut readers = replay.parts.iter().filter(|part| part.from.iter().any(|input| behind.contains(input)));
+    behind.iter().any(is_kept) && readers.all(takes_rows)
+}
+
+/// True if a part reads its whole input again.
+fn reads_all(reset: &Planned, replay: &Replay) -> bool {
+    match reset.stage.from.is_empty() {
+        true => reset.stage.descriptions().all(|source| source.catches_up),
+        false => reset.offsets.iter().all(|of| of.to == 0 || replay.rewritten.contains(&of.topic)),
+    }
+}
+
+/// Returns a tombstone for each key; none if they need more than `room`. A deleted key gets one, too, because the reset may
+/// move a reader past its last one. Each has the timestamp of the key's last record, so event time does not move on.
+async fn tombstones(
+    cluster: &Arc<Cluster>,
+    partitions: Vec<TopicPartition>,
+    room: &mut usize,
+) -> Result<Option<Vec<OutputBatch>>, ClientError> {
+    let mut batches = Vec::new();
+    for of in partitions {
+        let mut keys = BTreeMap::new();
+        let mut gather = |batch: &RecordBatch<'_>| {
+            let section =
+                batch.uncompressed_records(UNCOMPRESSED_BYTES_MAX).map_err(|error| error.to_string())?;
+            for record in RecordIter::new(&section) {
+                let record = record.map_err(|error| error.to_string())?;
+                let Some(key) = record.key else { continue };
+                let names = record.headers.last_of(KEY_FIELDS_HEADER.as_bytes()).and_then(|of| of.value);
+                if keys.insert(key.to_vec(), (batch.timestamp_of(&record), names.map(Vec::from))).is_none() {
+                    *room = room.saturating_sub(ENTRY_BYTES + key.len() + names.map_or(0, <[u8]>::len));
+                }
+            }
+            Ok(if *room == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        };
+        if each_batch(cluster, &of, &mut gather).await? {
+            return Ok(None);
+        }
+        while !keys.is_empty() {
+            let mut batch = BatchBuilder::new(usize::MAX);
+            while batch.size_in_bytes() < BATCH_BYTES
+                && let Some((key, (at, names))) = keys.pop_first()
+            {
+                let header = names
+                    .as_deref()
+                    .map(|names| Header { key: KEY_FIELDS_HEADER.as_bytes(), value: Some(names) });
+                batch.append(at, Some(&key), None, header).expect("the batch has no limit");
+            }
+            let records = batch.records_count().unsigned_abs();
+            let bytes = batch.finish().expect("it has a record").into();
+            batches.push(OutputBatch {
+                topic: Arc::clone(&of.topic),
+                partition: of.partition,
+                records,
+                bytes,
+            });
+        }
+    }
+    Ok(Some(batches))
+}

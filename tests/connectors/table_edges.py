@@ -1,0 +1,228 @@
+"""Tables through resets, rejected rows, TRUNCATEs and groups that look alike."""
+
+import json
+
+from confluent_kafka import Producer
+
+from captured import Captured, Row
+from checks import IS_GATE, equal, eventually, run_tests
+from joins import CUSTOMERS, PAST, SHOP, builtin, kept, produce, values
+from node import Node
+from servers import Postgres
+
+TABLE = {"partitions": 3, "kind": "table"}
+COUNT = builtin("aggregate", by="g", values={"n": "count"})
+
+
+def expect(node: Node, topic: str, rows: Row) -> None:
+    def present() -> Row:
+        return {key: json.loads(row) for key, row in dict(node.records(topic)).items() if row}
+
+    try:
+        eventually(lambda: present() == rows, topic)
+    except AssertionError:
+        equal(rows, present())
+
+
+def expect_stop(node: Node, reason: str) -> None:
+    eventually(lambda: reason in node.attempt("status", "--json").stdout, reason)
+
+
+def change(node: Node, topic: str, partition: int, key: str | None, at: int, table: str = "a") -> None:
+    """Writes Debezium's envelope of a new row, or without a key that of a TRUNCATE."""
+    value = {"op": "c" if key else "t", "after": key and {"g": key}, "source": {"table": table}}
+    producer = Producer({"bootstrap.servers": node.bootstrap})
+    producer.produce(topic, json.dumps(value), key, partition, timestamp=PAST + at)
+    assert producer.flush(120) == 0
+
+
+def test_a_reset_deletes_the_results_that_do_not_come_again(node: Node, _: Postgres) -> None:
+    def apply(least: int) -> None:
+        plugins = {
+            "count": COUNT,
+            "events": COUNT,
+            "top": builtin("top", order=["g"], limit=3),
+            "join": builtin("join", topics={"a": "r.in", "b": "r.none"}, unmatched="a"),
+        }
+        large = builtin("filter", field="g", gte=least)
+        stages: Row = {
+            name: {"from": "r.in", "plugins": [large, of], "to": f"r.{name}"} for name, of in plugins.items()
+        }
+        stages["events"]["read"] = "events"
+        stages["join"]["from"] = ["r.in", "r.none"]
+        stages["copy"] = {"from": "r.count", "to": "r.copy"}
+        topics = {f"r.{name}": TABLE for name in [*stages, "in", "none"]}
+        node.apply({"pipeline": "r", "topics": topics, "stages": stages})
+
+    apply(1)
+    produce(node, "r.in", [(g, {"g": g}) for g in (1, 2, 3)] + [(0, {"g": 0})] * 2)
+    for least in (1, 3):
+        if least > 1:
+            node.run("pipeline", "pause", "r")
+            apply(least)
+            for _repeat in range(2):
+                node.run("pipeline", "reset", "r", "--to", "beginning")
+            node.run("pipeline", "resume", "r")
+        groups = range(least, 4)
+        for topic in ("r.count", "r.events", "r.copy"):
+            expect(node, topic, {str(g): {"g": g, "n": 1} for g in groups})
+        expect(node, "r.top", {str(rank): {"g": g, "rank": rank} for rank, g in enumerate(groups, 1)})
+        expect(node, "r.join", {str(g): {"a": {"g": g}, "b": None} for g in groups})
+    produce(node, "r.top", [("of a producer", {"g": 0})])
+    node.run("pipeline", "pause", "r")
+    assert "not all of its input" in node.attempt("pipeline", "reset", "r/count.by", "--to", "1").stderr
+    assert "records of others" in node.attempt("pipeline", "reset", "r/top.by", "--to", "beginning").stderr
+    node.run("pipeline", "reset", "r/top.by", "--to", "beginning", "--force")
+    assert dict(node.records("r.top"))["of a producer"]
+
+
+def test_a_number_and_its_text_are_two_rows(node: Node, _: Postgres) -> None:
+    stages = {kind: COUNT | {"from": "n.in", "read": kind, "to": f"n.{kind}"} for kind in ("table", "events")}
+    node.apply({"pipeline": "n", "topics": dict.fromkeys(["n.in", "n.table", "n.events"], TABLE), "stages": stages})
+    produce(node, "n.in", enumerate({"g": g} for n in range(9) for g in (str(n), n, n)))
+    rows = {str(n): {"g": n, "n": 2} for n in range(9)} | {f'["{n}"]': {"g": str(n), "n": 1} for n in range(9)}
+    for kind in stages:
+        expect(node, f"n.{kind}", rows)
+    produce(node, "n.in", [(key, None) for key in range(1, 27)])
+    expect(node, "n.table", {"0": {"g": "0", "n": 1}})
+
+
+def test_a_rejected_update_deletes_its_row(node: Node, _: Postgres) -> None:
+    check = builtin("jq", program='if .x == -1 then error("negative") else . end')
+    total = builtin("aggregate", by="g", values={"x": {"sum": "x"}})
+    stages = {
+        "both": {"from": "x.in", "plugins": [check, total], "to": "x.one", "on_error": {"dead_letter": "x.letters"}},
+        "check": check | {"from": "x.in", "to": "x.checked", "on_error": "skip"},
+        "total": total | {"from": "x.checked", "to": "x.two", "on_error": "skip"},
+    }
+    topics = dict.fromkeys(["x.in", "x.one", "x.two"], TABLE) | {"x.letters": {}}
+    node.apply({"pipeline": "x", "topics": topics, "stages": stages})
+    bad: list[Row] = [{"g": 1, "x": "bad"}, {"g": 2, "x": "bad"}, {"g": 1, "x": -1}, {"g": 1, "x": -1}]
+    rows = [(key, {"g": 1, "x": 1 << key}) for key in range(5)]
+    produce(node, "x.in", [*rows, *enumerate(bad), (3, {"g": 1, "x": 100})])
+    node.run("pipeline", "flush", "x")
+    for topic in ("x.one", "x.two"):
+        expect(node, topic, {"1": {"g": 1, "x": 116}})
+    equal(sorted(map(str, bad)), sorted(map(str, values(node, "x.letters"))))
+
+
+def test_a_header_does_not_make_rows_of_events(node: Node, _: Postgres) -> None:
+    stage = builtin("aggregate", values={"n": "count"}) | {"from": "h.in", "to": "h.out"}
+    node.apply({"pipeline": "h", "topics": {"h.in": {}, "h.out": {}}, "stages": {"s": stage}})
+    producer = Producer({"bootstrap.servers": node.bootstrap})
+    for headers in ({"millstream.row": "0 0"}, {}, {"millstream.row": "0 1"}):
+        producer.produce("h.in", "{}", "k", headers=headers)
+    assert producer.flush(120) == 0
+    expect(node, "h.out", {"k": {"n": 3}})
+
+
+def test_filtered_totals_and_their_reset_reach_postgres(node: Node, server: Postgres) -> None:
+    with Captured(node, server, "CREATE TABLE rare (g int, h text, n int, PRIMARY KEY (h, g))") as shop:
+        config = {"connection": server.connection(shop.name), "table": "rare", "mode": "upsert"}
+        first = builtin("filter", field="g", gte=0)
+        count = builtin("aggregate", by=["g", "h"], values={"n": "count"})
+        plugins = [first, count, builtin("filter", field="n", equals=1)]
+        pipeline = {
+            "pipeline": "f",
+            "topics": {"f.in": TABLE},
+            "plugins": {"rows": {"file": "builtin:postgres", "grants": server.grants()}},
+            "stages": {"s": {"from": "f.in", "read": "table", "plugins": plugins, "to": "f.out"}},
+            "sinks": {"write": {"from": "f.out", "plugin": "rows", "config": config}},
+        }
+        node.apply(pipeline)
+        produce(node, "f.in", enumerate({"g": g, "h": "a"} for g in (1, 2, 2, 3)))
+        eventually(lambda: shop.sql("TABLE rare ORDER BY 1").split() == ["1|a|1", "3|a|1"], "a group is dropped")
+        first["config"]["gte"] = 2
+        node.apply(pipeline)
+        for command in (["pause"], ["reset", "--to", "beginning"], ["resume"]):
+            node.run("pipeline", *command, "f")
+        eventually(lambda: shop.sql("TABLE rare") == "3|a|1", "the old result is deleted")
+        node.run("pipeline", "delete", "f")
+
+
+def test_a_truncate_that_has_changed_its_partition_goes_by_time(node: Node, _: Postgres) -> None:
+    count = builtin("aggregate", by="after.g", values={"n": "count"})
+    enrich = builtin("enrich", table="c", by="id") | {"from": "m.ask", "to": "m.answer"}
+    stages: Row = {
+        "merge": {"from": "m.in", "to": "m.one"},
+        "count": count | {"from": "m.one", "read": "table", "to": "m.out"},
+        "enrich": enrich | {"tables": {"c": "m.one"}},
+    }
+    topics = dict.fromkeys(["m.in", "m.ask"], kept(3)) | dict.fromkeys(["m.one", "m.out", "m.answer"], kept(1))
+    node.apply({"pipeline": "m", "topics": topics, "stages": stages})
+    for partition, (key, at) in enumerate([("new", 3), (None, 2), ("old", 1)]):
+        change(node, "m.in", partition, key, at)
+        node.run("pipeline", "flush", "m")
+    expect(node, "m.out", {"new": {"after.g": "new", "n": 1}})
+    produce(node, "m.ask", [(0, {"id": "new"}), (0, {"id": "old"})])
+    eventually(lambda: [bool(of["c"]) for of in values(node, "m.answer")] == [True, False], "only the new row is found")
+
+    change(node, "m.in", 0, "new", 4, table="b")
+    expect_stop(node, "two captured tables")
+    stages["enrich"]["tables"]["c"] = {"topic": "m.in", "partitioned": True}
+    join = builtin("join", topics=["m.ask", "m.in"], as_of="m.in") | {"from": ["m.ask", "m.in"], "to": "m.out"}
+    stages = {
+        "enrich": stages["enrich"],
+        "join": join | {"by": {"m.ask": "id", "m.in": "$key.id"}, "on_error": "skip"},
+    }
+    node.attempt("apply", node.write({"pipeline": "m", "topics": topics, "stages": stages}))
+    produce(node, "m.ask", [(0, {"id": 0})])
+    expect_stop(node, "has a TRUNCATE, which the look-ups")
+    expect_stop(node, "can't follow a TRUNCATE")
+    node.run("pipeline", "delete", "m")
+
+
+def test_a_partitioned_look_up_follows_a_captured_truncate(node: Node, server: Postgres) -> None:
+    with Captured(node, server, SHOP + CUSTOMERS.format(1)) as shop:
+        shop.topic = {"partitions": 3}
+        pipeline = shop.pipeline("customers")
+        pipeline["topics"] |= {"p.ask": kept(3), "p.answer": {}}
+        table = {"topic": shop.topic_of("customers"), "partitioned": True}
+        stage = builtin("enrich", table="c") | {"from": "p.ask", "by": "$key", "tables": {"c": table}, "to": "p.answer"}
+        node.apply(pipeline | {"stages": {"s": stage}})
+        eventually(lambda: len(shop.records("customers")) == 600, "the snapshot arrives")
+        shop.sql("TRUNCATE customers; INSERT INTO customers VALUES (7, 7)")
+        eventually(lambda: len(shop.records("customers")) == 602, "the changes arrive")
+        produce(node, "p.ask", [(f'{{"id":{key}}}', {"id": key}) for key in range(30)])
+        eventually(lambda: len(node.records("p.answer")) == 30, "all are answered")
+        equal([7], [of["id"] for of in values(node, "p.answer") if of["c"]])
+
+
+def test_look_ups_wait_again_for_a_source_with_other_options(node: Node, _: Postgres) -> None:
+    def apply(count: int) -> None:
+        source = builtin("generate", count=count, key="k", value={"k": "k", "n": "$sequence"}) | {"to": "w.rows"}
+        stage = builtin("enrich", table="c") | {"from": "w.ask", "tables": {"c": "w.rows"}, "to": "w.answer"}
+        topics: Row = {"w.ask": {}, "w.answer": {}}
+        node.apply({"pipeline": "w", "topics": topics, "sources": {"load": source}, "stages": {"s": stage}})
+        produce(node, "w.ask", [("k", {"id": count})])
+
+    apply(1)
+    eventually(lambda: node.records("w.answer"), "the first is answered")
+    node.run("pipeline", "pause", "w/load")
+    apply(2)
+    eventually(lambda: "w/load has not caught up" in str(node.status()), "the stage waits")
+    node.run("pipeline", "resume", "w/load")
+    eventually(lambda: len(node.records("w.answer")) == 2, "the second is answered")
+    equal(values(node, "w.rows")[1], values(node, "w.answer")[1]["c"])
+
+
+def main() -> None:
+    tests = [
+        test_a_reset_deletes_the_results_that_do_not_come_again,
+        test_a_number_and_its_text_are_two_rows,
+        test_a_header_does_not_make_rows_of_events,
+    ]
+    slow = [
+        test_a_rejected_update_deletes_its_row,
+        test_filtered_totals_and_their_reset_reach_postgres,
+        test_a_truncate_that_has_changed_its_partition_goes_by_time,
+        test_a_partitioned_look_up_follows_a_captured_truncate,
+        test_look_ups_wait_again_for_a_source_with_other_options,
+    ]
+    with Postgres() as server, Node() as node:
+        node.secret("postgres", server.PASSWORD)
+        run_tests(tests if IS_GATE else tests + slow, node, server)
+
+
+if __name__ == "__main__":
+    main()
