@@ -1,10 +1,12 @@
 //! The description that a plugin gives the planner of a pipeline. From it follow the shuffles of the plugin's stage, and the
 //! handling of rows that change. It crosses the contract as JSON, and grants nothing.
 
+mod comparison;
 mod origin;
 
 use serde::{Deserialize, Serialize};
 
+pub use comparison::{Earlier, Effect};
 pub use origin::Origin;
 
 /// The header of a captured record: `c` for a new row, `u`, `d`, `r` for a row that is read again, or `t` for a TRUNCATE.
@@ -86,6 +88,30 @@ pub struct Description {
     /// The measure of the size of its state on events, for the graph of its pipeline.
     #[serde(skip_serializing_if = "is_default")]
     pub grows_with: Option<Growth>,
+    /// The values that it understands.
+    #[serde(skip_serializing_if = "is_default")]
+    pub reads: Reads,
+    /// True if it converts JSON to records with a schema.
+    #[serde(skip_serializing_if = "is_default")]
+    pub encodes: bool,
+    /// True if its outputs have timestamps from the data, which may be older than their topic's retention.
+    #[serde(skip_serializing_if = "is_default")]
+    pub sets_time: bool,
+    /// The size of its windows, if one begins at each multiple of that.
+    #[serde(skip_serializing_if = "is_default")]
+    pub window_ms: Option<u64>,
+    /// The end of a source.
+    #[serde(skip_serializing_if = "is_default")]
+    pub ends: Ends,
+    /// A name for the form of its state. A plugin with another one does not continue its work.
+    #[serde(skip_serializing_if = "is_default")]
+    pub state: Option<String>,
+    /// True if records wait for those of its other inputs.
+    #[serde(skip_serializing_if = "is_default")]
+    pub joins: bool,
+    /// A likely mistake in its configuration, with the remedy.
+    #[serde(skip_serializing_if = "is_default")]
+    pub warning: Option<String>,
     /// True if it imports stores or timers. The host sets this itself.
     #[serde(skip_serializing_if = "is_default")]
     pub has_state: bool,
@@ -196,6 +222,40 @@ pub enum Growth {
     RecentRecords,
     /// All versions of the rows of a table.
     Versions,
+}
+
+/// The values that a plugin understands.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Reads {
+    /// It does not say.
+    #[default]
+    Unknown,
+    /// Only JSON, so records with a schema must be decoded first.
+    Json,
+    /// All, and it passes them on as they are.
+    Bytes,
+}
+
+/// The end of a source.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Ends {
+    /// It may end.
+    #[default]
+    Unknown,
+    /// It ends by itself.
+    Certainly,
+    /// `run --until-end` refuses it with this reason and remedy.
+    Never(String),
+}
+
+impl Ends {
+    /// Returns the end of a source that is endless only for this reason.
+    #[must_use]
+    pub fn unless(is_endless: bool, reason: &str) -> Self {
+        if is_endless { Self::Never(reason.to_owned()) } else { Self::Certainly }
+    }
 }
 
 impl Description {

@@ -2,6 +2,7 @@
 
 mod batch;
 mod bindings;
+pub mod comparison;
 pub mod connector;
 pub mod copies;
 pub mod description;

@@ -186,7 +186,7 @@ pub use json::{
     json_text,
 };
 pub use millstream_description as description;
-pub use millstream_sdk_macros::{ConfigSchema, describe, sink, source, transform};
+pub use millstream_sdk_macros::{ConfigSchema, compare, describe, sink, source, transform};
 pub use millstream_value::search::find_byte;
 pub use millstream_value::{Decimal, FieldPath, Number};
 pub use output::{Output, RecordBuilder};
@@ -249,6 +249,20 @@ macro_rules! __export_description {
     ($describe:ident) => {
         const _: () = {
             let _: fn(_) -> $crate::Result<$crate::description::Description> = $describe;
+        };
+    };
+}
+
+#[cfg(not(target_family = "wasm"))]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __export_comparison {
+    ($compare:ident) => {
+        const _: fn() = || {
+            let _: fn(
+                _,
+                $crate::description::Earlier<_>,
+            ) -> $crate::Result<Vec<$crate::description::Effect>> = $compare;
         };
     };
 }

@@ -3,6 +3,8 @@
 
 #![cfg(target_family = "wasm")]
 
+mod comparison;
+
 use std::cell::{Cell, RefCell};
 
 use conformance_calls::{answers, host, state};

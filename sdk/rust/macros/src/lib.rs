@@ -57,6 +57,16 @@ pub fn describe(arguments: TokenStream, item: TokenStream) -> TokenStream {
     quote!(#function ::millstream_sdk::__export_description!(#name);).into()
 }
 
+/// Exports what a change does to the plugin's state: `#[compare] fn name(config: Config, earlier: Earlier<Config>) ->
+/// Result<Vec<Effect>>`.
+#[proc_macro_attribute]
+pub fn compare(arguments: TokenStream, item: TokenStream) -> TokenStream {
+    syn::parse_macro_input!(arguments as syn::parse::Nothing);
+    let function = syn::parse_macro_input!(item as ItemFn);
+    let name = &function.sig.ident;
+    quote!(#function ::millstream_sdk::__export_comparison!(#name);).into()
+}
+
 /// Derives the JSON Schema of a plugin's configuration: see the module `millstream_sdk::schema`.
 #[proc_macro_derive(ConfigSchema, attributes(schema, serde))]
 pub fn config_schema(item: TokenStream) -> TokenStream {

@@ -43,8 +43,9 @@ impl Contract {
         let (package, _) = resolve.push_dir(&dir).expect("the contract is well-formed");
         for (name, interface) in &resolve.packages[package].interfaces {
             let interface = &resolve.interfaces[*interface];
-            let is_exported = ["description", "diagnostics", "run", "tables", "transform", "transform-batch"]
-                .contains(&name.as_str());
+            let is_exported =
+                ["comparison", "description", "diagnostics", "run", "tables", "transform", "transform-batch"]
+                    .contains(&name.as_str());
             let functions = if is_exported { &mut self.exported } else { &mut self.imported };
             for function in interface.functions.keys() {
                 // The function of a resource is named like `[method]file.read`.
@@ -86,6 +87,7 @@ fn the_kit_names_every_function_and_every_error_of_the_contract() {
 
     let uses = |component: &str| cases.iter().any(|case| case.component == component && case.state.is_some());
     let exported = [
+        "comparison.compare",
         "description.describe",
         "diagnostics.check",
         "diagnostics.stop-warning",

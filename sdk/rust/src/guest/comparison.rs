@@ -1,0 +1,48 @@
+//! The comparison of two configurations, in a component.
+
+pub use super::bindings::compared as bindings;
+pub use bindings::export_compared_world;
+pub use bindings::exports::millstream::plan::comparison::Guest;
+
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::Result;
+use crate::description::{Earlier, Effect};
+use crate::instance::config as parse;
+
+/// Returns the JSON of the effects of a new configuration.
+pub fn json<C: DeserializeOwned, E: DeserializeOwned>(
+    config: &str,
+    earlier: &str,
+    compare: fn(C, Earlier<E>) -> Result<Vec<Effect>>,
+) -> Result<String, String> {
+    let effects = parse(earlier).and_then(|earlier: Earlier<Value>| {
+        let Earlier { config: old, is_other_component, has_rows, format } = earlier;
+        compare(
+            parse(config)?,
+            Earlier { config: parse(&old.to_string())?, is_other_component, has_rows, format },
+        )
+    });
+    serde_json::to_string(&effects.map_err(|error| error.reason().to_owned())?)
+        .map_err(|error| error.to_string())
+}
+
+/// The code that `#[compare]` expands to.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __export_comparison {
+    ($compare:ident) => {
+        const _: () = {
+            struct Component;
+            impl $crate::guest::comparison::Guest for Component {
+                fn compare(config: String, earlier: String) -> ::core::result::Result<String, String> {
+                    $crate::guest::comparison::json(&config, &earlier, $compare)
+                }
+            }
+            $crate::guest::comparison::export_compared_world!(
+                Component with_types_in $crate::guest::comparison::bindings
+            );
+        };
+    };
+}
