@@ -27,6 +27,7 @@ pub mod inline;
 pub mod limits;
 pub mod loader;
 pub mod outputs;
+pub mod own_plugins;
 pub mod partitioner;
 pub mod passwords;
 pub mod pipeline;

@@ -90,7 +90,7 @@ pub(crate) struct RunArgs {
 pub(super) fn run(args: &RunArgs, output: &mut Output) -> Result<(), Failure> {
     let files = Files::load(&args.files, &args.variables)?;
     if args.until_end {
-        files.loaded().try_for_each(|file| parts::refuse_endless_sources(&file.spec))?;
+        files.loaded().try_for_each(parts::refuse_endless_sources)?;
     }
     let (dir, temporary) = data_dir(args)?;
     let to_delete = temporary.as_ref().map(|_| dir.clone());

@@ -70,8 +70,8 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
     // Makes stages, sources, sinks, ingests and views of a file. It loads and tries their plugins.
     (
         "pipeline",
-        "batch clock engine environment grants inline limits loader passwords plugin printable runner schemas stage \
-         state time",
+        "batch clock engine environment grants inline limits loader outputs own_plugins passwords plugin printable \
+         runner schemas stage state time",
     ),
     // Runs a plugin without a cluster, for its developer.
     ("trial", "batch clock environment grants inline limits outputs plugin runner stage state time"),
@@ -85,7 +85,10 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
         "batch clock engine environment grants http limits outputs partitioner plugin printable stage",
     ),
     // Passes batches from a port through plugins to a port.
-    ("stage", "batch clock engine environment grants limits outputs partitioner plugin state time"),
+    (
+        "stage",
+        "batch clock engine environment grants limits outputs own_plugins partitioner plugin state time",
+    ),
     // Runs on the engine, with its limits and grants. Its outputs are checked.
     ("plugin", "batch clock engine environment grants limits outputs passwords printable schemas state"),
     // Values and timers of transforms. node/pipelines implements what it needs from disk and cluster.
@@ -102,6 +105,7 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
     ("grants", ""),
     ("guests", ""),
     ("limits", ""),
+    ("own_plugins", ""),
     ("partitioner", ""),
     ("passwords", ""),
     ("printable", ""),

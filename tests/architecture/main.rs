@@ -6,4 +6,5 @@ mod files;
 mod layers;
 mod messages;
 mod modules;
+mod plugin_names;
 mod workspace;

@@ -13,6 +13,7 @@ mod conformance;
 mod connectors;
 mod csv;
 mod demo;
+mod descriptions;
 mod earthquakes;
 mod editing;
 mod event_time;

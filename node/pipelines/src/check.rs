@@ -1,7 +1,7 @@
 //! Checks a pipeline as a whole before it is applied or started: its file, its topics, its plugins, and the effects
 //! that the change would have on state and outputs.
 
-pub(crate) mod aggregates;
+mod comparison;
 pub(crate) mod copies;
 pub(crate) mod diagnostics;
 pub(crate) mod duplicates;
@@ -34,7 +34,6 @@ use millstream_runtime::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
 use crate::backend::{Documents, Peers, Subjects, Topics};
-use crate::check::aggregates::check_changed_aggregates;
 use crate::check::copies::Copies;
 use crate::check::diagnostics::Diagnostics;
 use crate::check::duplicates::check_duplicates;
@@ -259,9 +258,8 @@ impl Checker {
         }
         kept.extend(schemas::check_level(&*self.peers, &spec, &document, validated.pipeline.as_ref()));
         add_problems(&mut validated, [check_level_3(&*self.peers, &spec), kept].concat());
-        if validated.pipeline.is_some() {
-            let problems =
-                check_changed_aggregates(&self.documents.snapshot(), &self.runtime, &spec, &document);
+        if let Some(pipeline) = &validated.pipeline {
+            let problems = self.compare_states((&spec, &document), pipeline, stop);
             add_problems(&mut validated, problems);
         }
         let schemas = DeclaredSchemas::default();

@@ -9,6 +9,7 @@ use millstream_runtime::batch::Position;
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::limits::PluginLimits;
 use millstream_runtime::loader::PluginEngine;
+use millstream_runtime::own_plugins::JQ;
 use millstream_runtime::plugin::{
     Capabilities, InstanceConfig, LogLevel, Plugin, PluginLog, StageNames, StartError,
 };
@@ -19,7 +20,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::dependencies::Dependencies;
 
-const JQ: &str = "jq";
 /// A condition like `.items[] > 5` has an output for each element.
 const OUTPUTS_PER_RECORD_MAX: u32 = 100_000;
 /// How long all records of one `run` may take.

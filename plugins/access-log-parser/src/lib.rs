@@ -53,8 +53,12 @@ enum Timestamp {
 }
 
 #[millstream_sdk::describe]
-fn description(_: Config) -> Result<Description> {
-    Ok(Description { keys: Keys::Changed, ..Description::default() })
+fn description(config: Config) -> Result<Description> {
+    Ok(Description {
+        keys: Keys::Changed,
+        sets_time: matches!(config.timestamp, Timestamp::Request),
+        ..Description::default()
+    })
 }
 
 #[transform]

@@ -169,6 +169,13 @@ struct FunctionFields {
 }
 
 impl Config {
+    /// Returns the size of the windows, if one begins at each multiple of it.
+    pub(crate) fn aligned_window_ms(&self) -> Option<u64> {
+        const DAY_MS: u64 = 86_400_000;
+        let size = time("window", self.window.as_ref().filter(|_| self.zone.is_none())?).ok()?;
+        u64::try_from(size.as_millis()).ok().filter(|size| DAY_MS.checked_rem(*size) == Some(0))
+    }
+
     pub(crate) fn check(self) -> Result<Plan, String> {
         let span = self.window.as_ref().map(span).transpose()?;
         let zone = self.zone.as_ref().map(zone).transpose()?;

@@ -1,12 +1,13 @@
 //! Tells the planner what an aggregate groups by, takes and writes.
 
-use millstream_sdk::description::{Description, GroupField, Groups, Growth, Kind, Takes, Waits};
+use millstream_sdk::description::{Description, GroupField, Groups, Growth, Kind, Reads, Takes, Waits};
 use millstream_sdk::{Error, Result, describe};
 
 use crate::config::{Changes, Config, Emit, Function, GroupBy, Plan};
 
 #[describe]
 fn description(config: Config) -> Result<Description> {
+    let window_ms = config.aligned_window_ms();
     let Plan { by, window, emit, changes, values } = config.check().map_err(Error::stop)?;
     let field = |GroupBy { path, first }| match first {
         Some(first) => GroupField::Start { first: first.get(), of: path },
@@ -30,6 +31,9 @@ fn description(config: Config) -> Result<Description> {
         waits: Waits::ForTime,
         delay_ms: window.map_or(0, |window| window.grace.as_millis().try_into().unwrap_or(u64::MAX)),
         is_slow: values.values().any(|value| matches!(value, Function::Distinct(_) | Function::Top { .. })),
+        reads: Reads::Json,
+        state: Some("aggregate".to_owned()),
+        window_ms,
         ..Description::default()
     })
 }

@@ -20,6 +20,7 @@
 //! Each value is made of `Totals`, which several values can share: an average and a sum need the same ones. A
 //! record's JSON is read once, by [`JsonFields`].
 
+mod comparison;
 mod config;
 mod description;
 mod groups;

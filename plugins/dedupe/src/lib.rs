@@ -44,6 +44,7 @@ struct Dedupe(Gate<Within>);
 #[millstream_sdk::describe]
 fn description(config: Config) -> Result<Description> {
     record_gate::description(
+        "dedupe",
         config.by.map_or_else(|| vec!["$key".to_owned()], By::paths),
         config.grace.as_ref(),
         config.order,

@@ -63,7 +63,13 @@ struct Encoder {
 
 #[millstream_sdk::describe]
 fn description(_: Config) -> Result<Description> {
-    Ok(Description { keys: Keys::Converted, keeps_records: true, keeps_time: true, ..Description::default() })
+    Ok(Description {
+        keys: Keys::Converted,
+        keeps_records: true,
+        keeps_time: true,
+        encodes: true,
+        ..Description::default()
+    })
 }
 
 #[transform]

@@ -15,7 +15,7 @@
 mod key_form;
 
 use key_form::{FieldKey, KeyForm};
-use millstream_sdk::description::Description;
+use millstream_sdk::description::{Description, Reads};
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
 use millstream_sdk::{Decimal, Expected, FieldPath, JsonObject, check_json_nesting};
@@ -65,6 +65,7 @@ fn description(config: Config) -> Result<Description> {
         keeps_records: !matches!(config.missing, Missing::Drop),
         looks_up: Some(config.table),
         keeps_time: true,
+        reads: Reads::Json,
         ..Description::default()
     })
 }

@@ -22,7 +22,7 @@ mod reading;
 
 use std::time::Duration;
 
-use millstream_sdk::description::Description;
+use millstream_sdk::description::{Description, Ends};
 use millstream_sdk::prelude::*;
 
 use config::Config;
@@ -33,8 +33,12 @@ use reading::Reading;
 const CHECK_INTERVAL_MS: u64 = 200;
 
 #[millstream_sdk::describe]
-fn description(_: Config) -> Result<Description> {
-    Ok(Description { catches_up: true, ..Description::default() })
+fn description(config: Config) -> Result<Description> {
+    Ok(Description {
+        catches_up: true,
+        ends: Ends::unless(config.follow, "it follows its files; delete \"follow\""),
+        ..Description::default()
+    })
 }
 
 #[source]

@@ -15,7 +15,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use millstream_csv::OneLineArray;
-use millstream_sdk::description::Description;
+use millstream_sdk::description::{Description, Ends};
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::directory::Directory;
 
@@ -31,8 +31,12 @@ const LISTINGS_MAX: u32 = 20;
 const SAVE_BYTES: usize = 1024 * 1024;
 
 #[millstream_sdk::describe]
-fn description(_: Config) -> Result<Description> {
-    Ok(Description { catches_up: true, ..Description::default() })
+fn description(config: Config) -> Result<Description> {
+    Ok(Description {
+        catches_up: true,
+        ends: Ends::unless(config.follow, "it follows its files; delete \"follow\""),
+        ..Description::default()
+    })
 }
 
 #[source]

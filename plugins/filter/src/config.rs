@@ -17,7 +17,7 @@ pub(crate) struct Config {
     /// The header that is compared, in the place of a field.
     header: Option<String>,
     /// The field that is compared: a dotted path, or a JSON pointer.
-    field: Option<String>,
+    pub(crate) field: Option<String>,
     /// "keep", the default, or "drop": what happens to records that match.
     #[serde(default)]
     pub(crate) action: Action,
@@ -33,7 +33,7 @@ pub(crate) struct Config {
     /// Matches text that begins with this.
     starts_with: Option<String>,
     /// The same as starts_with: it takes no pattern.
-    matches: Option<String>,
+    pub(crate) matches: Option<String>,
     /// Matches text in which this regular expression is found.
     regex: Option<String>,
     /// `true` matches a field that is there, `false` one that is missing.

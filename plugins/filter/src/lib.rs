@@ -25,10 +25,11 @@
 
 mod condition;
 mod config;
+mod patterns;
 
 use condition::{Condition, Kind, Operand};
 use config::{Action, Config};
-use millstream_sdk::description::{Description, Takes};
+use millstream_sdk::description::{Description, Reads, Takes};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Expected, FieldPath, JsonFields};
 
@@ -54,6 +55,8 @@ fn description(config: Config) -> Result<Description> {
         takes: if config.selects_changes() { Takes::Changes } else { Takes::Any },
         keeps_values: true,
         keeps_time: true,
+        reads: if config.field.is_some() { Reads::Json } else { Reads::Bytes },
+        warning: config.matches.as_deref().and_then(patterns::warning),
         ..Description::default()
     })
 }

@@ -17,7 +17,7 @@ use std::time::{Duration, SystemTime};
 
 use jiff::Timestamp;
 use millstream_sdk::FieldPath;
-use millstream_sdk::description::Description;
+use millstream_sdk::description::{Description, Ends};
 use millstream_sdk::prelude::*;
 use millstream_sdk::window::configured_time;
 use random::Random;
@@ -84,7 +84,12 @@ enum Key {
 
 #[millstream_sdk::describe]
 fn description(config: Config) -> Result<Description> {
-    Ok(Description { catches_up: config.count.is_some() && config.rate.is_none(), ..Description::default() })
+    Ok(Description {
+        catches_up: config.count.is_some() && config.rate.is_none(),
+        ends: Ends::unless(config.count.is_none(), "it has no \"count\"; add one"),
+        sets_time: config.start.is_some(),
+        ..Description::default()
+    })
 }
 
 #[source]

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use http_endpoint::{Answer, Backoff, is_temporary, url};
-use millstream_sdk::description::Description;
+use millstream_sdk::description::{Description, Ends};
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::http;
 
@@ -27,7 +27,11 @@ const FOREIGN_POSITION: &str = "the saved position was not written by this plugi
 #[millstream_sdk::describe]
 fn description(config: Config) -> Result<Description> {
     // With a cursor, each further request can bring more.
-    Ok(Description { catches_up: config.cursor.is_none(), ..Description::default() })
+    Ok(Description {
+        catches_up: config.cursor.is_none(),
+        ends: Ends::Never("it polls its URL again and again; use curl and builtin:stdin".to_owned()),
+        ..Description::default()
+    })
 }
 
 #[source]

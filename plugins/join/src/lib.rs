@@ -18,7 +18,7 @@ mod window;
 
 use as_of::AsOf;
 use config::{Config, Mode};
-use millstream_sdk::description::{Description, Groups, Growth, Kind, Takes, Waits};
+use millstream_sdk::description::{Description, Groups, Growth, Kind, Reads, Takes, Waits};
 use millstream_sdk::prelude::*;
 use table_rows::changed;
 use tables::Tables;
@@ -48,6 +48,9 @@ fn description(config: Config) -> Result<Description> {
         wait_ms: Some(plan.wait_ms.unsigned_abs()),
         keeps_time: true,
         grows_with: Some(Growth::RecentRecords),
+        reads: Reads::Json,
+        state: Some("join".to_owned()),
+        joins: true,
         ..Description::default()
     };
     Ok(match &plan.mode {
@@ -60,6 +63,8 @@ fn description(config: Config) -> Result<Description> {
             takes: Takes::Rows,
             writes: Some(Kind::Table),
             keeps_time: true,
+            reads: Reads::Json,
+            state: timed.state,
             ..Description::default()
         },
     })

@@ -19,7 +19,7 @@ mod value;
 mod variables;
 
 use config::{Config, Tombstones};
-use millstream_sdk::description::{Description, Keys, Takes};
+use millstream_sdk::description::{Description, Keys, Reads, Takes};
 use millstream_sdk::prelude::*;
 use output::Writer;
 use program::{ArrayUse, Program};
@@ -46,6 +46,7 @@ fn description(config: Config) -> Result<Description> {
         keys: if reads("emit") { Keys::Changed } else { Keys::Kept },
         takes: if handles_changes { Takes::Changes } else { Takes::Any },
         is_slow: true,
+        reads: if config.raw_input { Reads::Unknown } else { Reads::Json },
         ..Description::default()
     })
 }

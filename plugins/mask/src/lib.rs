@@ -16,7 +16,7 @@
 use std::collections::BTreeMap;
 
 use change_fields::{Field, KeyCopies, UNCHANGED, has_inner_row};
-use millstream_sdk::description::{Description, Keys};
+use millstream_sdk::description::{Description, Keys, Reads};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Decimal, Expected, JsonObject, Number, json_number};
 use serde::Deserialize;
@@ -65,7 +65,13 @@ enum Change {
 #[millstream_sdk::describe]
 fn description(config: Config) -> Result<Description> {
     let keys = if config.record_key == Some(RecordKey::Remove) { Keys::Changed } else { Keys::Kept };
-    Ok(Description { keys, keeps_records: true, keeps_time: true, ..Description::default() })
+    Ok(Description {
+        keys,
+        keeps_records: true,
+        keeps_time: true,
+        reads: Reads::Json,
+        ..Description::default()
+    })
 }
 
 #[transform]

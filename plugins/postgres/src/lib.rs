@@ -27,7 +27,7 @@ mod value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use millstream_sdk::description::{Description, Takes};
+use millstream_sdk::description::{Description, Reads, Takes};
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::Partition;
 use millstream_sdk::run::connector::{self, Figure};
@@ -72,7 +72,7 @@ fn description(config: Config) -> Result<Description> {
         None => Takes::MarkedRows,
         Some(_) => Takes::Changes,
     };
-    Ok(Description { takes, writes_once: true, ..Description::default() })
+    Ok(Description { takes, writes_once: true, reads: Reads::Json, ..Description::default() })
 }
 
 #[sink(check = check, refusal = refusal::refusal)]

@@ -23,7 +23,7 @@ mod compact;
 
 use change_fields::{Field, KeyCopies, UNCHANGED, has_inner_row};
 use hmac::{Hmac, KeyInit, Mac};
-use millstream_sdk::description::{Description, Keys};
+use millstream_sdk::description::{Description, Keys, Reads};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Expected, JsonObject};
 use serde::Deserialize;
@@ -72,7 +72,13 @@ struct Pseudonyms(Hmac<Sha256>);
 #[millstream_sdk::describe]
 fn description(config: Config) -> Result<Description> {
     let keys = if config.record_key == Some(RecordKey::Remove) { Keys::Changed } else { Keys::Converted };
-    Ok(Description { keys, keeps_records: true, keeps_time: true, ..Description::default() })
+    Ok(Description {
+        keys,
+        keeps_records: true,
+        keeps_time: true,
+        reads: Reads::Json,
+        ..Description::default()
+    })
 }
 
 #[transform]

@@ -279,7 +279,7 @@ impl<R: Rule> Gate<R> {
 }
 
 /// Describes a gate with these options.
-pub fn description(by: Vec<String>, grace: Option<&Value>, order: Order) -> Result<Description> {
+pub fn description(name: &str, by: Vec<String>, grace: Option<&Value>, order: Order) -> Result<Description> {
     let wait_ms = grace_ms(grace)?.map(i64::unsigned_abs);
     let delay_ms = wait_ms.unwrap_or(0);
     Ok(Description {
@@ -291,6 +291,7 @@ pub fn description(by: Vec<String>, grace: Option<&Value>, order: Order) -> Resu
         keeps_time: true,
         grows_with: Some(Growth::RecentRecords),
         is_slow: true,
+        state: Some(name.to_owned()),
         ..Description::default()
     })
 }

@@ -20,7 +20,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use millstream_sdk::description::{CHANGE_HEADER, Description, Keys, ROW_HEADER};
+use millstream_sdk::description::{CHANGE_HEADER, Description, Keys, ROW_HEADER, Reads};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Decimal, FieldPath, JsonFields};
 use record_identity::{By as Paths, Identity, Missing};
@@ -95,7 +95,7 @@ enum Part {
 
 #[millstream_sdk::describe]
 fn description(_: Config) -> Result<Description> {
-    Ok(Description { keys: Keys::Hashed, keeps_time: true, ..Description::default() })
+    Ok(Description { keys: Keys::Hashed, keeps_time: true, reads: Reads::Json, ..Description::default() })
 }
 
 #[transform]

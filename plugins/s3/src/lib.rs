@@ -22,7 +22,7 @@ mod writer;
 
 use std::time::Duration;
 
-use millstream_sdk::description::Description;
+use millstream_sdk::description::{Description, Reads};
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::connector::{self, Check};
 
@@ -35,7 +35,7 @@ const STOP_TIME: Duration = Duration::from_secs(25);
 
 #[millstream_sdk::describe]
 fn description(_: Config) -> Result<Description> {
-    Ok(Description { writes_once: true, ..Description::default() })
+    Ok(Description { writes_once: true, reads: Reads::Json, ..Description::default() })
 }
 
 #[sink(check = check)]

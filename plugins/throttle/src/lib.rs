@@ -45,6 +45,7 @@ struct Throttle(Gate<Limit>);
 #[millstream_sdk::describe]
 fn description(config: Config) -> Result<Description> {
     record_gate::description(
+        "throttle",
         config.by.map(By::paths).unwrap_or_default(),
         config.grace.as_ref(),
         config.order,

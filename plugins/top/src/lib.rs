@@ -10,7 +10,7 @@
 mod order;
 
 use millstream_sdk::description::{
-    Description, GroupField, Groups, Growth, KEY_FIELDS_HEADER, Kind, Origin, ROW_HEADER, Takes,
+    Description, GroupField, Groups, Growth, KEY_FIELDS_HEADER, Kind, Origin, ROW_HEADER, Reads, Takes,
 };
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::{Bytes, Value as _};
@@ -94,6 +94,8 @@ fn description(config: Config) -> Result<Description> {
         keeps_time: true,
         grows_with: Some(Growth::Groups),
         is_slow: true,
+        reads: Reads::Json,
+        state: Some("top".to_owned()),
         ..Description::default()
     })
 }

@@ -10,7 +10,7 @@
 //! matches the latest version, which must be a JSON Schema. Nulls pass. No record is changed.
 
 use millstream_formats::{Format, Schema, SchemaId};
-use millstream_sdk::description::Description;
+use millstream_sdk::description::{Description, Reads};
 use millstream_sdk::prelude::*;
 use millstream_sdk::registry;
 use record_schemas::{Cache, Part, Subject, unregistered};
@@ -45,7 +45,7 @@ struct Checker {
 
 #[millstream_sdk::describe]
 fn description(_: Config) -> Result<Description> {
-    Ok(Description { keeps_records: true, keeps_time: true, ..Description::default() })
+    Ok(Description { keeps_records: true, keeps_time: true, reads: Reads::Bytes, ..Description::default() })
 }
 
 #[transform]

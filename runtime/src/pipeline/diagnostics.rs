@@ -1,10 +1,12 @@
-//! Asks the plugins of sources and sinks for their diagnostics: a check of their connections, the tables that they capture
-//! or refuse, and their warnings for people who stop them. These functions run plugins, so call them on a thread that may
-//! block, outside of any tokio runtime.
+//! Asks plugins for their diagnostics: a check of their connections, the tables that they capture or refuse, and their
+//! warnings for people who change or stop them. These functions run plugins, so call them on a thread that may block, outside
+//! of any tokio runtime.
 
 use std::io;
 
 use futures_util::future::join_all;
+use millstream_description::{Earlier, Effect};
+use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
 use super::load::{Loader, PluginSource, load_plugins};
@@ -14,8 +16,10 @@ use super::validate::{Needs, resolve};
 use crate::clock::SharedClock;
 use crate::environment::Environment;
 use crate::loader::PluginEngine;
+use crate::outputs::cut;
+use crate::plugin::Capabilities;
 use crate::runner::{self, CapturedTable, Feed, Finding};
-use crate::stage::StageSpec;
+use crate::stage::{StagePlugin, StageSpec};
 
 /// Lets these sources and sinks try their connections, all at the same time. Returns the findings of each, or `None` for
 /// one without a check.
@@ -26,6 +30,23 @@ pub fn check_connections(
     stop: &CancellationToken,
 ) -> io::Result<Vec<Option<Vec<Finding>>>> {
     block_on(join_all(runners.iter().map(|stage| runner::check_connection(stage, environment, clock))), stop)
+}
+
+/// Asks a transform what it does to the state of an earlier version.
+pub fn compare(
+    stage: &StageSpec,
+    plugin: &StagePlugin,
+    earlier: &Earlier<&Value>,
+    clock: &SharedClock,
+    stop: &CancellationToken,
+) -> Result<Vec<Effect>, String> {
+    let earlier = serde_json::to_string(earlier).map_err(|error| error.to_string())?;
+    let config = plugin.instance_config(stage, clock, Capabilities::default());
+    let effects =
+        block_on(plugin.plugin.compare(config, &earlier), stop).map_err(|error| error.to_string())??;
+    let printable =
+        |of: Effect| Effect { message: cut(&of.message), remedy: of.remedy.as_deref().map(cut), ..of };
+    Ok(effects.into_iter().map(printable).collect())
 }
 
 /// Returns the tables that a source captures.

@@ -3,22 +3,13 @@
 use millstream_units::{Unit, has_suffix};
 
 use super::node::{self, Node, Value};
+use super::plan::release_0_3::OLD_SETTINGS;
 use super::problem::{Place, Problems};
 use super::spec::{BUILTIN, parse_level_1};
 use super::yaml::yaml_options;
 
 /// The keys that the parts of a pipeline have had since level 2.
 const NEW_KEYS: [&str; 3] = ["time", "idle", "was"];
-
-/// The settings at level 1 of the built-in plugins that have more of them now.
-const OLD_SETTINGS: [(&str, &str); 6] = [
-    ("aggregate", "by window grace late emit values"),
-    ("csv-lines", "columns numbers separator decimal output key routes"),
-    ("enrich", "table by as missing"),
-    ("filter", "field header action equals not_equals in matches exists gt gte lt lte"),
-    ("join", "topics within grace unmatched"),
-    ("rekey", "by"),
-];
 
 /// Returns the name and the place of each thing in a file that needs level 2. Its mistakes are left to the parser.
 pub fn needs_of_level_2(text: &str) -> Vec<(String, Place)> {

@@ -10,7 +10,7 @@
 mod edge;
 mod facts;
 mod planner;
-pub(super) mod release_0_3;
+pub mod release_0_3;
 mod shuffle;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -12,7 +12,6 @@ use super::flow::check_times;
 use super::keys::{SLOW_RECORDS_MAX, key_use};
 use super::load::{GIVEN_UP, Loaded, LoadedVersion, Loader, PluginSource, load_plugins};
 use super::look_ups::check_look_up;
-use super::patterns::check_patterns;
 use super::plan::check_description;
 use super::problem::{Place, Problem, Problems, did_you_mean};
 use super::relations::{
@@ -97,7 +96,6 @@ pub fn validate(
     for definition in &spec.stages {
         check_canaries(spec, definition, &loaded, topics, &mut problems);
         let Some(stage) = resolve(spec, definition, &loaded, &mut needs, &mut problems) else { continue };
-        check_patterns(spec, definition, &stage, &mut problems);
         resolved.push((definition, stage));
     }
     if problems.error_count() == 0 {
@@ -409,6 +407,11 @@ fn check_configs(
                 match runtime.block_on(checked) {
                     Ok(actual) => {
                         is_slow |= actual.is_slow;
+                        if let Some(warning) = &actual.warning {
+                            let message =
+                                format!("plugin {:?} in {what} {:?}: {warning}", plugin.name, stage.name);
+                            problems.warning(used.place, message, None);
+                        }
                         if actual.looks_up != used.step.description.looks_up {
                             check_look_up(definition, used, actual.looks_up.as_deref(), problems);
                         }

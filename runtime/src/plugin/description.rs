@@ -1,6 +1,9 @@
-//! The export of `sdk/wit/0.6/plan`: a plugin's description of itself.
+//! The exports of `sdk/wit/0.6/plan`: a plugin's description of itself, and of a change.
 
-use millstream_description::Description;
+use std::time::Duration;
+
+use millstream_description::{Description, Effect, Ends};
+use serde::de::DeserializeOwned;
 use wasmtime::Store;
 use wasmtime::component::{Instance, InstancePre};
 
@@ -19,6 +22,15 @@ mod bindings {
     });
 }
 
+mod comparison {
+    wasmtime::component::bindgen!({
+        path: "../sdk/wit/0.6/plan",
+        world: "compared",
+        exports: { default: async },
+    });
+}
+
+const COMPARISON: &str = "millstream:plan/comparison@0.6.0";
 const EXPORT: &str = "millstream:plan/description@0.6.0";
 const BYTES_MAX: usize = 8192;
 
@@ -28,15 +40,39 @@ impl Plugin {
         self.instance_pre().is_some_and(|pre| pre.component().get_export_index(None, EXPORT).is_some())
     }
 
+    /// True if the plugin can say what a change does to its state.
+    pub fn has_comparison(&self) -> bool {
+        self.instance_pre().is_some_and(|pre| pre.component().get_export_index(None, COMPARISON).is_some())
+    }
+
     /// Returns the description of a transform, or the reason why it gives none.
     pub(crate) async fn describe(&self, config: InstanceConfig) -> Result<Description, String> {
-        let pre = self.instance_pre().filter(|_| self.runner().is_none()).ok_or("it is not a transform")?;
         let limits = config.limits.clone();
-        let budget = limits.init_timeout();
+        let (mut store, instance, mut place) = self.without_init(config).await?;
+        describe(&mut store, &instance, &mut place, &limits).await
+    }
+
+    /// Returns the effects of a transform on the state of an earlier version.
+    pub(crate) async fn compare(&self, config: InstanceConfig, earlier: &str) -> Result<Vec<Effect>, String> {
+        let budget = config.limits.init_timeout();
+        let text = config.config.clone();
+        let (mut store, instance, mut place) = self.without_init(config).await?;
+        let exports =
+            comparison::Compared::new(&mut store, &instance).map_err(|error| cut(&format!("{error:#}")))?;
+        let call = exports.millstream_plan_comparison().call_compare(&mut store, &text, earlier);
+        answer(timed(budget, &mut place, call).await, &mut store, budget)
+    }
+
+    async fn without_init(
+        &self,
+        config: InstanceConfig,
+    ) -> Result<(Store<StoreData>, Instance, Place), String> {
+        let pre = self.instance_pre().filter(|_| self.runner().is_none()).ok_or("it is not a transform")?;
+        let budget = config.limits.init_timeout();
         let mut place = self.engine.cores.place();
         let mut store = store(&self.engine, config, Ticks::new(place.held(), budget));
         match timed(budget, &mut place, pre.instantiate_async(&mut store)).await {
-            Call::Returned(instance) => describe(&mut store, &instance, &mut place, &limits).await,
+            Call::Returned(instance) => Ok((store, instance, place)),
             failed => Err(classify(failed.into_failure(), &mut store, budget).to_string()),
         }
     }
@@ -62,7 +98,20 @@ pub(crate) async fn describe(
     let config = store.data().host().config.to_string();
     let budget = limits.init_timeout();
     let call = exports.millstream_plan_description().call_describe(&mut *store, &config);
-    let read = match timed(budget, place, call).await {
+    let mut description: Description = answer(timed(budget, place, call).await, store, budget)?;
+    let reason = if let Ends::Never(reason) = &mut description.ends { Some(reason) } else { None };
+    for text in description.warning.iter_mut().chain(reason) {
+        *text = cut(&store.data().host().mask(text));
+    }
+    Ok(description)
+}
+
+fn answer<T: DeserializeOwned>(
+    call: Call<Result<String, String>>,
+    store: &mut Store<StoreData>,
+    budget: Duration,
+) -> Result<T, String> {
+    let read = match call {
         Call::Returned(Ok(json)) if json.len() > BYTES_MAX => {
             Err(format!("it has {} bytes, more than {BYTES_MAX}", json.len()))
         }

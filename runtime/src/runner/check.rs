@@ -13,7 +13,7 @@ use super::instance::copies::{CapturedTable, Feed};
 use super::session::Session;
 use crate::clock::SharedClock;
 use crate::environment::Environment;
-use crate::plugin::{Capabilities, PluginLogs, StartError};
+use crate::plugin::{Capabilities, InstanceConfig, PluginLogs, StartError};
 use crate::stage::{RuntimeMetrics, StagePlugin, StageShared, StageSpec};
 
 /// Returns an error if the plugin does not start with its configuration. Its `init` has no access to topics.
@@ -33,7 +33,9 @@ pub(crate) async fn describe(
     environment: &Environment,
     clock: &SharedClock,
 ) -> Result<millstream_description::Description, String> {
-    start(spec, plugin, environment, clock).await.map_err(|error| error.to_string())?.describe().await
+    let (config, session) = trial(spec, plugin, environment, clock);
+    let started = RunnerInstance::start(&plugin.plugin, config, session, true).await;
+    started.map_err(|(_, error)| error.to_string())?.describe().await
 }
 
 /// Lets the plugin of a source or sink try its connection. Returns `None` if it has no check.
@@ -88,6 +90,16 @@ async fn start(
     environment: &Environment,
     clock: &SharedClock,
 ) -> Result<RunnerInstance, StartError> {
+    let (config, session) = trial(spec, plugin, environment, clock);
+    RunnerInstance::start(&plugin.plugin, config, session, false).await.map_err(|(_, error)| error)
+}
+
+fn trial(
+    spec: &StageSpec,
+    plugin: &StagePlugin,
+    environment: &Environment,
+    clock: &SharedClock,
+) -> (InstanceConfig, Session) {
     // These metrics are not exported.
     let metrics = RuntimeMetrics::register(&mut Registry::default());
     let shared = StageShared::new(
@@ -101,7 +113,5 @@ async fn start(
     let mut session = Session::new(Arc::new(shared), 0, mpsc::channel(1).0);
     session.prepare(CancellationToken::new(), plugin);
     let capabilities = Capabilities::for_trial(plugin.grants.clone(), environment.clone());
-    let config = plugin.instance_config(spec, clock, capabilities);
-    let started = RunnerInstance::start(&plugin.plugin, config, session);
-    started.await.map_err(|(_, error)| error)
+    (plugin.instance_config(spec, clock, capabilities), session)
 }

@@ -79,6 +79,7 @@ impl RunnerInstance {
         plugin: &Plugin,
         config: InstanceConfig,
         session: Session,
+        is_only_described: bool,
     ) -> std::result::Result<Self, (Box<Session>, StartError)> {
         let Some(pre) = plugin.runner() else { return Err((Box::new(session), StartError::Role)) };
         let (limits, clock) = (config.limits.clone(), Arc::clone(&config.clock));
@@ -105,7 +106,7 @@ impl RunnerInstance {
         store.epoch_deadline_callback(|context| context.data().host().ticks.tick());
         store.set_epoch_deadline(1);
         let budget = limits.init_timeout();
-        let error = match timed(budget, &mut place, instantiate(&mut store, pre)).await {
+        let error = match timed(budget, &mut place, instantiate(&mut store, pre, is_only_described)).await {
             Call::Returned((instance, exports, Ok(()))) => {
                 let host = store.data_mut().host_mut();
                 host.limiter.started();
@@ -168,9 +169,14 @@ impl RunnerInstance {
 async fn instantiate(
     store: &mut Store<StoreData>,
     pre: &RunnerPre<StoreData>,
+    is_only_described: bool,
 ) -> Result<(Instance, Runner, std::result::Result<(), String>)> {
     let instance = pre.instance_pre().instantiate_async(&mut *store).await?;
     let exports = Runner::new(&mut *store, &instance)?;
+    // Without a node, `init` would miss its secrets and files.
+    if is_only_described {
+        return Ok((instance, exports, Ok(())));
+    }
     let config = Arc::clone(&store.data().host().config);
     let answer = exports.millstream_plugin_run().call_init(&mut *store, &config).await?;
     Ok((instance, exports, answer))

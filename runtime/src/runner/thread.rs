@@ -145,7 +145,7 @@ impl Runner {
         let lines = self.lines.get_or_insert_with(|| Arc::new(CrashLines::new(config.log)));
         lines.begin_run();
         config.log = Arc::clone(lines) as _;
-        let mut instance = match RunnerInstance::start(&plugin.plugin, config, session).await {
+        let mut instance = match RunnerInstance::start(&plugin.plugin, config, session, false).await {
             Ok(instance) => instance,
             Err((session, error)) => {
                 self.session = Some(*session);

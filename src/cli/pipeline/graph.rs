@@ -7,9 +7,8 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use millstream_pipelines::graph_of;
 
-use super::offline::{self, LocalPlugins};
+use super::offline;
 use crate::admin::client::report_warnings;
-use crate::cli::plugin::compile;
 use crate::input::pipeline_file::PipelineFile;
 use crate::input::variables::VariableArgs;
 use crate::terminal::failure::Failure;
@@ -40,10 +39,7 @@ enum Format {
 pub(super) fn run(args: &PipelineGraphArgs, output: &mut Output) -> Result<(), Failure> {
     let file = PipelineFile::load(&args.file, &args.variables)?;
     report_warnings(&file.warnings);
-    let mut written = file.spec.unsplit();
-    written.plugins.retain(|plugin| LocalPlugins::of(&file).is_described(&plugin.file));
-    let planned = file.spec.with_plan(&offline::plan(&file, &written, &compile::engine()).plan);
-    let shape = graph_of(planned.as_ref().unwrap_or(&file.spec));
+    let shape = graph_of(&offline::described(&file, |_| true));
     if output.json() {
         return output.document(&shape);
     }

@@ -6,10 +6,12 @@ use millstream_pipelines::is_node_topic;
 use millstream_runtime::clock::SystemClock;
 use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::pipeline::{
-    BUILTIN, DirPlugins, PipelineSpec, Planned, PluginSource, TopicCatalogue, TopicSpec, World, make_plan,
+    BUILTIN, DirPlugins, PipelineSpec, Planned, PluginSource, StageDefinition, TopicCatalogue, TopicSpec,
+    World, make_plan,
 };
 use tokio_util::sync::CancellationToken;
 
+use crate::cli::plugin::compile;
 use crate::input::oci::Puller;
 use crate::input::pipeline_file::PipelineFile;
 
@@ -26,6 +28,16 @@ pub(in crate::cli) fn plan(file: &PipelineFile, spec: &PipelineSpec, engine: &Pl
         &SystemClock::shared(),
         &CancellationToken::new(),
     )
+}
+
+/// Returns the planned pipeline. Only the plugins of the `wanted` parts are compiled and asked.
+pub(in crate::cli) fn described(file: &PipelineFile, wanted: fn(&StageDefinition) -> bool) -> PipelineSpec {
+    let mut written = file.spec.unsplit();
+    let uses = written.stages.iter().filter(|part| wanted(part)).flat_map(|part| &part.plugins);
+    written.plugins.retain(|plugin| {
+        uses.clone().any(|used| used.name == plugin.name) && LocalPlugins::of(file).is_described(&plugin.file)
+    });
+    file.spec.with_plan(&plan(file, &written, &compile::engine()).plan).unwrap_or_else(|_| file.spec.clone())
 }
 
 /// A cluster without topics, which accepts any new one.

@@ -14,7 +14,7 @@ use super::access;
 use super::node::Settings;
 use super::parts::Part;
 use crate::admin::client::{AdminClient, refuse_errors, report_warnings};
-use crate::cli::pipeline::{pull, upload};
+use crate::cli::pipeline::{offline, pull, upload};
 use crate::input::oci::Puller;
 use crate::input::pipeline_file::{PipelineFile, warn_of_unused};
 use crate::input::pipeline_files::in_order;
@@ -104,11 +104,16 @@ impl Files {
     pub(super) fn reload(&mut self, at: usize) -> Result<PipelineFile, Failure> {
         let entry = &mut self.entries[at];
         entry.watched.iter_mut().for_each(|(path, known)| *known = stamp(path));
-        let file = PipelineFile::load_one_of_many(&entry.path, &self.variables)?.with_puller(&self.puller);
+        let mut file =
+            PipelineFile::load_one_of_many(&entry.path, &self.variables)?.with_puller(&self.puller);
         entry.watched.truncate(1);
         entry.watched.extend(plugins_of(&file));
         self.check_beside_others(&file, Some(at))?;
         pull(&file, &file.spec.plugins)?;
+        if stdin_of(&file).is_some() {
+            // The plugins decide whether stdin is CSV.
+            file.spec.stdio = offline::described(&file, |part| part.runner.is_none()).stdio;
+        }
         Ok(file)
     }
 

@@ -6,9 +6,11 @@ use millstream_api::stage::{Stage, StageState};
 use millstream_api::status::Status;
 use millstream_runtime::batch::Position;
 use millstream_runtime::grants::RunnerKind;
-use millstream_runtime::pipeline::{BUILTIN, OnErrorSpec, PipelineSpec, Place, StageDefinition, StdioPart};
+use millstream_runtime::pipeline::{Ends, OnErrorSpec, PipelineSpec, Place, StageDefinition, StdioPart};
 use serde::Serialize;
 
+use crate::cli::pipeline::offline;
+use crate::input::pipeline_file::PipelineFile;
 use crate::terminal::failure::Failure;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -63,7 +65,7 @@ impl Part {
                 OnErrorSpec::DeadLetter { topic, .. } => Some(topic.clone()),
                 OnErrorSpec::Stop | OnErrorSpec::Skip => None,
             },
-            is_finite: end_of(spec, part) == End::Certain,
+            is_finite: part.descriptions().any(|plugin| plugin.ends == Ends::Certainly),
         }
     }
 
@@ -173,37 +175,11 @@ impl Parts {
     }
 }
 
-#[derive(Debug, PartialEq, Eq)]
-enum End {
-    Certain,
-    /// With the remedy.
-    Never(&'static str),
-    Unknown,
-}
-
-/// Tells from its file whether a source ends.
-fn end_of(spec: &PipelineSpec, source: &StageDefinition) -> End {
-    let used = source.plugins.first().filter(|_| source.runner == Some(RunnerKind::Source));
-    let Some(used) = used else { return End::Unknown };
-    let Some(plugin) = spec.plugins.iter().find(|plugin| plugin.name == used.name) else {
-        return End::Unknown;
-    };
-    let config = used.config.as_ref().unwrap_or(&plugin.config);
-    match plugin.file.strip_prefix(BUILTIN) {
-        Some("file-lines" | "files") if config["follow"] == true => {
-            End::Never("it follows its files; delete \"follow\"")
-        }
-        Some("generate") if config["count"].is_null() => End::Never("it has no \"count\"; add one"),
-        Some("http-poll") => End::Never("it polls its URL again and again; use curl and builtin:stdin"),
-        Some("file-lines" | "files" | "generate") => End::Certain,
-        _ => End::Unknown,
-    }
-}
-
 /// Refuses a pipeline for which `--until-end` would wait for ever.
-pub(super) fn refuse_endless_sources(spec: &PipelineSpec) -> Result<(), Failure> {
+pub(super) fn refuse_endless_sources(file: &PipelineFile) -> Result<(), Failure> {
+    let spec = offline::described(file, |part| part.runner == Some(RunnerKind::Source));
     for source in &spec.stages {
-        if let End::Never(remedy) = end_of(spec, source) {
+        if let Some(Ends::Never(remedy)) = source.descriptions().next().map(|plugin| &plugin.ends) {
             let Place { line, column } = source.place;
             return Err(Failure::Problems(vec![format!(
                 "{}:{line}:{column}: source {:?} never ends: {remedy}, or run without --until-end",

@@ -60,10 +60,8 @@ impl CaseSchemas {
         };
         let ingest = spec.stages.iter().find(is_ingest);
         // The producers of such a topic send JSON, or records of another schema.
-        let mut files = ingest.iter().flat_map(|ingest| &ingest.plugins).filter_map(|used| {
-            spec.plugins.iter().find(|plugin| plugin.name == used.name).map(|plugin| plugin.file.as_str())
-        });
-        if files.find(|file| ["builtin:encode", "builtin:decode"].contains(file)) == Some("builtin:encode") {
+        let mut plugins = ingest.iter().flat_map(|ingest| ingest.descriptions());
+        if plugins.find(|of| of.encodes || of.decodes).is_some_and(|of| of.encodes) {
             return Ok(());
         }
         let parts = [

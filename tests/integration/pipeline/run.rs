@@ -218,7 +218,10 @@ fn a_misspelt_topic_and_an_endless_source_are_refused() {
     home.pipe("", &[], 1);
     home.wait_for("stderr", "\"prased\" does not exist; if it is the topic that is written as \"parsed\"");
     home.wait_for("stderr", "\"parsed\" does not exist; if it is the topic that is read as \"prased\"");
-    home.write("job/p.yaml", COPY.replace("builtin:stdin", "builtin:file-lines, config: {follow: true}"));
+    home.write(
+        "job/p.yaml",
+        COPY.replace("builtin:stdin", "builtin:file-lines, config: {file: f, follow: true}"),
+    );
     home.pipe("", &[], 1);
     home.wait_for("stderr", "source \"in\" never ends");
 }

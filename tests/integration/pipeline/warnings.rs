@@ -63,7 +63,8 @@ views:
     for command in ["validate", "apply"] {
         let ended = admin(&node, &[command, &text(&pipeline_file(pipeline).1)]);
         assert!(ended.status.success(), "{command}: {}", ended.stderr);
-        let warns = |part: &str| ended.stderr.contains(&format!("in {part:?} looks like a pattern"));
+        let warns =
+            |part: &str| ended.stderr.contains(&format!("{part:?}: \"matches\" looks like a pattern"));
         assert_eq!(
             ["check", "declared", "reads", "prefix"].map(warns),
             [true, true, true, false],

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use millstream_builtin as builtin;
+use millstream_runtime::pipeline::release_0_3::{NEW_STATE, OF_LEVEL_3};
 use millstream_runtime::pipeline::{
     BUILTIN, PipelineSpec, Place, Problem, Severity, needs_of_level_2, parse_level_1,
 };
@@ -13,17 +14,11 @@ use millstream_runtime::pipeline::{
 use crate::backend::{ClusterLevel, Peers};
 use crate::stored::document::PipelineDocument;
 
-/// The built-in plugins whose components of this release need level 2.
-const NEW_STATE: [&str; 2] = ["aggregate", "join"];
-
 const NEEDS_LEVEL_2: &str = "needs cluster level 2, and the cluster has level 1";
 
-/// Returns an error for each built-in plugin whose records older brokers would not bring together in one partition,
-/// and for `builtin:s3`, whose imports they lack.
+/// Returns an error for each built-in plugin that older brokers can't run.
 pub(crate) fn check_level_3(peers: &dyn Peers, spec: &PipelineSpec) -> Vec<Problem> {
-    let is_new = |file: &str| {
-        matches!(file.strip_prefix(BUILTIN), Some("dedupe" | "jq" | "parse" | "s3" | "throttle"))
-    };
+    let is_new = |file: &str| file.strip_prefix(BUILTIN).is_some_and(|name| OF_LEVEL_3.contains(&name));
     let refusals = spec.plugins.iter().filter(|plugin| is_new(&plugin.file)).filter_map(|plugin| {
         let ClusterLevel { current, remedy } = peers.cluster_level();
         (current < 3).then(|| Problem {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_client::{Cluster, Connector, each_keyed_record};
-use millstream_runtime::pipeline::{BUILTIN, Pipeline, PipelineSpec, Problem, Severity, StageDefinition};
+use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem, Severity, StageDefinition};
 use millstream_runtime::runtime::Runtime;
 use millstream_runtime::state::is_event_timer;
 use tokio::time::{Instant, timeout_at};
@@ -21,9 +21,6 @@ use crate::stored::parts::Part;
 
 /// How long the changelogs of a pipeline are searched for timers.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(10);
-/// The built-in plugins with timers. No other plugin continues their work.
-const WITH_TIMERS: [&str; 4] = ["aggregate", "dedupe", "join", "throttle"];
-
 /// Finds the state that a change would leave behind.
 pub(crate) struct Losses {
     documents: Arc<dyn Documents>,
@@ -67,9 +64,7 @@ impl Losses {
                     let (Some(was), Some(now)) = (stage_of(before, name), stage_of(spec, &part.name)) else {
                         continue;
                     };
-                    if has_state
-                        && timer_plugin(before, was).is_none_or(|of| timer_plugin(spec, now) == Some(of))
-                    {
+                    if has_state && state_of(was).is_none_or(|of| state_of(now) == Some(of)) {
                         // With `by`, it keeps the offsets of its repartition topic.
                         if now.repartition.is_none()
                             && !part.from.iter().any(|topic| old.from.contains(topic))
@@ -81,7 +76,7 @@ impl Losses {
                             continue;
                         }
                         let keeps_inputs = old.from.iter().all(|topic| part.from.contains(topic));
-                        if keeps_inputs || timer_plugin(before, was) != Some("join") {
+                        if keeps_inputs || !was.descriptions().any(|plugin| plugin.joins) {
                             continue;
                         }
                         "no longer reads a topic of its join"
@@ -164,8 +159,6 @@ fn stage_of<'a>(spec: &'a PipelineSpec, name: &str) -> Option<&'a StageDefinitio
     spec.stages.iter().find(|stage| stage.name == name)
 }
 
-/// Returns the built-in plugin with timers that a stage uses.
-fn timer_plugin<'a>(spec: &'a PipelineSpec, stage: &StageDefinition) -> Option<&'a str> {
-    let used = spec.plugins.iter().filter(|plugin| stage.plugins.iter().any(|used| used.name == plugin.name));
-    used.filter_map(|plugin| plugin.file.strip_prefix(BUILTIN)).find(|name| WITH_TIMERS.contains(name))
+fn state_of(stage: &StageDefinition) -> Option<&String> {
+    stage.descriptions().find_map(|plugin| plugin.state.as_ref())
 }

@@ -1,12 +1,11 @@
-//! Warns of built-in plugins that would read the records of a topic with a schema as JSON, and of sinks that would miss
+//! Warns of plugins that would read the records of a topic with a schema as JSON, and of sinks that would miss
 //! those that can't be decoded.
 
 use std::time::Duration;
 
 use millstream_runtime::batch::Position;
-use millstream_runtime::pipeline::{
-    OnErrorSpec, PipelineSpec, Problem, Severity, StageDefinition, builtin_of,
-};
+use millstream_runtime::own_plugins::DECODE;
+use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec, Problem, Reads, Severity, StageDefinition};
 
 use crate::backend::{Snapshot, Subjects};
 
@@ -20,7 +19,7 @@ pub(super) async fn check_decoding(
     registry: &dyn Subjects,
     spec: &PipelineSpec,
 ) -> Vec<Problem> {
-    let parts: Vec<_> = spec.stages.iter().filter(|part| needs_json(part, spec)).collect();
+    let parts: Vec<_> = spec.stages.iter().filter(|part| needs_json(part)).collect();
     let is_known = !parts.is_empty()
         && snapshot.partition_count(SCHEMAS_TOPIC).is_some()
         && matches!(tokio::time::timeout(TIME_MAX, registry.catch_up()).await, Ok(Ok(())));
@@ -32,9 +31,11 @@ pub(super) async fn check_decoding(
             if is_declared || (is_known && matches!(registry.version(&subject, None).await, Ok(Some(_)))) {
                 let remedy = match part.runner {
                     Some(_) => {
-                        "let the sink read a view of the topic that has \"plugin: builtin:decode\" and \"on_error: stop\""
+                        format!(
+                            "let the sink read a view of the topic that has \"plugin: {DECODE}\" and \"on_error: stop\""
+                        )
                     }
-                    None => "make builtin:decode the first of the \"plugins\"",
+                    None => format!("make {DECODE} the first of the \"plugins\""),
                 };
                 warnings.push(Problem {
                     severity: Severity::Warning,
@@ -43,7 +44,7 @@ pub(super) async fn check_decoding(
                     message: format!(
                         "topic {topic:?} has a schema, but a plugin reads it as plain JSON, and will reject each record with a schema id"
                     ),
-                    remedy: Some(remedy.to_owned()),
+                    remedy: Some(remedy),
                 });
             }
         }
@@ -73,35 +74,15 @@ fn check_skipping_views(spec: &PipelineSpec) -> Vec<Problem> {
     let skips = |part: &&StageDefinition| {
         part.position == Position::View
             && matches!(part.on_error, OnErrorSpec::Skip)
-            && part.plugins.iter().any(|used| builtin_of(used, &spec.plugins).0 == "decode")
+            && part.descriptions().any(|plugin| plugin.decodes)
     };
     spec.stages.iter().filter(skips).filter_map(warning).collect()
 }
 
 /// Returns true if a plugin parses values as JSON before any other one can have converted them.
-fn needs_json(part: &StageDefinition, spec: &PipelineSpec) -> bool {
-    for used in &part.plugins {
-        match builtin_of(used, &spec.plugins) {
-            ("validate", _) => {}
-            ("filter", config) if config["field"].is_null() => {}
-            ("jq", config) => return config["raw_input"] != true,
-            (name, _) => {
-                return matches!(
-                    name,
-                    "aggregate"
-                        | "enrich"
-                        | "filter"
-                        | "join"
-                        | "mask"
-                        | "postgres"
-                        | "pseudonymize"
-                        | "rekey"
-                        | "s3"
-                );
-            }
-        }
-    }
-    false
+fn needs_json(part: &StageDefinition) -> bool {
+    let first = part.descriptions().find(|plugin| plugin.reads != Reads::Bytes);
+    first.is_some_and(|plugin| plugin.reads == Reads::Json)
 }
 
 /// Returns true if an ingest of the file converts the topic's records to JSON before they are stored.
@@ -109,8 +90,10 @@ fn is_stored_decoded(topic: &str, spec: &PipelineSpec) -> bool {
     let ingests = spec.stages.iter().filter(|part| part.position == Position::Ingest);
     let plugins =
         ingests.filter(|part| part.from.iter().any(|(from, _)| from == topic)).flat_map(|part| &part.plugins);
-    let mut names = plugins.map(|used| builtin_of(used, &spec.plugins).0);
-    names.rfind(|name| matches!(*name, "decode" | "encode")) == Some("decode")
+    plugins
+        .map(|used| &used.step.description)
+        .rfind(|of| of.decodes || of.encodes)
+        .is_some_and(|of| of.decodes)
 }
 
 #[cfg(test)]

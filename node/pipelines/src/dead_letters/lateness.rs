@@ -6,12 +6,10 @@ use std::sync::Arc;
 use millstream_api::stage::Stage;
 use millstream_client::{Cluster, GroupClient, PortConfig, TopicClient};
 use millstream_runtime::batch::Position;
-use millstream_runtime::pipeline::{PipelineSpec, StageDefinition, builtin_of};
+use millstream_runtime::pipeline::{Growth, PipelineSpec, StageDefinition};
 use millstream_runtime::time::{TimeField, TimeNote};
-use serde_json::Value;
 
 const CLIENT_ID: &str = "millstream-replay";
-const DAY_MS: i64 = 86_400_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lateness {
@@ -95,24 +93,27 @@ impl Deadline {
         notes: &[TimeNote],
         time: &RecordTime,
     ) -> Option<Self> {
-        let setting =
-            |key: &str| stage.plugins.iter().find_map(|used| builtin_of(used, &spec.plugins).1.get(key));
+        let plugins = || stage.descriptions();
         let status = statuses.iter().find(|of| of.pipeline == spec.name && of.stage == stage.name);
         let reported = status.and_then(|status| status.event_time_ms);
         let before_timers =
             notes.iter().filter_map(|note| note.timer).min().map(|timer| timer.saturating_sub(1));
         // A stage that has had records, and has no timer left, has closed all their windows.
-        let has_closed_all = setting("window").or(setting("within")).is_some()
+        let has_closed_all = plugins()
+            .any(|of| matches!(of.grows_with, Some(Growth::Windows | Growth::RecentRecords)))
             && notes.iter().any(|note| note.latest.is_some());
         Some(Self {
             stage: format!("{}/{}", spec.name, stage.name),
             time: time.clone(),
             event_time_ms: reported.or(before_timers).or(has_closed_all.then_some(i64::MAX))?,
             is_exact: reported.is_some(),
-            grace_ms: setting("grace").and_then(milliseconds).unwrap_or(0),
-            window_ms: setting("window")
-                .and_then(milliseconds)
-                .filter(|window| setting("zone").is_none() && DAY_MS.checked_rem(*window) == Some(0)),
+            // The delay of a join can be longer than its grace.
+            grace_ms: plugins()
+                .filter(|of| !of.joins)
+                .filter_map(|of| of.delay_ms.try_into().ok())
+                .max()
+                .unwrap_or(0),
+            window_ms: plugins().find_map(|of| of.window_ms?.try_into().ok()).filter(|size| *size > 0),
         })
     }
 
@@ -150,8 +151,4 @@ async fn notes(cluster: &Arc<Cluster>, group: &str, topic: &str) -> Option<Vec<T
     let offsets =
         GroupClient { cluster: Arc::clone(cluster), config }.last_committed(&partitions).await.ok()?;
     Some(offsets.values().filter_map(|(_, metadata)| TimeNote::of_metadata(metadata)).collect())
-}
-
-fn milliseconds(time: &Value) -> Option<i64> {
-    i64::try_from(millstream_units::duration(time.as_str()?).ok()?.as_millis()).ok()
 }

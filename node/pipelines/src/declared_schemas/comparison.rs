@@ -62,7 +62,7 @@ impl<'a> Comparison<'a> {
                 Ok(declared) => {
                     if let Some(latest) = declared.latest.filter(|latest| declared.number < *latest) {
                         let message = format!(
-                            "this is version {} of subject {:?}, and builtin:encode writes the latest one, {latest}",
+                            "this is version {} of subject {:?}, and records are encoded with the latest one, {latest}",
                             declared.number, spec.subject
                         );
                         add(Severity::Warning, message, Some("declare the latest version, or delete it"));

@@ -47,13 +47,9 @@ fn groups_reading<'a>(spec: &'a PipelineSpec, topic: &str) -> Vec<&'a String> {
     readers.map(|(group, _)| group).collect()
 }
 
-/// True if records get their timestamps from `time`, from the requests of an access log, or from a generator's `start`.
+/// True if records get their timestamps from `time`, or from a plugin.
 fn has_times_of_data(spec: &PipelineSpec) -> bool {
-    let of_stages =
-        spec.stages.iter().flat_map(|stage| &stage.plugins).filter_map(|used| used.config.as_ref());
-    let mut configs = of_stages.chain(spec.plugins.iter().map(|plugin| &plugin.config));
-    spec.stages.iter().any(|stage| stage.time.field.is_some())
-        || configs.any(|config| config["timestamp"] == "request" || config["start"].is_string())
+    spec.stages.iter().any(|stage| stage.time.field.is_some() || stage.descriptions().any(|of| of.sets_time))
 }
 
 impl KafkaBackend {

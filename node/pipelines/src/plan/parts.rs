@@ -45,12 +45,30 @@ impl Comparison<'_> {
             {
                 part.notes.push(self.position_of(stage).to_owned());
             }
+            if part.action != PlanAction::Unchanged {
+                part.notes.extend(self.kinds_of(stage));
+            }
             parts.push(part);
         }
         let removed =
             self.old_stages().filter(|old| self.spec.stages.iter().all(|stage| stage.name != old.name));
         parts.extend(removed.map(|old| named(old, PlanAction::Remove)));
         parts
+    }
+
+    /// Says which of a part's topics have rows that change, whether it shuffles, and what its state grows with.
+    fn kinds_of(&self, part: &StageDefinition) -> Vec<String> {
+        let mut notes = Vec::new();
+        for (verb, topics) in [("reads", &part.from), ("writes", &part.to)] {
+            let kind = |topic: &str| self.spec.plan.as_ref()?.kind_of(topic);
+            let note = |(topic, _): &(String, _)| Some(format!("it {verb} the {} in {topic}", kind(topic)?));
+            notes.extend(topics.iter().filter(|_| verb == "reads" || part.inline.is_none()).filter_map(note));
+        }
+        if part.name != part.name_in_file() {
+            notes.push(format!("it shuffles the records of {}", part.name_in_file()));
+        }
+        notes.extend(part.state_grows_with().map(|things| format!("its state grows with {things}")));
+        notes
     }
 
     fn old_stages(&self) -> impl Iterator<Item = &StageDefinition> {

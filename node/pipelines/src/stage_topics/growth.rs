@@ -12,10 +12,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem, Severity, StageDefinition, TopicSpec};
+use millstream_runtime::pipeline::{
+    Pipeline, PipelineSpec, Problem, Severity, StageDefinition, Takes, TopicSpec,
+};
 use millstream_runtime::runtime::Runtime;
 use millstream_runtime::stage::{GrownInput, REPARTITION_PREFIX};
-use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
 use crate::backend::{Documents, Snapshot, TopicError, Topics};
@@ -24,9 +25,6 @@ use crate::stored::document::{PIPELINE, PipelineDocument, problem_of};
 use crate::stored::parts::{Flow, Part};
 use crate::stored::{applied_specs, find_spec, has_changelog};
 
-/// The sink whose rows depend on the order of a key's records, and the source whose records make it update them.
-const ROW_SINK: &str = "builtin:postgres";
-const ROW_SOURCE: &str = "builtin:postgres-changes";
 /// The time after a change of the metadata at which changelogs are compared with the inputs of their stages.
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -199,18 +197,14 @@ fn overtaken_rows(specs: &[PipelineSpec], topic: &str, grown: &BTreeSet<&str>) -
     let stages = || specs.iter().flat_map(|spec| spec.stages.iter().map(move |stage| (spec, stage)));
     let parts: Vec<Part> = specs.iter().flat_map(Part::all_of).collect();
     let flow = Flow::of(&parts);
-    let sources = stages().filter(|(spec, stage)| config_of(spec, stage, ROW_SOURCE).is_some());
+    let sources = stages().filter(|(_, stage)| stage.descriptions().any(|plugin| plugin.marks_changes));
     let captured = flow.downstream(sources.flat_map(|(_, stage)| stage.to.iter().map(|(to, _)| to)));
     let inputs = stages().flat_map(|(_, stage)| stage.from.iter().map(|(from, _)| from));
     let behind = flow.downstream(inputs.filter(|from| grown.contains(from.as_str())));
-    let updates_rows = |(spec, stage): &(&PipelineSpec, &StageDefinition)| {
-        let Some(config) = config_of(spec, stage, ROW_SINK) else { return false };
-        let upserts = config["mode"] == "upsert" || !config["key"].is_null();
-        config["mode"] != "insert"
-            && stage
-                .from
-                .iter()
-                .any(|(from, _)| behind.contains(from) && (upserts || captured.contains(from)))
+    let updates_rows = |(_, stage): &(&PipelineSpec, &StageDefinition)| {
+        let takes = |rows| stage.runner.is_some() && stage.descriptions().any(|sink| sink.takes == rows);
+        let mut inputs = stage.from.iter().filter(|(from, _)| behind.contains(from));
+        inputs.any(|(from, _)| takes(Takes::Rows) || (takes(Takes::MarkedRows) && captured.contains(from)))
     };
     let warning = |(spec, stage): (&PipelineSpec, &StageDefinition)| {
         format!(
@@ -221,14 +215,6 @@ fn overtaken_rows(specs: &[PipelineSpec], topic: &str, grown: &BTreeSet<&str>) -
         )
     };
     stages().filter(updates_rows).map(warning).collect()
-}
-
-/// Returns the configuration with which a stage uses the plugin in `file`, if it does.
-fn config_of<'a>(spec: &'a PipelineSpec, stage: &'a StageDefinition, file: &str) -> Option<&'a Value> {
-    stage.plugins.iter().find_map(|used| {
-        let plugin = spec.plugins.iter().find(|plugin| plugin.name == used.name && plugin.file == file)?;
-        Some(used.config.as_ref().unwrap_or(&plugin.config))
-    })
 }
 
 fn reads(stage: &StageDefinition, topics: &BTreeSet<&str>) -> bool {

@@ -242,6 +242,7 @@ pub(in super::super) async fn check_description(
     environment: &Environment,
     clock: &SharedClock,
 ) -> Result<Description, (String, &'static str)> {
+    const APPLY: &str = "put it into the file, and apply that";
     const OTHER_BY: &str =
         "has another \"by\" than the file, so its groups would be spread over several partitions";
     let planned = &used.step.description;
@@ -260,7 +261,7 @@ pub(in super::super) async fn check_description(
                 )
             })?
         }
-        _ => return Ok(planned.clone()),
+        _ => return Ok(Description { warning: None, ..planned.clone() }),
     };
     if spec.level > 1 && actual.groups != planned.groups {
         return refusal(OTHER_BY, "change \"by\" in the file, and apply it");
@@ -278,9 +279,13 @@ pub(in super::super) async fn check_description(
         if problems.error_count() > 0
             || pairs.any(|(new, old)| new.deletes != old.deletes || new.is_regrouped != old.is_regrouped)
         {
+            return refusal("treats tables in another way than the one that was applied", APPLY);
+        }
+        let split = spec.with_plan(&Plan { facts, ..Plan::clone(plan) });
+        if split.is_ok_and(|split| split.stages.len() > spec.stages.len()) {
             return refusal(
-                "treats tables in another way than the one that was applied",
-                "put it into the file, and apply that",
+                "changes keys before a plugin that groups by them, so its stage needs a shuffle",
+                APPLY,
             );
         }
     }

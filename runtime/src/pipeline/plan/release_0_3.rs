@@ -1,9 +1,30 @@
-//! Describes the built-in plugins of release 0.3, which can't do that themselves. It serves files that have no plan: those
-//! that were applied below cluster level 4, and those that are read without their plugins.
+//! The built-in plugins up to release 0.3, which can't describe themselves. No other module knows a plugin by its name.
+//!
+//! The descriptions serve files that have no plan: those that were applied below cluster level 4, and those that are read
+//! without their plugins.
 
-use millstream_description::{Description, GroupField, Groups, Keys, Kind, Takes, Waits};
+use std::collections::BTreeSet;
+
+use millstream_description::{
+    Description, Ends, GroupField, Groups, Growth, Keys, Kind, Reads, Takes, Waits,
+};
 use serde_json::Value;
 
+/// The settings at level 1 of the built-in plugins that have more of them now.
+pub(in super::super) const OLD_SETTINGS: [(&str, &str); 6] = [
+    ("aggregate", "by window grace late emit values"),
+    ("csv-lines", "columns numbers separator decimal output key routes"),
+    ("enrich", "table by as missing"),
+    ("filter", "field header action equals not_equals in matches exists gt gte lt lte"),
+    ("join", "topics within grace unmatched"),
+    ("rekey", "by"),
+];
+
+/// Those whose components of this release need level 2.
+pub const NEW_STATE: [&str; 2] = ["aggregate", "join"];
+/// Those whose shuffles or imports brokers below level 3 lack.
+pub const OF_LEVEL_3: [&str; 5] = ["dedupe", "jq", "parse", "s3", "throttle"];
+const DAY_MS: u64 = 86_400_000;
 const KEEPING_TIME: &str = "access-log-errors aggregate csv-lines decode dedupe encode enrich filter join mask parse \
     pseudonymize rekey sample throttle validate";
 
@@ -31,7 +52,15 @@ pub(in super::super) fn description(name: &str, config: &Value) -> Description {
             }
             _ => Keys::Kept,
         },
-        takes: if name == "aggregate" && config["changes"] != "count" { Takes::Events } else { Takes::Any },
+        takes: match name {
+            "aggregate" if config["changes"] != "count" => Takes::Events,
+            "postgres" if config["mode"] == "insert" => Takes::Changes,
+            "postgres" if config["mode"] == "upsert" || has("key") => Takes::Rows,
+            "postgres" => Takes::MarkedRows,
+            _ => Takes::Any,
+        },
+        window_ms: Some(milliseconds("window"))
+            .filter(|size| !has("zone") && DAY_MS.checked_rem(*size) == Some(0)),
         writes: match name {
             "aggregate" if !has("window") => Some(Kind::Table),
             "aggregate" if config["emit"] == "change" => Some(Kind::Updates),
@@ -61,8 +90,56 @@ pub(in super::super) fn description(name: &str, config: &Value) -> Description {
         is_slow: is_gate || has_members || matches!(name, "jq" | "parse"),
         writes_once: matches!(name, "postgres" | "s3"),
         has_state: is_gate || matches!(name, "aggregate" | "enrich" | "join"),
+        ..for_warnings(name, config)
+    }
+}
+
+/// Returns the fields that change no result.
+fn for_warnings(name: &str, config: &Value) -> Description {
+    let has = |key: &str| !config[key].is_null();
+    Description {
+        reads: match name {
+            "validate" | "filter" if !has("field") => Reads::Bytes,
+            "jq" if config["raw_input"] != true => Reads::Json,
+            "aggregate" | "enrich" | "filter" | "join" | "mask" | "postgres" | "pseudonymize" | "rekey"
+            | "s3" => Reads::Json,
+            _ => Reads::Unknown,
+        },
+        encodes: name == "encode",
+        sets_time: config["timestamp"] == "request" || config["start"].is_string(),
+        ends: match name {
+            "file-lines" | "files" if config["follow"] != true => Ends::Certainly,
+            "generate" if has("count") => Ends::Certainly,
+            _ => Ends::Unknown,
+        },
+        grows_with: has("window")
+            .then_some(Growth::Windows)
+            .or(has("within").then_some(Growth::RecentRecords)),
+        state: matches!(name, "aggregate" | "dedupe" | "join" | "throttle").then(|| name.to_owned()),
+        joins: name == "join",
         ..Description::default()
     }
+}
+
+/// Returns the `grants: {subjects: …}` for which the name of a plugin is short. A description can't grant them.
+pub(in super::super) fn subjects(
+    name: &str,
+    config: &Value,
+    inputs: &[&String],
+    outputs: &[&String],
+) -> BTreeSet<String> {
+    let topics = match name {
+        "encode" => outputs,
+        "decode" | "validate" => inputs,
+        _ => return BTreeSet::new(),
+    };
+    let parts = [("subject", "value"), ("key_subject", "key")].into_iter();
+    let subjects =
+        parts.filter(|(_, end)| config[*end] != false).flat_map(|(key, end)| match config[key].as_str() {
+            Some(subject) => vec![subject.to_owned()],
+            None => topics.iter().map(|topic| format!("{topic}-{end}")).collect(),
+        });
+    subjects.collect()
 }
 
 /// The plugins report entries of `by` that are no fields.

@@ -13,7 +13,7 @@
 //! A plugin that describes groups splits its stage, too. The plugins before it go to the first stage, because they may make
 //! the fields of its groups. For the groups of a table, `regroup` takes the place of `rekey`.
 
-use millstream_description::{Description, Groups, Keys};
+use millstream_description::{Description, Groups, Keys, Reads};
 use serde_json::{Value as Json, json};
 
 use super::super::fields::strings;
@@ -25,6 +25,7 @@ use super::planning::Planning;
 use super::{
     BUILTIN, GROUP_BYTES_MAX, NAME_BYTES_MAX, PluginSpec, PluginUse, StageDefinition, check_group, check_name,
 };
+use crate::own_plugins::{REGROUP, REKEY};
 use crate::stage::{KEY_HEADER, SOURCE_HEADER, repartition_topic};
 use crate::time::StageTime;
 
@@ -220,9 +221,15 @@ impl Splitter<'_> {
             plugins.max(stage.descriptions().take_while(|of| of.decodes && of.groups.is_none()).count());
         let has_state = stage.reading.is_regrouped && !stage.descriptions().any(Description::joins_tables);
         let groups = has_state.then_some(Groups::Key);
-        let description =
-            Description { groups, keys: Keys::Hashed, keeps_time: true, has_state, ..Description::default() };
-        let name = format!("{BUILTIN}{}", if has_state { "regroup" } else { "rekey" });
+        let description = Description {
+            groups,
+            keys: Keys::Hashed,
+            keeps_time: true,
+            has_state,
+            reads: Reads::Json,
+            ..Description::default()
+        };
+        let name = if has_state { REGROUP } else { REKEY }.to_owned();
         let rekey =
             PluginUse { name, place, config: Some(rekey), step: Step { description, ..Step::default() } };
         let plugins = stage.plugins.drain(..plugins).chain([rekey]).collect();

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::super::fields::{Fields, string};
 use super::super::node::{Node, Value};
+use super::super::plan::release_0_3;
 use super::super::problem::{Place, Problems};
 use super::{PipelineSpec, PluginUse, Repartition, StageDefinition, builtin_of, entries};
 use crate::batch::Position;
@@ -245,20 +246,16 @@ impl PipelineSpec {
         };
         // A repartition topic has the records of its writer's input.
         let inputs = &self.stages.iter().find(is_writer).unwrap_or(part).from;
-        let topics: Vec<&String> = match (builtin, part.position) {
-            ("encode", Position::View) => vec![&part.name],
-            ("encode", _) => part.to.iter().map(|(topic, _)| topic).collect(),
-            ("decode" | "validate", _) => inputs.iter().map(|(topic, _)| topic).collect(),
-            _ => return BTreeSet::new(),
+        let outputs = match part.position {
+            Position::View => vec![&part.name],
+            Position::Stream | Position::Ingest => part.to.iter().map(|(topic, _)| topic).collect(),
         };
-        let parts = [("subject", "value"), ("key_subject", "key")].into_iter();
-        let subjects = parts.filter(|(_, end)| config[*end] != false).flat_map(|(key, end)| {
-            match config[key].as_str() {
-                Some(subject) => vec![subject.to_owned()],
-                None => topics.iter().map(|topic| format!("{topic}-{end}")).collect(),
-            }
-        });
-        subjects.collect()
+        release_0_3::subjects(
+            builtin,
+            config,
+            &Vec::from_iter(inputs.iter().map(|(topic, _)| topic)),
+            &outputs,
+        )
     }
 }
 

@@ -138,7 +138,7 @@ fn part(
         return refuse("has an empty \"key_separator\"", "write one like \"\\t\", or delete the option");
     }
     if !is_input && config.csv.is_some() {
-        return refuse("has no option \"csv\"", "delete it: builtin:file-sink writes CSV");
+        return refuse("has no option \"csv\"", "delete it, or write CSV to a file");
     }
     if !is_input && config.json.is_some() {
         return refuse("has no option \"json\"", "delete it: values are written as they are");

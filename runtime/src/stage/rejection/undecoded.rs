@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use millstream_record::RecordBody;
 
 use crate::outputs::cut;
+use crate::own_plugins::DECODE;
 use crate::plugin::Plugin;
 
 pub(crate) const KEY_SCHEMA_HEADER: &[u8] = b"__key_schema_id";
@@ -23,7 +24,7 @@ pub(crate) fn may_name_schema(record: RecordBody<'_>, bytes: Option<&[u8]>, head
 pub(crate) fn with_remedy<'a>(reason: &'a str, record: RecordBody<'_>, plugin: &Plugin) -> Cow<'a, str> {
     let (_, value, mut headers) = record.fields();
     let schema = match value {
-        _ if plugin.reads_schemas() || reason.contains("builtin:decode") => return reason.into(),
+        _ if plugin.reads_schemas() || reason.contains(DECODE) => return reason.into(),
         _ if headers.any(|header| header.key == VALUE_SCHEMA_HEADER) => "has a schema".to_owned(),
         Some(&[0, 0, high, middle, low, ..]) if [high, middle, low] != [0; 3] => {
             format!("begins with schema id {}", u32::from_be_bytes([0, high, middle, low]))
@@ -35,8 +36,8 @@ pub(crate) fn with_remedy<'a>(reason: &'a str, record: RecordBody<'_>, plugin: &
         return reason.into();
     }
     let remedy = match plugin.runner() {
-        Some(_) => "let the sink read a view with builtin:decode",
-        None => "put builtin:decode before this plugin",
+        Some(_) => format!("let the sink read a view with {DECODE}"),
+        None => format!("put {DECODE} before this plugin"),
     };
     cut(&format!("the value {schema}: {remedy} ({reason})")).into()
 }

@@ -1,39 +1,16 @@
-//! Warns about a pattern in the `matches` of `builtin:filter`, which compares the beginning of a text.
-
-use serde_json::Value;
-
-use super::problem::Problems;
-use super::spec::{PipelineSpec, StageDefinition};
-use crate::stage::StageSpec;
-
-const FILTER: &str = "builtin:filter";
+//! Warns about a pattern in `matches`, which compares the beginning of a text.
 
 /// Parts of regular expressions and wildcards that are rare at the beginning of ordinary text.
 const SIGNS: [&str; 12] = ["*", "|", ".+", "]+", "]?", "]{", ")+", ")?", "(?", "[^", r"\.", r"\/"];
 const CLASSES: [&str; 7] = [r"\d", r"\w", r"\s", r"\S", "0-9]", "a-z", "A-Z"];
 
-/// Checks the plugins of one stage, ingest or view.
-pub(super) fn check_patterns(
-    spec: &PipelineSpec,
-    definition: &StageDefinition,
-    stage: &StageSpec,
-    problems: &mut Problems,
-) {
-    for (plugin, used) in stage.plugins.iter().zip(&definition.plugins) {
-        if !spec.plugins.iter().any(|declared| declared.name == used.name && declared.file == FILTER) {
-            continue;
-        }
-        let config: Value = serde_json::from_str(&plugin.config).unwrap_or_default();
-        if let Some(text) = config["matches"].as_str().filter(|text| looks_like_pattern(text)) {
-            let message = format!(
-                "\"matches\" of plugin {:?} in {:?} looks like a pattern, but it holds only for text that begins \
-                 with exactly {text:?}",
-                used.name, stage.name
-            );
-            let remedy = "write \"regex\" for a regular expression, or \"starts_with\" for a prefix";
-            problems.warning(used.place, message, Some(remedy.to_owned()));
-        }
-    }
+pub(crate) fn warning(text: &str) -> Option<String> {
+    looks_like_pattern(text).then(|| {
+        format!(
+            "\"matches\" looks like a pattern, but it holds only for text that begins with exactly \"{text:.100}\"; write \
+             \"regex\" for a regular expression, or \"starts_with\" for a prefix"
+        )
+    })
 }
 
 fn looks_like_pattern(text: &str) -> bool {

@@ -1,0 +1,10 @@
+//! The built-in plugins that the host runs for work of its own, or recommends. It never compares a user's plugin with them.
+
+/// Shuffles events.
+pub const REKEY: &str = "builtin:rekey";
+/// Shuffles the rows of a table.
+pub const REGROUP: &str = "builtin:regroup";
+/// Runs the condition of a search.
+pub const JQ: &str = "jq";
+/// The remedy for records with a schema.
+pub const DECODE: &str = "builtin:decode";
