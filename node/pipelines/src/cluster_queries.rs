@@ -4,6 +4,7 @@
 mod broker_query;
 mod history;
 mod logs;
+mod outdated;
 mod problems;
 mod progress;
 mod stages;
@@ -19,6 +20,7 @@ use millstream_runtime::runtime::Runtime;
 use millstream_runtime::stage::StageStatus;
 use tokio_util::sync::CancellationToken;
 
+use self::outdated::Outdated;
 use self::taps::OpenTaps;
 use crate::backend::{Documents, Peers};
 use crate::dependencies::Dependencies;
@@ -39,6 +41,7 @@ pub struct ClusterQueries {
     runtime: Arc<Runtime>,
     run_state: Arc<RunState>,
     taps: OpenTaps,
+    outdated: Outdated,
     history: Mutex<Store>,
     /// Fires when the node stops.
     stop: CancellationToken,
@@ -54,6 +57,7 @@ impl ClusterQueries {
             runtime: Arc::clone(&dependencies.runtime),
             run_state,
             taps: OpenTaps::default(),
+            outdated: Outdated::new(dependencies),
             history: Mutex::default(),
             stop: dependencies.stop.clone(),
         }

@@ -9,6 +9,7 @@
 
 mod edge;
 mod facts;
+mod outdated;
 mod planner;
 pub mod release_0_3;
 mod shuffle;
@@ -21,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use self::edge::Edge;
 pub(super) use self::facts::check_description;
 pub use self::facts::{Planned, make_plan};
+pub use self::outdated::outdated_stages;
 pub(super) use self::planner::writes;
 pub use self::shuffle::Shuffle;
 use crate::stage::Deletes;

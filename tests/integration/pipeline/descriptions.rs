@@ -87,3 +87,28 @@ fn a_plugin_can_refuse_a_change_and_a_bad_answer_is_a_warning() {
     }
     assert!(node.stop().status.success());
 }
+
+#[test]
+fn status_names_the_stages_that_take_updates_as_new_records() {
+    const SUM: &str = "plugin: builtin:aggregate, config: {by: shop, values: {n: {sum: n}}}";
+    let reader = format!(
+        "{{pipeline: r, topics: {{shops: {{}}, all: {{}}}}, stages: {{total: {{from: shops, {SUM}, to: all}}}}}}"
+    );
+    let writer =
+        format!("{{pipeline: w, topics: {{in: {{}}}}, stages: {{each: {{from: in, {SUM}, to: shops}}}}}}");
+    // At level 3, no file gets a plan.
+    for (level, at_last) in [("3", 1), ("4", 0)] {
+        let node = Node::start_with(Settings::default().with("cluster.level.max", level));
+        for (text, expected) in [(&reader, 0), (&writer, 1), (&reader, at_last)] {
+            succeed(&apply(&node, &pipeline_file(text).1));
+            let status = status(&node);
+            let count = |of: &Value| of.to_string().matches("so results can be wrong").count();
+            assert_eq!(
+                [count(&status), count(&stage_of(&status, "total")["warnings"])],
+                [expected; 2],
+                "{status:#}"
+            );
+        }
+        assert!(node.stop().status.success());
+    }
+}

@@ -27,6 +27,9 @@ impl ClusterQueries {
 
     /// Returns the stages of this node, each with the partitions of its state and its tables. Blocks on the disk.
     pub(super) fn stages_with_state(&self) -> Vec<Stage> {
-        self.stages().into_iter().map(|status| to_api::stage(&self.runtime, status)).collect()
+        let mut stages: Vec<Stage> =
+            self.stages().into_iter().map(|status| to_api::stage(&self.runtime, status)).collect();
+        self.outdated.warn(self.documents.snapshot(), &mut stages);
+        stages
     }
 }

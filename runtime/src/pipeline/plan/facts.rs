@@ -10,6 +10,7 @@ use super::super::diagnostics::block_on;
 use super::super::load::{Loader, PluginSource, load_plugins};
 use super::super::problem::{Problem, Problems};
 use super::super::spec::{PipelineSpec, PluginUse, StageDefinition};
+use super::super::topics::TopicCatalogue;
 use super::super::validate::{Needs, World, resolve};
 use super::edge::{Edge, may_drop};
 use super::planner::{decide, kinds, writes};
@@ -44,7 +45,7 @@ pub fn make_plan(
 ) -> Planned {
     let mut ignored = Problems::new(&spec.file);
     let loaded = load_plugins(spec, &Loader { engine, source, stop }, &mut ignored);
-    let mut facts = of_cluster(spec, world);
+    let mut facts = of_cluster(spec, world.topics, world.others);
     let mut plugins = Vec::new();
     for part in &spec.stages {
         let mut descriptions = vec![Description::default(); part.plugins.len()];
@@ -110,14 +111,14 @@ async fn describe(
     Ok(Description { has_state: plugin.plugin.has_state(), ..description })
 }
 
-fn of_cluster(spec: &PipelineSpec, world: &World<'_>) -> Facts {
+pub(super) fn of_cluster(spec: &PipelineSpec, topics: &dyn TopicCatalogue, all: &[PipelineSpec]) -> Facts {
     const POLICY: &str = "cleanup.policy";
     let mut facts = Facts::default();
     for (topic, _) in spec.stages.iter().flat_map(|part| part.from.iter().chain(&part.to)) {
         let declared = spec.topics.iter().find(|declared| declared.name == *topic);
         let policy = declared
             .and_then(|of| of.config.get(POLICY).cloned())
-            .or_else(|| world.topics.config_of(topic, POLICY));
+            .or_else(|| topics.config_of(topic, POLICY));
         // The topic of a table is created as a compacted one.
         let is_implied = || {
             spec.implied_topics().iter().any(|(name, _)| name == topic)
@@ -126,19 +127,19 @@ fn of_cluster(spec: &PipelineSpec, world: &World<'_>) -> Facts {
         if policy.is_some_and(|policy| policy.contains("compact")) && !is_implied() {
             facts.compacted.insert(topic.clone());
         }
-        let others = world.others.iter().filter(|other| other.name != spec.name);
+        let others = all.iter().filter(|other| other.name != spec.name);
         let edges: Vec<Edge> = others.flat_map(|other| outputs_in(other, topic)).collect();
         // A team that may only read a topic must not decide what it means to others.
         let is_writer = |other: &&PipelineSpec| {
             other.name != spec.name && other.stages.iter().any(|part| writes(part, topic))
         };
-        let mut declaring = [spec].into_iter().chain(world.others.iter().filter(is_writer));
+        let mut declaring = [spec].into_iter().chain(all.iter().filter(is_writer));
         facts.kinds.extend(declaring.find_map(|of| of.kinds.get(topic)).map(|kind| (topic.clone(), *kind)));
         if !edges.is_empty() {
             facts.foreign.insert(topic.clone(), edges);
         }
     }
-    let Some(applied) = world.others.iter().find(|other| other.name == spec.name) else { return facts };
+    let Some(applied) = all.iter().find(|other| other.name == spec.name) else { return facts };
     let sinks = applied.stages.iter().filter(|old| old.runner.is_some()).map(|old| old.name.clone());
     facts.old_sinks =
         applied.plan.as_ref().map_or_else(|| sinks.collect(), |plan| plan.facts.old_sinks.clone());
