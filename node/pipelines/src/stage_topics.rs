@@ -59,7 +59,7 @@ impl StageTopics {
     pub(crate) fn check(&self, spec: &PipelineSpec, pipeline: &Pipeline) -> Vec<Problem> {
         let repartition = self.repartition.definitions(pipeline);
         [
-            self.changelogs.check(pipeline, &repartition),
+            self.changelogs.check(spec, pipeline, &repartition),
             self.growth.check(spec, pipeline, &repartition),
             self.repartition.check_changed_by(spec),
         ]

@@ -44,12 +44,23 @@ impl ChangelogTopics {
     }
 
     /// Returns the problems that the changelogs of a pipeline would have. Its topics need not exist yet.
-    pub(crate) fn check(&self, pipeline: &Pipeline, repartition: &[TopicSpec]) -> Vec<Problem> {
+    pub(crate) fn check(
+        &self,
+        spec: &PipelineSpec,
+        pipeline: &Pipeline,
+        repartition: &[TopicSpec],
+    ) -> Vec<Problem> {
         let defined = [&pipeline.topics[..], repartition].concat();
         let with_state = pipeline.stages.iter().filter(|stage| stage.has_state());
         let applied = applied_specs(&self.documents.snapshot());
-        let problem = |stage| {
-            self.check_changelog(stage, &defined, &applied).err().or_else(|| self.check_standby(stage))
+        let problem = |stage: &StageSpec| {
+            let problem = self
+                .check_changelog(stage, &defined, &applied)
+                .err()
+                .or_else(|| self.check_standby(stage))?;
+            let place =
+                spec.stages.iter().find(|of| of.name == stage.name).map_or(problem.place, |of| of.place);
+            Some(Problem { file: spec.file.clone(), place, ..problem })
         };
         with_state.filter_map(problem).collect()
     }
