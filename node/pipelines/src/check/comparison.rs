@@ -56,9 +56,9 @@ impl Checker {
         let used = definition.plugins.get(at)?;
         let name = name_before(old_spec, spec, &stage.name)
             .filter(|name| has_changelog(&self.documents.snapshot(), &spec.name, name))?;
-        let has_made_state = |old: &&PluginUse| match &old.step.description.state {
-            None => old.name == used.name,
-            state => *state == used.step.description.state,
+        let has_made_state = |old: &&PluginUse| {
+            let state = &old.step.description.state;
+            old.name == used.name || (state.is_some() && *state == used.step.description.state)
         };
         let old = old_spec.stages.iter().find(|old| old.name == name)?.plugins.iter().find(has_made_state)?;
         let before = newest(applied, old)?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millstream_description::{Description, Takes, Waits};
+use millstream_description::{Description, Takes};
 use tokio_util::sync::CancellationToken;
 
 use super::super::diagnostics::block_on;
@@ -94,7 +94,9 @@ impl PipelineSpec {
 }
 
 fn undescribed(plugin: &StagePlugin) -> Description {
-    Description { waits: Waits::ForTime, has_state: plugin.plugin.has_state(), ..Description::default() }
+    let config = serde_json::from_str(&plugin.config).unwrap_or_default();
+    let Description { waits, sets_time, .. } = super::release_0_3::description("", &config);
+    Description { waits, sets_time, has_state: plugin.plugin.has_state(), ..Description::default() }
 }
 
 async fn describe(

@@ -60,7 +60,7 @@ pub(in super::super) fn description(name: &str, config: &Value) -> Description {
             _ => Takes::Any,
         },
         window_ms: Some(milliseconds("window"))
-            .filter(|size| !has("zone") && DAY_MS.checked_rem(*size) == Some(0)),
+            .filter(|size| name == "aggregate" && !has("zone") && DAY_MS.checked_rem(*size) == Some(0)),
         writes: match name {
             "aggregate" if !has("window") => Some(Kind::Table),
             "aggregate" if config["emit"] == "change" => Some(Kind::Updates),
