@@ -62,6 +62,15 @@ impl Schema {
         }
     }
 
+    /// Returns the full name of the Protobuf message at a path, unless the path can name two.
+    #[must_use]
+    pub fn message_name(&self, message: &[u32]) -> Option<String> {
+        match &self.0 {
+            Parsed::Protobuf(schema) => schema.message_name(message, None),
+            Parsed::Avro(_) | Parsed::Json(_) => None,
+        }
+    }
+
     /// Returns the full name of the Protobuf message as which a payload is decoded.
     #[must_use]
     pub fn decoded_message_name(&self, message: &[u32], payload: &[u8]) -> Option<String> {
