@@ -12,7 +12,7 @@ const DISTINCT_BYTES_MIN: usize = 6;
 pub struct KeyCopies {
     /// A value that the key of the current record has.
     found: Option<String>,
-    /// True once a view has removed a key. A tombstone has no value to compare, so this decides for it.
+    /// True if a view has removed the last key. A tombstone has no value to compare, so this decides for it.
     has_leaked: bool,
 }
 
@@ -57,6 +57,7 @@ impl KeyCopies {
             self.found.as_ref().is_some_and(|copy| !has_word(&masked.to_string(), copy))
         });
         if !has_value && !key(record).is_some_and(|mut key| has(&mut key, path)) {
+            self.has_leaked = false;
             return Ok(false);
         }
         if record.position() == Position::View {

@@ -36,9 +36,9 @@ pub(crate) struct Config {
 #[derive(Clone, Copy, Debug, Default, Deserialize, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Totals {
-    /// The same as `reject`.
-    #[default]
+    /// Keeps it with a warning if it can be data, and otherwise rejects it.
     Auto,
+    #[default]
     Reject,
     Drop,
     Keep,

@@ -9,7 +9,7 @@
 //!   decimal: ","          # for numbers like 1.234,50; by default, a number is like 1234.50
 //!   output: json          # the default; or `line`, which checks and routes each line, but does not change it
 //!   key: DateTime         # the column that becomes the record's key; by default, the key is unchanged
-//!   totals: drop          # rows like `Total,12`: `reject` (the default), `drop` or `keep`
+//!   totals: drop          # rows like `Total,12`: `reject` (the default), `auto`, `drop` or `keep`
 //!   routes:               # the first match decides; a line without a match goes to the first topic of the stage's `to:`
 //!     - {column: Magnitude, gte: 5, to: quakes.strong}
 //! ```
@@ -144,6 +144,9 @@ impl Transform for CsvLines {
             match self.config.totals {
                 Totals::Keep => {}
                 Totals::Drop => return Ok(()),
+                Totals::Auto if layout.can_be_data(label, &fields) => {
+                    log::warn(format!("kept as data: {reason}"))
+                }
                 Totals::Auto | Totals::Reject => return Err(Error::reject(reason)),
             }
         }

@@ -68,6 +68,17 @@ impl Serialize for Row<'_> {
 }
 
 impl Layout {
+    /// Returns true if a row with the label of a total can be data, as of a company with that name: the label is no
+    /// more than the plain word, and no text is missing.
+    pub(crate) fn can_be_data(&self, label: &str, fields: &[Cow<'_, str>]) -> bool {
+        let is_plain =
+            !label.ends_with(':') && !["subtotal", "grand total"].contains(&&*label.to_lowercase());
+        let is_there = |(place, is_number): (&usize, &bool)| {
+            fields.get(*place).is_some_and(|field| *is_number || !field.trim().is_empty())
+        };
+        is_plain && self.places.iter().zip(&self.table.are_numbers).all(is_there)
+    }
+
     pub(crate) fn field<'a>(&self, fields: &'a [Cow<'_, str>], place: usize) -> &'a str {
         let field: &str = &fields[place];
         field.strip_prefix(' ').filter(|_| self.has_spaces && place > 0).unwrap_or(field)

@@ -213,20 +213,14 @@ fn titles_and_totals_are_not_data() {
 }
 
 #[test]
-fn by_default_a_row_that_may_be_a_total_is_rejected() {
+fn a_complete_row_with_the_label_of_a_total_passes_only_on_request() {
     let config = r#"{"columns": ["company", "city", "n", "m"], "numbers": ["n", "m"]}"#;
-    for line in ["Total,Paris,5,", "Elf,,,", "Total,,,"] {
+    assert!(parsed(config, [Input::value("Total,75,5,6")])[0].contains("looks like a total row"));
+    let config = &config.replace('}', r#", "totals": "auto"}"#);
+    for line in ["Total,75,5,6", "Total,75,,6", "Total,Paris,5,", "Elf,,,", "Total,,,"] {
         assert!(parsed(config, [Input::value(line)])[0].starts_with(r#"{"company":"#), "{line}");
     }
-    for line in [
-        "Total,75,5,6",
-        "Total,75,,6",
-        "Total,,5,6",
-        ",Sum,5,6",
-        "Total,5",
-        "Subtotal,75,5,6",
-        "Total:,75,5,6",
-    ] {
+    for line in ["Total,,5,6", ",Sum,5,6", "Total,5", "Subtotal,75,5,6", "Total:,75,5,6"] {
         assert!(parsed(config, [Input::value(line)])[0].contains("looks like a total row"), "{line}");
     }
 }

@@ -21,12 +21,9 @@ pub(crate) fn is_base64(text: &str) -> bool {
     !text.is_empty() && !text.eq_ignore_ascii_case("infinity") && STANDARD.decode(text).is_ok()
 }
 
-/// Returns true if the text is more likely a decimal in base64, like `B8Y=` or `AYag`, than a word or a code.
+/// Returns true if the text is more likely a decimal in base64, like `B8Y=`, than a word. `iPad` could be both.
 pub(crate) fn looks_like_base64(text: &str) -> bool {
-    let is_word = text.bytes().skip(1).all(|byte| byte.is_ascii_lowercase());
-    let has_both_cases = text.contains(char::is_lowercase) && text.contains(char::is_uppercase);
-    let is_odd = text.contains(['+', '/']) || (has_both_cases && !is_word);
-    ((text.len() <= 16 && text.ends_with('=')) || (text.len() == 4 && is_odd)) && is_base64(text)
+    text.len() <= 16 && text.ends_with('=') && is_base64(text)
 }
 
 /// Returns Debezium's `{scale, value}` as a number, or `None` for any other object.

@@ -263,9 +263,9 @@ fn names_are_quoted_and_never_cut() {
 
 #[test]
 fn words_and_codes_are_not_taken_for_decimals() {
-    assert!(["B8Y=", "ZA==", "AYag", "/nlg", "AJiWgA=="].into_iter().all(number::looks_like_base64));
+    assert!(["B8Y=", "ZA==", "AJiWgA=="].into_iter().all(number::looks_like_base64));
     assert!(
-        !["paid", "Anna", "OPEN", "1234", "A100", "McDonald", "a=", ""]
+        !["paid", "Anna", "OPEN", "1234", "iPad", "km/h", "McDonald", "a=", ""]
             .into_iter()
             .any(number::looks_like_base64)
     );
