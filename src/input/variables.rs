@@ -121,7 +121,7 @@ pub(super) fn expand(
         for (_, Reference { range, form }) in used.iter().filter(|(_, of)| of.form != Form::Escape) {
             // A replacement can name the group of a pattern in this way.
             let is_variable = matches!(form, Form::Variable { name, default }
-                if (default.is_some() || !name.contains(char::is_lowercase) || std::env::var_os(name).is_some())
+                if (default.is_some() || !name.contains(char::is_lowercase) )
                     && !text.contains(&format!("<{name}>")));
             let severity = if is_variable { Severity::Error } else { Severity::Warning };
             let message =

@@ -204,8 +204,8 @@ fn a_stage_that_fails_ends_the_run_after_the_records_before() {
 
 #[test]
 fn a_view_drops_the_bad_records_of_a_stage_only_on_request() {
-    let file = COPY.replace("from: a,", "from: v,")
-        + "topics: {a: }\nviews: {v: {from: a, plugin: builtin:mask, config: {remove: [x]}}}";
+    let file =
+        COPY.replace("from: a,", "from: v,") + "topics: {a: }\nviews: {v: {from: a, plugin: builtin:decode}}";
     let input = "broken\n{\"n\":2}\n";
     assert_eq!(Home::new(&file).pipe(input, &[], 1), b"");
     let skipping = Home::new(&file.replace("from: a,", "from: a, on_error: skip,"));

@@ -57,9 +57,10 @@ pub(crate) async fn check_duplicates(
                 read.is_none_or(|read| read.iter().any(|(of, at)| own.get(of).unwrap_or(&0) < at));
             let awaits_reset = repeat.line_to_add(&parts).is_none()
                 && pauses.as_ref().is_ok_and(|pauses| pauses.is_paused(&part.name));
+            // With other settings, a part may use another server, or select other records.
             let is_harm = is_behind
                 && !awaits_reset
-                && repeat.is_same_job()
+                && part.work == earlier.work
                 && (earlier.kind == PartKind::Sink || has_records(snapshot, &cluster, &earlier.to).await);
             warnings.push((repeat.warning(spec, &parts), is_harm));
             break;
@@ -135,12 +136,6 @@ fn repeats<'a>(part: &'a Part, file: &'a [Part], applied: &'a [Part], former: &'
 }
 
 impl Repeat<'_> {
-    /// With other settings, a source or a sink may use another file or server, and a stage may complement a running one.
-    fn is_same_job(&self) -> bool {
-        let Self { part, earlier, standing, .. } = *self;
-        part.work == earlier.work || (part.kind == PartKind::Stage && standing != Standing::Running)
-    }
-
     fn warning(&self, spec: &PipelineSpec, file: &[Part]) -> Problem {
         let Self { part, input, earlier, .. } = *self;
         let (label, earlier_label) = (part.label_in(&spec.name), earlier.label_in(&spec.name));

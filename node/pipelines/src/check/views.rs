@@ -1,4 +1,4 @@
-//! Warns of readers of another pipeline's view that drops bad records without saying so.
+//! Warns of readers of a view that drops bad records without saying so.
 
 use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity, StageDefinition};
 
@@ -24,5 +24,5 @@ pub(super) fn check_skipping_views(snapshot: &Snapshot, spec: &PipelineSpec) -> 
             ),
         })
     };
-    others.iter().flat_map(|other| &other.stages).filter_map(warning).collect()
+    others.iter().chain([spec]).flat_map(|other| &other.stages).filter_map(warning).collect()
 }

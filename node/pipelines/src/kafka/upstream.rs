@@ -1,6 +1,5 @@
 //! Finds the pipelines of other workers that write this one's inputs, so that event time passes through them.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use millstream_runtime::time::FlowStage;
 use tokio::time::{Instant, timeout};
 
 use super::applied::stored_pipelines;
-use super::{KafkaBackend, lock};
+use super::{KafkaBackend, TOPIC_PREFIX, lock};
 use crate::backend::Documents as _;
 use crate::offsets::partitions_of;
 use crate::stored::find_spec;
@@ -41,6 +40,16 @@ impl KafkaBackend {
         let connector: Arc<dyn Connector> = Arc::new(self.connector.clone());
         let mut others = stored_pipelines(&connector).await.ok()?;
         others.retain(|(spec, _)| spec.name != own.name);
+        // A known pipeline stays while its topic exists, also if that can't be read now.
+        let before = Arc::clone(&lock(&self.upstream.pipelines));
+        for spec in before.iter() {
+            if others.iter().all(|(other, _)| other.name != spec.name) {
+                let topic = format!("{TOPIC_PREFIX}{}.documents", spec.name);
+                if self.admin.describe(None).await.ok()?.topics.contains_key(&topic) {
+                    others.push((spec.clone(), true));
+                }
+            }
+        }
         let all = || others.iter().map(|(spec, _)| spec).chain([&own]);
         let flows = own.stages.iter().filter_map(|stage| flow_to(all(), &own.name, &stage.name));
         let stages: Vec<FlowStage> = flows.flat_map(|flow| flow.stages).collect();
@@ -48,12 +57,11 @@ impl KafkaBackend {
         if !others.is_empty() {
             self.describe(true).await.ok()?;
         }
-        let known: BTreeSet<String> =
-            lock(&self.upstream.pipelines).iter().map(|of| of.name.clone()).collect();
+
         let mut found = Vec::new();
         for (spec, has_workers) in others {
             // A pipeline that lags and has no workers may never run again.
-            if known.contains(&spec.name)
+            if before.iter().any(|known| known.name == spec.name)
                 || self.lags(&spec.name, &stages).await.is_some_and(|lags| has_workers || !lags)
             {
                 found.push(spec);
