@@ -35,7 +35,9 @@ pub use granted_paths::replace_granted_paths;
 pub use level::needs_of_level_2;
 pub use load::{DirPlugins, OCI, PluginSource, PluginVersion, Versions};
 pub use look_ups::unknown_tables;
-pub use millstream_description::{Description, Earlier, Effect, Ends, Groups, Growth, KEY_FIELDS_HEADER, Reads, Takes};
+pub use millstream_description::{
+    Description, Earlier, Effect, Ends, Groups, Growth, KEY_FIELDS_HEADER, Reads, Takes,
+};
 pub use node::file_values;
 pub use passwords::{PASSWORD_REMEDY, refuse_passwords};
 pub use plan::{Plan, Planned, Reading, Shuffle, Step, make_plan, outdated_stages, release_0_3};

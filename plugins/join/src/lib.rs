@@ -55,7 +55,12 @@ fn description(config: Config) -> Result<Description> {
     };
     Ok(match &plan.mode {
         Mode::Window => timed,
-        Mode::AsOf => Description { waits: Waits::ForOrder, grows_with: Some(Growth::Versions), ..timed },
+        Mode::AsOf => Description {
+            waits: Waits::ForOrder,
+            grows_with: Some(Growth::Versions),
+            versions_of: Some(plan.sides[1 - plan.main].topic.clone()),
+            ..timed
+        },
         Mode::Tables { by } => Description {
             groups: Some(Groups::Tables {
                 everywhere: (!by.is_empty()).then(|| plan.sides[1 - plan.main].topic.clone()),

@@ -109,6 +109,9 @@ pub struct Description {
     /// True if records wait for those of its other inputs.
     #[serde(skip_serializing_if = "is_default")]
     pub joins: bool,
+    /// The input of which it keeps each version of a row, on purpose.
+    #[serde(skip_serializing_if = "is_default")]
+    pub versions_of: Option<String>,
     /// A likely mistake in its configuration, with the remedy.
     #[serde(skip_serializing_if = "is_default")]
     pub warning: Option<String>,

@@ -22,6 +22,8 @@ pub fn outdated_stages(
     for part in &spec.stages {
         let as_it_runs = |plugin: &Description| match plugin.takes {
             Takes::Rows if part.runner.is_none() => Description { takes: Takes::Events, ..plugin.clone() },
+            // Behind its shuffle, its inputs are one topic.
+            _ if plugin.versions_of.is_some() => Description { takes: Takes::Changes, ..plugin.clone() },
             _ => plugin.clone(),
         };
         facts.descriptions.insert(part.name.clone(), part.descriptions().map(as_it_runs).collect());

@@ -150,7 +150,21 @@ impl<'a> Planner<'a> {
             return obstacle.iter().fold(self.tables_of(part), |edge, obstacle| edge.broken(obstacle));
         }
         let inputs = part.from.iter().filter(|_| part.position != Position::Ingest);
-        let edges = inputs.map(|(topic, _)| self.topic(topic)).collect();
+        let versions = self.plugins_of(part).iter().find_map(|plugin| plugin.versions_of.as_ref());
+        let mut edges = Vec::new();
+        for (topic, place) in inputs {
+            let edge = self.topic(topic);
+            if versions != Some(topic) {
+                edges.push(edge);
+            } else if edge.is_compacted && part.reading.stated.is_none() {
+                let message = format!(
+                    "stage {:?} misses the versions of {topic} that compaction has removed",
+                    part.name
+                );
+                let remedy = "read a topic that is not compacted, or accept that with \"read: events\"";
+                self.problems.warning(*place, message, Some(remedy.to_owned()));
+            }
+        }
         let obstacle = self.obstacle(part).map(|obstacle| format!("{} {obstacle}", self.label(part)));
         let mut edge = Edge::merged(edges, obstacle.as_deref().unwrap_or_default());
         if let Some(kind) = part.reading.stated {

@@ -18,6 +18,7 @@ fn check(parts: &str, expected: &str) {
         "window": {"groups": "key", "takes": "events", "writes": "events", "has_state": true},
         "pair": {"groups": "key", "writes": "events", "has_state": true},
         "capture": {"writes": "table", "marks_changes": true},
+        "as_of": {"groups": "key", "writes": "events", "versions_of": "rates", "has_state": true},
         "upsert": {"takes": "rows"},
         "copy": {"takes": "marked_rows"},
     });
@@ -99,5 +100,15 @@ fn events_that_are_made_of_changes_count_only_on_purpose() {
             ),
             expected,
         );
+    }
+}
+
+#[test]
+fn events_stay_events_behind_a_look_up_in_the_versions_of_a_table() {
+    for (from, expected) in [("paid", ""), ("rows", "Warning, Error")] {
+        let stages = format!(
+            "s: {{from: [{from}, rates], plugin: as_of, to: mid}}, t: {{from: mid, plugin: sum, to: out}}"
+        );
+        check(&format!("stages: {{r: {{from: in, plugin: sum, to: rates}}, {stages}}}"), expected);
     }
 }
