@@ -106,6 +106,16 @@ def test_a_rejected_update_deletes_its_row(node: Node, _: Postgres) -> None:
     equal(sorted(map(str, bad)), sorted(map(str, values(node, "x.letters"))))
 
 
+def test_a_replay_brings_no_old_version_of_a_row_back(node: Node, _: Postgres) -> None:
+    stage = builtin("filter", field="g", gte=0) | {"from": "o.in", "to": "o.out", "on_error": {"dead_letter": "o.dead"}}
+    node.apply({"pipeline": "o", "topics": {"o.in": TABLE, "o.out": TABLE, "o.dead": {}}, "stages": {"s": stage}})
+    node.run("produce", "-t", "o.in", "--key-separator", "=", stdin='1=broken\n1={"g":7}\n')
+    expect(node, "o.out", {"1": {"g": 7}})
+    replay = node.attempt("dlq", "replay", "o.dead")
+    assert "may have changed since" in replay.stdout + replay.stderr, replay
+    equal(2, len(node.records("o.in")))
+
+
 def test_a_header_does_not_make_rows_of_events(node: Node, _: Postgres) -> None:
     stage = builtin("aggregate", values={"n": "count"}) | {"from": "h.in", "to": "h.out"}
     node.apply({"pipeline": "h", "topics": {"h.in": {}, "h.out": {}}, "stages": {"s": stage}})
@@ -210,6 +220,7 @@ def main() -> None:
     tests = [
         test_a_reset_deletes_the_results_that_do_not_come_again,
         test_a_number_and_its_text_are_two_rows,
+        test_a_replay_brings_no_old_version_of_a_row_back,
         test_a_header_does_not_make_rows_of_events,
     ]
     slow = [

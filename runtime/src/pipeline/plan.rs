@@ -93,6 +93,13 @@ pub struct Reading {
 }
 
 impl super::StageDefinition {
+    /// True if it treats its input as the rows of a table.
+    pub fn reads_rows(&self) -> bool {
+        self.reading.is_regrouped
+            || self.reading.stated == Some(Kind::Table)
+            || self.plugins.first().is_some_and(|used| used.step.deletes != Deletes::Ignored)
+    }
+
     /// Names the things with which the state of a planned stage grows.
     pub fn state_grows_with(&self) -> Option<&'static str> {
         let plugin = self.descriptions().find(|plugin| plugin.has_state)?;

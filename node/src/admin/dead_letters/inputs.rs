@@ -13,7 +13,7 @@ pub(super) struct Input {
     pub(super) topic: String,
     /// For a repartition topic: the topics that its records come from.
     pub(super) sources: Vec<String>,
-    /// True if its records are rows of a table with totals.
+    /// True if its records are rows of a table.
     has_rows: bool,
     /// The one who writes the records; none if the caller may not have them written.
     pub(super) writer: Option<Writer>,
@@ -91,7 +91,7 @@ pub(super) fn inputs_of(specs: &[PipelineSpec], letter_topic: &str) -> Vec<Input
             stage: format!("{}.{}", spec.name, stage.name),
             topic: topic.clone(),
             sources: sources.clone(),
-            has_rows: stage.reading.is_regrouped,
+            has_rows: stage.reads_rows(),
             writer: Some(Writer::Caller),
             is_own: true,
             trust: Trust::Full,
@@ -129,7 +129,7 @@ pub(super) fn origin_of<'a>(
         Some((input, (partition, offset))) => Origin { input, partition, offset },
         None => Origin { input, partition: error.partition, offset: error.offset },
     };
-    if origin.input.has_rows {
+    if inputs.iter().any(|of| of.has_rows && of.topic == origin.input.topic) {
         return Err(Withheld::Row);
     }
     if origin.input.writer.is_none() {
