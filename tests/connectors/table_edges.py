@@ -55,6 +55,8 @@ def test_a_reset_deletes_the_results_that_do_not_come_again(node: Node, _: Postg
         node.apply({"pipeline": "r", "topics": topics, "stages": stages})
 
     apply(1)
+    total = builtin("aggregate", by=[], values={"n": "count"}) | {"from": "r.events", "to": "other.out"}
+    node.apply({"pipeline": "other", "topics": {"other.out": {}}, "stages": {"s": total}})
     produce(node, "r.in", [(g, {"g": g}) for g in (1, 2, 3)] + [(0, {"g": 0})] * 2)
     for least in (1, 3):
         if least > 1:
@@ -64,6 +66,7 @@ def test_a_reset_deletes_the_results_that_do_not_come_again(node: Node, _: Postg
                 node.run("pipeline", "reset", "r", "--to", "beginning")
             node.run("pipeline", "resume", "r")
         groups = range(least, 4)
+        expect(node, "other.out", {"[]": {"n": len(groups)}})
         for topic in ("r.count", "r.events", "r.copy"):
             expect(node, topic, {str(g): {"g": g, "n": 1} for g in groups})
         expect(node, "r.top", {str(rank): {"g": g, "rank": rank} for rank, g in enumerate(groups, 1)})

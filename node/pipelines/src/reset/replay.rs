@@ -301,6 +301,7 @@ pub(crate) async fn note_duplicates(
     let ids: Vec<String> = again.iter().filter_map(|topic| id_of(topic)).collect();
     let is_reset = |part: &Part| planned.iter().any(|reset| replay.part_of(&reset.stage) == Some(part));
     let readers = replay.parts.iter().filter(|part| part.has_progress() && !is_reset(part));
+    let readers = readers.filter(|part| !(takes_rows(part) && has_own_state(part)));
     let readers: Vec<&Part> =
         readers.filter(|part| part.from.iter().any(|input| again.contains(input))).collect();
     if !readers.is_empty() {

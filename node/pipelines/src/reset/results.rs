@@ -18,6 +18,7 @@ use crate::error::ResetError;
 use crate::offsets::{RETRY_TIME_MAX, partitions_of};
 use crate::reset::Planned;
 use crate::reset::replay::{Replay, SEARCH_TIME_MAX, Writers, find_writers};
+use crate::stored::applied_specs;
 use crate::stored::history::History;
 use crate::stored::parts::{Flow, Part};
 
@@ -62,7 +63,7 @@ pub(super) async fn find_old_results(
         }
         for (topic, _) in &stage.to {
             // The totals of events that are not read again are still true.
-            if !(stage.reading.is_regrouped || is_complete && replaces_totals(spec, topic, replay)) {
+            if !(stage.reading.is_regrouped || is_complete && replaces_totals(&snapshot, topic, replay)) {
                 continue;
             }
             let search = async {
@@ -83,7 +84,7 @@ pub(super) async fn find_old_results(
                 // Unless the file has changed, the same events give the same groups.
                 None if !stage.reading.is_regrouped => {}
                 None => replay.refuse(
-                    format!("the old results of stage {:?} can't be deleted, because topic {topic} is too large or may have records of others", stage.name),
+                    format!("the old results of stage {:?} can't be deleted, because topic {topic} may have records of others, such as an earlier stage, or is too large", stage.name),
                     "let the stage write to an empty topic".to_owned(),
                 )?,
             }
@@ -109,24 +110,26 @@ fn has_several_writers(snapshot: &Snapshot, parts: &[Part], topic: &String) -> b
 }
 
 /// True if the totals of events in a topic are kept as rows, and all parts behind it expect tombstones.
-fn replaces_totals(spec: &PipelineSpec, topic: &String, replay: &Replay) -> bool {
+fn replaces_totals(snapshot: &Snapshot, topic: &String, replay: &Replay) -> bool {
+    let specs = applied_specs(snapshot);
     let behind = Flow::of(&replay.parts).downstream([topic]);
     let is_kept = |topic: &&String| {
-        spec.plan.as_ref().is_some_and(|plan| plan.keeps_rows(topic))
+        let regroups = |stage: &StageDefinition| {
+            stage.reading.is_regrouped && stage.from.iter().any(|of| of.0 == **topic)
+        };
+        specs.iter().any(|spec| spec.plan.as_ref().is_some_and(|plan| plan.keeps_rows(topic)))
             || replay.parts.iter().any(|part| part.tables.contains(topic))
-            || spec
-                .stages
-                .iter()
-                .any(|stage| stage.reading.is_regrouped && stage.from.iter().any(|of| of.0 == **topic))
+            || specs.iter().flat_map(|spec| &spec.stages).any(regroups)
     };
     let takes_rows = |part: &Part| {
+        let Some(spec) = specs.iter().find(|spec| spec.name == part.pipeline) else { return false };
         let is_table = |to: &String| spec.plan.as_ref().and_then(|plan| plan.kind_of(to)) == Some("table");
         let passes_rows = |stage: &StageDefinition| {
             stage.descriptions().all(|of| !of.has_state) && part.to.iter().all(is_table)
         };
-        let mut stages =
-            spec.stages.iter().filter(|stage| part.pipeline == spec.name && stage.name == part.name);
-        stages.any(|stage| stage.reading.is_regrouped || passes_rows(stage))
+        spec.stages
+            .iter()
+            .any(|stage| stage.name == part.name && (stage.reading.is_regrouped || passes_rows(stage)))
     };
     let mut readers = replay.parts.iter().filter(|part| part.from.iter().any(|input| behind.contains(input)));
     behind.iter().any(is_kept) && readers.all(takes_rows)
