@@ -144,6 +144,7 @@ fn only_a_change_that_duplicates_records_needs_force() {
     change(&node, TOTALS);
     sell(&node, "in", &[1, 2]);
     check_total(&node, 2, 3);
+    refusal(&node, &TOTALS.replace("sum: {from", "b: {from").replace("shop", "city"));
     force(&node, &TOTALS.replace("copy:", "again:"));
     check_total(&node, 4, 6);
 }

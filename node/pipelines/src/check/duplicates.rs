@@ -57,10 +57,16 @@ pub(crate) async fn check_duplicates(
                 read.is_none_or(|read| read.iter().any(|(of, at)| own.get(of).unwrap_or(&0) < at));
             let awaits_reset = repeat.line_to_add(&parts).is_none()
                 && pauses.as_ref().is_ok_and(|pauses| pauses.is_paused(&part.name));
-            // With other settings, a part may use another server, or select other records.
+            // With other settings, a part may use another server, or select other records. But a new state does not know
+            // the results of the one that it replaces.
+            let mut plugins =
+                spec.stages.iter().filter(|of| of.name == part.name).flat_map(|of| of.descriptions());
+            let replaces_state = repeat.standing != Standing::Running
+                && part.to == earlier.to
+                && plugins.any(|of| of.groups.is_some());
             let is_harm = is_behind
                 && !awaits_reset
-                && part.work == earlier.work
+                && (part.work == earlier.work || replaces_state)
                 && (earlier.kind == PartKind::Sink || has_records(snapshot, &cluster, &earlier.to).await);
             warnings.push((repeat.warning(spec, &parts), is_harm));
             break;

@@ -74,8 +74,8 @@ pub fn make_plan(
             part.name
         );
         let remedy = format!(
-            "pause the pipeline and run `millstream pipeline reset {}/{}.by --to beginning`; or write \"read: events\" in the stage",
-            spec.name, part.name
+            "pause the pipeline and run `millstream pipeline reset {} --to beginning`; or write \"read: events\" in the stage",
+            spec.name
         );
         problems.warning(part.place, message, Some(remedy));
     }
@@ -207,7 +207,11 @@ fn check_earlier_readers(spec: &PipelineSpec, plan: &Plan, world: &World<'_>, pr
                     "stage {:?} would mix the rows of its old input with those of the new one",
                     part.name
                 );
-                problems.error(part.place, message, Some("give it a new name, without \"was\"".to_owned()));
+                problems.error(
+                    part.place,
+                    message,
+                    Some("give it a new topic in \"to\" and a new name, without \"was\"".to_owned()),
+                );
             }
             continue;
         }

@@ -48,7 +48,7 @@ pub(super) fn keep_shuffles(
     facts: &mut Facts,
     problems: &mut Problems,
 ) {
-    const NEW_NAME: &str = "give the stage a new name, without \"was\"";
+    const NEW_NAME: &str = "give the stage a new topic in \"to\" and a new name, without \"was\"";
     for StageDefinition { name, place, .. } in &spec.stages {
         let plugin =
             facts.descriptions.get_mut(name).into_iter().flatten().find(|plugin| plugin.groups.is_some());
