@@ -70,7 +70,12 @@ def test_a_join_its_totals_and_top_rows_follow_captured_tables(node: Node, serve
             "TRUNCATE orders, customers",
         ]:
             shop.sql(change)
-            eventually(lambda: all(map(is_right, queries)), change)
+            try:
+                eventually(lambda: all(map(is_right, queries)), change)
+            except AssertionError:
+                results = {topic: (dict(node.records(topic)), shop.sql(query)) for topic, query in queries.items()}
+                print(results, node.attempt("status").stdout, node.log()[-5000:], sep="\n")
+                raise
 
 
 def test_look_ups_wait_for_the_snapshot_and_follow_a_truncate(node: Node, server: Postgres) -> None:
