@@ -72,6 +72,7 @@ pub(crate) use usage_metrics::UsageFamilies;
 pub(crate) use wasi::link as link_wasi;
 
 /// A compiled and linked component or module that follows its contract.
+#[derive(Clone)]
 pub struct Plugin {
     engine: Arc<EngineState>,
     sha256: [u8; 32],
@@ -83,12 +84,14 @@ pub struct Plugin {
     pre: Pre,
 }
 
+#[derive(Clone)]
 enum Pre {
     Component(ComponentPre),
     Runner(bindings::RunnerPre<StoreData>),
     Redpanda(RedpandaPre),
 }
 
+#[derive(Clone)]
 enum ComponentPre {
     TransformBatch(bindings::BatchTransformerPre<StoreData>),
     Transform(bindings::TransformerPre<StoreData>),
@@ -233,6 +236,11 @@ impl Plugin {
     /// True if the plugin is a transform with state: it imports stores or timers.
     pub fn has_state(&self) -> bool {
         self.has_state
+    }
+
+    /// Returns the same code as a plugin that gets neither stores nor timers.
+    pub(crate) fn without_state(&self) -> Self {
+        Self { has_state: false, has_timers: false, ..self.clone() }
     }
 
     /// True if the plugin imports the schema registry.

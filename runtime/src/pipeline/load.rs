@@ -101,8 +101,8 @@ impl Loaded {
 }
 
 impl LoadedVersion {
-    pub(super) fn plugin(&self) -> &Plugin {
-        &self.plugin
+    pub(super) fn plugin(&self, used: &PluginUse) -> Arc<Plugin> {
+        if used.step.lacks_state() { Arc::new(self.plugin.without_state()) } else { Arc::clone(&self.plugin) }
     }
 
     pub(super) fn grants(&self) -> &Grants {
@@ -126,7 +126,7 @@ impl LoadedVersion {
         grants.subjects.extend(subjects);
         StagePlugin {
             name: used.name.clone(),
-            plugin: Arc::clone(&self.plugin),
+            plugin: self.plugin(used),
             version: self.number,
             config: used.config.as_ref().unwrap_or(&self.config).to_string(),
             limits: self.limits.clone(),

@@ -9,6 +9,7 @@
 
 mod edge;
 mod facts;
+mod optional_state;
 mod outdated;
 mod planner;
 pub mod release_0_3;
@@ -81,11 +82,19 @@ pub struct Step {
     pub(super) index: Option<usize>,
 }
 
+impl Step {
+    /// True if the plugin runs without its optional state.
+    pub(super) fn lacks_state(&self) -> bool {
+        self.description.state_is_optional && !self.description.has_state
+    }
+}
+
 /// The way in which a stage reads its input.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Reading {
     /// The stage's `read`.
     pub stated: Option<Kind>,
+    pub(super) has_by: bool,
     /// True if its `by` gives records other keys.
     pub(super) changes_keys: bool,
     /// True if the rows of a table are brought to the partitions of their groups.

@@ -300,7 +300,7 @@ fn check_role(
     needs: &mut Needs,
     problems: &mut Problems,
 ) {
-    let plugin = version.plugin();
+    let plugin = version.plugin(used);
     let is_runner = plugin.form() == PluginForm::Run;
     let what = part_name(stage.runner, stage.position);
     if is_runner && stage.runner.is_none() {

@@ -28,6 +28,7 @@ pub(super) use guest::Guest;
 pub(crate) struct RedpandaLinker(Linker<guest::State>);
 
 /// A module whose imports and exports have the required types.
+#[derive(Clone)]
 pub(crate) struct RedpandaPre(InstancePre<guest::State>);
 
 impl RedpandaLinker {

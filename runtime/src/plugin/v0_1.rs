@@ -45,6 +45,7 @@ impl log::Host for HostState {
 }
 
 /// A linked transform, with the indexes of its exports.
+#[derive(Clone)]
 pub(super) struct TransformPre {
     pre: InstancePre<StoreData>,
     interface: Interface,

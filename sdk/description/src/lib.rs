@@ -115,6 +115,9 @@ pub struct Description {
     /// A likely mistake in its configuration, with the remedy.
     #[serde(skip_serializing_if = "is_default")]
     pub warning: Option<String>,
+    /// True if it also runs where it can't get state, as in a view. Each use of a store fails there, and `groups` is ignored.
+    #[serde(skip_serializing_if = "is_default")]
+    pub state_is_optional: bool,
     /// True if it imports stores or timers. The host sets this itself.
     #[serde(skip_serializing_if = "is_default")]
     pub has_state: bool,

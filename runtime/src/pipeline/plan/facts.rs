@@ -13,6 +13,7 @@ use super::super::spec::{PipelineSpec, PluginUse, StageDefinition};
 use super::super::topics::TopicCatalogue;
 use super::super::validate::{Needs, World, resolve};
 use super::edge::{Edge, may_drop};
+use super::optional_state::remove_impossible_state;
 use super::planner::{decide, kinds, writes};
 use super::shuffle::{Shuffle, keep_shuffles};
 use super::{Facts, Plan, VERSION};
@@ -47,6 +48,7 @@ pub fn make_plan(
     let loaded = load_plugins(spec, &Loader { engine, source, stop }, &mut ignored);
     let mut facts = of_cluster(spec, world.topics, world.others);
     let mut plugins = Vec::new();
+    let mut problems = Problems::new(&spec.file);
     for part in &spec.stages {
         let mut descriptions = vec![Description::default(); part.plugins.len()];
         if let Some(stage) = resolve(spec, part, &loaded, &mut Needs::default(), &mut ignored) {
@@ -56,9 +58,9 @@ pub fn make_plan(
                 plugins.push(Arc::clone(&plugin.plugin));
             }
         }
+        remove_impossible_state(part, &mut descriptions, &mut problems);
         facts.descriptions.insert(part.name.clone(), descriptions);
     }
-    let mut problems = Problems::new(&spec.file);
     keep_shuffles(spec, shuffles, &mut facts, &mut problems);
     // Only the stages for which it matters are noted, so that a second apply of a file gives the same plan.
     let mut on_events = std::mem::take(&mut facts.on_events);
@@ -110,7 +112,9 @@ async fn describe(
         Some(_) => runner::describe(stage, plugin, environment, clock).await?,
         None => plugin.plugin.describe(plugin.instance_config(stage, clock, Capabilities::default())).await?,
     };
-    Ok(Description { has_state: plugin.plugin.has_state(), ..description })
+    let has_state = plugin.plugin.has_state();
+    let groups = description.groups.filter(|_| has_state || !description.state_is_optional);
+    Ok(Description { has_state, groups, ..description })
 }
 
 pub(super) fn of_cluster(spec: &PipelineSpec, topics: &dyn TopicCatalogue, all: &[PipelineSpec]) -> Facts {

@@ -103,6 +103,7 @@ impl Splitter<'_> {
             })
         } else {
             let by = by.map(|by| (keys(by, &stage, &what, problems), by.place));
+            stage.reading.has_by = by.is_some();
             stage.reading.changes_keys = by.as_ref().is_some_and(|(by, _)| *by != json!([OWN_KEY]));
             stage.reading.is_regrouped = match self.planning {
                 Planning::Unsplit => return vec![stage],
