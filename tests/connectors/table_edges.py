@@ -219,12 +219,28 @@ def test_look_ups_wait_again_for_a_source_with_other_options(node: Node, _: Post
     equal(values(node, "w.rows")[1], values(node, "w.answer")[1]["c"])
 
 
+def test_errors_of_an_access_log_have_the_right_count_or_none(node: Node, _: Postgres) -> None:
+    errors = builtin("access-log-errors")
+    stages = {
+        "alone": errors | {"from": "e.in", "to": "e.alone", "parallelism": 3},
+        "chain": {"from": "e.in", "plugins": [errors, builtin("aggregate", values={"n": "count"})], "to": "e.chain"},
+    }
+    topics = dict.fromkeys(["e.in", "e.alone", "e.chain"], kept(3))
+    node.apply({"pipeline": "e", "topics": topics, "stages": stages, "views": {"e.view": errors | {"from": "e.in"}}})
+    produce(node, "e.in", enumerate([{"status": 404, "path": "/"}, {"status": 200}] * 20))
+    node.run("pipeline", "flush", "e")
+    equal(list(range(1, 21)), [error["count"] for error in values(node, "e.alone")])
+    equal([None] * 20, [error["count"] for error in values(node, "e.view")])
+    expect(node, "e.chain", {"404 /": {"n": 20}})
+
+
 def main() -> None:
     tests = [
         test_a_reset_deletes_the_results_that_do_not_come_again,
         test_a_number_and_its_text_are_two_rows,
         test_a_replay_brings_no_old_version_of_a_row_back,
         test_a_header_does_not_make_rows_of_events,
+        test_errors_of_an_access_log_have_the_right_count_or_none,
     ]
     slow = [
         test_a_rejected_update_deletes_its_row,

@@ -38,7 +38,7 @@ use crate::check::copies::Copies;
 use crate::check::diagnostics::Diagnostics;
 use crate::check::duplicates::check_duplicates;
 use crate::check::known_topics::{KnownTopics, MissingTopics};
-use crate::check::level::{BelowLevel2, check_level_3};
+use crate::check::level::{BelowLevel2, check_builtins, keep_builtins};
 use crate::check::losses::Losses;
 use crate::check::new_topics::end_other_versions;
 use crate::check::topic_updates::{TopicDifference, differences};
@@ -228,9 +228,7 @@ impl Checker {
                 let (before, replaces) = PipelineDocument::find(&snapshot, &spec.name);
                 // A document that can't be read is replaced, like a missing one.
                 let before = before.ok().flatten();
-                if let Some(below) = &below {
-                    kept.extend(below.keep_builtins(&spec, before.as_ref(), &mut request.plugins));
-                }
+                kept.extend(keep_builtins(&*self.peers, &spec, before.as_ref(), &mut request.plugins));
                 let uploaded = request.plugins.values().cloned().collect();
                 let mut document =
                     PipelineDocument::applied(request, &spec, before.as_ref(), self.clock.wall_ms());
@@ -257,7 +255,7 @@ impl Checker {
             add_problems(&mut validated, millstream_runtime::pipeline::unknown_tables(&spec));
         }
         kept.extend(schemas::check_level(&*self.peers, &spec, &document, validated.pipeline.as_ref()));
-        add_problems(&mut validated, [check_level_3(&*self.peers, &spec), kept].concat());
+        add_problems(&mut validated, [check_builtins(&*self.peers, &spec, &document), kept].concat());
         if let Some(pipeline) = &validated.pipeline {
             let problems = self.compare_states((&spec, &document), pipeline, stop);
             add_problems(&mut validated, problems);

@@ -6,18 +6,23 @@
 //! {"status":404,"path":"/favicon.ico","count":17,"time":"2015-05-17T10:05:03Z","client":"83.149.9.216"}
 //! ```
 //!
-//! The key is `404 /favicon.ico`, so a compacted topic keeps the newest count of each pair. Each instance has its own
-//! counts, which begin when it starts. So a stage with several tasks, or one that was started again, has separate
-//! counts.
-
-mod counts;
+//! The key is `404 /favicon.ico`, so a compacted topic keeps the newest count of each pair. The counts are state, in one
+//! partition, because `paths_max` holds for all of them together. Without state, as in a view, `count` is null.
 
 use std::borrow::Cow;
 
-use counts::Counts;
-use millstream_sdk::description::{Description, Kind, Takes, Waits};
+use millstream_sdk::description::{Description, Groups, Growth, Kind, Takes};
 use millstream_sdk::prelude::*;
 use serde::{Deserialize, Serialize};
+
+/// The largest valid `paths_max`.
+const PATHS_MAX: usize = 50_000;
+/// Longer paths are truncated, in the state and in the output.
+const PATH_BYTES_MAX: usize = 512;
+/// Stands for all paths that have no counter of their own.
+const OTHER: &str = "(other)";
+/// The name of a store, and its only key.
+const PAIRS: &str = "pairs";
 
 /// The pipeline's `config:`.
 #[derive(Clone, Debug, Deserialize, ConfigSchema)]
@@ -46,14 +51,33 @@ struct Counted<'a> {
     status: u16,
     /// `None` if the request line was invalid.
     path: Option<&'a str>,
-    count: u64,
+    count: Option<u64>,
     time: Option<&'a str>,
     client: Option<&'a str>,
 }
 
 struct AccessLogErrors {
-    min_status: u16,
-    counts: Counts,
+    config: Config,
+    /// By the keys of the outputs.
+    counts: State<u64>,
+    /// The number of the pairs that have their own counter.
+    pairs: State<usize>,
+}
+
+impl AccessLogErrors {
+    /// Counts a request. Returns the path under which it was counted, and the new count if there is state.
+    fn count<'p>(&mut self, status: u16, mut path: &'p str) -> Result<(&'p str, Option<u64>)> {
+        let Ok(pairs) = self.pairs.get(PAIRS).map(Option::unwrap_or_default) else { return Ok((path, None)) };
+        if self.counts.get(format!("{status} {path}"))?.is_none() {
+            if pairs < self.config.paths_max {
+                self.pairs.put(PAIRS, pairs + 1)?;
+            } else {
+                path = OTHER;
+            }
+        }
+        let count = self.counts.update(format!("{status} {path}"), |count| count.unwrap_or(0) + 1)?;
+        Ok((path, Some(count)))
+    }
 }
 
 impl Default for Config {
@@ -68,7 +92,9 @@ fn description(_: Config) -> Result<Description> {
         keeps_time: true,
         takes: Takes::Events,
         writes: Some(Kind::Events),
-        waits: Waits::ForTime,
+        groups: Some(Groups::Fields(Vec::new())),
+        grows_with: Some(Growth::Groups),
+        state_is_optional: true,
         ..Description::default()
     })
 }
@@ -81,20 +107,20 @@ impl Transform for AccessLogErrors {
         if !(100..=999).contains(&config.min_status) {
             return Err(Error::stop(format!("`min_status` is {}: use 100 to 999", config.min_status)));
         }
-        if !(1..=counts::PATHS_MAX).contains(&config.paths_max) {
-            let (found, limit) = (config.paths_max, counts::PATHS_MAX);
-            return Err(Error::stop(format!("`paths_max` is {found}: use 1 to {limit}")));
+        if !(1..=PATHS_MAX).contains(&config.paths_max) {
+            return Err(Error::stop(format!("`paths_max` is {}: use 1 to {PATHS_MAX}", config.paths_max)));
         }
-        Ok(Self { min_status: config.min_status, counts: Counts::new(config.paths_max) })
+        Ok(Self { config, counts: State::open("counts")?, pairs: State::open(PAIRS)? })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
         let request: Request<'_> = record.json()?;
-        if request.status < self.min_status {
+        if request.status < self.config.min_status {
             return Ok(());
         }
         // Requests without a path are counted under `-`, as in the log. A path begins with a slash.
-        let (path, count) = self.counts.add(request.status, request.path.as_deref().unwrap_or("-"));
+        let path = request.path.as_deref().unwrap_or("-");
+        let (path, count) = self.count(request.status, &path[..path.floor_char_boundary(PATH_BYTES_MAX)])?;
         let counted = Counted {
             status: request.status,
             path: (path != "-").then_some(path),
@@ -153,6 +179,13 @@ mod tests {
                 ("404 /a", 2),
             ],
         );
+    }
+
+    #[test]
+    fn long_paths_are_truncated_between_characters() {
+        let long = format!("/{}", "é".repeat(1000));
+        let key = format!("404 {}", &long[..511]);
+        check("null", &[(404, &long), (404, &long[..1001])], &[(&key, 1), (&key, 2)]);
     }
 
     #[test]

@@ -47,7 +47,7 @@ type Counted = BTreeMap<String, usize>;
 struct Outcome {
     parsed: Counted,
     rejected: Counted,
-    /// Errors without the field `count`, which depends on the instance of the plugin.
+    /// Errors without the field `count`, which depends on the order between partitions.
     errors: Counted,
     by_status: BTreeMap<u64, usize>,
 }
@@ -61,8 +61,12 @@ impl Outcome {
         for record in read(node, "access-log.rejected") {
             *outcome.rejected.entry(record).or_default() += 1;
         }
+        let mut counts = Counted::new();
         for record in read(node, "access-log.errors") {
             let mut error: Value = serde_json::from_str(&record).expect("errors are JSON");
+            let count = counts.entry(format!("{} {}", error["status"], error["path"])).or_default();
+            *count += 1;
+            assert_eq!(error["count"], *count, "{error}");
             error.as_object_mut().expect("an object").remove("count");
             *outcome.errors.entry(error.to_string()).or_default() += 1;
             *outcome.by_status.entry(error["status"].as_u64().expect("a status")).or_default() += 1;
@@ -77,7 +81,7 @@ fn clean_run(log: &Log) -> Outcome {
     let applied = succeed(&apply(&node, &file));
     assert_eq!(
         names(&applied["started"]),
-        ["errors", "parse", "per-hour", "per-hour.by", "per-minute", "per-minute.by"],
+        ["errors", "errors.by", "parse", "per-hour", "per-hour.by", "per-minute", "per-minute.by"],
         "{applied}"
     );
     let producer = producer(&node.bootstrap());
@@ -92,7 +96,7 @@ fn clean_run(log: &Log) -> Outcome {
     let again = succeed(&apply(&node, &file));
     assert_eq!(
         names(&again["unchanged"]),
-        ["errors", "parse", "per-hour", "per-hour.by", "per-minute", "per-minute.by"],
+        ["errors", "errors.by", "parse", "per-hour", "per-hour.by", "per-minute", "per-minute.by"],
         "{again}"
     );
     assert!(node.stop().status.success());

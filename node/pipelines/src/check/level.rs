@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use millstream_builtin as builtin;
-use millstream_runtime::pipeline::release_0_3::{NEW_STATE, OF_LEVEL_3};
+use millstream_runtime::pipeline::release_0_3::{NEW_STATE, OF_LEVEL_3, OF_LEVEL_4};
 use millstream_runtime::pipeline::{
     BUILTIN, PipelineSpec, Place, Problem, Severity, needs_of_level_2, parse_level_1,
 };
@@ -17,19 +17,57 @@ use crate::stored::document::PipelineDocument;
 const NEEDS_LEVEL_2: &str = "needs cluster level 2, and the cluster has level 1";
 
 /// Returns an error for each built-in plugin that older brokers can't run.
-pub(crate) fn check_level_3(peers: &dyn Peers, spec: &PipelineSpec) -> Vec<Problem> {
-    let is_new = |file: &str| file.strip_prefix(BUILTIN).is_some_and(|name| OF_LEVEL_3.contains(&name));
-    let refusals = spec.plugins.iter().filter(|plugin| is_new(&plugin.file)).filter_map(|plugin| {
+pub(crate) fn check_builtins(
+    peers: &dyn Peers,
+    spec: &PipelineSpec,
+    document: &PipelineDocument,
+) -> Vec<Problem> {
+    let refusals = spec.plugins.iter().filter_map(|plugin| {
+        let shipped = builtin::find(plugin.file.strip_prefix(BUILTIN)?)?;
+        let needed = match shipped.name {
+            name if OF_LEVEL_3.contains(&name) => 3,
+            name if OF_LEVEL_4.contains(&name) && document.plugins.get(&plugin.file)? == shipped.sha256 => 4,
+            _ => return None,
+        };
         let ClusterLevel { current, remedy } = peers.cluster_level();
-        (current < 3).then(|| Problem {
+        (current < needed).then(|| Problem {
             severity: Severity::Error,
             file: spec.file.clone(),
             place: plugin.file_place,
-            message: format!("{} needs cluster level 3, and the cluster has level {current}", plugin.file),
+            message: format!(
+                "{} needs cluster level {needed}, and the cluster has level {current}",
+                plugin.file
+            ),
             remedy: Some(remedy),
         })
     });
     refusals.collect()
+}
+
+/// Replaces the built-in plugins in `plugins` that are too new by those that the pipeline has had `before`. Returns a
+/// warning for each.
+pub(crate) fn keep_builtins(
+    peers: &dyn Peers,
+    spec: &PipelineSpec,
+    before: Option<&PipelineDocument>,
+    plugins: &mut BTreeMap<String, String>,
+) -> Vec<Problem> {
+    let ClusterLevel { current, remedy } = peers.cluster_level();
+    let warnings = spec.plugins.iter().filter_map(|plugin| {
+        let needed = if OF_LEVEL_4.contains(&plugin.file.strip_prefix(BUILTIN)?) { 4 } else { 2 };
+        let stored = before?.plugins.get(&plugin.file).filter(|_| current < needed)?;
+        (plugins.insert(plugin.file.clone(), stored.clone())? != *stored).then(|| Problem {
+            severity: Severity::Warning,
+            file: spec.file.clone(),
+            place: plugin.file_place,
+            message: format!(
+                "{} stays at its older release until the cluster has level {needed}",
+                plugin.file
+            ),
+            remedy: Some(format!("{remedy}; then apply the file again")),
+        })
+    });
+    warnings.collect()
 }
 
 /// A cluster that is below level 2.
@@ -49,32 +87,6 @@ impl BelowLevel2 {
         let needs = needs_of_level_2(text).into_iter();
         let refusals: Vec<Problem> = needs.map(|(what, place)| self.refusal(file, place, &what)).collect();
         if refusals.is_empty() { parse_level_1(file, text) } else { Err(refusals) }
-    }
-
-    /// Replaces the built-in plugins in `plugins` by those that the pipeline has had `before`. Returns a warning for each.
-    pub(crate) fn keep_builtins(
-        &self,
-        spec: &PipelineSpec,
-        before: Option<&PipelineDocument>,
-        plugins: &mut BTreeMap<String, String>,
-    ) -> Vec<Problem> {
-        let mut warnings = Vec::new();
-        for plugin in spec.plugins.iter().filter(|plugin| plugin.file.starts_with(BUILTIN)) {
-            let Some(stored) = before.and_then(|before| before.plugins.get(&plugin.file)) else { continue };
-            if plugins.insert(plugin.file.clone(), stored.clone()).is_some_and(|own| own != *stored) {
-                warnings.push(Problem {
-                    severity: Severity::Warning,
-                    file: spec.file.clone(),
-                    place: plugin.file_place,
-                    message: format!(
-                        "{} stays at its older release until the cluster has level 2",
-                        plugin.file
-                    ),
-                    remedy: Some(format!("{}; then apply the file again", self.remedy)),
-                });
-            }
-        }
-        warnings
     }
 
     /// Returns an error for each plugin that would run a component with new state, whether it was applied or deployed.

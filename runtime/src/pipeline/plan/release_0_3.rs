@@ -24,6 +24,8 @@ pub(in super::super) const OLD_SETTINGS: [(&str, &str); 6] = [
 pub const NEW_STATE: [&str; 2] = ["aggregate", "join"];
 /// Those whose shuffles or imports brokers below level 3 lack.
 pub const OF_LEVEL_3: [&str; 5] = ["dedupe", "jq", "parse", "s3", "throttle"];
+/// Those whose components of this release need the shuffle of a plan.
+pub const OF_LEVEL_4: [&str; 1] = ["access-log-errors"];
 const DAY_MS: u64 = 86_400_000;
 const KEEPING_TIME: &str = "access-log-errors aggregate csv-lines decode dedupe encode enrich filter join mask parse \
     pseudonymize rekey sample throttle validate";
@@ -89,6 +91,7 @@ pub(in super::super) fn description(name: &str, config: &Value) -> Description {
         reads_csv: name == "csv-lines",
         is_slow: is_gate || has_members || matches!(name, "jq" | "parse"),
         writes_once: matches!(name, "postgres" | "s3"),
+        state_is_optional: OF_LEVEL_4.contains(&name),
         has_state: is_gate || matches!(name, "aggregate" | "enrich" | "join"),
         ..for_warnings(name, config)
     }
