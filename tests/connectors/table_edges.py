@@ -234,6 +234,21 @@ def test_errors_of_an_access_log_have_the_right_count_or_none(node: Node, _: Pos
     expect(node, "e.chain", {"404 /": {"n": 20}})
 
 
+def test_a_number_and_its_text_have_two_keys_in_a_window(node: Node, _: Postgres) -> None:
+    forms: Row = {"close": {"window": "1s"}, "change": {"window": "1s", "emit": "change"}}
+    forms["session"] = {"window": {"session": "1s"}}
+    stages = {
+        name: builtin("aggregate", by="g", values={"n": "count"}, **form) | {"from": "i.in", "to": f"i.{name}"}
+        for name, form in forms.items()
+    }
+    node.apply({"pipeline": "i", "topics": {f"i.{name}": kept(1) for name in ["in", *forms]}, "stages": stages})
+    produce(node, "i.in", enumerate({"g": g, "at": 0} for g in ("1", 1, 1, None, "null", "2")))
+    node.run("pipeline", "flush", "i")
+    rows = {"1": (1, 2), '["1"]': ("1", 1), "null": (None, 1), '["null"]': ("null", 1), "2": ("2", 1)}
+    for name in forms:
+        equal(rows, {key: (json.loads(row)["g"], json.loads(row)["n"]) for key, row in node.records(f"i.{name}")})
+
+
 def main() -> None:
     tests = [
         test_a_reset_deletes_the_results_that_do_not_come_again,
@@ -241,6 +256,7 @@ def main() -> None:
         test_a_replay_brings_no_old_version_of_a_row_back,
         test_a_header_does_not_make_rows_of_events,
         test_errors_of_an_access_log_have_the_right_count_or_none,
+        test_a_number_and_its_text_have_two_keys_in_a_window,
     ]
     slow = [
         test_a_rejected_update_deletes_its_row,

@@ -335,24 +335,49 @@ impl Aggregate {
         Ok(())
     }
 
-    /// Writes the result of a group in a window.
+    /// Writes the result of a group in a window. If its twin has that window, too, the text has a key of its own.
     fn put_window(
         &mut self,
         record: &Record<'_>,
-        key: &[u8],
+        group: &[u8],
+        window: Window<Totals>,
+        out: &mut Output<'_>,
+    ) -> Result<()> {
+        // The timer of a text comes before that of its twin.
+        if let Some(ambiguous) =
+            self.groups.ambiguous(group).filter(|of| of.is_text || self.emit == Emit::Change)
+            && let Memory::Windows(windows) = &mut self.memory
+            && let twin = ambiguous.twin()
+            && let Some(of_twin) = windows.get(&twin, window.start, window.end)?
+        {
+            let key_of_text = ambiguous.key_of_text();
+            if ambiguous.is_text {
+                return self.put_result(record, group, Some(&key_of_text), window, out);
+            }
+            self.put_result(record, &twin, Some(&key_of_text), of_twin, out)?;
+        }
+        self.put_result(record, group, None, window, out)
+    }
+
+    /// Writes a window, by default with the usual key of its group.
+    fn put_result(
+        &mut self,
+        record: &Record<'_>,
+        group: &[u8],
+        key: Option<&[u8]>,
         Window { start, end, value }: Window<Totals>,
         out: &mut Output<'_>,
     ) -> Result<()> {
         let json = &mut self.json;
         json.clear();
-        let key = self.groups.begin_output(key, json).ok_or_else(|| changed("another `by`"))?;
+        let usual = self.groups.begin_output(group, json).ok_or_else(|| changed("another `by`"))?;
         if !json.ends_with('{') {
             json.push(',');
         }
         self.bounds.write(start, end, json)?;
         self.summary.write(value, json);
         json.push('}');
-        let output = out.record(record).key(&*key).value(json.as_str()).clear_headers();
+        let output = out.record(record).key(key.unwrap_or(&usual)).value(json.as_str()).clear_headers();
         // The time of a result belongs to its window, so that it can be aggregated again.
         if record.timestamp() >= end { output.timestamp(end - 1).emit() } else { output.emit() }
     }

@@ -171,6 +171,17 @@ impl<T: Serialize + DeserializeOwned + Clone + 'static> Windows<T> {
         Ok(changed)
     }
 
+    /// Returns the open window of a key that has these bounds.
+    pub fn get(&mut self, key: impl Key, start: i64, end: i64) -> Result<Option<Window<T>>> {
+        let key = required(&key)?;
+        let windows = match self.entries.get(self.entry_keys.of(key, end))? {
+            Some(Stored::Fixed(windows)) => windows,
+            _ if self.join.is_some() => self.sessions_around(key, end)?,
+            _ => return Ok(None),
+        };
+        Ok(windows.into_iter().find(|window| window.start == start && window.end == end))
+    }
+
     /// Deletes and returns the windows that are closed, if the record is their timer. Otherwise, returns nothing.
     pub fn closed(&mut self, record: &Record<'_>) -> Result<Vec<Window<T>>> {
         let Some(timer) = record.timer().filter(|timer| timer.clock == Clock::Event) else {

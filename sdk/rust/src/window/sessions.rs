@@ -88,6 +88,23 @@ impl<T: Serialize + DeserializeOwned + Clone + 'static> Windows<T> {
         Ok(Some(session))
     }
 
+    /// Returns the sessions of the page that would have one with this end.
+    pub(super) fn sessions_around(&self, key: &[u8], end: i64) -> Result<Vec<Window<T>>> {
+        let Some(Stored::Sessions(Root { mut open, .. })) = self.entries.get(key)? else {
+            return Ok(Vec::new());
+        };
+        loop {
+            let pages = match open {
+                Node::Sessions(sessions) => return Ok(sessions),
+                Node::Pages(pages) => pages,
+            };
+            let Some((_, number)) = pages.iter().find(|(last, _)| *last >= end) else {
+                return Ok(Vec::new());
+            };
+            open = self.pages.get(key, *number)?;
+        }
+    }
+
     /// Removes and returns the sessions that close at this time or before it.
     pub(super) fn close_sessions(
         &mut self,
