@@ -249,6 +249,21 @@ def test_a_number_and_its_text_have_two_keys_in_a_window(node: Node, _: Postgres
         equal(rows, {key: (json.loads(row)["g"], json.loads(row)["n"]) for key, row in node.records(f"i.{name}")})
 
 
+def test_two_tables_stay_apart_behind_a_plugin_that_removes_their_names(node: Node, _: Postgres) -> None:
+    stages = {
+        "rows": builtin("jq", program=".after") | {"from": "b.in", "to": "b.rows"},
+        "count": COUNT | {"from": "b.rows", "to": "b.out"},
+    }
+    node.apply({"pipeline": "b", "topics": {"b.in": kept(1) | {"kind": "table"}, "b.out": {}}, "stages": stages})
+    for at, (key, table) in enumerate([("x", "a"), ("y", "b"), (None, "a")]):
+        change(node, "b.in", 0, key, at, table)
+    node.run("pipeline", "flush", "b")
+    expect(node, "b.out", {"y": {"g": "y", "n": 1}})
+    change(node, "b.in", 0, "y", 9, "a")
+    expect_stop(node, "two captured tables")
+    node.run("pipeline", "delete", "b")
+
+
 def main() -> None:
     tests = [
         test_a_reset_deletes_the_results_that_do_not_come_again,
@@ -257,6 +272,7 @@ def main() -> None:
         test_a_header_does_not_make_rows_of_events,
         test_errors_of_an_access_log_have_the_right_count_or_none,
         test_a_number_and_its_text_have_two_keys_in_a_window,
+        test_two_tables_stay_apart_behind_a_plugin_that_removes_their_names,
     ]
     slow = [
         test_a_rejected_update_deletes_its_row,

@@ -2,15 +2,14 @@
 
 use change_fields::envelope::Envelope;
 pub use change_fields::envelope::Envelopes;
-use millstream_sdk::description::{CHANGE_HEADER, GONE_HEADER, ROW_HEADER};
+use millstream_sdk::description::{CHANGE_HEADER, GONE_HEADER, ROW_HEADER, TABLE_HEADER};
 use millstream_sdk::prelude::*;
-use millstream_sdk::{RecordBuilder, json_members};
+use millstream_sdk::{RecordBuilder, table_in_envelope};
 
 /// The host puts this header back as the key, behind a repartition topic.
 pub const KEY_HEADER: &str = "__by.key";
 /// The host gives it to a TRUNCATE that has left its partition, so that its offset no longer tells which rows came before it.
 const MOVED_HEADER: &str = "millstream.moved";
-const TABLE_HEADER: &str = "cdc.table";
 
 /// The meaning of a table's record.
 pub struct Change<'r> {
@@ -54,8 +53,8 @@ pub fn output<'o, 'r>(
         _ => format!("{} {}", record.partition(), record.offset()),
     };
     let mut output = output.null_key().remove_header(ROW_HEADER).header(ROW_HEADER, place);
-    if let Some(table) = record.value().filter(|_| record.header(CHANGE_HEADER).is_none()).and_then(table_in)
-    {
+    let is_named = record.header(CHANGE_HEADER).or_else(|| record.header(TABLE_HEADER)).is_some();
+    if let Some(table) = record.value().filter(|_| !is_named).and_then(table_in_envelope) {
         output = output.header(TABLE_HEADER, table);
     }
     let output = if exists { output } else { output.null_value() };
@@ -63,13 +62,4 @@ pub fn output<'o, 'r>(
         Some(row) => output.header(KEY_HEADER, row.to_vec()),
         None => output.null_header(KEY_HEADER),
     }
-}
-
-/// Returns the database, schema and table that Debezium's envelope names.
-fn table_in(value: &[u8]) -> Option<String> {
-    let json = str::from_utf8(value).ok().filter(|json| json.contains(r#""op""#))?;
-    let field = |json, name: &str| Some(json_members(json).ok()?.find(|(other, _)| other == name)?.1);
-    let source = field(field(json, "payload").unwrap_or(json), "source")?;
-    let [database, schema, table] = ["db", "schema", "table"].map(|name| field(source, name));
-    Some([database.unwrap_or_default(), schema.unwrap_or_default(), table?].concat())
 }

@@ -1,13 +1,14 @@
 //! Changes as records of the changelog, and back.
 
 use bytes::Bytes;
-use millstream_description::{CHANGE_HEADER, Origin};
+use millstream_description::{CHANGE_HEADER, Origin, TABLE_HEADER};
 use millstream_port::StateError;
 use millstream_record::{AppendError, BatchBuilder, Compression, Header, RecordBatch, RecordIter};
+use millstream_value::table_in_envelope;
 
 use super::changes::Changes;
 use super::entry::Entry;
-use super::table_rows::{MOVED, MOVED_HEADER, TRUNCATE, encode_row, is_truncate, key_of_series, table_in};
+use super::table_rows::{MOVED, MOVED_HEADER, TRUNCATE, encode_row, is_truncate, key_of_series};
 use crate::batch::UNCOMPRESSED_BYTES_MAX;
 
 /// The largest key and value together. A batch with one such record fits the default of `max.message.bytes`.
@@ -101,9 +102,9 @@ pub(super) fn decode(
             continue;
         }
         if form == Form::Table {
-            let table = if header(CHANGE_HEADER).is_none() { table_in(record.value) } else { None };
+            let table = record.value.filter(|_| header(CHANGE_HEADER).is_none()).and_then(table_in_envelope);
             let header = |name: &str| {
-                header(name).or(table.as_ref().filter(|_| name == "cdc.table").map(String::as_bytes))
+                header(name).or(table.as_ref().filter(|_| name == TABLE_HEADER).map(String::as_bytes))
             };
             let moved = header(MOVED_HEADER).filter(|_| record.key.is_none());
             let offset = moved.map_or(batch.offset_of(&record), |_| MOVED.into());

@@ -47,15 +47,6 @@ pub(crate) fn is_envelope(value: Option<&[u8]>, op: &str) -> bool {
         && (has("") || has("/payload"))
 }
 
-/// Returns the database, schema and table that an envelope names.
-pub(super) fn table_in(value: Option<&[u8]>) -> Option<String> {
-    let json = str::from_utf8(value?).ok().filter(|json| json.contains(r#""op""#))?;
-    let source = |path| FieldPath::new(path).ok()?.one(json.as_bytes()).ok()?;
-    let source: serde_json::Value =
-        serde_json::from_str(source("/source").or_else(|| source("/payload/source"))?).ok()?;
-    Some(format!("{}{}{}", source["db"], source["schema"], source.get("table")?))
-}
-
 /// Returns the key for the last TRUNCATE of one captured table. Several can share a topic.
 pub(super) fn key_of_series(truncate: &Origin) -> Vec<u8> {
     let series = truncate.epoch.map(|(series, _)| series).or(truncate.table);
@@ -232,8 +223,11 @@ mod tests {
         let is_delete = |json: &str| is_envelope(Some(json.as_bytes()), r#""d""#);
         assert!(is_delete(r#"{"payload":{"op":"d","before":{},"after":null}}"#));
         assert!(!is_delete(r#"{"op":"d","source":{},"amount":null}"#));
-        let table =
-            |op, name| table_in(Some(format!(r#"{{"op":"{op}","source":{{"table":"{name}"}}}}"#).as_bytes()));
+        let table = |op, name| {
+            millstream_value::table_in_envelope(
+                format!(r#"{{"op":"{op}","source":{{"table":"{name}"}}}}"#).as_bytes(),
+            )
+        };
         assert_eq!(table("c", "a"), table("t", "a"));
         assert_ne!(table("c", "a"), table("t", "b"));
     }

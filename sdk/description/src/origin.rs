@@ -32,7 +32,9 @@ impl Origin {
             ))
         });
         let mixed = |hash: u32, byte: &u8| hash.wrapping_mul(0x0100_0193) ^ u32::from(*byte);
-        let table = header("cdc.table").and_then(|name| NonZeroU32::new(name.iter().fold(1, mixed)));
+        let table = header("cdc.table")
+            .or_else(|| header(crate::TABLE_HEADER))
+            .and_then(|name| NonZeroU32::new(name.iter().fold(1, mixed)));
         Self { partition, offset, at, table, epoch }
     }
 

@@ -5,12 +5,14 @@ pub mod scan;
 pub mod search;
 
 mod decimal;
+mod envelope;
 mod escapes;
 mod number;
 mod path;
 mod ways;
 
 pub use decimal::Decimal;
+pub use envelope::table_in_envelope;
 pub use escapes::unescape;
 pub use number::Number;
 pub use path::FieldPath;

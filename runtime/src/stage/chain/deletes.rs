@@ -1,8 +1,9 @@
 //! Keeps a table right behind a plugin that knows nothing of tables. A row that it drops may replace one that it has
 //! passed, so it becomes a tombstone. Tombstones and TRUNCATEs pass whatever the plugin says.
 
-use millstream_description::{CHANGE_HEADER, DROPPED_HEADER, GONE_HEADER, UNCHANGED};
+use millstream_description::{CHANGE_HEADER, DROPPED_HEADER, GONE_HEADER, TABLE_HEADER, UNCHANGED};
 use millstream_record::{Header, RecordBody};
+use millstream_value::table_in_envelope;
 
 use super::next_input;
 use crate::batch::{InputBatch, Span};
@@ -58,6 +59,7 @@ impl Deleter {
             // Compaction may have removed the delete before an insert.
             let is_new = mark == Some(b"c") && !self.is_compacted;
             let unchanged = OutputRecord { index, topic: None, partition: None, timestamp: None, body: None };
+            let first = out.outputs.len();
             if (key.is_none() && is_truncate(mark, value)) || (is_tombstone && (own.is_empty() || is_checked))
             {
                 *is_rejected = false;
@@ -70,12 +72,29 @@ impl Deleter {
                 let body = Some(put_tombstone(input.fields(record), &mut out.payload)?);
                 out.outputs.push(OutputRecord { body, ..unchanged });
             }
+            for body in out.outputs[first..].iter_mut().filter_map(|output| output.body.as_mut()) {
+                if let Some(table) = value.filter(|_| mark.is_none()).and_then(table_in_envelope) {
+                    *body = with_table(*body, &table, &mut out.payload);
+                }
+            }
         }
         out.rejected.retain(|rejected| is_rejected[rejected.index as usize]);
         if self.has_changed_keys && (is_checked || self.has_dropped) {
             return Err(failure("has changed the key of a row"));
         }
         Ok(())
+    }
+}
+
+/// Names the table in a header, because the plugin may have removed its name from the value.
+fn with_table(body: Span, table: &str, payload: &mut Vec<u8>) -> Span {
+    let bytes = body.of(payload).to_vec();
+    let name = Header { key: TABLE_HEADER.as_bytes(), value: Some(table.as_bytes()) };
+    match RecordBody::parse(&bytes).map(|body| body.fields()) {
+        Ok((key, value, headers)) if headers.clone().last_of(name.key).is_none() => {
+            put_body(payload, key, value, headers.chain([name]))
+        }
+        _ => body,
     }
 }
 
