@@ -30,7 +30,11 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
         true => 1,
         // A sink deletes a row for this reason only if the file asks for it.
         false if stage.reading.stated.is_none() && has_copy => 0,
-        false => keys.deletes.iter().take_while(|deletes| **deletes == Deletes::Checked).count(),
+        false => keys
+            .deletes
+            .iter()
+            .take_while(|deletes| matches!(deletes, Deletes::Checked | Deletes::Converted))
+            .count(),
     };
     keys
 }

@@ -186,6 +186,8 @@ pub struct KeyUse {
 pub enum Deletes {
     #[default]
     Ignored,
+    /// The plugin drops none, and converts the keys of tombstones itself. Only a TRUNCATE that it rejects has to pass.
+    Converted,
     /// Each becomes a tombstone.
     Written,
     /// Also, the stage stops unless each row has at most one output, with its key.

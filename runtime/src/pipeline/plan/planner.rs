@@ -205,10 +205,15 @@ impl<'a> Planner<'a> {
                 self.refuse_join(part, used, &edge);
             } else if !maps_rows(plugin) {
                 self.check_events(part, used, plugin, &edge);
-            } else if edge.is_table() && plugin.keys == Keys::Kept {
+            } else if edge.is_table() && (!plugin.encodes || self.is_decoded(part, at, &mut BTreeSet::new()))
+            {
                 // A view may hide rows from its readers, and another topic of `to` may not be a table.
                 if part.position == Position::Stream && part.to.len() == 1 {
                     deletes = self.demand(part, at, edge.clone(), &mut BTreeSet::new()).unwrap_or_default();
+                    if plugin.keys == Keys::Converted {
+                        deletes =
+                            if deletes == Deletes::Checked { Deletes::Converted } else { Deletes::Ignored };
+                    }
                     plan.deletes_behind_compaction |= edge.is_compacted && deletes != Deletes::Ignored;
                 }
             }
@@ -226,6 +231,14 @@ impl<'a> Planner<'a> {
         self.check_other_readers(part, &plan);
         self.parts.insert(part.name.clone(), plan);
         edge
+    }
+
+    /// True if a plugin from `first` on, or one behind the part, decodes. Other readers can't read a TRUNCATE without a schema.
+    fn is_decoded(&self, part: &StageDefinition, first: usize, seen: &mut BTreeSet<String>) -> bool {
+        let mut readers =
+            self.spec.stages.iter().filter(|reader| part.to.iter().any(|(to, _)| reads(reader, to)));
+        self.plugins_of(part).iter().skip(first).any(|plugin| plugin.decodes)
+            || (seen.insert(part.name.clone()) && readers.any(|reader| self.is_decoded(reader, 0, seen)))
     }
 
     /// Returns the records behind the plugin `at`, which can drop rows that nothing deletes.

@@ -44,6 +44,10 @@ impl Deleter {
                 return Err(failure("has made several records of one row"));
             }
             let (key, value, mut headers) = input.fields(record).fields();
+            if self.deletes == Deletes::Converted && (key.is_some() || !*is_rejected) {
+                out.outputs.extend(own);
+                continue;
+            }
             let mut bodies =
                 own.iter().filter_map(|output| RecordBody::parse(output.body?.of(&out.payload)).ok());
             self.has_changed_keys |= bodies.clone().any(|body| body.fields().0 != key);
