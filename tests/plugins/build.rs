@@ -21,6 +21,7 @@ const PLUGINS: [Plugins; 3] = [
             "identity",
             "identity-typed",
             "tally",
+            "liar",
             "hostile",
             "file-lines",
             "counter",

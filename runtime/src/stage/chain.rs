@@ -2,12 +2,14 @@
 
 pub(super) mod crash_lines;
 mod deletes;
+mod promises;
 mod stamps;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use millstream_description::Description;
 use millstream_record::varint::{put_varint, put_varlong, varint_bytes, varlong_bytes};
 
 use self::crash_lines::CrashLines;
@@ -57,6 +59,8 @@ pub(crate) struct Chain {
 struct Link {
     name: String,
     instance: Instance,
+    /// That of this version, which may differ from the planned one.
+    description: Description,
     usage: InstanceUsage,
     /// Set while the plugin has a canary.
     version_usage: Option<Arc<VersionUsage>>,
@@ -114,6 +118,10 @@ impl Chain {
             config.log = Arc::clone(&lines) as _;
             let (name, plugin) = (link.name.clone(), Arc::clone(&link.plugin));
             let (began, cpu_began) = (clock.monotonic(), clock.thread_cpu());
+            let description = match plugin.has_description() {
+                true => plugin.describe(config.clone()).await.unwrap_or_default(),
+                false => Description::default(),
+            };
             let started = Instance::start(&plugin, config.clone()).await;
             let account = shared.cpu_account(link);
             account.charge(began, clock.thread_cpu().saturating_sub(cpu_began));
@@ -129,6 +137,7 @@ impl Chain {
             links.push(Link {
                 name,
                 instance,
+                description,
                 usage,
                 version_usage: None,
                 record,
@@ -339,6 +348,10 @@ impl Chain {
                     check.check_merged(input, current).await.map_err(stop)?;
                 }
                 self.changes = changes;
+            }
+            if states.is_none() || self.timers_ms.is_none() {
+                promises::check(&link.description, current, &link.out)
+                    .map_err(|why| (index, PluginError::Stop(why)))?;
             }
             link.record.add(link.out.outputs.len() as u64);
             link.deleter.complete(current, &mut link.out).map_err(|why| (index, PluginError::Stop(why)))?;

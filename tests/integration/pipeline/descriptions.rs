@@ -35,6 +35,27 @@ fn plan_shows_kinds_and_shuffles_and_the_effects_of_a_change() {
 }
 
 #[test]
+fn a_description_that_lies_stops_only_its_stage() {
+    let node = Node::start();
+    let lies = ["keeps_records", "keeps_values"];
+    for field in lies.into_iter().chain(["is_slow"]) {
+        let plugins = json!({"l": {"file": test_plugins::LIAR, "config": {field: true}}});
+        let stages = json!({field: {"from": "in", "plugin": "l", "to": field}});
+        let file =
+            json!({"pipeline": field, "topics": {"in": {}, field: {}}, "plugins": plugins, "stages": stages});
+        succeed(&apply(&node, &pipeline_file(&file.to_string()).1));
+    }
+    let producer = producer(&node.bootstrap());
+    produce(&producer, "in", "1");
+    for field in lies {
+        let said = || admin(&node, &["status", "--json"]).stdout;
+        assert!(until(|| said().contains(&format!("its description says `{field}`"))), "{}", said());
+        assert_eq!(stored(&node, field), 0);
+    }
+    assert!(until(|| read(&node, "is_slow") == ["{}", "{}"]));
+}
+
+#[test]
 fn a_deploy_that_needs_a_new_shuffle_is_refused() {
     let node = Node::start();
     succeed(&apply(&node, &file("s: {from: in, plugins: [program, sum], to: out}").1));
