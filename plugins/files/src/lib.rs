@@ -27,7 +27,7 @@ use tracking::{CHECK_INTERVAL_MS, Status, Tracker};
 
 /// A directory that is not followed is listed again if a file has moved, up to this many times.
 const LISTINGS_MAX: u32 = 20;
-/// The position is saved after this many bytes of records. The host splits a transaction of more than 8 MiB.
+/// The position is saved after this many bytes of records. The host splits a transaction beyond `output_bytes_max`.
 const SAVE_BYTES: usize = 1024 * 1024;
 
 #[millstream_sdk::describe]

@@ -25,7 +25,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use template::{Draw, Template};
 
-/// The records and the bytes after which the position is saved. The host writes more than 8 MiB without a position.
+/// The records and the bytes after which the position is saved.
 const BATCH_RECORDS_MAX: u64 = 2000;
 const BATCH_BYTES_MAX: usize = 512 << 10;
 

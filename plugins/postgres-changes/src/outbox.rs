@@ -8,7 +8,7 @@ use crate::position::{Lsn, Position};
 
 /// A commit is due at this size, between two transactions or rows.
 const COMMIT_BYTES: usize = 3 << 20;
-/// A commit is due even inside a transaction. At 8 MiB, the host would write the records without a position.
+/// A commit is due even inside a transaction. At its limit, the host would write the records without a position.
 const COMMIT_BYTES_MAX: usize = 6 << 20;
 /// The largest position that the host stores.
 const POSITION_BYTES_MAX: usize = 64 << 10;

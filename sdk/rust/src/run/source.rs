@@ -35,7 +35,7 @@ impl Source {
     /// Writes the sent messages, and after them the position, in one commit. After a crash, the plugin gets this
     /// position or a later one, and sends the later messages again.
     ///
-    /// For exactly once, save a position before 8 MiB are queued: beyond that, messages are written without one.
+    /// Save one before `output_bytes_max` are queued. Beyond that, a source that is interrupted stops, to repeat nothing.
     pub fn save_position(&mut self, position: impl AsRef<[u8]>) -> Result<()> {
         host::save_position(position.as_ref())
     }
