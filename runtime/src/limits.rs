@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+pub use millstream_api::limits::PrefixLimits;
 use serde::{Deserialize, Serialize};
 
 /// Maximum size of a component. Interpreters of scripting languages take some tens of megabytes.
@@ -105,18 +106,6 @@ impl Default for PluginLimits {
             state_bytes_max: STATE_BYTES_MAX,
         }
     }
-}
-
-/// The limits of all pipelines whose names begin with a prefix, together, on each node. `None` is no limit.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct PrefixLimits {
-    /// CPU time of their plugins in percent of one core, averaged over time.
-    pub cpu_percent_max: Option<u32>,
-    /// Linear memory of their plugins.
-    pub memory_bytes_max: Option<u64>,
-    /// Bytes of the keys and values in their state and their tables.
-    pub state_bytes_max: Option<u64>,
 }
 
 /// Returns the message for pipelines that have reached a limit of their prefix. `flag` raises the limit.

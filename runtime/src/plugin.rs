@@ -48,7 +48,6 @@ pub use error::{PluginError, SharedMemory, StartError};
 pub use instance::{Instance, InstanceConfig, StageNames};
 pub use log::{LogLevel, PluginLog, TracingLog};
 pub use log_buffer::{ANSWER_LINES_MAX, LineFilter, LineOrigin, LogLine, LogLines, PluginLogs};
-pub use usage::{UsageStatus, VersionUsageStatus};
 
 pub(crate) use call::{Call, crash, timed};
 pub(crate) use capabilities::{OpenFile, SecretHandle};

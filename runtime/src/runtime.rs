@@ -19,7 +19,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures_util::future::BoxFuture;
-use serde::Serialize;
+pub use millstream_api::pipelines::StageChanges as Applied;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -82,20 +82,6 @@ struct Running {
     shared: Arc<StageShared>,
     stop: CancellationToken,
     tasks: TaskTracker,
-}
-
-/// The result of `apply` or `remove`: names of stages.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub struct Applied {
-    pub started: Vec<String>,
-    /// Restarted because they were changed, had failed or were stopped.
-    pub restarted: Vec<String>,
-    /// Still running, with other versions of their plugins.
-    pub swapped: Vec<String>,
-    pub unchanged: Vec<String>,
-    /// Still paused. A resumed stage runs as it was last applied.
-    pub paused: Vec<String>,
-    pub removed: Vec<String>,
 }
 
 impl Runtime {
@@ -318,6 +304,12 @@ impl Runtime {
     pub fn status(&self) -> Vec<StageStatus> {
         let stages: Vec<_> = self.lock().values().map(|running| running.shared.status()).collect();
         stages.into_iter().chain(self.inlines.status()).collect()
+    }
+
+    /// Returns the state of each stage, source and sink, in the order of `status`.
+    #[cfg(feature = "testing")]
+    pub fn run_states(&self) -> Vec<crate::stage::StageState> {
+        self.lock().values().map(|running| running.shared.state()).collect()
     }
 
     /// Sets the lag of a stage or sink that has failed, because it has no task that reports it.

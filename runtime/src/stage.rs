@@ -44,14 +44,13 @@ pub use millstream_port::{
 };
 pub use observe::consumer_lag::consumer_lag;
 pub use observe::metrics::RuntimeMetrics;
-pub use observe::reports::{Figure, FigureUnit, Report, Retry};
 pub use observe::tap::{Tap, TapError, TapFate, TapFilter, TapNews, TapRecord, TapSide};
 pub use output::repartition::{KEY_HEADER, REPARTITION_PREFIX, SOURCE_HEADER, repartition_topic};
 pub use spec::{
     Deletes, KeyUse, OnError, PLUGINS_MAX, Previous, RetryPolicy, RunnerSpec, StagePlugin, StageSpec,
     TOPICS_MAX, plugin_principal,
 };
-pub use status::{CanaryStatus, PluginStatus, StageEvent, StageFailure, StageState, StageStatus};
+pub use status::{StageEvent, StageFailure, StageState, StageStatus};
 pub use task::grown_input::GrownInput;
 
 pub(crate) use chain::Chain;

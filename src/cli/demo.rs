@@ -11,9 +11,10 @@ use std::time::Duration;
 
 use clap::Args;
 use millstream_api::pipelines::ApplyRequest;
+use millstream_api::stage::StageState;
 use millstream_broker::config::BrokerConfig;
 use millstream_node::{Node, SECURITY_DIR};
-use millstream_runtime::stage::{StageState, StageStatus};
+use millstream_runtime::stage::StageStatus;
 
 use self::feed::{ErrorRecord, Follower, HourRecord, MinuteRecord, Sent, send_lines};
 use self::report::Report;
@@ -204,10 +205,8 @@ fn input_name(input: Option<&PathBuf>) -> String {
 }
 
 fn failure(stage: &StageStatus) -> Option<String> {
-    match &stage.state {
-        StageState::Failed(failure) => Some(format!("stage {} failed: {}", stage.stage, failure.reason)),
-        _ => None,
-    }
+    let reason = stage.reason.as_ref().filter(|_| stage.state == StageState::Failed)?;
+    Some(format!("stage {} failed: {reason}", stage.stage))
 }
 
 /// Record counters of the stages.

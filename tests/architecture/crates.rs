@@ -45,7 +45,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     // The runtime knows no Kafka protocol and no storage.
     (
         "runtime",
-        "broker/auth runtime/port sdk/description sdk/record sdk/units sdk/value",
+        "node/api broker/auth runtime/port sdk/description sdk/record sdk/units sdk/value",
         "openssl tokio wasmtime",
     ),
     ("broker/auth", "broker/base", "openssl tokio"),

@@ -118,7 +118,7 @@ impl Fixture {
     async fn until_failed(&self) -> StageFailure {
         let failed = async {
             loop {
-                if let StageState::Failed(failure) = self.runtime.status()[0].state.clone() {
+                if let StageState::Failed(failure) = self.runtime.run_states()[0].clone() {
                     return failure;
                 }
                 tokio::time::sleep(Duration::from_millis(5)).await;
@@ -246,7 +246,7 @@ async fn identity_keeps_all_of_a_record() {
         expected.extend(seen(&batch(&["much later"])));
         assert_eq!(fixture.read("out"), expected);
         fixture.runtime.shutdown().await;
-        assert_eq!(fixture.runtime.status()[0].state, StageState::Stopped);
+        assert_eq!(fixture.runtime.run_states()[0], StageState::Stopped);
     }
 }
 

@@ -154,8 +154,9 @@ impl Fixture {
     }
 
     async fn until_failed(&self) -> StageFailure {
-        self.until("it fails", |fixture| matches!(fixture.status().state, StageState::Failed(_))).await;
-        match self.status().state {
+        self.until("it fails", |fixture| matches!(fixture.runtime.run_states()[0], StageState::Failed(_)))
+            .await;
+        match self.runtime.run_states().remove(0) {
             StageState::Failed(failure) => failure,
             state => panic!("{state:?}"),
         }
@@ -345,7 +346,7 @@ async fn a_long_poll_ends_when_the_plugin_must_stop() {
     fixture.append("in", 0, &["c"]);
     fixture.until_committed(0, 3).await;
     tokio::time::timeout(DEADLINE, fixture.runtime.shutdown()).await.expect("nobody waits for the poll");
-    assert_eq!(fixture.status().state, StageState::Stopped);
+    assert_eq!(fixture.runtime.run_states()[0], StageState::Stopped);
 }
 
 /// Symptom: a node waited 30 s and longer for a source or a sink whose last commit got no response. Cause: when a

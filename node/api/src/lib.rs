@@ -35,6 +35,14 @@ pub mod topics;
 pub mod trial;
 pub mod users;
 
+/// Returns the name that a variant without fields has in JSON.
+pub fn name_of(variant: impl serde::Serialize) -> String {
+    match serde_json::to_value(variant) {
+        Ok(serde_json::Value::String(name)) => name,
+        other => unreachable!("{other:?} is not the name of a variant"),
+    }
+}
+
 fn is_zero(number: &u32) -> bool {
     *number == 0
 }

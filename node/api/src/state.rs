@@ -15,6 +15,7 @@ pub struct PartitionState {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub broker: Option<i32>,
     pub partition: i32,
+    // The size of the local store. The changes of the last seconds are not included.
     pub keys: u64,
     /// Bytes of all keys and values.
     pub bytes: u64,

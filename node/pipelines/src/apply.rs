@@ -206,7 +206,6 @@ impl Applier {
             let sources = pipeline.stages.iter().filter(|stage| is_source(stage));
             let elsewhere = not_here(sources.map(|source| source.name.as_str()), &stages);
             let pipeline = pipeline.name;
-            let stages = to_api::stage_changes(stages);
             Ok::<_, PipelineError>(ApplyOutcome {
                 pipeline,
                 created_topics,
@@ -254,7 +253,7 @@ impl Applier {
             state.runner.update_views().await;
             let removed = state.runner.remove(&name).await;
             state.stage_topics.retirement.retire_topics_of(before);
-            Ok(RemoveOutcome { stages: to_api::stage_changes(removed), warnings: to_api::problems(warnings) })
+            Ok(RemoveOutcome { stages: removed, warnings: to_api::problems(warnings) })
         })
         .await
     }

@@ -29,7 +29,7 @@ use crate::run_state::RunState;
 
 pub use self::broker_query::BrokerQuery;
 pub use self::logs::LogsQuery;
-pub use self::state::{StateEntries, StateScan, StoreId, StoredEntry};
+pub use self::state::{StateEntries, StateScan, StoreId};
 pub use self::taps::{ClusterTap, TapUpdate};
 
 /// Sends queries to the other brokers, and answers theirs.

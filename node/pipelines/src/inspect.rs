@@ -1,10 +1,10 @@
 //! Describes a component: its form, its contract, and the interfaces that it needs.
 
+use millstream_api::name_of;
 use millstream_api::plugins::{InspectedPlugin, plugin_hash};
 use millstream_runtime::plugin::Plugin;
 
 use crate::config_schema;
-use crate::to_api::name_of;
 
 /// `plugin` was loaded from `bytes`.
 pub fn describe_plugin(plugin: &Plugin, bytes: &[u8]) -> InspectedPlugin {

@@ -81,8 +81,7 @@ pub use self::client_ids::{TRANSACTIONAL_ID_PREFIX, client_id_of};
 pub use self::cluster_queries::state::{KeyQuery, ScanQuery};
 pub use self::cluster_queries::taps::TapQuery;
 pub use self::cluster_queries::{
-    BrokerQuery, ClusterQueries, ClusterTap, LogsQuery, StateEntries, StateScan, StoreId, StoredEntry,
-    TapUpdate,
+    BrokerQuery, ClusterQueries, ClusterTap, LogsQuery, StateEntries, StateScan, StoreId, TapUpdate,
 };
 pub use self::declared_schemas::{DeclaredSchemas, parsed_format};
 pub use self::dependencies::Dependencies;

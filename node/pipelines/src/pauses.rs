@@ -11,10 +11,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use millstream_api::pipelines::PauseOutcome;
+use millstream_api::stage::StageState;
 use millstream_runtime::batch::Position;
 use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity, StageDefinition};
 use millstream_runtime::runtime::{Pauses, Runtime};
-use millstream_runtime::stage::{StageState, StoredName};
+use millstream_runtime::stage::StoredName;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio_util::task::TaskTracker;
 

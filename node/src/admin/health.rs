@@ -6,10 +6,10 @@ use millstream_api::cluster::{
     Affected, BrokerHealth, ClusterHealth, ClusterLevel, FewReplicas, PartitionHealth, UnwritableLogDir,
 };
 use millstream_api::error::ClusterProblem;
+use millstream_api::name_of;
 use millstream_api::status::NotRunning;
 use millstream_broker::admin::{self, BrokerState, Problem};
 use millstream_broker::ids::BrokerId;
-use millstream_pipelines::to_api::name_of;
 
 use super::Node;
 use super::gate::Caller;

@@ -10,7 +10,6 @@ use millstream_api::limits::PrefixLimits;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 use millstream_pipelines::PrefixLimitsError;
-use millstream_runtime::limits;
 
 use super::gate::Caller;
 use super::route::{self, Routes};
@@ -38,10 +37,7 @@ async fn list(
     all.retain(|prefix, _| {
         sees(prefix) || pipelines.iter().any(|name| name.starts_with(prefix.as_str()) && sees(name))
     });
-    let shown = |(prefix, limits::PrefixLimits { cpu_percent_max, memory_bytes_max, state_bytes_max })| {
-        (prefix, PrefixLimits { cpu_percent_max, memory_bytes_max, state_bytes_max })
-    };
-    Json(all.into_iter().map(shown).collect())
+    Json(all)
 }
 
 async fn set(
@@ -51,9 +47,7 @@ async fn set(
 ) -> Result<Json<PrefixLimits>, Refused> {
     let Path(prefix) = prefix.map_err(|error| refused(error.status(), error.body_text()))?;
     let request = read(request)?;
-    let PrefixLimits { cpu_percent_max, memory_bytes_max, state_bytes_max } = request;
-    let limits = limits::PrefixLimits { cpu_percent_max, memory_bytes_max, state_bytes_max };
-    node.limits.set(&prefix, limits).await.map_err(limits_failed)?;
+    node.limits.set(&prefix, request).await.map_err(limits_failed)?;
     Ok(Json(request))
 }
 

@@ -15,7 +15,8 @@ use millstream_api::state::{
 };
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
-use millstream_pipelines::{StateEntries, StateScan, StoreId, StoredEntry};
+use millstream_pipelines::{StateEntries, StateScan, StoreId};
+use millstream_runtime::state::StateEntry;
 use serde::Deserialize;
 use tokio::sync::Semaphore;
 
@@ -157,7 +158,7 @@ fn check_found(read: &StateEntries) -> Result<(), Refused> {
 }
 
 fn page(StateEntries { entries, after, missing }: StateEntries) -> StorePage {
-    let shown = |StoredEntry { partition, key, value, format, expires_ms }| StoreEntry {
+    let shown = |StateEntry { partition, key, value, format, expires_ms }| StoreEntry {
         partition,
         key: RecordKey::new(Some(&key)),
         value: RecordValue::new(Some(&value)),
@@ -254,7 +255,7 @@ mod tests {
 
     #[test]
     fn a_key_that_may_be_elsewhere_is_not_reported_as_missing() {
-        let entry = StoredEntry {
+        let entry = StateEntry {
             partition: 1,
             key: b"a".to_vec(),
             value: vec![0xff],

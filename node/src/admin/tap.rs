@@ -9,12 +9,12 @@ use axum::extract::{Query, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream;
-use millstream_api::tap::{self, TapContent, TapLine, TapParameters};
+use millstream_api::tap::{TapContent, TapLine, TapParameters};
 use millstream_broker::clock::SystemClock;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 use millstream_pipelines::{ClusterQueries, ClusterTap, TapUpdate};
-use millstream_runtime::stage::{TapError, TapFate, TapFilter, TapSide};
+use millstream_runtime::stage::{TapError, TapFilter, TapSide};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::gate::{Caller, Login};
@@ -50,8 +50,7 @@ async fn tap(
         return Err(failed(StatusCode::SERVICE_UNAVAILABLE, message));
     };
     let content = TapContent { key: key.clone(), value_contains: value_contains.clone() };
-    let filter =
-        TapFilter { side: side.map(side_of), partition, key, fate: fate.map(fate_of), value_contains };
+    let filter = TapFilter { side, partition, key, fate, value_contains };
     let opened = ClusterTap::open(Arc::clone(&node.queries), pipeline, stage, filter).await;
     let tap = opened.map_err(|error| match error {
         TapError::NoStage { .. } => failed(StatusCode::NOT_FOUND, error),
@@ -61,23 +60,6 @@ async fn tap(
     let lines = stream::unfold(Some(open), |open| async { Some(open?.next().await) });
     let body = Body::from_stream(lines);
     Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], body).into_response())
-}
-
-fn side_of(side: tap::TapSide) -> TapSide {
-    match side {
-        tap::TapSide::In => TapSide::In,
-        tap::TapSide::Out => TapSide::Out,
-    }
-}
-
-fn fate_of(fate: tap::TapFate) -> TapFate {
-    match fate {
-        tap::TapFate::Passed => TapFate::Passed,
-        tap::TapFate::Dropped => TapFate::Dropped,
-        tap::TapFate::Skipped => TapFate::Skipped,
-        tap::TapFate::DeadLettered => TapFate::DeadLettered,
-        tap::TapFate::Refused => TapFate::Refused,
-    }
 }
 
 /// The client of a tap, who must have READ on the topics whose records it sees, as long as the tap is open.
@@ -97,8 +79,7 @@ impl Reader {
     fn new(node: AdminParts, caller: Caller, parameters: &TapParameters) -> Result<Self, Refused> {
         let TapParameters { pipeline, stage, side, .. } = parameters;
         let (pipeline, stage) = (pipeline.clone(), stage.clone());
-        let mut reader =
-            Self { node, caller, pipeline, stage, side: side.map(side_of), version: 0, topics: Vec::new() };
+        let mut reader = Self { node, caller, pipeline, stage, side: *side, version: 0, topics: Vec::new() };
         if reader.caller.login == Login::Open {
             return Ok(reader);
         }

@@ -5,6 +5,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Json};
+use millstream_api::name_of;
 use millstream_api::plugins::{
     self, ApproveRequest, DeployOutcome, DeployRequest, ListedPlugin, ListedPlugins, RejectRequest,
     RollbackRequest,
@@ -139,7 +140,7 @@ fn listed_plugin(principal: String, all: Versions) -> ListedPlugin {
     } = all;
     let waiting = waiting.map(|WaitingVersion { version, needs, partitions }| plugins::WaitingVersion {
         version: listed_version(version),
-        needs: needs.into_iter().map(to_api::name_of).collect(),
+        needs: needs.into_iter().map(name_of).collect(),
         partitions,
     });
     ListedPlugin {

@@ -3,7 +3,6 @@
 use std::sync::atomic::AtomicU64;
 
 use millstream_api::state::StateSize;
-use millstream_pipelines::to_api;
 use millstream_runtime::runtime::Runtime;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -47,7 +46,7 @@ impl StateMetrics {
 /// Returns the size of each state on this node. Blocks on the disk.
 pub(super) fn sizes(runtime: &Runtime) -> Vec<(Labels, StateSize)> {
     let stages = runtime.status().into_iter().filter_map(|stage| {
-        let size = StateSize::of(&to_api::state_partitions(runtime, &stage.pipeline, &stage.stage))?;
+        let size = StateSize::of(&runtime.state_partitions(&stage.pipeline, &stage.stage))?;
         Some((vec![("pipeline", stage.pipeline), ("stage", stage.stage)], size))
     });
     stages.collect()

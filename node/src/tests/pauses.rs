@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use millstream_api::pipelines::ResetRequest;
 use millstream_api::position::Position;
+use millstream_api::stage::StageState;
 use millstream_client::{Cluster, retry};
 use millstream_pipelines::testing::PAUSES;
-use millstream_runtime::stage::{StageFailure, StageState};
 
 use super::test_node::{PATIENCE, STAGE, TOPICS, TestNode, until};
 
@@ -146,19 +146,10 @@ async fn the_lag_of_a_failed_stage_is_counted_once() {
     first.pause("p", None, true).await.unwrap();
     first.write_record().await;
 
-    let failure = StageFailure {
-        kind: "stop",
-        reason: "a record is malformed".to_owned(),
-        plugin: None,
-        topic: None,
-        partition: None,
-        offset: None,
-        backtrace: Vec::new(),
-    };
     let mut lag = 0;
     for node in [&first, &second] {
         let mut status = node.queries.stages().remove(0);
-        status.state = StageState::Failed(failure.clone());
+        status.state = StageState::Failed;
         let cluster = Arc::new(Cluster::new(Arc::clone(&node.connector), "test", "User:test"));
         lag += retry(PATIENCE, || node.internals.lag_of(&cluster, &status)).await.unwrap();
     }

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use millstream_api::pipelines::ResetRequest;
 use millstream_api::position::Position;
+use millstream_api::stage::StageState;
 use millstream_broker::metadata::Command;
 use millstream_client::{ClientPort, PortConfig};
 use millstream_pipelines::testing::PAUSES;
-use millstream_runtime::stage::{StagePort as _, StageState};
+use millstream_runtime::stage::StagePort as _;
 
 use super::test_node::{PATIENCE, STAGE, TOPICS, TestNode, stage_with_state};
 

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+pub use millstream_api::error::Severity;
 use serde::Serialize;
 
 use super::invisible::visible;
@@ -16,15 +17,6 @@ const MESSAGE_BYTES_MAX: usize = 8 * 1024;
 pub struct Place {
     pub line: u64,
     pub column: u64,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Severity {
-    /// The pipeline cannot be applied.
-    Error,
-    /// The pipeline can be applied, but probably does not do what was intended.
-    Warning,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

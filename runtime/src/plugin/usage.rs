@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use serde::Serialize;
+use millstream_api::stage::{self, Usage};
 
 use super::cpu_share::CpuAccount;
 use super::usage_metrics::UsageMetrics;
@@ -23,34 +23,13 @@ pub(crate) struct PluginUsage {
 
 #[derive(Debug, Clone, Default)]
 struct Counts {
-    status: UsageStatus,
+    status: Usage,
     cpu: Duration,
     throttled: Duration,
     /// Times of the last calls in microseconds, in no order.
     recent_us: Vec<u32>,
     /// Index of the time that is overwritten next.
     oldest: usize,
-}
-
-/// Usage of a plugin since its stage was started.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub struct UsageStatus {
-    pub calls: u64,
-    /// The number of calls that ended with an error.
-    pub failed_calls: u64,
-    /// Records of the calls that returned. A batch that is transformed again counts again.
-    pub records_in: u64,
-    pub records_out: u64,
-    /// CPU time of the calls.
-    pub cpu_us: u64,
-    /// Total time that instances have waited because of `cpu_percent_max`, their own or that of a prefix.
-    pub throttled_us: u64,
-    /// Present number of instances, and their memory.
-    pub instances: u64,
-    pub memory_bytes: u64,
-    /// Percentiles of the last 1024 calls, or 0 if there was none.
-    pub call_us_p50: u64,
-    pub call_us_p99: u64,
 }
 
 /// Usage of one call.
@@ -66,7 +45,7 @@ impl PluginUsage {
         Self { counts: Mutex::default(), metrics }
     }
 
-    pub(crate) fn status(&self) -> UsageStatus {
+    pub(crate) fn status(&self) -> Usage {
         let counts = self.lock().clone();
         counts.into_status()
     }
@@ -80,15 +59,6 @@ impl PluginUsage {
 #[derive(Debug, Default)]
 pub(crate) struct VersionUsage(Mutex<(Counts, u64)>);
 
-/// Usage of one version since the canary began.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub struct VersionUsageStatus {
-    /// Has no instances, memory or throttled time.
-    #[serde(flatten)]
-    pub usage: UsageStatus,
-    pub records_rejected: u64,
-}
-
 impl VersionUsage {
     pub(crate) fn count(&self, call: &CallUsage, rejected: usize) {
         let (counts, records_rejected) = &mut *self.lock();
@@ -96,9 +66,20 @@ impl VersionUsage {
         *records_rejected += rejected as u64;
     }
 
-    pub(crate) fn status(&self) -> VersionUsageStatus {
+    pub(crate) fn status(&self) -> stage::VersionUsage {
         let (counts, records_rejected) = self.lock().clone();
-        VersionUsageStatus { usage: counts.into_status(), records_rejected }
+        let Usage { calls, failed_calls, records_in, records_out, cpu_us, call_us_p50, call_us_p99, .. } =
+            counts.into_status();
+        stage::VersionUsage {
+            calls,
+            failed_calls,
+            records_in,
+            records_out,
+            records_rejected,
+            cpu_us,
+            call_us_p50,
+            call_us_p99,
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, (Counts, u64)> {
@@ -108,14 +89,14 @@ impl VersionUsage {
 
 impl Counts {
     /// Sorts the times. Call it on a copy, so that no call of the plugin waits for it.
-    fn into_status(self) -> UsageStatus {
+    fn into_status(self) -> Usage {
         let Self { status, cpu, throttled, mut recent_us, oldest: _ } = self;
         recent_us.sort_unstable();
         let percentile = |percent: usize| {
             let rank = (recent_us.len() * percent).div_ceil(100).max(1);
             recent_us.get(rank - 1).copied().unwrap_or(0).into()
         };
-        UsageStatus {
+        Usage {
             cpu_us: micros(cpu),
             throttled_us: micros(throttled),
             call_us_p50: percentile(50),
@@ -234,7 +215,7 @@ mod tests {
         let two = InstanceUsage::new(Arc::clone(&usage), Arc::new(CpuAccount::new(100)), 7);
         one.count(&call(5, Some((3, 4))), 30);
         one.count(&call(5, None), 20);
-        let expected = UsageStatus {
+        let expected = Usage {
             calls: 2,
             failed_calls: 1,
             records_in: 3,
@@ -250,7 +231,7 @@ mod tests {
         assert_eq!(usage.status(), expected);
         drop(one);
         drop(two);
-        assert_eq!(usage.status(), UsageStatus { instances: 0, memory_bytes: 0, ..expected });
+        assert_eq!(usage.status(), Usage { instances: 0, memory_bytes: 0, ..expected });
     }
 
     #[test]

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_api::stage::PluginReport;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -21,7 +22,7 @@ use super::shutdown::Shutdown;
 use crate::batch::InputBatch;
 use crate::grants::RunnerKind;
 use crate::stage::{
-    Commit, OutputBatch, PortError, Report, RunnerSpec, SeekTo, StageFailure, StagePlugin, StageShared,
+    Commit, OutputBatch, PortError, RunnerSpec, SeekTo, StageFailure, StagePlugin, StageShared,
     TopicPartition, UnitCounts,
 };
 
@@ -231,7 +232,7 @@ impl Session {
     }
 
     /// Shows the plugin's own status. `None` removes it.
-    pub(crate) fn set_report(&self, report: Option<Report>) {
+    pub(crate) fn set_report(&self, report: Option<PluginReport>) {
         self.shared.reports.set(self.task, report);
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use millstream_api::stage::PluginRetry;
 use tokio_util::sync::CancellationToken;
 
 use super::instance::{RunEnd, RunnerInstance};
@@ -13,8 +14,8 @@ use super::session::Session;
 use super::shutdown::Shutdown;
 use crate::plugin::{PluginError, StartError};
 use crate::stage::{
-    AfterCrash, Crash, CrashLines, Deployment, OnError, Retry, StageFailure, StageShared, StageSpec,
-    StageState, TopicPartition,
+    AfterCrash, Crash, CrashLines, Deployment, OnError, StageFailure, StageShared, StageSpec, StageState,
+    TopicPartition,
 };
 
 /// The wait between two instances. It doubles each time, and is reset when an instance makes progress.
@@ -109,9 +110,10 @@ impl Runner {
                 Next::Now => {}
                 Next::Later { reason } => {
                     // The next instance may wait for a server for a long time, so the reason must outlast this state.
-                    self.shared
-                        .reports
-                        .retried(Retry { reason: reason.clone(), at_ms: self.shared.clock().wall_ms() });
+                    self.shared.reports.retried(PluginRetry {
+                        reason: reason.clone(),
+                        at_ms: self.shared.clock().wall_ms(),
+                    });
                     self.shared.set_state(StageState::Waiting { reason });
                     tokio::select! {
                         biased;

@@ -32,7 +32,7 @@ impl Running {
         if !self.shared.spec.may_continue_as(spec) {
             return Change::Restart;
         }
-        let is_done = || stays_finished(spec) && matches!(self.shared.status().state, StageState::Finished);
+        let is_done = || stays_finished(spec) && matches!(self.shared.state(), StageState::Finished);
         match plugin_change(&self.shared, spec) {
             change if !self.is_over() => change,
             Change::Keep if is_done() => Change::Keep,

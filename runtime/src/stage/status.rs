@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+pub use millstream_api::stage::Stage as StageStatus;
+use millstream_api::{name_of, stage as api};
 use millstream_port::TopicPartition;
-use serde::Serialize;
 use tokio::sync::mpsc;
 
 use super::deployment::track_record::PROVEN_RECORDS_MIN;
 use super::deployment::{AfterCrash, Crash, Deployments, RolledBack};
 use super::observe::metrics::{RuntimeMetrics, StageMetrics};
-use super::observe::reports::{Report, Reports, Retry};
+use super::observe::reports::Reports;
 use super::observe::tap::Taps;
 use super::observe::warnings::Warnings;
 use super::spec::{StagePlugin, StageSpec, plugin_principal};
@@ -18,19 +19,16 @@ use super::task::event_time::EventTime;
 use super::worker::unit::UnitCounts;
 use crate::batch::Position;
 use crate::clock::SharedClock;
-use crate::engine::{Contract, PluginForm};
 use crate::environment::Environment;
-use crate::grants::RunnerKind;
 use crate::outputs::cut;
 use crate::plugin::{
     Capabilities, CpuAccount, CpuAccounts, InstanceConfig, LineOrigin, PipelinePrefixes, PluginLog,
-    PluginLogs, PluginMetrics, PluginUsage, UsageStatus, VersionUsageStatus,
+    PluginLogs, PluginMetrics, PluginUsage,
 };
 use crate::state::{KeyCheck, StageStates, StateBackend};
 
 /// The state of a stage.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase", tag = "state")]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StageState {
     /// The stage opens its ports and starts its instances.
     Starting,
@@ -49,8 +47,28 @@ pub enum StageState {
     Finished,
 }
 
+impl StageState {
+    /// Returns a status that has only the state, its reason, and the failure.
+    fn into_status(self) -> StageStatus {
+        let (state, reason, failure) = match self {
+            Self::Starting => (api::StageState::Starting, None, None),
+            Self::Running => (api::StageState::Running, None, None),
+            Self::Stopped => (api::StageState::Stopped, None, None),
+            Self::Paused => (api::StageState::Paused, None, None),
+            Self::Finished => (api::StageState::Finished, None, None),
+            Self::Waiting { reason } => (api::StageState::Waiting, Some(reason), None),
+            Self::Failed(StageFailure { kind, reason, plugin, topic, partition, offset, backtrace }) => {
+                let failure =
+                    api::StageFailure { kind: kind.to_owned(), plugin, topic, partition, offset, backtrace };
+                (api::StageState::Failed, Some(reason), Some(failure))
+            }
+        };
+        StageStatus { state, reason, failure, ..StageStatus::default() }
+    }
+}
+
 /// The failure that stopped a stage.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StageFailure {
     /// `trap`, `timeout`, `memory_limit`, `invalid_output`, `retry`, `stop`, `rejected`, `input`, `start`, `port`
     /// or `worker`.
@@ -62,7 +80,6 @@ pub struct StageFailure {
     pub partition: Option<i32>,
     /// The first offset that was not processed.
     pub offset: Option<i64>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub backtrace: Vec<String>,
 }
 
@@ -106,103 +123,12 @@ impl StageFailure {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct PluginStatus {
-    pub name: String,
-    /// The plugin's principal.
-    pub principal: String,
-    /// The number of the version.
-    #[serde(skip_serializing_if = "is_zero")]
-    pub number: u32,
-    /// The first characters of the component's hash.
-    pub version: String,
-    pub form: PluginForm,
-    pub contract: Option<Contract>,
-    pub usage: UsageStatus,
-    /// Another version that some partitions try out.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub canary: Option<CanaryStatus>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct CanaryStatus {
-    pub number: u32,
-    pub version: String,
-    pub partitions: Vec<i32>,
-    pub usage: VersionUsageStatus,
-    /// The usage of the active version in the same time, on the other partitions.
-    pub active_usage: VersionUsageStatus,
-}
-
-fn is_zero(number: &u32) -> bool {
-    *number == 0
-}
-
 /// An event of a stage: the node records the rollback in the plugin's versions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StageEvent {
     pub pipeline: String,
     pub stage: String,
     pub rolled_back: RolledBack,
-}
-
-/// A snapshot of one stage.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct StageStatus {
-    pub pipeline: String,
-    pub stage: String,
-    pub position: Position,
-    /// Set for a source or a sink; none for a stage.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub runner: Option<RunnerKind>,
-    /// Empty for an ingest or a view, and for a source.
-    pub group: String,
-    pub from: Vec<String>,
-    pub to: Vec<String>,
-    /// The topic of rejected records, if there is one.
-    pub dead_letter: Option<String>,
-    pub plugins: Vec<PluginStatus>,
-    pub parallelism: u32,
-    #[serde(flatten)]
-    pub state: StageState,
-    /// The start of the state, in milliseconds since the Unix epoch.
-    pub since_ms: i64,
-    /// This counter and those up to `commits` count only committed work, and show one moment.
-    pub records_in: u64,
-    pub records_out: u64,
-    pub records_rejected: u64,
-    pub records_late: u64,
-    pub bytes_in: u64,
-    pub bytes_out: u64,
-    pub batches_in: u64,
-    pub commits: u64,
-    /// Errors that have stopped or delayed the stage since it was started.
-    pub errors: u64,
-    pub lag: i64,
-    /// For a sink, by `TOPIC-PARTITION`: the offset at which its plugin has last polled and got no record.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub polled_offsets: BTreeMap<String, i64>,
-    /// The records before these offsets that the sink has not committed.
-    pub records_uncommitted: u64,
-    /// Milliseconds since the Unix epoch. None until it is known, and if the plugin does not use it.
-    pub event_time_ms: Option<i64>,
-    /// The input that holds the event time back.
-    pub held_back_by: Option<String>,
-    /// The reason of the last rejection.
-    pub last_rejection: Option<String>,
-    /// The last automatic rollback.
-    pub last_rollback: Option<String>,
-    /// For an ingest or a view, the reason why the last failed batch was not mapped. For a paused source or sink, the
-    /// reason why it has not stopped cleanly.
-    pub last_failure: Option<String>,
-    /// The status that each instance of a source or sink has set.
-    pub reports: Vec<Report>,
-    pub last_retry: Option<Retry>,
-    /// Signs that the results may not be the intended ones, each with its remedy.
-    pub warnings: Vec<String>,
-    /// Warnings that the records of this node have refuted. They don't hold, even if another node has them.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub refuted_warnings: Vec<String>,
 }
 
 /// The state that the tasks of a stage share.
@@ -493,13 +419,18 @@ impl StageShared {
         &self.clock
     }
 
+    pub(crate) fn state(&self) -> StageState {
+        self.status.lock().expect("no code panics while it holds this lock").state.clone()
+    }
+
+    /// Returns the status without the fields that are read from the disk.
     pub(crate) fn status(&self) -> StageStatus {
         let status = self.status.lock().expect("no code panics while it holds this lock");
         let Self { spec, metrics, .. } = self;
         let deployment = self.deployments.current();
         let canary = |index: usize| {
             let canary = deployment.canary.as_ref().filter(|canary| canary.index == index)?;
-            Some(CanaryStatus {
+            Some(api::Canary {
                 number: canary.plugin.version,
                 version: canary.plugin.plugin.version(),
                 partitions: canary.partitions.iter().copied().collect(),
@@ -507,13 +438,13 @@ impl StageShared {
                 active_usage: deployment.active_usage.status(),
             })
         };
-        let plugin = |(index, plugin): (usize, &super::StagePlugin)| PluginStatus {
+        let plugin = |(index, plugin): (usize, &super::StagePlugin)| api::Plugin {
             name: plugin.name.clone(),
             principal: plugin_principal(&spec.pipeline, &plugin.name),
             number: plugin.version,
             version: plugin.plugin.version(),
-            form: plugin.plugin.form(),
-            contract: plugin.plugin.contract(),
+            form: name_of(plugin.plugin.form()),
+            contract: plugin.plugin.contract().map(name_of),
             usage: self.usages[index].status(),
             canary: canary(index),
         };
@@ -524,18 +455,17 @@ impl StageShared {
         warnings.extend(self.states.as_ref().and_then(|states| states.warning()));
         warnings
             .extend(self.prefixes.cpu_warning(self.clock.monotonic()).filter(|_| !self.usages.is_empty()));
-        StageStatus {
+        let mut stage = StageStatus {
             pipeline: spec.pipeline.clone(),
             stage: spec.name.clone(),
-            position: spec.position,
-            runner: spec.runner.as_ref().map(|runner| runner.kind),
+            position: name_of(spec.position),
+            runner: spec.runner.as_ref().map(|runner| name_of(runner.kind)),
             group: spec.group.clone(),
             from: spec.from.iter().map(ToString::to_string).collect(),
             to: spec.to.iter().map(ToString::to_string).collect(),
             dead_letter: spec.on_error.dead_letter().map(ToString::to_string),
             plugins: deployment.plugins.iter().enumerate().map(plugin).collect(),
             parallelism: spec.parallelism,
-            state: status.state.clone(),
             since_ms: status.since_ms,
             records_in: metrics.records_in.get(),
             records_out: metrics.records_out.get(),
@@ -554,10 +484,11 @@ impl StageShared {
             last_rejection: status.last_rejection.clone(),
             last_rollback: status.last_rollback.clone(),
             last_failure: status.last_failure.clone(),
-            reports: self.reports.list(),
-            last_retry: self.reports.last_retry(),
             warnings,
             refuted_warnings,
-        }
+            ..status.state.clone().into_status()
+        };
+        stage.add_reports(self.reports.list(), self.reports.last_retry());
+        stage
     }
 }

@@ -136,7 +136,7 @@ impl Fixture {
     async fn until_failed(&self) -> StageFailure {
         let failed = async {
             loop {
-                if let StageState::Failed(failure) = self.runtime.status()[0].state.clone() {
+                if let StageState::Failed(failure) = self.runtime.run_states()[0].clone() {
                     return failure;
                 }
                 tokio::time::sleep(std::time::Duration::from_millis(5)).await;
@@ -210,7 +210,7 @@ async fn records_keep_their_partition_order_and_timestamp() {
         assert_eq!(values(&fixture.cluster, "out", 1), ["x", "y"]);
         let status = &fixture.runtime.status()[0];
         assert_eq!((status.records_in, status.records_out, status.lag), (5, 5, 0));
-        assert_eq!(status.state, StageState::Stopped);
+        assert_eq!(status.state, millstream_api::stage::StageState::Stopped);
     }
 }
 
@@ -387,15 +387,15 @@ async fn a_stage_whose_topic_is_gone_waits_for_it() {
     fixture.append(0, &["a"]);
     fixture.apply(vec![fixture.stage(&[])]).await;
     fixture.until_committed(0, 1).await;
-    assert_eq!(fixture.runtime.status()[0].state, StageState::Running);
+    assert_eq!(fixture.runtime.run_states()[0], StageState::Running);
     fixture.cluster.delete_topic("in");
     clock.advance(std::time::Duration::from_secs(11));
     let gone = StageState::Waiting { reason: "unavailable: topic \"in\" does not exist".to_owned() };
-    fixture.until(|| fixture.runtime.status()[0].state == gone).await;
+    fixture.until(|| fixture.runtime.run_states()[0] == gone).await;
     fixture.cluster.create_topic("in", 2);
     fixture.append(0, &["a", "b"]);
     fixture.until_committed(0, 2).await;
-    assert_eq!(fixture.runtime.status()[0].state, StageState::Running);
+    assert_eq!(fixture.runtime.run_states()[0], StageState::Running);
     assert_eq!(values(&fixture.cluster, "out", 0), ["a", "b"]);
     fixture.runtime.shutdown().await;
 }
@@ -411,8 +411,8 @@ async fn a_stage_without_room_for_its_instance_waits() {
         StageSpec { name: name.to_owned(), group: name.to_owned(), ..stage }
     };
     let state = |name: &str| {
-        let status = fixture.runtime.status().into_iter().find(|status| status.stage == name);
-        status.unwrap().state
+        let at = fixture.runtime.status().iter().position(|status| status.stage == name);
+        fixture.runtime.run_states().remove(at.unwrap())
     };
     fixture.apply(vec![named("first")]).await;
     fixture.until(|| state("first") == StageState::Running).await;

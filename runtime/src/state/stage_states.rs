@@ -11,6 +11,8 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use millstream_api::base64_bytes;
+pub use millstream_api::state::PartitionState as StatePartition;
 use millstream_port::{Changelog, Placement, StateError, on_beat};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, Semaphore};
@@ -44,26 +46,16 @@ const END_TICKS: u64 = 10;
 const UNCHANGED_TICKS: u64 = 30;
 
 /// An entry of a store, as it is committed.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StateEntry {
     pub partition: i32,
+    #[serde(with = "base64_bytes")]
     pub key: Vec<u8>,
+    #[serde(with = "base64_bytes")]
     pub value: Vec<u8>,
     pub format: u32,
     /// The time from which it counts as deleted, in milliseconds since the Unix epoch.
     pub expires_ms: Option<i64>,
-}
-
-/// The state of one partition.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct StatePartition {
-    pub partition: i32,
-    /// The size of the local store. The changes of the last seconds are not included.
-    pub keys: u64,
-    pub bytes: u64,
-    /// The share of the changelog that is read, from 0 to 1; none if the state is complete.
-    #[serde(skip_serializing_if = "Option::is_none", default)]
-    pub restoring: Option<f64>,
 }
 
 enum Slot {
@@ -396,7 +388,7 @@ impl StageStates {
             let size =
                 state.map(|state| state.committed().plugin_size().unwrap_or_else(|_| state.saved_size()));
             let StoreSize { keys, bytes } = size.unwrap_or_default();
-            StatePartition { partition, keys, bytes, restoring }
+            StatePartition { broker: None, partition, keys, bytes, restoring }
         };
         found.into_iter().map(describe).collect()
     }

@@ -6,9 +6,9 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
+pub use millstream_api::stage::TableCopy;
 use millstream_description::Origin;
 use millstream_port::{Changelog, Placement, StateError, TABLE_SEPARATOR};
-use serde::Serialize;
 use tokio_util::task::TaskTracker;
 
 use super::blocking::blocking;
@@ -40,20 +40,6 @@ pub struct StageTable {
     /// True if the topic has the partitions of the stage's input, by the same keys. Then each partition of the input needs
     /// only the one with its number.
     pub is_partitioned: bool,
-}
-
-/// This node's copy of a table.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct TableCopy {
-    pub name: String,
-    pub topic: String,
-    /// The number of partitions that are open.
-    pub partitions: usize,
-    /// Includes deleted keys, whose tombstones the copy keeps.
-    pub keys: u64,
-    pub bytes: u64,
-    /// The number of offsets that the stage waits for.
-    pub behind: i64,
 }
 
 /// A table as the plugin sees it from one partition of the stage's input.
@@ -199,6 +185,7 @@ impl Tables {
             let parts = self.started_parts(topic);
             let sizes: Vec<_> = parts.iter().map(|part| part.copy.whole_size()).collect();
             TableCopy {
+                broker: None,
                 name: name.clone(),
                 topic: topic.to_string(),
                 partitions: parts.len(),

@@ -280,7 +280,7 @@ impl Observer {
 
     /// Returns how the run has ended; none while it continues.
     fn ended(&self) -> Option<RunTrialEnd> {
-        match self.shared.status().state {
+        match self.shared.state() {
             StageState::Failed(failure) => {
                 Some(RunTrialEnd::Failed(format!("{}: {}", failure.kind, failure.reason)))
             }

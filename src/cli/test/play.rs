@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_runtime::batch::Position;
 use millstream_runtime::runtime::{Lockstep, StoredRecord};
-use millstream_runtime::stage::{OnError, StageFailure, StageState, StageStatus};
+use millstream_runtime::stage::{OnError, StageStatus};
 use millstream_runtime::trial::TrialRecord;
 use serde_json::Value;
 
@@ -278,16 +278,14 @@ impl<'a> Player<'a> {
     fn compare_stops(&mut self, step: &'a Step, status: &[StageStatus]) -> Result<(), String> {
         let mut unexpected = Vec::new();
         for part in status {
-            let StageState::Failed(StageFailure { reason, topic, partition, offset, .. }) = &part.state
-            else {
+            let (Some(failure), Some(reason)) = (&part.failure, &part.reason) else {
                 continue;
             };
             match step.stopped.get_key_value(&part.stage) {
                 Some((name, expected)) if reason.contains(expected) => _ = self.stopped.insert(name),
                 None if self.stopped.contains(part.stage.as_str()) => {}
                 _ => {
-                    let place = topic.as_ref().zip(*partition).zip(*offset);
-                    let place = place.map(|((topic, partition), offset)| {
+                    let place = failure.place().map(|(topic, partition, offset)| {
                         format!(" at offset {offset} of {topic}-{partition}")
                     });
                     unexpected.push(format!(

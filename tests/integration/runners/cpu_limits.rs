@@ -43,7 +43,7 @@ async fn a_sink_cannot_evade_its_processor_limit() {
         // Waiting this long must not count as a crash.
         tokio::time::sleep(Duration::from_secs(1)).await;
         let status = fixture.status();
-        assert!(matches!(status.state, StageState::Running), "{mode}: {status:?}");
+        assert!(matches!(status.state, millstream_api::stage::StageState::Running), "{mode}: {status:?}");
         fixture.runtime.shutdown().await;
     }
 }

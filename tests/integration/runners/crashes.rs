@@ -44,7 +44,7 @@ async fn a_record_that_crashes_the_plugin_is_skipped() {
         fixture.until_committed(1, 5).await;
         fixture.until_out(&["g"]).await;
         fixture.until_counted(10, 3).await;
-        assert!(matches!(fixture.status().state, StageState::Running | StageState::Waiting { .. }));
+        assert!(matches!(fixture.runtime.run_states()[0], StageState::Running | StageState::Waiting { .. }));
         fixture.runtime.shutdown().await;
     }
 }

@@ -29,7 +29,9 @@ async fn a_source_learns_from_its_position_which_messages_are_written() {
         fixture.cluster.fail_commits([error]);
         fixture.apply(source(&fixture)).await;
         fixture
-            .until("the source has read its file", |fixture| fixture.status().state == StageState::Finished)
+            .until("the source has read its file", |fixture| {
+                fixture.runtime.run_states()[0] == StageState::Finished
+            })
             .await;
         assert_eq!(fixture.values("out"), ["a", "b"]);
         fixture.runtime.shutdown().await;

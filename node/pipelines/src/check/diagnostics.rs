@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_api::connections::{ConnectionCheck, ConnectionFinding};
+use millstream_api::name_of;
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::environment::Environment;
 use millstream_runtime::grants::RunnerKind;
@@ -24,7 +25,6 @@ use crate::check::copies::Copies;
 use crate::check_queue::{CheckError, Checks};
 use crate::dependencies::Dependencies;
 use crate::stored::document::{PipelineDocument, problem_of};
-use crate::to_api::name_of;
 use crate::uploads::{Uploaded, Uploads};
 
 /// The longest wait for warnings. A plugin that has not run on this node must be compiled first.

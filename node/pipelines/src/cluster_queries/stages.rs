@@ -9,7 +9,6 @@ use millstream_base::ids::BrokerId;
 
 use super::ClusterQueries;
 use super::broker_query::BrokerQuery;
-use crate::to_api;
 
 impl ClusterQueries {
     /// Returns the stages of all brokers that answer soon, as `GET /v1/status` shows them.
@@ -27,8 +26,12 @@ impl ClusterQueries {
 
     /// Returns the stages of this node, each with the partitions of its state and its tables. Blocks on the disk.
     pub(super) fn stages_with_state(&self) -> Vec<Stage> {
-        let mut stages: Vec<Stage> =
-            self.stages().into_iter().map(|status| to_api::stage(&self.runtime, status)).collect();
+        let mut stages = self.stages();
+        for stage in &mut stages {
+            stage.records_waiting = self.runtime.records_waiting(&stage.pipeline, &stage.stage);
+            stage.state_partitions = self.runtime.state_partitions(&stage.pipeline, &stage.stage);
+            stage.tables = self.runtime.table_copies(&stage.pipeline, &stage.stage);
+        }
         self.outdated.warn(self.documents.snapshot(), &mut stages);
         stages
     }

@@ -13,6 +13,7 @@ use millstream_api::state::{
     EntryPosition, MissingPartition, StageId, StandbyPlace, StatePlace, StatePlaces,
 };
 use millstream_base::ids::BrokerId;
+use millstream_runtime::state::StateEntry;
 use serde::{Deserialize, Serialize};
 
 use self::own::{OwnState, PartitionEntries};
@@ -50,24 +51,12 @@ pub struct ScanQuery {
     at_most: usize,
 }
 
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct StoredEntry {
-    pub partition: i32,
-    #[serde(with = "base64_bytes")]
-    pub key: Vec<u8>,
-    #[serde(with = "base64_bytes")]
-    pub value: Vec<u8>,
-    /// The format that the plugin gave the value.
-    pub format: u32,
-    pub expires_ms: Option<i64>,
-}
-
 /// The value of a key in one partition; none if the partition does not have the key. The error says why the partition
 /// can't be read.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct PartitionValue {
     partition: i32,
-    found: Result<Option<StoredEntry>, String>,
+    found: Result<Option<StateEntry>, String>,
 }
 
 /// The entries that a client reads with one request.
@@ -84,7 +73,7 @@ pub struct StateScan {
 /// Entries from all brokers.
 #[derive(Debug, Default, PartialEq)]
 pub struct StateEntries {
-    pub entries: Vec<StoredEntry>,
+    pub entries: Vec<StateEntry>,
     /// The position of the last entry, if there may be more.
     pub after: Option<EntryPosition>,
     pub missing: Vec<MissingPartition>,
@@ -254,7 +243,7 @@ fn next_key(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }
 
-fn bytes_of(entries: &[StoredEntry]) -> usize {
+fn bytes_of(entries: &[StateEntry]) -> usize {
     entries.iter().map(|entry| entry.key.len() + entry.value.len()).sum()
 }
 

@@ -4,12 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_api::stage::StageState;
 use millstream_client::{
     ClientError, Cluster, Connector, GroupClient, PortConfig, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST,
     offsets_at,
 };
 use millstream_runtime::runtime::Runtime;
-use millstream_runtime::stage::{StageState, StageStatus, TopicPartition, consumer_lag};
+use millstream_runtime::stage::{StageStatus, TopicPartition, consumer_lag};
 use tokio_util::sync::CancellationToken;
 
 use crate::backend::{Documents, Peers};
@@ -53,7 +54,7 @@ impl StalledLag {
 
     async fn update(&self, cluster: &Arc<Cluster>, status: &StageStatus) -> Result<(), ClientError> {
         let StageStatus { pipeline, stage, .. } = status;
-        if matches!(status.state, StageState::Failed(_) | StageState::Paused) {
+        if matches!(status.state, StageState::Failed | StageState::Paused) {
             self.runtime.set_stalled_lag(pipeline, stage, self.lag_of(cluster, status).await?);
         } else if status.lag > 0 {
             let partitions =

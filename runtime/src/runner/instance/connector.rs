@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use millstream_api::stage::{PluginFigure, PluginReport};
 use tokio_util::sync::CancellationToken;
 use wasmtime::Result;
 use wasmtime::component::{HasSelf, Linker};
@@ -14,7 +15,6 @@ use crate::plugin::{Call, StoreData, timed};
 use crate::printable::printable;
 use crate::runner::finding::{Finding, FindingLevel};
 use crate::runner::session::SessionError;
-use crate::stage::{Figure, FigureUnit, Report};
 
 mod bindings {
     wasmtime::component::bindgen!({
@@ -84,18 +84,18 @@ impl status::Host for RunnerState {
     async fn set(&mut self, text: String, figures: Vec<status::Figure>) {
         self.begin_short_call().await;
         let shown = |text: &str, bytes_max| printable(&cut(&self.host.mask(text)), bytes_max);
-        let converted = |status::Figure { name, value, unit }| Figure {
+        let converted = |status::Figure { name, value, unit }| PluginFigure {
             name: shown(&name, NAME_BYTES_MAX),
             value,
             unit: match unit {
-                status::Unit::Count => FigureUnit::Count,
-                status::Unit::Bytes => FigureUnit::Bytes,
-                status::Unit::Seconds => FigureUnit::Seconds,
+                status::Unit::Count => "count".to_owned(),
+                status::Unit::Bytes => "bytes".to_owned(),
+                status::Unit::Seconds => "seconds".to_owned(),
             },
         };
         let finite = figures.into_iter().filter(|figure| figure.value.is_finite());
         let figures = finite.take(FIGURES_MAX).map(converted).collect();
-        self.session.set_report(Some(Report { text: shown(&text, TEXT_BYTES_MAX), figures }));
+        self.session.set_report(Some(PluginReport { text: shown(&text, TEXT_BYTES_MAX), figures }));
     }
 }
 

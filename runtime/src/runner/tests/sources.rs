@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_api::stage::StageState;
 use millstream_record::Compression;
 use prometheus_client::registry::Registry;
 use tokio::sync::Notify;
@@ -21,7 +22,7 @@ use crate::runtime::Runtime;
 use crate::stage::memory::{MemoryCluster, MemoryPort};
 use crate::stage::{
     Delivery, OnError, PortError, PortFactory, PortRequest, RetryPolicy, RunnerSpec, RuntimeMetrics,
-    StagePlugin, StageSpec, StageState, StageStatus,
+    StagePlugin, StageSpec, StageStatus,
 };
 
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -114,10 +115,9 @@ async fn messages_of_a_source_without_positions_wait_for_the_next_commit() {
     // An undecided commit takes effect here, so that its message is there twice.
     for (error, written) in [(PortError::Fenced(reason.clone()), 1), (PortError::Undecided(reason), 2)] {
         let fixture = Fixture::start(stop_if_refused, [error]).await;
-        let status = fixture
-            .until(|status| matches!(status.state, StageState::Failed(_) | StageState::Finished))
-            .await;
-        assert!(matches!(status.state, StageState::Failed(_)), "the source has learned of the error");
+        let status =
+            fixture.until(|status| matches!(status.state, StageState::Failed | StageState::Finished)).await;
+        assert!(matches!(status.state, StageState::Failed), "the source has learned of the error");
         assert_eq!(fixture.written(), written);
     }
 }

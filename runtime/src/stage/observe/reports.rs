@@ -3,40 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
-use serde::Serialize;
-
-/// The status of one instance.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct Report {
-    pub text: String,
-    pub figures: Vec<Figure>,
-}
-
-/// A number of a report. It is finite.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct Figure {
-    pub name: String,
-    pub value: f64,
-    pub unit: FigureUnit,
-}
-
-impl Eq for Report {}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum FigureUnit {
-    Count,
-    Bytes,
-    Seconds,
-}
-
-/// The end of an instance after which another one was started.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Retry {
-    pub reason: String,
-    /// Milliseconds since the Unix epoch.
-    pub at_ms: i64,
-}
+use millstream_api::stage::{PluginReport, PluginRetry};
 
 /// The reports of a stage's tasks.
 #[derive(Default)]
@@ -44,28 +11,28 @@ pub(crate) struct Reports(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    by_task: BTreeMap<u32, Report>,
-    last_retry: Option<Retry>,
+    by_task: BTreeMap<u32, PluginReport>,
+    last_retry: Option<PluginRetry>,
 }
 
 impl Reports {
     /// Replaces the report of a task. `None` removes it.
-    pub(crate) fn set(&self, task: u32, report: Option<Report>) {
+    pub(crate) fn set(&self, task: u32, report: Option<PluginReport>) {
         match report {
             Some(report) => self.lock().by_task.insert(task, report),
             None => self.lock().by_task.remove(&task),
         };
     }
 
-    pub(crate) fn retried(&self, retry: Retry) {
+    pub(crate) fn retried(&self, retry: PluginRetry) {
         self.lock().last_retry = Some(retry);
     }
 
-    pub(crate) fn list(&self) -> Vec<Report> {
+    pub(crate) fn list(&self) -> Vec<PluginReport> {
         self.lock().by_task.values().cloned().collect()
     }
 
-    pub(crate) fn last_retry(&self) -> Option<Retry> {
+    pub(crate) fn last_retry(&self) -> Option<PluginRetry> {
         self.lock().last_retry.clone()
     }
 

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
+pub use millstream_api::tap::{TapFate, TapSide};
 use millstream_record::RecordBody;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
@@ -59,29 +60,6 @@ pub enum TapError {
     NoStage { pipeline: String, stage: String },
     #[error("{TAPS_MAX} taps are open at this stage already: close one")]
     TooMany,
-}
-
-/// The side of the stage: its input or its output.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum TapSide {
-    In,
-    Out,
-}
-
-/// The result of an input record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum TapFate {
-    /// The record has outputs.
-    Passed,
-    Dropped,
-    /// The record was rejected and skipped.
-    Skipped,
-    /// The record was rejected and written to the dead letter topic.
-    DeadLettered,
-    /// An ingest or a view has refused the record's batch.
-    Refused,
 }
 
 /// A filter for records. All conditions must hold. A key or a value that may name a schema meets its condition: the

@@ -112,7 +112,7 @@ async fn a_version_that_crashes_is_rolled_back() {
     let status = &fixture.runtime.status()[0];
     let told = status.last_rollback.as_deref().unwrap();
     assert!(told.starts_with("plugin plugin0: version 2 was rolled back to 1"), "{told}");
-    assert_eq!(status.state, StageState::Running);
+    assert_eq!(status.state, millstream_api::stage::StageState::Running);
     assert_eq!(fixture.cluster.opened(), 1);
     // After the rollback the stage runs the first version. So this changes nothing.
     assert_eq!(fixture.apply(vec![first]).await.unchanged, ["stage"]);
@@ -224,7 +224,7 @@ async fn a_record_that_crashes_the_plugin_is_rejected_and_the_others_are_process
         assert_eq!(values(&fixture.cluster, "dead", 0), ["!b", "!e"][..letters]);
         let status = &fixture.runtime.status()[0];
         assert_eq!((status.records_in, status.records_rejected), (6, 2));
-        assert_eq!(status.state, StageState::Running);
+        assert_eq!(status.state, millstream_api::stage::StageState::Running);
     }
 }
 

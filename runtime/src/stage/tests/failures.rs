@@ -84,7 +84,7 @@ async fn a_batch_is_retried_as_often_as_the_policy_allows() {
     });
     fixture.apply(vec![fixture.stage(std::slice::from_ref(&guest))]).await;
     fixture.until_committed(0, 1).await;
-    assert_eq!(fixture.runtime.status()[0].state, StageState::Running);
+    assert_eq!(fixture.runtime.run_states()[0], StageState::Running);
     fixture.runtime.shutdown().await;
 
     // The policy allows only one retry.

@@ -11,7 +11,7 @@ impl Fixture {
     }
 
     fn state(&self) -> StageState {
-        self.runtime.status()[0].state.clone()
+        self.runtime.run_states()[0].clone()
     }
 }
 

@@ -1,10 +1,11 @@
 //! The plugins' usage in the status, and their CPU share.
 
+use millstream_api::stage::Usage;
+
 use super::*;
-use crate::plugin::UsageStatus;
 
 impl Fixture {
-    fn usage(&self) -> UsageStatus {
+    fn usage(&self) -> Usage {
         self.runtime.status()[0].plugins[0].usage.clone()
     }
 
@@ -31,7 +32,7 @@ async fn the_status_reports_the_usage_of_each_plugin() {
     fixture.apply(vec![fixture.stage(&[first_only, guests::identity()])]).await;
     fixture.until_committed(0, 2).await;
     fixture.until_committed(1, 1).await;
-    let usages = |fixture: &Fixture| -> Vec<UsageStatus> {
+    let usages = |fixture: &Fixture| -> Vec<Usage> {
         fixture.runtime.status()[0].plugins.iter().map(|plugin| plugin.usage.clone()).collect()
     };
     let [first, second] = &usages(&fixture)[..] else { panic!("two plugins") };
@@ -91,7 +92,7 @@ async fn the_lag_is_that_of_the_own_partitions_also_while_a_plugin_works() {
     }
     fixture.cluster.hold_commits();
     fixture.apply(vec![fixture.stage(&[retrying_second()])]).await;
-    fixture.until(|| matches!(fixture.runtime.status()[0].state, StageState::Waiting { .. })).await;
+    fixture.until(|| matches!(fixture.runtime.run_states()[0], StageState::Waiting { .. })).await;
     assert_eq!(fixture.runtime.status()[0].lag, 2);
 
     // The next port does not get partition 1.
@@ -166,7 +167,7 @@ async fn series_are_removed_with_their_stage_or_plugin() {
     (failing.name, failing.group) = ("failing".to_owned(), "failing".to_owned());
     fixture.apply(vec![stage.clone(), failing]).await;
     fixture.until_committed(0, 2).await;
-    fixture.until(|| matches!(fixture.runtime.status()[0].state, StageState::Failed(_))).await;
+    fixture.until(|| matches!(fixture.runtime.run_states()[0], StageState::Failed(_))).await;
     let text = fixture.metrics();
     let has = |text: &str, name: &str, labels: &str, value: &str| {
         let line = format!("stage_{name}{{pipeline=\"test\",{labels}}} {value}");

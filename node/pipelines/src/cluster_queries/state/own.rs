@@ -5,10 +5,9 @@ use millstream_runtime::state::StateStandby;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ANSWER_BYTES_MAX, KeyQuery, PartitionValue, ScanQuery, StageId, StoreId, StoredEntry, bytes_of, next_key,
+    ANSWER_BYTES_MAX, KeyQuery, PartitionValue, ScanQuery, StageId, StateEntry, StoreId, bytes_of, next_key,
 };
 use crate::cluster_queries::ClusterQueries;
-use crate::to_api;
 
 /// The number of entries that are read at a time. Values can be large, and their size is known only afterwards.
 const STEP: usize = 16;
@@ -16,7 +15,7 @@ const STEP: usize = 16;
 /// Entries of one partition.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(in crate::cluster_queries) struct PartitionEntries {
-    pub(super) entries: Vec<StoredEntry>,
+    pub(super) entries: Vec<StateEntry>,
     /// True if the partition has no more of them.
     pub(super) is_end: bool,
 }
@@ -43,7 +42,7 @@ impl ClusterQueries {
     }
 
     fn own_partitions(&self, of: &StageId) -> Vec<PartitionState> {
-        to_api::state_partitions(&self.runtime, &of.pipeline, &of.stage)
+        self.runtime.state_partitions(&of.pipeline, &of.stage)
     }
 
     pub(in crate::cluster_queries) fn own_values(&self, query: &KeyQuery) -> Vec<PartitionValue> {
@@ -62,7 +61,7 @@ impl ClusterQueries {
         values
     }
 
-    fn look_up(&self, query: &KeyQuery, partition: i32) -> Result<Option<StoredEntry>, String> {
+    fn look_up(&self, query: &KeyQuery, partition: i32) -> Result<Option<StateEntry>, String> {
         let KeyQuery { store, key } = query;
         // If the partition has the key, this is the first entry from there on.
         let first = self.read(store, partition, key, 1)?.into_iter().next();
@@ -87,18 +86,10 @@ impl ClusterQueries {
         partition: i32,
         start: &[u8],
         at_most: usize,
-    ) -> Result<Vec<StoredEntry>, String> {
+    ) -> Result<Vec<StateEntry>, String> {
         let StoreId { of: StageId { pipeline, stage }, store } = store;
         let found = self.runtime.state_scan(pipeline, stage, store, partition, start, at_most);
-        let found = found.map_err(|error| error.to_string())?.into_iter();
-        let found = found.map(|entry| StoredEntry {
-            partition: entry.partition,
-            key: entry.key,
-            value: entry.value,
-            format: entry.format,
-            expires_ms: entry.expires_ms,
-        });
-        Ok(found.collect())
+        found.map_err(|error| error.to_string())
     }
 }
 
@@ -115,7 +106,7 @@ fn check(partitions: &[PartitionState], partition: i32) -> Result<(), String> {
 /// key on.
 pub(super) fn scan(
     query: &ScanQuery,
-    mut read: impl FnMut(&[u8], usize) -> Result<Vec<StoredEntry>, String>,
+    mut read: impl FnMut(&[u8], usize) -> Result<Vec<StateEntry>, String>,
 ) -> Result<PartitionEntries, String> {
     let (mut entries, mut start) = (Vec::new(), query.start.clone());
     while entries.len() < query.at_most && bytes_of(&entries) < ANSWER_BYTES_MAX {

@@ -16,11 +16,11 @@ fn store() -> StoreId {
     StoreId { of, store: "counts".to_owned() }
 }
 
-fn entry(partition: i32, key: &str) -> StoredEntry {
-    StoredEntry { partition, key: key.into(), value: b"7".to_vec(), format: 0, expires_ms: None }
+fn entry(partition: i32, key: &str) -> StateEntry {
+    StateEntry { partition, key: key.into(), value: b"7".to_vec(), format: 0, expires_ms: None }
 }
 
-fn keys(entries: &[StoredEntry]) -> Vec<&str> {
+fn keys(entries: &[StateEntry]) -> Vec<&str> {
     entries.iter().map(|entry| std::str::from_utf8(&entry.key).unwrap()).collect()
 }
 
@@ -135,7 +135,7 @@ fn a_large_answer_ends_early() {
     let endless = |_: &[u8], _| {
         key += 1;
         let value = vec![0; ANSWER_BYTES_MAX / 4];
-        Ok(vec![StoredEntry { value, ..entry(0, &key.to_string()) }])
+        Ok(vec![StateEntry { value, ..entry(0, &key.to_string()) }])
     };
     let read = scan(&query, endless).unwrap();
     assert_eq!((read.entries.len(), read.is_end), (4, false));

@@ -1,21 +1,17 @@
 //! Writes a record that has passed a stage as a line of JSON.
 
+use millstream_api::name_of;
 use millstream_api::record_json::{RecordKey, RecordValue};
 use millstream_api::tap::{self, TapHeader};
 use millstream_base::ids::BrokerId;
-use millstream_runtime::stage::{TapRecord, TapSide};
-
-use crate::to_api::name_of;
+use millstream_runtime::stage::TapRecord;
 
 /// Returns the line of a record. `broker` is the broker where it passed, if the cluster has several.
 pub(super) fn line(record: &TapRecord, broker: Option<BrokerId>) -> String {
     let headers = record.headers.iter();
     let line = tap::TapRecord {
         broker: broker.map(|broker| broker.0),
-        side: match record.side {
-            TapSide::In => tap::TapSide::In,
-            TapSide::Out => tap::TapSide::Out,
-        },
+        side: record.side,
         topic: record.topic.to_string(),
         partition: record.partition,
         offset: record.offset,
@@ -38,7 +34,7 @@ pub(super) fn line(record: &TapRecord, broker: Option<BrokerId>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use millstream_runtime::stage::TapFate;
+    use millstream_runtime::stage::{TapFate, TapSide};
 
     use super::*;
 
