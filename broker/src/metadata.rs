@@ -74,7 +74,7 @@ pub use image::{
     TopicImage, is_internal_topic,
 };
 pub use internal_topics::{ManagedTopics, SCHEMAS_TOPIC};
-pub use level::{ClusterLevel, LEVEL_MAX};
+pub use level::LEVEL_MAX;
 pub use moves::{Load, MoveGoal, MovePlan, PlanError, PlannedMove, plan_moves};
 pub use placement::{PlacementError, place, replication_factor};
 pub use raft::{BatchResponse, TypeConfig};

@@ -37,7 +37,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     // The broker knows no plugins. openraft brings clap along.
     (
         "broker",
-        "broker/auth broker/log broker/base broker/wire sdk/record sdk/units",
+        "node/api broker/auth broker/log broker/base broker/wire sdk/record sdk/units",
         "clap openraft openssl redb tokio",
     ),
     ("broker/registry", "broker/client broker/wire runtime/port sdk/formats sdk/record", "openssl tokio"),

@@ -14,6 +14,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use millstream_api::cluster::ClusterLevel;
 use serde::{Deserialize, Serialize};
 
 use super::command::Rejection;
@@ -59,36 +60,6 @@ calls! {
     AskLevel -> LevelAnswer;
 }
 
-/// The level of a cluster, and the brokers that keep it below that of this release.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClusterLevel {
-    pub current: i32,
-    /// The level of this broker's release.
-    pub supported: i32,
-    /// Brokers that had an older release when they last started, or have not finished their start.
-    pub older_brokers: Vec<BrokerId>,
-    /// Brokers whose `cluster.level.max` is lower.
-    pub deferring_brokers: Vec<BrokerId>,
-}
-
-impl ClusterLevel {
-    /// Returns what it takes to raise the level; none if no broker holds it back.
-    pub fn remedy(&self) -> Option<String> {
-        let names = |ids: &[BrokerId]| {
-            let noun = if ids.len() == 1 { "broker" } else { "brokers" };
-            format!("{noun} {}", ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
-        };
-        let mut steps = Vec::new();
-        if !self.older_brokers.is_empty() {
-            steps.push(format!("upgrade and start {}", names(&self.older_brokers)));
-        }
-        if !self.deferring_brokers.is_empty() {
-            steps.push(format!("restart {} without cluster.level.max", names(&self.deferring_brokers)));
-        }
-        (!steps.is_empty()).then(|| steps.join(", and "))
-    }
-}
-
 /// The reason why a broker may not join or register.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LevelRefusal {
@@ -116,8 +87,8 @@ impl MetadataImage {
         let (mut older_brokers, mut deferring_brokers) = (Vec::new(), Vec::new());
         for id in self.all_brokers().into_iter().filter(|_| current < LEVEL_MAX) {
             match self.published_level(id).filter(|found| found.supported >= LEVEL_MAX) {
-                None => older_brokers.push(id),
-                Some(found) if found.allowed < LEVEL_MAX => deferring_brokers.push(id),
+                None => older_brokers.push(id.0),
+                Some(found) if found.allowed < LEVEL_MAX => deferring_brokers.push(id.0),
                 Some(_) => {}
             }
         }

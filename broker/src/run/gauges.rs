@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::RunningBroker;
-use crate::admin::{ClusterHealth, Observations};
+use crate::admin::{Observations, cluster_health};
 use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::group::{CommittedTopics, GroupState, GroupType, ListGroups};
@@ -66,7 +66,7 @@ fn measure(broker: &Broker, committed: CommittedTopics) {
     let image = broker.metadata.image();
     broker.metrics.topics.retain(|topic| image.listed(topic).is_some());
     let managed = broker.metadata.managed_topics();
-    let health = ClusterHealth::new(&image, &Observations::default(), &broker.config, managed);
+    let health = cluster_health(&image, &Observations::default(), &broker.config, managed);
     let [without_leader, under_replicated, under_min_isr] =
         [&health.without_leader, &health.under_replicated, &health.under_min_in_sync];
     broker.metrics.cluster.set(without_leader.count, under_replicated.count, under_min_isr.count);

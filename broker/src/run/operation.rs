@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::BoxFuture;
+use millstream_api::cluster::ClusterHealth;
 
 use super::RunningBroker;
-use crate::admin::{AdminError, ClusterHealth, ControllersError, Named, Observations, TopicError};
+use crate::admin::{AdminError, ControllersError, Named, Observations, TopicError, cluster_health};
 use crate::ids::BrokerId;
 use crate::metadata::{MoveGoal, MovePlan, PlanError, PlannedMove, plan_moves};
 
@@ -25,7 +26,7 @@ impl RunningBroker {
             let controller = quorum.map(|quorum| quorum.leader);
             let unwritable = self.unwritable_log_dirs_of_all().await;
             let seen = Observations { controller, voters: metadata.voters(), unreachable, unwritable };
-            ClusterHealth::new(&metadata.image(), &seen, &self.broker.config, metadata.managed_topics())
+            cluster_health(&metadata.image(), &seen, &self.broker.config, metadata.managed_topics())
         })
     }
 

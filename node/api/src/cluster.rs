@@ -1,6 +1,7 @@
 //! The health of the cluster, moves of replicas, elections of leaders, the controllers, and invitations of brokers.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::num::NonZeroUsize;
 
 use schemars::JsonSchema;
@@ -53,6 +54,13 @@ pub struct BrokerHealth {
     pub unwritable_log_dirs: Vec<UnwritableLogDir>,
 }
 
+/// The state of a broker that serves.
+pub const ALIVE: &str = "alive";
+/// The controller gets no heartbeats from the broker, or it is stopping.
+pub const FENCED: &str = "fenced";
+/// The broker was unregistered, or has not finished joining the cluster.
+pub const UNREGISTERED: &str = "unregistered";
+
 /// The partitions with a problem: their number, and the first of them.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
@@ -98,7 +106,26 @@ pub struct ClusterLevel {
     pub deferring_brokers: Vec<i32>,
 }
 
+impl ClusterLevel {
+    /// Returns what it takes to raise the level; none if no broker holds it back.
+    pub fn remedy(&self) -> Option<String> {
+        let names = |ids: &[i32]| {
+            let noun = if ids.len() == 1 { "broker" } else { "brokers" };
+            format!("{noun} {}", ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
+        };
+        let mut steps = Vec::new();
+        if !self.older_brokers.is_empty() {
+            steps.push(format!("upgrade and start {}", names(&self.older_brokers)));
+        }
+        if !self.deferring_brokers.is_empty() {
+            steps.push(format!("restart {} without cluster.level.max", names(&self.deferring_brokers)));
+        }
+        (!steps.is_empty()).then(|| steps.join(", and "))
+    }
+}
+
 /// A log dir that refuses appends.
+// Brokers send it to each other with bincode, so its fields must not change.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct UnwritableLogDir {
@@ -106,6 +133,16 @@ pub struct UnwritableLogDir {
     pub free_bytes: u64,
     /// The error after which the log dir went offline. Without one, its disk is full.
     pub error: Option<String>,
+}
+
+impl fmt::Display for UnwritableLogDir {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { path, free_bytes, error } = self;
+        match error {
+            Some(error) => write!(f, "log dir {path} has failed ({error})"),
+            None => write!(f, "the disk of log dir {path} is full ({} MiB are left)", free_bytes >> 20),
+        }
+    }
 }
 
 /// A topic, or one partition of it.

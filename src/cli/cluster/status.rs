@@ -4,8 +4,6 @@ use clap::Args;
 use millstream_api::cluster::{Affected, ClusterHealth};
 use millstream_api::error::ClusterProblem;
 use millstream_api::route;
-use millstream_base::ids::BrokerId;
-use millstream_broker::metadata::ClusterLevel;
 
 use crate::admin::client::{AdminClient, AdminConnection};
 use crate::terminal::failure::Failure;
@@ -57,13 +55,6 @@ fn print(health: &ClusterHealth, output: &mut Output) -> Result<(), Failure> {
     output.table(&brokers(health))?;
     // A broker of an older release reports no level.
     if let Some(level) = &health.level {
-        let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect();
-        let level = ClusterLevel {
-            current: level.current,
-            supported: level.supported,
-            older_brokers: ids(&level.older_brokers),
-            deferring_brokers: ids(&level.deferring_brokers),
-        };
         let next = level.remedy().map(|remedy| format!("; for level {}, {remedy}", level.supported));
         output.line(format_args!("\ncluster level {}{}", level.current, next.unwrap_or_default()))?;
     }

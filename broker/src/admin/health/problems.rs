@@ -1,31 +1,43 @@
 //! Describes the problems of a cluster, each with its remedy.
 
+use millstream_api::error::ClusterProblem;
+
 use super::{
-    Affected, BrokerHealth, BrokerState, ClusterHealth, FewReplicas, PartitionHealth, UnwritableLogDir,
+    ALIVE, Affected, BrokerHealth, ClusterHealth, FENCED, FewReplicas, PartitionHealth, UNREGISTERED,
+    UnwritableLogDir,
 };
 use crate::ids::BrokerId;
-use crate::own_problems::Problem;
 
 /// Most names in a sentence.
 const NAMES_MAX: usize = 3;
 
+/// Facts that decide on remedies, and that the health does not show.
+#[derive(Clone, Copy, Default)]
+pub(super) struct RemedyFacts {
+    pub(super) has_chosen_voters: bool,
+    /// A new broker needs a token.
+    pub(super) needs_token: bool,
+    /// A topic has more replicas than a new one gets, and keeps them.
+    pub(super) others_have_more: bool,
+}
+
 /// Returns the problems, the worst first.
-pub(super) fn problems(health: &ClusterHealth) -> Vec<Problem> {
+pub(super) fn problems(health: &ClusterHealth, facts: RemedyFacts) -> Vec<ClusterProblem> {
     let mut found = Vec::new();
     add_outages(health, &mut found);
     add_unwritable_disks(health, &mut found);
-    add_missing_replicas(health, &mut found);
-    add_suggestions(health, &mut found);
+    add_missing_replicas(health, facts, &mut found);
+    add_suggestions(health, facts, &mut found);
     found
 }
 
 /// Returns the warnings. `signers` are the brokers that have the authority's key.
-pub(super) fn warnings(health: &ClusterHealth, signers: &[BrokerId]) -> Vec<Problem> {
-    let [only] = signers else { return Vec::new() };
+pub(super) fn warnings(health: &ClusterHealth, signers: &[BrokerId]) -> Vec<ClusterProblem> {
+    let [BrokerId(only)] = signers else { return Vec::new() };
     let Some(other) = health.brokers.iter().map(|broker| broker.id).find(|id| id != only) else {
         return Vec::new();
     };
-    vec![Problem {
+    vec![ClusterProblem {
         what: format!(
             "only broker {only} has the key of the authority: without it, no broker can join or renew its certificate"
         ),
@@ -38,9 +50,9 @@ pub(super) fn warnings(health: &ClusterHealth, signers: &[BrokerId]) -> Vec<Prob
 }
 
 /// Adds the problems for which clients or administrators get errors.
-fn add_outages(health: &ClusterHealth, found: &mut Vec<Problem>) {
-    let mut add = |what: String, remedy: String| found.push(Problem { what, remedy });
-    let fenced = ids(health, |broker| broker.state == BrokerState::Fenced);
+fn add_outages(health: &ClusterHealth, found: &mut Vec<ClusterProblem>) {
+    let mut add = |what: String, remedy: String| found.push(ClusterProblem { what, remedy });
+    let fenced = ids(health, |broker| broker.state == FENCED);
     let voters = ids(health, |broker| broker.is_voter);
     if health.controller.is_none() {
         add(
@@ -85,14 +97,14 @@ fn add_outages(health: &ClusterHealth, found: &mut Vec<Problem>) {
 }
 
 /// Adds the disks that are full or have failed. If other brokers have replicas, they lead the partitions.
-fn add_unwritable_disks(health: &ClusterHealth, found: &mut Vec<Problem>) {
+fn add_unwritable_disks(health: &ClusterHealth, found: &mut Vec<ClusterProblem>) {
     for BrokerHealth { id, unwritable_log_dirs, .. } in &health.brokers {
         let (failed, full): (Vec<_>, Vec<_>) =
             unwritable_log_dirs.iter().partition(|dir| dir.error.is_some());
         let described =
             |dirs: &[&UnwritableLogDir]| dirs.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         if !full.is_empty() {
-            found.push(Problem {
+            found.push(ClusterProblem {
                 what: format!("broker {id} refuses records: {}", described(&full)),
                 remedy: "delete topics or records, lower retention.ms or retention.bytes, or enlarge the disk: with room for \
                          records, the broker takes them again by itself"
@@ -100,7 +112,7 @@ fn add_unwritable_disks(health: &ClusterHealth, found: &mut Vec<Problem>) {
             });
         }
         if !failed.is_empty() {
-            found.push(Problem {
+            found.push(ClusterProblem {
                 what: format!("broker {id} refuses records: {}", described(&failed)),
                 remedy: format!(
                     "check the disk, and restart broker {id}: it reads the disk again, and copies lost \
@@ -113,7 +125,7 @@ fn add_unwritable_disks(health: &ClusterHealth, found: &mut Vec<Problem>) {
 
 /// Returns the remedy for a partition whose last records are lost with a disk.
 fn last_resort(health: &ClusterHealth) -> String {
-    let alive = ids(health, |broker| broker.state == BrokerState::Alive);
+    let alive = ids(health, |broker| broker.state == ALIVE);
     let has_other = |partition: &&PartitionHealth| partition.replicas.iter().any(|id| alive.contains(id));
     let (others, none): (Vec<_>, Vec<_>) = health.without_leader.partitions.iter().partition(has_other);
     let mut ways = Vec::new();
@@ -133,9 +145,9 @@ fn last_resort(health: &ClusterHealth) -> String {
 }
 
 /// Adds the problems of a cluster that works, but has fewer replicas than it should have.
-fn add_missing_replicas(health: &ClusterHealth, found: &mut Vec<Problem>) {
-    let mut add = |what: String, remedy: String| found.push(Problem { what, remedy });
-    let fenced = ids(health, |broker| broker.state == BrokerState::Fenced);
+fn add_missing_replicas(health: &ClusterHealth, facts: RemedyFacts, found: &mut Vec<ClusterProblem>) {
+    let mut add = |what: String, remedy: String| found.push(ClusterProblem { what, remedy });
+    let fenced = ids(health, |broker| broker.state == FENCED);
     for id in &fenced {
         add(
             format!("broker {id} is away: it does not run, or can't be reached"),
@@ -143,7 +155,7 @@ fn add_missing_replicas(health: &ClusterHealth, found: &mut Vec<Problem>) {
                 "start it, and it catches up by itself; if its disk is lost, run `millstream cluster remove {id} --replaced` and {}; if \
                  no broker will replace it, `millstream cluster move --from {id}` gives its replicas to \
                  others, and `millstream cluster remove {id}` forgets it",
-                replacement(health, *id)
+                replacement(health, facts, *id)
             ),
         );
     }
@@ -165,7 +177,7 @@ fn add_missing_replicas(health: &ClusterHealth, found: &mut Vec<Problem>) {
             ),
             format!(
                 "{}, or give them to others with `millstream cluster move --from {id}`",
-                replacement(health, *id)
+                replacement(health, facts, *id)
             ),
         );
     }
@@ -179,23 +191,23 @@ fn add_missing_replicas(health: &ClusterHealth, found: &mut Vec<Problem>) {
 }
 
 /// Returns how to start a new broker with the id of one that is gone.
-fn replacement(health: &ClusterHealth, id: BrokerId) -> String {
-    if health.needs_token {
+fn replacement(health: &ClusterHealth, facts: RemedyFacts, id: i32) -> String {
+    if facts.needs_token {
         return format!(
             "start a new broker with an empty data directory, `--secure --node-id {id} --join TOKEN`, and a token of \
              `millstream cluster invite`"
         );
     }
-    let mut alive = health.brokers.iter().filter(|broker| broker.state == BrokerState::Alive);
+    let mut alive = health.brokers.iter().filter(|broker| broker.state == ALIVE);
     let address = alive.find_map(|broker| broker.inter_broker.as_deref()).unwrap_or("HOST:PORT");
     format!("start a new broker with an empty data directory, `--node-id {id} --join {address}`")
 }
 
-fn add_suggestions(health: &ClusterHealth, found: &mut Vec<Problem>) {
-    let mut add = |what: String, remedy: String| found.push(Problem { what, remedy });
+fn add_suggestions(health: &ClusterHealth, facts: RemedyFacts, found: &mut Vec<ClusterProblem>) {
+    let mut add = |what: String, remedy: String| found.push(ClusterProblem { what, remedy });
     let voters = ids(health, |broker| broker.is_voter);
-    let alive = ids(health, |broker| broker.state == BrokerState::Alive).len();
-    if health.has_chosen_voters && voters.len() < 3 && alive >= 3 {
+    let alive = ids(health, |broker| broker.state == ALIVE).len();
+    if facts.has_chosen_voters && voters.len() < 3 && alive >= 3 {
         add(
             format!(
                 "{} on the metadata, as was chosen when there were fewer brokers: if one stops, there is no controller",
@@ -221,8 +233,8 @@ fn add_suggestions(health: &ClusterHealth, found: &mut Vec<Problem>) {
     }
     let few = &health.few_replicas;
     if few.count > 0 {
-        let FewReplicas { wanted, topics, others_have_more, .. } = few;
-        let which = match others_have_more {
+        let FewReplicas { wanted, topics, .. } = few;
+        let which = match facts.others_have_more {
             true => topics.iter().map(|topic| format!("{topic} ")).collect(),
             false => String::new(),
         };
@@ -235,7 +247,7 @@ fn add_suggestions(health: &ClusterHealth, found: &mut Vec<Problem>) {
         );
     }
     let most = health.brokers.iter().map(|broker| broker.replicas).max().unwrap_or_default();
-    let idle = ids(health, |broker| broker.state == BrokerState::Alive && broker.replicas == 0);
+    let idle = ids(health, |broker| broker.state == ALIVE && broker.replicas == 0);
     if !idle.is_empty() && most > 1 {
         add(
             format!("{} no replicas", brokers(&idle, "has", "have")),
@@ -244,22 +256,22 @@ fn add_suggestions(health: &ClusterHealth, found: &mut Vec<Problem>) {
     }
 }
 
-fn ids(health: &ClusterHealth, which: impl Fn(&BrokerHealth) -> bool) -> Vec<BrokerId> {
+fn ids(health: &ClusterHealth, which: impl Fn(&BrokerHealth) -> bool) -> Vec<i32> {
     health.brokers.iter().filter(|broker| which(broker)).map(|broker| broker.id).collect()
 }
 
 /// True if the broker was admitted to the cluster, and has not registered since then.
 fn is_joining(broker: &BrokerHealth) -> bool {
-    broker.state == BrokerState::Unregistered && broker.inter_broker.is_some()
+    broker.state == UNREGISTERED && broker.inter_broker.is_some()
 }
 
 fn is_forgotten(broker: &BrokerHealth) -> bool {
-    broker.state == BrokerState::Unregistered && broker.inter_broker.is_none() && broker.replicas > 0
+    broker.state == UNREGISTERED && broker.inter_broker.is_none() && broker.replicas > 0
 }
 
 /// Returns the brokers that are alive, and not in sync where they should be.
-fn behind(health: &ClusterHealth) -> Vec<BrokerId> {
-    let lacks = |id: BrokerId| {
+fn behind(health: &ClusterHealth) -> Vec<i32> {
+    let lacks = |id: i32| {
         let mut partitions = health.under_replicated.partitions.iter();
         partitions.any(|partition| {
             let comes = partition.to.as_ref().is_some_and(|to| to.contains(&id));
@@ -269,11 +281,11 @@ fn behind(health: &ClusterHealth) -> Vec<BrokerId> {
                 && !partition.in_sync.contains(&id)
         })
     };
-    ids(health, |broker| broker.state == BrokerState::Alive && lacks(broker.id))
+    ids(health, |broker| broker.state == ALIVE && lacks(broker.id))
 }
 
-fn last_in_sync(affected: &Affected) -> Vec<BrokerId> {
-    let mut ids: Vec<BrokerId> =
+fn last_in_sync(affected: &Affected) -> Vec<i32> {
+    let mut ids: Vec<i32> =
         affected.partitions.iter().flat_map(|partition| partition.in_sync.clone()).collect();
     ids.sort_unstable();
     ids.dedup();
@@ -281,12 +293,12 @@ fn last_in_sync(affected: &Affected) -> Vec<BrokerId> {
 }
 
 /// "broker 1 votes", "brokers 1, 2 and 3 vote".
-fn brokers(ids: &[BrokerId], one: &str, several: &str) -> String {
+fn brokers(ids: &[i32], one: &str, several: &str) -> String {
     format!("{} {}", list("broker", "brokers", ids), if ids.len() == 1 { one } else { several })
 }
 
 /// "broker 1", "brokers 1, 2 and 3".
-pub(crate) fn list(one: &str, several: &str, ids: &[BrokerId]) -> String {
+pub(crate) fn list(one: &str, several: &str, ids: &[impl ToString]) -> String {
     let names: Vec<String> = ids.iter().map(ToString::to_string).collect();
     match names.split_last() {
         None => format!("no {one}"),

@@ -3,7 +3,7 @@
 use uuid::Uuid;
 
 use super::*;
-use crate::ids::{ClusterId, TopicId};
+use crate::ids::{ClusterId, PartitionIndex, TopicId, TopicName};
 use crate::metadata::{BrokerEpoch, Command, ConfigResource};
 
 const DISK: Uuid = Uuid::from_u128(1);
@@ -51,7 +51,7 @@ fn health_by(
     };
     let mut config = BrokerConfig::default();
     config.default_replication_factor = default_replication_factor;
-    ClusterHealth::new(&image, &seen, &config, ManagedTopics::default())
+    cluster_health(&image, &seen, &config, ManagedTopics::default())
 }
 
 #[track_caller]
@@ -65,7 +65,7 @@ fn a_healthy_cluster_has_no_problems() {
     let healthy = health(&[&[1, 2], &[2, 3], &[3, 1]], &[], true);
     check(&healthy, &[]);
     assert!(healthy.brokers.iter().all(|broker| (broker.replicas, broker.leads) == (2, 1)));
-    assert_eq!(healthy.controller, Some(BrokerId(1)));
+    assert_eq!(healthy.controller, Some(1));
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn a_disk_that_refuses_records_is_reported() {
         error: error.map(str::to_owned),
     };
     health.brokers[1].unwritable_log_dirs = vec![dir("/a", None), dir("/b", Some("sync: no such device"))];
-    health.problems = problems(&health);
+    health.problems = problems(&health, RemedyFacts::default());
     check(
         &health,
         &[

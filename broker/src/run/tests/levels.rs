@@ -12,7 +12,8 @@ const DEFERRED: (&str, &str) = ("cluster.level.max", "1");
 /// Returns the level, the older brokers, and the brokers that defer the next level.
 fn level(node: &Node) -> (i32, Vec<BrokerId>, Vec<BrokerId>) {
     let level = node.running.metadata().image().cluster_level();
-    (level.current, level.older_brokers, level.deferring_brokers)
+    let ids = |ids: Vec<i32>| ids.into_iter().map(BrokerId).collect();
+    (level.current, ids(level.older_brokers), ids(level.deferring_brokers))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
